@@ -1,4 +1,5 @@
-//! The recent evidence behind each member's state, for `chinwag explain`. No decision reads it.
+//! The recent evidence behind each member's state, for `chinwag explain` and the log.
+//! No decision reads it.
 
 use crate::io::DialFailure;
 use crate::message::ProbeResult;
@@ -151,6 +152,21 @@ impl EvidenceLog {
         self.changed.remove(id);
     }
 
+    /// Whether the member's host has refused a connection since the member's last sign of life.
+    pub(crate) fn has_refusal(&self, id: &NodeId) -> bool {
+        let mut has_refusal = false;
+        for entry in self.of_member(id) {
+            match entry.evidence {
+                Evidence::DialFailed(DialFailure::Refused)
+                | Evidence::IndirectProbeResult { result: ProbeResult::Refused, .. } => has_refusal = true,
+                Evidence::Accused { .. } | Evidence::SilenceTimeout { .. } => {}
+                _ if entry.evidence.ends_round() => has_refusal = false,
+                _ => {}
+            }
+        }
+        has_refusal
+    }
+
     /// Evidence for a member, oldest first.
     pub(crate) fn of_member(&self, id: &NodeId) -> impl Iterator<Item = &LoggedEvidence> {
         self.by_member.get(id).into_iter().flatten()
@@ -201,5 +217,21 @@ mod tests {
             _ => None,
         });
         assert_eq!(asked, Some(2));
+    }
+
+    #[test]
+    fn a_refusal_counts_until_a_sign_of_life() {
+        let id = NodeId::from_bytes([1; 32]);
+        let mut log = EvidenceLog::default();
+        for (evidence, expected) in [
+            (Evidence::DialFailed(DialFailure::TimedOut), false),
+            (Evidence::DialFailed(DialFailure::Refused), true),
+            (Evidence::Accused { state: State::Down, by: id, phi: 8.0 }, true),
+            (Evidence::FrameReceived, false),
+            (Evidence::IndirectProbeResult { by: id, result: ProbeResult::Refused }, true),
+        ] {
+            log.add(Moment::ZERO, id, evidence.clone());
+            assert_eq!(log.has_refusal(&id), expected, "{evidence:?}");
+        }
     }
 }

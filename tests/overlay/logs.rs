@@ -278,3 +278,11 @@ async fn logs_follow_shows_each_line_once_through_restarts() {
     let counts = ["daemon.started", "daemon.stopped", "key=first", "key=stopped"];
     assert_eq!(counts.map(|text| followed.matches(text).count()), [3, 1, 1, 1], "{followed}");
 }
+
+#[tokio::test]
+async fn the_verdict_on_a_killed_member_names_the_refused_connection() {
+    let env = TestEnv::new();
+    let [ada, mut bob] = env.overlay_with(["ada", "bob"], &DEFAULT_LOG_FLAGS).await;
+    bob.kill_9();
+    wait_for_lines(&ada, &["member.down name=bob .*connection=refused"]).await;
+}

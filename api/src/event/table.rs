@@ -75,8 +75,11 @@ events! {
         shared by: String [Measured, Detail(1)],
         shared unverified: bool [IfSet],
         private unstable: bool [Routine, IfSet],
+        shared connection: Option<Word> [Measured],
     };
-    /// A member is declared down after being `silent`; `unverified` if silence is the only evidence.
+    /// A member is declared down after being `silent`; `unverified` if too few other members could confirm
+    /// that. With `connection=refused`, its machine has refused a connection of this daemon or of a prober,
+    /// so its process has ended, and phi rises without a wait.
     MemberDown = "member.down", Warn, Shared [RunsHook, CommonFact] {
         shared name: String [Subject],
         shared id: NodeId [Id],
@@ -87,6 +90,7 @@ events! {
         shared by: String [Measured, Detail(1)],
         shared unverified: bool [IfSet],
         shared time: Option<Word>,
+        shared connection: Option<Word>,
     };
     /// A member, or this daemon, was silent `count` times in ten minutes, for `mean` on average; it is now
     /// `down_after` this time. With `end=either`, no third member could show whether that member or this

@@ -197,7 +197,8 @@ impl Reporter {
                     let seen = self.last_seen.unix_ms(id).unwrap_or(u64::MAX);
                     self.absences.lengthen(now, id, Duration::from_millis(at.unix_ms().saturating_sub(seen)));
                 }
-                let mut line = Describer::new(&self.names, self.is_private).membership_event(membership);
+                let mut line =
+                    Describer::new(&self.names, self.is_private).membership_event(membership, node);
                 if let LogEvent::MemberStopped { id, time, .. } | LogEvent::MemberDown { id, time, .. } =
                     &mut line
                 {

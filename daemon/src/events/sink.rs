@@ -242,6 +242,7 @@ mod tests {
                 silent_ms: None,
                 by: "ada".into(),
                 unverified: false,
+                connection: None,
                 time: None,
             },
             LogEvent::MemberAlive {

@@ -183,6 +183,12 @@ impl Membership {
         self.cx.evidence().of_member(id)
     }
 
+    /// Whether a member's host has refused a connection of this node or of one of its probers, since the
+    /// member's last sign of life. That is why a verdict on an ended process takes no seconds of silence.
+    pub fn is_refusing(&self, id: &NodeId) -> bool {
+        self.cx.evidence().has_refusal(id)
+    }
+
     /// `Some` if all members on other machines have been silent for longer than it takes to detect that one
     /// is down.
     pub fn isolation(&self, now: Moment) -> Option<Isolation> {

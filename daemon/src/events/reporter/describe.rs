@@ -31,7 +31,7 @@ impl<'a> Describer<'a> {
 
     pub(super) fn describe(&self, at: WallTime, event: &Event, node: &Node) -> LogLine {
         let event = match event {
-            Event::Membership(event) => self.membership_event(event),
+            Event::Membership(event) => self.membership_event(event, node),
             Event::Gossip(event) => self.gossip_event(at, event, node),
             Event::Dht(event) => self.record_event(event),
             Event::FrameRefused { from, lane, why } => LogEvent::FrameRefused {
@@ -88,7 +88,8 @@ impl<'a> Describer<'a> {
     }
 
     /// The fields about an absence are left to [`Absences`](super::Absences).
-    pub(super) fn membership_event(&self, event: &Membership) -> LogEvent {
+    pub(super) fn membership_event(&self, event: &Membership, node: &Node) -> LogEvent {
+        let connection = |id| node.membership().is_refusing(id).then_some("refused");
         match event {
             Membership::Alive { id, generation, incarnation, .. } => LogEvent::MemberAlive {
                 name: self.name(id),
@@ -113,6 +114,7 @@ impl<'a> Describer<'a> {
                     phi: *phi,
                     by: self.name(by),
                     unverified: *unverified,
+                    connection: connection(id),
                     unstable: false,
                 }
             }
@@ -126,6 +128,7 @@ impl<'a> Describer<'a> {
                     silent_ms: None,
                     by: self.name(by),
                     unverified: *unverified,
+                    connection: connection(id),
                     time: None,
                 }
             }

@@ -327,6 +327,10 @@ fn each_member_logs_a_partition_its_sync_and_its_conflict() {
         world.assert_logs(CLEO, since, &["sync.done peer=ada,bob received=4 sent=5", conflict, converged]);
         for host in 0..3 {
             let events = world.events(host, since);
+            assert!(
+                events.iter().all(|event| !event.fields.contains_key("connection")),
+                "a cut refuses nothing"
+            );
             let away: Vec<f64> =
                 events.iter().filter_map(|event| event.fields.get("away_ms")?.as_f64()).collect();
             assert_eq!(away.len(), if host == CLEO { 2 } else { 1 }, "{events:#?}");
