@@ -133,7 +133,8 @@ pub struct Config {
     #[arg(long, value_name = "WRITES", value_parser = amount::checkpoint_every, default_value = "4096", help_heading = TUNING)]
     #[serde(deserialize_with = "amount::deserialize_checkpoint_every")]
     pub checkpoint_every: u64,
-    /// The log level (error, warn, info, debug or trace), or a filter such as chinwag=debug,libp2p_swarm=info
+    /// The log level (error, warn, info, debug or trace), or a filter such as
+    /// chinwag=debug,libp2p_swarm=info. RUST_LOG is added to the default
     #[arg(long, value_name = "FILTER", value_parser = log_filter::check, default_value = "error,chinwag=info")]
     #[serde(deserialize_with = "log_filter::deserialize")]
     pub log: String,

@@ -98,7 +98,7 @@ pub fn config(text: &str) -> Result<(), Failure> {
 
 /// Whether `text` is a valid log filter.
 pub fn log_filter(text: &str) -> bool {
-    crate::events::log::parse(text).is_ok()
+    crate::config::log_filter::parse(text).is_ok()
 }
 
 /// Decodes a write token. Returns the number of its dots, and the token encoded again.

@@ -252,9 +252,8 @@ fn every_file_and_every_limit_that_the_book_names_exists() {
             files += 1;
         }
         // All other upper-case names are environment variables.
-        for found in
-            limit.captures_iter(&text).filter(|f| !f[1].starts_with("CHINWAG_") && !f[1].starts_with("XDG_"))
-        {
+        let is_variable = |name: &str| ["CHINWAG_", "RUST_", "XDG_"].iter().any(|it| name.starts_with(it));
+        for found in limit.captures_iter(&text).filter(|found| !is_variable(&found[1])) {
             let declared = format!("pub const {}: ", &found[1]);
             assert!(limits.contains(&declared), "{}: there is no limit {}", path.display(), &found[1]);
             named += 1;

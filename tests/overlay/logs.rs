@@ -286,3 +286,27 @@ async fn the_verdict_on_a_killed_member_names_the_refused_connection() {
     bob.kill_9();
     wait_for_lines(&ada, &["member.down name=bob .*connection=refused"]).await;
 }
+
+#[tokio::test]
+async fn rust_log_extends_only_the_default_filter() {
+    let env = TestEnv::new();
+    let log = async |variable: &str, flags: &[&str]| {
+        let mut command = env.chinwag();
+        command
+            .args(["daemon", "--name", "ada", "--data"])
+            .arg(env.data_dir("ada"))
+            .args(flags)
+            .env("RUST_LOG", variable);
+        let mut ada = Daemon::spawn(&env, "ada", command, &[]);
+        ada.expect_ready().await;
+        wait_for_lines(&ada, &["daemon.started"]).await;
+        ada.terminate();
+        ada.wait_exit().await;
+        let log = ada.log();
+        ada.clear_log();
+        log
+    };
+    assert!(log("debug", &[]).await.contains("DEBUG api.call"));
+    assert!(!log("debug", &["--log", "error,chinwag=info"]).await.contains("DEBUG"));
+    assert!(log("chinwag=loud", &[]).await.contains("variable=RUST_LOG why=\"not a log filter"));
+}

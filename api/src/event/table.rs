@@ -40,6 +40,8 @@ events! {
     DaemonHealthy = "daemon.healthy", Info, Shared [Ends(DaemonUnhealthy)];
     /// Older events up to this level were dropped; warnings stay longer than writes.
     LogTruncated = "log.truncated", Info | Debug | Warn | Error, Shared { shared lost: String };
+    /// The `variable` with a filter for the log doesn't parse, so the default filter applies.
+    FilterIgnored = "filter.ignored", Warn, Redacted { private variable: Word, private why: String };
     /// A member is new, with its `role` and the admin that it was `invited_by`.
     MemberJoined = "member.joined", Info, Shared [RunsHook, CommonFact] {
         shared name: String [Subject],

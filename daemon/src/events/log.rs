@@ -9,7 +9,7 @@ mod line;
 
 pub use line::{Style, line, line_parts, shorten_list};
 
-use crate::config::{LogFormat, log_filter};
+use crate::config::{Config, LogFormat};
 use crate::events::backlog;
 use chinwag_api::event::Level;
 use chinwag_api::{Failure, Kind, NodeEvent};
@@ -64,14 +64,15 @@ static FILTER: OnceLock<reload::Handle<Targets, Registry>> = OnceLock::new();
 /// # Errors
 /// If the filter doesn't parse, or the embedding program has installed its own subscriber.
 /// The old filter stays.
-pub(crate) fn set_filter(filter: &str) -> Result<(), Failure> {
-    let filter = parse(filter)?;
+pub(crate) fn set_filter(config: &Config) -> Result<(), Failure> {
+    let filter = filter_of(config)?;
     let replaced = FILTER.get().and_then(|handle| handle.reload(filter).ok());
     replaced.ok_or_else(|| Failure::new(Kind::Refused, "the embedding program sets the log filter"))
 }
 
-pub(crate) fn parse(filter: &str) -> Result<Targets, Failure> {
-    log_filter::parse(filter).map_err(|why| Failure::new(Kind::BadRequest, why))
+fn filter_of(config: &Config) -> Result<Targets, Failure> {
+    let (filter, _) = config.log_filter().map_err(|why| Failure::new(Kind::BadRequest, why))?;
+    Ok(filter)
 }
 
 /// Sends the log to standard error, through a separate thread. `file` is the path of standard error, if that
@@ -79,8 +80,8 @@ pub(crate) fn parse(filter: &str) -> Result<Targets, Failure> {
 ///
 /// # Errors
 /// If the filter doesn't parse.
-pub(crate) fn install(filter: &str, format: LogFormat, file: Option<PathBuf>) -> Result<Guard, Failure> {
-    let filter = parse(filter)?;
+pub(crate) fn install(config: &Config, file: Option<PathBuf>) -> Result<Guard, Failure> {
+    let filter = filter_of(config)?;
     let (writer, guard) = NonBlockingBuilder::default()
         .buffered_lines_limit(BUFFERED_LINES_MAX)
         .lossy(true)
@@ -91,7 +92,7 @@ pub(crate) fn install(filter: &str, format: LogFormat, file: Option<PathBuf>) ->
         .with_writer(writer)
         // Otherwise the layer would report a write error on the stream that has just failed, and panic.
         .log_internal_errors(false)
-        .event_format(Formatter::new(format));
+        .event_format(Formatter::new(config.log_format));
     // A program that embeds a daemon may have a subscriber of its own, which then stays.
     let _ = tracing::subscriber::set_global_default(Registry::default().with(filter).with(lines));
     let _ = FILTER.set(handle);
@@ -241,6 +242,7 @@ impl Visit for FieldVisitor {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::config::log_filter::parse;
 
     #[test]
     fn rotation_bounds_the_log_and_keeps_the_newest_lines() {
@@ -265,7 +267,7 @@ mod tests {
     #[test]
     fn a_log_filter_that_does_not_parse_is_refused() {
         for filter in ["chinwag=loud", "inof", "warn,chinwag", "a=b=c", "Ⱥ<Ⱥ"] {
-            assert!(parse(filter).unwrap_err().message.contains("not a log filter"), "{filter}");
+            assert!(parse(filter).unwrap_err().contains("not a log filter"), "{filter}");
         }
         for filter in ["info", "WARN", "off", "info, chinwag=debug"] {
             assert!(parse(filter).is_ok(), "{filter}");

@@ -195,16 +195,15 @@ fn trace(event: &NodeEvent) {
     }
 }
 
-/// Whether the log may want events of this level.
+/// Whether the log wants chinwag's events of this level.
 fn is_logged(level: Level) -> bool {
-    let level = match level {
-        Level::Trace => tracing::Level::TRACE,
-        Level::Debug => tracing::Level::DEBUG,
-        Level::Info => tracing::Level::INFO,
-        Level::Warn => tracing::Level::WARN,
-        Level::Error => tracing::Level::ERROR,
-    };
-    level <= tracing::level_filters::LevelFilter::current()
+    match level {
+        Level::Trace => tracing::enabled!(target: "chinwag", tracing::Level::TRACE),
+        Level::Debug => tracing::enabled!(target: "chinwag", tracing::Level::DEBUG),
+        Level::Info => tracing::enabled!(target: "chinwag", tracing::Level::INFO),
+        Level::Warn => tracing::enabled!(target: "chinwag", tracing::Level::WARN),
+        Level::Error => tracing::enabled!(target: "chinwag", tracing::Level::ERROR),
+    }
 }
 
 #[cfg(test)]

@@ -40,10 +40,9 @@ pub(crate) async fn reload(state: &State) -> Result<Settings, Failure> {
         }
     };
     problems.clear(ProblemKind::Config);
-    if next.log != active.log {
-        log::set_filter(&next.log)?;
-        active.log.clone_from(&next.log);
-    }
+    // An equal setting may have another source now, which decides whether `RUST_LOG` applies.
+    log::set_filter(&next)?;
+    active.log.clone_from(&next.log);
     if next.tags != active.tags {
         state.set_tags(next.tags.clone()).await?;
         active.tags.clone_from(&next.tags);

@@ -22,7 +22,8 @@ pub(super) async fn serve(
     config: Config,
     log_file: Option<PathBuf>,
 ) -> Result<StopMode, Failure> {
-    let _log = log::install(&config.log, config.log_format, log_file)?;
+    let _log = log::install(&config, log_file)?;
+    let ignored_filter = config.log_filter().ok().and_then(|(_, why)| why);
     // The handlers are installed before the start, or a signal during it would kill the process.
     let mut stop = stop_requests(args.stop_on_stdin_close)?;
     let mut hangup = listen_for_signals(&[ProcessSignal::Hangup])?;
@@ -36,6 +37,9 @@ pub(super) async fn serve(
         () = hangup.recv(), if is_on_terminal => return Ok(StopMode::Stop),
     };
     log_started(&daemon).await;
+    if let Some(why) = ignored_filter {
+        daemon.event_sink().emit(LogEvent::FilterIgnored { variable: "RUST_LOG", why });
+    }
     let handle_hangups = async {
         loop {
             hangup.recv().await;
