@@ -310,3 +310,19 @@ async fn rust_log_extends_only_the_default_filter() {
     assert!(!log("debug", &["--log", "error,chinwag=info"]).await.contains("DEBUG"));
     assert!(log("chinwag=loud", &[]).await.contains("variable=RUST_LOG why=\"not a log filter"));
 }
+
+#[tokio::test]
+async fn the_trace_has_pings_acks_and_indirect_probes() {
+    let env = TestEnv::new();
+    let flags = ["--listen", "127.0.0.1:0", "--log-format", "text", "--log", "trace"];
+    let [ada, _bob, cleo] = env.overlay_with(["ada", "bob", "cleo"], &flags).await;
+    cleo.pause();
+    let lines = [
+        "swim.ping from=ada to=bob",
+        "swim.ack from=bob to=ada",
+        "swim.ping_req .* subject=cleo",
+        "swim.probed .* subject=cleo result=silent",
+    ];
+    wait_for_lines(&ada, &lines).await;
+    assert!(!ada.log().contains("TRACE libp2p"));
+}

@@ -178,6 +178,27 @@ events! {
     SelfConflict = "self.conflict", Error, Redacted { private generation: Generation };
     /// A peer has another view of the members; they compare.
     ViewDiverged = "view.diverged", Debug, Private { private peer: String, private digest: Digest [State] };
+    /// This daemon has sent or received a ping of SWIM.
+    SwimPing = "swim.ping", Trace, Private {
+        private from: String,
+        private to: String,
+        private sequence: u64,
+    };
+    /// The answer to the ping with this `sequence`.
+    SwimAck = "swim.ack", Trace, Private { private from: String, private to: String, private sequence: u64 };
+    /// An indirect probe: one member asks another to ping the `subject`, which has not answered.
+    SwimPingReq = "swim.ping_req", Trace, Private {
+        private from: String,
+        private to: String,
+        private subject: String,
+    };
+    /// The `result` of an indirect probe: `alive`, `silent` or `refused`.
+    SwimProbed = "swim.probed", Trace, Private {
+        private from: String,
+        private to: String,
+        private subject: String,
+        private result: Word,
+    };
     /// A client of this daemon has written.
     WriteLocal = "write.local", Info, Shared [LoggedByAuthor] {
         shared key: String [Subject, Keys],

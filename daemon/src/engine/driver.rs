@@ -457,7 +457,11 @@ impl Driver {
 
     /// Passes an input to the node and drains its outputs, as [`Core`] requires.
     fn handle(&mut self, now: Moment, input: impl Into<Input>) {
-        self.node.handle(now, input.into());
+        let input = input.into();
+        if let Input::Frame { from, lane, bytes } = &input {
+            self.reporter.on_frame(*from, self.node.membership().me(), *lane, bytes);
+        }
+        self.node.handle(now, input);
         self.drain_outputs();
     }
 
@@ -473,7 +477,10 @@ impl Driver {
     /// Carries out an output. Returns the input that reports its result, if that is known at once.
     fn perform(&mut self, output: Output) -> Option<Input> {
         match output {
-            Output::Send { to, lane, slot, bytes } => return self.connections.send(to, lane, slot, bytes),
+            Output::Send { to, lane, slot, bytes } => {
+                self.reporter.on_frame(self.node.membership().me(), to, lane, &bytes);
+                return self.connections.send(to, lane, slot, bytes);
+            }
             Output::Dial { peer, addresses } => {
                 return self.connections.dial(peer, addresses, self.node.membership());
             }

@@ -6,6 +6,7 @@ mod describe;
 mod effect;
 mod hidden;
 mod latest;
+mod probes;
 mod records;
 mod routes;
 mod throttle;
@@ -23,10 +24,11 @@ use changes::ChangeFeed;
 use chinwag_api::Writes;
 use chinwag_api::event::{EventKind, Level};
 use chinwag_base::limits::LOG_LINES_PER_SECOND_MAX;
-use chinwag_base::{Digest, Moment, Name, NodeId, ReservedPrefix, WallTime};
+use chinwag_base::{Digest, Lane, Moment, Name, NodeId, ReservedPrefix, WallTime};
 use chinwag_gossip::{Event as Gossip, Gossip as Replication};
 use chinwag_membership::Event as Membership;
 use chinwag_node::{Event, Node};
+use chinwag_os::clock;
 use describe::Describer;
 use latest::LatestWrites;
 use records::RecordLog;
@@ -217,6 +219,17 @@ impl Reporter {
         }
         if let Event::Gossip(Gossip::Converged { .. } | Gossip::Partial { .. }) = event {
             self.absences.on_members_known(node.membership());
+        }
+    }
+
+    /// Traces a frame that this node sends or receives. It isn't counted, because the count would depend on
+    /// the readers.
+    pub(crate) fn on_frame(&self, from: NodeId, to: NodeId, lane: Lane, bytes: &[u8]) {
+        if lane == Lane::Probe
+            && self.events.is_enabled(Level::Trace)
+            && let Some(line) = probes::line(from, to, bytes, &self.names)
+        {
+            self.events.publish(clock::wall(), line.into());
         }
     }
 
