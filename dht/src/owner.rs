@@ -199,6 +199,9 @@ impl Owner {
         let delta = entry.cell().cloned();
         // A cell counts twice, because the waiting put and the store each keep a copy of its change.
         let bytes = 2 * delta.as_ref().map_or(0, Cell::weight) + blob.as_ref().map_or(0, |blob| blob.len());
+        // Only chunks and handoffs queue for the link. Nothing waits behind a client's cell or pin, so a
+        // `Staged` for it would be wasted.
+        let is_transfer = blob.is_some() || source.is_forwarded();
         // A leaving node accepts only blob repairs, which restore a copy that it must still hand off.
         let result = if members.is_leaving() && !matches!(source, PutSource::BlobRepair) {
             Err(Refusal::Leaving)
@@ -212,8 +215,6 @@ impl Owner {
             self.make_room_for(cx, &entry);
             match self.store.stage_entry(entry, blob, source.is_forwarded(), cx.wall()) {
                 Ok(Some(_)) => {
-                    // The put of a single cell has no successor that would wait for this message.
-                    let is_transfer = delta.is_none() || source.is_forwarded();
                     self.commits.add_waiter(&self.store, id, source, delta, bytes);
                     if let PutSource::Peer { from, rpc, .. } = source
                         && is_transfer

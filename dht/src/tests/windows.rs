@@ -85,6 +85,22 @@ fn a_silent_owner_delays_no_put_and_its_chunks_leave_the_outbox() {
 }
 
 #[test]
+fn a_chunk_that_the_owner_has_costs_only_a_pin_and_its_reply() {
+    let mut world = slow_disks(2);
+    put_all(&mut world, 20, 100, 1);
+    world.run(ms(1_000));
+    world.sent.clear();
+    let pin = Dot::new(replica(1), 2);
+    for number in 0..20 {
+        let bytes = chunk(number, 100);
+        world.submit(1, RecordOp::PutChunk { bytes, pin, may_be_stored: true, quorum: None });
+    }
+    world.run(ms(130));
+    assert_eq!((world.sent["pin"], world.sent["put reply"]), (20, 20));
+    assert_eq!(world.sent.get("staged"), None);
+}
+
+#[test]
 fn a_staged_chunk_is_not_a_stored_one() {
     let mut world = slow_disks(2);
     world.disk(2).full = true;
