@@ -85,9 +85,14 @@ fn an_idle_anti_entropy_round_costs_thirty_bytes() {
     }
     world.run(3_000 * MS);
     world.traffic = Traffic::default();
+    // The rounds slow down ten seconds after the last write. From then on, each of the three nodes begins
+    // one every four to six seconds.
     world.run(10_000 * MS);
+    let earlier_rounds = world.traffic.by_name["compare"];
+    world.run(60_000 * MS);
     let traffic = &world.traffic;
-    assert!(traffic.by_name["compare"] >= 20, "{traffic:?}");
+    let idle_rounds = traffic.by_name["compare"] - earlier_rounds;
+    assert!((30..=45).contains(&idle_rounds), "{traffic:?}");
     assert_eq!(traffic.by_name["compare"], traffic.by_name["same"]);
     assert_eq!(traffic.by_name.len(), 2, "nothing else is said: {traffic:?}");
     // The node's frame header adds two bytes to each of the two messages.
