@@ -163,7 +163,7 @@ pub enum Message {
         /// Number of symbols already received.
         have: u32,
         /// The first symbol received, which sums all cells. If the receiver's first symbol differs, its cells
-        /// have changed, and it sends a new context with all symbols.
+        /// have changed, and it sends a new context with all symbols and a quarter more.
         #[serde(with = "packed::symbols::one")]
         first: Symbol,
         /// Total number of symbols wanted.

@@ -309,8 +309,8 @@ impl Transfer {
                     // A peer that returned fewer symbols than requested has no more.
                     let len = enough.min(differing::symbols_max(replica.cells(), cells));
                     match symbols.first().copied() {
-                        Some(first) if symbols.len() == requested && len > requested => {
-                            let have = requested as u32;
+                        Some(first) if symbols.len() >= requested && len > symbols.len() => {
+                            let have = symbols.len() as u32;
                             let symbols_len = len as u32;
                             let method = TransferMethod::BySketch { symbols, requested: len };
                             self.send_request(cx, peer, method, |number| Message::MoreSymbols {

@@ -185,9 +185,8 @@ fn a_sketch_is_extended_while_its_sender_keeps_writing() {
     let bytes = world.traffic.bytes[&Lane::Bulk] - before.2;
     settle(&mut world);
     assert_eq!(count_finished_transfers(&world) - before.0, 1, "one session for all of it");
-    // All 3,000 cells would take 90 kB. This is less even if each extension finds other cells, and starts
-    // anew.
-    assert!(bytes < 70_000, "{bytes}");
+    // All 3,000 cells would take 90 kB.
+    assert!(bytes < 60_000, "{bytes}");
 }
 
 /// The sender crashes during a state transfer, and another peer continues the same session.

@@ -46,7 +46,7 @@ impl CellServer {
             Message::MoreSymbols { number, have, first, symbols } => {
                 match more_symbols(replica, have, first, symbols) {
                     Some(symbols) => return Ok(Message::Symbols { number, symbols }),
-                    None => (number, prepare_context(replica, symbols)),
+                    None => (number, prepare_context(replica, with_margin(replica, symbols))),
                 }
             }
             Message::NextSlice { number, after } => {
@@ -103,6 +103,15 @@ fn more_symbols(replica: &Replica, have: u32, first: Symbol, symbols: u32) -> Op
     let mut more_symbols = first_symbols(replica, symbols);
     let is_unchanged = more_symbols.first() == Some(&first) && have <= symbols;
     is_unchanged.then(|| more_symbols.split_off(have as usize))
+}
+
+/// The length of a sketch that starts anew because the cells have changed: a quarter more than `requested`.
+///
+/// The peer only estimates how many symbols it needs. While writes go on, a low estimate would cost the whole
+/// sketch once more, so a margin is cheaper.
+fn with_margin(replica: &Replica, requested: u32) -> u32 {
+    let spare = (replica.sketch().symbols().len() as u32).saturating_sub(requested);
+    requested + spare.min(requested / 4)
 }
 
 /// Builds the answer with the next cells in key order after the cursor `after`.
