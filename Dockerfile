@@ -1,6 +1,6 @@
 # A daemon in a container. Builds from a checkout alone: docker build -t chinwag .
 #
-#   docker run -d --network host -v chinwag:/var/lib/chinwag daemon --name ada chinwag --name ada
+#   docker run -d --network host -v chinwag:/var/lib/chinwag --name ada chinwag daemon --name ada
 #   docker exec ada chinwag init home
 #
 # The arguments are those of `chinwag`, so `docker run --rm -it chinwag lab` works too.
