@@ -48,7 +48,7 @@ function summary(observer, member, samples) {
     return `${observer} measures no φ, because other members ping ${member.name}.`;
   }
   const peak = measured.reduce((highest, sample) => (sample.phi >= highest.phi ? sample : highest));
-  if (peak.phi < 0.05) return "φ has stayed at 0. It rises while pings go unanswered.";
+  if (peak.phi < 0.05) return `φ was 0 whenever ${observer} measured it. It rises while pings go unanswered.`;
   return `The highest φ that ${observer} measured was ${peak.phi.toFixed(1)}, ${Math.round(peak.age_ms / 1000)} s ago.`;
 }
 
