@@ -8,6 +8,8 @@ use std::path::{Path, PathBuf};
 
 /// The permission bits of users that are neither the owner nor in the group.
 const OTHERS: u32 = 0o007;
+/// Only these files cause a change, because `--data` may name a directory with another program's keys.
+const KEYS: [&str; 4] = ["identity.key", "root.key", "http.key", "gateway.key"];
 
 /// If a group has access to a key in `dir`, removes that access from `dir` and its entries, as far as this
 /// user owns them. Returns whether a key has become private.
@@ -18,7 +20,7 @@ pub fn restrict_to_owner(dir: &Path) -> bool {
     let Ok(entries) = dir.read_dir() else { return false };
     let shared = entries.flatten().map(|entry| entry.path()).filter(|path| is_shared_with_group_only(path));
     let (keys, others): (Vec<PathBuf>, Vec<PathBuf>) =
-        shared.partition(|path| path.extension().is_some_and(|extension| extension == "key"));
+        shared.partition(|path| KEYS.iter().any(|name| path.ends_with(name)));
     if keys.is_empty() {
         return false;
     }
@@ -65,6 +67,14 @@ mod tests {
         let log = create(dir.path(), "chinwag.log", 0o640);
         assert!(!restrict_to_owner(dir.path()));
         assert_eq!([mode(&key), mode(&log)], [0o644, 0o640]);
+    }
+
+    #[test]
+    fn another_programs_key_changes_nothing() {
+        let dir = tempfile::tempdir().unwrap();
+        let key = create(dir.path(), "tls.key", 0o640);
+        assert!(!restrict_to_owner(dir.path()));
+        assert_eq!(mode(&key), 0o640);
     }
 
     #[test]
