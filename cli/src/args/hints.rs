@@ -9,23 +9,32 @@ type Guesses = [(&'static [&'static str], &'static str)];
 
 const COMMANDS: &Guesses = &[
     (&["run", "serve"], "chinwag up"),
-    (&["shutdown", "quit", "kill"], "chinwag down"),
+    (&["shutdown", "quit", "kill", "disconnect", "logout"], "chinwag down"),
     (&["install"], "chinwag autostart on"),
     (&["settings", "configure"], "chinwag config show"),
     (&["root"], "chinwag config root-code"),
     (&["create", "new"], "chinwag init NAME"),
     (&["token"], "chinwag invite"),
     (&["connect", "pair", "link", "login"], "chinwag join TOKEN"),
-    (&["disconnect", "logout"], "chinwag leave"),
+    (
+        &["rename", "name", "hostname"],
+        "chinwag config set name NAME && chinwag restart    renames this member",
+    ),
+    (&["replace", "reinstall"], "chinwag invite    on a member; it prints the command for the new machine"),
     (&["promote", "admin"], "chinwag grant MEMBER --role admin"),
-    (&["kick", "ban", "revoke", "block", "stolen"], "chinwag evict MEMBER"),
+    (&["kick", "ban", "revoke", "block", "stolen"], "chinwag evict MEMBER --dry-run"),
     (&["ps", "info", "whoami", "show", "health"], "chinwag status"),
     (&["nodes", "member", "roles", "grants"], "chinwag members"),
-    (&["ssh", "address", "addr", "resolve"], "chinwag ip MEMBER    prints the address to give to ssh"),
+    (&["ssh", "address", "addr"], "chinwag ip MEMBER    prints the address to give to ssh"),
     (&["log", "events", "journal", "monitor"], "chinwag logs -f"),
     (&["ui", "dashboard"], "chinwag web    or: chinwag top"),
     (&["audit", "past"], "chinwag history KEY    or: chinwag logs --all"),
     (&["conflicts", "conflict", "siblings"], "chinwag keys --conflicts"),
+    (
+        &["resolve", "merge"],
+        "chinwag get KEY --siblings    shows a conflict, and chinwag set KEY VALUE ends it\n   \
+         or: chinwag ip MEMBER    prints a member's address",
+    ),
     (&["diff", "why"], "chinwag explain MEMBER"),
     (&["check", "verify", "fsck"], "chinwag doctor    or: chinwag doctor --store"),
     (&["ping", "reach", "netcheck", "test"], "chinwag doctor --reach"),
@@ -34,7 +43,7 @@ const COMMANDS: &Guesses = &[
     (&["enable"], "chinwag set KEY on --flag"),
     (&["disable"], "chinwag set KEY off --flag"),
     (&["delete", "unset", "erase", "drop"], "chinwag del KEY    or: chinwag srem KEY ELEMENT"),
-    (&["remove"], "chinwag del KEY    or: chinwag srem KEY ELEMENT    or: chinwag evict MEMBER"),
+    (&["remove"], "chinwag del KEY    or: chinwag srem KEY ELEMENT    or: chinwag evict MEMBER --dry-run"),
     (&["sync"], "chinwag wait"),
     (&["inc", "increment", "count", "counter"], "chinwag incr KEY"),
     (&["decr", "dec", "decrement"], "chinwag incr KEY -1"),
@@ -96,6 +105,10 @@ const GUESSES: [(&str, &Guesses); 6] = [
     ("data", DATA_COMMANDS),
 ];
 
+/// The commands and aliases that remove data or a member. A similar spelling is no reason to suggest one:
+/// `lease` is one letter away from `leave`.
+const DESTRUCTIVE: [&str; 8] = ["leave", "evict", "del", "rm", "srem", "unset", "restore", "accept-loss"];
+
 const SET_USAGE: &str = "chinwag set KEY VALUE    or: chinwag set KEY - < FILE    or: chinwag file put PATH";
 
 /// The commands that take a name and one value, each with its usage,
@@ -116,8 +129,12 @@ pub(crate) fn with_hint(mut error: clap::Error, invocation: &Invocation) -> clap
         let hint = invocation.localize_hint(hint);
         return clap::Error::raw(error.kind(), format!("{message}\n  try: {hint}\n"));
     }
-    if let Some(nearest) = nearest_suggested_commands(&error) {
-        error.insert(ContextKind::SuggestedSubcommand, ContextValue::Strings(nearest));
+    if let Some(mut nearest) = nearest_suggested_commands(&error) {
+        nearest.retain(|name| !DESTRUCTIVE.contains(&name.as_str()));
+        error.remove(ContextKind::SuggestedSubcommand);
+        if !nearest.is_empty() {
+            error.insert(ContextKind::SuggestedSubcommand, ContextValue::Strings(nearest));
+        }
     }
     error
 }
@@ -210,6 +227,14 @@ mod tests {
     }
 
     #[test]
+    fn a_similar_spelling_never_leads_to_a_destructive_command() {
+        for typed in ["lease", "evcit", "dell", "sram", "file rmm", "dht dell", "data accept"] {
+            let error = error_text(&format!("chinwag {typed}"));
+            assert!(error.contains("unrecognized subcommand") && !error.contains("similar"), "{error}");
+        }
+    }
+
+    #[test]
     fn other_usage_errors_have_a_hint_or_the_nearest_name() {
         for (line, hint) in [
             ("chinwag srem greeting", "or: chinwag del KEY"),
@@ -220,9 +245,12 @@ mod tests {
             ("chinwag config set mdns=off", "try: chinwag config set SETTING VALUE"),
             ("chinwag set k v --flga", "'--flag'"),
             ("chinwag autostart upload", "unrecognized subcommand"),
-            ("chinwag remove ada", "or: chinwag evict MEMBER"),
+            ("chinwag remove ada", "or: chinwag evict MEMBER --dry-run"),
             ("chinwag invite --role reader", "[possible values: member, admin]"),
             ("chinwag grant bob --role reader", "[possible values: member, admin]"),
+            ("chinwag rename ada", "try: chinwag config set name NAME"),
+            ("chinwag resolve lunch", "try: chinwag get KEY --siblings"),
+            ("chinwag logout", "try: chinwag down"),
             ("chinwag stauts", "'status'"),
             ("chinwag data exprot", "'export'"),
         ] {
