@@ -60,7 +60,7 @@ pub enum Kind {
     NoSuchService,
     /// The write is durable on this daemon, but too few members confirmed it in time.
     WaitNotMet,
-    /// The condition of a conditional write is false; `because` has the current value.
+    /// The condition of a conditional write is false; `because` has the key's type and version, but no value.
     ConditionFailed,
     /// A diagnostic check has found a problem.
     CheckFailed,

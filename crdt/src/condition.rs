@@ -26,19 +26,14 @@ pub enum Condition {
     Version(Digest),
 }
 
-/// A summary of what a key contains, reported when a write's condition isn't met.
+/// A summary of what a key contains, reported when a write's condition isn't met. It has no value, because
+/// errors end up in journals and mails.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ActualContent {
     Nothing,
-    /// A register, with the value that readers see.
-    Register {
-        /// The value that readers see.
-        value: Value,
-        /// Number of concurrent values, including `value`.
-        values: usize,
-    },
-    /// A counter, and its total.
-    Counter(i128),
+    /// A register, with its number of concurrent values.
+    Register(usize),
+    Counter,
     /// A set, with its number of elements.
     Set(usize),
     /// A flag that is on.
@@ -78,10 +73,8 @@ impl ActualContent {
             (None, _) => ActualContent::Nothing,
             (Some(Kind::Set), None) => ActualContent::Set(cell.set().map_or(0, |set| set.len())),
             (Some(_), None) => match cell.read() {
-                Some(KeyContent::Register { value, siblings }) => {
-                    ActualContent::Register { value, values: siblings.len() }
-                }
-                Some(KeyContent::Counter(total)) => ActualContent::Counter(total),
+                Some(KeyContent::Register { siblings, .. }) => ActualContent::Register(siblings.len()),
+                Some(KeyContent::Counter(_)) => ActualContent::Counter,
                 Some(KeyContent::Flag) => ActualContent::Flag,
                 _ => ActualContent::Nothing,
             },
@@ -94,11 +87,9 @@ impl fmt::Display for ActualContent {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             ActualContent::Nothing => f.write_str("nothing is there"),
-            ActualContent::Register { value, values: 1 } => write!(f, "it is {value:?}"),
-            ActualContent::Register { value, values } => {
-                write!(f, "it has {values} concurrent values, {value:?} before the others")
-            }
-            ActualContent::Counter(total) => write!(f, "it is a counter at {total}"),
+            ActualContent::Register(1) => f.write_str("it is a register with one value"),
+            ActualContent::Register(values) => write!(f, "it has {values} values in conflict"),
+            ActualContent::Counter => f.write_str("it is a counter"),
             ActualContent::Set(1) => f.write_str("it is a set of one element"),
             ActualContent::Set(len) => write!(f, "it is a set of {len} elements"),
             ActualContent::Flag => f.write_str("it is a flag that is on"),
@@ -133,7 +124,7 @@ mod tests {
     #[test]
     fn conditions_compare_absence_value_and_version() {
         let mut world = World::new(1);
-        let register = |v: &str, values| Some(ActualContent::Register { value: value(v), values });
+        let register = |values| Some(ActualContent::Register(values));
         assert_eq!(
             content_if_unmet(&mut world, 0, Condition::Value(value("new"))),
             Some(ActualContent::Nothing)
@@ -143,8 +134,8 @@ mod tests {
             Some(ActualContent::Nothing)
         );
         assert_eq!(content_if_unmet(&mut world, 0, Condition::Absent), None);
-        assert_eq!(content_if_unmet(&mut world, 0, Condition::Absent), register("new", 1));
-        assert_eq!(content_if_unmet(&mut world, 0, Condition::Value(value("old"))), register("new", 1));
+        assert_eq!(content_if_unmet(&mut world, 0, Condition::Absent), register(1));
+        assert_eq!(content_if_unmet(&mut world, 0, Condition::Value(value("old"))), register(1));
 
         let version = world.replicas[0].version(&key("k")).unwrap();
         assert_eq!(
@@ -154,7 +145,7 @@ mod tests {
         );
         let later = world.replicas[0].version(&key("k")).unwrap();
         assert_ne!(version, later, "it was written, if only with the same value");
-        assert_eq!(content_if_unmet(&mut world, 0, Condition::Version(version)), register("new", 1));
+        assert_eq!(content_if_unmet(&mut world, 0, Condition::Version(version)), register(1));
         assert_eq!(content_if_unmet(&mut world, 0, Condition::Version(later)), None);
     }
 
@@ -168,7 +159,7 @@ mod tests {
             panic!()
         };
         assert_eq!(siblings.len(), 2);
-        let two = Some(ActualContent::Register { value: shown.clone(), values: 2 });
+        let two = Some(ActualContent::Register(2));
         assert_eq!(content_if_unmet(&mut world, 0, Condition::Value(shown)), two);
         let version = world.replicas[0].version(&key("k")).unwrap();
         assert_eq!(world.replicas[1].version(&key("k")), Some(version), "equal content has equal versions");
@@ -192,7 +183,7 @@ mod tests {
         versions.sort_unstable();
         versions.dedup();
         assert_eq!(versions.len(), count);
-        assert_eq!(content_if_unmet(&mut world, 0, Condition::Absent), Some(ActualContent::Counter(0)));
+        assert_eq!(content_if_unmet(&mut world, 0, Condition::Absent), Some(ActualContent::Counter));
         let of_set = world.write(0, with_condition(Condition::Value(value("a")), add("s", "c"))).unwrap_err();
         assert!(matches!(of_set, OpError::Unmet { found: ActualContent::Set(2), .. }), "{of_set}");
         // A satisfied condition doesn't make an invalid operation valid.

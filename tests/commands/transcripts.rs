@@ -75,7 +75,7 @@ async fn text_output_matches_its_transcript() {
         ! undo: chinwag data import [..]
         $ chinwag get greeting
         ! error: no such key: greeting
-        !   alpha deleted the value [..]
+        !   alpha deleted its value [..]
         !   try: chinwag history greeting
         ? 1
 

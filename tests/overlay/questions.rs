@@ -40,7 +40,7 @@ async fn history_keys_and_get_name_the_writers_after_a_restart() {
         ? 2
         $ chinwag -n ada get cfg/font
         ! error: no such key: cfg/font
-        !   bob deleted the value "mono" [..]
+        !   bob deleted its value [..]
         !   try: chinwag -n ada history cfg/font
         ? 1
         $ chinwag -n ada keys -l cfg/
@@ -51,6 +51,10 @@ async fn history_keys_and_get_name_the_writers_after_a_restart() {
     let listed = env.run("-n ada keys -l --json").await.exits(0).json();
     assert_eq!(listed["cells"][0]["siblings"][0]["origin"], "ada");
     assert_eq!(env.run("-n ada history --json").await.exits(0).json()["without_history"], 1);
+    for command in ["get cfg/font", "get cfg/font --json", "set a* x --if absent", "set a* x --if value=y"] {
+        let error = env.run(&format!("-n ada {command}")).await.err;
+        assert!(error.contains("error") && !error.contains("mono") && !error.contains("star"), "{error}");
+    }
     env.run("-n ada history --member zoe").await.exits(1);
     env.run("-n ada history --clear").await.exits(2);
 }

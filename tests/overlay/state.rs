@@ -82,13 +82,13 @@ async fn conditional_write_applies_only_if_its_condition_holds() {
         lock = "ada" · on 1 of 1 member after [..]
         $ chinwag set lock bob --if absent
         ! error: the condition on lock is not met
-        !   it is "ada"
+        !   it is a register with one value
         !   its version is [..]
         !   try: chinwag get lock --siblings
         ? 6
         $ chinwag data batch both
         ! error: line 2: the condition on lock is not met
-        !   it is "ada"
+        !   it is a register with one value
         !   its version is [..]
         !   nothing was written
         !   try: chinwag get lock --siblings
@@ -97,7 +97,7 @@ async fn conditional_write_applies_only_if_its_condition_holds() {
         7
         $ chinwag set n x --if absent
         ! error: the condition on n is not met
-        !   it is a counter at 7
+        !   it is a counter
         !   its version is [..]
         !   try: chinwag get n --siblings
         ? 6
@@ -112,7 +112,7 @@ async fn conditional_write_applies_only_if_its_condition_holds() {
         !   nothing is there
         ? 6
         $ chinwag --json set lock bob --if absent
-        ! {"schema":"chinwag.error/1","kind":"condition_failed","message":"the condition on lock is not met","because":["it is \"ada\"","its version is [..]"],"try":["chinwag get lock --siblings"],"exit":6}
+        ! {"schema":"chinwag.error/1","kind":"condition_failed","message":"the condition on lock is not met","because":["it is a register with one value","its version is [..]"],"try":["chinwag get lock --siblings"],"exit":6}
         ? 6
         $ chinwag set lock bob --if value=ada
         lock = "bob" · on 1 of 1 member after [..]
@@ -132,7 +132,10 @@ async fn conditional_write_applies_only_if_its_condition_holds() {
     let lock = version("lock").await;
     let set = version("s").await;
     env.cli(["set", "lock", "eve", "--if", &lock]).await.exits(0);
-    env.cli(["set", "lock", "ada", "--if", &lock]).await.exits(6).assert_stderr("it is \"eve\"");
+    env.cli(["set", "lock", "ada", "--if", &lock])
+        .await
+        .exits(6)
+        .assert_stderr("it is a register with one value");
     alpha.write(vec![add("s", &["b"])]).await.unwrap();
     env.cli(["del", "s", "--if", &set]).await.exits(6).assert_stderr("a set of 2 elements");
     env.cli(["del", "s", "--if", &version("s").await]).await.exits(0);
@@ -301,7 +304,7 @@ async fn importing_a_field_keeps_the_other_fields() {
         1 key imported · on 1 of 1 member after [..]
         $ chinwag data import value
         ! error: line 1: m[a] already exists
-        !   it is "1"
+        !   it is a register with one value
         !   try: chinwag data import value --existing skip
         !    or: chinwag data import value --existing overwrite
         ? 6
@@ -417,14 +420,14 @@ async fn invalid_import_line_is_reported_and_aborts_its_batch() {
         0 keys imported
         $ chinwag data import twice
         ! error: line 3: a already exists
-        !   it is "1"
+        !   it is a register with one value
         !   1 key before this line was written
         !   try: chinwag data import twice --existing skip
         !    or: chinwag data import twice --existing overwrite
         ? 6
         $ chinwag data import set
         ! error: line 1: a already exists
-        !   it is "1"
+        !   it is a register with one value
         !   try: chinwag data import set --existing skip    or: chinwag data import set --existing overwrite
         ? 6
         $ chinwag data import set --existing overwrite

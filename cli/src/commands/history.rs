@@ -161,11 +161,10 @@ pub(super) async fn with_deletion(client: &Client, key: &str, field: &[String], 
     let changes = client.key_changes(&query).await.unwrap_or_default().changes;
     let deletion =
         changes.iter().rfind(|it| it.key == key && it.field.starts_with(field) && it.was.is_some());
-    let Some(KeyChange { write, field, was: Some(was), .. }) = deletion else { return failure };
+    let Some(KeyChange { write, field, .. }) = deletion else { return failure };
     let writer = printable(write.origin.as_deref().unwrap_or("another member"));
-    // The key may have returned since as a type without a history, so this names the value.
-    let of_field = if field.is_empty() { String::new() } else { format!(" of {}", key_path(key, field)) };
-    let value = format!("the value {}{of_field}", quoted_value(was));
+    // The value itself is left out, because errors end up in journals and mails.
+    let value = if field.is_empty() { "its value".to_owned() } else { key_path(key, field) };
     let reason = if write.transferred {
         format!("a state transfer removed {value} {}", day_and_time(write.at_unix_ms))
     } else {

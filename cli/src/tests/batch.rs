@@ -80,10 +80,11 @@ async fn a_failed_batch_names_the_failing_line() {
 async fn write_conditions_are_sent_and_a_failed_condition_exits_with_6() {
     let env = TestEnv::with_daemon(|_| {
         let failure = Failure::new(Kind::ConditionFailed, "the condition on lock is not met");
-        FakeResponse::error(&failure.because("it is \"bob\"").hint("chinwag get lock --siblings"))
+        FakeResponse::error(
+            &failure.because("it is a register with one value").hint("chinwag get lock --siblings"),
+        )
     });
-    let expected =
-        "error: the condition on lock is not met\n  it is \"bob\"\n  try: chinwag get lock --siblings\n";
+    let expected = "error: the condition on lock is not met\n  it is a register with one value\n  try: chinwag get lock --siblings\n";
     assert_eq!(env.chinwag(&["set", "lock", "ada", "--if", "absent"]).await, output(6, "", expected));
     assert_eq!(
         env.chinwag(&["del", "lock", "--no-undo", "--if", "value=ada"]).await,

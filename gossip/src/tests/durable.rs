@@ -135,7 +135,7 @@ fn two_conditional_writes_in_one_commit_exclude_each_other() {
         let OpError::Unmet { found: is, version, .. } = error else { panic!("{error:?}") };
         assert_eq!((index, &is, version.is_some()), (at, &found, found != ActualContent::Nothing));
     };
-    unmet(bob, ActualContent::Register { value: Value::new(*b"ada").unwrap(), values: 1 }, 1);
+    unmet(bob, ActualContent::Register(1), 1);
     unmet(again, ActualContent::Nothing, 0);
     assert_eq!((world.read(0, "n"), world.read(0, "lock")), (None, None), "all or nothing");
 }

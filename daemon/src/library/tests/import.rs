@@ -96,7 +96,7 @@ async fn an_existing_key_fails_its_whole_batch_or_is_kept_or_overwritten() {
         (error.kind, error.message.as_str()),
         (ErrorKind::ConditionFailed, "line 2: b already exists")
     );
-    assert_eq!(error.because, ["it is \"in the way\"", "lines 1 to 4 were not written"]);
+    assert_eq!(error.because, ["it is a register with one value", "lines 1 to 4 were not written"]);
     let dry_run = ImportOptions { dry_run: true, ..ImportOptions::default() };
     let foreseen = ada.import(export::encode(&four_lines()).as_bytes(), dry_run).await.unwrap_err();
     assert_eq!(foreseen.message, error.message);

@@ -1,8 +1,8 @@
 //! Converts the gossip protocol's write errors to the API's.
 
 use crate::events::names::{key_as_arguments, key_as_pattern_arguments};
-use chinwag_api::{Bytes, Failure, Kind};
-use chinwag_crdt::{ActualContent, OpError};
+use chinwag_api::{Failure, Kind};
+use chinwag_crdt::OpError;
 use chinwag_gossip::WriteError;
 use chinwag_store::disk;
 
@@ -27,7 +27,7 @@ pub(super) fn write_failure(error: WriteError) -> Failure {
     match (kind, error) {
         (_, WriteError::Storage(why)) => failure.hint(disk::hint(why.kind())),
         (Kind::ConditionFailed, WriteError::Op(OpError::Unmet { key, found, version })) => {
-            let failure = failure.because(describe_found(&found));
+            let failure = failure.because(found.to_string());
             match version {
                 Some(version) => failure
                     .because(format!("its version is {version}"))
@@ -86,20 +86,5 @@ fn creating_command(kind: chinwag_crdt::Kind) -> &'static str {
         Kind::Set => "`chinwag sadd`",
         Kind::Flag => "`chinwag set --flag`",
         Kind::Map => "`--field`",
-    }
-}
-
-/// Describes the value that failed a condition. A long value is truncated.
-fn describe_found(found: &ActualContent) -> String {
-    const CHARS_MAX: usize = 200;
-    let ActualContent::Register { value, values } = found else { return found.to_string() };
-    let text = Bytes::from(value).to_string();
-    let text = match text.char_indices().nth(CHARS_MAX) {
-        Some((at, _)) => format!("{}…\" ({} bytes)", &text[..at], value.as_bytes().len()),
-        None => text,
-    };
-    match values {
-        1 => format!("it is {text}"),
-        _ => format!("it has {values} values in conflict, and a read shows {text}"),
     }
 }
