@@ -2,7 +2,7 @@
 
 use chinwag_api::{KeyChangesQuery, MemberState};
 use chinwag_harness::transcript::assert_transcript;
-use chinwag_harness::{Daemon, TestEnv, del, incr, set, wait_converged};
+use chinwag_harness::{Daemon, TestEnv, del, ensure, eventually, incr, set, wait_converged};
 use std::time::{Duration, Instant};
 
 async fn stop(daemon: &mut Daemon) {
@@ -185,4 +185,33 @@ async fn the_lessons_cut_fits_one_screen() {
     right[0].wait_for_events("conflict.resolved", 1).await;
     pause().await;
     assert_rows_at_most(&env, begun, 3).await;
+}
+
+#[tokio::test]
+async fn each_command_that_follows_a_daemon_says_when_it_is_back() {
+    let env = TestEnv::new();
+    let mut ada = env.start_founder("ada").await;
+    ada.write(vec![set("vimrc", "one")]).await.unwrap();
+    let mut followers = Vec::new();
+    for line in ["watch vimrc --to copy", "watch --current --reconnect", "logs -f", "logs -f --all"] {
+        let path = env.path().join(line);
+        let file = std::fs::File::create(&path).unwrap();
+        let mut command = tokio::process::Command::from(env.chinwag());
+        command.args(line.split(' ')).stdout(file.try_clone().unwrap()).stderr(file).kill_on_drop(true);
+        followers.push((path, command.spawn().unwrap()));
+    }
+    let all_print = async |text: &str| {
+        for (path, _) in &followers {
+            eventually(text, async || {
+                let output = std::fs::read_to_string(path).unwrap();
+                ensure(output.contains(text), || format!("{}: {output}", path.display()))
+            })
+            .await;
+        }
+    };
+    all_print("\n").await;
+    stop(&mut ada).await;
+    all_print("; waiting").await;
+    ada.restart().await;
+    all_print("the daemon is back").await;
 }

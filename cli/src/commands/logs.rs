@@ -1,7 +1,7 @@
 mod all;
 mod merge;
 
-use super::watch::{is_away, wait_for_restart};
+use super::watch::{OutageNotes, RECONNECT_DELAY, is_away};
 use crate::context::Context;
 use crate::duration;
 use crate::exit::Abort;
@@ -135,10 +135,12 @@ impl LogsArgs {
     ) -> Result<(), Abort> {
         let query = EventsQuery { level: Some(self.level), since_unix_ms: Some(since) };
         let mut seen = None;
+        let mut outage = OutageNotes::default();
         loop {
-            match self.print_stream(context, client, query, &mut seen).await {
+            match self.print_stream(context, client, query, &mut seen, &mut outage).await {
                 Err(Abort::Failure(failure)) if self.follow && seen.is_some() && is_away(&failure) => {
-                    wait_for_restart(context, &failure).await?;
+                    outage.on_stopped(&mut context.out)?;
+                    tokio::time::sleep(RECONNECT_DELAY).await;
                 }
                 result => return result,
             }
@@ -153,12 +155,14 @@ impl LogsArgs {
         client: &Client,
         query: EventsQuery,
         seen: &mut Option<Option<NodeEvent>>,
+        outage: &mut OutageNotes,
     ) -> Result<(), Abort> {
         let mut events = client.events_with_query(query).await?;
         let mut past = Vec::new();
         while let EventItem::Event(event) = events.next().await? {
             past.extend(self.is_shown(&event).then_some(event));
         }
+        outage.on_answer(&mut context.out)?;
         let skipped = seen.as_ref().map_or(self.skipped(past.len()), |last| count_seen(&past, last.as_ref()));
         past[skipped..].iter().try_for_each(|event| self.print_event(context, event))?;
         let last = seen.insert(past.pop());

@@ -1,11 +1,14 @@
 mod command;
 mod effect;
+mod outage;
 mod values;
+
+pub(super) use outage::OutageNotes;
 
 use super::pattern::PatternArg;
 use crate::context::Context;
 use crate::exit::{Abort, until_output_closed};
-use crate::render::output::{Output, Tone};
+use crate::render::output::Tone;
 use crate::render::text::UNKNOWN;
 use crate::render::time::timestamp_ms;
 use crate::render::value::{change_value, key_path, quoted_value, summary};
@@ -56,7 +59,7 @@ pub(crate) struct WatchArgs {
 }
 
 /// The pause between two attempts to find a stopped daemon.
-const RECONNECT_DELAY: Duration = Duration::from_millis(250);
+pub(super) const RECONNECT_DELAY: Duration = Duration::from_millis(250);
 
 impl WatchArgs {
     pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
@@ -72,6 +75,7 @@ impl WatchArgs {
             position: self.position.clone().map(Position),
             widths: ColumnWidths::default(),
             has_begun: false,
+            outage: OutageNotes::default(),
         };
         loop {
             let failure = match self.watch(context, &mut printer).await {
@@ -85,7 +89,10 @@ impl WatchArgs {
             if !(self.reconnect && printer.has_begun && may_pass) {
                 return Err(failure.into());
             }
-            wait_for_restart(context, &failure).await?;
+            if is_away(&failure) {
+                printer.outage.on_stopped(&mut context.out)?;
+            }
+            tokio::time::sleep(RECONNECT_DELAY).await;
         }
     }
 
@@ -108,19 +115,6 @@ pub(super) fn is_away(failure: &Failure) -> bool {
     matches!(failure.kind, Kind::Gone | Kind::Unreachable | Kind::Leaving | Kind::Timeout)
 }
 
-/// Pauses before the next attempt to reach a daemon that [`is_away`].
-pub(super) async fn wait_for_restart(context: &mut Context, failure: &Failure) -> std::io::Result<()> {
-    if failure.kind == Kind::Gone {
-        note_stopped_daemon(&mut context.out)?;
-    }
-    tokio::time::sleep(RECONNECT_DELAY).await;
-    Ok(())
-}
-
-pub(super) fn note_stopped_daemon(out: &mut Output) -> std::io::Result<()> {
-    out.note(&out.paint_message(Tone::Warning, "the daemon stopped; waiting for it"))
-}
-
 /// Prints the items of a watch, and tracks the position in the daemon's stream of changes from which to
 /// resume.
 struct WatchPrinter {
@@ -131,11 +125,13 @@ struct WatchPrinter {
     /// The column widths. They only grow, so that the columns of a long watch stay aligned.
     widths: ColumnWidths,
     has_begun: bool,
+    outage: OutageNotes,
 }
 
 impl WatchPrinter {
     fn show(&mut self, context: &mut Context, item: WatchItem) -> Result<(), Abort> {
         let out = &mut context.out;
+        self.outage.on_answer(out)?;
         #[warn(clippy::wildcard_enum_match_arm)]
         match &item {
             WatchItem::Ready(ready) => {

@@ -4,7 +4,7 @@
 
 use super::merge::{self, Absence, MemberLog};
 use super::{LogsArgs, note_no_events};
-use crate::commands::watch::{is_away, note_stopped_daemon};
+use crate::commands::watch::{OutageNotes, is_away};
 use crate::context::Context;
 use crate::exit::Abort;
 use crate::render::fold::{Burst, Folded};
@@ -70,7 +70,7 @@ pub(super) struct MergedLog<'a> {
     /// The last past lines, until it is known that they are the last.
     tail: Option<(usize, VecDeque<String>)>,
     has_events: bool,
-    is_daemon_away: bool,
+    outage: OutageNotes,
 }
 
 impl<'a> MergedLog<'a> {
@@ -110,7 +110,7 @@ impl<'a> MergedLog<'a> {
             tail,
             burst: Burst::default(),
             has_events: false,
-            is_daemon_away: false,
+            outage: OutageNotes::default(),
         })
     }
 
@@ -146,9 +146,7 @@ impl<'a> MergedLog<'a> {
             };
             match result {
                 Err(Abort::Failure(failure)) if self.args.follow && is_away(&failure) => {
-                    if !std::mem::replace(&mut self.is_daemon_away, true) {
-                        note_stopped_daemon(&mut context.out)?;
-                    }
+                    self.outage.on_stopped(&mut context.out)?;
                 }
                 result => result?,
             }
@@ -158,7 +156,7 @@ impl<'a> MergedLog<'a> {
     /// Adds new members, and names those that are offline. With `--follow`, the others are due again.
     async fn update_members(&mut self, out: &mut Output) -> Result<(), Abort> {
         let mut members = self.client.members().await?.members;
-        self.is_daemon_away = false;
+        self.outage.on_answer(out)?;
         members.retain(|member| self.selected.is_empty() || self.selected.contains(&member.id));
         if members.iter().filter(|member| member.state.is_online()).count() > CONNECTIONS_ON_DEMAND_MAX {
             let message = format!("the logs of at most {CONNECTIONS_ON_DEMAND_MAX} members can be merged");

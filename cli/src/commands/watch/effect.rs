@@ -6,7 +6,7 @@
 
 use super::command::{CommandEvent, WatchCommand};
 use super::values::ValueHashes;
-use super::{RECONNECT_DELAY, is_away, note_stopped_daemon};
+use super::{RECONNECT_DELAY, is_away, outage};
 use crate::commands::get::{register, write_to};
 use crate::context::Context;
 use crate::destination::{keep_copy, write_failure};
@@ -141,6 +141,9 @@ impl WatchAction {
             let failure = match self.connect(context).await {
                 Ok((client, watch)) => {
                     has_connected = true;
+                    if self.last_failure.take_if(|failure| is_away(failure)).is_some() {
+                        outage::note_back(&mut context.out)?;
+                    }
                     let Err(ended) = self.follow(context, &client, watch).await;
                     let Abort::Failure(failure) = ended else { return Err(ended) };
                     failure
@@ -195,7 +198,9 @@ impl WatchAction {
                 () = sleep_until(self.due.unwrap_or_else(Instant::now)), if self.due.is_some() => {
                     (self.due, first_change) = (None, None);
                     self.act(context, client).await?;
-                    self.last_failure = None;
+                    if self.last_failure.take().is_some() {
+                        context.out.note("the watch works again")?;
+                    }
                 }
             }
         }
@@ -293,7 +298,7 @@ impl WatchAction {
         }
         let failure = self.last_failure.insert(failure);
         let text = match failure.kind {
-            Kind::Gone => return note_stopped_daemon(&mut context.out),
+            Kind::Gone => return outage::note_stopped(&mut context.out),
             Kind::Inconclusive => format!("! {}; waiting until it is repaired", failure.message),
             _ => format!("! {}; waiting", failure.message),
         };
