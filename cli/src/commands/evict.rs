@@ -117,8 +117,9 @@ impl EvictArgs {
             context.out.note(&describe_eviction(&evicted, &context.out))?;
         }
         let Evicted { name, informed, connected, after_ms, .. } = &evicted;
+        let rest = if informed < connected { "; the rest learn of it when they answer again" } else { "" };
         context.out.done(&format!(
-            "{} evicted: {informed} of {} informed after {}",
+            "{} evicted: {informed} of {} informed after {}{rest}",
             printable(name),
             text::count(*connected as u64, "connected member"),
             human::duration_ms(*after_ms as f64)

@@ -128,9 +128,13 @@ impl WaitArgs {
         let took = human::duration_ms(reply.after_ms);
         if self.wait.is_some() || reply.holders > 1 || reply.of <= 1 {
             let holders = format!("on {} of {} after {took}", reply.holders, text::count(reply.of, "member"));
-            return match reply.met && !reply.lacking.is_empty() {
-                true => format!("{holders} ({})", format_members_by_state(&reply.lacking)),
-                false => holders,
+            // The error of an unmet wait says what happens to the rest.
+            if !reply.met || reply.holders >= reply.of {
+                return holders;
+            }
+            return match &reply.lacking[..] {
+                [] => holders + text::MORE_COPIES,
+                lacking => format!("{holders} ({}, and will get it later)", format_members_by_state(lacking)),
             };
         }
         // The reply came before any member could confirm, so its count would look like a fault.

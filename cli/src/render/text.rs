@@ -7,6 +7,9 @@ use chinwag_base::key::printable;
 /// The placeholder for an unknown value in a table.
 pub(crate) const UNKNOWN: &str = "–";
 
+/// Follows a count of copies that is below its total only because the command hasn't waited for the rest.
+pub(crate) const MORE_COPIES: &str = " · more copies follow";
+
 /// Formats a number with thousands separators: `1,204`.
 pub(crate) fn thousands(n: u64) -> String {
     indicatif::HumanCount(n).to_string()

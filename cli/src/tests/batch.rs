@@ -29,14 +29,14 @@ async fn a_batch_is_one_write_and_prints_each_outcome() {
         })
     });
     let file = write_batch_file(&env, OPS);
-    let out = "greeting = \"hello\"\nvisits = 9\n2 operations · on 2 of 3 members after 94 ms\n";
+    let out = "greeting = \"hello\"\nvisits = 9\n2 operations · on 2 of 3 members after 94 ms · more copies follow\n";
     assert_eq!(env.chinwag(&["data", "batch", &file, "--wait", "majority"]).await, output(0, out, ""));
     assert_eq!(
         env.fakes[0].requests()[0].body,
         r#"{"ops":[{"op":"set","key":"greeting","value":"hello"},{"op":"incr","key":"visits","by":2}],"wait":"majority"}"#
     );
     let unmet = env.chinwag(&["data", "batch", &file, "--wait", "all", "--timeout", "1"]).await;
-    assert_eq!((unmet.exit.as_str(), unmet.out.as_str()), ("1", out));
+    assert_eq!((unmet.exit.as_str(), unmet.out.as_str()), ("1", &*out.replace(" · more copies follow", "")));
     assert!(unmet.err.starts_with("error: saved here, but on 2 of 3 members (cy down)"), "{}", unmet.err);
     let json = env.chinwag(&["data", "batch", &file, "--json"]).await;
     assert!(json.out.starts_with(r#"{"schema":"chinwag.write/1","token":"t""#), "{}", json.out);

@@ -21,7 +21,8 @@ fn dht_write_reply(key: &str) -> DhtWritten {
 #[tokio::test]
 async fn a_put_prints_the_number_of_owners_that_stored_it() {
     let env = TestEnv::with_daemon(|_| FakeResponse::ok(&dht_write_reply("k")));
-    let out = |line: &str| output(0, &format!("{line} · on 2 of 3 owners after 1.2 ms\n"), "");
+    let out =
+        |line: &str| output(0, &format!("{line} · on 2 of 3 owners after 1.2 ms · more copies follow\n"), "");
     assert_eq!(env.chinwag(&["dht", "put", "k", "v", "--wait", "2"]).await, out("k = \"v\""));
     assert_eq!(env.chinwag(&["dht", "put", "k", "v", "--ttl", "2h"]).await, out("k = \"v\""));
     assert_eq!(env.chinwag(&["dht", "del", "k"]).await, out("k deleted"));
@@ -66,7 +67,7 @@ async fn find_prints_a_summary_and_with_trace_a_timeline() {
             lookup: None,
         })
     });
-    let line = "k is on 1 of 2 owners: alpha · after 1.2 ms\n";
+    let line = "k is on 1 of 2 owners: alpha · after 1.2 ms · the rest get a copy when they are online and have room\n";
     assert_eq!(env.chinwag(&["dht", "find", "k"]).await, output(0, line, ""));
     let drawn = env.chinwag(&["dht", "find", "k", "--trace"]).await;
     assert_eq!(drawn.out.lines().count(), 4);
@@ -102,7 +103,7 @@ async fn find_does_not_count_a_stray_copy_as_an_owner() {
     });
     let line = "k is on 1 of 1 owner: alpha · stray on beta and gamma · after 1.2 ms\n";
     assert_eq!(env.chinwag(&["dht", "find", "k"]).await, output(0, line, ""));
-    let line = "moved is on 0 of 1 owner · stray on beta and gamma · after 1.2 ms\n";
+    let line = "moved is on 0 of 1 owner · stray on beta and gamma · after 1.2 ms · the rest get a copy when they are online and have room\n";
     assert_eq!(env.chinwag(&["dht", "find", "moved"]).await, output(0, line, ""));
 }
 

@@ -68,7 +68,7 @@ async fn import_sends_its_flags_and_prints_the_counts() {
     let done =
         Imported { overwritten: 2, unchanged: 3, kept: key_list(2_000, &["b", "c"]), ..imported(4, true) };
     let (result, request) = import(&["--existing", "add-type", "--partial", "--wait", "2"], Ok(done)).await;
-    let line = "4 keys imported (2 overwritten) · 3 unchanged · 2,000 kept (b, c and 1998 more) · on 2 of 3 members after 94 ms\n";
+    let line = "4 keys imported (2 overwritten) · 3 unchanged · 2,000 kept (b, c and 1998 more) · on 2 of 3 members after 94 ms · more copies follow\n";
     assert_eq!(result, output(0, line, ""));
     assert_eq!(request.path, "/v1/import?existing=add_type&partial&undo&wait=2");
 }
@@ -78,7 +78,7 @@ async fn an_import_that_skips_values_names_their_keys_and_exits_with_1() {
     let skipped =
         [(SkipReason::Ephemeral, key_list(1, &["here"])), (SkipReason::InvalidKey, key_list(1, &["a\tb"]))];
     let done = Imported { expired: 1, incomplete: 2, skipped: skipped.into(), ..imported(2, true) };
-    let summary = "2 keys imported · 1 value expired · 2 keys incomplete · on 2 of 3 members after 94 ms\n";
+    let summary = "2 keys imported · 1 value expired · 2 keys incomplete · on 2 of 3 members after 94 ms · more copies follow\n";
     let names = "skipped values written with --ephemeral: here\nskipped keys that are too long or have control characters: a\\tb\n";
     assert_eq!(import(&[], Ok(done)).await.0, output(1, summary, names));
 }

@@ -8,11 +8,11 @@ async fn a_write_prints_its_replica_count_and_exits_with_1_if_too_few_members_co
         let met = !request.body.contains(r#""wait":"all""#);
         FakeResponse::ok(&write_reply(met, Outcome::Set { key: "greeting".into(), value: "hello".into() }))
     });
-    let line = "greeting = \"hello\" · on 2 of 3 members after 94 ms\n";
+    let line = "greeting = \"hello\" · on 2 of 3 members after 94 ms · more copies follow\n";
     assert_eq!(env.chinwag(&["set", "greeting", "hello", "--wait", "majority"]).await, output(0, line, ""));
     let result = env.chinwag(&["set", "greeting", "hello", "--wait", "all", "--timeout", "0.5"]).await;
     let error = "error: saved here, but on 2 of 3 members (cy down)\n  --wait all is not met; the write is saved and keeps replicating, so don't repeat it\n  try: chinwag members\n";
-    assert_eq!(result, output(1, line, error));
+    assert_eq!(result, output(1, &line.replace(" · more copies follow", ""), error));
     let asked: Vec<String> = env.fakes[0].requests().into_iter().map(|a| a.body).collect();
     let op = r#"{"ops":[{"op":"set","key":"greeting","value":"hello"}]"#;
     assert_eq!(asked[0], format!(r#"{op},"wait":"majority"}}"#));
@@ -33,7 +33,7 @@ async fn set_and_counter_writes_print_their_outcome() {
             },
         ))
     });
-    let held = "on 2 of 3 members after 94 ms\n";
+    let held = "on 2 of 3 members after 94 ms · more copies follow\n";
     let out = |line: &str| output(0, &format!("{line} · {held}"), "");
     assert_eq!(env.chinwag(&["incr", "k", "-3"]).await, out("k = 4"));
     assert_eq!(env.chinwag(&["sadd", "k", "a", "b"]).await, out("k + \"a\" \"b\" · 1 added, 2 elements"));
@@ -57,7 +57,8 @@ async fn del_lists_the_keys_of_a_pattern_on_a_terminal_and_halves_a_write_that_i
             _ => FakeResponse::error(&Failure::new(Kind::TooLarge, "too many fields")),
         }
     });
-    let expected = "a1 deleted\na2 deleted\n2 keys deleted · on 2 of 3 members after 188 ms\n";
+    let expected =
+        "a1 deleted\na2 deleted\n2 keys deleted · on 2 of 3 members after 188 ms · more copies follow\n";
     assert_eq!(env.chinwag(&["del", "a*", "--no-undo"]).await, output(0, expected, ""));
 }
 

@@ -42,9 +42,12 @@ pub(super) fn print_written(context: &mut Context, what: &str, reply: &DhtWritte
     if !context.out.json(reply)? {
         let until =
             reply.expires_unix_ms.map_or_else(String::new, |at| format!(" · until {}", time::timestamp(at)));
+        // An error or a warning below explains the other reasons for a missing copy.
+        let is_spreading = reply.met && reply.holders < reply.owners && reply.offline.is_empty();
+        let rest = if is_spreading { text::MORE_COPIES } else { "" };
         context
             .out
-            .line(&format!("{what} · {copies} after {}{until}", human::duration_ms(reply.after_ms)))?;
+            .line(&format!("{what} · {copies} after {}{rest}{until}", human::duration_ms(reply.after_ms)))?;
         for line in reply.lookup.iter().flat_map(lookup::lines).chain(trace::lines(&reply.trace)) {
             context.out.note(&line)?;
         }
@@ -71,8 +74,9 @@ pub(super) fn warn_of_offline_owners(out: &mut Output, offline: &[String]) -> st
     }
     let sign = out.paint_message(Tone::Warning, "!");
     let are = if offline.len() == 1 { "is" } else { "are" };
+    let returns = if offline.len() == 1 { "it returns" } else { "they return" };
     out.note(&format!(
-        "{sign} {} {are} offline, so the record has fewer owners than usual",
+        "{sign} {} {are} offline, so the record has fewer owners than usual until {returns}",
         text::names(offline)
     ))
 }

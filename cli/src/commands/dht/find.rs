@@ -113,7 +113,11 @@ fn summary(target: &str, found: &DhtFound) -> String {
     if !strays.is_empty() {
         line += &format!(" · stray on {}", text::list(&strays));
     }
-    format!("{line} · after {took}")
+    line += &format!(" · after {took}");
+    if (owners.len() as u64) < found.owners {
+        line += " · the rest get a copy when they are online and have room";
+    }
+    line
 }
 
 #[cfg(test)]

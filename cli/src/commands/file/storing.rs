@@ -46,7 +46,7 @@ pub(super) fn print_stored(context: &mut Context, stored: &FileStored) -> Result
         stored.expires_unix_ms.map_or_else(String::new, |at| format!(" · until {}", time::timestamp(at)));
     let is_spreading = stored.copies < stored.owners
         && [&stored.offline, &stored.full, &stored.silent].iter().all(|names| names.is_empty());
-    let spreading = if is_spreading { " · more copies follow" } else { "" };
+    let spreading = if is_spreading { text::MORE_COPIES } else { "" };
     let sent = stored.sent_bytes.filter(|sent| *sent < stored.bytes && stored.owners > 1);
     let sent = sent.map(|sent| format!(" · {} sent", human::size(sent))).unwrap_or_default();
     out.line(&format!(
