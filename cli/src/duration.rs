@@ -2,7 +2,7 @@
 //! They accept every form that [`chinwag_api::human::duration`] prints.
 
 use chinwag_base::limits::INVITE_TTL_S_MAX;
-use jiff::civil::{DateTime, Time};
+use jiff::civil::{Date, DateTime, Time};
 use jiff::{SignedDuration, Span, SpanRelativeTo, Timestamp, Zoned};
 use std::time::Duration;
 
@@ -25,10 +25,11 @@ pub(crate) fn parse(text: &str) -> Result<Duration, String> {
     parsed.ok_or_else(|| "expected a duration such as 30s, 10m, 1h30m or 7d".into())
 }
 
-/// Parses the value of `--since` to Unix milliseconds: an age, a local time of day, a date, or `yesterday`.
+/// Parses the value of `--since` to Unix milliseconds: an age, a local time of day, a date, a weekday, or
+/// `yesterday`.
 pub(crate) fn since(text: &str) -> Result<u64, String> {
     let at = moment_before(&Zoned::now(), text.trim());
-    let at = at.ok_or("expected a past time such as 10m, 09:00, yesterday or '2026-12-24 18:00'")?;
+    let at = at.ok_or("expected a past time such as 10m, 09:00, yesterday, friday or '2026-12-24 18:00'")?;
     Ok(u64::try_from(at.as_millisecond()).unwrap_or(0))
 }
 
@@ -41,10 +42,31 @@ fn moment_before(now: &Zoned, text: &str) -> Option<Timestamp> {
     // A time such as 9:00 needs its leading zero.
     let text = match format!("{text:0>5}").parse::<Time>().ok().filter(|_| !text.contains('-')) {
         Some(time) => format!("{} {time}", if time <= now.time() { today } else { yesterday }),
-        None => text.replace("yesterday", &yesterday.to_string()).replace("today", &today.to_string()),
+        None => {
+            let (day, time) = text.split_at(text.find(' ').unwrap_or(text.len()));
+            match named_day(today, day) {
+                Some(date) if time.is_empty() => date.to_string(),
+                Some(date) => format!("{date} {:0>5}", time.trim()),
+                None => text.to_owned(),
+            }
+        }
     };
     let local = || now.time_zone().to_timestamp(text.parse::<DateTime>()?);
     text.parse().or_else(|_| local()).ok().filter(|at| *at <= now.timestamp())
+}
+
+/// The date of `today`, `yesterday`, or a weekday such as `friday` or `Fri`. On a Friday, `friday` is a week
+/// ago, because a list that begins too early hides nothing.
+fn named_day(today: Date, name: &str) -> Option<Date> {
+    let name = name.to_ascii_lowercase();
+    let mut days = today.series(Span::new().days(-1));
+    let has_name = |day: &Date| day.strftime("%A").to_string().to_ascii_lowercase().starts_with(&name);
+    match name.as_str() {
+        "today" => Some(today),
+        "yesterday" => days.nth(1),
+        _ if name.len() >= 3 => days.skip(1).take(7).find(has_name),
+        _ => None,
+    }
 }
 
 /// Parses a timeout of at most a day.
@@ -143,6 +165,10 @@ mod tests {
             ("today", "30 23:00"),
             ("yesterday", "29 23:00"),
             ("yesterday 17:52", "30 16:52"),
+            ("monday", "27 23:00"),
+            ("Fri 9:30", "25 08:30"),
+            ("thursday", "23 23:00"),
+            ("2026-12-24 18:00", "24 17:00"),
             ("2026-12-24", "23 23:00"),
             ("2026-12-24T18:00:00Z", "24 18:00"),
         ] {
@@ -152,7 +178,7 @@ mod tests {
                 "{text}"
             );
         }
-        for text in ["", "soon", "25:00", "2027-01-01", "-1h"] {
+        for text in ["", "soon", "25:00", "t", "mondays", "monday noon", "2027-01-01", "-1h"] {
             assert_eq!(moment_before(&now, text), None, "{text}");
         }
     }

@@ -35,7 +35,7 @@ pub(crate) struct HistoryArgs {
     /// A key, or a pattern such as 'cfg/*' [default: all keys]
     #[arg(add = complete::keys())]
     key: Option<String>,
-    /// Show only writes newer than this, such as 10m, 09:00, yesterday or 2026-12-24
+    /// Show only writes newer than this, such as 10m, 09:00, yesterday, friday or 2026-12-24
     #[arg(long, value_name = "TIME", value_parser = duration::since, conflicts_with_all = ["field", "clear"])]
     since: Option<u64>,
     /// Show only the writes of this member

@@ -54,7 +54,7 @@ pub(crate) struct LogsArgs {
     /// …
     #[arg(long, value_name = "PATTERN", add = complete::keys())]
     key: Option<Pattern>,
-    /// Show only events newer than this, such as 10m, 09:00, yesterday or 2026-12-24
+    /// Show only events newer than this, such as 10m, 09:00, yesterday, friday or 2026-12-24
     #[arg(long, value_name = "TIME", value_parser = duration::since)]
     since: Option<u64>,
     /// Show only the last N of the past lines
