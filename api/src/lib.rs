@@ -166,7 +166,7 @@ pub use overlay::{
     InitReply, InitRequest, InviteReply, InviteRequest, Inviter, JoinReply, JoinRequest, Overlay, StopReply,
     StopRequest, Unsent, UnsentOrigin,
 };
-pub use past::{KeyChange, KeyChanges, KeyChangesQuery, Past, PastCleared, PastWrite};
+pub use past::{FileChange, KeyChange, KeyChanges, KeyChangesQuery, Past, PastCleared, PastWrite};
 pub use reach::{Reach, ReachAnswer, ReachFailure, ReachMember, UnreachableMember};
 pub use room::{NoRoom, Room};
 pub use schema::{Schema, from_json, to_json, to_printable_json};

@@ -63,9 +63,9 @@ pub const CHANGES_MAX: u32 = 10_000;
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct KeyChangesQuery {
-    /// Only the keys that match this pattern.
+    /// Only the keys and files that match this pattern.
     pub pattern: Option<String>,
-    /// Only the writes since this time, by their writers' clocks.
+    /// Only the writes that were made since this time, by their writers' clocks, or have arrived since then.
     pub since_unix_ms: Option<u64>,
     /// Only the writes of this member, which may be a former one.
     pub member: Option<String>,
@@ -78,6 +78,9 @@ pub struct KeyChangesQuery {
 pub struct KeyChanges {
     /// The newest writes, oldest first.
     pub changes: Vec<KeyChange>,
+    /// The newest puts and removals of files, oldest first. They count towards the limit.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub files: Vec<FileChange>,
     /// The number of older writes that the limit, or the size of a reply, has left out.
     pub more: u64,
     /// The number of matching counters, sets and flags, whose writes have no time.
@@ -102,4 +105,27 @@ pub struct KeyChange {
     /// The value that a deletion has removed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub was: Option<crate::Bytes>,
+    /// When the write arrived, by this daemon's clock. Present only if it was made before `since_unix_ms`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub arrived_unix_ms: Option<u64>,
+}
+
+/// A put or a removal of a file in [`KeyChanges`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FileChange {
+    /// The file's name.
+    pub name: String,
+    /// Whether this is a removal, and not a put.
+    pub removed: bool,
+    /// The hash of the version that was put or removed.
+    pub hash: crate::BlobHash,
+    /// The length of that version.
+    pub bytes: u64,
+    /// The name of the member that has put or removed it.
+    pub origin: String,
+    /// The time of the change, by that member's clock.
+    pub at_unix_ms: u64,
+    /// As [`KeyChange::arrived_unix_ms`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub arrived_unix_ms: Option<u64>,
 }

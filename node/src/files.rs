@@ -31,7 +31,7 @@ pub(crate) use manifests::Manifests;
 pub use manifests::{Children, ManifestDecoder};
 pub(crate) use review::PinReview;
 pub use upload::Upload;
-pub use version::FileVersion;
+pub use version::{FileVersion, FileWrite};
 
 use chinwag_base::limits::{BATCH_OPS_MAX, REPLACED_VERSIONS_MAX};
 use chinwag_base::{BlobHash, FileName, Key, ReservedPrefix, Value};
@@ -54,6 +54,22 @@ pub fn list_with_prefix(replica: &Replica, prefix: &str, is_removed: bool) -> Ve
         true => removed(replica, &prefix),
         false => shown(replica, &prefix, false).into_iter().map(StoredVersion::into_file).collect(),
     }
+}
+
+/// The puts of all named and removed versions whose names start with `prefix`, and the last removal of each
+/// name that has no file now. Other removals can't be told from the replacement by a put.
+pub fn writes_with_prefix(replica: &Replica, prefix: &str) -> Vec<FileWrite> {
+    let prefix = format!("{PREFIX}{prefix}");
+    let mut all = Vec::from_iter(StoredVersion::shown(replica, &prefix));
+    all.sort_by(StoredVersion::cmp_for_listing);
+    let mut writes = Vec::new();
+    for versions in all.chunk_by(|one, other| one.name() == other.name()) {
+        writes.extend(versions.iter().rev().map(StoredVersion::put));
+        if versions.iter().all(StoredVersion::is_removed) {
+            writes.push(versions[0].last_write());
+        }
+    }
+    writes
 }
 
 /// Whether damage to this node's disk may have lost the newest version of this name.

@@ -16,6 +16,7 @@
 //! | `http.key` | the secret of the tokens for `--http`, once `chinwag config token` has run | 0600 |
 //! | `events.jsonl` | the latest events, for `chinwag logs` | 0600 |
 //! | `history` | the state of each member in each minute of the last day | 0600 |
+//! | `past-arrivals` | the times at which late writes have arrived | 0600 |
 //! | `last-seen` | the time at which each member was last seen | 0600 |
 //! | `past` | the earlier values of keys, for `chinwag history` | 0600 |
 //! | `ages` | how long the values that expire have been here | 0600 |

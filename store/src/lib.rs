@@ -40,7 +40,7 @@ pub mod unsent;
 
 pub use ages::AgesFile;
 pub use export::ExportFile;
-pub use past::{Past, PastValue};
+pub use past::{Arrivals, Past, PastValue, TimedWrite};
 
 use std::path::{Path, PathBuf};
 

@@ -3,16 +3,19 @@
 //! It is local, and no part of the replicated state. The file `past` has a header, and then a checksummed row
 //! for each value. Rows are appended without an fsync, so a crash may lose the last ones, and damage those
 //! behind it. The file is rewritten when it has grown, and when it has values that were dropped an hour ago.
+//! A second file has the [`Arrivals`] of late writes.
 
+mod arrivals;
 mod values;
 
-pub use values::PastValue;
+pub use arrivals::Arrivals;
+pub use values::{PastValue, TimedWrite};
 
 use super::state::rows::{row_at, to_row};
 use chinwag_api::PastWrite;
 use chinwag_base::limits::{PAST_BYTES_MAX, PAST_TTL_MS};
 use chinwag_base::{Key, NodeId, ReservedPrefix, WallTime};
-use chinwag_crdt::{Change, Hlc};
+use chinwag_crdt::Change;
 use chinwag_os::fs::{private_options, rename, sync_dir};
 use chinwag_os::{clock, lock};
 use std::fs::{self, File};
@@ -26,6 +29,9 @@ use values::PastValues;
 
 /// The name that `join` gives the file.
 pub(super) const OLD_PAST: &str = "past-before-join";
+const ARRIVALS: &str = "past-arrivals";
+/// Minimum time between two writes of that file, which is rewritten as a whole.
+const ARRIVALS_SAVE_SPACING: Duration = Duration::from_secs(10);
 /// The format's name and version.
 const HEADER: &[u8] = b"chinwag past 1\n";
 /// The size at which the file is rewritten from the values in memory.
@@ -45,6 +51,7 @@ struct SharedPast {
     /// `None` once it is closed. It has a lock of its own, because a write to the disk may hang.
     file: Mutex<Option<PastFile>>,
     has_unsaved: Notify,
+    has_unsaved_arrivals: Notify,
 }
 
 #[derive(Default)]
@@ -54,6 +61,8 @@ struct PastMemory {
     /// rewritten.
     unsaved: Vec<PastValue>,
     unsaved_bytes: usize,
+    arrivals: Arrivals,
+    have_arrivals_changed: bool,
 }
 
 struct PastFile {
@@ -66,7 +75,8 @@ struct PastFile {
 impl Past {
     /// Loads the file at `path` as far as it is intact, or removes it if `is_recording` is false.
     pub fn open(path: PathBuf, is_recording: bool) -> Self {
-        let mut memory = PastMemory::default();
+        let arrivals = Arrivals::decode(&read_file(&path.with_file_name(ARRIVALS)));
+        let mut memory = PastMemory { arrivals, ..PastMemory::default() };
         let mut file = PastFile { path, bytes: None, rows: 0 };
         // A process that was killed during a rewrite has left it.
         let _absent = fs::remove_file(file.path.with_extension("new"));
@@ -82,6 +92,7 @@ impl Past {
             memory: Mutex::new(memory),
             file,
             has_unsaved: Notify::new(),
+            has_unsaved_arrivals: Notify::new(),
         }))
     }
 
@@ -89,16 +100,17 @@ impl Past {
         self.0.is_recording
     }
 
-    /// Stores the values that `change` has replaced, unless its key is one of the daemon's own.
+    /// Stores the arrival of `change`, and the values that it has replaced in a user's key.
     /// `is_transferred` means that a state transfer has brought the change.
     pub fn record(&self, now: WallTime, change: &Change, is_transferred: bool) {
+        self.record_arrival(now, change);
         if change.replaced.is_empty()
             || !self.0.is_recording
             || ReservedPrefix::of(change.key.as_str()).is_some()
         {
             return;
         }
-        let PastMemory { values, unsaved, unsaved_bytes } = &mut *lock(&self.0.memory);
+        let PastMemory { values, unsaved, unsaved_bytes, .. } = &mut *lock(&self.0.memory);
         values.record(now, change, is_transferred, |value| {
             if *unsaved_bytes == 0 {
                 self.0.has_unsaved.notify_one();
@@ -108,9 +120,23 @@ impl Past {
         });
     }
 
+    fn record_arrival(&self, now: WallTime, change: &Change) {
+        let (Some(dot), Some(hlc), false) = (change.dot, change.hlc, change.local) else { return };
+        let mut memory = lock(&self.0.memory);
+        if memory.arrivals.record(now, dot.replica.node, hlc.wall()) {
+            memory.have_arrivals_changed = true;
+            self.0.has_unsaved_arrivals.notify_one();
+        }
+    }
+
+    /// The arrivals since `since` of writes that were made before it.
+    pub fn arrivals_since(&self, since: WallTime) -> Arrivals {
+        lock(&self.0.memory).arrivals.since(since)
+    }
+
     /// The earlier values of `key` and their deletions, newest first. `name` names a writer.
     pub fn writes(&self, key: &Key, now: WallTime, name: impl Fn(&NodeId) -> String) -> Vec<PastWrite> {
-        self.timed_writes(key, now, name).into_iter().map(|(_, write)| write).collect()
+        self.timed_writes(key, now, name).into_iter().map(|timed| timed.write).collect()
     }
 
     /// Like [`Past::writes`], with the timestamps that order the writes to different keys.
@@ -119,7 +145,7 @@ impl Past {
         key: &Key,
         now: WallTime,
         name: impl Fn(&NodeId) -> String,
-    ) -> Vec<(Hlc, PastWrite)> {
+    ) -> Vec<TimedWrite> {
         lock(&self.0.memory).values.writes(key, now, name)
     }
 
@@ -161,6 +187,14 @@ impl Past {
                 tokio::time::sleep(SAVE_SPACING).await;
             }
         };
+        let save_arrivals = async {
+            loop {
+                self.0.has_unsaved_arrivals.notified().await;
+                let past = self.clone();
+                let _ = tokio::task::spawn_blocking(move || past.save_arrivals()).await;
+                tokio::time::sleep(ARRIVALS_SAVE_SPACING).await;
+            }
+        };
         let expire = async {
             loop {
                 clock::tick(EXPIRY_INTERVAL).await;
@@ -170,6 +204,7 @@ impl Past {
         };
         tokio::select! {
             () = save => {}
+            () = save_arrivals => {}
             () = expire => {}
         }
     }
@@ -177,6 +212,7 @@ impl Past {
     /// Saves the file for the last time, so that it can be moved. Blocks.
     pub fn close(&self) {
         self.save();
+        self.save_arrivals();
         lock(&self.0.file).take();
     }
 
@@ -187,6 +223,18 @@ impl Past {
         if bytes > PAST_BYTES_MAX || !unsaved.is_empty() && file.append(&unsaved).is_err() {
             // After a failure the next save tries again.
             let _ = self.rewrite(file);
+        }
+    }
+
+    fn save_arrivals(&self) {
+        let file = lock(&self.0.file);
+        let Some(file) = file.as_ref() else { return };
+        if !std::mem::take(&mut lock(&self.0.memory).have_arrivals_changed) {
+            return;
+        }
+        let bytes = lock(&self.0.memory).arrivals.encode();
+        if replace_file(&file.path.with_file_name(ARRIVALS), &[&bytes]).is_err() {
+            lock(&self.0.memory).have_arrivals_changed = true;
         }
     }
 
@@ -224,9 +272,7 @@ impl PastMemory {
 
 impl PastFile {
     fn read(&mut self, values: &mut PastValues) {
-        let mut bytes = Vec::new();
-        let _partly =
-            File::open(&self.path).and_then(|file| file.take(FILE_BYTES_MAX as u64).read_to_end(&mut bytes));
+        let bytes = read_file(&self.path);
         let Some(mut rest) = bytes.strip_prefix(HEADER) else { return };
         while let Some((value, len)) = row_at(rest) {
             values.insert(value);
@@ -253,16 +299,7 @@ impl PastFile {
         }
         self.bytes = None;
         let rows = encode(values);
-        let new = self.path.with_extension("new");
-        let write = || {
-            let mut file = private_options().write(true).create(true).truncate(true).open(&new)?;
-            file.write_all(HEADER)?;
-            file.write_all(&rows)?;
-            drop(file);
-            rename(&new, &self.path)
-        };
-        // After a failure the partial file is removed: on a full disk the store needs the space.
-        write().inspect_err(|_| drop(fs::remove_file(&new)))?;
+        replace_file(&self.path, &[HEADER, &rows])?;
         self.bytes = Some(HEADER.len() + rows.len());
         self.rows = values.len();
         Ok(())
@@ -285,6 +322,25 @@ impl PastFile {
     fn dir(&self) -> &Path {
         self.path.parent().unwrap_or(&self.path)
     }
+}
+
+/// Reads as much of a file as can be read.
+fn read_file(path: &Path) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    let _partly = File::open(path).and_then(|file| file.take(FILE_BYTES_MAX as u64).read_to_end(&mut bytes));
+    bytes
+}
+
+fn replace_file(path: &Path, parts: &[&[u8]]) -> io::Result<()> {
+    let new = path.with_extension("new");
+    let write = || {
+        let mut file = private_options().write(true).create(true).truncate(true).open(&new)?;
+        parts.iter().try_for_each(|part| file.write_all(part))?;
+        drop(file);
+        rename(&new, path)
+    };
+    // After a failure the partial file is removed: on a full disk the store needs the space.
+    write().inspect_err(|_| drop(fs::remove_file(&new)))
 }
 
 fn encode(values: &[PastValue]) -> Vec<u8> {

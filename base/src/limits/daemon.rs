@@ -73,6 +73,9 @@ pub const LOG_QUERIES_PER_PEER_MAX: usize = 8;
 pub const PAST_VALUES_MAX: usize = 10;
 /// How long an earlier value is kept after it was replaced or deleted: longer than a holiday.
 pub const PAST_TTL_MS: u64 = 30 * 24 * 3_600 * 1_000;
+/// Ranges of late writes whose time of arrival a daemon keeps. A catch-up takes about one for each writer, so
+/// this is a month of daily returns to 100 members.
+pub const LATE_ARRIVALS_MAX: usize = 4_096;
 /// Memory for the earlier values of all keys: 25,000 small values, or 125 of the largest.
 /// Their file is at most twice as large.
 pub const PAST_BYTES_MAX: usize = 8 * 1024 * 1024;

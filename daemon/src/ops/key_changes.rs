@@ -1,4 +1,4 @@
-//! Lists the latest writes to many keys.
+//! Lists the latest writes to many keys and files.
 //!
 //! An index by time would slow down every write. So this scans the earlier and the current values, in steps
 //! between which the driver serves its peers.
@@ -11,12 +11,14 @@ use crate::engine::{Engine, State};
 use crate::events::Reporter;
 use chinwag_api::cell::CELLS_PAGE_BYTES_MAX;
 use chinwag_api::past::CHANGES_MAX;
-use chinwag_api::{Failure, KeyChange, KeyChanges, KeyChangesQuery, PastWrite, Pattern};
+use chinwag_api::{Failure, FileChange, KeyChange, KeyChanges, KeyChangesQuery, Pattern};
 use chinwag_base::limits::{PAST_VALUES_MAX, QUERY_STEP_VALUES_MAX};
-use chinwag_base::{Key, WallTime};
+use chinwag_base::{Key, NodeId, WallTime};
 use chinwag_crdt::{Hlc, KeyContent};
 use chinwag_node::Node;
+use chinwag_node::files::{self, FileWrite};
 use chinwag_os::clock;
+use chinwag_store::{Arrivals, TimedWrite};
 use std::collections::BTreeMap;
 use std::ops::Bound;
 use tokio::task::yield_now;
@@ -27,30 +29,42 @@ pub(crate) async fn list(state: &State, query: KeyChangesQuery) -> Result<KeyCha
     let mut selection = Selection {
         since_unix_ms: query.since_unix_ms.unwrap_or(0),
         limit: query.limit.unwrap_or(CHANGES_MAX).min(CHANGES_MAX) as usize,
+        arrivals: engine.past().arrivals_since(WallTime::from_unix_ms(query.since_unix_ms.unwrap_or(0))),
         ..Selection::default()
     };
     if let Some(member) = query.member {
-        selection.writer = Some(writer_name(&engine, member).await?);
+        selection.writer = Some(writer_id(&engine, member).await?);
     }
     let since = WallTime::from_unix_ms(selection.since_unix_ms).max(state.data_dir().joined_at());
     let selection = scan_earlier_values(&engine, &pattern, selection).await?;
     let selection = scan_current_values(&engine, &pattern, selection).await?;
+    let selection = scan_files(&engine, pattern, selection).await?;
+    let more = selection.matches - selection.newest.len() as u64;
+    let mut changes = Vec::new();
+    let mut files = Vec::new();
+    for listed in selection.newest.into_values() {
+        match listed {
+            Listed::Key(change) => changes.push(change),
+            Listed::File(change) => files.push(change),
+        }
+    }
     Ok(KeyChanges {
-        more: selection.matches - selection.newest.len() as u64,
-        changes: selection.newest.into_values().collect(),
+        changes,
+        files,
+        more,
         without_history: selection.without_history,
         recording: engine.past().is_recording(),
         cut: selection.is_cut || engine.past().may_be_cut(since, clock::wall()),
     })
 }
 
-async fn writer_name(engine: &Engine, typed: String) -> Result<String, Failure> {
-    let member = typed.clone();
-    let id = match resolve_with_former(engine, member, "history").await {
-        Ok(node) => node.id,
-        Err(_) => engine.query(move |node, reporter, now| resolve(node, reporter, now, &typed)).await??.id,
-    };
-    Ok(engine.query(move |_, reporter, _| reporter.name(&id)).await?)
+async fn writer_id(engine: &Engine, typed: String) -> Result<NodeId, Failure> {
+    match resolve_with_former(engine, typed.clone(), "history").await {
+        Ok(node) => Ok(node.id),
+        Err(_) => {
+            Ok(engine.query(move |node, reporter, now| resolve(node, reporter, now, &typed)).await??.id)
+        }
+    }
 }
 
 /// Whether a sorted scan from the pattern's prefix has to go on at `key`.
@@ -116,15 +130,33 @@ async fn scan_current_values(
     Ok(selection)
 }
 
+async fn scan_files(
+    engine: &Engine,
+    pattern: Pattern,
+    mut selection: Selection,
+) -> Result<Selection, Failure> {
+    let scan = move |node: &Node, reporter: &Reporter, _| {
+        let replica = reader::read(node, reporter, Scope::Keys(&pattern))?;
+        for write in files::writes_with_prefix(replica, pattern.prefix()) {
+            if pattern.matches(write.file.name.as_str()) {
+                selection.add_file(write, reporter);
+            }
+        }
+        Ok(selection)
+    };
+    engine.query(scan).await?
+}
+
 /// The newest of the writes that a query asks for.
 #[derive(Default)]
 struct Selection {
     since_unix_ms: u64,
-    writer: Option<String>,
+    arrivals: Arrivals,
+    writer: Option<NodeId>,
     limit: usize,
     /// By timestamp, which is higher than those of all writes that the writer had seen, even within one
     /// millisecond. Equal ones are in the order of the scan, which has the older writes of a key first.
-    newest: BTreeMap<(Hlc, u64), KeyChange>,
+    newest: BTreeMap<(Hlc, u64), Listed>,
     bytes: usize,
     /// The newest write that didn't fit. Older ones stay out too, so that the list has no holes.
     dropped: Hlc,
@@ -134,18 +166,24 @@ struct Selection {
 }
 
 impl Selection {
-    fn add_earlier(&mut self, key: &Key, writes: &[(Hlc, PastWrite)]) {
-        let mut values = writes.iter().filter(|(_, write)| write.what.value().is_some());
-        let last_kept = values.nth(PAST_VALUES_MAX - 1);
-        self.is_cut |= last_kept.is_some_and(|(_, oldest)| oldest.at_unix_ms >= self.since_unix_ms);
+    fn add_earlier(&mut self, key: &Key, writes: &[TimedWrite]) {
+        let mut values = writes.iter().filter(|timed| timed.write.what.value().is_some());
+        if let Some(oldest) = values.nth(PAST_VALUES_MAX - 1) {
+            let arrived_unix_ms = self.arrival_of_older_write(oldest.hlc, oldest.writer);
+            self.is_cut |= arrived_unix_ms.unwrap_or(oldest.hlc.millis()) >= self.since_unix_ms;
+        }
         self.add(key, writes);
     }
 
     fn add_current(&mut self, key: &Key, content: &KeyContent, reporter: &Reporter) {
         match content {
             KeyContent::Register { siblings, .. } => {
-                let timestamps = siblings.iter().map(|sibling| sibling.hlc);
-                self.add(key, &Vec::from_iter(timestamps.zip(current_writes(siblings, reporter))));
+                for (sibling, write) in siblings.iter().zip(current_writes(siblings, reporter)).rev() {
+                    self.add(
+                        key,
+                        &[TimedWrite { hlc: sibling.hlc, writer: Some(sibling.dot.replica.node), write }],
+                    );
+                }
             }
             KeyContent::Conflict(all) => all.iter().for_each(|it| self.add_current(key, it, reporter)),
             KeyContent::Map(fields) => {
@@ -159,37 +197,84 @@ impl Selection {
     }
 
     /// Adds the `writes` of one key, of which the newest is first.
-    fn add(&mut self, key: &Key, writes: &[(Hlc, PastWrite)]) {
-        for (at, (hlc, write)) in writes.iter().enumerate().rev() {
-            if write.at_unix_ms < self.since_unix_ms || self.writer.is_some() && write.origin != self.writer {
-                continue;
-            }
-            self.matches += 1;
+    fn add(&mut self, key: &Key, writes: &[TimedWrite]) {
+        for (at, TimedWrite { hlc, writer, write }) in writes.iter().enumerate().rev() {
             let deleted = writes.get(at + 1).filter(|_| write.what.value().is_none());
-            if *hlc >= self.dropped {
-                let change = KeyChange {
+            self.select(*hlc, *writer, |arrived_unix_ms| {
+                Listed::Key(KeyChange {
                     key: key.root_str().to_owned(),
                     field: key.fields().map(str::to_owned).collect(),
                     write: write.clone(),
-                    was: deleted.and_then(|(_, old)| old.what.value().cloned()),
-                };
-                self.insert(*hlc, change);
-            }
+                    was: deleted.and_then(|old| old.write.what.value().cloned()),
+                    arrived_unix_ms,
+                })
+            });
         }
     }
 
-    fn insert(&mut self, hlc: Hlc, change: KeyChange) {
-        let size = |change: &KeyChange| {
-            let value = change.write.what.value().or(change.was.as_ref());
-            change.key.len() + value.map_or(0, |value| value.as_bytes().len())
-        };
-        self.bytes += size(&change);
+    fn add_file(&mut self, write: FileWrite, reporter: &Reporter) {
+        let FileWrite { file, is_removal, writer, hlc } = write;
+        self.select(hlc, Some(writer), |arrived_unix_ms| {
+            Listed::File(FileChange {
+                name: file.name.into(),
+                removed: is_removal,
+                hash: file.hash,
+                bytes: file.size,
+                origin: reporter.name(&writer),
+                at_unix_ms: hlc.millis(),
+                arrived_unix_ms,
+            })
+        });
+    }
+
+    /// Adds a write if the query asks for it. `describe` gets the time of its arrival, if that is the reason.
+    fn select(&mut self, hlc: Hlc, writer: Option<NodeId>, describe: impl FnOnce(Option<u64>) -> Listed) {
+        if self.writer.is_some() && writer != self.writer {
+            return;
+        }
+        let arrived_unix_ms = self.arrival_of_older_write(hlc, writer);
+        if arrived_unix_ms.unwrap_or(hlc.millis()) < self.since_unix_ms {
+            return;
+        }
+        self.matches += 1;
+        if hlc >= self.dropped {
+            self.insert(hlc, describe(arrived_unix_ms));
+        }
+    }
+
+    /// When a write from before the query's time has arrived, if it was late.
+    fn arrival_of_older_write(&self, hlc: Hlc, writer: Option<NodeId>) -> Option<u64> {
+        if hlc.millis() >= self.since_unix_ms {
+            return None;
+        }
+        self.arrivals.get(&writer?, hlc.wall()).map(WallTime::unix_ms)
+    }
+
+    fn insert(&mut self, hlc: Hlc, change: Listed) {
+        self.bytes += change.bytes();
         self.newest.insert((hlc, self.matches), change);
         while (self.newest.len() > self.limit || self.bytes > CELLS_PAGE_BYTES_MAX)
             && let Some(((hlc, _), oldest)) = self.newest.pop_first()
         {
-            self.bytes -= size(&oldest);
+            self.bytes -= oldest.bytes();
             self.dropped = hlc;
+        }
+    }
+}
+
+enum Listed {
+    Key(KeyChange),
+    File(FileChange),
+}
+
+impl Listed {
+    fn bytes(&self) -> usize {
+        match self {
+            Listed::Key(change) => {
+                let value = change.write.what.value().or(change.was.as_ref());
+                change.key.len() + value.map_or(0, |value| value.as_bytes().len())
+            }
+            Listed::File(change) => change.name.len(),
         }
     }
 }

@@ -29,6 +29,15 @@ pub struct FileVersion {
     pub pin: Dot,
 }
 
+/// A put or a removal of a file.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct FileWrite {
+    pub file: FileVersion,
+    pub is_removal: bool,
+    pub writer: NodeId,
+    pub hlc: Hlc,
+}
+
 /// The value of a version's register.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Phase {
@@ -85,6 +94,7 @@ pub(super) fn name_in(key: &Key) -> Option<FileName> {
 pub(super) struct StoredVersion {
     key: Key,
     written: Hlc,
+    writer: NodeId,
     is_removed: bool,
     file: FileVersion,
 }
@@ -122,7 +132,13 @@ impl StoredVersion {
         let name = name_in(key)?;
         let by = pin.replica.node;
         let file = FileVersion { name, hash, size, attributes, by, added, expires: None, pin };
-        Some(StoredVersion { key: key.clone(), written: sibling.hlc, is_removed, file })
+        Some(StoredVersion {
+            key: key.clone(),
+            written: sibling.hlc,
+            writer: sibling.dot.replica.node,
+            is_removed,
+            file,
+        })
     }
 
     pub(super) fn key(&self) -> &Key {
@@ -148,6 +164,26 @@ impl StoredVersion {
 
     pub(super) fn into_file(self) -> FileVersion {
         self.file
+    }
+
+    pub(super) fn name(&self) -> &FileName {
+        &self.file.name
+    }
+
+    /// The put that has named this version.
+    pub(super) fn put(&self) -> FileWrite {
+        let hlc = if self.is_removed { Hlc::new(self.file.added.unix_ms(), 0) } else { self.written };
+        FileWrite { file: self.file.clone(), is_removal: false, writer: self.file.by, hlc }
+    }
+
+    /// The put of a named version, or the write that has removed or replaced another one.
+    pub(super) fn last_write(&self) -> FileWrite {
+        FileWrite {
+            file: self.file.clone(),
+            is_removal: self.is_removed,
+            writer: self.writer,
+            hlc: self.written,
+        }
     }
 
     /// Orders by name, and then the latest write first.

@@ -152,7 +152,7 @@ fn the_file_keeps_whole_timestamps_and_the_mark_of_a_transfer() {
     past.close();
 
     let writes = open(&dir).timed_writes(&key, NOON, NodeId::short);
-    let listed = Vec::from_iter(writes.iter().map(|(hlc, write)| (*hlc, write.transferred)));
+    let listed = Vec::from_iter(writes.iter().map(|timed| (timed.hlc, timed.write.transferred)));
     let arrived = Hlc::new(NOON.unix_ms(), 0);
     assert_eq!(listed, [(deleted, false), (written, false), (arrived, true), (written, true)]);
 }

@@ -52,6 +52,14 @@ impl PastValue {
     }
 }
 
+/// A write, with the timestamp that orders it among the writes to other keys.
+#[derive(Debug)]
+pub struct TimedWrite {
+    pub hlc: Hlc,
+    pub writer: Option<NodeId>,
+    pub write: PastWrite,
+}
+
 #[derive(Debug, Default)]
 pub(super) struct PastValues {
     /// The values of each key, newest first.
@@ -195,7 +203,7 @@ impl PastValues {
         key: &Key,
         now: WallTime,
         name: impl Fn(&NodeId) -> String,
-    ) -> Vec<(Hlc, PastWrite)> {
+    ) -> Vec<TimedWrite> {
         let mut writes = Vec::new();
         for old in self.keys.get(key).into_iter().flatten().filter(|old| !old.has_expired(now)) {
             let mut push = |what, writer: Option<NodeId>, at: Hlc, concurrent| {
@@ -208,7 +216,7 @@ impl PastValues {
                     concurrent,
                     transferred: old.is_transferred,
                 };
-                writes.push((at, write));
+                writes.push(TimedWrite { hlc: at, writer, write });
             };
             if let Some((writer, at)) = old.deletion.as_deref() {
                 push(AppliedOp::Del {}, *writer, *at, false);
