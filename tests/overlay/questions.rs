@@ -27,11 +27,11 @@ async fn history_keys_and_get_name_the_writers_after_a_restart() {
         [..] ada set cfg/font "mono"
         [..] bob del cfg/font was "mono"
         [..] bob set cfg/user[city] "Oslo"
-        ! Not listed: counters, sets, files, and earlier values that expire.
+        ! Not listed: counters, sets, purged files, and earlier values that expire.
         $ chinwag -n ada history --member bob --limit 1
         WHEN WRITER OP KEY VALUE
         [..] bob set cfg/user[city] "Oslo"
-        ! Not listed: 1 older write (see --limit); deletions by an unknown writer; counters, sets, files, and earlier values that expire.
+        ! Not listed: 1 older write (see --limit); deletions by an unknown writer; counters, sets, purged files, and earlier values that expire.
         $ chinwag -n ada history a*
         BACK WRITTEN ORIGIN OP VALUE
         [..] ada set "star"
@@ -57,6 +57,57 @@ async fn history_keys_and_get_name_the_writers_after_a_restart() {
     }
     env.run("-n ada history --member zoe").await.exits(1);
     env.run("-n ada history --clear").await.exits(2);
+}
+
+#[tokio::test]
+async fn history_lists_the_older_writes_and_files_that_have_arrived_since_a_time() {
+    let env = TestEnv::new();
+    let [mut ada, bob] = env.overlay(["ada", "bob"]).await;
+    bob.write_everywhere(vec![set("font", "mono"), set("old", "v")]).await;
+    stop(&mut ada).await;
+    bob.wait_for_state("ada", MemberState::Stopped).await;
+    bob.write(vec![set("theme", "dark"), del("font")]).await.unwrap();
+    for content in ["1", "22"] {
+        std::fs::write(env.path().join("notes"), content).unwrap();
+        env.run("-n bob file put notes").await.exits(0);
+    }
+    env.run("-n bob file rm notes").await.exits(0);
+    // A write counts as late after two seconds.
+    tokio::time::sleep(Duration::from_millis(2_100)).await;
+    let date = env.command("date").args(["-u", "+%FT%TZ"]).output().unwrap().stdout;
+    let since = str::from_utf8(&date).unwrap().trim();
+    ada.restart().await;
+    wait_converged(&[&ada, &bob]).await;
+    stop(&mut ada).await;
+    ada.restart().await;
+    let transcript = format!(
+        r#"
+        $ chinwag -n ada history --since {since}
+        WHEN ARRIVED WRITER OP KEY VALUE
+        [..] bob set theme "dark"
+        [..] bob del font was "mono"
+        [..] bob file put notes 1 B
+        [..] bob file put notes 2 B
+        [..] bob file rm notes was 2 B
+        ! Not listed: [..]
+        $ chinwag -n bob history --since {since}
+        ! This member knows of no such write.
+        ! Not listed: [..]
+        $ chinwag -n ada history notes
+        WHEN WRITER OP KEY VALUE
+        [..] bob file put notes 1 B
+        [..] bob file put notes 2 B
+        [..] bob file rm notes was 2 B
+        ! Not listed: [..]
+        "#
+    );
+    assert_transcript(&env, &transcript).await;
+
+    let long = "x".repeat(500);
+    ada.write(vec![set("long", &long)]).await.unwrap();
+    for piped in ["-n ada keys -l", "-n ada history", "-n ada history long"] {
+        assert!(env.run(piped).await.exits(0).out.contains(&long), "{piped}");
+    }
 }
 
 #[tokio::test]

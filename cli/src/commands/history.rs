@@ -1,16 +1,18 @@
+mod table;
+
 use super::get::key_arguments;
 use super::write::FieldArgs;
 use crate::context::Context;
 use crate::exit::Abort;
 use crate::render::output::Output;
-use crate::render::text::{self, Align, UNKNOWN};
-use crate::render::time::{day_and_time, timestamp};
-use crate::render::value::{key_path, quoted_value};
+use crate::render::text;
+use crate::render::time::day_and_time;
+use crate::render::value::key_path;
 use crate::{complete, duration};
 use chinwag_api::past::CHANGES_MAX;
 use chinwag_api::{
-    Cell, Client, Content, Exit, Failure, KeyChange, KeyChanges, KeyChangesQuery, Kind, Past, PastWrite,
-    Pattern, Sibling,
+    Cell, Client, Content, Exit, Failure, KeyChange, KeyChanges, KeyChangesQuery, Kind, Past, Pattern,
+    Sibling,
 };
 use chinwag_base::key::printable;
 
@@ -18,7 +20,8 @@ const CHANGES_DEFAULT: u32 = 100;
 
 /// Show what has changed, when, and by which member
 ///
-/// With one key, lists its values. With a pattern or nothing, lists the latest writes to all those keys.
+/// With one key, lists its values. With a pattern or nothing, lists the latest writes to all those keys
+/// and files. On a terminal, a value is cut at the end of its row. A pipe gets all of it.
 ///
 /// Each member keeps the last 10 values that it has seen replaced or deleted, for 30 days. Counters, sets,
 /// and values with a --ttl or --ephemeral leave none. `chinwag get KEY --back N` prints a value exactly.
@@ -28,14 +31,16 @@ const CHANGES_DEFAULT: u32 = 100;
   chinwag history cfg/ --member bob
   chinwag history notes
   chinwag history user --field city
-  chinwag logs --all --key visits  # for a counter, a set or a file
+  chinwag logs --all --key visits  # for a counter or a set
   chinwag get notes --back 1 -o old && chinwag set notes - < old  # undoes the last write")]
 #[command(mut_arg("field", |field| field.requires("key")))]
 pub(crate) struct HistoryArgs {
-    /// A key, or a pattern such as 'cfg/*' [default: all keys]
+    /// A key, a file, or a pattern such as 'cfg/*' [default: all]
     #[arg(add = complete::keys())]
     key: Option<String>,
     /// Show only writes newer than this, such as 10m, 09:00, yesterday, friday or 2026-12-24
+    ///
+    /// Older writes that have reached this member since then are listed too, with a time under ARRIVED.
     #[arg(long, value_name = "TIME", value_parser = duration::since, conflicts_with_all = ["field", "clear"])]
     since: Option<u64>,
     /// Show only the writes of this member
@@ -75,20 +80,15 @@ impl HistoryArgs {
             return Ok(Exit::Yes);
         }
         let past = match client.past(key, &self.field.field).await {
-            Err(failure) if failure.kind == Kind::NoSuchKey && is_pattern => {
+            Err(failure)
+                if failure.kind == Kind::NoSuchKey && (is_pattern || is_file(&client, key).await) =>
+            {
                 return self.list_changes(&client, out).await;
             }
             past => past?,
         };
         if !out.json(&past)? {
-            let columns = [
-                ("BACK", Align::Right),
-                ("WRITTEN", Align::Left),
-                ("ORIGIN", Align::Left),
-                ("OP", Align::Left),
-                ("VALUE", Align::Left),
-            ];
-            out.table(&columns, &past.writes.iter().map(row).collect::<Vec<_>>(), |_| None)?;
+            table::print_values(out, &past.writes)?;
         }
         if past.writes.iter().any(|write| write.transferred) {
             out.note(
@@ -112,27 +112,19 @@ impl HistoryArgs {
         if out.json(&found)? {
             return Ok(Exit::Yes);
         }
-        if found.changes.is_empty() {
+        if found.changes.is_empty() && found.files.is_empty() {
             out.note("This member knows of no such write.")?;
         } else {
-            let columns = ["WHEN", "WRITER", "OP", "KEY", "VALUE"].map(|name| (name, Align::Left));
-            out.table(&columns, &found.changes.iter().map(change_row).collect::<Vec<_>>(), |_| None)?;
+            table::print_changes(out, &found)?;
         }
         out.note(&omissions(&found, &query))?;
         Ok(Exit::Yes)
     }
 }
 
-fn change_row(change: &KeyChange) -> Vec<String> {
-    let write = &change.write;
-    let was = change.was.as_ref().map(|value| format!("was {}", quoted_value(value)));
-    vec![
-        written(write, day_and_time),
-        printable(write.origin.as_deref().unwrap_or(UNKNOWN)).into_owned(),
-        write.what.name().to_owned(),
-        key_path(&change.key, &change.field),
-        was.unwrap_or_else(|| value(write)) + transfer_note(write),
-    ]
+async fn is_file(client: &Client, name: &str) -> bool {
+    let query = KeyChangesQuery { pattern: Some(Pattern::escape(name)), ..KeyChangesQuery::default() };
+    client.key_changes(&query).await.is_ok_and(|found| !found.files.is_empty())
 }
 
 fn omissions(found: &KeyChanges, query: &KeyChangesQuery) -> String {
@@ -151,7 +143,10 @@ fn omissions(found: &KeyChanges, query: &KeyChangesQuery) -> String {
     if query.member.is_some() {
         omitted.push("deletions by an unknown writer".to_owned());
     }
-    omitted.push("counters, sets, files, and earlier values that expire".to_owned());
+    if !found.files.is_empty() {
+        omitted.push("removals of files that were put again".to_owned());
+    }
+    omitted.push("counters, sets, purged files, and earlier values that expire".to_owned());
     format!("Not listed: {}.", omitted.join("; "))
 }
 
@@ -168,43 +163,11 @@ pub(super) async fn with_deletion(client: &Client, key: &str, field: &[String], 
     let reason = if write.transferred {
         format!("a state transfer removed {value} {}", day_and_time(write.at_unix_ms))
     } else {
-        format!("{writer} deleted {value} {}", written(write, day_and_time))
+        format!("{writer} deleted {value} {}", table::written(write, day_and_time))
     };
     Failure::new(failure.kind, failure.message)
         .because(reason)
         .hint(format!("chinwag history {}", key_arguments(key, field)))
-}
-
-/// The time of a write. Of one without a writer, only the time of its arrival is known.
-fn written(write: &PastWrite, format: fn(u64) -> String) -> String {
-    format!("{}{}", if write.origin.is_none() { "before " } else { "" }, format(write.at_unix_ms))
-}
-
-fn value(write: &PastWrite) -> String {
-    let note = match (write.current, write.concurrent) {
-        (true, true) => "  (in conflict)",
-        (false, true) => "  (was in conflict)",
-        (_, false) => "",
-    };
-    write.what.value().map(quoted_value).unwrap_or_default() + note
-}
-
-fn transfer_note(write: &PastWrite) -> &'static str {
-    match (write.transferred, write.what.value()) {
-        (false, _) => "",
-        (true, Some(_)) => "  (until a state transfer)",
-        (true, None) => "  (found by a state transfer)",
-    }
-}
-
-fn row(write: &PastWrite) -> Vec<String> {
-    vec![
-        write.back.map_or_else(|| UNKNOWN.to_owned(), |back| back.to_string()),
-        written(write, timestamp),
-        printable(write.origin.as_deref().unwrap_or(UNKNOWN)).into_owned(),
-        write.what.name().to_owned(),
-        (value(write) + transfer_note(write)).trim_start().to_owned(),
-    ]
 }
 
 /// The value with the number `back`, as the only value of a register.

@@ -4,7 +4,7 @@ use crate::context::Context;
 use crate::exit::Abort;
 use crate::render::text::UNKNOWN;
 use crate::render::time::day_and_time;
-use crate::render::value::brief;
+use crate::render::value::{fit_row, summary};
 use chinwag_api::{Cell, Cells, CellsQuery, Content, Exit, Failure, KeyRow, Keys, KeysQuery, Sibling};
 use chinwag_base::key::printable;
 
@@ -21,6 +21,8 @@ pub(crate) struct KeysArgs {
     #[command(flatten)]
     pattern: PatternArg,
     /// Also show each key's type, writer, time and value
+    ///
+    /// On a terminal, a value is cut at the end of its row. A pipe gets all of it.
     #[arg(long, short)]
     long: bool,
     /// List only keys in conflict: concurrent writes have left several values or types
@@ -46,7 +48,8 @@ impl KeysArgs {
                 let page = client.cells(&CellsQuery { cursor, limit, ..query.clone() }).await?;
                 Ok((page.cells, page.next))
             };
-            let (cells, next) = self.list(context, fetch, long_lines).await?;
+            let row_width = context.out.row_width();
+            let (cells, next) = self.list(context, fetch, |cells| long_lines(cells, row_width)).await?;
             context.out.json(&Cells { cells, next })?;
         } else {
             let query = KeysQuery { pattern, conflicts, token, timeout_ms, ..KeysQuery::default() };
@@ -91,16 +94,34 @@ impl KeysArgs {
 }
 
 /// One line for each cell: its type, key, writer, time and value.
-fn long_lines(cells: &[Cell]) -> Vec<String> {
+fn long_lines(cells: &[Cell], row_width: Option<usize>) -> Vec<String> {
     let width = cells.iter().map(|cell| cell.key.chars().count()).max().unwrap_or(0).min(KEY_WIDTH_MAX);
     let writes = Vec::from_iter(cells.iter().map(|cell| last_write(&cell.content)));
     let writers = column(&writes, |write| printable(&write.origin).into_owned());
     let times = column(&writes, |write| day_and_time(write.at_unix_ms));
     let line = |((cell, writer), time): ((&Cell, _), _)| {
         let key = printable(&cell.key);
-        format!("{:<8}  {key:<width$}  {writer}  {time}  {}", cell.content.kind(), brief(&cell.content))
+        let start = format!("{:<8}  {key:<width$}  {writer}  {time}  ", cell.content.kind());
+        fit_row(&start, &whole_value(&cell.content), &conflict_note(&cell.content), row_width)
     };
     cells.iter().zip(writers).zip(times).map(line).collect()
+}
+
+fn whole_value(content: &Content) -> String {
+    match content {
+        Content::Register { value, .. } => value.to_string(),
+        Content::Conflict { contents } => Vec::from_iter(contents.iter().map(whole_value)).join(" or "),
+        other => summary(other),
+    }
+}
+
+fn conflict_note(content: &Content) -> String {
+    match content {
+        Content::Register { siblings, .. } if siblings.len() > 1 => {
+            format!(" ({} in conflict)", siblings.len())
+        }
+        _ => String::new(),
+    }
 }
 
 /// The newest write to a register in `content`. Other types have no writer.

@@ -236,6 +236,12 @@ impl Output {
         LogFormat::new(true, self.color_message, self.columns(io::stderr().is_terminal()))
     }
 
+    /// The width of the terminal of [`Self::line`]; `None` for a pipe or a file.
+    pub(crate) fn row_width(&self) -> Option<usize> {
+        const USUAL_COLUMNS: usize = 80;
+        self.is_terminal.then(|| self.columns(true).unwrap_or(USUAL_COLUMNS))
+    }
+
     fn columns(&self, is_terminal: bool) -> Option<usize> {
         let (columns, _) = (self.is_standard && is_terminal).then(crossterm::terminal::size)?.ok()?;
         (columns > 0).then_some(columns.into())

@@ -3,6 +3,7 @@
 use chinwag_api::Bytes;
 use chinwag_base::Address;
 use chinwag_base::key::printable;
+use ratatui::text::Span;
 
 /// The placeholder for an unknown value in a table.
 pub(crate) const UNKNOWN: &str = "–";
@@ -74,6 +75,28 @@ pub(crate) fn lines(text: &str) -> String {
     let clean = |piece: &str| printable(piece).into_owned();
     let line = |line: &str| line.split('\t').map(clean).collect::<Vec<_>>().join("\t");
     text.split('\n').map(line).collect::<Vec<_>>().join("\n")
+}
+
+/// Truncates `text` to `width` columns, and ends it with an ellipsis if it was truncated.
+pub(crate) fn cut(text: &str, width: usize) -> String {
+    let mut used = 0;
+    let mut kept = String::new();
+    // The number of characters is limited too: combining marks have no width,
+    // and a letter can have thousands of them.
+    for (n, letter) in text.chars().enumerate() {
+        used += Span::raw(letter.encode_utf8(&mut [0; 4]) as &str).width();
+        if used > width || n > 4 * width {
+            while Span::raw(kept.as_str()).width() + 1 > width && kept.pop().is_some() {}
+            return if width == 0 { String::new() } else { kept + "…" };
+        }
+        kept.push(letter);
+    }
+    kept
+}
+
+/// The number of columns that `text` takes on a terminal.
+pub(crate) fn width(text: &str) -> usize {
+    Span::raw(text).width()
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

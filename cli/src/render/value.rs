@@ -20,6 +20,16 @@ pub(crate) fn quoted_value(value: &Bytes) -> String {
     }
 }
 
+/// Joins the parts of a row, and cuts `value` so that the row fits in `width` columns. Without a width, as in
+/// a pipe, the value stays whole.
+pub(crate) fn fit_row(start: &str, value: &str, note: &str, width: Option<usize>) -> String {
+    // A row with a very long key overflows, and still shows how its value begins.
+    const VALUE_WIDTH_MIN: usize = 8;
+    let Some(width) = width else { return format!("{start}{value}{note}") };
+    let room = width.saturating_sub(text::width(start) + text::width(note));
+    format!("{start}{}{note}", text::cut(value, room.max(VALUE_WIDTH_MIN)))
+}
+
 /// A cell's content on one line.
 #[warn(clippy::wildcard_enum_match_arm)]
 pub(crate) fn summary(content: &Content) -> String {
@@ -67,5 +77,20 @@ pub(crate) fn change_value(what: &AppliedOp) -> String {
         AppliedOp::Disable {} => "off".into(),
         AppliedOp::Incr { by, count } => format!("{count} ({:+})", by.0),
         other => other.to_string(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_value_of_a_row_is_cut_and_only_on_a_terminal() {
+        let row = |value, width| fit_row("key  ", value, " (note)", width);
+        assert_eq!(row("0123456789", None), "key  0123456789 (note)");
+        assert_eq!(row("0123456789", Some(22)), "key  0123456789 (note)");
+        assert_eq!(row("0123456789", Some(21)), "key  01234567… (note)");
+        assert_eq!(row("0123456789", Some(1)), "key  0123456… (note)");
+        assert_eq!(row("日本語日本語", Some(21)), "key  日本語日… (note)");
     }
 }

@@ -1,5 +1,6 @@
 //! Clipped drawing: no text can leave its area, whatever it contains.
 
+use crate::render::text::cut;
 use chinwag_base::HealthKind;
 use ratatui::buffer::Buffer;
 use ratatui::layout::{Alignment, Rect};
@@ -135,23 +136,6 @@ impl<'a> Canvas<'a> {
         let place = Rect::new(self.area.x + cell(x), self.area.y + cell(y), cell(width), 1);
         line.render(place, self.buffer);
     }
-}
-
-/// Truncates `text` to `width` columns, and ends it with an ellipsis if it was truncated.
-pub(crate) fn cut(text: &str, width: usize) -> String {
-    let mut used = 0;
-    let mut kept = String::new();
-    // The number of characters is limited too: combining marks have no width,
-    // and a letter can have thousands of them.
-    for (n, letter) in text.chars().enumerate() {
-        used += Span::raw(letter.encode_utf8(&mut [0; 4]) as &str).width();
-        if used > width || n > 4 * width {
-            while Span::raw(kept.as_str()).width() + 1 > width && kept.pop().is_some() {}
-            return if width == 0 { String::new() } else { kept + "…" };
-        }
-        kept.push(letter);
-    }
-    kept
 }
 
 /// Text in lines of at most `width` columns, broken between words.

@@ -1,10 +1,10 @@
 //! The detail screens of `chinwag top`: the evidence about a member, the keys, the connectivity,
 //! and the help.
 
-use super::canvas::{BOLD, Canvas, FAINT, cut, sentence};
+use super::canvas::{BOLD, Canvas, FAINT, sentence};
 use super::{lists, overview};
 use crate::render::evidence::{conclusion, describe_dated_evidence};
-use crate::render::text::{argument, count, list, thousands};
+use crate::render::text::{argument, count, cut, list, thousands};
 use crate::render::value::summary;
 use crate::top::fetch::Detail;
 use crate::top::model::{Model, short};

@@ -1,8 +1,8 @@
 //! The two lists below the members: what happened to members, and the latest writes.
 
-use super::canvas::{Canvas, FAINT, cut};
+use super::canvas::{Canvas, FAINT};
 use super::overview::{COLUMN_GAP, WIDE_LAYOUT_COLUMNS};
-use crate::render::text::{count, list, thousands};
+use crate::render::text::{count, cut, list, thousands};
 use crate::render::value::{change_value, key_path};
 use crate::top::model::{Model, short};
 use crate::top::timeline::{Incident, SPAN_S};

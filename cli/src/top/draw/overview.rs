@@ -1,8 +1,8 @@
 //! The first screen: the summary, a row for each member, the incidents, and the latest writes.
 
-use super::canvas::{BOLD, Canvas, FAINT, cut, sentence};
+use super::canvas::{BOLD, Canvas, FAINT, sentence};
 use super::lists;
-use crate::render::text::{UNKNOWN, count};
+use crate::render::text::{UNKNOWN, count, cut};
 use crate::top::model::{Model, Row};
 use crate::top::timeline::SPAN_S;
 use chinwag_api::human;
