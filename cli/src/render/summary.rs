@@ -4,8 +4,10 @@
 //! expected sentences for every case, and is the test fixture of both. Names are not escaped or shortened
 //! here; the caller must do that.
 
+mod attention;
+
 use super::text::{count, format_unreplicated_writes, list, thousands};
-use chinwag_api::{Receiving, human};
+use chinwag_api::{NoRoom, Problem, Receiving, human};
 use chinwag_base::{HealthKind, MemberHealth};
 use serde::Deserialize;
 
@@ -26,8 +28,11 @@ pub(crate) struct View {
     pub(crate) failure: Option<FetchError>,
     /// The time of the view as text, unless the view is live.
     pub(crate) at: Option<String>,
-    /// The kinds of all problems in `status` and `members`.
-    pub(crate) problems: Vec<String>,
+    /// All problems in `status` and `members`.
+    pub(crate) problems: Vec<Problem>,
+    /// The number of keys in conflict, from the daemon's status.
+    pub(crate) conflicts: u64,
+    pub(crate) no_room: NoRoom,
     /// Whether the queried daemon belongs to no overlay.
     pub(crate) no_overlay: bool,
     /// The incoming state transfer, from the daemon's status.
@@ -117,7 +122,7 @@ pub(crate) fn summarize(view: &View) -> Summary {
     match (view.failure, &view.at) {
         (Some(failure), at) => summarize_fetch_error(name, failure, at.as_deref()),
         (None, Some(at)) => summarize_past_view(view, at),
-        (None, None) => summarize_live_view(view),
+        (None, None) => attention::add(summarize_live_view(view), view),
     }
 }
 
@@ -144,7 +149,7 @@ fn summarize_live_view(view: &View) -> Summary {
             "Type `chinwag init NAME`, or `chinwag join INVITE`.",
         );
     }
-    let mut members = if problems.iter().any(|kind| kind == OFFLINE) {
+    let mut members = if problems.iter().any(|problem| problem.kind == OFFLINE) {
         Summary::new(
             format!("{name} is offline."),
             "No other member answers. Check this machine's network first.",
@@ -162,7 +167,7 @@ fn summarize_live_view(view: &View) -> Summary {
             false => Summary::new(members.heading, format!("{} {receiving}.", members.line).trim_start()),
         };
     }
-    let (heading, line) = if problems.iter().any(|kind| DISK_PROBLEMS.contains(&kind.as_str())) {
+    let (heading, line) = if problems.iter().any(|problem| DISK_PROBLEMS.contains(&problem.kind.as_str())) {
         (format!("{name} can't write to its disk."), "Reads still work. `chinwag doctor` says more.".into())
     } else if let Some(Transfer { from, cells, of }) = &view.transfer {
         let of = of.map(|of| format!(" of {}", thousands(of))).unwrap_or_default();

@@ -3,8 +3,9 @@
 use super::fetch::{Detail, DetailRequest, Replies};
 use super::timeline::{SPAN_S, Timeline};
 use crate::render::summary::{FetchError, MemberView, Summary, Transfer, View, summarize};
-use chinwag_api::Receiving;
-use chinwag_api::{Digest, Failure, LatestWrite, Member, MemberState, Members, Status};
+use chinwag_api::{
+    Digest, Failure, LatestWrite, Member, MemberState, Members, NoRoom, Problem, Receiving, Status,
+};
 use chinwag_base::key::printable;
 use chinwag_base::{HealthKind, MemberHealth, NodeId};
 use jiff::{Timestamp, tz::TimeZone};
@@ -219,7 +220,11 @@ impl Model {
             name: short(name),
             failure: self.lost.filter(|_| self.at.is_none()).map(|_| FetchError::Daemon),
             at: self.past().map(|at| self.clock(at, "%H:%M:%S")),
-            problems: problems.map(|problem| problem.kind.clone()).collect(),
+            problems: problems
+                .map(|it| Problem { message: printable(&it.message).into_owned(), ..it.clone() })
+                .collect(),
+            conflicts: self.status.conflicts,
+            no_room: NoRoom(self.status.no_room.0.iter().map(|(name, room)| (short(name), *room)).collect()),
             no_overlay: overlay.is_none(),
             transfer: transfer.as_ref().map(|c| Transfer { from: short(&c.from), cells: c.cells, of: c.of }),
             receiving: self

@@ -7,6 +7,8 @@ import { count, list, size, thousands } from "./text.js";
 const NAMES_MAX = 3;
 /** Kinds of problems that keep the daemon from writing to its disk. */
 const DISK_PROBLEMS = ["storage", "space", "disk"];
+/** The daemon stops counting conflicts at this number. */
+const CONFLICTS_COUNTED_MAX = 1000;
 
 const PRESENT = { is: "is", are: "are", agree: "agree", can: "can", cannot: "can't" };
 const PAST = { is: "was", are: "were", agree: "agreed", can: "could", cannot: "couldn't" };
@@ -14,12 +16,12 @@ const PAST = { is: "was", are: "were", agree: "agreed", can: "could", cannot: "c
 /**
  * The summary of a view: `{heading, line, agreed}`. Commands are between backticks. The view has the `name` of the
  * observer, its `members` (`{name, self, health, behind, down_in_ms}`), and as far as they apply `failure` ("daemon", "web"
- * or "token"), `at` (the time as text, unless it is live), `problems` (their kinds), `no_overlay`, `transfer`, `keys`,
- * `receiving` and `only_here`.
+ * or "token"), `at` (the time as text, unless it is live), `problems`, `no_overlay`, `transfer`, `keys`, `conflicts`,
+ * `no_room`, `receiving` and `only_here`.
  */
 export function summarize(view) {
   if (view.failure) return fetchError(view);
-  return view.at ? past(view) : present(view);
+  return view.at ? past(view) : withAttention(present(view), view);
 }
 
 const result = (heading, line = "", agreed = false) => ({ heading, line, agreed });
@@ -36,7 +38,8 @@ function fetchError({ name, failure, at }) {
 }
 
 function present(view) {
-  const { name, problems = [], transfer } = view;
+  const { name, transfer } = view;
+  const problems = (view.problems ?? []).map((problem) => problem.kind);
   if (view.no_overlay)
     return result(`${name} belongs to no overlay yet.`, "Type `chinwag init NAME`, or `chinwag join INVITE`.");
   let members = problems.includes("offline")
@@ -61,6 +64,28 @@ function present(view) {
     first = result(`${name} is catching up.`, `${thousands(transfer.cells)}${of} values received from ${transfer.from}.`);
   } else return members;
   return members.agreed ? first : result(first.heading, `${first.line} ${members.heading}`);
+}
+
+/** Adds what `chinwag status` marks as needing attention. */
+function withAttention(summary, { name, conflicts, no_room = {}, problems = [] }) {
+  const add = (heading, line) => (summary = result(`${summary.heading} ${heading}`, `${summary.line} ${line}`.trim()));
+  if (conflicts) {
+    const keys = `${conflicts >= CONFLICTS_COUNTED_MAX ? "At least " : ""}${count(conflicts, "key")}`;
+    add(`${keys} ${conflicts === 1 ? "is" : "are"} in conflict.`, "See `chinwag keys --conflicts`.");
+  }
+  // These two reasons are the user's own choice.
+  const full = Object.keys(no_room).filter((member) => !["metered", "stores_nothing"].includes(no_room[member]));
+  if (full.length) {
+    const members = full.length > NAMES_MAX ? `${full.length} members` : list(full);
+    add(`${members} can't store more files.`, "`chinwag status` says why.");
+  }
+  // The rest of the summary describes these kinds.
+  const others = problems.filter(({ kind }) => !["offline", "silent", ...DISK_PROBLEMS].includes(kind));
+  if (others.length) {
+    const line = `Problem: ${others[0].message}. \`chinwag doctor\` says more.`;
+    add(`${name} reports ${count(others.length, "problem")}.`, line);
+  }
+  return summary;
 }
 
 /** The progress of the first member that is receiving a file. */

@@ -35,7 +35,9 @@ function viewOf(page, members) {
     name: status.name,
     failure: page.at == null ? page.failure : null,
     at: page.asOf && clock(page.asOf * 1000),
-    problems: [...(status.problems ?? []), ...(reply?.problems ?? [])].map((problem) => problem.kind),
+    problems: [...(status.problems ?? []), ...(reply?.problems ?? [])],
+    conflicts: status.conflicts,
+    no_room: status.no_room,
     no_overlay: !status.overlay,
     transfer: status.transfer,
     keys: page.at == null ? status.keys : null,
@@ -54,7 +56,7 @@ function summaryFor(page, view) {
   const summary = summarize(view);
   if (view.failure === "web" && page.reply("lab"))
     return { ...summary, line: "The lab has ended. `chinwag lab 5 --web` starts another one." };
-  return { ...summary, line: summary.line.replace("chinwag doctor", command(page, "doctor")) };
+  return { ...summary, line: summary.line.replace(/chinwag (doctor|keys|status)/g, (_, word) => command(page, word)) };
 }
 
 /** The members and their summary. Null before the first reply. */
