@@ -152,3 +152,11 @@ pub struct Member {
     /// The time until the member is declared down, unless it answers first.
     pub down_in_ms: Option<u64>,
 }
+
+impl Member {
+    /// The length of an offline member's absence, as every command shows it: the time since this daemon has
+    /// last seen it, or [`Member::offline_ms`] if it never has. `None` if the member is online.
+    pub fn absence_ms(&self, now_unix_ms: u64) -> Option<u64> {
+        self.last_seen_unix_ms.map(|seen| now_unix_ms.saturating_sub(seen)).or(self.offline_ms)
+    }
+}

@@ -378,3 +378,18 @@ fn an_outage_in_the_minute_in_which_the_seconds_begin_is_listed_once() {
     // The daemon has run for long, and the first seconds of the outage's minute have expired.
     assert_eq!(listed_outages(&[down(892..896)], 899), ["down 4 s"]);
 }
+
+#[test]
+fn an_absence_that_is_older_than_the_samples_has_its_whole_length() {
+    let bob = json!({"state": "down", "heard_ms": 9_000, "last_seen_unix_ms": (NOW - 7_200) * 1_000});
+    let members = [("ada", json!({}), samples(&[])), ("bob", bob, samples(&[(MemberHealth::DOWN, 0..5)]))];
+    let frame = frame(&model(replies(&members)), 80, 24);
+    assert_eq!(frame.matches("2h00m").count(), 2, "{frame}");
+}
+
+#[test]
+fn the_headline_has_the_conflicts_of_the_status() {
+    let mut replies = healthy_overlay_replies();
+    replies.status.conflicts = 2;
+    assert_eq!(model(replies).summary().heading, "All 3 members agree. 2 keys are in conflict.");
+}

@@ -1,6 +1,6 @@
 //! The members' recorded health from `GET /v1/history`, and the incidents derived from it.
 
-use chinwag_api::{FormerMember, History, HistoryRows};
+use chinwag_api::{FormerMember, History, HistoryRows, Member};
 use chinwag_base::{HealthKind, MemberHealth, NodeId};
 use std::collections::BTreeMap;
 
@@ -31,6 +31,8 @@ pub(super) struct Incident {
     pub(super) from: u64,
     /// The first second after the incident; `None` while the incident lasts.
     pub(super) until: Option<u64>,
+    /// Whether only the minute of `from` is known, as before the daemon's start.
+    pub(super) is_coarse: bool,
 }
 
 impl Timeline {
@@ -121,11 +123,6 @@ impl Timeline {
         if is_repeated { MemberHealth::BLANK } else { health }
     }
 
-    /// Whether only the worst health of its minute is known about `second`, as before the daemon's start.
-    pub(super) fn is_coarse(&self, second: u64) -> bool {
-        second < self.seconds.from_unix_s
-    }
-
     /// The worst health of a row from `from` to before `until`.
     pub(super) fn worst(&self, row: Option<usize>, from: u64, until: u64) -> MemberHealth {
         (from..until).map(|second| self.health(row, second)).max().unwrap_or_default()
@@ -145,13 +142,24 @@ impl Timeline {
     }
 
     /// All incidents within [`SPAN_S`] before `now`, the latest first.
-    /// An outage of a `former` member ends at its removal.
-    pub(super) fn incidents(&self, now: u64, former: &[FormerMember]) -> Vec<Incident> {
+    /// An outage of a `former` member ends at its removal. The lasting absence of a `current` member begins
+    /// when the member list says, because the samples may not reach back that far.
+    pub(super) fn incidents(&self, now: u64, current: &[Member], former: &[FormerMember]) -> Vec<Incident> {
         let mut found: Vec<Incident> = Vec::new();
         for (row, name) in self.names.iter().enumerate() {
             let removal = former.iter().find(|member| self.row(&member.id) == Some(row));
             let removed = removal.map(|member| member.at_unix_ms / 1_000).filter(|second| *second <= now);
+            let member = current.iter().find(|member| self.row(&member.id) == Some(row));
+            let absence_ms = member.and_then(|member| member.absence_ms((now + 1) * 1_000));
             for mut outage in self.outages(row, now) {
+                let is_absence = matches!(outage.kind, HealthKind::Down | HealthKind::Stopped);
+                if let Some(absence_ms) = absence_ms
+                    && is_absence
+                    && outage.until.is_none()
+                {
+                    outage.from = (now + 1).saturating_sub((absence_ms + 500) / 1_000);
+                    outage.is_coarse = false;
+                }
                 // The time of a removal is by another member's clock.
                 outage.until = outage.until.or(removed.map(|second| second.max(outage.from + 1)));
                 let is_same = |other: &&mut Incident| {
@@ -166,6 +174,7 @@ impl Timeline {
                         other.names.push(name.clone());
                         other.from = other.from.min(outage.from);
                         other.until = other.until.max(outage.until);
+                        other.is_coarse |= outage.is_coarse;
                     }
                     None => {
                         outage.names.push(name.clone());
@@ -205,7 +214,14 @@ impl Timeline {
                         open.until = Some(until);
                     }
                     if class.is_some() {
-                        found.push(Incident { names: Vec::new(), kind, from: second, until: None });
+                        let is_coarse = second < self.seconds.from_unix_s;
+                        found.push(Incident {
+                            names: Vec::new(),
+                            kind,
+                            from: second,
+                            until: None,
+                            is_coarse,
+                        });
                     }
                 }
             }

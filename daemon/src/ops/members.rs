@@ -14,6 +14,7 @@ use chinwag_membership::{self as membership, Isolation, Membership, Route};
 use chinwag_node::Node;
 use chinwag_os::clock;
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 /// Problem kind: this machine seems to have no network.
 pub(crate) const OFFLINE_PROBLEM: &str = "offline";
@@ -41,7 +42,7 @@ pub(crate) async fn list(state: &State, query: MembersQuery) -> Result<Members, 
 /// Waits until no member is connecting, which takes three seconds at most.
 pub(crate) async fn wait_for_first_dials(engine: &Engine) -> Result<(), Failure> {
     while engine.query(|node, _, _| node.membership().is_connecting()).await? {
-        tokio::time::sleep(std::time::Duration::from_millis(20)).await;
+        tokio::time::sleep(Duration::from_millis(20)).await;
     }
     Ok(())
 }
@@ -80,7 +81,13 @@ pub(super) fn former_members(membership: &Membership) -> Vec<FormerMember> {
 /// Returns a problem if no member on another machine responds.
 pub(crate) fn isolation_problem(node: &Node, reporter: &Reporter, now: Moment) -> Option<Problem> {
     let Isolation { silent, is_offline, is_rejected, missed, first } = node.membership().isolation(now)?;
-    let silent = human::duration(silent);
+    // The detector counts only from this daemon's start, and all other commands from the last sighting.
+    let last_seen = match (is_offline, missed) {
+        (false, 1) => reporter.last_seen().unix_ms(&first),
+        _ => node.membership().records().filter_map(|it| reporter.last_seen().unix_ms(&it.id())).max(),
+    };
+    let unseen_ms = last_seen.map_or(0, |seen| clock::wall().unix_ms().saturating_sub(seen));
+    let silent = human::duration(silent.max(Duration::from_millis(unseen_ms)));
     let name = reporter.name(&first);
     let message = match (is_rejected, is_offline, missed) {
         (false, true, _) => format!("this machine seems to be offline: no member has answered for {silent}"),

@@ -4,6 +4,7 @@ use crate::context::Context;
 use crate::duration;
 use crate::exit::Abort;
 use crate::render::text;
+use crate::render::time::now_unix_ms;
 use chinwag_api::{EvictRequest, Exit, Failure, Kind, Member, human};
 use chinwag_base::key::printable;
 use std::time::Duration;
@@ -18,8 +19,21 @@ pub(super) async fn evict(
     let members = client.members().await?.members;
     let is_due = |member: &&Member| member.offline_ms.is_some_and(|ms| ms >= duration::to_ms(offline_for));
     let due: Vec<&Member> = members.iter().filter(is_due).collect();
+    let absence_ms = |member: &Member| member.absence_ms(now_unix_ms());
+    for member in members.iter().filter(|member| !is_due(member)) {
+        let Some(unseen_ms) = absence_ms(member).filter(|ms| *ms >= duration::to_ms(offline_for)) else {
+            continue;
+        };
+        context.out.note(&format!(
+            "{} stays: it was last seen {} ago, but may have run while this daemon was off or cut off",
+            printable(&member.name),
+            human::duration_ms(unseen_ms as f64)
+        ))?;
+    }
     if due.is_empty() {
-        context.out.note(&format!("no member has been offline for {}", human::duration(offline_for)))?;
+        context
+            .out
+            .note(&format!("no member is known to have been offline for {}", human::duration(offline_for)))?;
         return Ok(Exit::Yes);
     }
     // A machine that is cut off sees all others as offline, and would evict them all.
@@ -30,7 +44,7 @@ pub(super) async fn evict(
         return Err(failure.into());
     }
     for member in &due {
-        let time = human::duration_ms(member.offline_ms.unwrap_or_default() as f64);
+        let time = human::duration_ms(absence_ms(member).unwrap_or_default() as f64);
         context.out.note(&format!("{} has been offline for {time}", printable(&member.name)))?;
     }
     if !yes && !dry_run {

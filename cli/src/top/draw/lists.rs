@@ -55,7 +55,7 @@ impl List {
         let end = model.past().unwrap_or_else(|| model.end());
         let outage = |incident: Incident| {
             let value = match incident.until.unwrap_or(end + 1) - incident.from {
-                seconds if model.timeline.is_coarse(incident.from) => {
+                seconds if incident.is_coarse => {
                     format!("up to {} min", seconds.div_ceil(60))
                 }
                 seconds @ 0..60 => format!("{seconds} s"),
@@ -77,7 +77,8 @@ impl List {
         let former = &model.members.former;
         let is_shown =
             |entry: &Entry| entry.unix_s + SPAN_S > end && model.at.is_none_or(|at| entry.unix_s <= at);
-        let outages = model.timeline.incidents(end, former).into_iter().map(outage);
+        let current = if model.at.is_none() { &model.members.members[..] } else { &[] };
+        let outages = model.timeline.incidents(end, current, former).into_iter().map(outage);
         let mut entries: Vec<Entry> = former.iter().map(removal).filter(is_shown).chain(outages).collect();
         entries.sort_by_key(|entry| Reverse(entry.unix_s));
         List { heading: "WHAT HAPPENED", placeholder: "nothing in the last 15 minutes", entries }

@@ -220,12 +220,12 @@ fn draw_member_row(
     }
     let time = |ms: Option<f64>| ms.map_or(UNKNOWN.into(), human::duration_ms);
     if columns.heard > 0 {
-        let unseen_ms = row.member.last_seen_unix_ms.and_then(|at| (model.end() * 1_000).checked_sub(at));
+        let unseen_ms = row.member.last_seen_unix_ms.map(|at| ((model.end() + 1) * 1_000).saturating_sub(at));
         canvas.put_right(
             columns.last_heard_x(),
             y,
             columns.heard,
-            time(row.member.heard_ms.or(unseen_ms).map(|ms| ms as f64)),
+            time(unseen_ms.or(row.member.heard_ms).map(|ms| ms as f64)),
         );
     }
     if columns.more > 0 {

@@ -187,16 +187,22 @@ export function faults(series, row, from, until) {
   return out;
 }
 
-/** The faults of all members, newest first, those with one cause as one: `{names, kind, t, end, open}`. */
-export function outages(history, series, from, until) {
+/**
+ * The faults of all members, newest first, those with one cause as one: `{names, kind, t, end, open, absence_ms}`.
+ * A lasting absence has its length from `members`, because the series may not reach back to its beginning.
+ */
+export function outages(history, series, from, until, members = []) {
   const out = [];
   const near = (a, b) => Math.abs(a - b) < TOGETHER * series.step;
-  history.members.forEach(({ name }, n) => {
-    for (const { kind, t, end } of faults(series, series.rows[n], from, until)) {
+  history.members.forEach(({ id, name }, n) => {
+    for (const { kind, t: first, end } of faults(series, series.rows[n], from, until)) {
       const open = end >= until;
+      const isAbsent = open && ["down", "stopped"].includes(kind);
+      const absence_ms = isAbsent ? members.find((member) => member.id === id)?.absence_ms : null;
+      const t = absence_ms == null ? first : Math.floor((Date.now() - absence_ms) / 1000);
       const same = out.find((o) => o.kind === kind && o.open === open && near(o.t, t) && near(o.end, end));
       if (same) same.names.push(name);
-      else out.push({ names: [name], kind, t, end, open });
+      else out.push({ names: [name], kind, t, end, open, absence_ms });
     }
   });
   for (const { names } of out) names.sort();

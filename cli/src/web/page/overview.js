@@ -28,7 +28,8 @@ function faultList(page, members) {
   const removals = (page.reply("members").former ?? [])
     .map(({ name, removal, at_unix_ms }) => ({ names: [name], kind: removal, t: Math.floor(at_unix_ms / 1000) }))
     .filter(({ t }) => t >= from && (page.at == null || t < end));
-  const faults = [...removals, ...outages(page.history, series, from, end)].sort((a, b) => b.t - a.t).slice(0, LINES);
+  const all = [...removals, ...outages(page.history, series, from, end, members)];
+  const faults = all.sort((a, b) => b.t - a.t).slice(0, LINES);
   if (!faults.length) return h("p.muted.list", "No faults in this time.");
   // The member list is newer than the last complete second, and may show that a fault is over.
   const isFaulty = (name) => members.some((member) => member.name === name && member.health !== 0x30);
@@ -37,12 +38,13 @@ function faultList(page, members) {
   const line = (fault) => {
     const open = fault.open && fault.names.some(isFaulty);
     const bound = !isCoarse ? "" : fault.kind === "blank" ? "at least " : "up to ";
+    const length = fault.absence_ms == null ? bound + duration((fault.end - fault.t) * 1000) : duration(fault.absence_ms);
     return h(
       "li",
       { key: `${fault.t} ${fault.kind} ${fault.names[0]}` },
       time(fault.t * 1000, fault.end && isCoarse ? minute : clock),
       h("span", { class: `what ${open ? `is-${fault.kind}` : ""}` }, describeFault(fault, open)),
-      fault.end && h("span.end", `${open ? "for " : ""}${bound}${duration((fault.end - fault.t) * 1000)}`),
+      fault.end && h("span.end", `${open ? "for " : ""}${length}`),
     );
   };
   return h("ul.list", faults.map(line));

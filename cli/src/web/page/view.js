@@ -21,10 +21,13 @@ export function healthNow(member, recorded) {
 /** All members at the shown moment, this daemon first. */
 function membersAt({ history, at }, members) {
   return members.map((member) => {
-    const { id, name, self, behind, down_in_ms, heard_ms, rtt_ms } = member;
+    const { id, name, self, behind, down_in_ms, rtt_ms, last_seen_unix_ms } = member;
     if (at != null) return { id, name, self, health: history.at(id, at) };
     const health = healthNow(member, history.at(id, history.seconds.end));
-    return { id, name, self, health, behind, down_in_ms, heard_ms, rtt_ms };
+    // An absence counts from the last sighting, as in `chinwag members`. That outlasts a restart of the daemon.
+    const unseen_ms = last_seen_unix_ms == null ? null : Math.max(0, Date.now() - last_seen_unix_ms);
+    const heard_ms = unseen_ms ?? member.heard_ms;
+    return { id, name, self, health, behind, down_in_ms, heard_ms, rtt_ms, absence_ms: unseen_ms ?? member.offline_ms };
   });
 }
 
