@@ -35,7 +35,7 @@ pub struct MembersQuery {
 /// A node that is no longer a member.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FormerMember {
-    /// The node's last name.
+    /// The node's last name, with the end of its id if another node has or had that name.
     pub name: String,
     /// The node's id.
     pub id: NodeId,

@@ -82,7 +82,8 @@ impl EvictArgs {
             {
                 let message =
                     format!("{} has neither invited nor evicted {}", printable(&plan.name), printable(other));
-                return Err(Failure::new(Kind::BadRequest, message).into());
+                let hint = "--dry-run without --drop lists the names that --drop takes";
+                return Err(Failure::new(Kind::BadRequest, message).hint(hint).into());
             }
             // Dropping an invite needs only its omission. Dropping an eviction needs a pardon, and perhaps a
             // new grant.

@@ -24,13 +24,18 @@ pub(crate) struct Names {
     by_id: BTreeMap<NodeId, Name>,
     /// The ids of the current members with each name, without removed nodes.
     members_by_name: BTreeMap<Name, BTreeSet<NodeId>>,
+    /// The same, with removed nodes.
+    all_by_name: BTreeMap<Name, BTreeSet<NodeId>>,
 }
 
 impl Names {
     pub(crate) fn insert(&mut self, id: NodeId, name: &Name) {
         if self.by_id.get(&id) != Some(name) {
             self.mark_removed(&id);
-            self.by_id.insert(id, name.clone());
+            if let Some(old) = self.by_id.insert(id, name.clone()) {
+                remove_bearer(&mut self.all_by_name, &old, &id);
+            }
+            self.all_by_name.entry(name.clone()).or_default().insert(id);
         }
         self.members_by_name.entry(name.clone()).or_default().insert(id);
     }
@@ -39,26 +44,30 @@ impl Names {
     /// suffix.
     pub(crate) fn mark_removed(&mut self, id: &NodeId) {
         let Some(name) = self.by_id.get(id) else { return };
-        if let Some(members_by_name) = self.members_by_name.get_mut(name) {
-            members_by_name.remove(id);
-            if members_by_name.is_empty() {
-                self.members_by_name.remove(name);
-            }
-        }
+        remove_bearer(&mut self.members_by_name, name, id);
     }
 
     pub(crate) fn labels<'a>(&self, ids: impl IntoIterator<Item = &'a NodeId>) -> MemberNames {
         ids.into_iter().map(|id| self.label(id)).collect()
     }
 
-    /// The node's name, with the end of its id if another member has the same name.
-    /// A short id if the name is unknown.
+    /// The node's name, with the end of its id if that is ambiguous. The bare name belongs to the only member
+    /// that has it, or else to the only former one. A short id if the name is unknown.
     pub(crate) fn label(&self, id: &NodeId) -> String {
         let Some(name) = self.by_id.get(id) else { return id.short() };
-        match self.members_by_name.get(name).map_or(0, BTreeSet::len) {
-            0 | 1 => name.to_string(),
-            _ => format!("{name}~{}", id_suffix(id)),
+        let bearers = self.members_by_name.get(name).or(self.all_by_name.get(name));
+        if bearers.is_some_and(|ids| ids.iter().any(|other| other != id)) {
+            return format!("{name}~{}", id_suffix(id));
         }
+        name.to_string()
+    }
+}
+
+fn remove_bearer(by_name: &mut BTreeMap<Name, BTreeSet<NodeId>>, name: &Name, id: &NodeId) {
+    let Some(ids) = by_name.get_mut(name) else { return };
+    ids.remove(id);
+    if ids.is_empty() {
+        by_name.remove(name);
     }
 }
 
@@ -147,7 +156,11 @@ mod tests {
         assert_eq!([1, 2].map(|n| names.label(&id(n))), ["pi", "other"]);
         names.insert(id(2), &pi);
         names.mark_removed(&id(1));
-        assert_eq!([1, 2].map(|n| names.label(&id(n))), ["pi", "pi"], "its writes keep its name");
+        assert_eq!([1, 2].map(|n| names.label(&id(n))), [format!("pi~{}", end(1)), "pi".into()]);
+        names.mark_removed(&id(2));
+        assert_eq!([1, 2].map(|n| names.label(&id(n))), [1, 2].map(|n| format!("pi~{}", end(n))));
+        names.insert(id(2), &other);
+        assert_eq!(names.label(&id(1)), "pi", "its writes keep its name");
         assert_eq!(names.label(&id(3)), id(3).short());
     }
 

@@ -41,6 +41,12 @@ pub(crate) async fn evict(state: &State, request: EvictRequest) -> Result<Evicte
     let is_renewed = |id: &NodeId| renew.as_ref().is_none_or(|ids| ids.contains(id));
     let SignedEviction { changes, renewed, unknown } =
         sign_changes(&engine, overlay, &members, (id, &name), root.as_ref(), is_renewed, &readmit)?;
+    let labels = engine.query(move |_, reporter, _| {
+        let renewed =
+            renewed.into_iter().map(|(id, evicted)| Renewed { name: reporter.name(&id), id, evicted });
+        (renewed.collect(), unknown.iter().map(|id| reporter.name(id)).collect())
+    });
+    let (renewed, unknown) = labels.await?;
     let role = unevicted_grant(&engine.authorizer().access_list(), &members, id).map(Grant::role);
     let offline = if role == Some(Role::Admin) { offline_members(&engine, id).await? } else { Vec::new() };
     let started = Instant::now();
@@ -92,9 +98,10 @@ fn parse_root_code(code: &str, overlay: &Credentials) -> Result<RootCode, Failur
 /// An eviction with the changes that accompany it.
 struct SignedEviction {
     changes: Vec<Arc<AccessChange>>,
-    renewed: Vec<Renewed>,
+    /// Each node whose grant or eviction is signed again, with `true` for an eviction.
+    renewed: Vec<(NodeId, bool)>,
     /// See [`Evicted::unknown`].
-    unknown: Vec<String>,
+    unknown: Vec<NodeId>,
 }
 
 /// Signs the eviction, and signs again the voided grants and evictions that `is_renewed` selects.
@@ -134,8 +141,7 @@ fn sign_changes(
         grant.map(AccessChange::Grant).map_err(|why| not_admin_failure(engine, overlay, why))
     };
     let mut renewed = Vec::new();
-    for (name, announced) in members.iter().filter(|(_, grant)| grant.node() != id && grant.node() != me.id())
-    {
+    for (_, announced) in members.iter().filter(|(_, grant)| grant.node() != id && grant.node() != me.id()) {
         // Only a member that loses its grant by this eviction, and is not evicted itself, gets a new one.
         if before.admits(announced)
             && !after.admits(announced)
@@ -143,7 +149,7 @@ fn sign_changes(
             && is_renewed(&announced.node())
         {
             changes.push(grant(announced.node())?);
-            renewed.push(Renewed { name: name.to_string(), id: announced.node(), evicted: false });
+            renewed.push((announced.node(), false));
         }
     }
     // The evictions of the nodes in `readmit` are void now.
@@ -156,7 +162,7 @@ fn sign_changes(
             Some(_) => changes.push(grant(*node)?),
             // The readmitted node was evicted before this node joined. Without its grant, nothing shows that
             // it ever was a member: a stolen admin may have evicted a key of its own. So it gets no grant.
-            None => unknown.extend(before.eviction(node).map(|eviction| eviction.name().to_string())),
+            None => unknown.push(*node),
         }
         // Without a pardon, each admin would be warned that an evicted node is a member.
         changes.extend(after.sign_pardon(me, own.clone(), *node));
@@ -173,7 +179,7 @@ fn sign_changes(
     for evicted in before.evicted().filter(must_evict_again) {
         let id = evicted.node();
         let name = evicted.name().clone();
-        renewed.push(Renewed { name: name.to_string(), id, evicted: true });
+        renewed.push((id, true));
         let eviction = Removal::by_admin(me, own.clone(), id, name, evicted.at());
         changes.push(AccessChange::Removal(eviction.map_err(|why| not_admin_failure(engine, overlay, why))?));
     }

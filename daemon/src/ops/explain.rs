@@ -42,7 +42,7 @@ pub(crate) async fn explain(
     let explain = move |node: &Node, reporter: &Reporter, now: Moment| {
         let id = match resolve(node, reporter, now, &name) {
             Ok(member) => member.id,
-            Err(failure) => return Err(no_longer_a_member(node, &name).unwrap_or(failure)),
+            Err(failure) => return Err(no_longer_a_member(node, reporter, &name).unwrap_or(failure)),
         };
         let member =
             node.membership().member(now, &id).expect("a member, because its id came from this view");
@@ -71,8 +71,10 @@ async fn dial(engine: &Engine, id: NodeId) -> Result<(), Failure> {
     Ok(())
 }
 
-fn no_longer_a_member(node: &Node, name: &str) -> Option<Failure> {
-    let former = former_members(node.membership()).into_iter().rfind(|former| former.name == name)?;
+fn no_longer_a_member(node: &Node, reporter: &Reporter, name: &str) -> Option<Failure> {
+    let has_name = |label: &str| label == name || label.split('~').next() == Some(name);
+    let former = former_members(node.membership(), reporter).into_iter().filter(|it| has_name(&it.name));
+    let former = former.max_by_key(|it| it.at_unix_ms)?;
     let message = format!("{name} is no longer a member ({})", former.removal);
     Some(Failure::new(Kind::NoSuchMember, message).hint("chinwag members --all"))
 }

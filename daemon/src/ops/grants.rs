@@ -4,7 +4,7 @@ use super::member_name::{NamedNode, resolve_with_former};
 use crate::engine::{Command, Engine, State};
 use crate::events::Reporter;
 use chinwag_api::{Failure, GrantRequest, GrantRow, Grants, Kind, Problem};
-use chinwag_base::{AccessChange, Grant, GrantError, Moment, Name, NodeId, Role};
+use chinwag_base::{AccessChange, AccessList, Grant, GrantError, Moment, Name, NodeId, Role};
 use chinwag_membership::Input;
 use chinwag_net::transport::admission::Admission;
 use chinwag_node::Node;
@@ -27,15 +27,15 @@ pub(crate) async fn list(state: &State) -> Result<Grants, Failure> {
     engine.require_overlay()?;
     let members = announced_grants(&engine).await?;
     let access_list = engine.authorizer().access_list();
-    let name = |id: NodeId, root: bool| match members.iter().find(|(_, grant)| grant.node() == id) {
-        _ if root => "root".to_owned(),
-        Some((name, _)) => name.to_string(),
-        None => access_list.eviction(&id).map_or_else(|| id.short(), |eviction| eviction.name().to_string()),
-    };
+    Ok(engine.query(move |_, reporter, _| describe_grants(&members, &access_list, reporter)).await?)
+}
+
+fn describe_grants(members: &[(Name, Grant)], access_list: &AccessList, reporter: &Reporter) -> Grants {
+    let name = |id: NodeId, root: bool| if root { "root".to_owned() } else { reporter.name(&id) };
     let mut rows: Vec<GrantRow> = Vec::new();
-    for (member, announced) in &members {
+    for (_, announced) in members {
         let Ok(grant) = access_list.grant(announced) else { continue };
-        rows.push(grant_row(member.to_string(), grant, name(grant.signer(), grant.is_by_root())));
+        rows.push(grant_row(reporter.name(&grant.node()), grant, name(grant.signer(), grant.is_by_root())));
     }
     rows.sort_by(|a, b| {
         (a.rank.unwrap_or(usize::MAX), &a.name).cmp(&(b.rank.unwrap_or(usize::MAX), &b.name))
@@ -44,7 +44,7 @@ pub(crate) async fn list(state: &State) -> Result<Grants, Failure> {
     let evicted = access_list.evicted().filter(|eviction| !is_member(&eviction.node()));
     let evicted: Vec<GrantRow> = evicted
         .map(|eviction| GrantRow {
-            name: eviction.name().to_string(),
+            name: reporter.name(&eviction.node()),
             id: eviction.node(),
             role: None,
             rank: None,
@@ -53,7 +53,7 @@ pub(crate) async fn list(state: &State) -> Result<Grants, Failure> {
         })
         .collect();
     rows.extend(evicted);
-    Ok(Grants { grants: rows })
+    Grants { grants: rows }
 }
 
 fn grant_row(name: String, grant: &Grant, by: String) -> GrantRow {

@@ -28,49 +28,52 @@ pub(super) struct NamedNode {
     pub(super) id: NodeId,
 }
 
-/// Resolves a member for an irreversible `command`, and refuses a prefix of its name.
-/// A full id may name any node.
-async fn resolve_exact(engine: &Engine, member: String, command: &str) -> Result<NamedNode, Failure> {
-    let typed = member.clone();
-    let found = engine.query(move |node, reporter, now| resolve(node, reporter, now, &typed)).await?;
-    match (found, member.parse::<NodeId>()) {
-        (Ok(found), _) if is_prefix(&member, &found.name) => {
-            let message = format!("{command} needs the member's full name, not {}", member.escape_debug());
-            Err(Failure::new(Kind::BadRequest, message).hint(format!("chinwag {command} {}", found.name)))
-        }
-        (Ok(ReachMember { name, id, .. }), _) => Ok(NamedNode { name, id }),
-        // A node may have a grant although its member record hasn't arrived here.
-        (Err(failure), Ok(id)) if failure.kind == Kind::NoSuchMember => Ok(NamedNode { name: member, id }),
-        (Err(failure), _) => Err(failure),
-    }
-}
-
 /// Whether `typed` abbreviates `name`. In a script that runs twice, an abbreviation may match another member
 /// the second time.
 fn is_prefix(typed: &str, name: &str) -> bool {
     name.starts_with(typed) && name != typed && name.split('~').next() != Some(typed)
 }
 
-/// Like [`resolve_exact`], but also finds former members.
+/// Resolves a member or a former member for an irreversible `command`, and refuses a prefix of a name.
+/// A full id may name any node.
 pub(super) async fn resolve_with_former(
     engine: &Engine,
-    member: String,
-    command: &str,
+    typed: String,
+    command: &'static str,
 ) -> Result<NamedNode, Failure> {
-    match resolve_exact(engine, member.clone(), command).await {
-        Err(failure) if failure.kind == Kind::NoSuchMember => {}
-        resolved => return resolved,
-    }
-    let former = engine.query(|node, _, _| {
-        let former = node.membership().former_records();
-        former.map(|record| (record.id(), record.statement().name.to_string())).collect::<Vec<_>>()
-    });
-    let former = former.await?.into_iter();
+    let find = move |node: &Node, reporter: &Reporter, now| {
+        let failure = match resolve(node, reporter, now, &typed) {
+            Ok(ReachMember { name, id, .. }) if !is_prefix(&typed, &name) => {
+                return Ok(NamedNode { name, id });
+            }
+            // The match is a guess, so the hint doesn't repeat the command with it.
+            Ok(found) => {
+                let message = format!("{command} needs the member's full name, not {}", typed.escape_debug());
+                Failure::new(Kind::BadRequest, message)
+                    .because(format!("the name {} begins like that", found.name))
+                    .hint("chinwag members")
+            }
+            Err(failure) if failure.kind == Kind::NoSuchMember => failure,
+            Err(failure) => return Err(failure),
+        };
+        // A node may have a grant although its member record hasn't arrived here.
+        if let Ok(id) = typed.parse() {
+            return Ok(NamedNode { name: typed, id });
+        }
+        let id = find_former(node, reporter, &typed).ok_or(failure)??;
+        Ok(NamedNode { name: reporter.name(&id), id })
+    };
+    engine.query(find).await?
+}
+
+/// Finds a former member by its name or its label. `None` if none has the name.
+fn find_former(node: &Node, reporter: &Reporter, typed: &str) -> Option<Result<NodeId, Failure>> {
+    let membership = node.membership();
+    let former = membership.former_records().map(|record| (record.id(), &record.statement().name));
     // Evicted nodes are included, because repeating an eviction with the root code makes this node an admin.
-    let access_list = engine.authorizer().access_list();
-    let evicted = access_list.removals().map(|eviction| (eviction.node(), eviction.name().to_string()));
-    let matching: BTreeMap<NodeId, String> =
-        former.chain(evicted).filter(|(_, name)| *name == member).collect();
-    let id = names::find(&matching.into_iter().collect::<Vec<_>>(), &member)?;
-    Ok(NamedNode { name: member, id })
+    let evicted = membership.access_list().removals().map(|removal| (removal.node(), removal.name()));
+    let typed_name = typed.split('~').next()?;
+    let namesakes = former.chain(evicted).filter(|(_, name)| name.as_str() == typed_name);
+    let labels: BTreeMap<NodeId, String> = namesakes.map(|(id, _)| (id, reporter.name(&id))).collect();
+    (!labels.is_empty()).then(|| names::find(&Vec::from_iter(labels), typed))
 }

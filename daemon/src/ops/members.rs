@@ -33,7 +33,7 @@ pub(crate) async fn list(state: &State, query: MembersQuery) -> Result<Members, 
         members.sort_by(|a, b| (!a.is_self, &a.name, a.id).cmp(&(!b.is_self, &b.name, b.id)));
         let versions = members.iter().filter_map(|m| version_problem(node, reporter, &gauges, &m.id));
         let problems = versions.chain(isolation_problem(node, reporter, now)).collect();
-        let former = if query.all { former_members(node.membership()) } else { Vec::new() };
+        let former = if query.all { former_members(node.membership(), reporter) } else { Vec::new() };
         Members { members, former, problems, probe_loss: Some(node.membership().loss()) }
     };
     Ok(engine.query(list).await?)
@@ -53,22 +53,21 @@ pub(crate) fn peer_views(node: &Node) -> BTreeMap<NodeId, PeerView> {
 }
 
 /// Lists the nodes that left or were evicted, and those whose grant was voided by another node's eviction.
-pub(super) fn former_members(membership: &Membership) -> Vec<FormerMember> {
+pub(super) fn former_members(membership: &Membership, reporter: &Reporter) -> Vec<FormerMember> {
     let kind = |removal: &chinwag_base::Removal| {
         if removal.is_leave() { RemovalReason::Left } else { RemovalReason::Evicted }
     };
     let access_list = membership.access_list();
-    let removed =
-        access_list.removals().map(|removal| (removal.node(), (removal.name(), kind(removal), removal.at())));
+    let removed = access_list.removals().map(|removal| (removal.node(), (kind(removal), removal.at())));
     let known = membership.former_records().filter_map(|record| {
         let removal = access_list.grant(record.grant()).err()?;
-        Some((record.id(), (&record.statement().name, kind(removal), removal.at())))
+        Some((record.id(), (kind(removal), removal.at())))
     });
     let by_id: BTreeMap<_, _> = known.chain(removed).filter(|(id, _)| !membership.is_member(id)).collect();
     let mut former: Vec<FormerMember> = by_id
         .into_iter()
-        .map(|(id, (name, removal, at))| FormerMember {
-            name: name.to_string(),
+        .map(|(id, (removal, at))| FormerMember {
+            name: reporter.name(&id),
             id,
             removal,
             at_unix_ms: at.unix_ms(),
