@@ -14,6 +14,7 @@
 //! [`State::overlay_engine`]: crate::engine::State::overlay_engine
 //! [`State::engine`]: crate::engine::State::engine
 
+mod admins;
 pub(crate) mod catalog;
 pub(crate) mod config;
 pub(crate) mod convergence;

@@ -192,8 +192,9 @@ async fn three_member_output_matches_its_transcript() {
         ! This daemon listens on loopback only, so only this machine can use the invite.
         $ chinwag -n gamma invite
         ! error: this member's role in home is member
-        !   only an admin can invite; `chinwag members` shows the roles
-        !   try: `chinwag invite`    on an admin's machine
+        !   only an admin can invite
+        !   the only admin is alpha (alive)
+        !   try: `chinwag invite`    on alpha
         ? 4
         $ chinwag -n gamma leave
         ✓ gamma has left and stopped after [..]

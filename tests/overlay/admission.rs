@@ -134,7 +134,7 @@ async fn only_admins_invite() {
     output
         .assert_stderr("error: this member's role in home is member")
         .assert_stderr("only an admin")
-        .assert_stderr("try: `chinwag invite`    on an admin");
+        .assert_stderr("try: `chinwag invite`    on alpha");
 
     let solo = env.start("solo").await;
     env.run("-n solo invite")

@@ -10,20 +10,22 @@ use chinwag_api::{EvictRequest, Evicted, Exit, Failure, Kind, Renewed, human};
 use chinwag_base::key::printable;
 use clap::builder::NonEmptyStringValueParser;
 
-/// The root code always leaves this machine an admin, and its usual occasion is a theft.
-const AFTER_ROOT_EVICTION: [&str; 5] = [
-    "This machine is an admin now. If the evicted machine was stolen:",
+/// The root code always leaves this machine an admin, and its usual occasion is a loss or a theft.
+const AFTER_ROOT_EVICTION: [&str; 7] = [
+    "This machine is an admin now.",
+    "  add a machine: chinwag invite",
+    "  make a second admin: chinwag grant MEMBER --role admin",
+    "If the evicted machine was stolen:",
     "  change every password and token that the overlay's keys contain",
     "  look for members that you don't know: chinwag members",
     "  look for changed values: chinwag data restore yesterday \"*\" --dry-run",
-    "  make a second admin: chinwag grant MEMBER --role admin",
 ];
 
 /// Remove a member from the overlay permanently
 ///
-/// Use this for a machine that was stolen or should no longer have access. All members disconnect from it,
-/// including those that are offline now. Its copy of the data is not erased, and its earlier writes stay.
-/// All open invites are revoked.
+/// Use this for a machine that was lost, stolen or reinstalled, or should no longer have access. All members
+/// disconnect from it, including those that are offline now. Its copy of the data is not erased, and its
+/// earlier writes stay. All open invites are revoked.
 ///
 /// Only an admin can evict, and it cannot evict an admin with the same or a lower rank number (see
 /// `chinwag members -l`). When an admin is evicted, the members that it invited stay,

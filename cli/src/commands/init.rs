@@ -63,7 +63,7 @@ impl InitArgs {
             let name = &reply.name;
             context.out.done(&format!("overlay {overlay} created, {name} is its first member"))?;
             context.out.note(
-                "Write down its root code. It lets you evict a stolen machine, and is not shown again:",
+                "Write down its root code, in case this machine is lost or stolen. It is not shown again:",
             )?;
             context.out.line(&format!("  {}", printable(&reply.root)))?;
             super::join::print_unsent(context, &reply.unsent)?;

@@ -149,7 +149,7 @@ impl MembersArgs {
         if let Some(name) = only_admin.filter(|_| self.long || self.all) {
             let appoint = context.out.localize_hint("chinwag grant NAME --role admin");
             context.out.note(&format!(
-                "{name} is the only admin. If that machine is lost, no other can invite or evict: {appoint}"
+                "{name} is the only admin. If that machine is lost, only the root code can replace it. Add another: {appoint}"
             ))?;
         }
         Ok(())

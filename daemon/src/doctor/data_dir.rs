@@ -309,7 +309,7 @@ fn root_key_finding(data_dir: &DataDir, overlay: OverlayId) -> Finding {
         ),
         Ok(None) => Finding::good(
             "root",
-            "the overlay's root key is not on this disk; the code for it is needed if the only admin is stolen",
+            "the overlay's root key is not on this disk; its code is needed if the only admin is lost or stolen",
         ),
         Err(failure) => failure_finding("root", &failure),
     }

@@ -4,6 +4,7 @@
 //! them again, unless the request excludes them. It can't renew those that haven't reached it: their nodes
 //! lose their grants, or become members with an unsettled eviction.
 
+use super::admins::{AdminTask, with_admins};
 use super::grants::{announced_grants, not_admin_failure};
 use super::member_name::{NamedNode, resolve_with_former};
 use crate::engine::{Command, Engine, State};
@@ -39,8 +40,14 @@ pub(crate) async fn evict(state: &State, request: EvictRequest) -> Result<Evicte
     }
     let members = announced_grants(&engine).await?;
     let is_renewed = |id: &NodeId| renew.as_ref().is_none_or(|ids| ids.contains(id));
-    let SignedEviction { changes, renewed, unknown } =
-        sign_changes(&engine, overlay, &members, (id, &name), root.as_ref(), is_renewed, &readmit)?;
+    let signed = sign_changes(&engine, overlay, &members, (id, &name), root.as_ref(), is_renewed, &readmit);
+    let SignedEviction { changes, renewed, unknown } = match signed {
+        Ok(signed) => signed,
+        Err(failure) => {
+            let command = format!("chinwag evict {name}");
+            return Err(with_admins(&engine, failure, AdminTask::Evict(id), command).await);
+        }
+    };
     let labels = engine.query(move |_, reporter, _| {
         let renewed =
             renewed.into_iter().map(|(id, evicted)| Renewed { name: reporter.name(&id), id, evicted });
@@ -208,10 +215,8 @@ fn sign_eviction(
     );
     let eviction = match root {
         Some(RootCode(root)) => Removal::by_root(root, id, label, now),
-        None => Removal::by_admin(me, own.clone(), id, label, now).map_err(|why| {
-            let with_code = format!("with the root code, on any machine: chinwag evict {name} --root");
-            not_admin_failure(engine, overlay, why).hint(with_code)
-        })?,
+        None => Removal::by_admin(me, own.clone(), id, label, now)
+            .map_err(|why| not_admin_failure(engine, overlay, why))?,
     };
     let eviction = Arc::new(AccessChange::Removal(eviction));
     access_list
@@ -224,11 +229,9 @@ fn sign_eviction(
             "{name} ranks too high in {}: it is admin {theirs}, and you are admin {ours}",
             overlay.name
         );
-        return Err(Failure::new(Kind::NotAdmin, message)
-            .because("an admin can evict only members of a lower rank")
-            .hint(format!(
-                "with the root code of the overlay, on any machine: chinwag evict {name} --root"
-            )));
+        return Err(
+            Failure::new(Kind::NotAdmin, message).because("an admin can evict only members of a lower rank")
+        );
     }
     Ok(eviction)
 }

@@ -1,5 +1,6 @@
 //! Lists the members' grants, raises a member's role, and pardons a member.
 
+use super::admins::{AdminTask, with_admins};
 use super::member_name::{NamedNode, resolve_with_former};
 use crate::engine::{Command, Engine, State};
 use crate::events::Reporter;
@@ -83,16 +84,9 @@ pub(crate) async fn grant(state: &State, request: GrantRequest) -> Result<GrantR
         return Err(Failure::new(Kind::Refused, format!("{name} is evicted from {}", overlay.name))
             .hint("invite it again: chinwag invite"));
     };
-    let not_admin = |why| not_admin_failure(&engine, overlay, why);
     let change = match (request.role, request.pardon) {
-        (Some(role), false) => AccessChange::Grant(engine.authorizer().issue(id, role).map_err(not_admin)?),
-        (None, true) if is_unsettled => {
-            access_list.sign_pardon(engine.keypair(), engine.authorizer().grant(), id).ok_or_else(|| {
-                Failure::new(Kind::NotAdmin, format!("this member cannot pardon {name}"))
-                    .because(format!("only another admin can, which {name} has not appointed"))
-                    .hint("chinwag members    lists the admins")
-            })?
-        }
+        (Some(role), false) => sign_grant(&engine, overlay, (id, &name), role).await?,
+        (None, true) if is_unsettled => sign_pardon(&engine, &access_list, (id, &name)).await?,
         (None, true) => return Err(Failure::new(Kind::Refused, format!("{name} needs no pardon"))),
         _ => return Err(Failure::new(Kind::BadRequest, "a grant needs either `role` or `pardon`")),
     };
@@ -114,6 +108,33 @@ pub(crate) async fn grant(state: &State, request: GrantRequest) -> Result<GrantR
     let signer = grant.signer();
     let by = engine.query(move |_, reporter, _| reporter.name(&signer)).await?;
     Ok(grant_row(name, &grant, if grant.is_by_root() { "root".to_owned() } else { by }))
+}
+
+async fn sign_grant(
+    engine: &Engine,
+    overlay: &Credentials,
+    (id, name): (NodeId, &str),
+    role: Role,
+) -> Result<AccessChange, Failure> {
+    let failure = match engine.authorizer().issue(id, role) {
+        Ok(grant) => return Ok(AccessChange::Grant(grant)),
+        Err(why) => not_admin_failure(engine, overlay, why),
+    };
+    let command = format!("chinwag grant {name} --role {role}");
+    Err(with_admins(engine, failure, AdminTask::Grant(role), command).await)
+}
+
+async fn sign_pardon(
+    engine: &Engine,
+    access_list: &AccessList,
+    (id, name): (NodeId, &str),
+) -> Result<AccessChange, Failure> {
+    if let Some(pardon) = access_list.sign_pardon(engine.keypair(), engine.authorizer().grant(), id) {
+        return Ok(pardon);
+    }
+    let failure = Failure::new(Kind::NotAdmin, format!("this member cannot pardon {name}"))
+        .because(format!("only another admin can, which {name} has not appointed"));
+    Err(with_admins(engine, failure, AdminTask::Pardon(id), format!("chinwag grant {name} --pardon")).await)
 }
 
 /// One problem for each unsettled eviction, and one if the access list may have dropped an eviction.
@@ -149,6 +170,6 @@ pub(super) fn not_admin_failure(engine: &Engine, overlay: &Credentials, why: Gra
     let failure = Failure::new(Kind::NotAdmin, format!("this member's role in {} is {role}", overlay.name));
     match why {
         GrantError::TooDeep => failure.because(why.to_string()),
-        _ => failure.because("only an admin can do that").hint("chinwag members    lists the admins"),
+        _ => failure.because("only an admin can do that"),
     }
 }

@@ -2,12 +2,13 @@
 
 mod addresses;
 
+use super::admins::{AdminTask, with_admins};
 use super::overlay;
 use super::reader;
 use crate::engine::health::ACCEPT_LOSS_HINT;
 use crate::engine::{Engine, State};
 use crate::events::Reporter;
-use chinwag_api::{Failure, InviteReply, InviteRequest, Kind, on_member};
+use chinwag_api::{Failure, InviteReply, InviteRequest, Kind};
 use chinwag_base::auth::invite::{OverlayHint, Secret};
 use chinwag_base::limits::{INVITE_TTL_S_MAX, INVITE_USES_MAX, INVITES_MAX};
 use chinwag_base::{Address, Invite, Role};
@@ -52,7 +53,10 @@ pub(crate) async fn create(state: &State, uses: u32, ttl: Duration, role: Role) 
     let engine = state.member_engine().await?;
     check_limits(uses, ttl)?;
     let credentials = engine.require_overlay()?;
-    check_may_invite(&engine, credentials).await?;
+    if let Err(failure) = check_may_invite(&engine, credentials).await {
+        let command = if role == Role::Admin { "chinwag invite --role admin" } else { "chinwag invite" };
+        return Err(with_admins(&engine, failure, AdminTask::Grant(role), command.to_owned()).await);
+    }
     let mut addresses = state.wait_for_listen_addresses().await;
     if addresses.is_empty() {
         return Err(
@@ -99,8 +103,7 @@ async fn check_may_invite(engine: &Engine, credentials: &Credentials) -> Result<
             Kind::NotAdmin,
             format!("this member's role in {} is {role}", credentials.name),
         )
-        .because("only an admin can invite; `chinwag members` shows the roles")
-        .hint(on_member("an admin's machine", "chinwag invite")));
+        .because("only an admin can invite"));
     }
     // Without the complete member list, this node and its invitee would assume that they are the only
     // members.
