@@ -28,6 +28,8 @@ pub const INCOMPLETE_PROBLEM: &str = "incomplete";
 /// The kind of the [`Problem`] of a daemon that serves its keys, while a member may have some that it has
 /// lost.
 pub const AWAITED_PROBLEM: &str = "awaited";
+/// The kind of the [`Problem`] that an offline member seems to be the old identity of a reinstalled machine.
+pub const NAMESAKE_PROBLEM: &str = "namesake";
 
 /// The reply to `GET /v1/status`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]

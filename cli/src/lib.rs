@@ -17,6 +17,7 @@
 //! | `daemon` | the only imports of `chinwag-daemon` |
 //! | `invocation` | the program's path and flags, for suggested commands |
 //! | `render` | output streams, tables, times, values, conclusions |
+//! | `namesakes` | the hint about the old identity of a reinstalled machine |
 //! | `input` | values and JSON lines from files and standard input |
 //! | `destination` | an output file that appears atomically |
 //! | `process` | signals, and waiting for a process to end |
@@ -47,6 +48,7 @@ mod fixtures;
 mod input;
 mod invocation;
 mod lab;
+mod namesakes;
 mod nearest;
 mod process;
 mod progress;

@@ -4,9 +4,9 @@ mod other_member;
 
 use crate::args::{Cli, Command};
 use crate::context::Context;
-use crate::daemon;
 use crate::exit::{Abort, until_output_closed};
 use crate::render::output::Output;
+use crate::{daemon, namesakes};
 use chinwag_api::runtime::Runtime;
 use chinwag_api::{Exit, Failure, Kind};
 use clap::CommandFactory as _;
@@ -40,6 +40,10 @@ pub(crate) fn run(cli: Cli, started: Instant) -> ExitCode {
         Err(Abort::Failure(failure)) if failure.kind == Kind::Unreachable => {
             Err(runtime.block_on(other_member::failure(&context)).unwrap_or(failure).into())
         }
+        Err(Abort::Failure(failure)) if failure.kind == Kind::WaitNotMet => match context.client() {
+            Ok(client) => Err(runtime.block_on(namesakes::add_to(failure, &client)).into()),
+            Err(_) => Err(failure.into()),
+        },
         result => result,
     };
     finish(result, &mut context.out)

@@ -36,6 +36,7 @@ pub(crate) mod logs;
 pub(crate) mod loss;
 mod member_name;
 pub(crate) mod members;
+pub(crate) mod namesakes;
 pub(crate) mod overlay;
 pub(crate) mod past;
 pub(crate) mod reach;

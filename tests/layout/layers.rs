@@ -24,6 +24,7 @@ const LAYERS: [(&str, &[&str]); 2] = [
             "daemon",
             "invocation",
             "render",
+            "namesakes",
             "input",
             "destination",
             "process",

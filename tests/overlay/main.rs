@@ -52,6 +52,7 @@ mod live_view;
 mod load;
 mod logs;
 mod merged_log;
+mod new_laptop;
 mod offline;
 mod offline_members;
 mod operations;

@@ -4,7 +4,7 @@ use crate::context::Context;
 use crate::daemon::{self, DaemonArgs, SettingFlags};
 use crate::exit::Abort;
 use crate::render::text;
-use crate::{progress, select, start};
+use crate::{namesakes, progress, select, start};
 use chinwag_api::{Client, Exit, Failure, JoinReply, JoinRequest, Status, Unsent};
 use chinwag_base::key::printable;
 use indicatif::ProgressBar;
@@ -84,6 +84,7 @@ impl JoinArgs {
         saved.report(&mut context.out)?;
         if !context.out.json(&reply)? {
             context.out.done(&summary(&reply, was_member))?;
+            namesakes::warn(&mut context.out, &client).await?;
             print_unsent(context, &reply.unsent)?;
             for (name, hash) in &reply.unsent_files {
                 let get = context.out.localize_hint(&format!("chinwag file get {hash}"));

@@ -1,8 +1,8 @@
 use crate::context::Context;
 use crate::duration::{timeout, to_ms};
 use crate::exit::Abort;
-use crate::progress;
 use crate::render::text;
+use crate::{namesakes, progress};
 use chinwag_api::convergence::CONVERGENCE_WAIT_MS;
 use chinwag_api::{Convergence, ConvergenceQuery, Exit, human};
 use chinwag_base::key::printable;
@@ -57,6 +57,9 @@ impl WaitArgs {
             } else {
                 out.note(&format_convergence(&reply))?
             }
+        }
+        if !reply.met && !self.online {
+            namesakes::warn(out, &client).await?;
         }
         for (reason, _) in reply.no_room.explain("") {
             out.note(&format!("! {}, so some copies may be missing", printable(&reason)))?;

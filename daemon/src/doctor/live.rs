@@ -10,6 +10,7 @@ use crate::engine::{Engine, Gauges, State, health};
 use crate::events::Reporter;
 use crate::ops::grants::eviction_problems;
 use crate::ops::members::{OFFLINE_PROBLEM, is_unverified, isolation_problem, version_problem};
+use crate::ops::namesakes;
 use crate::ops::status::NodeStats;
 use chinwag_api::status::CONFLICTS_COUNTED_MAX;
 use chinwag_api::{Failure, Finding};
@@ -125,6 +126,9 @@ async fn examine_node(state: &State) -> Result<Vec<Finding>, Failure> {
     let online = (!is_offline).then(|| stats.members.online());
     findings.extend(members::online_count_finding(online, stats.in_sync.of, stats.unreplicated_writes));
     findings.extend(conflicts_finding(stats.conflicts));
+    for problem in engine.query(namesakes::problems).await? {
+        findings.push(Finding::warning(&problem.kind, problem.message, problem.hint.unwrap_or_default()));
+    }
     findings.extend(engine.udp_fault().map(ports::udp_fault_finding));
     if gauges.connections.is_empty() {
         // A denied permission looks like unreachable hosts, so it is named whenever no member is connected.

@@ -1,12 +1,14 @@
 //! The time at which this daemon has last seen each member, across restarts. It is displayed, and it
-//! limits the age of an absence that a peer has reported. No protocol reads it.
+//! limits the age of an absence that a peer has reported. No protocol reads it. The time at which a member
+//! was first listed stands for its join, because a grant has no date.
 //!
-//! The file `last-seen` is a JSON object with Unix milliseconds by member id. It is never synced, and a
+//! The file `last-seen` has two JSON objects with Unix milliseconds by member id. It is never synced, and a
 //! missing or damaged one loses only those times.
 
 use chinwag_base::{MemberState, Moment, NodeId, WallTime};
 use chinwag_membership::Membership;
 use chinwag_os::fs::{private_options, rename};
+use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fs;
 use std::io::Write as _;
@@ -18,10 +20,16 @@ use tokio::task::{JoinHandle, spawn_blocking};
 const SAVE_INTERVAL: Duration = Duration::from_secs(3_600);
 const CONTACT_AGE_MAX: Duration = Duration::from_secs(3);
 
+#[derive(Debug, Default, Serialize, Deserialize)]
+struct Times {
+    first_listed: BTreeMap<NodeId, u64>,
+    last_seen: BTreeMap<NodeId, u64>,
+}
+
 #[derive(Debug, Default)]
 pub(crate) struct LastSeen {
     path: Option<PathBuf>,
-    unix_ms: BTreeMap<NodeId, u64>,
+    times: Times,
     sampled: Moment,
     /// The time of the last save, and the members that were alive then.
     saved: (Moment, Vec<NodeId>),
@@ -30,12 +38,17 @@ pub(crate) struct LastSeen {
 
 impl LastSeen {
     pub(crate) fn open(path: PathBuf) -> Self {
-        let unix_ms = fs::read(&path).ok().and_then(|json| serde_json::from_slice(&json).ok());
-        LastSeen { path: Some(path), unix_ms: unix_ms.unwrap_or_default(), ..LastSeen::default() }
+        let times = fs::read(&path).ok().and_then(|json| serde_json::from_slice(&json).ok());
+        LastSeen { path: Some(path), times: times.unwrap_or_default(), ..LastSeen::default() }
     }
 
     pub(crate) fn unix_ms(&self, member: &NodeId) -> Option<u64> {
-        self.unix_ms.get(member).copied()
+        self.times.last_seen.get(member).copied()
+    }
+
+    /// When this daemon has learned of the member, which may be itself. `None` until the next sample.
+    pub(crate) fn first_listed_unix_ms(&self, member: &NodeId) -> Option<u64> {
+        self.times.first_listed.get(member).copied()
     }
 
     /// Whether the member may have gone long before `now`, because this node was asleep or cut off.
@@ -46,6 +59,9 @@ impl LastSeen {
     /// Dates the frames since the last call, and saves the file if that is due. Call this once a second.
     pub(crate) fn sample(&mut self, now: Moment, wall: WallTime, membership: &Membership) {
         let elapsed = now.since(std::mem::replace(&mut self.sampled, now));
+        for record in membership.records() {
+            self.times.first_listed.entry(record.id()).or_insert(wall.unix_ms());
+        }
         let mut alive = Vec::new();
         let is_in_contact = membership
             .liveness(now)
@@ -57,13 +73,14 @@ impl LastSeen {
             let is_watched = is_alive && !member.connected && !member.observed && is_in_contact;
             let heard = if is_watched { Some(Duration::ZERO) } else { member.heard };
             if let Some(age) = heard.filter(|age| *age <= elapsed) {
-                self.unix_ms.insert(member.id, wall.unix_ms().saturating_sub(age.as_millis() as u64));
+                self.times.last_seen.insert(member.id, wall.unix_ms().saturating_sub(age.as_millis() as u64));
             }
         }
         let (saved_at, saved_alive) = &self.saved;
         let is_due = alive != *saved_alive || !alive.is_empty() && now.since(*saved_at) > SAVE_INTERVAL;
         if is_due && self.writer.as_ref().is_none_or(JoinHandle::is_finished) {
-            self.unix_ms.retain(|id, _| membership.is_member(id));
+            self.times.last_seen.retain(|id, _| membership.is_member(id));
+            self.times.first_listed.retain(|id, _| membership.is_member(id));
             self.saved = (now, alive);
             self.writer = self.save();
         }
@@ -80,8 +97,8 @@ impl LastSeen {
     }
 
     fn save(&self) -> Option<JoinHandle<()>> {
-        let path = self.path.clone().filter(|_| !self.unix_ms.is_empty())?;
-        let json = serde_json::to_vec(&self.unix_ms).ok()?;
+        let path = self.path.clone().filter(|_| !self.times.last_seen.is_empty())?;
+        let json = serde_json::to_vec(&self.times).ok()?;
         Some(spawn_blocking(move || {
             let new = path.with_extension("new");
             let file = private_options().write(true).create(true).truncate(true).open(&new);

@@ -67,7 +67,10 @@ pub(crate) async fn status(state: &State) -> Result<Status, Failure> {
             });
             removal.message += &by.await?.unwrap_or_default();
         }
-        None => problems.extend(engine.query(isolation_problem).await?),
+        None => {
+            problems.extend(engine.query(isolation_problem).await?);
+            problems.extend(engine.query(super::namesakes::problems).await?);
+        }
     }
     problems.extend(state.deferred().problems());
     Ok(Status {
