@@ -57,6 +57,7 @@ pages! {
     questions => "docs/src/questions.md",
     sharing_files => "docs/src/files.md",
     on_the_road => "docs/src/on-the-road.md",
+    new_laptop => "docs/src/new-laptop.md",
     raspberry_pi => "docs/src/raspberry-pi.md",
     services => "docs/src/services.md",
     running => "docs/src/operating/running.md",
