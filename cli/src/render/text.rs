@@ -94,6 +94,15 @@ pub(crate) fn cut(text: &str, width: usize) -> String {
     kept
 }
 
+/// Like [`cut`], but keeps the end of the id in `raspberrypi~q7Vf`, which tells two members apart.
+pub(crate) fn cut_label(label: &str, columns: usize) -> String {
+    let (name, suffix) = label.split_at(label.rfind('~').unwrap_or(label.len()));
+    match columns.checked_sub(suffix.len()) {
+        Some(room) => cut(name, room) + suffix,
+        None => cut(label, columns),
+    }
+}
+
 /// The number of columns that `text` takes on a terminal.
 pub(crate) fn width(text: &str) -> usize {
     Span::raw(text).width()
@@ -144,6 +153,14 @@ mod tests {
         assert_eq!(
             (words("a"), words("a b"), words("a b c")),
             ("a".into(), "a and b".into(), "a, b and c".into())
+        );
+    }
+
+    #[test]
+    fn a_cut_label_keeps_the_end_of_its_id() {
+        assert_eq!(
+            [16, 10, 3].map(|n| cut_label("raspberrypi~q7Vf", n)),
+            ["raspberrypi~q7Vf", "rasp…~q7Vf", "ra…"]
         );
     }
 

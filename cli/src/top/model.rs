@@ -3,6 +3,7 @@
 use super::fetch::{Detail, DetailRequest, Replies};
 use super::timeline::{SPAN_S, Timeline};
 use crate::render::summary::{FetchError, MemberView, Summary, Transfer, View, summarize};
+use crate::render::text::cut_label;
 use chinwag_api::{
     Digest, Failure, LatestWrite, Member, MemberState, Members, NoRoom, Problem, Receiving, Status,
 };
@@ -418,9 +419,7 @@ impl Model {
     }
 }
 
-/// Escapes the control characters in a name, and truncates it to [`NAME_MAX`] characters.
+/// Escapes the control characters in a name, and truncates it to [`NAME_MAX`] columns.
 pub(crate) fn short(name: &str) -> String {
-    let cut = name.char_indices().nth(NAME_MAX).map_or(name, |(at, _)| &name[..at]);
-    let dots = if cut.len() < name.len() { "…" } else { "" };
-    format!("{}{dots}", printable(cut))
+    cut_label(&printable(name), NAME_MAX)
 }

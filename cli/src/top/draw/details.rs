@@ -4,7 +4,7 @@
 use super::canvas::{BOLD, Canvas, FAINT, sentence};
 use super::{lists, overview};
 use crate::render::evidence::{conclusion, describe_dated_evidence};
-use crate::render::text::{argument, count, cut, list, thousands};
+use crate::render::text::{argument, count, cut, cut_label, list, thousands};
 use crate::render::value::summary;
 use crate::top::fetch::Detail;
 use crate::top::model::{Model, short};
@@ -235,10 +235,10 @@ pub(super) fn reach(canvas: &mut Canvas<'_>, model: &Model, first: usize, last: 
     // A column takes six cells and a gap of two. Those that do not fit are left out.
     let columns = canvas.width().saturating_sub(name) / 8;
     for (n, to) in answers.iter().enumerate().take(columns) {
-        canvas.put(name + 2 + 8 * n, y, 6, Span::styled(cut(&short(&to.name), 6), FAINT));
+        canvas.put(name + 2 + 8 * n, y, 6, Span::styled(cut_label(&short(&to.name), 6), FAINT));
     }
     for ((by, answer), y) in answers.iter().enumerate().zip(y + 1..last) {
-        canvas.put(0, y, name, Span::styled(cut(&short(&answer.name), name), BOLD));
+        canvas.put(0, y, name, Span::styled(cut_label(&short(&answer.name), name), BOLD));
         for to in (0..answers.len().min(columns)).filter(|to| *to != by) {
             let x = name + 2 + 8 * to;
             match cannot_reach(by, to) {

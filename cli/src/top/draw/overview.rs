@@ -2,7 +2,7 @@
 
 use super::canvas::{BOLD, Canvas, FAINT, sentence};
 use super::lists;
-use crate::render::text::{UNKNOWN, count, cut};
+use crate::render::text::{UNKNOWN, count, cut_label};
 use crate::top::model::{Model, Row};
 use crate::top::timeline::SPAN_S;
 use chinwag_api::human;
@@ -201,7 +201,7 @@ fn draw_member_row(
     let is_selected = Some(row.member.id) == model.selected;
     let style = if is_selected { BOLD.add_modifier(Modifier::REVERSED) } else { BOLD };
     let star = if row.member.is_self { " *" } else { "" };
-    let name = cut(&row.name, columns.name.saturating_sub(star.len()));
+    let name = cut_label(&row.name, columns.name.saturating_sub(star.len()));
     canvas.put(0, y, columns.name, vec![Span::styled(name, style), Span::raw(star)]);
     let strips = [(columns.long_strip_x(), columns.long), (columns.short_strip_x(), columns.short)];
     for ((x, width), scale) in strips.into_iter().zip(scales) {
