@@ -120,6 +120,7 @@ fn conflict_note(content: &Content) -> String {
         Content::Register { siblings, .. } if siblings.len() > 1 => {
             format!(" ({} in conflict)", siblings.len())
         }
+        Content::Conflict { contents } => contents.iter().map(conflict_note).collect(),
         _ => String::new(),
     }
 }
