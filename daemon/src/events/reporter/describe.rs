@@ -144,16 +144,16 @@ impl<'a> Describer<'a> {
             Membership::Stopped { id, .. } => {
                 LogEvent::MemberStopped { name: self.name(id), id: *id, time: None }
             }
-            Membership::Granted { name, role, .. } => {
-                LogEvent::MemberGranted { name: name.to_string(), role: *role }
+            Membership::Granted { id, role, .. } => {
+                LogEvent::MemberGranted { name: self.name(id), role: *role }
             }
-            Membership::Evicted { name, by, .. } => {
-                LogEvent::MemberEvicted { name: name.to_string(), by: self.name(by) }
+            Membership::Evicted { id, by, .. } => {
+                LogEvent::MemberEvicted { name: self.name(id), by: self.name(by) }
             }
-            Membership::EvictionUnsettled { id, name, by } => {
-                LogEvent::EvictionUnsettled { name: name.to_string(), by: self.name(by), id: *id }
+            Membership::EvictionUnsettled { id, by, .. } => {
+                LogEvent::EvictionUnsettled { name: self.name(id), by: self.name(by), id: *id }
             }
-            Membership::Left { name, .. } => LogEvent::MemberLeft { name: name.to_string() },
+            Membership::Left { id, .. } => LogEvent::MemberLeft { name: self.name(id) },
             Membership::SelfRefuted { incarnation } => {
                 LogEvent::SelfRefuted { incarnation: incarnation.get(), unstable: false }
             }
