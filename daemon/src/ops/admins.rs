@@ -28,7 +28,13 @@ pub(super) struct Admin {
     chain: Vec<NodeId>,
 }
 
-/// The admins, the live ones first, and then by rank.
+impl Admin {
+    pub(super) fn is_online(&self) -> bool {
+        self.state.is_online()
+    }
+}
+
+/// The admins, the online ones first, and then by rank.
 pub(super) struct Admins(Vec<Admin>);
 
 impl Admins {
@@ -40,7 +46,7 @@ impl Admins {
             let name = reporter.name(&member.id);
             Some(Admin { id: member.id, name, state: member.state, chain: grant.admins().collect() })
         }));
-        admins.sort_by_key(|it| (it.state != MemberState::Alive, it.chain.len(), it.name.clone()));
+        admins.sort_by_key(|it| (!it.is_online(), it.chain.len(), it.name.clone()));
         Admins(admins)
     }
 
@@ -91,7 +97,7 @@ pub(super) async fn with_admins(
 fn hints(admins: &Admins, task: AdminTask, command: &str, inviter: &str) -> Vec<String> {
     const WITH_CODE: &str = "with the root code that `chinwag init` has shown";
     let able = admins.able_to(task).next();
-    if let Some(admin) = able.filter(|admin| admin.state == MemberState::Alive) {
+    if let Some(admin) = able.filter(|admin| admin.is_online()) {
         return vec![on_member(&admin.name, command)];
     }
     let later = able.map(|admin| format!("{}, when it is back", on_member(&admin.name, command)));
@@ -112,6 +118,14 @@ fn hints(admins: &Admins, task: AdminTask, command: &str, inviter: &str) -> Vec<
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn no_hint_evicts_an_admin_that_is_only_suspected() {
+        let id = NodeId::from_bytes([1; 32]);
+        let admins =
+            Admins(vec![Admin { id, name: "ada".into(), state: MemberState::Suspect, chain: vec![id] }]);
+        assert_eq!(hints(&admins, AdminTask::Grant(Role::Member), "it", "ada"), ["`it`    on ada"]);
+    }
 
     #[test]
     fn the_root_code_is_named_unless_a_live_admin_has_the_rank() {

@@ -21,8 +21,8 @@ pub(crate) fn problems(node: &Node, reporter: &Reporter, now: Moment) -> Vec<Pro
     let problem = |old: &Member| {
         let new = members.iter().find(|new| may_replace(new, old, reporter))?;
         let name = reporter.name(&old.id);
-        let message =
-            format!("{name} has not been seen since {} joined with its name", reporter.name(&new.id));
+        // A daemon that is newer than both members can't know whether they have ever run side by side.
+        let message = format!("{name} is offline, and has the same name as {}", reporter.name(&new.id));
         let evict = evict_hint(&Admins::of(node, reporter, now), node.membership().me(), old.id, &name);
         let hint = Some(format!("if it was reinstalled: {evict}"));
         Some(Problem { kind: NAMESAKE_PROBLEM.into(), message, hint })
@@ -47,6 +47,7 @@ fn evict_hint(admins: &Admins, me: NodeId, old: NodeId, name: &str) -> String {
     match able.first() {
         None => format!("{command} --root"),
         Some(_) if able.iter().any(|admin| admin.id == me) => command,
-        Some(admin) => on_member(&admin.name, &command),
+        Some(admin) if admin.is_online() => on_member(&admin.name, &command),
+        Some(admin) => format!("{}, when it is back, or here with --root", on_member(&admin.name, &command)),
     }
 }
