@@ -42,7 +42,9 @@ pub(crate) async fn list(state: &State, query: KeyChangesQuery) -> Result<KeyCha
     let more = selection.matches - selection.newest.len() as u64;
     let mut changes = Vec::new();
     let mut files = Vec::new();
-    for listed in selection.newest.into_values() {
+    let mut newest = Vec::from_iter(selection.newest);
+    newest.sort_by_key(|((recency, _), _)| recency.hlc);
+    for (_, listed) in newest {
         match listed {
             Listed::Key(change) => changes.push(change),
             Listed::File(change) => files.push(change),
@@ -154,15 +156,23 @@ struct Selection {
     arrivals: Arrivals,
     writer: Option<NodeId>,
     limit: usize,
-    /// By timestamp, which is higher than those of all writes that the writer had seen, even within one
-    /// millisecond. Equal ones are in the order of the scan, which has the older writes of a key first.
-    newest: BTreeMap<(Hlc, u64), Listed>,
+    /// Equally recent writes are in the order of the scan, which has the older writes of a key first.
+    newest: BTreeMap<(Recency, u64), Listed>,
     bytes: usize,
     /// The newest write that didn't fit. Older ones stay out too, so that the list has no holes.
-    dropped: Hlc,
+    dropped: Recency,
     matches: u64,
     without_history: u64,
     is_cut: bool,
+}
+
+/// The order in which writes give way to a query's limit.
+#[derive(Default, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Recency {
+    /// A late write counts from its arrival, or it would always be the first to be left out.
+    unix_ms: u64,
+    /// Higher than the timestamps of all writes that the writer had seen, even within one millisecond.
+    hlc: Hlc,
 }
 
 impl Selection {
@@ -233,12 +243,13 @@ impl Selection {
             return;
         }
         let arrived_unix_ms = self.arrival_of_older_write(hlc, writer);
-        if arrived_unix_ms.unwrap_or(hlc.millis()) < self.since_unix_ms {
+        let recency = Recency { unix_ms: arrived_unix_ms.unwrap_or(hlc.millis()), hlc };
+        if recency.unix_ms < self.since_unix_ms {
             return;
         }
         self.matches += 1;
-        if hlc >= self.dropped {
-            self.insert(hlc, describe(arrived_unix_ms));
+        if recency >= self.dropped {
+            self.insert(recency, describe(arrived_unix_ms));
         }
     }
 
@@ -250,14 +261,14 @@ impl Selection {
         self.arrivals.get(&writer?, hlc.wall()).map(WallTime::unix_ms)
     }
 
-    fn insert(&mut self, hlc: Hlc, change: Listed) {
+    fn insert(&mut self, recency: Recency, change: Listed) {
         self.bytes += change.bytes();
-        self.newest.insert((hlc, self.matches), change);
+        self.newest.insert((recency, self.matches), change);
         while (self.newest.len() > self.limit || self.bytes > CELLS_PAGE_BYTES_MAX)
-            && let Some(((hlc, _), oldest)) = self.newest.pop_first()
+            && let Some(((recency, _), oldest)) = self.newest.pop_first()
         {
             self.bytes -= oldest.bytes();
-            self.dropped = hlc;
+            self.dropped = recency;
         }
     }
 }
