@@ -159,6 +159,7 @@ impl EvidenceLog {
             match entry.evidence {
                 Evidence::DialFailed(DialFailure::Refused)
                 | Evidence::IndirectProbeResult { result: ProbeResult::Refused, .. } => has_refusal = true,
+                Evidence::IndirectProbeResult { result: ProbeResult::Alive, .. } => has_refusal = false,
                 Evidence::Accused { .. } | Evidence::SilenceTimeout { .. } => {}
                 _ if entry.evidence.ends_round() => has_refusal = false,
                 _ => {}
