@@ -11,3 +11,8 @@ pub struct LabCut {
     /// The members to cut off.
     pub ids: Vec<NodeId>,
 }
+
+impl LabCut {
+    /// The file in a data directory from which a lab's daemon reads its cut when it starts.
+    pub const FILE: &str = "lab-cut.json";
+}

@@ -7,8 +7,10 @@
 pub(crate) mod check;
 mod child;
 mod control;
+mod cut;
 mod dir;
 pub(crate) mod restart;
+mod socket;
 mod startup;
 
 use crate::context::Context;
@@ -23,10 +25,13 @@ use chinwag_api::{Digest, Exit, Failure, InviteRequest, Kind, NodeEvent, Schema,
 use chinwag_base::key::printable;
 use chinwag_base::{Address, NodeId};
 use chinwag_os::hints;
+pub(crate) use control::no_such_member;
 use control::{Job, LabHandle};
 pub(crate) use dir::LabDir;
 use futures::future::try_join_all;
 use serde::Serialize;
+use socket::LabSocket;
+pub(crate) use socket::RunningLab;
 use startup::StartupFilter;
 use std::io;
 use std::path::PathBuf;
@@ -98,15 +103,15 @@ impl Lab {
         let statuses = self.wait_converged(context.started + STEP_TIMEOUT).await?;
         let filter = StartupFilter::Hiding { agreed_unix_ms: now_unix_ms() };
         let (handle, jobs) = LabHandle::new();
+        let _socket = LabSocket::serve(&self.lab_dir.runtime, handle.clone())?;
         if with_page {
             let server = Server::bind(0).await?;
             self.print_converged(context, &statuses, Some(server.url()))?;
             tokio::spawn(server.serve(lab_routes(handle)));
         } else {
             self.print_converged(context, &statuses, None)?;
-            drop(handle);
         }
-        self.print_logs_and_run_jobs(context, filter, unfold, jobs).await
+        self.print_logs_and_run_jobs(context, filter, unfold, with_page, jobs).await
     }
 
     /// Starts the first daemon, and then all other daemons concurrently,
@@ -151,7 +156,14 @@ impl Lab {
     }
 
     fn spawn(&self, name: &str, invite: Option<&str>) -> Result<Child, Failure> {
-        Child::spawn(&self.lab_dir, name, invite, self.profile.as_deref(), self.log.writer())
+        Child::spawn(
+            &self.lab_dir,
+            name,
+            invite,
+            self.profile.as_deref(),
+            self.other_side(name),
+            self.log.writer(),
+        )
     }
 
     /// Waits until all running daemons see each other alive and have the same state.
@@ -246,10 +258,9 @@ impl Lab {
         context: &mut Context,
         mut filter: StartupFilter,
         unfold: bool,
+        has_page: bool,
         mut jobs: mpsc::Receiver<Job>,
     ) -> Result<Exit, Abort> {
-        // With a web page, keep running after all daemons have exited, because the page can restart them.
-        let has_page = !jobs.is_closed();
         let mut burst = Burst::default();
         let mut check = tokio::time::interval(Duration::from_millis(200));
         loop {
@@ -263,6 +274,7 @@ impl Lab {
                 Some(job) = jobs.recv() => job(self),
                 _ = check.tick() => self.poll_children(&mut context.out)?,
             }
+            // A page can restart the daemons, so the lab then outlasts them.
             if !has_page && !self.children.iter().any(Child::is_running) {
                 self.print_folded(&mut context.out, &burst.take())?;
                 return Err(Failure::new(Kind::Gone, "all daemons of the lab have ended").into());
@@ -270,23 +282,16 @@ impl Lab {
         }
     }
 
-    /// Tells restarted daemons of the partition, reports those that have ended, and starts them on request.
+    /// Notices the daemons that have started, reports those that have ended, and delivers the partition.
     fn poll_children(&mut self, out: &mut Output) -> io::Result<()> {
-        for number in 0..self.children.len() {
-            let name = self.children[number].name().to_owned();
-            if self.children[number].poll_started(&self.lab_dir.runtime) && !self.cut.is_empty() {
-                tokio::spawn(control::send_partition_requests(self.partition_requests(Some(&name))));
-            }
-            if let Some(how) = self.children[number].poll_exit() {
+        for child in &mut self.children {
+            child.poll_started(&self.lab_dir.runtime);
+            if let Some(how) = child.poll_exit() {
+                let name = child.name();
                 out.message(&format!("{name} has ended: {how}. To start it: chinwag -n {name} up"))?;
             }
-            if !self.children[number].is_running()
-                && restart::take_request(&self.lab_dir.data(self.children[number].label()))
-                && let Err(failure) = self.start_again(&name)
-            {
-                out.failure(&failure)?;
-            }
         }
+        self.poll_cut();
         Ok(())
     }
 

@@ -1,7 +1,7 @@
 //! The examples work.
 
+use chinwag_harness::process;
 use chinwag_harness::settings::skip;
-use chinwag_harness::{TestEnv, process};
 use std::path::Path;
 use std::process::Stdio;
 use std::time::Duration;
@@ -9,15 +9,6 @@ use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader, Lines};
 use tokio::process::{Child, ChildStdout, Command};
 
 const EXAMPLE_TIMEOUT: Duration = Duration::from_secs(60);
-
-/// Runs `chinwag lab`'s self-check, which is the smoke test from the README.
-#[tokio::test]
-async fn lab_check_succeeds() {
-    let env = TestEnv::new();
-    let output = env.run("lab 3 --check").await;
-    eprintln!("{}", output.out);
-    output.exits(0);
-}
 
 /// The command that runs an example; `None` if it isn't built.
 fn command(name: &str) -> Option<Command> {

@@ -9,6 +9,7 @@
 mod daemons;
 mod data;
 mod examples;
+mod lab;
 mod members;
 mod transcripts;
 

@@ -1,3 +1,5 @@
+mod cut;
+
 use crate::context::Context;
 use crate::exit::Abort;
 use crate::lab::{DAEMONS_MAX, Lab, LabDir, check};
@@ -11,10 +13,12 @@ use std::path::PathBuf;
 /// prints their log, without that of its own start.
 /// Ctrl-C stops all daemons and deletes their data, unless --dir is given.
 #[derive(Debug, clap::Args)]
+#[command(args_conflicts_with_subcommands = true)]
 #[command(after_help = "Examples:
   chinwag lab
   chinwag lab 5 --web
-  chinwag lab 3 --dir lab")]
+  chinwag lab 3 --dir lab
+  chinwag lab cut gamma  # in a second terminal")]
 pub(crate) struct LabArgs {
     /// The number of daemons
     #[arg(value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..=i64::from(DAEMONS_MAX)))]
@@ -37,10 +41,26 @@ pub(crate) struct LabArgs {
     /// The timing of failure detection: fast, lan or wan [default: lan]
     #[arg(long, value_name = "PROFILE", value_parser = ["fast", "lan", "wan"])]
     profile: Option<String>,
+    #[command(subcommand)]
+    command: Option<LabCommand>,
+}
+
+#[derive(Debug, clap::Subcommand)]
+enum LabCommand {
+    Cut(cut::CutArgs),
+    Heal(cut::HealArgs),
 }
 
 impl LabArgs {
     pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
+        match self.command {
+            Some(LabCommand::Cut(args)) => args.run(context).await,
+            Some(LabCommand::Heal(args)) => args.run(context).await,
+            None => self.start(context).await,
+        }
+    }
+
+    async fn start(self, context: &mut Context) -> Result<Exit, Abort> {
         if self.check && self.daemons < check::DAEMONS_MIN {
             return Err(Failure::new(Kind::BadRequest, "--check needs three daemons or more")
                 .because("one member alone cannot declare another one down")

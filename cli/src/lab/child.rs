@@ -1,6 +1,7 @@
 //! The child process of one daemon in a lab (the local test overlay of `chinwag lab`).
 
 use super::POLL_INTERVAL;
+use super::cut::CutDelivery;
 use super::dir::LabDir;
 use crate::render::text;
 use chinwag_api::runtime::{Entry, RUNTIME_DIR_ENV, Runtime};
@@ -30,6 +31,7 @@ pub(super) struct Child {
     entry: Option<Entry>,
     ended: Option<ExitStatus>,
     is_paused: bool,
+    cut: CutDelivery,
 }
 
 impl Child {
@@ -39,12 +41,14 @@ impl Child {
         name: &str,
         invite: Option<&str>,
         profile: Option<&str>,
+        cut_from: Vec<NodeId>,
         log: mpsc::Sender<Line>,
     ) -> Result<Self, Failure> {
         let failed = |error: std::io::Error| {
             Failure::new(Kind::Permission, format!("cannot start {name}")).because(error.to_string())
         };
         lab_dir.write_default_config(name)?;
+        let cut = CutDelivery::new(&lab_dir.data(name), cut_from).map_err(failed)?;
         let mut command = Command::new(crate::daemon::program().map_err(failed)?);
         // The `CHINWAG_*` variables configure the user's own daemon.
         // Only the log filter applies to a lab's daemons too.
@@ -84,7 +88,7 @@ impl Child {
         let stdin = process.stdin.take();
         let name = name.to_owned();
         let spawned = Instant::now();
-        Ok(Child { name, process, pid, stdin, spawned, entry: None, ended: None, is_paused: false })
+        Ok(Child { name, process, pid, stdin, spawned, entry: None, ended: None, is_paused: false, cut })
     }
 
     /// Copies the runtime entry of the `ended` process, so that a restarted daemon keeps its name,
@@ -167,9 +171,22 @@ impl Child {
         self.entry.as_ref().is_some_and(|entry| entry.pid == self.pid)
     }
 
-    /// Returns whether the daemon has come up since the last call.
-    pub(super) fn poll_started(&mut self, runtime: &Runtime) -> bool {
-        !self.has_runtime_entry() && self.is_running() && self.is_up(runtime).unwrap_or(false)
+    /// Looks for the runtime entry of a daemon that is starting.
+    pub(super) fn poll_started(&mut self, runtime: &Runtime) {
+        if self.is_running() {
+            // After an error, the next poll tries again.
+            let _ = self.is_up(runtime);
+        }
+    }
+
+    /// Makes the daemon ignore exactly these members, also after a restart.
+    pub(super) fn cut_from(&mut self, ids: Vec<NodeId>) -> std::io::Result<()> {
+        self.cut.set(ids)
+    }
+
+    /// Returns whether the daemon has the current partition, or will start with it.
+    pub(super) fn poll_cut(&mut self) -> bool {
+        !self.is_running() || self.client().is_ok_and(|client| self.cut.poll(client))
     }
 
     /// Waits until the daemon belongs to the overlay and knows another member.

@@ -1,15 +1,17 @@
-//! Carries out the actions of the lab's web page: writes, pauses, kills, restarts and simulated partitions.
+//! Carries out the actions of the lab's page and socket: writes, pauses, kills, restarts and partitions.
 //!
-//! One task owns the lab's daemons. The web server's handlers send closures to that task, which runs them
+//! One task owns the lab's daemons. The handlers of requests send closures to that task, which runs them
 //! between log lines.
 
 use super::child::Child;
+use super::dir::io_failure;
 use super::{Lab, POLL_INTERVAL};
+use crate::render::text;
 use crate::web::{Daemons, LabAction, LabControl, LabProcess, LabState, LabValues, MemberValues};
 use chinwag_api::{CellQuery, Client, Content, Failure, Kind, WriteOp, WriteRequest};
 use chinwag_base::NodeId;
 use chinwag_os::process::Signal;
-use futures::future::{join_all, try_join_all};
+use futures::future::join_all;
 use std::time::{Duration, Instant};
 use tokio::sync::{mpsc, oneshot};
 
@@ -17,6 +19,8 @@ use tokio::sync::{mpsc, oneshot};
 const JOBS_MAX: usize = 64;
 /// The timeout for a daemon's reply, the same as for the web page's reads.
 const ANSWER_TIMEOUT: Duration = Duration::from_millis(2_500);
+/// The timeout for all daemons to confirm a partition.
+const CUT_TIMEOUT: Duration = Duration::from_secs(10);
 /// The keys that the page's button *Write* changes, and that each member's row shows.
 const GREETING: &str = "greeting";
 const VISITS: &str = "visits";
@@ -24,7 +28,7 @@ const VISITS: &str = "visits";
 /// Work for the lab's task.
 pub(super) type Job = Box<dyn FnOnce(&mut Lab) + Send>;
 
-/// The handle through which the web server's handlers run jobs on the lab's task.
+/// The handle through which the handlers of requests run jobs on the lab's task.
 #[derive(Clone)]
 pub(super) struct LabHandle(mpsc::Sender<Job>);
 
@@ -61,11 +65,21 @@ impl LabHandle {
         }
     }
 
-    /// Sends the current partition to all daemons, or to the daemon `only`.
-    /// Each daemon then ignores the other side.
-    async fn apply_partition(&self, only: Option<String>) -> Result<(), Failure> {
-        let requests = self.run_job(move |lab| lab.partition_requests(only.as_deref())).await?;
-        send_partition_requests(requests).await
+    /// Waits until each daemon has the current partition, except for those that the lab has paused.
+    async fn wait_for_cut(&self) -> Result<(), Failure> {
+        let deadline = Instant::now() + CUT_TIMEOUT;
+        loop {
+            let unconfirmed = self.run_job(Lab::poll_cut).await?;
+            if unconfirmed.is_empty() {
+                return Ok(());
+            }
+            if Instant::now() > deadline {
+                let what = format!("{} did not confirm the change", text::names(&unconfirmed));
+                return Err(Failure::new(Kind::Timeout, what)
+                    .because("the change is stored, and a paused daemon applies it when it resumes"));
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
     }
 }
 
@@ -95,11 +109,11 @@ impl LabControl for LabHandle {
         match action {
             LabAction::Cut(side) => {
                 self.run_job(move |lab| lab.cut(side)).await??;
-                self.apply_partition(None).await
+                self.wait_for_cut().await
             }
             LabAction::Heal => {
-                self.run_job(|lab| lab.cut.clear()).await?;
-                self.apply_partition(None).await
+                self.run_job(|lab| lab.set_cut(Vec::new())).await??;
+                self.wait_for_cut().await
             }
             LabAction::Write(name) => {
                 // The daemon may have been started a moment ago.
@@ -108,36 +122,26 @@ impl LabControl for LabHandle {
                 client.write(&demo_write_request(&name)).await.map(drop)
             }
             LabAction::Pause(name) => self.run_job(move |lab| lab.member(&name).map(Child::pause)).await?,
-            LabAction::Resume(name) => {
-                let member = name.clone();
-                self.run_job(move |lab| lab.member(&member).map(Child::resume)).await??;
-                // The simulated partition may have changed while the daemon was paused.
-                self.apply_partition(Some(name)).await
-            }
+            LabAction::Resume(name) => self.run_job(move |lab| lab.member(&name).map(Child::resume)).await?,
             LabAction::Kill(name) => {
                 let member = name.clone();
                 self.run_job(move |lab| lab.member(&member).map(|child| child.signal(Signal::Kill)))
                     .await??;
                 self.wait_for(&name, |child| !child.is_running()).await
             }
-            LabAction::Start(name) => self.run_job(move |lab| lab.start_again(&name)).await?,
+            LabAction::Start(name) => {
+                // The lab may not have noticed yet that the daemon has exited.
+                self.wait_for(&name, |child| !child.is_running()).await?;
+                self.run_job(move |lab| lab.start_again(&name)).await?
+            }
         }
     }
 }
 
-/// A client of a daemon, and the members that the daemon must ignore to simulate a partition.
-pub(super) type PartitionRequest = (Client, Vec<NodeId>);
-
-/// Sends each daemon its list of members to ignore, concurrently.
-pub(super) async fn send_partition_requests(requests: Vec<PartitionRequest>) -> Result<(), Failure> {
-    let asked = requests.into_iter().map(|(client, ids)| async move {
-        match client.with_timeout(ANSWER_TIMEOUT).lab_cut(ids).await {
-            // The daemon was killed meanwhile, and is told about the partition when it restarts.
-            Err(failure) if matches!(failure.kind, Kind::Unreachable | Kind::Gone) => Ok(()),
-            answer => answer.map(drop),
-        }
-    });
-    try_join_all(asked).await.map(drop)
+/// The error for a name that isn't among a lab's `members`.
+pub(crate) fn no_such_member(name: &str, members: &[String]) -> Failure {
+    let what = format!("the lab has no member {}", chinwag_base::key::printable(name));
+    Failure::new(Kind::NoSuchMember, what).because(format!("it has {}", text::names(members)))
 }
 
 /// Builds the demo write: a counter, whose concurrent increments add up, and a register, which keeps
@@ -174,16 +178,17 @@ impl Lab {
     }
 
     fn member(&mut self, name: &str) -> Result<&mut Child, Failure> {
-        let unknown = || {
-            let what = format!("the lab has no member {}", chinwag_base::key::printable(name));
-            Failure::new(Kind::NoSuchMember, what)
-        };
-        self.children.iter_mut().find(|child| child.name() == name).ok_or_else(unknown)
+        let names = Vec::from_iter(self.children.iter().map(|child| child.name().to_owned()));
+        self.children
+            .iter_mut()
+            .find(|child| child.name() == name)
+            .ok_or_else(|| no_such_member(name, &names))
     }
 
     fn state(&self) -> LabState {
         let process = |child: &Child| LabProcess {
             name: child.name().to_owned(),
+            data: self.lab_dir.data(child.label()),
             runs: child.is_running(),
             paused: child.is_paused(),
         };
@@ -203,23 +208,38 @@ impl Lab {
         if side.is_empty() || side.len() == self.children.len() {
             return Err(Failure::new(Kind::BadRequest, "a cut needs members on both sides"));
         }
+        self.set_cut(side)
+    }
+
+    fn set_cut(&mut self, side: Vec<String>) -> Result<(), Failure> {
         self.cut = side;
+        for number in 0..self.children.len() {
+            let ids = self.other_side(self.children[number].label());
+            let child = &mut self.children[number];
+            child.cut_from(ids).map_err(|e| io_failure("write to", &self.lab_dir.data(child.label()), &e))?;
+        }
         Ok(())
     }
 
-    /// Returns the partition request for each running, unpaused daemon, or just for the daemon `only`.
-    pub(super) fn partition_requests(&self, only: Option<&str>) -> Vec<PartitionRequest> {
+    /// The members from which the daemon with this label is cut off.
+    pub(super) fn other_side(&self, label: &str) -> Vec<NodeId> {
         let is_inside = |child: &Child| self.cut.iter().any(|name| name == child.name());
-        let listens = |child: &&Child| child.is_running() && !child.is_paused();
-        let request = |child: &Child| {
-            let others = self.children.iter().filter(|other| is_inside(other) != is_inside(child));
-            Some((child.client().ok()?, others.filter_map(Child::id).collect()))
-        };
-        let chosen = self.children.iter().filter(|child| only.is_none_or(|name| name == child.name()));
-        chosen.filter(listens).filter_map(request).collect()
+        let own_side = self.children.iter().any(|child| child.label() == label && is_inside(child));
+        self.children.iter().filter(|child| is_inside(child) != own_side).filter_map(Child::id).collect()
     }
 
-    pub(super) fn start_again(&mut self, name: &str) -> Result<(), Failure> {
+    /// Sends the partition to the daemons that lack it. Returns those of them that the lab hasn't paused.
+    pub(super) fn poll_cut(&mut self) -> Vec<String> {
+        let mut unconfirmed = Vec::new();
+        for child in &mut self.children {
+            if !child.poll_cut() && !child.is_paused() {
+                unconfirmed.push(child.name().to_owned());
+            }
+        }
+        unconfirmed
+    }
+
+    fn start_again(&mut self, name: &str) -> Result<(), Failure> {
         let child = self.member(name)?;
         if child.is_running() {
             return Err(Failure::new(Kind::Refused, format!("{name} runs already")));

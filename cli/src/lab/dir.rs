@@ -112,7 +112,7 @@ fn create_temporary_dir() -> Result<PathBuf, Failure> {
     Err(Failure::new(Kind::Taken, format!("no free name for a directory in {}", base.display())))
 }
 
-fn io_failure(what: &str, path: &Path, error: &io::Error) -> Failure {
+pub(super) fn io_failure(what: &str, path: &Path, error: &io::Error) -> Failure {
     Failure::new(Kind::Permission, format!("cannot {what} {}", path.display())).because(error.to_string())
 }
 

@@ -1,18 +1,14 @@
 //! Lets `chinwag -n NAME up` start a lab's daemon again.
 //!
-//! The lab starts the process, so that it has the log and stops the daemon with the others. The request is an
-//! empty file beside the daemon's data directory.
+//! The lab starts the process, so that it has the log and stops the daemon with the others.
 
-use super::{POLL_INTERVAL, STEP_TIMEOUT};
+use super::{POLL_INTERVAL, RunningLab, STEP_TIMEOUT};
 use crate::select;
+use crate::web::LabAction;
 use chinwag_api::runtime::Runtime;
 use chinwag_base::Name;
-use std::fs;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
-
-/// A lab that hasn't taken a request in this time has ended.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
+use std::time::Instant;
 
 /// The data directory of the daemon `name`, if another daemon of its lab runs.
 pub(crate) fn data_of(name: &Name, runtime: &Runtime) -> Option<PathBuf> {
@@ -28,12 +24,12 @@ pub(crate) fn data_of(name: &Name, runtime: &Runtime) -> Option<PathBuf> {
 /// Asks the lab to start the daemon of `data`, and waits for it. Returns whether the lab has started it.
 pub(crate) async fn request(data: &Path, runtime: &Runtime) -> bool {
     let is_running = || matches!(select::find_at(data, runtime), Ok(Some(_)));
-    if is_running() || fs::write(request_path(data), "").is_err() {
+    if is_running() || !send_start(data, runtime).await {
         return false;
     }
     let begun = Instant::now();
     while !is_running() {
-        if begun.elapsed() > REQUEST_TIMEOUT && take_request(data) || begun.elapsed() > STEP_TIMEOUT {
+        if begun.elapsed() > STEP_TIMEOUT {
             return false;
         }
         tokio::time::sleep(4 * POLL_INTERVAL).await;
@@ -41,10 +37,11 @@ pub(crate) async fn request(data: &Path, runtime: &Runtime) -> bool {
     true
 }
 
-pub(super) fn take_request(data: &Path) -> bool {
-    fs::remove_file(request_path(data)).is_ok()
-}
-
-fn request_path(data: &Path) -> PathBuf {
-    data.with_extension("start")
+async fn send_start(data: &Path, runtime: &Runtime) -> bool {
+    for lab in RunningLab::list(runtime).await.unwrap_or_default() {
+        if let Some(member) = lab.state().members.iter().find(|member| member.data == data) {
+            return lab.perform(LabAction::Start(member.name.clone())).await.is_ok();
+        }
+    }
+    false
 }

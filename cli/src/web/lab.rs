@@ -8,6 +8,7 @@ use axum::routing::{get, post};
 use chinwag_api::{Content, Failure, Kind, Schema, json};
 use chinwag_base::key::printable;
 use serde::{Deserialize, Serialize};
+use std::path::PathBuf;
 
 /// The lab that the page controls.
 pub(crate) trait LabControl: Daemons {
@@ -18,8 +19,8 @@ pub(crate) trait LabControl: Daemons {
     fn perform(&self, action: LabAction) -> impl Future<Output = Result<(), Failure>> + Send;
 }
 
-/// The action of a button on the lab's page. Each string is a member's name.
-#[derive(Debug)]
+/// The action of a button on the lab's page, or of a command. Each string is a member's name.
+#[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum LabAction {
     /// Partitions these members from the rest of the lab.
     Cut(Vec<String>),
@@ -32,7 +33,7 @@ pub(crate) enum LabAction {
 }
 
 /// The state of a lab's processes and partition: the reply to `GET /lab`, and to each `POST` below `/lab`.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct LabState {
     /// The daemon that the page shows unless a request names another one.
     pub(crate) seen_by: String,
@@ -43,9 +44,10 @@ pub(crate) struct LabState {
 
 /// The actual state of a lab daemon's process, regardless of what the other members' failure detectors
 /// report.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct LabProcess {
     pub(crate) name: String,
+    pub(crate) data: PathBuf,
     pub(crate) runs: bool,
     pub(crate) paused: bool,
 }

@@ -5,7 +5,7 @@ use super::{State, Supervisor};
 use crate::config::{Announce, Config, Listen, PORT};
 use crate::events::notifier;
 use crate::events::{EventSink, LogEvent, Reporter};
-use chinwag_api::{Failure, Kind};
+use chinwag_api::{Failure, Kind, LabCut};
 use chinwag_base::address::Transport;
 use chinwag_base::{Address, Keypair};
 use chinwag_crdt::Verifier;
@@ -124,7 +124,10 @@ pub(super) async fn start_transport(
             relays: config.relay,
         };
         match transport::start(network).await {
-            Ok(network) => return Ok(Started { network, udp_fault }),
+            Ok((network, inbox)) => {
+                network.cut(stored_lab_cut(state)?.ids.into_iter().collect());
+                return Ok(Started { network: (network, inbox), udp_fault });
+            }
             // Another port with both transports is better than this one with TCP alone.
             Err(NetworkError::Listen { address, source })
                 if is_optional(config, address) && (candidates.is_empty() || !is_port_taken(&source)) =>
@@ -149,6 +152,21 @@ pub(super) async fn start_transport(
         }
     }
     Err(failure.unwrap_or_else(|| Failure::new(Kind::Internal, "there is no address to listen on")))
+}
+
+/// The members from which `chinwag lab` has cut this daemon off. A request from the lab would come too late,
+/// because a restarted daemon syncs with its peers at once.
+fn stored_lab_cut(state: &State) -> Result<LabCut, Failure> {
+    let path = state.data_dir().path().join(LabCut::FILE);
+    if !state.config().lab {
+        return Ok(LabCut::default());
+    }
+    match std::fs::read(&path) {
+        Ok(bytes) => chinwag_api::json::parse(&bytes),
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(LabCut::default()),
+        Err(error) => Err(Failure::new(Kind::Permission, format!("cannot read {}", path.display()))
+            .because(error.to_string())),
+    }
 }
 
 /// Whether `address` is the QUIC twin of a TCP address.
