@@ -12,6 +12,7 @@ mod dir;
 pub(crate) mod restart;
 mod socket;
 mod startup;
+mod step;
 
 use crate::context::Context;
 use crate::daemon;
@@ -28,7 +29,6 @@ use chinwag_os::hints;
 pub(crate) use control::no_such_member;
 use control::{Job, LabHandle};
 pub(crate) use dir::LabDir;
-use futures::future::try_join_all;
 use serde::Serialize;
 use socket::LabSocket;
 pub(crate) use socket::RunningLab;
@@ -36,6 +36,7 @@ use startup::StartupFilter;
 use std::io;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
+use step::Observer;
 use tokio::sync::mpsc;
 
 /// The most daemons in one lab. Each is a process with a few threads and up to 30 MB.
@@ -100,7 +101,7 @@ impl Lab {
         unfold: bool,
     ) -> Result<Exit, Abort> {
         self.start(context, true).await?;
-        let statuses = self.wait_converged(context.started + STEP_TIMEOUT).await?;
+        let statuses = self.wait_converged().await?;
         let filter = StartupFilter::Hiding { agreed_unix_ms: now_unix_ms() };
         let (handle, jobs) = LabHandle::new();
         let _socket = LabSocket::serve(&self.lab_dir.runtime, handle.clone())?;
@@ -167,24 +168,13 @@ impl Lab {
     }
 
     /// Waits until all running daemons see each other alive and have the same state.
-    async fn wait_converged(&self, deadline: Instant) -> Result<Vec<Status>, Failure> {
-        loop {
-            let last = match self.statuses().await {
-                Ok(statuses) if have_converged(&statuses) => return Ok(statuses),
-                Ok(statuses) => describe_statuses(&statuses),
-                Err(failure) => failure.to_string(),
-            };
-            if Instant::now() > deadline {
-                return Err(Failure::new(Kind::CheckFailed, "the daemons are not in sync").because(last));
-            }
-            tokio::time::sleep(POLL_INTERVAL).await;
-        }
+    async fn wait_converged(&self) -> Result<Vec<Status>, Failure> {
+        step::wait_converged(&self.observers()?).await
     }
 
-    /// Fetches the status of all running daemons concurrently.
-    async fn statuses(&self) -> Result<Vec<Status>, Failure> {
-        let running = self.children.iter().filter(|child| child.is_running());
-        try_join_all(running.map(async |child| child.client()?.status().await)).await
+    /// The running daemons.
+    fn observers(&self) -> Result<Vec<Observer>, Failure> {
+        self.children.iter().filter(|child| child.is_running()).map(Observer::of).collect()
     }
 
     fn print_converged(
@@ -344,18 +334,6 @@ impl Lab {
         failure.because.extend(lines);
         failure
     }
-}
-
-/// Whether every daemon sees all members alive, and all daemons have the same digest.
-fn have_converged(statuses: &[Status]) -> bool {
-    let all = statuses.len() as u64;
-    let digest = statuses.first().map(|s| s.digest);
-    statuses.iter().all(|s| s.members.alive == all && s.members.suspect == 0 && Some(s.digest) == digest)
-}
-
-fn describe_statuses(statuses: &[Status]) -> String {
-    let one = |s: &Status| format!("{} sees {} alive, digest {:#}", s.name, s.members.alive, s.digest);
-    statuses.iter().map(one).collect::<Vec<_>>().join("; ")
 }
 
 fn member(status: &Status) -> LabMember {

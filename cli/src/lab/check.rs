@@ -5,14 +5,15 @@
 //! broken overlay. Steps over their budget are marked.
 
 use super::child::{self, Child};
-use super::{Lab, POLL_INTERVAL, STEP_TIMEOUT};
+use super::step::{self, Observer, check_failure};
+use super::{Lab, STEP_TIMEOUT};
 use crate::context::Context;
 use crate::exit::Abort;
 use crate::render::output::Tone;
 use crate::render::text;
 use chinwag_api::{
-    CellQuery, Client, Content, Count, DhtCellQuery, DhtOp, DhtWrite, Exit, Failure, Kind, Member,
-    MemberState, Outcome, Schema, WriteOp, WriteRequest, human,
+    CellQuery, Client, Content, Count, DhtOp, DhtWrite, Exit, Failure, Kind, MemberState, Outcome, Schema,
+    WriteOp, WriteRequest, human,
 };
 use chinwag_base::key::printable;
 use serde::Serialize;
@@ -88,11 +89,9 @@ pub(crate) async fn run(lab: &mut Lab, context: &mut Context, keep_going: bool) 
     for step in STEPS {
         check.step = step;
         let begun = Instant::now();
-        // Each step has its own timeouts; this outer timeout catches a hang that they don't cover.
-        let result = tokio::time::timeout(STEP_TIMEOUT * 2, check.run_step(step)).await;
+        let result = step::run(check.run_step(step)).await;
         check.lab.log.collect();
-        let ended = || Err(Failure::new(Kind::Timeout, "the step does not end").into());
-        let failure = match result.unwrap_or_else(|_| ended()) {
+        let failure = match result {
             Ok(()) => continue,
             Err(Abort::Failure(failure)) => failure,
             Err(end) => return Err(end),
@@ -121,19 +120,9 @@ pub(crate) async fn run(lab: &mut Lab, context: &mut Context, keep_going: bool) 
     Ok(Exit::Yes)
 }
 
-fn check_failure(what: String, because: String) -> Failure {
-    Failure::new(Kind::CheckFailed, what).because(because)
-}
-
 /// Reads the smoke test's DHT record through a daemon.
 async fn find_record(through: &Child) -> Result<(), Failure> {
-    let cell = through.client()?.dht_cell(RECORD_KEY, &DhtCellQuery::default()).await?;
-    let expected = Content::Register { value: RECORD_VALUE.into(), siblings: Vec::new() };
-    if cell.content == expected {
-        return Ok(());
-    }
-    let what = format!("{} finds another record than was put", through.label());
-    Err(check_failure(what, format!("it reads {:?}", cell.content)))
+    Observer::of(through)?.check_record(RECORD_KEY, RECORD_VALUE).await
 }
 
 impl Check<'_> {
@@ -203,7 +192,7 @@ impl Check<'_> {
 
     async fn check_convergence(&mut self) -> Result<(), Abort> {
         self.lab.start(self.context, false).await?;
-        let members = self.lab.wait_converged(self.context.started + STEP_TIMEOUT).await?.len();
+        let members = self.lab.wait_converged().await?.len();
         let took = self.context.started.elapsed();
         self.record_passed_step(format!("{members} members agree"), took, Some(CONVERGENCE_BUDGET))
     }
@@ -319,7 +308,7 @@ impl Check<'_> {
         let mut child = self.lab.spawn(&label, None)?;
         child.wait_until_up(&self.lab.lab_dir.runtime, STEP_TIMEOUT).await?;
         self.lab.children[victim] = child;
-        let members = self.lab.wait_converged(begun + STEP_TIMEOUT).await?.len();
+        let members = self.lab.wait_converged().await?.len();
         let took = begun.elapsed();
         let cell = self.lab.children[victim].client()?.cell("check/counter", &CellQuery::default()).await?;
         if cell.content != (Content::Counter { count: *expected }) {
@@ -374,35 +363,9 @@ impl Check<'_> {
         wanted: fn(MemberState) -> bool,
         verb: &str,
     ) -> Result<(), Failure> {
-        let begun = Instant::now();
-        let observers = self.lab.children.iter().filter(|c| c.is_running() && c.name() != name);
-        let observers: Vec<(&str, Client)> =
-            observers.map(|c| Ok((c.name(), c.client()?))).collect::<Result<_, Failure>>()?;
-        let runs = |member: &Member| observers.iter().any(|(running, _)| *running == member.name);
-        loop {
-            let mut unconvinced = Vec::new();
-            for (observer, client) in &observers {
-                let members = client.members().await?.members;
-                if let Some(accused) = members.iter().find(|m| m.state != MemberState::Alive && runs(m)) {
-                    let why = format!("it is {}, and it runs", accused.state);
-                    return Err(check_failure(format!("{observer} accuses {}", accused.name), why));
-                }
-                let state = members.iter().find(|m| m.name == name).map(|m| m.state);
-                if !state.is_some_and(wanted) {
-                    let state = state.map_or("unknown".into(), |s| s.to_string());
-                    unconvinced.push(format!("to {observer} it is {state}"));
-                }
-            }
-            if unconvinced.is_empty() {
-                return Ok(());
-            }
-            if begun.elapsed() > STEP_TIMEOUT {
-                let mut failure = Failure::new(Kind::CheckFailed, format!("not all {verb} {name}"));
-                failure.because = unconvinced;
-                return Err(failure);
-            }
-            tokio::time::sleep(POLL_INTERVAL).await;
-        }
+        let mut observers = self.lab.observers()?;
+        observers.retain(|observer| observer.name() != name);
+        step::wait_for_state(&observers, name, wanted, verb).await
     }
 }
 

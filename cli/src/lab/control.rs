@@ -162,7 +162,7 @@ async fn read_values(name: String, client: Client) -> Result<MemberValues, Failu
 }
 
 /// Reads a key with its concurrent values. Returns `None` if the key is absent.
-async fn read_key(client: &Client, key: &str) -> Result<Option<Content>, Failure> {
+pub(super) async fn read_key(client: &Client, key: &str) -> Result<Option<Content>, Failure> {
     match client.cell(key, &CellQuery { siblings: true, ..CellQuery::default() }).await {
         Ok(cell) => Ok(Some(cell.content)),
         Err(failure) if failure.kind == Kind::NoSuchKey => Ok(None),
