@@ -61,6 +61,16 @@ pub fn kill(pid: u32) -> String {
     format!("{} {pid}", by_system("kill -9", "kill -9", "taskkill /F /PID"))
 }
 
+/// Suspends a process. Windows has no such command of its own, so this is the one from Sysinternals.
+pub fn pause(pid: u32) -> String {
+    format!("{} {pid}", by_system("kill -STOP", "kill -STOP", "pssuspend"))
+}
+
+/// Resumes a process after [`pause`].
+pub fn resume(pid: u32) -> String {
+    format!("{} {pid}", by_system("kill -CONT", "kill -CONT", "pssuspend -r"))
+}
+
 /// Creates a directory for secrets.
 pub fn create_dir(dir: &Path) -> String {
     format!("{} {}", by_system("mkdir -m 700", "mkdir -m 700", "mkdir"), quote(dir))
