@@ -103,7 +103,7 @@ const GROUPS: [(&str, &[&str]); 5] = [
 ];
 
 const FIRST_STEPS: &str = "Examples:
-  chinwag lab                 # try three daemons on this machine
+  chinwag lab --tour          # see three daemons at work on this machine
   chinwag init home           # create an overlay on the first machine
   chinwag invite              # prints the command to run on the next one
   chinwag set greeting hello

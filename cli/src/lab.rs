@@ -13,6 +13,8 @@ pub(crate) mod restart;
 mod socket;
 mod startup;
 mod step;
+mod suggestions;
+pub(crate) mod tour;
 
 use crate::context::Context;
 use crate::daemon;
@@ -20,24 +22,21 @@ use crate::exit::Abort;
 use crate::render::fold::{Burst, Folded};
 use crate::render::output::{Output, Tone};
 use crate::render::time::now_unix_ms;
-use crate::web::{Server, lab_routes};
+pub(crate) use child::DaemonOptions;
 use child::{Child, Line, Log};
 use chinwag_api::{Digest, Exit, Failure, InviteRequest, Kind, NodeEvent, Schema, Status, from_json, human};
 use chinwag_base::key::printable;
 use chinwag_base::{Address, NodeId};
-use chinwag_os::hints;
+use control::Controls;
 pub(crate) use control::no_such_member;
-use control::{Job, LabHandle};
 pub(crate) use dir::LabDir;
 use serde::Serialize;
-use socket::LabSocket;
 pub(crate) use socket::RunningLab;
 use startup::StartupFilter;
 use std::io;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 use step::Observer;
-use tokio::sync::mpsc;
 
 /// The most daemons in one lab. Each is a process with a few threads and up to 30 MB.
 pub(crate) const DAEMONS_MAX: u8 = 64;
@@ -81,16 +80,30 @@ pub(crate) struct Lab {
     lab_dir: LabDir,
     children: Vec<Child>,
     count: usize,
-    profile: Option<String>,
+    options: DaemonOptions,
     /// The names of the daemons on one side of the simulated partition; empty without a partition.
     cut: Vec<String>,
     log: Log,
+    has_passed: bool,
 }
 
 impl Lab {
     /// A lab of `count` daemons, none of which runs yet.
-    pub(crate) fn new(count: usize, lab_dir: LabDir, profile: Option<String>) -> Self {
-        Lab { lab_dir, children: Vec::new(), count, profile, cut: Vec::new(), log: Log::new() }
+    pub(crate) fn new(count: usize, lab_dir: LabDir, options: DaemonOptions) -> Self {
+        Lab {
+            lab_dir,
+            children: Vec::new(),
+            count,
+            options,
+            cut: Vec::new(),
+            log: Log::new(),
+            has_passed: false,
+        }
+    }
+
+    /// Whether all steps of a tour or a check have passed.
+    pub(crate) fn has_passed(&self) -> bool {
+        self.has_passed
     }
 
     /// Starts the daemons, waits until they agree, and prints their further logs until all have ended.
@@ -100,19 +113,25 @@ impl Lab {
         with_page: bool,
         unfold: bool,
     ) -> Result<Exit, Abort> {
+        let (controls, filter) = self.open(context, with_page).await?;
+        if !context.out.is_json() {
+            suggestions::print(context, controls.url(), &suggestions::at_start(&self.children))?;
+        }
+        self.print_logs_and_run_jobs(context, filter, unfold, controls).await
+    }
+
+    /// Starts the daemons, waits until they agree, and accepts requests.
+    async fn open(
+        &mut self,
+        context: &mut Context,
+        with_page: bool,
+    ) -> Result<(Controls, StartupFilter), Abort> {
         self.start(context, true).await?;
         let statuses = self.wait_converged().await?;
         let filter = StartupFilter::Hiding { agreed_unix_ms: now_unix_ms() };
-        let (handle, jobs) = LabHandle::new();
-        let _socket = LabSocket::serve(&self.lab_dir.runtime, handle.clone())?;
-        if with_page {
-            let server = Server::bind(0).await?;
-            self.print_converged(context, &statuses, Some(server.url()))?;
-            tokio::spawn(server.serve(lab_routes(handle)));
-        } else {
-            self.print_converged(context, &statuses, None)?;
-        }
-        self.print_logs_and_run_jobs(context, filter, unfold, with_page, jobs).await
+        let controls = Controls::serve(&self.lab_dir.runtime, with_page).await?;
+        self.print_converged(context, &statuses, controls.url().map(str::to_owned))?;
+        Ok((controls, filter))
     }
 
     /// Starts the first daemon, and then all other daemons concurrently,
@@ -157,14 +176,7 @@ impl Lab {
     }
 
     fn spawn(&self, name: &str, invite: Option<&str>) -> Result<Child, Failure> {
-        Child::spawn(
-            &self.lab_dir,
-            name,
-            invite,
-            self.profile.as_deref(),
-            self.other_side(name),
-            self.log.writer(),
-        )
+        Child::spawn(&self.lab_dir, name, invite, &self.options, self.other_side(name), self.log.writer())
     }
 
     /// Waits until all running daemons see each other alive and have the same state.
@@ -205,51 +217,16 @@ impl Lab {
             "{agree} (digest {digest:#}) after {}. Ctrl-C stops {all}.",
             human::duration(after)
         ))?;
-
-        match reply.url {
-            Some(url) => {
-                context.out.line("Next, in a browser on this machine:")?;
-                context.out.line(&format!("  {url}"))?;
-                context.out.line("Or in another terminal:")?;
-            }
-            None => context.out.line("Next, in another terminal:")?,
-        }
-        if let Some(dir) = context.global.invocation.dir_missing_from_path() {
-            context.out.line(&format!("  {}", hints::add_to_path(&dir)))?;
-        }
-        Ok(self.tour().iter().try_for_each(|command| context.out.line(&format!("  {command}")))?)
+        Ok(())
     }
 
-    /// The commands that show gossip, failure detection, anti-entropy and the DHT.
-    fn tour(&self) -> Vec<String> {
-        let on = |child: &Child, command: &str| format!("chinwag -n {} {command}", child.name());
-        let first = &self.children[0];
-        let last = &self.children[self.count - 1];
-        let mut commands = vec![on(first, "set greeting hello")];
-        if self.count > 1 {
-            commands.extend([
-                hints::kill(last.pid()),
-                on(first, "set greeting again"),
-                on(first, &format!("explain {}", last.name())),
-                on(last, "up"),
-            ]);
-        }
-        commands.extend([
-            on(last, "get greeting"),
-            on(first, "dht put motto hello"),
-            on(last, "dht find motto --lookup"),
-        ]);
-        commands
-    }
-
-    /// Prints the daemons' log lines and runs the web page's jobs, until all daemons have exited.
+    /// Prints the daemons' log lines and runs the jobs of requests, until all daemons have exited.
     async fn print_logs_and_run_jobs(
         &mut self,
         context: &mut Context,
         mut filter: StartupFilter,
         unfold: bool,
-        has_page: bool,
-        mut jobs: mpsc::Receiver<Job>,
+        mut controls: Controls,
     ) -> Result<Exit, Abort> {
         let mut burst = Burst::default();
         let mut check = tokio::time::interval(Duration::from_millis(200));
@@ -261,11 +238,11 @@ impl Lab {
                     }
                 }
                 () = burst.wait_until_due() => self.print_folded(&mut context.out, &burst.take())?,
-                Some(job) = jobs.recv() => job(self),
+                Some(job) = controls.next_job() => job(self),
                 _ = check.tick() => self.poll_children(&mut context.out)?,
             }
             // A page can restart the daemons, so the lab then outlasts them.
-            if !has_page && !self.children.iter().any(Child::is_running) {
+            if controls.url().is_none() && !self.children.iter().any(Child::is_running) {
                 self.print_folded(&mut context.out, &burst.take())?;
                 return Err(Failure::new(Kind::Gone, "all daemons of the lab have ended").into());
             }
@@ -287,8 +264,7 @@ impl Lab {
 
     /// Prints a daemon's line, or adds it to the `burst` that is being folded.
     fn print_log_line(&self, out: &mut Output, line: &Line, burst: Option<&mut Burst>) -> io::Result<()> {
-        // The daemon's name for `-n` may have a numeric suffix that its directory's name lacks.
-        let number = self.children.iter().position(|c| c.label() == line.source).unwrap_or(0);
+        let number = self.number_of(line);
         let name = self.children[number].name();
         let width = self.children.iter().map(|c| c.name().len()).max().unwrap_or(0);
         let source = out.paint_message(Tone::Source(number), &format!("{name:<width$}  "));
@@ -297,6 +273,12 @@ impl Lab {
             (Ok(event), None) => out.message(&out.message_log_format().event(&source, &event)),
             (Err(_), _) => out.message(&format!("{source}{}", printable(&line.text))),
         }
+    }
+
+    /// The number of the daemon that has logged a line.
+    fn number_of(&self, line: &Line) -> usize {
+        // The daemon's name for `-n` may have a numeric suffix that its directory's name lacks.
+        self.children.iter().position(|c| c.label() == line.source).unwrap_or(0)
     }
 
     fn print_folded(&self, out: &mut Output, lines: &[Folded]) -> io::Result<()> {

@@ -59,6 +59,9 @@ const COMMANDS: &Guesses = &[
     (&["undo", "undelete"], "chinwag data snapshots    lists recent deletes and how to undo them"),
     (&["restore", "rollback"], "chinwag data restore SNAPSHOT PATTERN --dry-run"),
     (&["compact", "gc", "vacuum", "defrag"], "chinwag data compact"),
+    (&["tour", "demo"], "chinwag lab --tour"),
+    (&["cut", "partition"], "chinwag lab cut NAME"),
+    (&["heal"], "chinwag lab heal"),
     (&["completion"], "chinwag completions SHELL"),
 ];
 

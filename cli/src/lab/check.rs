@@ -102,8 +102,9 @@ pub(crate) async fn run(lab: &mut Lab, context: &mut Context, keep_going: bool) 
             break;
         }
     }
-    let Check { context, results: steps, .. } = check;
+    let Check { lab, context, results: steps, .. } = check;
     let failed = steps.iter().filter(|results| !results.ok).count();
+    lab.has_passed = failed == 0;
     let over_budget = steps.iter().filter(|results| results.over_budget).count();
     if context.out.json(&CheckReply { ok: failed == 0, daemons, over_budget, steps })? {
         return Ok(if failed == 0 { Exit::Yes } else { Exit::No });

@@ -20,6 +20,30 @@ pub(super) const EXIT_TIMEOUT: Duration = Duration::from_secs(3);
 /// The most log lines that are queued for printing. Further lines wait in the daemon's pipe.
 const LOG_LINES_MAX: usize = 4_096;
 
+/// The settings that all daemons of a lab share.
+pub(crate) struct DaemonOptions {
+    pub(crate) profile: Option<String>,
+    /// The tour needs the default log, whatever the environment says.
+    pub(crate) ignores_log_filter: bool,
+}
+
+/// A command that runs this program as a part of the lab with this runtime directory.
+pub(super) fn program(runtime: &Runtime) -> std::io::Result<Command> {
+    let mut command = Command::new(crate::daemon::program()?);
+    // The `CHINWAG_*` variables configure the user's own daemon.
+    // Only the log filter applies to a lab's daemons too.
+    for (variable, _) in std::env::vars_os() {
+        if variable.as_encoded_bytes().starts_with(b"CHINWAG_") && variable != "CHINWAG_LOG" {
+            command.env_remove(variable);
+        }
+    }
+    command.env(RUNTIME_DIR_ENV, runtime.path());
+    // The process gets its own group, so that Ctrl-C reaches only the lab, which then stops it.
+    process::new_group(command.as_std_mut());
+    command.kill_on_drop(true);
+    Ok(command)
+}
+
 pub(super) struct Child {
     name: String,
     process: tokio::process::Child,
@@ -40,7 +64,7 @@ impl Child {
         lab_dir: &LabDir,
         name: &str,
         invite: Option<&str>,
-        profile: Option<&str>,
+        options: &DaemonOptions,
         cut_from: Vec<NodeId>,
         log: mpsc::Sender<Line>,
     ) -> Result<Self, Failure> {
@@ -49,27 +73,19 @@ impl Child {
         };
         lab_dir.write_default_config(name)?;
         let cut = CutDelivery::new(&lab_dir.data(name), cut_from).map_err(failed)?;
-        let mut command = Command::new(crate::daemon::program().map_err(failed)?);
-        // The `CHINWAG_*` variables configure the user's own daemon.
-        // Only the log filter applies to a lab's daemons too.
-        for (variable, _) in std::env::vars_os() {
-            if variable.as_encoded_bytes().starts_with(b"CHINWAG_") && variable != "CHINWAG_LOG" {
-                command.env_remove(variable);
-            }
+        let mut command = program(&lab_dir.runtime).map_err(failed)?;
+        if options.ignores_log_filter {
+            command.env_remove("CHINWAG_LOG").env_remove("RUST_LOG");
         }
         command.args(["daemon", "--stop-on-stdin-close", "--lab", "--log-format", "json", "--data"]);
-        command.arg(lab_dir.data(name)).env(RUNTIME_DIR_ENV, lab_dir.runtime.path());
-        if let Some(profile) = profile {
+        command.arg(lab_dir.data(name));
+        if let Some(profile) = &options.profile {
             command.args(["--profile", profile]);
         }
         // Command lines are visible to all users, and the environment is not.
         if let Some(invite) = invite.filter(|_| !lab_dir.has_credentials(name)) {
             command.env("CHINWAG_JOIN", invite);
         }
-        // The daemon gets its own process group, so that Ctrl-C reaches only the lab, which then stops the
-        // daemons in order.
-        process::new_group(command.as_std_mut());
-        command.kill_on_drop(true);
         // A daemon prints at most its failure to standard output. A pipe takes that without `/dev/null`.
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut process = command.spawn().map_err(failed)?;
@@ -211,7 +227,7 @@ impl Child {
         }
     }
 
-    fn check_running(&mut self) -> Result<(), Failure> {
+    pub(super) fn check_running(&mut self) -> Result<(), Failure> {
         match self.poll_exit() {
             Some(how) => Err(Failure::new(Kind::Gone, format!("{} has ended: {how}", self.name))),
             None => Ok(()),

@@ -5,9 +5,13 @@
 
 use super::child::Child;
 use super::dir::io_failure;
+use super::socket::LabSocket;
 use super::{Lab, POLL_INTERVAL};
 use crate::render::text;
-use crate::web::{Daemons, LabAction, LabControl, LabProcess, LabState, LabValues, MemberValues};
+use crate::web::{
+    Daemons, LabAction, LabControl, LabProcess, LabState, LabValues, MemberValues, Server, lab_routes,
+};
+use chinwag_api::runtime::Runtime;
 use chinwag_api::{CellQuery, Client, Content, Failure, Kind, WriteOp, WriteRequest};
 use chinwag_base::NodeId;
 use chinwag_os::process::Signal;
@@ -28,17 +32,42 @@ const VISITS: &str = "visits";
 /// Work for the lab's task.
 pub(super) type Job = Box<dyn FnOnce(&mut Lab) + Send>;
 
-/// The handle through which the handlers of requests run jobs on the lab's task.
-#[derive(Clone)]
-pub(super) struct LabHandle(mpsc::Sender<Job>);
+/// The lab's socket and page, and the jobs that their requests cause.
+pub(super) struct Controls {
+    jobs: mpsc::Receiver<Job>,
+    url: Option<String>,
+    _socket: LabSocket,
+}
 
-impl LabHandle {
-    /// A handle, and the receiver of its jobs.
-    pub(super) fn new() -> (Self, mpsc::Receiver<Job>) {
-        let (jobs, received) = mpsc::channel(JOBS_MAX);
-        (LabHandle(jobs), received)
+impl Controls {
+    pub(super) async fn serve(runtime: &Runtime, with_page: bool) -> Result<Self, Failure> {
+        let (sender, jobs) = mpsc::channel(JOBS_MAX);
+        let handle = LabHandle(sender);
+        let mut url = None;
+        if with_page {
+            let server = Server::bind(0).await?;
+            url = Some(server.url());
+            tokio::spawn(server.serve(lab_routes(handle.clone())));
+        }
+        Ok(Controls { jobs, url, _socket: LabSocket::serve(runtime, handle)? })
     }
 
+    /// The address of the page; `None` without `--web`.
+    pub(super) fn url(&self) -> Option<&str> {
+        self.url.as_deref()
+    }
+
+    /// This method is cancel-safe.
+    pub(super) async fn next_job(&mut self) -> Option<Job> {
+        self.jobs.recv().await
+    }
+}
+
+/// The handle through which the handlers of requests run jobs on the lab's task.
+#[derive(Clone)]
+struct LabHandle(mpsc::Sender<Job>);
+
+impl LabHandle {
     /// Runs `work` in the lab's task.
     async fn run_job<T: Send + 'static>(
         &self,

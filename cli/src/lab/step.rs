@@ -53,8 +53,12 @@ pub(super) struct Observer {
 }
 
 impl Observer {
+    pub(super) fn new(name: &str, client: Client) -> Self {
+        Observer { name: name.to_owned(), client }
+    }
+
     pub(super) fn of(child: &Child) -> Result<Self, Failure> {
-        Ok(Observer { name: child.name().to_owned(), client: child.client()? })
+        Ok(Observer::new(child.name(), child.client()?))
     }
 
     pub(super) fn name(&self) -> &str {

@@ -27,6 +27,8 @@ pub(crate) enum Tone {
     Warning,
     Bad,
     Heading,
+    /// The tour's own words, among the output of commands and daemons.
+    Narration,
     /// Secondary text.
     Faint,
     /// The name of one of several sources of output, such as a lab's daemons. The index selects the colour.
@@ -51,6 +53,7 @@ impl Tone {
             Tone::Warning => color(AnsiColor::Yellow),
             Tone::Bad => color(AnsiColor::Red).bold(),
             Tone::Heading => Style::new().bold(),
+            Tone::Narration => color(AnsiColor::Cyan).bold(),
             Tone::Faint => Style::new().dimmed(),
             Tone::Source(number) => color(SOURCES[number % SOURCES.len()]),
             Tone::Ink => color(AnsiColor::Black).bg_color(Some(AnsiColor::BrightWhite.into())),

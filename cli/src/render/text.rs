@@ -133,6 +133,19 @@ pub(crate) fn table(columns: &[(&str, Align)], rows: &[Vec<String>]) -> Vec<Stri
     all().map(padded).collect()
 }
 
+/// Breaks a line between words, and indents the further rows. It keeps runs of spaces, as in a table.
+pub(crate) fn wrap(line: &str, columns: usize) -> String {
+    let mut rows: Vec<String> = Vec::new();
+    for word in line.split(' ') {
+        match rows.last_mut() {
+            Some(row) if row.chars().count() + word.chars().count() < columns => *row += &format!(" {word}"),
+            Some(_) => rows.push(format!("  {word}")),
+            None => rows.push(word.to_owned()),
+        }
+    }
+    rows.join("\n")
+}
+
 /// A problem's message and its hint, on one line.
 pub(crate) fn problem(problem: &chinwag_api::Problem) -> String {
     let hint = problem.hint.as_ref().map(|hint| format!("; {hint}")).unwrap_or_default();
@@ -170,6 +183,11 @@ mod tests {
             vec![vec!["größe".into(), "–".into(), "x".into()], vec!["b".into(), "12".into(), String::new()]];
         let text = table(&[("NAME", Align::Left), ("φ", Align::Right), ("ADDRESS", Align::Left)], &rows);
         assert_eq!(text, ["NAME    φ  ADDRESS", "größe   –  x", "b      12"]);
+    }
+
+    #[test]
+    fn wrapping_keeps_words_and_alignment() {
+        assert_eq!(wrap(" a  φ b unbreakable c", 5), " a  φ\n  b\n  unbreakable\n  c");
     }
 
     #[test]
