@@ -1,7 +1,10 @@
 //! `chinwag lab`, and the commands that control a running lab.
 
-use chinwag_harness::{TIMEOUT, TestEnv, ensure, eventually};
+use chinwag_harness::book::{BookPage, matches};
+use chinwag_harness::{TIMEOUT, TestEnv, ensure, eventually, repository};
+use regex_lite::Regex;
 use rustix::process::{Pid, Signal, kill_process};
+use std::collections::BTreeSet;
 use std::process::Stdio;
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::process::{Child, Command};
@@ -12,6 +15,61 @@ async fn lab_check_succeeds() {
     let output = env.run("lab 3 --check").await;
     eprintln!("{}", output.out);
     output.exits(0);
+}
+
+/// Runs the README's first command. Each step of the tour has a timeout, so the test needs none.
+#[tokio::test]
+async fn the_tour_shows_each_algorithm_as_the_readme_says() {
+    let readme = BookPage::read(&repository().join("README.md"));
+    let excerpt = &readme.blocks[0].steps;
+    assert_eq!(excerpt[0].input.as_deref(), Some("cargo lab --tour"));
+
+    let env = TestEnv::new();
+    let mut command = Command::from(env.chinwag());
+    command.args(["lab", "--tour"]).env("TMPDIR", env.path()).env("PATH", env.stubs());
+    command.env("RUST_LOG", "trace").env("CHINWAG_LOG", "error").env("CHINWAG_OVERLAY", "elsewhere");
+    let output = command.kill_on_drop(true).output().await.unwrap();
+    let tour = String::from_utf8(output.stdout).unwrap();
+    eprintln!("{tour}{}", String::from_utf8_lossy(&output.stderr));
+    assert!(output.status.success() && output.stderr.is_empty());
+    assert!(!tour.contains("DEBUG") && !tour.contains("TRACE"));
+    assert_eq!(tour.lines().find(|line| line.chars().count() > 80), None);
+
+    let steps = Vec::from_iter(tour.split("\n── "));
+    for (step, algorithm, evidence) in [
+        (2, "SWIM", "self.refuted"),
+        (2, "phi-accrual", "member.down"),
+        (4, "anti-entropy", "by=anti-entropy"),
+        (4, "CRDTs", "get guests\n5\n"),
+        (6, "Kademlia", "2^"),
+    ] {
+        let (title, body) = steps[step].split_once('\n').unwrap();
+        assert!(title.contains(algorithm) && body.contains(evidence), "{algorithm}");
+    }
+    let suspect = Regex::new(r"· (\d)\.\d suspect").unwrap();
+    let phis = BTreeSet::from_iter(suspect.captures_iter(steps[2]).map(|found| found[1].to_owned()));
+    assert!(phis.len() >= 3, "phi does not climb: {phis:?}");
+
+    // The rows of phi and the order of log lines differ between runs, and a busy machine adds lines.
+    let varies = Regex::new(r"^(\d\d:| +\d+\.\d s |    |…)").unwrap();
+    let mut expected = Vec::new();
+    for (number, step) in excerpt.iter().enumerate() {
+        let command = step.input.as_ref().filter(|_| number > 0).map(|input| format!("$ {input}"));
+        expected.extend(command.into_iter().chain(step.output.clone()));
+    }
+    let mut lines = tour.lines();
+    for line in expected.into_iter().filter(|line| !varies.is_match(line)) {
+        let line = [line];
+        assert!(lines.any(|printed| matches(&line, &[printed.to_owned()])), "the tour lacks {line:?}");
+    }
+}
+
+#[tokio::test]
+async fn an_interrupted_tour_does_not_report_success() {
+    let env = TestEnv::new();
+    assert_eq!(interrupt(start(&env, "lab --tour").await).await, Some(130));
+    env.run("lab 5 --tour").await.exits(2).assert_stderr("exactly three daemons");
+    env.run("--json lab --tour").await.exits(2).assert_stderr("only text");
 }
 
 /// Starts a lab, and waits for its first line.

@@ -15,7 +15,7 @@ use std::sync::LazyLock;
 
 /// Each reason for which a console block is skipped, with the expected number of such blocks.
 /// Update it when you add one.
-const NOT_RUN: [(&str, usize); 13] = [
+const NOT_RUN: [(&str, usize); 14] = [
     ("not run: it builds the program that all other transcripts run", 1),
     ("not run: it is what runs this", 1),
     ("not run: it needs a DNS name", 1),
@@ -28,6 +28,7 @@ const NOT_RUN: [(&str, usize); 13] = [
     ("not run: it would need a member that goes", 2),
     ("not run: the book plays the like of it", 1),
     ("not run: the simulator is a program of its own", 5),
+    ("not run: the tour has a test of its own", 1),
     ("not run: what it finds depends on the machine", 4),
 ];
 /// Minimum number of commands, so that a parser that finds none fails the test.

@@ -1,4 +1,4 @@
-//! `chinwag logs --all`. The README shows the output of the test with a cut.
+//! `chinwag logs --all`.
 
 use crate::faults::net::Net;
 use crate::faults::recorder::Recorder;

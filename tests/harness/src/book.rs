@@ -4,6 +4,7 @@ mod matching;
 mod page;
 mod runner;
 
+pub use matching::matches;
 pub use page::{BookPage, Mode};
 pub use runner::Runner;
 use std::path::Path;

@@ -51,7 +51,7 @@ const PLACEHOLDERS: [(&str, &str); 39] = [
     (r"\d+\.\d rounds/s · ", ""),
     (r"in [0-9.]+ (B|KiB|MiB)/s · out [0-9.]+ (B|KiB|MiB)/s · ", ""),
     (r"\bpid \d+", "pid <number>"),
-    (r"\bkill -9 \d+", "kill -9 <number>"),
+    (r"\bkill (-\w+) \d+", "kill $1 <number>"),
     (r"\b(suspected by) \w+(, \w+)*( and \w+)?", "$1 <names>"),
     // A record's owners depend on the ids: rows of `dht find --trace` and of `dht ls`.
     (r"^\d+ \w+ <time> ├─*● (\w+)$", "<owner> $1"),
@@ -105,7 +105,7 @@ fn line_matches(expected: &str, actual: &str) -> bool {
 }
 
 /// Whether the whole output matches. A line `…` matches any number of lines.
-pub(crate) fn matches(expected: &[String], actual: &[String]) -> bool {
+pub fn matches(expected: &[String], actual: &[String]) -> bool {
     match expected.split_first() {
         None => actual.is_empty(),
         Some((first, rest)) if first.trim() == "…" => {

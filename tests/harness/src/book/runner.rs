@@ -210,10 +210,7 @@ impl Runner {
 
     fn start(&mut self, machine: &str, input: &str, expected: &[String]) -> Process {
         // The README uses `cargo run`, but the program is already built.
-        let input = self
-            .with_secrets(input)
-            .replace("cargo run --release -- ", "chinwag ")
-            .replace("cargo lab ", "chinwag lab ");
+        let input = self.with_secrets(input).replace("cargo run --release -- ", "chinwag ");
         let (reader, writer) = std::io::pipe().unwrap();
         let prefix = self.machine(machine).command_prefix.clone();
         let words: Vec<&str> =
