@@ -126,18 +126,21 @@ impl UpArgs {
         };
         // The daemon reads its settings from the file, so they are saved before it starts.
         let saved = config::save(&self.settings, &args, None).await?;
-        let is_started_by_lab = match args.data.as_ref().filter(|_| self.is_in_lab) {
+        let by_lab = match args.data.as_ref().filter(|_| self.is_in_lab) {
             Some(data) => restart::request(data, &context.runtime).await,
-            None => false,
+            None => Ok(false),
         };
-        let started = start::start(context, &args).await;
+        let started = match &by_lab {
+            Ok(_) => start::start(context, &args).await,
+            Err(failure) => Err(failure.clone()),
+        };
         match &started {
             // After a timeout the daemon is still starting, with these settings.
             Err(failure) if failure.kind != Kind::Timeout => saved.undo().await,
             _ => saved.report(&mut context.out)?,
         }
         let mut started = started?;
-        started.was_running &= !is_started_by_lab;
+        started.was_running &= !by_lab?;
         // A former member starts, so that its keys can be exported. But with --join, the command was meant to
         // make it a member.
         if let Some(failure) = started.exclusion.clone().filter(|_| args.join.is_some()) {

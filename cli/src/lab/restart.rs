@@ -2,13 +2,14 @@
 //!
 //! The lab starts the process, so that it has the log and stops the daemon with the others.
 
-use super::{POLL_INTERVAL, RunningLab, STEP_TIMEOUT};
+use super::RunningLab;
+use super::step::Poll;
 use crate::select;
 use crate::web::LabAction;
 use chinwag_api::runtime::Runtime;
+use chinwag_api::{Failure, Kind};
 use chinwag_base::Name;
 use std::path::{Path, PathBuf};
-use std::time::Instant;
 
 /// The data directory of the daemon `name`, if another daemon of its lab runs.
 pub(crate) fn data_of(name: &Name, runtime: &Runtime) -> Option<PathBuf> {
@@ -21,27 +22,27 @@ pub(crate) fn data_of(name: &Name, runtime: &Runtime) -> Option<PathBuf> {
     })
 }
 
-/// Asks the lab to start the daemon of `data`, and waits for it. Returns whether the lab has started it.
-pub(crate) async fn request(data: &Path, runtime: &Runtime) -> bool {
+/// Asks the lab to start the daemon of `data`, and waits for it. Returns false if the daemon runs already, or
+/// its lab has ended. Anything else is an error, because a daemon outside its lab would ignore a cut.
+pub(crate) async fn request(data: &Path, runtime: &Runtime) -> Result<bool, Failure> {
     let is_running = || matches!(select::find_at(data, runtime), Ok(Some(_)));
-    if is_running() || !send_start(data, runtime).await {
-        return false;
+    if is_running() || !send_start(data, runtime).await? {
+        return Ok(false);
     }
-    let begun = Instant::now();
+    let poll = Poll::start();
     while !is_running() {
-        if begun.elapsed() > STEP_TIMEOUT {
-            return false;
-        }
-        tokio::time::sleep(4 * POLL_INTERVAL).await;
+        let failure = Failure::new(Kind::Timeout, "the lab has started the daemon, but it does not answer");
+        poll.retry(failure.because("the lab's terminal has its log")).await?;
     }
-    true
+    Ok(true)
 }
 
-async fn send_start(data: &Path, runtime: &Runtime) -> bool {
-    for lab in RunningLab::list(runtime).await.unwrap_or_default() {
+async fn send_start(data: &Path, runtime: &Runtime) -> Result<bool, Failure> {
+    for lab in RunningLab::list(runtime).await? {
         if let Some(member) = lab.state().members.iter().find(|member| member.data == data) {
-            return lab.perform(LabAction::Start(member.name.clone())).await.is_ok();
+            lab.perform(LabAction::Start(member.name.clone())).await?;
+            return Ok(true);
         }
     }
-    false
+    Ok(false)
 }
