@@ -59,8 +59,8 @@ impl TourLog {
         Err(missing_line(format!("{member} has not logged that {subject} is down")))
     }
 
-    /// Fails unless the next lines to be printed include that `member` has exchanged missing writes. Only such
-    /// an exchange is logged at the default level, but it could also have been a state transfer.
+    /// Fails unless the next lines to be printed include that `member` has exchanged missing writes. Only
+    /// such an exchange is logged at the default level, but it could also have been a state transfer.
     pub(super) fn check_anti_entropy(&self, member: &Observer) -> Result<(), Failure> {
         if self.unprinted.iter().any(|(_, event)| event.is(EventKind::WriteTransferred)) {
             return Err(check_failure("anti-entropy did not fetch the writes", "a state transfer did"));
