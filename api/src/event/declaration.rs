@@ -38,6 +38,8 @@ pub enum Sharing {
 pub enum EventRule {
     /// The command of `--on-member` runs for it, so no rate limit applies to it.
     RunsHook,
+    /// No rate limit applies to it, because the log is the last place that has its fields. No peer causes it.
+    Unlimited,
     /// It ends the state that this warning has begun, and is kept for as long as a warning.
     Ends(EventKind),
     /// It reports the arrival of what its author has logged as this event, so a folded log joins the two.

@@ -660,7 +660,10 @@ events! {
     /// damaged store, that the overlay may lack.
     KeysUnsent = "keys.unsent", Warn, Redacted { private keys: u64, private file: String };
     /// At a join or a restore: this machine had this file, and the overlay lacks it.
-    FileUnsent = "file.unsent", Warn, Redacted { private name: String [Subject, Keys], private hash: String };
+    FileUnsent = "file.unsent", Warn, Redacted [Unlimited] {
+        private name: String [Subject, Keys],
+        private hash: String,
+    };
     /// The same for a record of the DHT; the first 100 are logged.
     RecordUnsent = "record.unsent", Warn, Redacted { private key: String [Subject, Keys] };
     /// A client's request, and the status of its reply.

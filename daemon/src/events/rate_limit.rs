@@ -35,7 +35,7 @@ impl RateLimit {
     pub(super) fn offer(&mut self, at: WallTime, line: LogLine) -> Vec<LogLine> {
         let mut lines = self.take_due(at);
         let kind = line.kind();
-        if line.level() != Level::Warn || kind.has(EventRule::RunsHook) {
+        if line.level() != Level::Warn || kind.has(EventRule::RunsHook) || kind.has(EventRule::Unlimited) {
             // A warning must not appear after the line that ends it, such as a check that passes again.
             for warning in kind.ends().chain([kind]) {
                 lines.extend(self.windows.get_mut(&warning).and_then(|window| window.summary.take()));

@@ -304,6 +304,15 @@ mod tests {
     }
 
     #[test]
+    fn each_unsent_file_is_logged_with_its_hash() {
+        let sink = EventSink::in_memory();
+        for number in 0..20 {
+            sink.emit_at(EVENT_TIME, LogEvent::FileUnsent { name: "notes".into(), hash: number.to_string() });
+        }
+        assert_eq!(sink.backlog(Level::Warn).len(), 20);
+    }
+
+    #[test]
     fn a_repeated_refusal_is_counted_but_logged_once_per_interval() {
         let sink = EventSink::in_memory();
         let refuse = |after_ms: u64, peer: &str, why: &str| {
