@@ -544,12 +544,12 @@ events! {
     ServiceRegistered = "service.registered", Info, Shared { shared service: String, private port: u16 };
     /// A client has removed it; `warn` if a check was critical for too long.
     ServiceDeregistered = "service.deregistered", Info | Warn, Shared {
-        shared service: String,
+        shared service: String [Subject],
         private why: Option<Word>,
     };
     /// A check has its first result, or a new `status`; `warn` unless it is passing.
     ServiceChecked = "service.checked", Info | Warn, Shared {
-        shared service: String,
+        shared service: String [Subject],
         shared check: String,
         shared status: Word,
         private output: String,

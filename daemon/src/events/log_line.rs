@@ -59,8 +59,10 @@ impl LogLine {
 
     /// Makes this line stand for a `later` one of its kind too.
     pub(crate) fn absorb(&mut self, later: LogLine) {
-        if let LogEvent::ServiceChanged { status, .. } = &mut self.event
-            && let LogEvent::ServiceChanged { status: next, .. } = &later.event
+        if let LogEvent::ServiceChanged { status, .. } | LogEvent::ServiceChecked { status, .. } =
+            &mut self.event
+            && let LogEvent::ServiceChanged { status: next, .. }
+            | LogEvent::ServiceChecked { status: next, .. } = &later.event
             && status != next
         {
             *status = "various";

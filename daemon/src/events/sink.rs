@@ -313,6 +313,24 @@ mod tests {
     }
 
     #[test]
+    fn a_summary_of_failed_checks_names_their_services() {
+        let sink = EventSink::in_memory();
+        let statuses = ["critical"; 6].into_iter().chain(["warning"]);
+        for (number, status) in statuses.enumerate() {
+            let service = format!("web{number}");
+            let event =
+                LogEvent::ServiceChecked { service, check: "tcp".into(), status, output: String::new() };
+            sink.emit_at(EVENT_TIME, LogLine::at(Level::Warn, event));
+        }
+        sink.emit_at(EVENT_TIME.plus_ms(1_000), LogEvent::FileResolved { name: "later".into() });
+        let summary = sink.backlog(Level::Warn).pop().unwrap().fields;
+        assert_eq!(
+            json!([summary["service"], summary["more"], summary["status"]]),
+            json!(["web5", ["web6"], "various"])
+        );
+    }
+
+    #[test]
     fn a_repeated_refusal_is_counted_but_logged_once_per_interval() {
         let sink = EventSink::in_memory();
         let refuse = |after_ms: u64, peer: &str, why: &str| {
