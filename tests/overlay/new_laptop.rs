@@ -32,6 +32,7 @@ async fn the_old_identity_of_a_reinstalled_laptop_is_named_until_it_is_evicted()
     }
 
     env.run(&format!("evict {old} --yes")).await.exits(0);
+    assert_eq!(ada.wait_for_events("member.evicted", 1).await[0].field("name"), old);
     bob.write_everywhere(vec![set("by", "new")]).await;
     assert_eq!(ada.status().await.problems, []);
     let members = ada.client.all_members().await.unwrap();

@@ -62,7 +62,7 @@ async fn history_keys_and_get_name_the_writers_after_a_restart() {
 #[tokio::test]
 async fn history_lists_the_older_writes_and_files_that_have_arrived_since_a_time() {
     let env = TestEnv::new();
-    let [mut ada, bob] = env.overlay(["ada", "bob"]).await;
+    let [mut ada, mut bob] = env.overlay(["ada", "bob"]).await;
     bob.write_everywhere(vec![set("font", "mono"), set("old", "v")]).await;
     stop(&mut ada).await;
     bob.wait_for_state("ada", MemberState::Stopped).await;
@@ -102,6 +102,20 @@ async fn history_lists_the_older_writes_and_files_that_have_arrived_since_a_time
         "#
     );
     assert_transcript(&env, &transcript).await;
+
+    // A write that arrives last counts as the newest, although it was made first.
+    stop(&mut ada).await;
+    bob.write(vec![set("late", "v")]).await.unwrap();
+    stop(&mut bob).await;
+    tokio::time::sleep(Duration::from_millis(2_100)).await;
+    let date = env.command("date").args(["-u", "+%FT%TZ"]).output().unwrap().stdout;
+    let since = str::from_utf8(&date).unwrap().trim();
+    ada.restart().await;
+    ada.write(vec![set("own", "v")]).await.unwrap();
+    bob.restart().await;
+    wait_converged(&[&ada, &bob]).await;
+    let newest = env.run(&format!("-n ada history --since {since} --limit 1 --json")).await.exits(0).json();
+    assert_eq!(newest["changes"][0]["key"], "late");
 
     let long = "x".repeat(500);
     ada.write(vec![set("long", &long)]).await.unwrap();
