@@ -273,8 +273,8 @@ events! {
         shared peer: MemberNames [Measured, Detail(3)],
         shared received: u64,
         shared sent: u64 [Measured],
-        shared by: Word [Detail(1)],
-        shared after_ms: Duration [Detail(2)],
+        shared by: Word [Detail(2)],
+        shared after_ms: Duration [Detail(1)],
     };
     /// Values of a key may have been hidden or shown again, because of a lease.
     LeaseToggled = "lease.toggled", Trace, Private { private key: String [Subject, Keys] };
