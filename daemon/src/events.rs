@@ -9,7 +9,7 @@
 //! ```
 //!
 //! A daemon has one [`EventSink`], which outlives its engines.
-//! No other type passes a named event to `tracing`. `api/src/event/table.rs` declares all events.
+//! No other type passes a named event to `tracing`. `lib/api/src/event/table.rs` declares all events.
 
 mod backlog;
 pub(crate) mod bus;

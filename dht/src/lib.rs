@@ -15,7 +15,7 @@
 //!   because a node knows only O(log n) others in its k-buckets (section 2.2). Here membership provides the
 //!   complete view, so `Placement` answers from memory, and an operation takes one hop. Where the view may be
 //!   incomplete, the daemon runs a lookup first, which adds the nearest members to the view. Lookups need
-//!   connections, so they are in `net/src/kad/lookups.rs`.
+//!   connections, so they are in `lib/net/src/kad/lookups.rs`.
 //! - **Expiry** (section 2.5). A record may expire. Records without an expiry are kept by their owners, which
 //!   hand them off when members join or leave; they needn't be republished.
 //!

@@ -47,7 +47,7 @@ fn the_lints_of_os_differ_only_for_unsafe_code() {
     let mut expected = tree::manifest(&repo_root().join("Cargo.toml"))["workspace"]["lints"].clone();
     assert_eq!(std::mem::replace(&mut expected["rust"]["unsafe_code"], "deny".into()), "forbid".into());
     expected["clippy"].as_table_mut().unwrap().insert("undocumented_unsafe_blocks".into(), "deny".into());
-    assert_eq!(tree::manifest(&repo_root().join("os/Cargo.toml"))["lints"], expected);
+    assert_eq!(tree::manifest(&repo_root().join("lib/os/Cargo.toml"))["lints"], expected);
 }
 
 /// The lines with the keyword `unsafe`, each with whether a comment on its safety precedes it in the same
@@ -71,7 +71,7 @@ fn unsafe_lines(text: &str) -> Vec<(usize, bool)> {
 #[test]
 fn unsafe_code_is_explained_and_only_in_the_windows_files_of_os() {
     assert_eq!(unsafe_lines("// SAFETY: Why.\nunsafe { f() }\n\nunsafe { g() }"), [(2, true), (4, false)]);
-    for (path, text) in tree::sources(&repo_root().join("os")) {
+    for (path, text) in tree::sources(&repo_root().join("lib/os")) {
         for (line, is_explained) in unsafe_lines(&text) {
             let place = format!("{}:{line}", repo_relative_path(&path));
             assert!(path.ends_with("windows.rs"), "{place}: `unsafe` belongs into a windows.rs");
@@ -110,8 +110,9 @@ fn daemon_events_go_through_the_event_sink() {
     };
     assert!(bypasses("tracing::warn!(%error);") && bypasses(r#"tracing::debug!(event = "a.b");"#));
     assert!(!bypasses(r#"use tracing::Event; tracing::debug!(%peer, "no circuit");"#));
-    for path in
-        ["store/src", "net/src", "daemon/src"].iter().flat_map(|dir| tree::files(&repo_root().join(dir)))
+    for path in ["lib/store/src", "lib/net/src", "daemon/src"]
+        .iter()
+        .flat_map(|dir| tree::files(&repo_root().join(dir)))
     {
         let is_exempt = path.ends_with("daemon/src/events/sink.rs") || path.ends_with("tests.rs");
         let text = std::fs::read_to_string(&path).unwrap();

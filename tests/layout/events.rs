@@ -8,7 +8,7 @@ use std::process::Command;
 /// Compiles the real macro with a table of one row that has `fields`, and the expression `event`. Returns the
 /// compiler's errors.
 fn errors(fields: &str, event: &str) -> String {
-    let path = repo_root().join("api/src/event/declaration.rs");
+    let path = repo_root().join("lib/api/src/event/declaration.rs");
     let program = format!(
         r#"
         #[path = {path:?}] mod declaration;
@@ -67,10 +67,11 @@ fn lines_that_name_an_event(text: &str) -> Vec<usize> {
 #[test]
 fn only_the_table_has_the_name_of_an_event() {
     assert_eq!(lines_that_name_an_event(r#"fn f() -> bool { name == "member.down" }"#), [1]);
-    for (path, text) in ["api", "cli", "daemon"].iter().flat_map(|dir| tree::sources(&repo_root().join(dir)))
+    for (path, text) in
+        ["lib/api", "cli", "daemon"].iter().flat_map(|dir| tree::sources(&repo_root().join(dir)))
     {
         let path = repo_relative_path(&path);
-        if path != "api/src/event/table.rs" && !path.contains("/tests") {
+        if path != "lib/api/src/event/table.rs" && !path.contains("/tests") {
             assert_eq!(lines_that_name_an_event(&text), [0; 0], "{path}: use EventKind in these lines");
         }
     }

@@ -50,7 +50,7 @@ const HTTP_LAYERS: [&str; 2] = ["daemon/src/http", "cli/src/web"];
 
 /// The crates that do I/O but must stay portable.
 /// They reach OS-specific features only through the `os` crate.
-const PORTABLE_CRATES: [&str; 6] = ["api", "store", "net", "daemon", "folder", "cli"];
+const PORTABLE_CRATES: [&str; 6] = ["lib/api", "lib/store", "lib/net", "daemon", "lib/folder", "cli"];
 
 /// Paths that exist on some operating systems only, and calls that need more care on Windows: `os` has
 /// `rename` and `real_path`.

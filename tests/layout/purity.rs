@@ -3,7 +3,7 @@
 
 use crate::dependencies::PURE_CRATES;
 use crate::scan::{Aliases, Source};
-use crate::{fixtures, repo_relative_path, repo_root, tree};
+use crate::{fixtures, repo_relative_path, tree};
 
 /// A pattern that a rule forbids.
 #[derive(Debug, Clone, Copy)]
@@ -160,8 +160,10 @@ const PROGRAM: &str = "verify/sim/src/tool/";
 #[test]
 fn pure_crates_use_no_io_clock_or_entropy() {
     let mut failures = Vec::new();
-    for folder in PURE_CRATES.into_iter().chain(["verify/sim"]) {
-        let mut files = tree::sources(&repo_root().join(folder).join("src"));
+    let members = tree::members();
+    for folder in PURE_CRATES.into_iter().chain(["sim"]) {
+        let member = members.iter().find(|member| member.folder == folder).expect("a crate of the workspace");
+        let mut files = tree::sources(&member.source());
         files.retain(|(path, _)| !repo_relative_path(path).starts_with(PROGRAM));
         assert!(!files.is_empty(), "{folder} has sources");
         let sources: Vec<_> = files.iter().map(|(path, text)| (path, Source::read(text).unwrap())).collect();

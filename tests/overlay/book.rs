@@ -241,9 +241,9 @@ fn every_file_and_every_limit_that_the_book_names_exists() {
             .unwrap();
     let limit = Regex::new(r"`([A-Z][A-Z0-9]+(?:_[A-Z0-9]+)+)`").unwrap();
     let topics =
-        std::fs::read_dir(repository().join("base/src/limits")).unwrap().map(|it| it.unwrap().path());
+        std::fs::read_dir(repository().join("lib/base/src/limits")).unwrap().map(|it| it.unwrap().path());
     let sources =
-        topics.chain(["base/src/version.rs", "node/src/wire.rs"].map(|path| repository().join(path)));
+        topics.chain(["lib/base/src/version.rs", "lib/node/src/wire.rs"].map(|path| repository().join(path)));
     let limits: String = sources.map(|path| std::fs::read_to_string(path).unwrap()).collect();
     let mut files = 0;
     let mut named = 0;
@@ -279,10 +279,10 @@ fn book_lists_all_routes_files_and_errors() {
     };
     // A path may have a method before it and a query after it, so any occurrence counts.
     let text = read("docs/src/reference/http.md");
-    for path in all(&read("api/src/paths.rs"), r#"pub const \w+: &str = "([^"]+)""#) {
+    for path in all(&read("lib/api/src/paths.rs"), r#"pub const \w+: &str = "([^"]+)""#) {
         assert!(text.contains(&path), "docs/src/reference/http.md lacks {path}");
     }
-    let data_dir = read("store/src/data_dir.rs");
+    let data_dir = read("lib/store/src/data_dir.rs");
     missing("files", all(&data_dir, r"//! \| `([\w.]+)` \|"), "docs/src/reference/data-directory.md", 7);
     // Each error kind must have a table row with its exit code and its HTTP status.
     for (kind, exit, status) in chinwag_api::Kind::TABLE {

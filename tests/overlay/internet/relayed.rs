@@ -1,4 +1,4 @@
-//! Relayed connections. `net/src/transport/tests/relays.rs` tests authorization,
+//! Relayed connections. `lib/net/src/transport/tests/relays.rs` tests authorization,
 //! limits and throughput.
 
 use super::testbed::Site::{EasyNat, HardNat, Server, UdpBlocked};
