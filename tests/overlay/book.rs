@@ -3,7 +3,7 @@
 //! `CHINWAG_BLESS=1 cargo test-overlay book` writes the actual output into the pages instead, and
 //! regenerates the references of commands and events. Review the diff before you commit it.
 
-use crate::lan::Lan;
+use crate::network::lan::Lan;
 use chinwag_api::event::{EventKind, EventRule, Field, Sharing};
 use chinwag_harness::book::{BookPage, Mode, Runner, is_blessing, run_page};
 use chinwag_harness::settings::has_programs;

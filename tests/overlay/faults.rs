@@ -5,14 +5,15 @@
 //! - [`many_kills`]: one daemon, ten times or a thousand, and its store checked after each
 //! - [`soak`]: keys are created and deleted constantly, and must leave nothing behind
 //! - [`pauses`]: SIGSTOP and SIGCONT
+//! - [`mixed_load`]: writes of all types, while one daemon is killed and one is paused
 //! - [`disks`]: a deleted data directory, a full disk, a store with flipped bits
 //! - [`garbage_connections`]: a thousand connections that send garbage
 //! - [`cuts`]: five machines in namespaces of their own, joined by a [`router`] that delays, loses and cuts
 //!   in one direction; needs root and `/dev/net/tun`
 //! - [`partition_log`]: three such machines, whose default logs must each show a partition and its repair
 //!
-//! Each other test compares the clients' answers with the daemons' state (`history.rs`). Except for disk
-//! faults, the simulator's checkers are used too: the daemons' logs are [converted](log) into observations,
+//! Each other test compares the clients' answers with the daemons' state (`history.rs`). Most of them
+//! use the simulator's checkers too: the daemons' logs are [converted](log) into observations,
 //! and a [`recorder`] adds the actions of the test. `CHINWAG_LONG=1` selects the long versions, with more
 //! than 300 kill -9 and long cuts.
 
@@ -23,6 +24,7 @@ pub(crate) mod history;
 mod kills;
 pub(crate) mod log;
 mod many_kills;
+mod mixed_load;
 pub(crate) mod net;
 mod partition_log;
 mod pauses;

@@ -13,67 +13,106 @@
 #![cfg(target_os = "linux")]
 #![allow(clippy::unwrap_used, clippy::print_stderr, reason = "this is all test, helpers too")]
 
-mod addresses;
-mod admission;
-mod age;
-mod as_root;
-mod autostart;
-mod away;
-mod backup;
 mod book;
-mod browser;
-mod catalog;
-mod clocks;
-mod configuration;
-mod consul;
-mod crashes;
-mod damage;
-mod deleting;
-mod dht;
-mod dns;
-mod doctor;
-mod effects;
-mod eviction;
-mod failures;
 mod faults;
-mod files;
-mod first_connections;
-mod folders;
-mod full_disk;
-mod healing;
-mod household;
-mod internet;
-mod interop;
-mod kademlia;
-mod lab;
-mod lan;
-mod linearizability;
-mod live_view;
-mod load;
-mod logs;
-mod merged_log;
-mod new_laptop;
-mod offline;
-mod offline_members;
-mod operations;
-mod order;
-mod past;
-mod paths;
-mod process_env;
-mod questions;
-mod releases;
-mod removal;
-mod replacing;
-mod replication;
-mod requests;
-mod service;
-mod service_clients;
-mod settings;
-mod shutdown;
-mod sleep;
-mod standalone;
-mod state;
-mod store;
-mod unauthenticated;
-mod updates;
-mod waits;
+
+/// The daemon as a process: its start, its settings and its stop.
+mod daemon {
+    mod as_root;
+    mod autostart;
+    mod failed_starts;
+    pub(crate) mod invalid_requests;
+    mod process_env;
+    mod service_managers;
+    mod settings;
+    mod shutdown;
+}
+
+/// Damaged and lost files of the data directory, and their repair.
+mod damage {
+    mod each_file;
+    pub(crate) mod healing;
+    pub(crate) mod lost_store;
+}
+
+/// The distributed hash table.
+mod dht {
+    mod kademlia;
+    mod other_languages;
+    pub(crate) mod records;
+}
+
+/// The files and folders of users.
+mod files {
+    mod folder_updates;
+    pub(crate) mod folders;
+    mod overwriting;
+    pub(crate) mod storing;
+}
+
+/// The keys that all members replicate.
+mod keys {
+    mod causal_order;
+    mod deleting;
+    mod history;
+    mod linearizability;
+    mod reads_and_writes;
+    mod replication;
+    mod wait_timeouts;
+    mod watch_effects;
+    mod wrong_clocks;
+}
+
+/// Members that join, fail and leave.
+mod members {
+    mod admission;
+    mod counted_while_offline;
+    pub(crate) mod eviction;
+    mod failure_detection;
+    mod paused_or_connecting;
+    mod removal;
+    mod replaced_laptop;
+    mod without_overlay;
+}
+
+/// What shows the state of an overlay to a person.
+mod monitoring {
+    pub(crate) mod doctor;
+    mod lab;
+    mod live_view;
+    mod logs;
+    mod merged_log;
+    mod web_page;
+    mod what_happened;
+}
+
+/// How members find and reach each other.
+mod network {
+    mod dns_names;
+    mod dropouts_and_cuts;
+    mod first_connections;
+    pub(crate) mod lan;
+    mod nat;
+    mod server_and_laptops;
+    pub(crate) mod slow_links_and_vpns;
+    mod transports;
+    pub(crate) mod unauthenticated;
+    mod unplugged;
+}
+
+/// The catalog of services.
+mod services {
+    mod catalog;
+    pub(crate) mod consul_api;
+    mod consul_clients;
+}
+
+/// The data directory: durability, space, backups and upgrades.
+mod storage {
+    mod backup;
+    mod crashes;
+    pub(crate) mod full_disk;
+    mod maintenance;
+    mod releases;
+    mod write_cost;
+}

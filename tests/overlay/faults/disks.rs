@@ -1,7 +1,7 @@
 //! Disks that lose, refuse or damage data, while the overlay continues.
 
 use super::rng::Rng;
-use crate::full_disk::Disk;
+use crate::storage::full_disk::Disk;
 use chinwag_api::{Bytes, Content, Count, Failure, Kind, MemberState, Wait, WriteRequest};
 use chinwag_harness::settings::is_long_run;
 use chinwag_harness::{Daemon, TestEnv, add, ensure, eventually, incr, register, set, wait_converged};

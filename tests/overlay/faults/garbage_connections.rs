@@ -3,7 +3,7 @@
 use super::recorder::Recorder;
 use super::workload::{Load, check_converged};
 use crate::faults::history::Answer;
-use crate::unauthenticated::{port, random_bytes, resident_kib};
+use crate::network::unauthenticated::{port, random_bytes, resident_kib};
 use chinwag_base::address::Transport;
 use chinwag_harness::{TIMEOUT, TestEnv, ensure, eventually};
 use chinwag_sim::observation::Host;

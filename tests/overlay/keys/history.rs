@@ -1,0 +1,198 @@
+//! `chinwag history` and `get --back`.
+
+use chinwag_harness::transcript::assert_transcript;
+use chinwag_harness::{Daemon, TestEnv, ensure, eventually, set, wait_converged};
+
+async fn stop(daemon: &mut Daemon) {
+    daemon.terminate();
+    daemon.wait_exit().await;
+}
+
+fn has_on_disk(daemon: &Daemon, text: &str) -> bool {
+    String::from_utf8_lossy(&std::fs::read(daemon.data.join("past")).unwrap_or_default()).contains(text)
+}
+
+#[tokio::test]
+async fn each_member_prints_an_overwritten_value_also_after_a_restart() {
+    let env = TestEnv::new();
+    let [mut ada, mut bob] = env.overlay(["ada", "bob"]).await;
+    ada.write_everywhere(vec![set("notes", "buy milk\n")]).await;
+    bob.write_everywhere(vec![set("notes", "")]).await;
+    stop(&mut ada).await;
+    eventually("bob has saved it", async || ensure(has_on_disk(&bob, "milk"), String::new)).await;
+    bob.kill_9();
+    for daemon in [&mut ada, &mut bob] {
+        daemon.restart().await;
+        assert_eq!(
+            env.run(&format!("-n {} get notes --back 1", daemon.name)).await.exits(0).out,
+            "buy milk\n"
+        );
+    }
+    wait_converged(&[&ada, &bob]).await;
+    env.run("-n ada del notes --wait all").await.exits(0);
+    let session = r#"
+        $ chinwag -n bob history notes
+        BACK WRITTEN ORIGIN OP VALUE
+        – [..] ada del
+        1 [..] bob set ""
+        2 [..] ada set "buy milk\n"
+        $ chinwag -n bob get notes --back 2 -o old
+        ! wrote old 9 B from ada
+        $ chinwag -n bob get notes --back 0
+        ! error: notes has no value 0 back on this member
+        ! try: chinwag -n bob history notes
+        ? 1
+        $ chinwag -n bob history notes --clear
+        ✓ erased 2 earlier values of notes
+        ! Other members keep theirs, and so do snapshots and undo files.
+        $ chinwag -n bob history notes
+        ! error: no such key: notes
+        ! this member has no earlier value of it either; another member may have one
+        ? 1"#;
+    assert_transcript(&env, session).await;
+    assert!(!has_on_disk(&bob, "milk") && has_on_disk(&ada, "milk"));
+
+    env.run("-n ada leave").await.exits(0);
+    ada.wait_exit().await;
+    assert!(!has_on_disk(&ada, "milk"));
+}
+
+#[tokio::test]
+async fn fields_have_a_past_and_other_types_and_leases_have_none() {
+    let env = TestEnv::new();
+    let _ada = env.overlay(["ada"]).await;
+    for line in [
+        "set user --field city Oslo",
+        "set user --field city Rome",
+        "del user",
+        "incr visits",
+        "set lock one --ttl 1h",
+        "set lock two --ephemeral",
+        "set lock three",
+    ] {
+        env.run(line).await.exits(0);
+    }
+    let session = r#"
+        $ chinwag history user
+        ! error: no such key: user
+        ! its fields have earlier values
+        ! try: chinwag history user --field city
+        ? 1
+        $ chinwag get user --field city --back 2
+        Oslo
+        $ chinwag history visits
+        ! error: visits is a counter
+        ! counters and sets have no history, and a map has one for each field
+        ? 4
+        $ chinwag history lock
+        BACK WRITTEN ORIGIN OP VALUE
+        0 [..] ada set "three"
+        $ chinwag history user --clear --json
+        {"schema":"chinwag.past_cleared/1","values":2}"#;
+    assert_transcript(&env, session).await;
+}
+
+#[tokio::test]
+async fn values_in_conflict_and_those_that_a_state_transfer_replaces_are_listed() {
+    let env = TestEnv::new();
+    let flags = ["--listen", "127.0.0.1:0", "--history-max", "64KiB", "--checkpoint-every", "64"];
+    let [mut ada, mut bob] = env.overlay_with(["ada", "bob"], &flags).await;
+    ada.write_everywhere(vec![set("note", "base"), set("plan", "old")]).await;
+    stop(&mut bob).await;
+    ada.write(vec![set("note", "by ada"), set("plan", "new")]).await.unwrap();
+    for n in 0..30 {
+        ada.write(vec![set("large", &n.to_string().repeat(10_000))]).await.unwrap();
+    }
+    env.run("-n ada data compact").await.exits(0);
+    stop(&mut ada).await;
+    bob.restart().await;
+    bob.write(vec![set("note", "by bob")]).await.unwrap();
+    ada.restart().await;
+    bob.wait_for_events("transfer.done", 1).await;
+    wait_converged(&[&ada, &bob]).await;
+    let session = r#"
+        $ chinwag -n bob history note
+        BACK WRITTEN ORIGIN OP VALUE
+        0 [..] bob set "by bob" (in conflict)
+        1 [..] ada set "by ada" (in conflict)
+        2 [..] ada set "base"
+        $ chinwag -n bob get plan --back 1
+        old
+        $ chinwag -n bob set note both
+        [..]
+        $ chinwag -n bob history note
+        BACK WRITTEN ORIGIN OP VALUE
+        0 [..] bob set "both"
+        1 [..] bob set "by bob" (was in conflict)
+        2 [..] ada set "by ada" (was in conflict)
+        3 [..] ada set "base""#;
+    assert_transcript(&env, session).await;
+}
+
+#[tokio::test]
+async fn the_setting_and_another_overlay_end_the_past() {
+    let env = TestEnv::new();
+    let [mut ada] = env.overlay(["ada"]).await;
+    let overwrite = async |ada: &Daemon| {
+        for value in ["secret", "new"] {
+            ada.write(vec![set("pin", value)]).await.unwrap();
+        }
+    };
+    overwrite(&ada).await;
+    stop(&mut ada).await;
+    std::fs::remove_file(ada.data.join("overlay.toml")).unwrap();
+    env.init("ada", "work").await;
+    ada.restart().await;
+    env.run("history pin").await.exits(1);
+
+    overwrite(&ada).await;
+    env.run("config set past off").await.exits(0);
+    stop(&mut ada).await;
+    assert!(has_on_disk(&ada, "secret"));
+    ada.restart().await;
+    overwrite(&ada).await;
+    assert!(!env.run("history pin").await.exits(0).assert_stderr("`past` is off").out.contains("secret"));
+    stop(&mut ada).await;
+    assert!(!ada.data.join("past").exists());
+}
+
+#[tokio::test]
+async fn a_newcomer_shows_nothing_from_before_its_join() {
+    use crate::damage::healing::{run_all, shut_down};
+    let env = TestEnv::new();
+    let [mut ada, mut bob, mut cleo] = env.overlay(["ada", "bob", "cleo"]).await;
+    // The log keeps these writes for Bob. Cleo's arrive only after the guest's first sync.
+    shut_down(&mut bob).await;
+    run_all(&env, "ada", &["set bank/pin the-secret", "del bank/pin"]).await;
+    shut_down(&mut ada).await;
+    run_all(&env, "cleo", &["set bank/pin the-secret", "del bank/pin"]).await;
+    shut_down(&mut cleo).await;
+    ada.restart().await;
+    let _guest =
+        env.start_with("guest", &["--listen", "127.0.0.1:0"], &["--join", &ada.invite().await]).await;
+    run_all(&env, "guest", &["wait --online"]).await;
+    cleo.restart().await;
+    run_all(&env, "ada", &["set later one --wait 3 --timeout 30s", "set later two --wait 3"]).await;
+    run_all(&env, "guest", &["wait --online", "get later --back 1"]).await;
+    env.run("-n guest history bank/pin").await.exits(1);
+    for member in ["guest", "cleo"] {
+        let log = env.run(&format!("-n guest logs --member {member}")).await.exits(0).out;
+        assert!(!log.is_empty() && !log.contains("bank/pin"), "{log}");
+    }
+}
+
+#[tokio::test]
+async fn a_join_time_that_is_too_late_hides_no_write_of_a_known_member() {
+    use crate::damage::healing::{run_all, shut_down};
+    let env = TestEnv::new();
+    let [_ada, mut bob] = env.overlay(["ada", "bob"]).await;
+    run_all(&env, "ada", &["set note one --wait all"]).await;
+    run_all(&env, "bob", &["wait"]).await;
+    shut_down(&mut bob).await;
+    run_all(&env, "ada", &["set note two", "set note three"]).await;
+    let now = std::time::UNIX_EPOCH.elapsed().unwrap();
+    std::fs::write(bob.data.join("joined"), now.as_millis().to_string()).unwrap();
+    bob.restart().await;
+    run_all(&env, "bob", &["wait"]).await;
+    assert_eq!(env.run("-n bob get note --back 1").await.exits(0).out.trim(), "two");
+}

@@ -1,0 +1,104 @@
+//! `--wait` with `--timeout` means the same for keys, records and files.
+
+use crate::dht::records::random_bytes;
+use crate::network::lan::Lan;
+use crate::network::slow_links_and_vpns::{limit_rate, start};
+use chinwag_api::MemberState;
+use chinwag_harness::{CmdOutput, Daemon, TestEnv, ensure, eventually};
+use std::time::Duration;
+use tokio::time::sleep;
+
+/// Stores what [`run_writes`] needs.
+async fn prepare(env: &TestEnv) {
+    std::fs::write(env.path().join("film"), random_bytes(2 << 20, 1)).unwrap();
+    std::fs::write(env.path().join("removed"), "text").unwrap();
+    for command in ["dht put old value --wait all", "file put removed --wait all", "file rm removed"] {
+        env.run(&format!("-n laptop {command}")).await.exits(0);
+    }
+}
+
+/// Runs each kind of write at once.
+async fn run_writes(env: &TestEnv, flags: &str) -> [CmdOutput; 5] {
+    let run = async |command: &str| env.run(&format!("-n laptop {command} {flags}")).await;
+    let outputs = tokio::join!(
+        run("set motto hi"),
+        run("dht put motto hi"),
+        run("dht del old"),
+        run("file put film"),
+        run("file restore removed")
+    );
+    outputs.into()
+}
+
+async fn stop_pi(laptop: &Daemon, pi: &mut Daemon) {
+    pi.terminate();
+    pi.wait_exit().await;
+    laptop.wait_for_state("pi", MemberState::Stopped).await;
+}
+
+#[tokio::test]
+async fn each_write_outlasts_a_dropout() {
+    let Some(lan) = Lan::new(2) else { return };
+    lan.address(0, "192.168.77.1/24");
+    lan.address(1, "192.168.77.2/24");
+    let env = TestEnv::new();
+    let pi = start(&env, lan.command_prefix(0), "pi", None, &[]).await;
+    let laptop = start(&env, lan.command_prefix(1), "laptop", Some(&pi), &[]).await;
+    prepare(&env).await;
+    limit_rate(&lan.machines[1], "8mbit");
+    lan.set_forwarding(1, false);
+    let dropout = async {
+        // A member is silent after three seconds, and the default quorum no longer waits for it.
+        eventually("pi has fallen silent", async || {
+            let member = laptop.member("pi").await.ok_or("no such member")?;
+            ensure(member.heard_ms > Some(4_500), || format!("{member:?}"))
+        })
+        .await;
+        lan.set_forwarding(1, true);
+    };
+    let (outputs, ()) = tokio::join!(run_writes(&env, "--wait all --timeout 100"), dropout);
+    for output in outputs {
+        let output = output.exits(0);
+        assert!(output.out.contains("on 2 of 2"), "{output:?}");
+    }
+}
+
+#[tokio::test]
+async fn each_command_awaits_a_stopped_member_until_its_timeout() {
+    let env = TestEnv::new();
+    let [laptop, mut pi] = env.overlay(["laptop", "pi"]).await;
+    prepare(&env).await;
+    env.run("-n laptop dht put note hi --wait all").await.exits(0);
+    stop_pi(&laptop, &mut pi).await;
+    let restart = async {
+        eventually("the write is stored", async || laptop.get("motto").await.map_err(|it| format!("{it:?}")))
+            .await;
+        sleep(Duration::from_secs(2)).await;
+        pi.restart().await;
+    };
+    let (outputs, read, ()) = tokio::join!(
+        run_writes(&env, "--wait 2 --timeout 100"),
+        env.run("-n laptop dht get note --quorum 2 --timeout 100"),
+        restart
+    );
+    for output in outputs {
+        let output = output.exits(0);
+        assert!(output.out.contains("on 2 of 2") && !output.err.contains("offline"), "{output:?}");
+    }
+    assert_eq!(read.exits(0).out, "hi");
+}
+
+#[tokio::test]
+async fn each_write_stands_although_its_wait_has_timed_out() {
+    let env = TestEnv::new();
+    let [laptop, mut pi] = env.overlay(["laptop", "pi"]).await;
+    prepare(&env).await;
+    stop_pi(&laptop, &mut pi).await;
+    let started = std::time::Instant::now();
+    for output in run_writes(&env, "--wait majority --timeout 5").await {
+        output.exits(1).assert_stderr("on 1 of 2");
+    }
+    assert!(started.elapsed() >= Duration::from_secs(5));
+    env.run("-n laptop file get film -o copy").await.exits(0);
+    assert_eq!(env.run("-n laptop dht get motto").await.exits(0).out, "hi");
+}
