@@ -81,7 +81,7 @@ pub(crate) struct Lab {
     children: Vec<Child>,
     count: usize,
     options: DaemonOptions,
-    /// The names of the daemons on one side of the simulated partition; empty without a partition.
+    /// The labels of the daemons on one side of the simulated partition; empty without a partition.
     cut: Vec<String>,
     log: Log,
     has_passed: bool,
@@ -251,8 +251,8 @@ impl Lab {
 
     /// Notices the daemons that have started, reports those that have ended, and delivers the partition.
     fn poll_children(&mut self, out: &mut Output) -> io::Result<()> {
+        self.read_entries();
         for child in &mut self.children {
-            child.poll_started(&self.lab_dir.runtime);
             if let Some(how) = child.poll_exit() {
                 let name = child.name();
                 out.message(&format!("{name} has ended: {how}. To start it: chinwag -n {name} up"))?;
@@ -260,6 +260,15 @@ impl Lab {
         }
         self.poll_cut();
         Ok(())
+    }
+
+    /// Reads the daemons' names and sockets again. `chinwag restart` can change both within one process.
+    fn read_entries(&mut self) {
+        // After an error, the next call tries again.
+        let entries = self.lab_dir.runtime.entries().unwrap_or_default();
+        for child in &mut self.children {
+            child.update_entry(&entries);
+        }
     }
 
     /// Prints a daemon's line, or adds it to the `burst` that is being folded.

@@ -126,3 +126,18 @@ async fn a_name_selects_one_of_two_labs() {
         interrupt(lab).await;
     }
 }
+
+#[tokio::test]
+async fn the_lab_follows_a_daemon_that_is_renamed_during_a_cut() {
+    let env = TestEnv::new();
+    let lab = start(&env, "lab 2 --json").await;
+    for command in ["lab cut beta", "-n beta config set name bob", "-n beta restart"] {
+        env.run(command).await.exits(0);
+    }
+    assert_eq!(env.run("lab heal").await.exits(0).out, "✓ bob is no longer cut off from alpha\n");
+    assert_eq!(env.run("lab cut bob").await.exits(0).out, "✓ bob is cut off from alpha\n");
+    for command in ["-n bob down", "-n bob up", "lab heal", "-n bob incr visits --wait 2 --timeout 1m"] {
+        env.run(command).await.exits(0);
+    }
+    interrupt(lab).await;
+}

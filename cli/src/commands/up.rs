@@ -91,16 +91,18 @@ impl UpArgs {
         }
         // CHINWAG_NAME selects a daemon, and must not rename one.
         let name = context.global.name.clone().filter(|_| context.global.invocation.has_name());
-        match name.as_ref().and_then(|name| self.lab_data(context, name)) {
-            Some(data) => UpArgs { data: Some(data), is_in_lab: true, ..self }.start(context, None).await,
-            None => self.start(context, name.as_ref()).await,
+        if let Some(name) = &name
+            && let Some(data) = self.lab_data(context, name).await
+        {
+            return UpArgs { data: Some(data), is_in_lab: true, ..self }.start(context, None).await;
         }
+        self.start(context, name.as_ref()).await
     }
 
     /// The data directory of a lab's daemon, if `-n` means that one.
-    fn lab_data(&self, context: &Context, name: &Name) -> Option<PathBuf> {
+    async fn lab_data(&self, context: &Context, name: &Name) -> Option<PathBuf> {
         let stopped = stopped::members(context.default_data.as_deref(), &context.runtime);
-        let data = restart::data_of(name, &context.runtime)?;
+        let data = restart::data_of(name, &context.runtime).await?;
         let is_another =
             stopped.iter().any(|member| member.matches(&context.selector()) && member.data != data);
         // CHINWAG_DATA, as in the container's image, only moves the default directory.

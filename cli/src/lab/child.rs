@@ -120,7 +120,7 @@ impl Child {
         self.entry.as_ref().map_or(&self.name, |entry| entry.name.as_str())
     }
 
-    /// The name of the daemon's data directory.
+    /// The name of the daemon's data directory. It stays the same when the daemon is renamed.
     pub(super) fn label(&self) -> &str {
         &self.name
     }
@@ -187,11 +187,12 @@ impl Child {
         self.entry.as_ref().is_some_and(|entry| entry.pid == self.pid)
     }
 
-    /// Looks for the runtime entry of a daemon that is starting.
-    pub(super) fn poll_started(&mut self, runtime: &Runtime) {
-        if self.is_running() {
-            // After an error, the next poll tries again.
-            let _ = self.is_up(runtime);
+    /// Takes this process's entry from `entries`. Without one, the daemon keeps its last name and socket.
+    pub(super) fn update_entry(&mut self, entries: &[Entry]) {
+        if self.is_running()
+            && let Some(entry) = entries.iter().find(|entry| entry.pid == self.pid)
+        {
+            self.entry = Some(entry.clone());
         }
     }
 

@@ -75,8 +75,12 @@ impl LabHandle {
     ) -> Result<T, Failure> {
         let ended = || Failure::new(Kind::Gone, "the lab has ended");
         let (reply, answer) = oneshot::channel();
-        // A cancelled request drops its receiver.
-        let job = Box::new(move |lab: &mut Lab| drop(reply.send(work(lab))));
+        let job = Box::new(move |lab: &mut Lab| {
+            // The request may name a daemon that was renamed a moment ago.
+            lab.read_entries();
+            // A cancelled request drops its receiver.
+            drop(reply.send(work(lab)));
+        });
         self.0.send(job).await.map_err(|_| ended())?;
         answer.await.map_err(|_| ended())
     }
@@ -105,7 +109,7 @@ impl LabHandle {
             if Instant::now() > deadline {
                 let what = format!("{} did not confirm the change", text::names(&unconfirmed));
                 return Err(Failure::new(Kind::Timeout, what)
-                    .because("the change is stored, and a paused daemon applies it when it resumes"));
+                    .because("the change is stored, and the lab repeats it until it is confirmed"));
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }
@@ -137,7 +141,7 @@ impl LabControl for LabHandle {
     async fn perform(&self, action: LabAction) -> Result<(), Failure> {
         match action {
             LabAction::Cut(side) => {
-                self.run_job(move |lab| lab.cut(side)).await??;
+                self.run_job(move |lab| lab.cut(&side)).await??;
                 self.wait_for_cut().await
             }
             LabAction::Heal => {
@@ -221,19 +225,23 @@ impl Lab {
             runs: child.is_running(),
             paused: child.is_paused(),
         };
+        let inside = self.children.iter().filter(|child| self.is_in_cut(child.label()));
+        let mut cut = Vec::from_iter(inside.map(|child| child.name().to_owned()));
+        cut.sort();
         LabState {
             seen_by: self.children[0].name().to_owned(),
-            cut: self.cut.clone(),
+            cut,
             members: self.children.iter().map(process).collect(),
         }
     }
 
-    fn cut(&mut self, mut side: Vec<String>) -> Result<(), Failure> {
+    fn cut(&mut self, names: &[String]) -> Result<(), Failure> {
+        let mut side = Vec::new();
+        for name in names {
+            side.push(self.member(name)?.label().to_owned());
+        }
         side.sort();
         side.dedup();
-        for name in &side {
-            self.member(name)?;
-        }
         if side.is_empty() || side.len() == self.children.len() {
             return Err(Failure::new(Kind::BadRequest, "a cut needs members on both sides"));
         }
@@ -252,9 +260,14 @@ impl Lab {
 
     /// The members from which the daemon with this label is cut off.
     pub(super) fn other_side(&self, label: &str) -> Vec<NodeId> {
-        let is_inside = |child: &Child| self.cut.iter().any(|name| name == child.name());
-        let own_side = self.children.iter().any(|child| child.label() == label && is_inside(child));
-        self.children.iter().filter(|child| is_inside(child) != own_side).filter_map(Child::id).collect()
+        let own_side = self.is_in_cut(label);
+        let others = self.children.iter().filter(|child| self.is_in_cut(child.label()) != own_side);
+        others.filter_map(Child::id).collect()
+    }
+
+    /// Whether the daemon with this label is on the side that `lab cut` has named.
+    fn is_in_cut(&self, label: &str) -> bool {
+        self.cut.iter().any(|inside| inside == label)
     }
 
     /// Sends the partition to the daemons that lack it. Returns those of them that the lab hasn't paused.

@@ -11,8 +11,20 @@ use chinwag_api::{Failure, Kind};
 use chinwag_base::Name;
 use std::path::{Path, PathBuf};
 
-/// The data directory of the daemon `name`, if another daemon of its lab runs.
-pub(crate) fn data_of(name: &Name, runtime: &Runtime) -> Option<PathBuf> {
+/// The data directory of the daemon `name`, if it belongs to a lab.
+pub(crate) async fn data_of(name: &Name, runtime: &Runtime) -> Option<PathBuf> {
+    if let Some(data) = directory_named(name, runtime) {
+        return Some(data);
+    }
+    // Only its lab knows the directory of a daemon that was renamed.
+    let labs = RunningLab::list(runtime).await.ok()?;
+    let mut members = labs.iter().flat_map(|lab| &lab.state().members);
+    let member = members.find(|member| member.name == name.as_str())?;
+    Some(member.data.clone())
+}
+
+/// The directory `name` beside that of a lab's running daemon. It is found even if the lab doesn't answer.
+fn directory_named(name: &Name, runtime: &Runtime) -> Option<PathBuf> {
     runtime.list().ok()?.live.iter().find_map(|entry| {
         entry.overlay_name.as_ref().filter(|overlay| overlay.as_str() == "lab")?;
         // The names in a second lab have a suffix, which their directories lack.

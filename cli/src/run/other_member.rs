@@ -19,7 +19,7 @@ pub(super) async fn failure(context: &Context) -> Option<Failure> {
     {
         return None;
     }
-    if restart::data_of(name, &context.runtime).is_some() {
+    if restart::data_of(name, &context.runtime).await.is_some() {
         let failure = Failure::new(Kind::Unreachable, format!("the lab's daemon {name} is not running"));
         return Some(failure.hint(format!("chinwag -n {name} up")));
     }
