@@ -239,7 +239,7 @@ impl Lab {
                 }
                 () = burst.wait_until_due() => self.print_folded(&mut context.out, &burst.take())?,
                 Some(job) = controls.next_job() => job(self),
-                _ = check.tick() => self.poll_children(&mut context.out)?,
+                _ = check.tick() => self.poll_children(&mut context.out, &mut filter)?,
             }
             // A page can restart the daemons, so the lab then outlasts them.
             if controls.url().is_none() && !self.children.iter().any(Child::is_running) {
@@ -250,10 +250,12 @@ impl Lab {
     }
 
     /// Notices the daemons that have started, reports those that have ended, and delivers the partition.
-    fn poll_children(&mut self, out: &mut Output) -> io::Result<()> {
+    fn poll_children(&mut self, out: &mut Output, filter: &mut StartupFilter) -> io::Result<()> {
         self.read_entries();
         for child in &mut self.children {
             if let Some(how) = child.poll_exit() {
+                // A killed daemon logs nothing, and its next start would be taken for the lab's own.
+                *filter = StartupFilter::Showing;
                 let name = child.name();
                 out.message(&format!("{name} has ended: {how}. To start it: chinwag -n {name} up"))?;
             }

@@ -141,3 +141,23 @@ async fn the_lab_follows_a_daemon_that_is_renamed_during_a_cut() {
     }
     interrupt(lab).await;
 }
+
+#[tokio::test]
+async fn the_start_of_a_killed_daemon_is_logged_even_as_the_first_event() {
+    let env = TestEnv::new();
+    let mut command = Command::from(env.chinwag());
+    // With a page, the lab outlasts its only daemon.
+    command.args(["lab", "1", "--web", "--json"]).env("TMPDIR", env.path());
+    let mut lab = command.stdout(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true).spawn().unwrap();
+    BufReader::new(lab.stdout.as_mut().unwrap()).lines().next_line().await.unwrap().expect("the lab starts");
+    let mut log = BufReader::new(lab.stderr.take().unwrap()).lines();
+    let mut next_line =
+        async || tokio::time::timeout(TIMEOUT, log.next_line()).await.unwrap().unwrap().unwrap();
+
+    let pid = env.run("-n alpha --json status").await.json()["pid"].as_i64().unwrap();
+    kill_process(Pid::from_raw(pid.try_into().unwrap()).unwrap(), Signal::KILL).unwrap();
+    while !next_line().await.contains("alpha has ended") {}
+    env.run("-n alpha up").await.exits(0);
+    while !next_line().await.contains("daemon.started") {}
+    interrupt(lab).await;
+}
