@@ -6,7 +6,7 @@
 
 use chinwag_api::event::MemberNames;
 use chinwag_api::{Failure, Kind};
-use chinwag_base::{Key, Name, NodeId, Pattern};
+use chinwag_base::{Key, Name, NodeId, OverlayId, Pattern};
 use chinwag_os::hints::quote;
 use chinwag_store::convert::{ID_SUFFIX_CHARS, id_suffix};
 use std::collections::{BTreeMap, BTreeSet};
@@ -26,9 +26,15 @@ pub(crate) struct Names {
     members_by_name: BTreeMap<Name, BTreeSet<NodeId>>,
     /// The same, with removed nodes.
     all_by_name: BTreeMap<Name, BTreeSet<NodeId>>,
+    overlay: Option<OverlayId>,
 }
 
 impl Names {
+    /// Gives the label `root` to the root key of this overlay, which signs like a node but has no record.
+    pub(crate) fn set_overlay(&mut self, overlay: OverlayId) {
+        self.overlay = Some(overlay);
+    }
+
     pub(crate) fn insert(&mut self, id: NodeId, name: &Name) {
         if self.by_id.get(&id) != Some(name) {
             self.mark_removed(&id);
@@ -54,7 +60,10 @@ impl Names {
     /// The node's name, with the end of its id if that is ambiguous. The bare name belongs to the only member
     /// that has it, or else to the only former one. A short id if the name is unknown.
     pub(crate) fn label(&self, id: &NodeId) -> String {
-        let Some(name) = self.by_id.get(id) else { return id.short() };
+        let Some(name) = self.by_id.get(id) else {
+            let is_root = self.overlay == Some(OverlayId::of_root(id));
+            return if is_root { "root".to_owned() } else { id.short() };
+        };
         let bearers = self.members_by_name.get(name).or(self.all_by_name.get(name));
         if bearers.is_some_and(|ids| ids.iter().any(|other| other != id)) {
             return format!("{name}~{}", id_suffix(id));

@@ -105,6 +105,7 @@ impl Reporter {
     /// Records the names of all members and former members.
     pub(crate) fn learn_names(&mut self, membership: &chinwag_membership::Membership) {
         self.names_digest = Some(membership.digest());
+        self.names.set_overlay(membership.record().grant().overlay());
         for record in membership.records() {
             self.names.insert(record.id(), &record.statement().name);
         }

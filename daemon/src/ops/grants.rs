@@ -32,11 +32,10 @@ pub(crate) async fn list(state: &State) -> Result<Grants, Failure> {
 }
 
 fn describe_grants(members: &[(Name, Grant)], access_list: &AccessList, reporter: &Reporter) -> Grants {
-    let name = |id: NodeId, root: bool| if root { "root".to_owned() } else { reporter.name(&id) };
     let mut rows: Vec<GrantRow> = Vec::new();
     for (_, announced) in members {
         let Ok(grant) = access_list.grant(announced) else { continue };
-        rows.push(grant_row(reporter.name(&grant.node()), grant, name(grant.signer(), grant.is_by_root())));
+        rows.push(grant_row(reporter.name(&grant.node()), grant, reporter.name(&grant.signer())));
     }
     rows.sort_by(|a, b| {
         (a.rank.unwrap_or(usize::MAX), &a.name).cmp(&(b.rank.unwrap_or(usize::MAX), &b.name))
@@ -49,7 +48,7 @@ fn describe_grants(members: &[(Name, Grant)], access_list: &AccessList, reporter
             id: eviction.node(),
             role: None,
             rank: None,
-            by: name(eviction.signer(), eviction.admins().next().is_none()),
+            by: reporter.name(&eviction.signer()),
             evicted_unix_ms: Some(eviction.at().unix_ms()),
         })
         .collect();
@@ -107,7 +106,7 @@ pub(crate) async fn grant(state: &State, request: GrantRequest) -> Result<GrantR
         .await?;
     let signer = grant.signer();
     let by = engine.query(move |_, reporter, _| reporter.name(&signer)).await?;
-    Ok(grant_row(name, &grant, if grant.is_by_root() { "root".to_owned() } else { by }))
+    Ok(grant_row(name, &grant, by))
 }
 
 async fn sign_grant(

@@ -82,11 +82,7 @@ impl Absences {
                         incarnation: *incarnation,
                         generation: *generation,
                         role: grant.role(),
-                        invited_by: if grant.is_by_root() {
-                            "root".to_owned()
-                        } else {
-                            names.label(&grant.signer())
-                        },
+                        invited_by: names.label(&grant.signer()),
                     });
                 }
                 *unstable = is_routine;

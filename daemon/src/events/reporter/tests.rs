@@ -541,3 +541,13 @@ fn a_removal_that_loses_to_a_concurrent_add_is_logged_as_a_removal() {
     let lines = world.lines(0, since);
     assert!(lines.iter().any(|line| line.ends_with("by=anti-entropy unchanged=true")), "{lines:#?}");
 }
+
+#[test]
+fn an_eviction_with_the_root_code_is_by_root() {
+    let mut world = World::new();
+    let since = world.wall();
+    let root = Keypair::from_secret([99; 32]).id();
+    let evicted = Membership::Evicted { id: world.hosts.id(CLEO), name: "cleo".parse().unwrap(), by: root };
+    world.perform(0, Output::Event(Event::Membership(evicted)));
+    assert_eq!(world.lines(0, since), ["member.evicted name=cleo by=root"]);
+}
