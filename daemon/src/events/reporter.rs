@@ -234,9 +234,12 @@ impl Reporter {
         }
     }
 
-    /// Logs the conflicts of records and files, the ends of warnings, and changes of routes.
+    /// Logs unreached members, conflicts of records and files, ends of warnings, and changes of routes.
     pub(crate) fn on_second(&mut self, now: Moment, at: WallTime, node: &Node) {
         self.last_seen.sample(now, at, node.membership());
+        if let Some(line) = self.absences.unreached_line(now, node.membership(), &self.names) {
+            self.events.emit_at(at, line);
+        }
         let open = self.events.open_warnings().into_iter();
         let ends = open.filter_map(|warning| self.warnings.line(at, warning, node, &self.names));
         ends.take(LOG_LINES_PER_SECOND_MAX).for_each(|line| self.events.emit_at(at, line));

@@ -3,7 +3,7 @@
 use crate::events::names::Names;
 use crate::events::{LogEvent, LogLine};
 use chinwag_api::event::Level;
-use chinwag_base::{Moment, NodeId};
+use chinwag_base::{MemberState, Moment, NodeId};
 use chinwag_membership::{Event, Membership};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -15,7 +15,7 @@ pub(super) const EARLIER: &str = "earlier";
 /// stopped.
 const OFFLINE_AT_START_MIN: Duration = Duration::from_secs(1);
 
-/// How long after a member was found by its stored record its current record may take to arrive.
+/// How long after a member was found by its earlier record its current record may take to arrive.
 const CURRENT_RECORD_DELAY_MAX: Duration = Duration::from_secs(10);
 
 /// Tracks which members the log has already mentioned, and since when each unresponsive member has been
@@ -27,9 +27,12 @@ pub(super) struct Absences {
     is_newcomer: bool,
     /// For each missing member: when its absence was noticed, and for how long it had been silent by then.
     since: BTreeMap<NodeId, (Moment, Duration)>,
-    /// The members that were loaded from disk and have not been missing since,
-    /// each with the time at which it was found.
-    remembered: BTreeMap<NodeId, Option<Moment>>,
+    /// The members that were loaded from disk, and have had no event since.
+    unheard: BTreeSet<NodeId>,
+    /// Whether the first attempt to connect to those members has ended.
+    has_tried_all: bool,
+    /// When each member was found, after this node's start or after an absence.
+    found: BTreeMap<NodeId, Moment>,
     /// The suspects whose suspicion the default log has left out, because their link is unstable.
     unlogged: BTreeSet<NodeId>,
 }
@@ -42,8 +45,7 @@ impl Absences {
         let offline =
             membership.members(now).filter_map(|member| Some((member.id, (now, member.offline_for?))));
         let since = offline.filter(|(_, (_, offline))| *offline >= OFFLINE_AT_START_MIN).collect();
-        let remembered = known.iter().map(|id| (*id, None)).collect();
-        Absences { known, is_newcomer, since, remembered, unlogged: BTreeSet::new() }
+        Absences { unheard: known.clone(), known, is_newcomer, since, ..Absences::default() }
     }
 
     /// Marks all current members as known after a join. Call this when this node has converged, and so has
@@ -52,6 +54,32 @@ impl Absences {
         if std::mem::take(&mut self.is_newcomer) {
             self.known.extend(membership.records().map(|record| record.id()));
         }
+    }
+
+    /// Returns the line about the stored members that this node's start has not reached, once. They get no
+    /// `member.down`, because the detector gives verdicts only on members that were online.
+    pub(super) fn unreached_line(
+        &mut self,
+        now: Moment,
+        membership: &Membership,
+        names: &Names,
+    ) -> Option<LogEvent> {
+        if self.has_tried_all {
+            return None;
+        }
+        let mut missing = Vec::new();
+        for member in membership.liveness(now).filter(|member| self.unheard.contains(&member.id)) {
+            match member.state {
+                MemberState::Connecting => return None,
+                MemberState::Down => missing.push(member.id),
+                _ => {}
+            }
+        }
+        self.has_tried_all = true;
+        if missing.is_empty() {
+            return None;
+        }
+        Some(LogEvent::MemberUnreached { missing: names.labels(&missing) })
     }
 
     /// Adds fields to the log `line` of a membership event: a new member's role and inviter,
@@ -67,6 +95,7 @@ impl Absences {
         let is_routine = self.is_routine(event, membership);
         if let Event::Left { id, .. } | Event::Evicted { id, .. } = event {
             self.since.remove(id);
+            self.found.remove(id);
         }
         let mut is_repeated = false;
         match &mut line {
@@ -86,16 +115,12 @@ impl Absences {
                     });
                 }
                 *unstable = is_routine;
-                // A member that has restarted too is found twice: with its stored record,
-                // and then with its current one.
-                is_repeated = self.is_found_again(now, id);
-                if !is_repeated {
-                    *away_ms = self.end_absence(now, id);
-                }
+                is_repeated = !is_routine && self.is_found_again(now, id);
+                *away_ms = self.end_absence(now, id);
             }
             // This process has never seen the member online, so the line's time is not that of the fact.
             LogEvent::MemberStopped { id, time, .. } | LogEvent::MemberDown { id, time, .. }
-                if !self.known.contains(id) || self.remembered.get(id) == Some(&None) =>
+                if !self.known.contains(id) || self.unheard.contains(id) =>
             {
                 self.begin_absence(now, id, membership);
                 *time = Some(EARLIER);
@@ -131,19 +156,23 @@ impl Absences {
         }
     }
 
-    /// Records that a member is alive. Returns whether that only repeats its discovery after this node's
-    /// start.
+    /// Records that a member is alive. Returns whether that only repeats its discovery.
+    ///
+    /// A member that has restarted unseen is found twice: by its first frame, while this node still has the
+    /// record of the old process, and then by its current record.
     fn is_found_again(&mut self, now: Moment, id: &NodeId) -> bool {
-        let found = self.remembered.get_mut(id).and_then(|found| found.replace(now));
-        let Some(found) = found else { return false };
-        self.remembered.remove(id);
-        now.since(found) <= CURRENT_RECORD_DELAY_MAX
+        if self.unheard.remove(id) || self.since.contains_key(id) {
+            self.found.insert(*id, now);
+            return false;
+        }
+        self.found.remove(id).is_some_and(|found| now.since(found) <= CURRENT_RECORD_DELAY_MAX)
     }
 
     /// Marks a member as missing, and returns for how long it has been silent.
     fn begin_absence(&mut self, now: Moment, id: &NodeId, membership: &Membership) -> Duration {
         self.known.insert(*id);
-        self.remembered.remove(id);
+        self.unheard.remove(id);
+        self.found.remove(id);
         // In a large overlay a live member that this node doesn't probe may be silent for long.
         let heard =
             membership.member(now, id).filter(|member| member.observed).and_then(|member| member.heard);
@@ -171,8 +200,7 @@ mod tests {
     #[test]
     fn only_the_prompt_second_discovery_of_a_stored_member_is_a_repetition() {
         let [prompt, late, new] = [1, 2, 3].map(|n| NodeId::from_bytes([n; 32]));
-        let mut absences =
-            Absences { remembered: [(prompt, None), (late, None)].into(), ..Absences::default() };
+        let mut absences = Absences { unheard: [prompt, late].into(), ..Absences::default() };
         let now = chinwag_os::clock::now();
         assert_eq!([now; 3].map(|at| absences.is_found_again(at, &prompt)), [false, true, false]);
         assert_eq!([now; 2].map(|at| absences.is_found_again(at, &new)), [false; 2]);

@@ -7,7 +7,7 @@ use chinwag_api::NodeEvent;
 use chinwag_base::{Generation, Grant, Keypair, Lane, OverlayId, RequestId, Role};
 use chinwag_crdt::Op;
 use chinwag_gossip::{BatchId, Wait};
-use chinwag_membership::DisconnectCause;
+use chinwag_membership::{DisconnectCause, StoredMember};
 use chinwag_node::{Input, Output, Recovered};
 use chinwag_world::{Hosts, World as _};
 use std::collections::BTreeSet;
@@ -94,6 +94,25 @@ impl World {
             world.run(20 * SECOND);
         }
         world
+    }
+
+    /// Kills cleo, and starts her again with the stored records of the others.
+    fn restart_cleo(&mut self) {
+        let mut recovered = Recovered::default();
+        for host in 0..CLEO {
+            let record = self.hosts.core(CLEO).unwrap().membership().record_of(&self.hosts.id(host));
+            let stored = StoredMember { record: record.unwrap().clone(), offline_for: Duration::ZERO };
+            recovered.members.members.push(stored);
+            self.links.remove(&(CLEO, host));
+        }
+        let (config, mut me) = settings(CLEO);
+        me.generation = Generation::new(2);
+        self.reporters[CLEO] = Reporter::new(me.keypair.id(), me.name.clone(), EventSink::in_memory(), false);
+        let node = Node::new(config, me, recovered, 0, self.hosts.now());
+        self.reporters[CLEO].start(self.hosts.now(), node.membership());
+        self.reporters[CLEO].learn_names(node.membership());
+        self.start(CLEO, node);
+        self.on_event(CLEO, ScheduledEvent::Second);
     }
 
     fn wall(&self) -> WallTime {
@@ -550,4 +569,33 @@ fn an_eviction_with_the_root_code_is_by_root() {
     let evicted = Membership::Evicted { id: world.hosts.id(CLEO), name: "cleo".parse().unwrap(), by: root };
     world.perform(0, Output::Event(Event::Membership(evicted)));
     assert_eq!(world.lines(0, since), ["member.evicted name=cleo by=root"]);
+}
+
+#[test]
+fn a_member_that_has_restarted_during_a_cut_returns_once() {
+    let mut world = World::new();
+    let since = world.wall();
+    world.is_cut = true;
+    world.run(20 * SECOND);
+    // The first frame of the new process arrives before its record.
+    for generation in [1, 2].map(Generation::new) {
+        let id = world.hosts.id(CLEO);
+        let incarnation = chinwag_base::Incarnation::new(1);
+        let alive = Membership::Alive { id, name: "cleo".parse().unwrap(), generation, incarnation };
+        world.perform(0, Output::Event(Event::Membership(alive)));
+    }
+    assert_eq!(world.lines(0, since).concat().matches("member.alive").count(), 1);
+}
+
+#[test]
+fn a_start_logs_the_members_that_it_does_not_reach_once() {
+    for (is_cut, expected) in [(false, vec![]), (true, vec!["member.unreached missing=ada,bob"])] {
+        let mut world = World::new();
+        world.is_cut = is_cut;
+        world.restart_cleo();
+        world.run(20 * SECOND);
+        let mut lines = world.lines(CLEO, WallTime::default());
+        lines.retain(|line| line.starts_with("member.unreached"));
+        assert_eq!(lines, expected);
+    }
 }

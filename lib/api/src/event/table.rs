@@ -61,6 +61,8 @@ events! {
         private unstable: bool [Routine, IfSet],
         shared away_ms: Option<Duration> [Detail(1)],
     };
+    /// This daemon has started, and the `missing` members have not answered, though they hadn't stopped.
+    MemberUnreached = "member.unreached", Info, Shared { shared missing: MemberNames };
     /// A member has other tags.
     MemberTagged = "member.tagged", Info, Private [RunsHook, CommonFact] {
         private name: String [Subject],
