@@ -16,8 +16,11 @@ use std::path::PathBuf;
 use std::time::Duration;
 use tokio::task::{JoinHandle, spawn_blocking};
 
-/// The interval of saves while no member comes or goes. After a power cut, a time is too early by up to this.
-const SAVE_INTERVAL: Duration = Duration::from_secs(3_600);
+/// The interval of saves while no member comes or goes. After a crash, a time is too early by up to this. It
+/// is as long as that of the history's file, so that an idle disk can rest.
+const IDLE_SAVE_INTERVAL: Duration = Duration::from_secs(600);
+/// The interval after a write to a key, which has used the disk anyway.
+const BUSY_SAVE_INTERVAL: Duration = Duration::from_secs(5);
 const CONTACT_AGE_MAX: Duration = Duration::from_secs(3);
 
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -33,6 +36,7 @@ pub(crate) struct LastSeen {
     sampled: Moment,
     /// The time of the last save, and the members that were alive then.
     saved: (Moment, Vec<NodeId>),
+    has_write_since_save: bool,
     writer: Option<JoinHandle<()>>,
 }
 
@@ -56,6 +60,11 @@ impl LastSeen {
         self.unix_ms(member).is_some_and(|seen| now.unix_ms().saturating_sub(seen) > 60_000)
     }
 
+    /// Records that the node has stored a write.
+    pub(crate) fn on_write(&mut self) {
+        self.has_write_since_save = true;
+    }
+
     /// Dates the frames since the last call, and saves the file if that is due. Call this once a second.
     pub(crate) fn sample(&mut self, now: Moment, wall: WallTime, membership: &Membership) {
         let elapsed = now.since(std::mem::replace(&mut self.sampled, now));
@@ -77,11 +86,13 @@ impl LastSeen {
             }
         }
         let (saved_at, saved_alive) = &self.saved;
-        let is_due = alive != *saved_alive || !alive.is_empty() && now.since(*saved_at) > SAVE_INTERVAL;
+        let interval = if self.has_write_since_save { BUSY_SAVE_INTERVAL } else { IDLE_SAVE_INTERVAL };
+        let is_due = alive != *saved_alive || !alive.is_empty() && now.since(*saved_at) > interval;
         if is_due && self.writer.as_ref().is_none_or(JoinHandle::is_finished) {
             self.times.last_seen.retain(|id, _| membership.is_member(id));
             self.times.first_listed.retain(|id, _| membership.is_member(id));
             self.saved = (now, alive);
+            self.has_write_since_save = false;
             self.writer = self.save();
         }
     }

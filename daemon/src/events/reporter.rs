@@ -142,6 +142,7 @@ impl Reporter {
         let replica = node.gossip().replica();
         match event {
             Event::Gossip(Gossip::Applied { change, path, age_ms }) => {
+                self.last_seen.on_write();
                 let changes = self.changes.on_applied(at, change, *path, *age_ms, replica, &self.names);
                 let is_before_join = self.join_time.is_after(change, *path);
                 // The latest writes are those of users, so the daemon's own keys are left out.

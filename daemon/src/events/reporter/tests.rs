@@ -599,3 +599,21 @@ fn a_start_logs_the_members_that_it_does_not_reach_once() {
         assert_eq!(lines, expected);
     }
 }
+
+#[tokio::test]
+async fn after_a_crash_a_member_was_last_seen_no_earlier_than_its_write() {
+    let dir = tempfile::tempdir().unwrap();
+    let open = || LastSeen::open(dir.path().join("last-seen"));
+    let mut world = World::new();
+    let cleo = world.hosts.id(CLEO);
+    *world.reporters[0].last_seen_mut() = open();
+    world.run(10 * SECOND);
+    let written = world.wall().unix_ms();
+    world.set(CLEO, "k", "v");
+    // Another thread writes the file, in real time.
+    while open().unix_ms(&cleo) < Some(written) {
+        assert!(world.wall().unix_ms() < written + 500_000, "only the save of an idle daemon is left");
+        world.run(SECOND);
+        tokio::time::sleep(100 * MS).await;
+    }
+}
