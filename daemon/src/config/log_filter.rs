@@ -45,7 +45,8 @@ pub(crate) fn parse(filter: &str) -> Result<Targets, String> {
 /// Adds the value of `RUST_LOG` to the default `filter`. The value may be meant for another program, so only
 /// a part that names chinwag can hide a line.
 fn add(mut filter: Targets, variable: &str) -> Result<Targets, String> {
-    let added = parse_literally(variable)?;
+    let parts = Vec::from_iter(variable.split(',').map(str::trim).map(with_level));
+    let added = parse_literally(&parts.join(","))?;
     if let Some(level) = own_bare_level(&added) {
         filter = filter.with_target(OWN_TARGET, level.max(LevelFilter::INFO));
     } else if let Some(level) = added.default_level() {
@@ -56,6 +57,13 @@ fn add(mut filter: Targets, variable: &str) -> Result<Targets, String> {
         filter = filter.with_target(target, level.max(least));
     }
     Ok(filter)
+}
+
+/// Turns a bare target such as `chinwag` into `chinwag=trace`, which is its usual meaning in `RUST_LOG`.
+fn with_level(part: &str) -> String {
+    let is_path = !part.is_empty() && part.chars().all(|c| c.is_ascii_alphanumeric() || "_-:".contains(c));
+    let is_level = part.parse::<LevelFilter>().is_ok();
+    if is_path && !is_level { format!("{part}=trace") } else { part.to_owned() }
 }
 
 fn own_bare_level(targets: &Targets) -> Option<LevelFilter> {
@@ -109,6 +117,8 @@ mod tests {
     fn rust_log_hides_lines_only_if_it_names_chinwag() {
         for (variable, expected) in [
             ("debug", ["DEBUG", "ERROR"]),
+            ("chinwag", ["TRACE", "ERROR"]),
+            ("warn, hyper,my_app::db,", ["INFO", "TRACE"]),
             ("other=trace", ["INFO", "ERROR"]),
             ("off,hyper=off", ["INFO", "ERROR"]),
             ("warn,hyper=debug", ["INFO", "DEBUG"]),
