@@ -1,7 +1,7 @@
 //! An event on its way through the rate limits.
 
 use chinwag_api::NodeEvent;
-use chinwag_api::event::{EventKind, Field, Level, LogEvent};
+use chinwag_api::event::{EventKind, Field, FieldRole, Level, LogEvent};
 use chinwag_base::WallTime;
 use chinwag_base::limits::LOG_NAMES_MAX;
 
@@ -45,6 +45,11 @@ impl LogLine {
     fn subject(&self) -> Option<String> {
         let event = self.event.to_node_event(WallTime::default());
         Some(event.fields.get(event.summarized_field()?.name())?.as_str()?.to_owned())
+    }
+
+    /// The id of the member that this line is about, if the event has one.
+    pub(super) fn member_id(&self) -> Option<String> {
+        self.event.to_node_event(WallTime::default()).text(FieldRole::Id).map(str::to_owned)
     }
 
     /// The number of occurrences that this line stands for: itself and the suppressed ones.

@@ -1,10 +1,14 @@
 //! Limits the rate of warnings, so that a peer can't fill the log.
 //!
 //! Each kind has a few lines a second. The rest of that second becomes one summary when the second ends.
+//! A summary would hide members from `--on-member`, so its events have the limit in [`members`] instead.
+
+mod members;
 
 use crate::events::{LogEvent, LogLine};
 use chinwag_api::event::{EventKind, EventRule, Level};
 use chinwag_base::WallTime;
+use members::MemberLimit;
 use std::collections::BTreeMap;
 
 /// Maximum warnings of one kind that get a line of their own within [`WINDOW_MS`].
@@ -18,6 +22,7 @@ const REFUSALS_MAX: usize = 1_024;
 #[derive(Debug, Default)]
 pub(super) struct RateLimit {
     windows: BTreeMap<EventKind, Window>,
+    members: MemberLimit,
     /// When each recent `grant.refused` was logged, by peer and reason.
     refusals: BTreeMap<(String, String), WallTime>,
 }
@@ -35,6 +40,16 @@ impl RateLimit {
     pub(super) fn offer(&mut self, at: WallTime, line: LogLine) -> Vec<LogLine> {
         let mut lines = self.take_due(at);
         let kind = line.kind();
+        if kind.has(EventRule::RunsHook)
+            && let Some(member) = line.member_id()
+        {
+            lines.extend(self.members.offer(at, member, line));
+            return lines;
+        }
+        // A deferred line about a member must not follow its removal, or the end of its name conflict.
+        if kind.has(EventRule::RunsHook) || kind.ends().any(|warning| warning.has(EventRule::RunsHook)) {
+            lines.extend(self.members.take_all());
+        }
         if line.level() != Level::Warn || kind.has(EventRule::RunsHook) || kind.has(EventRule::Unlimited) {
             // A warning must not appear after the line that ends it, such as a check that passes again.
             for warning in kind.ends().chain([kind]) {
@@ -70,7 +85,7 @@ impl RateLimit {
 
     /// Returns the summaries of the seconds that have ended. A clock that is set back ends them too.
     pub(super) fn take_due(&mut self, at: WallTime) -> Vec<LogLine> {
-        let mut summaries = Vec::new();
+        let mut summaries = self.members.take_due(at);
         self.windows.retain(|_, window| {
             let has_ended = at.unix_ms().abs_diff(window.since.unix_ms()) >= WINDOW_MS;
             summaries.extend(window.summary.take_if(|_| has_ended));
@@ -80,13 +95,15 @@ impl RateLimit {
     }
 
     pub(super) fn take_all(&mut self) -> Vec<LogLine> {
-        self.windows.values_mut().filter_map(|window| window.summary.take()).collect()
+        let mut lines = self.members.take_all();
+        lines.extend(self.windows.values_mut().filter_map(|window| window.summary.take()));
+        lines
     }
 
     /// When the next summary is due.
     pub(super) fn next_deadline(&self) -> Option<WallTime> {
         let pending = self.windows.values().filter(|window| window.summary.is_some());
-        pending.map(|window| window.since.plus_ms(WINDOW_MS)).min()
+        pending.map(|window| window.since.plus_ms(WINDOW_MS)).chain(self.members.next_deadline()).min()
     }
 }
 

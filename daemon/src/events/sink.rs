@@ -229,8 +229,9 @@ mod tests {
 
     const EVENT_TIME: WallTime = WallTime::from_unix_ms(1_000_000);
 
-    fn outage(name: &str) -> [LogEvent; 2] {
-        let id = NodeId::from_bytes([1; 32]);
+    const BOB: NodeId = NodeId::from_bytes([1; 32]);
+
+    fn outage(name: &str, id: NodeId) -> [LogEvent; 2] {
         [
             LogEvent::MemberDown {
                 name: name.into(),
@@ -291,16 +292,41 @@ mod tests {
     }
 
     #[test]
-    fn no_event_that_runs_the_hook_is_limited() {
+    fn the_hook_gets_each_event_of_many_members() {
         let sink = EventSink::in_memory();
         let mut hook = sink.bus().member_events();
-        for name in (0..20).map(|n| format!("job{n}")) {
-            outage(&name).into_iter().for_each(|event| sink.emit_at(EVENT_TIME, event));
-            sink.emit_at(EVENT_TIME, LogEvent::MemberTagged { name: name.clone(), tags: "a=b".into() });
+        for number in 0..20 {
+            let name = format!("job{number}");
+            let id = NodeId::from_bytes([number; 32]);
+            outage(&name, id).into_iter().for_each(|event| sink.emit_at(EVENT_TIME, event));
+            sink.emit_at(EVENT_TIME, LogEvent::MemberTagged { name: name.clone(), tags: "a=b".into(), id });
             sink.emit_at(EVENT_TIME, LogEvent::MemberEvicted { name, by: "ada".into() });
         }
         assert_eq!(sink.backlog(Level::Info).len(), 80);
         assert_eq!(std::iter::from_fn(|| hook.try_next()).count(), 80);
+    }
+
+    #[test]
+    fn a_flood_about_one_member_ends_with_its_newest_state() {
+        let removal = LogEvent::MemberLeft { name: "bob99".into() };
+        for (after_ms, next) in [(1_000, LogEvent::NetworkChanged), (0, removal)] {
+            let sink = EventSink::in_memory();
+            for number in 0..100 {
+                let name = format!("bob{number}");
+                outage(&name, BOB).into_iter().for_each(|event| sink.emit_at(EVENT_TIME, event));
+                sink.emit_at(
+                    EVENT_TIME,
+                    LogEvent::MemberTagged { name, tags: format!("n={number}"), id: BOB },
+                );
+            }
+            assert_eq!(lock(&sink.inner).limit.next_deadline(), Some(EVENT_TIME.plus_ms(1_000)));
+            let last = next.kind().name();
+            sink.emit_at(EVENT_TIME.plus_ms(after_ms), next);
+            let events = sink.backlog(Level::Info);
+            let tagged = &events[12].fields;
+            assert_eq!(json!([tagged["tags"], tagged["suppressed"]]), json!(["n=99", 96]));
+            assert_eq!(names(events)[10..], ["member.down", "member.alive", "member.tagged", last]);
+        }
     }
 
     #[test]
@@ -535,7 +561,7 @@ mod tests {
     fn writes_displace_no_outage_and_leave_one_mark_also_after_a_restart() {
         let dir = tempfile::tempdir().unwrap();
         let sink = open_member(&dir, 1);
-        outage("bob").into_iter().for_each(|event| sink.emit_at(EVENT_TIME, event));
+        outage("bob", BOB).into_iter().for_each(|event| sink.emit_at(EVENT_TIME, event));
         let key = "k".repeat(1_000);
         (0..3_000).for_each(|n| log_write(&sink, EVENT_TIME.plus_ms(n), &key));
         sink.save();
@@ -571,6 +597,7 @@ mod tests {
             name: "pi".to_owned(),
             first: "q7Vf".to_owned(),
             second: "8Gyt".to_owned(),
+            id: BOB,
         });
         let received = crate::events::shared::parse(sink.page(WHOLE_LOG).events.trim_end()).unwrap();
         assert_eq!(json!(received.fields), json!({"name": "pi", "first": "q7Vf", "second": "8Gyt"}));

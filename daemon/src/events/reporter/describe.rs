@@ -103,7 +103,7 @@ impl<'a> Describer<'a> {
                 // The event's own name is not used: `self.name` adds the end of the id if two members share a
                 // name.
                 let tags: Vec<String> = tags.iter().map(|(name, value)| format!("{name}={value}")).collect();
-                LogEvent::MemberTagged { name: self.name(id), tags: tags.join(" ") }
+                LogEvent::MemberTagged { name: self.name(id), tags: tags.join(" "), id: *id }
             }
             Membership::Suspect { id, generation, incarnation, by, phi, unverified, .. } => {
                 LogEvent::MemberSuspect {
@@ -164,6 +164,7 @@ impl<'a> Describer<'a> {
                 name: name.to_string(),
                 first: first.short(),
                 second: second.short(),
+                id: *first,
             },
             Membership::Conflict { generation } => LogEvent::SelfConflict { generation: *generation },
             Membership::Outdated { generation } => LogEvent::SelfOutdated { generation: *generation },

@@ -36,7 +36,7 @@ pub enum Sharing {
 /// A special treatment of an event.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum EventRule {
-    /// The command of `--on-member` runs for it, so no rate limit applies to it.
+    /// The command of `--on-member` runs for it, so only a newer one about the same member may replace it.
     RunsHook,
     /// No rate limit applies to it, because the log is the last place that has its fields. No peer causes it.
     Unlimited,

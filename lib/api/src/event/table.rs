@@ -67,6 +67,7 @@ events! {
     MemberTagged = "member.tagged", Info, Private [RunsHook, CommonFact] {
         private name: String [Subject],
         private tags: String,
+        private id: NodeId [Id],
     };
     /// A member is suspected: `by` this member, with this phi; `debug`, like its end, while the link is
     /// `unstable`.
@@ -152,6 +153,7 @@ events! {
         shared name: String [Subject],
         shared first: String,
         shared second: String,
+        private id: NodeId [Id],
     };
     /// One of them was renamed or removed.
     NamesDistinct = "names.distinct", Info, Shared [Ends(MemberNameConflict)] {
