@@ -48,12 +48,11 @@ impl Handle {
     /// The first step that fails. Nothing is left running.
     pub(crate) async fn start(config: Config) -> Result<Handle, Failure> {
         let was_shared = restrict_to_owner(&config.data);
-        // The checks come first, so that a start that they refuse has claimed no name and used no invite.
-        let data_dir = DataDir::open(&config.data)?;
-        data_dir.check_not_superseded()?;
-        unattended::check(&data_dir, &config)?;
-        let claim =
-            config.runtime_dir.as_ref().map(|dir| Runtime::at(dir).claim(&config.name)).transpose()?;
+        // No later start finds that access again, so it is reported even if this start fails.
+        let data_dir = DataDir::open(&config.data).map_err(|failure| match was_shared {
+            true => failure.because("a group also had access to the keys, which this start has taken away"),
+            false => failure,
+        })?;
         // The random number tells a watch's position in this process from a position in an earlier one.
         let events = EventSink::open(EventBus::new(rand::random()), data_dir.events_path());
         if was_shared {
@@ -61,7 +60,13 @@ impl Handle {
                 path: data_dir.path().to_owned(),
                 why: "a group had access to the keys",
             });
+            events.save();
         }
+        // The checks come first, so that a start that they refuse has claimed no name and used no invite.
+        data_dir.check_not_superseded()?;
+        unattended::check(&data_dir, &config)?;
+        let claim =
+            config.runtime_dir.as_ref().map(|dir| Runtime::at(dir).claim(&config.name)).transpose()?;
         let deferred = DeferredAddresses::new(events.clone());
         // Bound before the join, so that a port that is in use doesn't use up the invite.
         let tcp_server = match config.http.map(ServerAddress::socket) {

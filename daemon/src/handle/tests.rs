@@ -1,4 +1,4 @@
-//! Panics in the tasks of a complete daemon, as its clients see them on the API's socket.
+//! A complete daemon: a start that fails, and panics in its tasks as its clients see them.
 
 use crate::config::Config;
 use crate::engine::StopMode;
@@ -91,4 +91,17 @@ async fn a_driver_panic_stops_the_daemon_with_an_error() {
     let failure = timeout(DEADLINE, daemon.stopped()).await.unwrap().unwrap_err();
     assert_eq!(failure.because, ["the driver task panicked"]);
     daemon.shut_down(StopMode::Stop).await.unwrap();
+}
+
+#[cfg(unix)]
+#[tokio::test]
+async fn a_start_that_fails_has_logged_that_it_restricted_the_keys() {
+    let dir = tempfile::tempdir().unwrap();
+    let key = dir.path().join("http.key");
+    std::fs::write(&key, "").unwrap();
+    std::fs::set_permissions(&key, std::os::unix::fs::PermissionsExt::from_mode(0o660)).unwrap();
+    let config = Config::new(dir.path().to_owned(), "ada".parse().unwrap());
+    // A file can't be the runtime directory.
+    assert!(Handle::start(Config { runtime_dir: Some(key), ..config }).await.is_err());
+    assert_eq!(crate::events::log::stored_events(dir.path()).unwrap()[0].event, "data.restricted");
 }
