@@ -138,7 +138,7 @@ impl Folded {
     }
 
     fn is_write(&self) -> bool {
-        self.claim.get(FieldRole::Op).is_some()
+        self.claim.get(FieldRole::Op).is_some() || self.claim.is(EventKind::Writes)
     }
 
     /// Whether this is a late receipt, and `later` is a new write of the same writer. The log has no dots, so
@@ -158,17 +158,21 @@ impl Folded {
         is_write && receipt.at_unix_ms.abs_diff(first.at_unix_ms) >= LATE_RECEIPT_MS
     }
 
-    /// Whether a member has reported both, about the same subject or the same state of its own.
+    /// Whether a member has reported both, and their order matters: they are about the same subject or topic,
+    /// or `later` has a digest that follows this write or digest.
     fn must_precede(&self, later: &Folded) -> bool {
-        let topic = |it: &Folded| match it.is_about_state {
-            true => None,
-            false => Some(it.claim.topic().to_owned()),
-        };
-        !self.reporters.is_disjoint(&later.reporters)
-            && match later.subjects.first() {
-                Some(subject) => self.subjects.contains(subject),
-                None => self.subjects.is_empty() && topic(self) == topic(later),
+        if self.reporters.is_disjoint(&later.reporters) {
+            return false;
+        }
+        if later.is_about_state {
+            return self.is_about_state || self.is_write();
+        }
+        match later.subjects.first() {
+            Some(subject) => self.subjects.contains(subject),
+            None => {
+                self.subjects.is_empty() && !self.is_about_state && self.claim.topic() == later.claim.topic()
             }
+        }
     }
 
     /// While a cut heals, members report each growth of the group that has the final state.

@@ -50,7 +50,10 @@ impl LogFormat {
         };
         event.remove(FieldRole::Redundant);
         for detail in (1..=u8::MAX).map(FieldRole::Detail) {
-            if event.field(detail).is_none() || fits(&event) {
+            let Some(field) = event.field(detail) else { break };
+            // Without an author, only the detour shows that the reporter hasn't made the change itself.
+            let is_needed = field.has(FieldRole::Detour) && event.get(FieldRole::Author).is_none();
+            if is_needed || fits(&event) {
                 break;
             }
             event.remove(detail);

@@ -211,3 +211,18 @@ fn a_removal_by_an_unknown_member_is_not_given_to_its_reporter() {
     let removed = event(0, "file.removed", json!({"name": "plan", "by": "state-transfer"}));
     assert_eq!(texts(&[(1, removed)]), ["file.removed plan by=state-transfer  on bob"]);
 }
+
+#[test]
+fn a_long_line_without_an_author_keeps_its_detour() {
+    let removed = event(0, "file.removed", json!({"name": "x".repeat(80), "by": "state-transfer"}));
+    assert!(texts(&[(1, removed)])[0].ends_with("by=state-transfer  on bob"));
+}
+
+#[test]
+fn a_member_converges_after_the_summary_of_its_writes() {
+    let converged = event(0, "converged", json!({"digest": "d"}));
+    let writes = event(0, "writes", json!({"received": 30}));
+    let lines = fold(&[(0, converged.clone()), (1, writes), (1, converged)]);
+    let of_bob = lines.iter().filter(|line| line.reporters().contains(&1));
+    assert_eq!(Vec::from_iter(of_bob.map(|line| line.summary().event)), ["writes", "converged"]);
+}
