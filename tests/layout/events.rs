@@ -51,28 +51,42 @@ fn only_a_declared_event_with_marked_fields_compiles() {
     }
 }
 
-/// The lines with a literal that is the name of an event. The other names without a dot are common words.
-fn lines_that_name_an_event(text: &str) -> Vec<usize> {
-    let is_name =
-        |text: &str| EventKind::from_name(text).is_some() && (text.contains('.') || text == "converged");
+/// The files that use the name of an event as an ordinary word.
+const ORDINARY_WORDS: [(&str, &str); 3] = [
+    ("cli/src/args/hints.rs", "conflict"),
+    ("daemon/src/doctor/live/members.rs", "writes"),
+    ("daemon/src/engine/health.rs", "writes"),
+];
+
+/// The lines with a literal that is the name of an event.
+fn lines_that_name_an_event(path: &str, text: &str) -> Vec<usize> {
     let source = Source::read(text).expect("a source is valid Rust");
-    source
-        .literals
-        .iter()
-        .filter(|(text, _)| is_name(text.trim_matches('"')))
-        .map(|(_, line)| *line)
-        .collect()
+    let mut lines = Vec::new();
+    for (literal, line) in &source.literals {
+        let word = literal.trim_matches('"');
+        if EventKind::from_name(word).is_some() && !ORDINARY_WORDS.contains(&(path, word)) {
+            lines.push(*line);
+        }
+    }
+    lines
 }
 
 #[test]
 fn only_the_table_has_the_name_of_an_event() {
-    assert_eq!(lines_that_name_an_event(r#"fn f() -> bool { name == "member.down" }"#), [1]);
+    for name in ["member.down", "conflict", "writes", "diverged"] {
+        let text = format!("fn f() -> bool {{ name == {name:?} }}");
+        assert_eq!(lines_that_name_an_event("cli/src/top.rs", &text), [1]);
+    }
     for (path, text) in
         ["lib/api", "cli", "daemon"].iter().flat_map(|dir| tree::sources(&repo_root().join(dir)))
     {
         let path = repo_relative_path(&path);
         if path != "lib/api/src/event/table.rs" && !path.contains("/tests") {
-            assert_eq!(lines_that_name_an_event(&text), [0; 0], "{path}: use EventKind in these lines");
+            assert_eq!(
+                lines_that_name_an_event(&path, &text),
+                [0; 0],
+                "{path}: use EventKind in these lines"
+            );
         }
     }
 }
