@@ -2,9 +2,10 @@
 //! aliases instead.
 
 use crate::invocation::Invocation;
+use chinwag_base::key::printable;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 
-/// Words that people guess, each with what to try instead.
+/// Words that people guess, each with what to try instead. A guess can be wrong, so no hint removes anything.
 type Guesses = [(&'static [&'static str], &'static str)];
 
 const COMMANDS: &Guesses = &[
@@ -42,8 +43,10 @@ const COMMANDS: &Guesses = &[
     (&["write", "hset"], "chinwag set KEY VALUE"),
     (&["enable"], "chinwag set KEY on --flag"),
     (&["disable"], "chinwag set KEY off --flag"),
-    (&["delete", "unset", "erase", "drop"], "chinwag del KEY    or: chinwag srem KEY ELEMENT"),
-    (&["remove"], "chinwag del KEY    or: chinwag srem KEY ELEMENT    or: chinwag evict MEMBER --dry-run"),
+    (
+        &["delete", "unset", "erase", "drop", "remove"],
+        "chinwag --help    lists the commands for keys, files and members",
+    ),
     (&["sync"], "chinwag wait"),
     (&["inc", "increment", "count", "counter"], "chinwag incr KEY"),
     (&["decr", "dec", "decrement"], "chinwag incr KEY -1"),
@@ -67,15 +70,15 @@ const COMMANDS: &Guesses = &[
 
 const DHT_COMMANDS: &Guesses = &[
     (&["set", "write"], "chinwag dht put KEY VALUE"),
-    (&["rm", "remove", "delete"], "chinwag dht del KEY"),
+    (&["rm", "remove", "delete"], "chinwag dht --help"),
     (&["keys"], "chinwag dht ls"),
 ];
 
 const FILE_COMMANDS: &Guesses = &[
     (&["add", "upload", "send", "share"], "chinwag file put PATH"),
     (&["cat", "download", "fetch"], "chinwag file get NAME"),
-    (&["del", "delete", "remove"], "chinwag file rm NAME"),
-    (&["undo", "undelete"], "chinwag file restore NAME"),
+    (&["del", "delete", "remove"], "chinwag file --help"),
+    (&["undo", "undelete"], "chinwag file restore --help"),
 ];
 
 const DATA_COMMANDS: &Guesses = &[
@@ -94,7 +97,7 @@ const CONFIG_COMMANDS: &Guesses = &[
     (&["list", "ls", "dump", "view", "path"], "chinwag config show"),
     (&["get", "read"], "chinwag config show SETTING"),
     (&["put", "write", "add", "edit", "enable", "disable"], "chinwag config set SETTING VALUE"),
-    (&["del", "delete", "rm", "remove", "reset"], "chinwag config unset SETTING"),
+    (&["del", "delete", "rm", "remove", "reset"], "chinwag config --help"),
     (&["root"], "chinwag config root-code"),
 ];
 
@@ -132,14 +135,29 @@ pub(crate) fn with_hint(mut error: clap::Error, invocation: &Invocation) -> clap
         let hint = invocation.localize_hint(hint);
         return clap::Error::raw(error.kind(), format!("{message}\n  try: {hint}\n"));
     }
-    if let Some(mut nearest) = nearest_suggested_commands(&error) {
-        nearest.retain(|name| !DESTRUCTIVE.contains(&name.as_str()));
-        error.remove(ContextKind::SuggestedSubcommand);
-        if !nearest.is_empty() {
-            error.insert(ContextKind::SuggestedSubcommand, ContextValue::Strings(nearest));
-        }
+    if error.kind() != ErrorKind::InvalidSubcommand {
+        return error;
     }
-    error
+    let typed = context_text(&error, ContextKind::InvalidSubcommand).unwrap_or_default();
+    let mut nearest = nearest_suggested_commands(&error).unwrap_or_default();
+    nearest.retain(|name| !DESTRUCTIVE.contains(&name.as_str()));
+    if !nearest.is_empty() {
+        error.insert(ContextKind::SuggestedSubcommand, ContextValue::Strings(nearest));
+        return error;
+    }
+    let parent = command_of(&context_text(&error, ContextKind::Usage).unwrap_or_default());
+    let help =
+        if parent.is_empty() { "chinwag --help".to_owned() } else { format!("chinwag {parent} --help") };
+    let hint = invocation.localize_hint(&help);
+    clap::Error::raw(error.kind(), format!("unknown command `{}`\n  try: {hint}\n", printable(&typed)))
+}
+
+fn context_text(error: &clap::Error, kind: ContextKind) -> Option<String> {
+    match error.get(kind)? {
+        ContextValue::String(text) => Some(text.clone()),
+        ContextValue::StyledStr(text) => Some(text.to_string()),
+        _ => None,
+    }
 }
 
 /// Returns those of clap's suggested commands that have the smallest edit distance to the typed name.
@@ -156,11 +174,7 @@ fn nearest_suggested_commands(error: &clap::Error) -> Option<Vec<String>> {
 
 /// Returns the error's message, and what to try.
 fn hint_for_usage_error(error: &clap::Error) -> Option<(String, &'static str)> {
-    let text = |kind| match error.get(kind) {
-        Some(ContextValue::String(text)) => Some(text.clone()),
-        Some(ContextValue::StyledStr(text)) => Some(text.to_string()),
-        _ => None,
-    };
+    let text = |kind| context_text(error, kind);
     let command = command_of(&text(ContextKind::Usage)?);
     let setter = SETTERS.into_iter().find(|(name, ..)| command == *name);
     match error.kind() {
@@ -172,7 +186,7 @@ fn hint_for_usage_error(error: &clap::Error) -> Option<(String, &'static str)> {
         }
         ErrorKind::MissingRequiredArgument if command == "srem" => Some((
             "`srem` needs a key and the elements to remove from its set".into(),
-            "chinwag srem KEY ELEMENT    or: chinwag del KEY",
+            "chinwag srem KEY ELEMENT",
         )),
         ErrorKind::MissingRequiredArgument => {
             let (_, usage, _) = setter?;
@@ -230,25 +244,37 @@ mod tests {
     }
 
     #[test]
+    fn no_guess_suggests_a_command_that_removes_something() {
+        for (_, hint) in GUESSES.iter().flat_map(|(_, guesses)| *guesses) {
+            for command in hint.split("chinwag ") {
+                let is_destructive = command.split_whitespace().any(|word| DESTRUCTIVE.contains(&word));
+                let changes_nothing = command.contains("--dry-run") || command.contains("--help");
+                assert!(!is_destructive || changes_nothing, "{hint}");
+            }
+        }
+    }
+
+    #[test]
     fn a_similar_spelling_never_leads_to_a_destructive_command() {
-        for typed in ["lease", "evcit", "dell", "sram", "file rmm", "dht dell", "data accept"] {
+        for typed in ["lease", "evic", "leav", "evcit", "dell", "sram", "file rmm", "dht dell", "data accept"]
+        {
             let error = error_text(&format!("chinwag {typed}"));
-            assert!(error.contains("unrecognized subcommand") && !error.contains("similar"), "{error}");
+            assert!(error.ends_with(" --help\n") && error.lines().count() == 2, "{error}");
         }
     }
 
     #[test]
     fn other_usage_errors_have_a_hint_or_the_nearest_name() {
         for (line, hint) in [
-            ("chinwag srem greeting", "or: chinwag del KEY"),
+            ("chinwag srem greeting", "try: chinwag srem KEY ELEMENT"),
             ("chinwag members --watch", "try: chinwag top"),
             ("chinwag set msg hello world", "try: quote a value with spaces"),
             ("chinwag config set tags a=1 b=2", "try: join a list with commas"),
             ("chinwag set a=b", "try: chinwag set KEY VALUE"),
             ("chinwag config set mdns=off", "try: chinwag config set SETTING VALUE"),
             ("chinwag set k v --flga", "'--flag'"),
-            ("chinwag autostart upload", "unrecognized subcommand"),
-            ("chinwag remove ada", "or: chinwag evict MEMBER --dry-run"),
+            ("chinwag autostart upload", "try: chinwag autostart --help"),
+            ("chinwag remove ada", "try: chinwag --help"),
             ("chinwag invite --role reader", "[possible values: member, admin]"),
             ("chinwag grant bob --role reader", "[possible values: member, admin]"),
             ("chinwag rename ada", "try: chinwag config set name NAME"),
