@@ -18,7 +18,7 @@ const AFTER_ROOT_EVICTION: [&str; 7] = [
     "If the evicted machine was stolen:",
     "  change every password and token that the overlay's keys contain",
     "  look for members that you don't know: chinwag members",
-    "  look for changed values: chinwag data restore yesterday \"*\" --dry-run",
+    "  look for changed values: chinwag history",
 ];
 
 /// Remove a member from the overlay permanently

@@ -79,6 +79,11 @@ async fn each_refusal_leads_to_the_root_code_when_the_only_admin_is_lost() {
     }
     let mut shell = env.command("sh");
     shell.args(["-c", &format!("echo {code} | {hint} --yes")]);
-    run_to_exit(shell).await.exits(0).assert_stderr("chinwag -n bob invite");
+    run_to_exit(shell)
+        .await
+        .exits(0)
+        .assert_stderr("chinwag -n bob invite")
+        .assert_stderr("chinwag -n bob history");
+    env.run("-n bob history").await.exits(0);
     env.run("-n bob invite").await.exits(0);
 }
