@@ -9,6 +9,7 @@
 //! as they are.
 
 use crate::daemon::{self, DaemonArgs};
+use chinwag_api::Wait;
 use chinwag_api::runtime::Runtime;
 use chinwag_base::{Name, OverlayName};
 use chinwag_os::fs::real_path;
@@ -35,6 +36,7 @@ pub(crate) struct Invocation {
     /// The flags `--overlay` and `--socket` as they were typed.
     selector_flags: String,
     data: Option<PathBuf>,
+    wait: Option<Wait>,
     is_subcommand: IsSubcommand,
 }
 
@@ -50,6 +52,7 @@ impl Default for Invocation {
             name: String::new(),
             selector_flags: String::new(),
             data: None,
+            wait: None,
             // There is nothing to insert, so no command needs to be found.
             is_subcommand: |_| false,
         }
@@ -64,6 +67,7 @@ impl Invocation {
             name: flag("-n", typed("name")),
             selector_flags: flag("--overlay", typed("in_overlay")) + &flag("--socket", typed("socket")),
             data: typed("data").map(PathBuf::from),
+            wait: typed("wait").and_then(|text| text.to_str()?.parse().ok()),
             ..Invocation::without_flags(is_subcommand)
         }
     }
@@ -81,6 +85,11 @@ impl Invocation {
             selector_flags: overlay + &flag("--socket", socket),
             ..Invocation::without_flags(is_subcommand)
         }
+    }
+
+    /// Whether the command has a `--wait` that counts offline members, so that an eviction lowers its goal.
+    pub(crate) fn waits_for_offline_members(&self) -> bool {
+        matches!(self.wait, Some(Wait::All | Wait::Majority))
     }
 
     fn without_flags(is_subcommand: IsSubcommand) -> Self {

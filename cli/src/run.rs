@@ -36,14 +36,17 @@ pub(crate) fn run(cli: Cli, started: Instant) -> ExitCode {
         out,
         started,
     };
+    let counts_offline = context.global.invocation.waits_for_offline_members();
     let result = match runtime.block_on(dispatch(command, &mut context)) {
         Err(Abort::Failure(failure)) if failure.kind == Kind::Unreachable => {
             Err(runtime.block_on(other_member::failure(&context)).unwrap_or(failure).into())
         }
-        Err(Abort::Failure(failure)) if failure.kind == Kind::WaitNotMet => match context.client() {
-            Ok(client) => Err(runtime.block_on(namesakes::add_to(failure, &client)).into()),
-            Err(_) => Err(failure.into()),
-        },
+        Err(Abort::Failure(failure)) if failure.kind == Kind::WaitNotMet && counts_offline => {
+            match context.client() {
+                Ok(client) => Err(runtime.block_on(namesakes::add_to(failure, &client)).into()),
+                Err(_) => Err(failure.into()),
+            }
+        }
         result => result,
     };
     finish(result, &mut context.out)

@@ -58,7 +58,7 @@ impl WaitArgs {
                 out.note(&format_convergence(&reply))?
             }
         }
-        if !reply.met && !self.online {
+        if !reply.met && !self.online && !reply.missing.is_empty() {
             namesakes::warn(out, &client).await?;
         }
         for (reason, _) in reply.no_room.explain("") {

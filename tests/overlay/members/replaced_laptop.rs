@@ -30,6 +30,8 @@ async fn the_old_identity_of_a_reinstalled_laptop_is_named_until_it_is_evicted()
         let text = output.out + &output.err;
         assert!(text.contains(&format!("if it was reinstalled: chinwag evict {old}")), "{command}: {text}");
     }
+    let three_copies = env.run("set k v --wait 3").await.exits(1);
+    assert!(!three_copies.err.contains("evict"), "an eviction adds no copy: {three_copies:?}");
 
     env.run(&format!("evict {old} --yes")).await.exits(0);
     assert_eq!(ada.wait_for_events("member.evicted", 1).await[0].field("name"), old);
