@@ -59,6 +59,11 @@ fn ask(context: &mut Context, data: &Path) -> std::io::Result<bool> {
         return Ok(false);
     }
     if let Err(failure) = switch::check_manager(data) {
+        // Only a daemon in the background has a log file. One in the foreground already has something that
+        // starts it, such as a container's engine.
+        if !daemon::log_file(data).exists() {
+            return Ok(false);
+        }
         let why = &failure.message;
         let tries = human::alternatives(&failure.tries, 2);
         context
