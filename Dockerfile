@@ -26,8 +26,8 @@ USER 10001
 ENV CHINWAG_DATA=/var/lib/chinwag/data CHINWAG_RUNTIME_DIR=/tmp/chinwag
 VOLUME /var/lib/chinwag
 EXPOSE 7171/tcp 7171/udp
-# Fails if this daemon doesn't work, not if other members are offline.
-HEALTHCHECK --interval=30s --timeout=5s --start-period=10s CMD ["chinwag", "status"]
+# Fails if this daemon doesn't work, not if other members are offline. A lab has several daemons, and is judged by its first.
+HEALTHCHECK --interval=30s --timeout=5s --start-period=10s CMD chinwag status || chinwag --overlay lab -n alpha status || exit 1
 # As the first process the daemon also reaps orphans: no init is needed.
 ENTRYPOINT ["chinwag"]
 CMD ["daemon"]
