@@ -11,8 +11,7 @@
 //! The list is only a hint for delivery. It isn't signed or stored, and a receiver never refuses a write
 //! because of it.
 
-use crate::queue::Backlog;
-use crate::state::State;
+use crate::backlog::Backlog;
 use crate::versions::Versions;
 use chinwag_base::limits::AFTER_DOTS_MAX;
 use chinwag_base::{Digest, NodeId, ReplicaId};
@@ -49,16 +48,16 @@ fn deserialize_bounded<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec
 impl After {
     /// Whether this node has all of these writes. A missing one is moved to the front of the list, so that
     /// the next check of a held bundle ends at its first dot.
-    pub(crate) fn check(&mut self, state: &State, backlog: Backlog<'_>) -> bool {
+    pub(crate) fn check(&mut self, replica: &Replica, versions: &Versions, backlog: Backlog<'_>) -> bool {
         match self {
             After::Writes(dots) => {
-                let Some(missing) = dots.iter().position(|dot| !dot.is_had(state, backlog)) else {
+                let Some(missing) = dots.iter().position(|dot| !dot.has_arrived(replica, backlog)) else {
                     return true;
                 };
                 dots.swap(0, missing);
                 false
             }
-            After::Clock(digest) => state.versions().had_recent_digest(*digest),
+            After::Clock(digest) => versions.had_recent_digest(*digest),
         }
     }
 
@@ -101,15 +100,28 @@ impl From<Dot> for ShortDot {
 }
 
 impl ShortDot {
-    /// Like [`State::has`].
-    fn is_had(self, state: &State, backlog: Backlog<'_>) -> bool {
-        let mut lowest = [0; 32];
-        lowest[..4].copy_from_slice(&self.writer.node);
-        let lowest = NodeId::from_bytes(lowest);
-        let is_in = |clock: &Clock| self.expand(clock.replicas_from(lowest)).any(|dot| clock.covers(dot));
-        is_in(state.replica().clock())
-            || self.expand(backlog.dots.replicas_from(lowest)).any(|dot| backlog.dots.contains(dot))
-            || state.replica().session().is_some_and(|session| is_in(&session.clock))
+    /// Whether this write is applied, waits for the disk, or comes with the running state transfer.
+    fn has_arrived(self, replica: &Replica, backlog: Backlog<'_>) -> bool {
+        if self.is_covered_by(replica.clock()) {
+            return true;
+        }
+        let queued_writers = backlog.dots.replicas_from(self.lowest_node());
+        if self.expand(queued_writers).any(|dot| backlog.dots.contains(dot)) {
+            return true;
+        }
+        replica.session().is_some_and(|session| self.is_covered_by(&session.clock))
+    }
+
+    fn is_covered_by(self, clock: &Clock) -> bool {
+        let writers = clock.replicas_from(self.lowest_node());
+        self.expand(writers).any(|dot| clock.covers(dot))
+    }
+
+    /// The lowest node id that begins with the writer's four bytes. A search of sorted ids starts there.
+    fn lowest_node(self) -> NodeId {
+        let mut bytes = [0; 32];
+        bytes[..4].copy_from_slice(&self.writer.node);
+        NodeId::from_bytes(bytes)
     }
 
     /// The dots that this can stand for, among `writers` whose nodes ascend from its lowest possible one.
@@ -156,19 +168,26 @@ impl Frontier {
     }
 
     /// Adds a bundle of another writer, which has been committed, and removes the writes that it follows.
-    pub(crate) fn on_applied(&mut self, state: &State, writer: ReplicaId, after: &After) {
+    pub(crate) fn on_applied(
+        &mut self,
+        replica: &Replica,
+        versions: &Versions,
+        writer: ReplicaId,
+        after: &After,
+    ) {
         match after {
             After::Writes(dots) => {
                 for dot in dots {
                     let Some(named) = self.writers.get(&dot.writer) else { continue };
-                    if dot.counter >= state.replica().clock().last(*named) {
+                    if dot.counter >= replica.clock().last(*named) {
                         self.writers.remove(&dot.writer);
                     }
                 }
             }
             After::Clock(digest) => {
-                if let Some(commit) = state.versions().recent_commit_with(*digest) {
-                    self.writers.retain(|_, writer| state.versions().has_changed_since(*writer, commit));
+                if let Some(commit) = versions.recent_commit_with(*digest) {
+                    // The bundle follows all writes that this node had at that commit.
+                    self.writers.retain(|_, writer| versions.has_changed_since(*writer, commit));
                     self.unlisted_until.take_if(|until| *until <= commit);
                 }
             }

@@ -15,11 +15,11 @@
 //!               NextSlice -> Slice, again   or, if most of them differ, all cells in key order
 //! ```
 
+use crate::backlog::Backlog;
 use crate::context::Context;
 use crate::exchange::Exchanges;
 use crate::peer::Comparison;
 use crate::pull::{ChunkOutcome, FetchedBundles, Pull, Urgency, answer_want, latest_bundles};
-use crate::queue::Backlog;
 use crate::state::State;
 use crate::summaries::Summaries;
 use crate::transfer::{CellServer, Transfer, TransferProgress, TransferRows};

@@ -1,8 +1,9 @@
 //! The commit path: writes and received entries are queued, staged and written to disk, one batch at a time.
 //! Only then does `gossip` make them visible and acknowledge them.
 
+use crate::backlog::Backlog;
 use crate::context::Context;
-use crate::queue::{Backlog, Batch, CommitDelay, Queue, ReceivedBundle, Write};
+use crate::queue::{Batch, CommitDelay, Queue, ReceivedBundle, Write};
 use crate::spans::Spans;
 use crate::state::State;
 use crate::transfer::TransferRows;

@@ -495,7 +495,7 @@ impl Gossip {
         let Gossip { cx, state, .. } = self;
         let changes = state.commit(&batch.bundles);
         for (writer, after) in &batch.received {
-            self.frontier.on_applied(state, *writer, after);
+            self.frontier.on_applied(state.replica(), state.versions(), *writer, after);
         }
         self.commits.remove_pending(batch.bundles.iter().flat_map(|bundle| bundle.dots()));
         for (write, (dots, _)) in &batch.writes {

@@ -9,49 +9,11 @@
 //! A peer can set any bit. So a bitmap never satisfies a client's wait: it ends in a log line, a status,
 //! and a shorter log.
 
-use crate::Message;
 use crate::context::Context;
 use crate::state::State;
-use chinwag_base::limits::MEMBERS_MAX;
+use crate::{AgreementBitmap, Message};
 use chinwag_base::{Digest, Moment, NodeId};
-use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-
-/// The online members that are known to have one state.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct AgreementBitmap {
-    /// A digest of the state, and of the ids and generations of the online members.
-    /// Bitmaps with different subjects say nothing about each other.
-    subject: Digest,
-    /// One bit for each online member, in id order.
-    bits: Vec<u8>,
-}
-
-impl AgreementBitmap {
-    fn empty(subject: Digest, members: usize) -> Self {
-        AgreementBitmap { subject, bits: vec![0; members.div_ceil(8)] }
-    }
-
-    fn insert(&mut self, index: usize) {
-        self.bits[index / 8] |= 1 << (index % 8);
-    }
-
-    fn contains(&self, index: usize) -> bool {
-        self.bits.get(index / 8).is_some_and(|byte| byte & (1 << (index % 8)) != 0)
-    }
-
-    fn merge(&mut self, other: &AgreementBitmap) {
-        if self.subject == other.subject {
-            self.bits.iter_mut().zip(&other.bits).for_each(|(ours, theirs)| *ours |= theirs);
-        }
-    }
-
-    fn contains_all(&self, other: &AgreementBitmap) -> bool {
-        self.subject == other.subject
-            && self.bits.len() == other.bits.len()
-            && self.bits.iter().zip(&other.bits).all(|(ours, theirs)| theirs & !ours == 0)
-    }
-}
 
 /// Exchanges [`AgreementBitmap`]s with the peers, and records the result in [`State`].
 #[derive(Debug, Default)]
@@ -101,7 +63,7 @@ impl IndirectAgreement {
         bitmap: AgreementBitmap,
         ask: bool,
     ) {
-        if bitmap.bits.len() <= MEMBERS_MAX.div_ceil(8) {
+        if !bitmap.is_too_long() {
             let link = self.links.entry(from).or_default();
             link.received = Some(bitmap);
             link.has_asked |= ask;
@@ -195,7 +157,8 @@ mod tests {
             });
         }
         let bitmap = IndirectAgreement::default().merge_into(&mut ours, id(3));
-        assert_eq!(bitmap.bits, [0b10]);
-        assert_eq!(bitmap.subject.to_string(), "532c9ab62fffc5c1770fa511d11c4a0d");
+        let (subject, bits) = bitmap.into_parts();
+        assert_eq!(bits, [0b10]);
+        assert_eq!(subject.to_string(), "532c9ab62fffc5c1770fa511d11c4a0d");
     }
 }

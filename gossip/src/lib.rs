@@ -120,7 +120,9 @@
 mod acknowledged;
 mod after;
 mod agreement;
+mod agreement_bitmap;
 mod anti_entropy;
+mod backlog;
 mod backoff;
 mod broadcast;
 mod catch_up;
@@ -150,22 +152,23 @@ mod store;
 mod stuck;
 mod summaries;
 mod trace;
+mod trace_result;
 mod transfer;
 mod versions;
 mod waits;
 
 pub use after::{After, ShortDot};
 pub use agreement::Convergence;
+pub use agreement_bitmap::AgreementBitmap;
 pub use config::{Config, Recovered};
 pub use diff::Diff;
 pub use event::{AbandonReason, Event, Path, Refusal};
 pub use gossip::Gossip;
-pub use indirect_agreement::AgreementBitmap;
 pub use io::{BatchId, Input, Member, Output, Reply, RequestId, Wait, WriteError, Written};
 pub use message::{LogAnswer, Message, Report, Summary, Want};
 pub use peer::PeerView;
 pub use store::MemoryStore;
-pub use trace::{Arrival, Trace, TraceError, TraceStatus};
+pub use trace_result::{Arrival, Trace, TraceError, TraceStatus};
 pub use transfer::TransferProgress;
 
 #[cfg(test)]

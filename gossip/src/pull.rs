@@ -28,9 +28,9 @@ mod server;
 
 pub(crate) use server::{answer_want, latest_bundles};
 
+use crate::backlog::Backlog;
 use crate::backoff::Backoff;
 use crate::context::Context;
-use crate::queue::Backlog;
 use crate::state::State;
 use chinwag_base::limits::{CHUNK_ENTRIES_MAX, SLOW_REQUEST_MS_MAX, URGENT_REQUESTS_MAX};
 use chinwag_base::{Moment, NodeId};

@@ -9,7 +9,7 @@
 //! clients of the previous batch, as small segments wait for an acknowledgement in Nagle's algorithm (RFC
 //! 896).
 
-use crate::spans::Spans;
+use crate::backlog::Backlog;
 use crate::state::State;
 use crate::transfer::TransferRows;
 use crate::{After, BatchId, Path, RequestId, Wait};
@@ -43,16 +43,8 @@ impl ReceivedBundle {
     pub(crate) fn check_past(&mut self, state: &State, backlog: Backlog<'_>) -> bool {
         let Dot { replica: writer, counter } = self.bundle.first();
         let has_previous = counter <= 1 || state.has(Dot::new(writer, counter - 1), backlog);
-        has_previous && self.after.check(state, backlog)
+        has_previous && self.after.check(state.replica(), state.versions(), backlog)
     }
-}
-
-/// The received entries that aren't durable yet. They are committed in the order in which they were queued.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct Backlog<'a> {
-    pub(crate) dots: &'a Spans,
-    /// Whether the queue is short enough for requests of more entries.
-    pub(crate) has_room: bool,
 }
 
 /// The in-memory queues of client writes and of received bundles that wait for a commit.

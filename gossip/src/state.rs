@@ -2,9 +2,9 @@
 //! All components of `Gossip` read it, and those that change it take `&mut State`.
 
 use crate::acknowledged::{AcknowledgedClocks, common_prefix};
+use crate::backlog::Backlog;
 use crate::members::Members;
 use crate::peer::{Comparison, Peer};
-use crate::queue::Backlog;
 use crate::spans::Spans;
 use crate::versions::{Version, Versions};
 use crate::{Member, Refusal, Report, Summary};

@@ -6,69 +6,15 @@
 
 use crate::context::Context;
 use crate::state::State;
-use crate::{Message, Path, Reply, RequestId};
+use crate::{Arrival, Message, Path, Reply, RequestId, Trace, TraceError, TraceStatus};
 use chinwag_base::limits::{TRACED_WRITES_MAX, TRACES_OPEN_MAX};
 use chinwag_base::{Key, Moment, NodeId, ReplicaId, WallTime};
 use chinwag_crdt::{Change, Dot, Hlc};
-use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 /// Timeout for the peers' answers to a trace. It is short, because peers answer from memory.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(2);
-
-/// The arrival of a write at one member, by that member's clock.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Arrival {
-    /// The path by which the write arrived.
-    pub path: Path,
-    /// When the write was received from a peer, or requested by a client.
-    pub arrived: WallTime,
-    /// When the write became durable and visible; `None` if it hasn't yet.
-    pub durable: Option<WallTime>,
-}
-
-/// One member's answer about a write.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum TraceStatus {
-    /// The member has a record of the write's arrival.
-    Arrived(Arrival),
-    /// The member has applied the write, but has no record of its arrival any more.
-    Forgotten,
-    /// The member doesn't have the write.
-    Lacks,
-    /// The member didn't answer in time.
-    Silent,
-    /// The member is alive but not connected to this node, so it wasn't asked.
-    Unconnected,
-    /// The member is down or stopped, so it wasn't asked.
-    Offline {
-        /// Whether the member made or acknowledged the write before it went offline.
-        holds: bool,
-    },
-}
-
-/// How and when the last write to a key reached each member.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Trace {
-    /// The key that was written: the requested key, or one of its fields.
-    pub key: Key,
-    pub dot: Dot,
-    /// The time of the write, by its writer's clock.
-    pub hlc: Hlc,
-    /// The answer of each member.
-    pub members: BTreeMap<NodeId, TraceStatus>,
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub enum TraceError {
-    /// No record of a write to that key.
-    #[error("a daemon traces only the last {TRACED_WRITES_MAX} writes since its start")]
-    Unknown,
-    /// Too many open traces.
-    #[error("{TRACES_OPEN_MAX} traces are running already")]
-    Busy,
-}
 
 /// A dot with its counter first, so that a search seldom compares the long ids of replicas.
 type CounterFirstDot = (u64, ReplicaId);

@@ -1,9 +1,9 @@
 //! One request for a chunk of a peer's log, and what its answer means for the rest of the fetch.
 
 use super::{ChunkOutcome, FetchedBundles, Named, Pull, Request, Source, Urgency, other_logs_timeout};
+use crate::backlog::Backlog;
 use crate::context::Context;
 use crate::message::parts;
-use crate::queue::Backlog;
 use crate::state::State;
 use crate::{LogAnswer, Message, Refusal, Want};
 use chinwag_base::limits::CLOCK_PART_BYTES_MAX;

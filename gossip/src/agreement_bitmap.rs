@@ -1,0 +1,59 @@
+//! A set of members that have the same state, with one bit for each member.
+//!
+//! If ada, bob and cleo are online and their ids have this order, the bits 0 and 2 stand for ada and cleo. A
+//! node with another list of members would misread these bits, so each bitmap carries a digest of that list
+//! and of the state, its *subject*. `indirect_agreement` exchanges the bitmaps.
+
+use chinwag_base::Digest;
+use chinwag_base::limits::MEMBERS_MAX;
+use serde::{Deserialize, Serialize};
+
+/// The online members that are known to have one state.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AgreementBitmap {
+    /// A digest of the state, and of the ids and generations of the online members.
+    /// Bitmaps with different subjects say nothing about each other.
+    subject: Digest,
+    /// One bit for each online member, in id order.
+    bits: Vec<u8>,
+}
+
+impl AgreementBitmap {
+    pub(crate) fn empty(subject: Digest, members: usize) -> Self {
+        AgreementBitmap { subject, bits: vec![0; members.div_ceil(8)] }
+    }
+
+    /// Whether the bitmap is longer than the largest overlay needs.
+    pub(crate) fn is_too_long(&self) -> bool {
+        self.bits.len() > MEMBERS_MAX.div_ceil(8)
+    }
+
+    pub(crate) fn insert(&mut self, index: usize) {
+        self.bits[index / 8] |= 1 << (index % 8);
+    }
+
+    pub(crate) fn contains(&self, index: usize) -> bool {
+        self.bits.get(index / 8).is_some_and(|byte| byte & (1 << (index % 8)) != 0)
+    }
+
+    /// Adds the members of `other`, unless it has another subject.
+    pub(crate) fn merge(&mut self, other: &AgreementBitmap) {
+        if self.subject != other.subject {
+            return;
+        }
+        for (ours, theirs) in self.bits.iter_mut().zip(&other.bits) {
+            *ours |= theirs;
+        }
+    }
+
+    pub(crate) fn contains_all(&self, other: &AgreementBitmap) -> bool {
+        self.subject == other.subject
+            && self.bits.len() == other.bits.len()
+            && self.bits.iter().zip(&other.bits).all(|(ours, theirs)| theirs & !ours == 0)
+    }
+
+    #[cfg(test)]
+    pub(crate) fn into_parts(self) -> (Digest, Vec<u8>) {
+        (self.subject, self.bits)
+    }
+}
