@@ -31,7 +31,7 @@
 //!   writers would prune each other's branches.
 
 use crate::context::Context;
-use crate::message::{fits, gossip_frames, parts};
+use crate::frames::{fits, gossip_frames, split_clock};
 use crate::state::State;
 use crate::{After, Message, Path};
 use chinwag_base::limits::{ACK_BYTES_MAX, EAGER_PEERS_MAX, INITIAL_EAGER_PEERS, TREE_FIRST_SENDERS_MAX};
@@ -186,7 +186,7 @@ fn can_push_to_all_members(cx: &Context, state: &State) -> bool {
 /// Sends the durable local clock, restricted to `replicas`, to the peer `to`.
 pub(crate) fn acknowledge(cx: &mut Context, state: &State, to: NodeId, replicas: BTreeSet<ReplicaId>) {
     let replicas: Vec<ReplicaId> = replicas.into_iter().collect();
-    for clock in parts(state.replica().clock(), &replicas, ACK_BYTES_MAX) {
+    for clock in split_clock(state.replica().clock(), &replicas, ACK_BYTES_MAX) {
         cx.send(to, Message::Ack { clock });
     }
 }

@@ -136,6 +136,7 @@ mod diff;
 mod event;
 mod exchange;
 mod expiry;
+mod frames;
 mod gossip;
 mod held;
 mod indirect_agreement;

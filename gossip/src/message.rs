@@ -1,7 +1,6 @@
 //! Messages between replicas, and their lanes.
 
 use crate::{After, AgreementBitmap, Arrival};
-use chinwag_base::limits::{AFTER_DOTS_MAX, CHUNK_BYTES_MAX, CHUNK_ENTRIES_MAX, CLOCK_PART_BYTES_MAX};
 use chinwag_base::{Digest, Key, Lane, ReplicaId};
 use chinwag_crdt::clock::compact;
 use chinwag_crdt::{Bundle, CellId, Clock, Cursor, Dot, Part, Slice, Symbol, TransferContext, packed};
@@ -417,89 +416,6 @@ impl Message {
 
 fn highest_counter(dots: impl IntoIterator<Item = Dot>, writer: ReplicaId) -> u64 {
     dots.into_iter().filter(|dot| dot.replica == writer).map(|dot| dot.counter).max().unwrap_or(0)
-}
-
-/// Space for everything in a frame besides the bundles: tag, lengths, the node's envelope, and [`After`].
-const FRAME_OVERHEAD_BYTES: usize = 256 + AFTER_DOTS_MAX * 17;
-
-pub(crate) fn fits(bundle: &Bundle, lane: Lane) -> bool {
-    packed::bundles::weight(bundle) <= lane.frame_bytes_max() - FRAME_OVERHEAD_BYTES
-}
-
-/// Counts the bundles of one frame, which must not exceed a chunk unless it has a single bundle.
-pub(crate) struct FrameBudget {
-    bytes_max: usize,
-    bytes: usize,
-    entries: usize,
-}
-
-impl FrameBudget {
-    pub(crate) fn new(lane: Lane) -> Self {
-        let bytes_max = (lane.frame_bytes_max() - FRAME_OVERHEAD_BYTES).min(CHUNK_BYTES_MAX);
-        FrameBudget { bytes_max, bytes: 0, entries: 0 }
-    }
-
-    /// Adds a bundle that [`fits`] the lane. Returns false if it needs the next frame.
-    pub(crate) fn try_add(&mut self, bundle: &Bundle) -> bool {
-        let is_first = self.entries == 0;
-        self.bytes += packed::bundles::weight(bundle);
-        self.entries += bundle.entries().len();
-        is_first || self.bytes <= self.bytes_max && self.entries <= CHUNK_ENTRIES_MAX
-    }
-}
-
-/// Groups one writer's consecutive bundles into frames of the gossip lane, each with what its first bundle
-/// follows. Bundles that are too large for the lane are omitted, and travel by anti-entropy.
-pub(crate) fn gossip_frames(bundles: Vec<Arc<Bundle>>, after: After) -> Vec<(Vec<Arc<Bundle>>, After)> {
-    let mut frames: Vec<(Vec<Arc<Bundle>>, After)> = Vec::new();
-    let mut budget = FrameBudget::new(Lane::Gossip);
-    let mut after = after;
-    for bundle in bundles {
-        // Only the first bundle needs the list, because the later ones follow that bundle.
-        let after = std::mem::take(&mut after);
-        if !fits(&bundle, Lane::Gossip) {
-            continue;
-        }
-        let has_room = budget.try_add(&bundle);
-        match frames.last_mut() {
-            Some((frame, _)) if has_room => frame.push(bundle),
-            _ => {
-                budget = FrameBudget::new(Lane::Gossip);
-                budget.try_add(&bundle);
-                frames.push((vec![bundle], after));
-            }
-        }
-    }
-    frames
-}
-
-/// Splits `clock`, restricted to `replicas`, into parts of at most about `bytes_max` bytes.
-/// Returns at least one part, which may be empty.
-pub(crate) fn parts(clock: &Clock, replicas: &[ReplicaId], bytes_max: usize) -> Vec<Clock> {
-    /// Worst-case encoded size of a replica's id, base and lengths, and of one gap.
-    const REPLICA_BYTES: usize = 32 + 9 + 9 + 9;
-    const RUN_BYTES: usize = 18;
-    let empty = Clock::default();
-    let all = clock.only(replicas.iter().copied());
-    let mut groups: Vec<Vec<ReplicaId>> = vec![Vec::new()];
-    let mut remaining = bytes_max.min(CLOCK_PART_BYTES_MAX);
-    for (replica, _) in all.minus(&empty) {
-        let group = groups.last_mut().expect("there is a group, because one was there at the start");
-        let cost = if group.last() == Some(&replica) { RUN_BYTES } else { REPLICA_BYTES };
-        if cost <= remaining || group.last() == Some(&replica) {
-            remaining = remaining.saturating_sub(cost);
-            if group.last() != Some(&replica) {
-                group.push(replica);
-            }
-        } else {
-            remaining = bytes_max.min(CLOCK_PART_BYTES_MAX) - REPLICA_BYTES;
-            groups.push(vec![replica]);
-        }
-    }
-    if groups.len() == 1 {
-        return vec![all];
-    }
-    groups.into_iter().map(|group| all.only(group)).collect()
 }
 
 #[cfg(test)]

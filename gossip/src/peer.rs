@@ -2,7 +2,7 @@
 //! peer. Dropped with the connection, since the peer may return with another disk.
 
 use crate::Summary;
-use crate::message::parts;
+use crate::frames::split_clock;
 use crate::peer_clock::merge_bounded;
 use crate::versions::{Version, Versions};
 use chinwag_base::limits::{CLOCK_PART_BYTES_MAX, REPORT_PARTS_MAX};
@@ -292,7 +292,7 @@ impl Peer {
             LastReport::Nothing => (None, clock.replicas().collect()),
             LastReport::UpTo(last) => (None, clock.replicas().filter(|replica| *replica > last).collect()),
         };
-        let mut parts = parts(clock, &replicas, CLOCK_PART_BYTES_MAX);
+        let mut parts = split_clock(clock, &replicas, CLOCK_PART_BYTES_MAX);
         let is_truncated = parts.len() > REPORT_PARTS_MAX;
         parts.truncate(REPORT_PARTS_MAX);
         self.last_report = match parts.last().and_then(|part| part.replicas().last()).filter(|_| is_truncated)

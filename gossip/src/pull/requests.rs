@@ -3,7 +3,7 @@
 use super::{ChunkOutcome, FetchedBundles, Named, Pull, Request, Source, Urgency, other_logs_timeout};
 use crate::backlog::Backlog;
 use crate::context::Context;
-use crate::message::parts;
+use crate::frames::split_clock;
 use crate::state::State;
 use crate::{LogAnswer, Message, Refusal, Want};
 use chinwag_base::limits::CLOCK_PART_BYTES_MAX;
@@ -37,7 +37,7 @@ impl Pull {
             }
             None => unwanted.replicas().collect(),
         };
-        let mut parts = parts(&unwanted, &writers, CLOCK_PART_BYTES_MAX);
+        let mut parts = split_clock(&unwanted, &writers, CLOCK_PART_BYTES_MAX);
         let named = match reported {
             Some(_) => Named::Changes,
             None if parts.len() == 1 => Named::All,

@@ -1,6 +1,6 @@
 //! The sending side of a fetch. It keeps no state between two requests.
 
-use crate::message::{FrameBudget, fits};
+use crate::frames::{FrameBudget, fits};
 use crate::peer::Peer;
 use crate::{LogAnswer, Want};
 use chinwag_base::Lane;

@@ -372,7 +372,7 @@ fn a_large_clock_is_sent_in_parts() {
     }
     (1..=CLOCK_GAPS_MAX as u64).for_each(|n| _ = clock.insert(Dot::new(replica(1), n * (1 << 50))));
     let replicas: Vec<ReplicaId> = clock.replicas().collect();
-    let parts = crate::message::parts(&clock, &replicas, CLOCK_PART_BYTES_MAX);
+    let parts = crate::frames::split_clock(&clock, &replicas, CLOCK_PART_BYTES_MAX);
     assert!(parts.len() >= 3);
     let mut whole = Clock::new();
     for part in &parts {
@@ -381,7 +381,7 @@ fn a_large_clock_is_sent_in_parts() {
         whole.merge(part);
     }
     assert!(whole == clock);
-    assert_eq!(crate::message::parts(&clock, &[], ACK_BYTES_MAX), [Clock::new()]);
+    assert_eq!(crate::frames::split_clock(&clock, &[], ACK_BYTES_MAX), [Clock::new()]);
 }
 
 #[test]
