@@ -20,8 +20,13 @@ pub(crate) struct AcknowledgedClocks {
 
 impl AcknowledgedClocks {
     pub(crate) fn new(recovered: BTreeMap<NodeId, Clock>, mut confirmed: Clock) -> Self {
-        recovered.values().for_each(|clock| confirmed.merge(clock));
-        let synced = recovered.iter().filter(|(_, clock)| !clock.is_empty()).map(|(id, _)| *id).collect();
+        let mut synced = BTreeSet::new();
+        for (member, clock) in &recovered {
+            confirmed.merge(clock);
+            if !clock.is_empty() {
+                synced.insert(*member);
+            }
+        }
         AcknowledgedClocks { clocks: recovered, confirmed, synced }
     }
 
@@ -63,8 +68,12 @@ impl AcknowledgedClocks {
 
     /// Whether `member` has acknowledged the write `dot`. `peer` is the member's current connection.
     pub(crate) fn covers(&self, member: NodeId, peer: Option<&Peer>, dot: Dot) -> bool {
-        peer.is_some_and(|peer| peer.covers(dot) || peer.clock_at_last_sync().covers(dot))
-            || self.clock_unless_superseded(member, peer).is_some_and(|clock| clock.covers(dot))
+        if let Some(peer) = peer
+            && (peer.covers(dot) || peer.clock_at_last_sync().covers(dot))
+        {
+            return true;
+        }
+        self.clock_unless_superseded(member, peer).is_some_and(|clock| clock.covers(dot))
     }
 
     /// A member's clock at the end of its last connection.
@@ -92,7 +101,10 @@ impl AcknowledgedClocks {
     /// The member's clock from its last connection, or `None` once the current connection has reported a
     /// newer clock.
     fn clock_unless_superseded(&self, member: NodeId, peer: Option<&Peer>) -> Option<&Clock> {
-        self.clocks.get(&member).filter(|_| !peer.is_some_and(Peer::is_clock_known))
+        if peer.is_some_and(Peer::is_clock_known) {
+            return None;
+        }
+        self.clocks.get(&member)
     }
 }
 
@@ -102,8 +114,11 @@ pub(crate) fn common_prefix(clock: &Clock, ours: &Clock) -> Clock {
         return clock.clone();
     }
     let mut common = Clock::new();
-    let ends = clock.replicas().map(|writer| (writer, clock.base(writer).min(ours.base(writer))));
-    ends.filter(|(_, end)| *end > 0)
-        .for_each(|(writer, end)| common.merge(&Clock::up_to(Dot::new(writer, end))));
+    for writer in clock.replicas() {
+        let end = clock.base(writer).min(ours.base(writer));
+        if end > 0 {
+            common.merge(&Clock::up_to(Dot::new(writer, end)));
+        }
+    }
     common
 }

@@ -188,7 +188,9 @@ impl Frontier {
                 if let Some(commit) = versions.recent_commit_with(*digest) {
                     // The bundle follows all writes that this node had at that commit.
                     self.writers.retain(|_, writer| versions.has_changed_since(*writer, commit));
-                    self.unlisted_until.take_if(|until| *until <= commit);
+                    if self.unlisted_until.is_some_and(|until| until <= commit) {
+                        self.unlisted_until = None;
+                    }
                 }
             }
         }

@@ -145,8 +145,10 @@ impl Agreement {
 
     /// Records that some member has lacked a write for `age`. The age comes from two wall clocks that may
     /// differ, so it is capped at the time since the last convergence.
-    pub(crate) fn record_missing_write(&mut self, age: Duration, now: Moment) {
-        let age = self.converged_at.map_or(age, |at| age.min(now.since(at)));
+    pub(crate) fn record_missing_write(&mut self, mut age: Duration, now: Moment) {
+        if let Some(converged_at) = self.converged_at {
+            age = age.min(now.since(converged_at));
+        }
         if self.oldest_write.is_none_or(|oldest| oldest.at(now) < age) {
             self.oldest_write = Some(WriteAge { was: age, at: now });
         }
@@ -158,18 +160,23 @@ impl Agreement {
         let now = cx.now();
         let members = state.members();
         let before = self.status;
+        // Both counts include this node.
         let agreeing = self.in_sync.len() + 1;
+        let online = members.alive_others() + 1;
         let since = if let Status::Differing { since } = before { since } else { now };
         // An online member whose state is unknown counts as different.
-        self.status = match members.count() {
-            _ if !members.are_known() || agreeing <= members.alive_others() => Status::Differing { since },
-            1 => Status::Alone,
-            all if agreeing == all => Status::Converged,
-            _ => Status::Partial,
+        self.status = if !members.are_known() || agreeing < online {
+            Status::Differing { since }
+        } else if members.count() == 1 {
+            Status::Alone
+        } else if agreeing == members.count() {
+            Status::Converged
+        } else {
+            Status::Partial
         };
         self.has_unreported_change |= has_changed;
-        self.fewest_agreeing = self.fewest_agreeing.min(members.alive_others() + 1);
-        if before == Status::Converged && (has_changed || matches!(self.status, Status::Differing { .. })) {
+        self.fewest_agreeing = self.fewest_agreeing.min(online);
+        if before == Status::Converged && (has_changed || self.is_differing()) {
             cx.event(Event::Diverged { digest: state.replica().digest() });
         }
         // A new member may be known to agree from the start, because its summary precedes its record.

@@ -101,11 +101,12 @@ impl AntiEntropy {
     }
 
     fn on_report(&mut self, cx: &mut Context, state: &mut State, from: NodeId, report: &Report) {
-        let fits = match state.record_clock_report(from, report) {
-            Ok(fits) => fits,
+        let has_base = match state.record_clock_report(from, report) {
+            Ok(has_base) => has_base,
             Err(why) => return cx.refuse(from, why),
         };
-        self.exchanges.on_clock_report(from, fits && !report.more, cx.now());
+        let is_clock_complete = has_base && !report.more;
+        self.exchanges.on_clock_report(from, is_clock_complete, cx.now());
         if report.more {
             return;
         }
@@ -114,7 +115,8 @@ impl AntiEntropy {
         if report.ask {
             self.send_clock_report(cx, state, from, false);
         }
-        if !fits {
+        if !has_base {
+            // The report has only the changes since a clock that this node doesn't have.
             cx.send(from, Message::WantClock);
         } else if let Some(ops) = state.newly_behind(from) {
             cx.event(Event::Behind { peer: from, ops });
@@ -159,8 +161,8 @@ impl AntiEntropy {
     /// Handles timeouts, and starts the exchanges that are due.
     /// Returns whether a new anti-entropy round has begun.
     pub(crate) fn on_tick(&mut self, cx: &mut Context, state: &mut State) -> bool {
-        let late: BTreeSet<NodeId> =
-            self.exchanges.timed_out_peers(cx).into_iter().chain(self.pull.on_tick(cx)).collect();
+        let mut late = BTreeSet::from_iter(self.exchanges.timed_out_peers(cx));
+        late.extend(self.pull.on_tick(cx));
         for peer in late {
             self.abandon(cx, state, peer, AbandonReason::Timeout);
         }
@@ -174,9 +176,10 @@ impl AntiEntropy {
             // While writes go on, each peer sends its summary in its own round.
             let ask = self.summaries.next_deadline().is_none();
             self.summaries.send(cx, state, differing.map(|(id, _)| *id), ask);
+            if let Some(peer) = self.exchanges.pick_peer(cx) {
+                self.begin_exchange(cx, state, peer);
+            }
         }
-        let picked = if is_round { self.exchanges.pick_peer(cx) } else { None };
-        picked.into_iter().for_each(|peer| self.begin_exchange(cx, state, peer));
         if let Some(peer) = self.exchanges.next_planned(cx) {
             self.begin_exchange(cx, state, peer);
         }
@@ -256,26 +259,12 @@ impl AntiEntropy {
             }
             Message::Latest { bundles } => {
                 self.requests += 1;
-                bundles.iter().for_each(|bundle| cx.report_fork(state, bundle));
+                for bundle in &bundles {
+                    cx.report_fork(state, bundle);
+                }
             }
             Message::Chunk { number, answer } => {
-                let received = count_entries(&answer);
-                match self.pull.on_chunk(cx, state, backlog, from, number, answer) {
-                    ChunkOutcome::Ignored => {}
-                    ChunkOutcome::Undelivered => {
-                        // The peer's clock covers entries that it doesn't send. With that clock, this node
-                        // would ask it again and again.
-                        self.abandon(cx, state, from, AbandonReason::Undelivered);
-                        if let Some(peer) = state.peer_mut(from) {
-                            peer.forget_clock();
-                        }
-                    }
-                    ChunkOutcome::Entries(fetched) => {
-                        self.exchanges.count_received_entries(from, received, cx.now());
-                        // The caller queues them for the disk, as it does with pushed bundles.
-                        return fetched;
-                    }
-                }
+                return self.on_chunk(cx, state, backlog, from, number, answer);
             }
             Message::Context { number, context, cells, symbols } => {
                 let context = (context, cells, symbols);
@@ -309,6 +298,35 @@ impl AntiEntropy {
         FetchedBundles::default()
     }
 
+    /// Handles the answer to a `Want`. Returns the fetched bundles, which the caller queues for the disk.
+    fn on_chunk(
+        &mut self,
+        cx: &mut Context,
+        state: &mut State,
+        backlog: Backlog<'_>,
+        from: NodeId,
+        number: u32,
+        answer: LogAnswer,
+    ) -> FetchedBundles {
+        let received = count_entries(&answer);
+        match self.pull.on_chunk(cx, state, backlog, from, number, answer) {
+            ChunkOutcome::Ignored => FetchedBundles::default(),
+            ChunkOutcome::Undelivered => {
+                // The peer's clock covers entries that it doesn't send. With that clock, this node
+                // would ask it again and again.
+                self.abandon(cx, state, from, AbandonReason::Undelivered);
+                if let Some(peer) = state.peer_mut(from) {
+                    peer.forget_clock();
+                }
+                FetchedBundles::default()
+            }
+            ChunkOutcome::Entries(fetched) => {
+                self.exchanges.count_received_entries(from, received, cx.now());
+                fetched
+            }
+        }
+    }
+
     /// Abandons the state transfer because the peer can't send cells now, or this node refused the peer's
     /// transfer context. The remainder of the peer's log becomes the last resort.
     fn on_context_failed(&mut self, cx: &mut Context, state: &mut State, from: NodeId, why: AbandonReason) {
@@ -324,8 +342,9 @@ impl AntiEntropy {
         if matches!(why, AbandonReason::LaneFull | AbandonReason::Undelivered) {
             state.back_off(peer, cx.now() + cx.config().peer_backoff);
         }
-        let was_open = self.exchanges.abandon(peer, why, cx.now()) | self.pull.abandon(peer);
-        if was_open || why == AbandonReason::Undelivered {
+        let had_exchange = self.exchanges.abandon(peer, why, cx.now());
+        let had_request = self.pull.abandon(peer);
+        if had_exchange || had_request || why == AbandonReason::Undelivered {
             cx.event(Event::ExchangeAbandoned { peer, why });
         }
     }
@@ -356,7 +375,8 @@ impl AntiEntropy {
     pub(crate) fn on_peer_connected(&mut self, cx: &mut Context, state: &State, peer: NodeId) {
         self.transfer.on_peer_connected(peer);
         self.pull.on_peer_connected(peer);
-        if self.exchanges.on_peer_connected(peer) && !self.pull.has_open_requests() {
+        let may_begin_now = self.exchanges.on_peer_connected(peer);
+        if may_begin_now && !self.pull.has_open_requests() {
             return self.begin_exchange(cx, state, peer);
         }
         // Delay the exchange, because data from other peers may make it unnecessary.
@@ -391,7 +411,9 @@ impl AntiEntropy {
         if self.transfer.peer() == Some(peer) {
             self.abandon_transfer(cx, state, AbandonReason::PeerDown);
         }
-        if self.exchanges.on_peer_disconnected(peer) | self.pull.abandon(peer) {
+        let had_exchange = self.exchanges.on_peer_disconnected(peer);
+        let had_request = self.pull.abandon(peer);
+        if had_exchange || had_request {
             cx.event(Event::ExchangeAbandoned { peer, why: AbandonReason::PeerDown });
         }
     }
@@ -468,8 +490,8 @@ impl AntiEntropy {
         backlog: Backlog<'_>,
         from: NodeId,
     ) -> bool {
-        let Some(peer) = state.peers().get(&from).filter(|_| state.is_alive(from)) else { return true };
-        if !self.lacks_announced_entries(state, peer.known_clock(), backlog) {
+        let Some(peer) = state.peers().get(&from) else { return true };
+        if !state.is_alive(from) || !self.lacks_announced_entries(state, peer.known_clock(), backlog) {
             return true;
         }
         self.pull.request_urgently(cx, state, backlog, from, Urgency::Announced)
@@ -495,8 +517,11 @@ impl AntiEntropy {
     /// asks for connections to the other online members, unless they are too many.
     pub(crate) fn compare_all(&mut self, cx: &mut Context, state: &State, since: Moment) {
         if state.members().can_connect_to_all() {
-            let unconnected = state.members().online().filter(|id| !state.peers().contains_key(id));
-            unconnected.for_each(|peer| cx.output(Output::Connect { peer }));
+            for peer in state.members().online() {
+                if !state.peers().contains_key(&peer) {
+                    cx.output(Output::Connect { peer });
+                }
+            }
         }
         for peer in state.peers().keys() {
             if !self.exchanges.has_exchanged_since(*peer, since) {

@@ -100,9 +100,9 @@ impl Broadcast {
         after: After,
         from: Option<NodeId>,
     ) {
-        bundles
-            .iter()
-            .for_each(|bundle| self.record(bundle.first(), ReceivedCopies { first: from, count: 1 }));
+        for bundle in &bundles {
+            self.record(bundle.first(), ReceivedCopies { first: from, count: 1 });
+        }
         let next: Vec<NodeId> =
             self.eager.iter().copied().filter(|id| Some(*id) != from && state.is_alive(*id)).collect();
         for (bundles, after) in gossip_frames(bundles, after) {
@@ -149,29 +149,42 @@ impl Broadcast {
         bundles: &[Arc<Bundle>],
         path_of: impl Fn(Dot) -> Option<Path>,
     ) {
+        // For each receiver, the writers whose part of the local clock it gets.
         let mut due: BTreeMap<NodeId, BTreeSet<ReplicaId>> = BTreeMap::new();
-        for first in bundles.iter().map(|bundle| bundle.first()).filter(|first| first.replica != cx.me()) {
-            for node in [Some(first.replica.node), path_of(first).and_then(Path::peer)].into_iter().flatten()
-            {
-                due.entry(node).or_default().insert(first.replica);
+        let mut relayed: Vec<Dot> = Vec::new();
+        for bundle in bundles {
+            let first = bundle.first();
+            let writer = first.replica;
+            let path = path_of(first);
+            if writer != cx.me() {
+                due.entry(writer.node).or_default().insert(writer);
+                if let Some(sender) = path.and_then(Path::peer) {
+                    due.entry(sender).or_default().insert(writer);
+                }
             }
-        }
-        let relayed = |bundle: &&Arc<Bundle>| {
-            let is_relayed = match path_of(bundle.first()) {
+            let is_relayed = match path {
                 Some(path) => matches!(path, Path::Relayed { .. }),
+                // Only received bundles have a path, so this one is the node's own.
                 None => self.was_forwarded(bundle),
             };
-            is_relayed && fits(bundle, Lane::Gossip)
-        };
-        let relayed: Vec<Dot> = bundles.iter().filter(relayed).map(|bundle| bundle.first()).collect();
-        for (id, peer) in state.live_peers().filter(|(id, _)| !relayed.is_empty() && !self.eager.contains(id))
-        {
-            let lacked = relayed.iter().filter(|dot| !peer.covers(**dot)).map(|dot| dot.replica);
-            due.entry(id).or_default().extend(lacked);
+            // A bundle that is too large for the gossip lane never travels along the tree.
+            if is_relayed && fits(bundle, Lane::Gossip) {
+                relayed.push(first);
+            }
         }
-        for (to, replicas) in due.into_iter().filter(|(_, replicas)| !replicas.is_empty()) {
+        if !relayed.is_empty() {
+            let lazy_peers = state.live_peers().filter(|(id, _)| !self.eager.contains(id));
+            for (id, peer) in lazy_peers {
+                for dot in &relayed {
+                    if !peer.covers(*dot) {
+                        due.entry(id).or_default().insert(dot.replica);
+                    }
+                }
+            }
+        }
+        for (to, writers) in due {
             if state.peers().contains_key(&to) {
-                acknowledge(cx, state, to, replicas);
+                acknowledge(cx, state, to, writers);
             }
         }
     }
@@ -266,7 +279,8 @@ impl Broadcast {
     /// Handles a relay from `from` that had only duplicates. Prunes the connection if other connections
     /// delivered enough copies.
     pub(crate) fn on_duplicate_relay(&mut self, cx: &mut Context, from: NodeId, dots: &[Dot]) {
-        let wanted = if self.dual_path_until.is_some_and(|until| until > cx.now()) { 2 } else { 1 };
+        let keeps_two_paths = self.dual_path_until.is_some_and(|until| until > cx.now());
+        let wanted = if keeps_two_paths { 2 } else { 1 };
         let mut is_superfluous = false;
         for dot in dots {
             if let Some(copies) = self.copies.get_mut(dot) {

@@ -112,7 +112,7 @@ impl CatchUp {
         let was_indirect = self.indirect.remove(&id);
         let open = self.begin(cx, state);
         let ours = open.baseline.clone();
-        if let Some(theirs) = last.filter(|_| !was_indirect) {
+        if !was_indirect && let Some(theirs) = last {
             open.record_lacked(id, count_lacked_writes(&ours, theirs, id));
         }
         open.waiting.insert(id, ReturningPeer { ours, current_from, has_reported: false });
@@ -155,7 +155,8 @@ impl CatchUp {
     /// The peer may lack more than its stored clock suggests, because it may be new or have lost its disk.
     pub(crate) fn on_known_clock_advanced(&mut self, cx: &Context, state: &State, id: NodeId) {
         let Some(open) = &mut self.open else { return };
-        let Some((returning, peer)) = open.waiting.get_mut(&id).zip(state.peers().get(&id)) else { return };
+        let Some(returning) = open.waiting.get_mut(&id) else { return };
+        let Some(peer) = state.peers().get(&id) else { return };
         if !returning.has_reported && returning.current_from <= cx.now() && peer.has_reported_all() {
             returning.has_reported = true;
             let lacked = returning.ours.count_minus(peer.known_clock());
@@ -246,11 +247,14 @@ impl ActiveCatchUp {
             return false;
         }
         self.check_at = cx.now() + cx.config().exchange_timeout;
-        let lacks = |(id, returning): (&NodeId, &ReturningPeer)| {
-            state.peers().get(id).map_or(0, |peer| returning.ours.count_minus(peer.known_clock()))
-        };
-        let lacking = self.waiting.iter().map(lacks).fold(0, u64::saturating_add);
-        let progress = Some((state.replica().clock().count_minus(&self.baseline), lacking));
+        let mut unsent: u64 = 0;
+        for (id, returning) in &self.waiting {
+            if let Some(peer) = state.peers().get(id) {
+                unsent = unsent.saturating_add(returning.ours.count_minus(peer.known_clock()));
+            }
+        }
+        let received = state.replica().clock().count_minus(&self.baseline);
+        let progress = Some((received, unsent));
         let is_unchanged = self.progress == progress;
         self.progress = progress;
         is_unchanged
@@ -262,9 +266,11 @@ impl ReturningPeer {
     /// the peer reported.
     fn has_caught_up(&self, state: &State, id: NodeId) -> bool {
         let Some(peer) = state.peers().get(&id) else { return false };
-        state.is_in_sync(peer) && !state.needs_confirmation(id)
-            || self.has_reported
-                && peer.known_clock().contains_all(&self.ours)
-                && state.replica().clock().contains_all(peer.known_clock())
+        if state.is_in_sync(peer) && !state.needs_confirmation(id) {
+            return true;
+        }
+        self.has_reported
+            && peer.known_clock().contains_all(&self.ours)
+            && state.replica().clock().contains_all(peer.known_clock())
     }
 }

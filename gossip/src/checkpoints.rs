@@ -45,16 +45,17 @@ impl Checkpoints {
         if self.writing.is_some() {
             return;
         }
+        let is_requested = std::mem::take(&mut self.is_requested);
         let logged = replica.logged() - self.logged;
         let has_new_loss = *replica.loss() != self.stored_loss;
-        // Otherwise one checkpoint per log position is enough.
-        let has_news = logged > 0 || has_new_loss;
-        let is_requested = std::mem::take(&mut self.is_requested) && has_news;
-        let is_due =
-            has_new_loss || logged.max(replica.changed_cells() as u64) >= cx.config().checkpoint_rows;
-        // A failed checkpoint isn't retried at once.
-        let must_wait = self.from > cx.now() || !has_news;
-        if is_requested || is_due && !must_wait {
+        if logged == 0 && !has_new_loss {
+            // One checkpoint for each position of the log is enough.
+            return;
+        }
+        let changes = logged.max(replica.changed_cells() as u64);
+        let is_due = has_new_loss || changes >= cx.config().checkpoint_rows;
+        let has_just_failed = cx.now() < self.from;
+        if is_requested || (is_due && !has_just_failed) {
             let checkpoint = Box::new(replica.checkpoint());
             let keys = checkpoint.cells.iter().map(|(key, _)| key.clone()).collect();
             self.writing = Some((keys, checkpoint.loss.clone()));

@@ -69,9 +69,12 @@ impl Commits {
     }
 
     pub(crate) fn next_deadline(&self) -> Option<Moment> {
-        let waits = self.in_flight.is_none() && self.queue.entries() > 0;
-        let delay_ends = self.delay.filter(|_| waits).map(|delay| delay.until);
-        delay_ends.into_iter().chain(self.waits.next_deadline()).min()
+        let could_commit = self.is_disk_free() && self.queue.entries() > 0;
+        let delay_ends = match self.delay {
+            Some(delay) if could_commit => Some(delay.until),
+            _ => None,
+        };
+        [delay_ends, self.waits.next_deadline()].into_iter().flatten().min()
     }
 
     pub(crate) fn backlog(&self) -> Backlog<'_> {
@@ -152,33 +155,49 @@ impl Commits {
             if batch.cancelled.contains(&write.request) {
                 continue;
             }
-            has_wait_without_dots |= staged.0.is_empty() && write.wait != Wait::Local;
-            answered +=
-                usize::from(self.waits.open(cx, state.members(), &write, staged, state.replica().clock()));
+            let (dots, _) = &staged;
+            has_wait_without_dots |= dots.is_empty() && write.wait != Wait::Local;
+            let is_answered = self.waits.open(cx, state.members(), &write, staged, state.replica().clock());
+            if is_answered {
+                answered += 1;
+            }
         }
         let opened = self.waits.len() - open_before;
         if opened > 0 {
             self.waits.request_connections(cx, state);
         }
         if has_wait_without_dots {
-            // No acknowledgement follows such a write, so the clocks that are already known count.
-            for (id, peer) in state.peers().iter().filter(|(id, _)| state.members().get(**id).is_some()) {
-                self.waits.count_confirmations(cx, state.members(), *id, peer.known_clock());
+            // A write that changed nothing isn't sent, so no acknowledgement follows. The clocks that are
+            // already known count instead.
+            for peer in state.peers().keys() {
+                self.on_known_clock_advanced(cx, state, *peer);
             }
         }
+        self.delay = self.next_delay(cx.now(), batch.submitted, answered, opened);
+    }
+
+    /// Decides whether the next batch waits for the clients of the last one, which are likely to write again.
+    /// That batch went to the disk at `submitted`. Of its clients, `answered` have their reply, and `waiting`
+    /// still wait for other members.
+    fn next_delay(
+        &self,
+        now: Moment,
+        submitted: Moment,
+        answered: usize,
+        waiting: usize,
+    ) -> Option<CommitDelay> {
         let writes = answered + self.queue.writes().len();
-        self.delay = if opened > 0 {
+        if waiting > 0 {
             // An older wait is for a slow or an offline member, and its client won't be back in time.
-            let writes = writes + self.waits.count_recent(cx.now(), 4 * REPLICATED_COMMIT_DELAY).max(opened);
-            Some(CommitDelay { writes, until: cx.now() + REPLICATED_COMMIT_DELAY, is_replicated: true })
-        } else {
-            let is_worth_it = answered > 1 && batch.submitted + COMMIT_DELAY_THRESHOLD <= cx.now();
-            is_worth_it.then_some(CommitDelay {
-                writes,
-                until: cx.now() + COMMIT_DELAY,
-                is_replicated: false,
-            })
-        };
+            let recent_waits = self.waits.count_recent(now, 4 * REPLICATED_COMMIT_DELAY);
+            let writes = writes + recent_waits.max(waiting);
+            return Some(CommitDelay { writes, until: now + REPLICATED_COMMIT_DELAY, is_replicated: true });
+        }
+        let was_disk_slow = submitted + COMMIT_DELAY_THRESHOLD <= now;
+        if answered > 1 && was_disk_slow {
+            return Some(CommitDelay { writes, until: now + COMMIT_DELAY, is_replicated: false });
+        }
+        None
     }
 
     /// Answers the waiting clients whose write `peer` has now acknowledged, if that ends their wait.
@@ -255,7 +274,11 @@ impl Commits {
         if self.queue.entries() == 0 && self.expired.is_empty() {
             return None;
         }
-        self.delay = self.delay.filter(|delay| delay.holds(cx.now(), &self.queue));
+        if let Some(delay) = self.delay
+            && !delay.holds(cx.now(), &self.queue)
+        {
+            self.delay = None;
+        }
         // Received entries never wait: the clients of other members wait for them.
         if self.delay.is_some() && !self.queue.has_received() && self.expired.is_empty() {
             return None;
@@ -280,9 +303,10 @@ impl Commits {
 
     fn stage_expired(&mut self, cx: &Context, replica: &mut Replica) {
         for (key, dot) in std::mem::take(&mut self.expired) {
-            match replica.stage_expiry(&key, dot, cx.wall()) {
-                Ok(_) if replica.staged().len() < COMMIT_ENTRIES_MAX => {}
-                _ => break,
+            let staged = replica.stage_expiry(&key, dot, cx.wall());
+            if staged.is_err() || replica.staged().len() >= COMMIT_ENTRIES_MAX {
+                // The next round collects the remaining values again.
+                break;
             }
         }
     }
@@ -290,9 +314,9 @@ impl Commits {
     /// Stages local writes. Half of each commit is reserved for received entries, if there are any.
     fn stage_writes(&mut self, cx: &mut Context, replica: &mut Replica, batch: &mut Batch) {
         let share = if self.queue.has_received() { COMMIT_ENTRIES_MAX / 2 } else { COMMIT_ENTRIES_MAX };
-        while let Some(write) =
-            self.queue.pop_write(share.saturating_sub(replica.staged().len()), bytes_left(replica))
-        {
+        loop {
+            let entries_left = share.saturating_sub(replica.staged().len());
+            let Some(write) = self.queue.pop_write(entries_left, bytes_left(replica)) else { return };
             match replica.stage_local(&write.ops, cx.wall()) {
                 Ok(staged) => batch.writes.push((write, staged)),
                 Err(error) if replica.staged().is_empty() => {
@@ -328,7 +352,9 @@ impl Commits {
                 }
                 Staged::Duplicate | Staged::InTransfer => {}
                 Staged::Refused(why) => {
-                    if let Some(from) = path.peer().filter(|_| why != Refusal::Busy) {
+                    if why != Refusal::Busy
+                        && let Some(from) = path.peer()
+                    {
                         let dot = bundle.first();
                         cx.event(Event::EntryRefused { from, dot, why: why.to_string() });
                     }
@@ -351,8 +377,8 @@ impl Commits {
     /// A write with a condition must not do that, because the next process may have granted the same
     /// condition to another client. So its batch is pushed only once it is durable.
     pub(crate) fn take_early_push(&mut self, cx: &Context, id: BatchId) -> Vec<Arc<Bundle>> {
-        let Some(batch) = self.in_flight.as_mut().filter(|batch| batch.id == id) else { return Vec::new() };
-        if batch.is_pushed || batch.has_condition() {
+        let Some(batch) = &mut self.in_flight else { return Vec::new() };
+        if batch.id != id || batch.is_pushed || batch.has_condition() {
             return Vec::new();
         }
         let own = batch.own_bundles(cx.me());

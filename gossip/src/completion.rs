@@ -47,10 +47,14 @@ impl Completion {
             if let Some(clock) = peer.clock_of_summary() {
                 self.targets.entry(id).or_insert_with(|| Target { clock: clock.clone(), is_settled });
             }
-            let was_settled = match self.targets.get(&id) {
-                _ if state.is_in_sync(peer) => is_settled,
-                Some(target) if replica.clock().contains_all(&target.clock) => target.is_settled,
-                _ => continue,
+            let was_settled = if state.is_in_sync(peer) {
+                is_settled
+            } else if let Some(target) = self.targets.get(&id)
+                && replica.clock().contains_all(&target.clock)
+            {
+                target.is_settled
+            } else {
+                continue;
             };
             if was_settled && state.members().get(id).is_some() && may_end(CaughtUp::WithCompletePeer) {
                 return true;
@@ -60,10 +64,14 @@ impl Completion {
             self.reached.insert(id);
         }
         let members = state.members();
+        if !members.are_known() || members.count() <= 1 {
+            return false;
+        }
+        let has_reached_each = members.others().all(|member| self.reached.contains(&member.node));
+        if !has_reached_each {
+            return false;
+        }
         let do_all_agree = members.others().all(|member| state.agrees(member.node));
-        members.are_known()
-            && members.count() > 1
-            && members.others().all(|member| self.reached.contains(&member.node))
-            && may_end(if do_all_agree { CaughtUp::WithAll } else { CaughtUp::WithEach })
+        may_end(if do_all_agree { CaughtUp::WithAll } else { CaughtUp::WithEach })
     }
 }

@@ -30,19 +30,25 @@ pub struct Diff {
 
 /// The number of writes that an offline member hasn't confirmed; `None` if it was never connected.
 pub(crate) fn unconfirmed(state: &State, member: NodeId) -> Option<u64> {
-    let missing = state.replica().clock().minus(state.last_clock(member)?);
-    Some(
-        missing
-            .filter(|(writer, _)| writer.node != member)
-            .map(|(_, span)| span.end() - span.start() + 1)
-            .sum(),
-    )
+    let theirs = state.last_clock(member)?;
+    let mut count = 0;
+    for (writer, counters) in state.replica().clock().minus(theirs) {
+        // A member has its own writes, whether it has acknowledged them or not.
+        if writer.node != member {
+            count += counters.end() - counters.start() + 1;
+        }
+    }
+    Some(count)
 }
 
 /// Computes the difference to a peer, or to the last clock of an offline member.
 pub(crate) fn diff(state: &State, member: NodeId) -> Option<Diff> {
     let Some(peer) = state.peers().get(&member) else {
-        let they_lack = unconfirmed(state, member).filter(|_| !state.is_alive(member))?;
+        if state.is_alive(member) {
+            // The member gets writes from other peers, so its last clock is outdated.
+            return None;
+        }
+        let they_lack = unconfirmed(state, member)?;
         let diff = Diff { has_reported: true, they_lack, ..Diff::default() };
         return Some(with_keys(diff, state.replica(), |dot| state.holds(member, dot)));
     };
@@ -67,8 +73,10 @@ pub(crate) fn diff(state: &State, member: NodeId) -> Option<Diff> {
 /// Adds the keys of the logged writes that the member doesn't hold.
 fn with_keys(mut diff: Diff, replica: &Replica, holds: impl Fn(Dot) -> bool) -> Diff {
     let mut logged = 0;
-    for (_, dot) in replica.logged_after(0).filter(|(_, dot)| !holds(*dot) && replica.bundle(*dot).is_some())
-    {
+    for (_, dot) in replica.logged_after(0) {
+        if holds(dot) || replica.bundle(dot).is_none() {
+            continue;
+        }
         logged += 1;
         if let Some(entry) = replica.entry(dot) {
             *diff.keys.entry(entry.key.clone()).or_default() += 1;

@@ -113,25 +113,26 @@ impl Exchanges {
         if free.is_empty() {
             return None;
         }
-        let picked = [0; 2].map(|_| free[cx.random(free.len())]);
-        picked.into_iter().min_by_key(|id| self.last_exchange(*id))
+        let first = free[cx.random(free.len())];
+        let second = free[cx.random(free.len())];
+        // `None` is less than any time, so a peer that has never had an exchange is preferred.
+        if self.last_exchange(first) <= self.last_exchange(second) { Some(first) } else { Some(second) }
     }
 
     /// Returns the peer of the most overdue additional exchange,
     /// if `exchange_spacing` allows an exchange now.
     pub(crate) fn next_planned(&mut self, cx: &Context) -> Option<NodeId> {
-        let due = self
-            .planned
-            .iter()
-            .filter(|(id, at)| self.earliest_start(**at, cx) <= cx.now() && !self.open.contains_key(id));
-        let (_, peer) = due.map(|(id, at)| (*at, *id)).min()?;
+        let free = self.planned.iter().filter(|(id, _)| !self.open.contains_key(id));
+        let due = free.filter(|(_, at)| self.earliest_start(**at, cx) <= cx.now());
+        let (&peer, _) = due.min_by_key(|(_, at)| **at)?;
         self.spaced_until = cx.now() + cx.config().exchange_spacing;
         Some(peer)
     }
 
     /// When an exchange that is planned for `at` may start.
     fn earliest_start(&self, at: Moment, cx: &Context) -> Moment {
-        self.postponed_until.clamp(at, at + cx.config().round).max(self.spaced_until)
+        let postponed = self.postponed_until.clamp(at, at + cx.config().round);
+        postponed.max(self.spaced_until)
     }
 
     /// Postpones each additional exchange by at most a round. The cap guards against a peer that claims many
@@ -147,7 +148,8 @@ impl Exchanges {
     /// Plans an exchange at `at` or earlier.
     pub(crate) fn plan(&mut self, with: NodeId, at: Moment) {
         if self.history.contains_key(&with) {
-            self.planned.entry(with).and_modify(|before| *before = at.min(*before)).or_insert(at);
+            let planned = self.planned.entry(with).or_insert(at);
+            *planned = at.min(*planned);
         }
     }
 
@@ -156,7 +158,8 @@ impl Exchanges {
     pub(crate) fn plan_for_difference(&mut self, with: NodeId, cx: &Context) {
         const DOUBLINGS_MAX: u32 = 3;
         let empty_in_a_row = self.history.get(&with).map_or(0, |history| history.empty_in_a_row);
-        self.plan(with, cx.now() + cx.config().difference_timeout * (1 << empty_in_a_row.min(DOUBLINGS_MAX)));
+        let factor = 2_u32.pow(empty_in_a_row.min(DOUBLINGS_MAX));
+        self.plan(with, cx.now() + cx.config().difference_timeout * factor);
     }
 
     /// Cancels the planned exchange with a peer that is in sync.
@@ -195,13 +198,17 @@ impl Exchanges {
 impl Exchanges {
     pub(crate) fn begin(&mut self, with: NodeId, number: u32, clock: Clock, version: Version, now: Moment) {
         self.planned.remove(&with);
-        let began = now;
-        let answered = now;
-        let has_reported = false;
-        let received = 0;
-        let sent = 0;
-        self.open
-            .insert(with, Exchange { number, clock, version, began, answered, has_reported, received, sent });
+        let exchange = Exchange {
+            number,
+            clock,
+            version,
+            began: now,
+            answered: now,
+            has_reported: false,
+            received: 0,
+            sent: 0,
+        };
+        self.open.insert(with, exchange);
     }
 
     /// Finishes exchange `number` after the peer answered `Same`. Returns the local clock and its version
@@ -212,7 +219,9 @@ impl Exchanges {
         number: u32,
         cx: &mut Context,
     ) -> Option<(Clock, Version)> {
-        self.open.get(&peer).filter(|exchange| exchange.number == number)?;
+        if self.open.get(&peer)?.number != number {
+            return None;
+        }
         let Exchange { clock, version, .. } = self.finish(peer, true, cx)?;
         Some((clock, version))
     }

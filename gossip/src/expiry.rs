@@ -28,38 +28,52 @@ pub(crate) fn next_deadline(cx: &Context, state: &State) -> Option<Moment> {
     let left = |until: WallTime| Duration::from_millis(until.unix_ms().saturating_sub(cx.wall().unix_ms()));
     let by_wall = state.replica().next_expiry().map(|until| cx.now() + left(until));
     let by_ttl = state.replica().next_due().map(|due| cx.uptime().moment_of(due));
-    by_wall.into_iter().chain(by_ttl).min()
+    [by_wall, by_ttl].into_iter().flatten().min()
 }
 
 /// Expired values that this node should delete, at most as many as fit one commit.
 /// `began` is the start of this process.
 pub(crate) fn values_to_delete(cx: &Context, state: &State, began: Moment) -> Vec<(Key, Dot)> {
-    let me = cx.me();
-    let members = state.members();
-    if !members.has_own_role() {
+    if !state.members().has_own_role() {
         return Vec::new();
     }
-    // A writer that is down, or is no longer a member, can't delete its own values.
-    let is_ours =
-        |writer: NodeId| writer == me.node || !members.is_alive(writer) && members.is_lowest_online();
-    let is_due = |(_, dot, since): &(&Key, Dot, Duration)| {
+    let mut values = Vec::new();
+    for (key, dot, expired_for) in state.replica().expired() {
         let writer = dot.replica.node;
-        (writer == me.node || *since >= TAKEOVER_DELAY) && is_ours(writer)
-    };
-    let by_time = state.replica().expired().filter(is_due).map(|(key, dot, _)| (key.clone(), dot));
-    // Ephemeral leases are sorted by writer and may be many, so cache the result for the current writer.
-    let mut cached: Option<(ReplicaId, bool)> = None;
-    let mut has_ended = |writer: ReplicaId| match cached {
-        Some((cached, is_over)) if cached == writer => is_over,
-        _ => {
-            let is_over = has_ended(cx, state, writer, began);
-            cached = Some((writer, is_over));
-            is_over
+        let is_due = writer == cx.me().node || expired_for >= TAKEOVER_DELAY;
+        if is_due && deletes_values_of(cx, state, writer) {
+            values.push((key.clone(), dot));
         }
-    };
-    let is_over = |(_, dot): &(&Key, Dot)| has_ended(dot.replica) && is_ours(dot.replica.node);
-    let ephemeral = state.replica().ephemeral_leases().filter(is_over).map(|(key, dot)| (key.clone(), dot));
-    by_time.chain(ephemeral).take(COMMIT_ENTRIES_MAX).collect()
+        if values.len() == COMMIT_ENTRIES_MAX {
+            return values;
+        }
+    }
+    // Ephemeral leases may be many. They are sorted by writer, so each writer is checked only once.
+    let mut checked_writer = None;
+    let mut is_due = false;
+    for (key, dot) in state.replica().ephemeral_leases() {
+        let writer = dot.replica;
+        if checked_writer != Some(writer) {
+            checked_writer = Some(writer);
+            is_due = has_ended(cx, state, writer, began) && deletes_values_of(cx, state, writer.node);
+        }
+        if is_due {
+            values.push((key.clone(), dot));
+        }
+        if values.len() == COMMIT_ENTRIES_MAX {
+            return values;
+        }
+    }
+    values
+}
+
+/// Whether it is this node's task to delete the expired values of `writer`.
+fn deletes_values_of(cx: &Context, state: &State, writer: NodeId) -> bool {
+    if writer == cx.me().node {
+        return true;
+    }
+    // A writer that is down, or is no longer a member, can't delete its own values.
+    !state.is_alive(writer) && state.members().is_lowest_online()
 }
 
 /// Whether the process `writer` has ended for good, so that its ephemeral values may be deleted.
@@ -69,8 +83,9 @@ fn has_ended(cx: &Context, state: &State, writer: ReplicaId, began: Moment) -> b
     }
     match state.members().get(writer.node) {
         Some(member) => {
-            member.generation > writer.generation
-                || member.state == MemberState::Stopped && member.generation == writer.generation
+            let has_restarted = member.generation > writer.generation;
+            let has_stopped = member.state == MemberState::Stopped && member.generation == writer.generation;
+            has_restarted || has_stopped
         }
         None => state.members().are_known() && cx.now().since(began) >= MEMBER_LIST_TIMEOUT,
     }

@@ -132,20 +132,7 @@ impl Core for Gossip {
         match input {
             Input::Tick => self.on_tick(),
             Input::Message { from, message } => self.on_message(from, message),
-            Input::PeerUp { peer } => {
-                if peer != cx.me().node {
-                    // Nothing is kept from an earlier connection, because the peer may have returned with
-                    // another disk.
-                    state.connect(peer, Peer::default());
-                    self.deferred.on_peer_disconnected(peer);
-                    self.indirect_agreement.on_peer_disconnected(peer);
-                    self.completion.on_peer_disconnected(peer);
-                    self.agreement.on_member_reachable(cx.now());
-                    self.catch_up.on_peer_connected(cx, state, peer);
-                    self.broadcast.on_peer_connected(cx, state, peer);
-                    self.anti_entropy.on_peer_connected(cx, state, peer);
-                }
-            }
+            Input::PeerUp { peer } => self.on_peer_up(peer),
             Input::ConnectionReplaced { peer } => {
                 if state.peers().contains_key(&peer) {
                     self.anti_entropy.on_connection_replaced(cx, state, peer);
@@ -157,18 +144,7 @@ impl Core for Gossip {
                     cx.activity_mut().record(peer, now);
                 }
             }
-            Input::PeerDown { peer } => {
-                cx.activity_mut().remove(&peer);
-                self.catch_up.on_peer_disconnected(peer);
-                if state.disconnect(peer) {
-                    self.broadcast.on_peer_disconnected(peer);
-                    self.held.on_peer_disconnected(peer);
-                    self.deferred.on_peer_disconnected(peer);
-                    self.indirect_agreement.on_peer_disconnected(peer);
-                    self.completion.on_peer_disconnected(peer);
-                    self.anti_entropy.on_peer_disconnected(cx, state, peer);
-                }
-            }
+            Input::PeerDown { peer } => self.on_peer_down(peer),
             Input::Members { members } => {
                 // The whole list is reduced to a change, so that both inputs take the same path.
                 let named: BTreeSet<NodeId> = members.iter().map(|member| member.node).collect();
@@ -262,17 +238,8 @@ impl Gossip {
         if !self.replica().integrity().may_read_all() && self.completion.check(&self.state) {
             self.end_loss(false);
         }
+        let has_changed = self.propagate_local_change();
         let Gossip { cx, state, .. } = self;
-        let ours = (state.replica().clock_digest(), state.replica().digest());
-        let has_changed = self.compared != ours;
-        self.compared = ours;
-        if has_changed {
-            let mut members = state.take_indirectly_agreeing();
-            members.extend(state.peers().keys());
-            self.agreement.compare_peers(state, members);
-            self.indirect_agreement.plan(cx, state);
-            self.anti_entropy.state_changed(cx, state);
-        }
         self.catch_up.finish_if_over(cx, state);
         self.agreement.update_status(cx, state, has_changed);
         self.checkpoints.write_due(cx, state.replica_mut());
@@ -291,6 +258,25 @@ impl Gossip {
         }
     }
 
+    /// If the local state has changed since the last call, compares the peers with the new state and plans to
+    /// tell them of it. Returns whether it has changed.
+    fn propagate_local_change(&mut self) -> bool {
+        let Gossip { cx, state, .. } = self;
+        let ours = (state.replica().clock_digest(), state.replica().digest());
+        if self.compared == ours {
+            return false;
+        }
+        self.compared = ours;
+        let mut members = state.take_indirectly_agreeing();
+        members.extend(state.peers().keys());
+        self.agreement.compare_peers(state, members);
+        self.indirect_agreement.plan(cx, state);
+        self.anti_entropy.state_changed(cx, state);
+        true
+    }
+
+    /// Makes a replica that has lost state complete again. `is_accepted` means that an operator has given up
+    /// the lost writes.
     fn end_loss(&mut self, is_accepted: bool) {
         if !self.replica().integrity().may_read_all() {
             self.state.end_loss();
@@ -331,6 +317,37 @@ impl Gossip {
 
 /// Handling of ticks, membership changes and messages.
 impl Gossip {
+    fn on_peer_up(&mut self, peer: NodeId) {
+        let Gossip { cx, state, .. } = self;
+        if peer == cx.me().node {
+            return;
+        }
+        // Nothing is kept from an earlier connection, because the peer may have returned with another disk.
+        state.connect(peer, Peer::default());
+        self.deferred.on_peer_disconnected(peer);
+        self.indirect_agreement.on_peer_disconnected(peer);
+        self.completion.on_peer_disconnected(peer);
+        self.agreement.on_member_reachable(cx.now());
+        self.catch_up.on_peer_connected(cx, state, peer);
+        self.broadcast.on_peer_connected(cx, state, peer);
+        self.anti_entropy.on_peer_connected(cx, state, peer);
+    }
+
+    fn on_peer_down(&mut self, peer: NodeId) {
+        let Gossip { cx, state, .. } = self;
+        cx.activity_mut().remove(&peer);
+        self.catch_up.on_peer_disconnected(peer);
+        let was_connected = state.disconnect(peer);
+        if was_connected {
+            self.broadcast.on_peer_disconnected(peer);
+            self.held.on_peer_disconnected(peer);
+            self.deferred.on_peer_disconnected(peer);
+            self.indirect_agreement.on_peer_disconnected(peer);
+            self.completion.on_peer_disconnected(peer);
+            self.anti_entropy.on_peer_disconnected(cx, state, peer);
+        }
+    }
+
     fn on_tick(&mut self) {
         let Gossip { cx, state, commits, .. } = self;
         commits.expire_waits(cx, state);
@@ -343,18 +360,20 @@ impl Gossip {
         for peer in self.held.take_overdue_senders(cx) {
             self.anti_entropy.request_past_of_held(cx, state, commits.backlog(), peer);
         }
-        if !self.anti_entropy.on_tick(cx, state) {
-            return;
+        let has_round_begun = self.anti_entropy.on_tick(cx, state);
+        if has_round_begun {
+            self.on_round();
         }
-        // The rest of this function runs once per anti-entropy round.
+    }
+
+    /// Does the periodic work that has no timer of its own, once in each round of anti-entropy.
+    fn on_round(&mut self) {
+        let Gossip { cx, state, commits, .. } = self;
         commits.request_connections(cx, state);
         self.indirect_agreement.on_round(cx, state, self.agreement.online_peers_agree());
         state.cut_log(cx.config().log_bytes_max);
-        self.differences.check_progress(
-            cx,
-            state,
-            self.anti_entropy.transfer_progress().map(|transfer_progress| transfer_progress.cells),
-        );
+        let transferred_cells = self.anti_entropy.transfer_progress().map(|progress| progress.cells);
+        self.differences.check_progress(cx, state, transferred_cells);
         if self.agreement.online_peers_agree() {
             state.record_online_agreement();
         }
@@ -373,13 +392,17 @@ impl Gossip {
             let before = self.state.members().get(node).map(|before| before.state);
             self.catch_up.on_member(&mut self.cx, &self.state, &member);
             self.state.set_member(member);
-            if after.is_online() && before != Some(after) && before != Some(MemberState::Alive) {
+            let may_have_returned =
+                after.is_online() && before != Some(after) && before != Some(MemberState::Alive);
+            if may_have_returned {
                 self.agreement.on_member_reachable(self.cx.now());
                 self.anti_entropy.plan_confirmation(&self.cx, &self.state, node);
             }
         }
         let count = self.state.members().count();
-        gone.into_iter().for_each(|node| self.state.remove_member(node));
+        for node in gone {
+            self.state.remove_member(node);
+        }
         if self.state.members().count() < count {
             self.state.record_synced_members();
         }
@@ -441,16 +464,15 @@ impl Gossip {
             }
             Message::Prune => self.broadcast.on_prune(from),
             Message::Graft => self.broadcast.on_graft(cx, state, from),
-            Message::Ack { clock } => match state.record_acknowledgement(from, &clock) {
+            Message::Ack { clock } => {
+                if let Err(why) = state.record_acknowledgement(from, &clock) {
+                    return cx.refuse(from, why);
+                }
                 // An acknowledgement also announces entries that this node may lack.
-                Ok(())
-                    if self.anti_entropy.lacks_announced_entries(state, &clock, self.commits.backlog()) =>
-                {
+                if self.anti_entropy.lacks_announced_entries(state, &clock, self.commits.backlog()) {
                     self.broadcast.on_announcement(cx, from);
                 }
-                Ok(()) => {}
-                Err(why) => cx.refuse(from, why),
-            },
+            }
             Message::Trace { number, dot } => cx.send(from, self.traces.answer(state, number, dot)),
             Message::Traced { number, holds, arrival } => {
                 self.traces.on_traced(from, number, holds, arrival);
@@ -480,9 +502,9 @@ impl Gossip {
         let Gossip { cx, state, .. } = self;
         if let Some(rows) = batch.transferred.take() {
             let (changes, is_over) = self.anti_entropy.apply_transfer_rows(cx, state, rows);
-            changes
-                .into_iter()
-                .for_each(|(from, change)| self.on_change_applied(change, Path::Transferred { from }));
+            for (from, change) in changes {
+                self.on_change_applied(change, Path::Transferred { from });
+            }
             self.frontier.on_transfer(self.state.versions());
             if is_over {
                 self.anti_entropy.end_transfer(&mut self.cx, &mut self.state);
@@ -500,10 +522,13 @@ impl Gossip {
         self.commits.remove_pending(batch.bundles.iter().flat_map(|bundle| bundle.dots()));
         for (write, (dots, _)) in &batch.writes {
             let asked = cx.wall_at(write.asked);
-            dots.iter().for_each(|dot| self.traces.record_arrival(*dot, Path::Local, asked));
+            for dot in dots {
+                self.traces.record_arrival(*dot, Path::Local, asked);
+            }
         }
         for change in changes {
-            let path = change.dot.and_then(|dot| batch.paths.get(&dot)).copied().unwrap_or(Path::Local);
+            let received_by = change.dot.and_then(|dot| batch.paths.get(&dot));
+            let path = received_by.copied().unwrap_or(Path::Local);
             self.on_change_applied(change, path);
         }
         let Gossip { cx, state, broadcast, .. } = self;
@@ -515,13 +540,20 @@ impl Gossip {
     fn on_change_applied(&mut self, change: Change, path: Path) {
         let wall = self.cx.wall();
         let age_ms = change.hlc.map_or(0, |hlc| wall.unix_ms().saturating_sub(hlc.millis()));
-        // Cap the write's age at the time since the last complete exchange with its writer, because a slow
-        // writer's clock would inflate the age.
-        // Writes from a state transfer may be very old, so they count with age zero.
         let now = self.cx.now();
-        let met = change.dot.and_then(|dot| self.anti_entropy.last_exchange(dot.replica.node));
-        let age = Duration::from_millis(if matches!(path, Path::Transferred { .. }) { 0 } else { age_ms });
-        self.agreement.record_missing_write(met.map_or(age, |met| age.min(now.since(met))), now);
+        let mut missing_for = match path {
+            // Writes from a state transfer may be very old, so they count with age zero.
+            Path::Transferred { .. } => Duration::ZERO,
+            _ => Duration::from_millis(age_ms),
+        };
+        // If the writer's wall clock is behind, the write seems older than it is. But the last complete
+        // exchange with its writer didn't bring it, so its age is capped at the time since then.
+        if let Some(dot) = change.dot
+            && let Some(exchanged_at) = self.anti_entropy.last_exchange(dot.replica.node)
+        {
+            missing_for = missing_for.min(now.since(exchanged_at));
+        }
+        self.agreement.record_missing_write(missing_for, now);
         self.catch_up.on_write_applied(change.dot, path);
         self.traces.record_applied(&change, path, wall);
         self.cx.event(Event::Applied { change, path, age_ms });

@@ -121,8 +121,10 @@ impl HeldBundles {
         let mut overdue = Vec::new();
         for stream in self.streams() {
             while self.take_first_if(stream, |held| held.since + HOLD_TIMEOUT <= cx.now()).is_some() {}
-            let first = self.streams.get_mut(&stream).and_then(|bundles| bundles.values_mut().next());
-            if let Some(held) = first.filter(|held| held.fetch_at <= cx.now()) {
+            let Some(bundles) = self.streams.get_mut(&stream) else { continue };
+            if let Some(held) = bundles.values_mut().next()
+                && held.fetch_at <= cx.now()
+            {
                 held.fetch_at = cx.now() + cx.config().gap_timeout;
                 overdue.push(stream.sender);
             }

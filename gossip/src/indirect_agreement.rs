@@ -33,6 +33,14 @@ struct BitmapExchange {
     has_asked: bool,
 }
 
+impl BitmapExchange {
+    /// Whether the peer has sent or received each bit of `bitmap` already.
+    fn has_all_of(&self, bitmap: &AgreementBitmap) -> bool {
+        self.received.as_ref().is_some_and(|received| received.contains_all(bitmap))
+            || self.sent.as_ref().is_some_and(|sent| sent.contains_all(bitmap))
+    }
+}
+
 impl IndirectAgreement {
     pub(crate) fn next_deadline(&self) -> Option<Moment> {
         self.due
@@ -78,34 +86,32 @@ impl IndirectAgreement {
     /// If a step is due: merges the peers' bitmaps into `state`,
     /// and sends the result to the peers that lack a part of it.
     pub(crate) fn on_tick(&mut self, cx: &mut Context, state: &mut State) {
-        if self.due.take_if(|due| *due <= cx.now()).is_none() {
+        let is_due = self.due.is_some_and(|due| due <= cx.now());
+        if !is_due {
             return;
         }
+        self.due = None;
         let ask = std::mem::take(&mut self.should_ask);
-        let mut in_sync: Vec<NodeId> =
+        let in_sync: Vec<NodeId> =
             state.live_peers().filter(|(_, peer)| state.is_in_sync(peer)).map(|(id, _)| id).collect();
         if in_sync.is_empty() {
             return;
         }
         let bitmap = self.merge_into(state, cx.me().node);
         let has_partial_mesh = state.members().has_partial_mesh();
-        in_sync.retain(|peer| {
-            let link = match self.links.get_mut(peer) {
-                Some(link) => link,
-                None if has_partial_mesh => self.links.entry(*peer).or_default(),
-                None => return false,
-            };
-            let has_all =
-                [&link.received, &link.sent].into_iter().flatten().any(|known| known.contains_all(&bitmap));
-            let is_due = std::mem::take(&mut link.has_asked) || ask || !has_all;
-            if is_due {
-                link.sent = Some(bitmap.clone());
+        let mut receivers = Vec::new();
+        for peer in in_sync {
+            if !has_partial_mesh && !self.links.contains_key(&peer) {
+                continue;
             }
-            is_due
-        });
-        if !in_sync.is_empty() {
-            cx.send_all(in_sync, Message::Agreeing { bitmap, ask });
+            let link = self.links.entry(peer).or_default();
+            if link.has_asked || ask || !link.has_all_of(&bitmap) {
+                link.has_asked = false;
+                link.sent = Some(bitmap.clone());
+                receivers.push(peer);
+            }
         }
+        cx.send_all(receivers, Message::Agreeing { bitmap, ask });
     }
 
     /// Records the members that a peer reports to have the local state,
@@ -119,7 +125,11 @@ impl IndirectAgreement {
             online.push(member.node);
         }
         let mut bitmap = AgreementBitmap::empty(Digest::of("chinwag agreement", &subject), online.len());
-        self.links.values().filter_map(|link| link.received.as_ref()).for_each(|theirs| bitmap.merge(theirs));
+        for link in self.links.values() {
+            if let Some(theirs) = &link.received {
+                bitmap.merge(theirs);
+            }
+        }
         for (index, member) in online.into_iter().enumerate() {
             if member == me {
                 bitmap.insert(index);

@@ -136,12 +136,16 @@ impl Members {
     /// Whether to report this writer's clock skew now, within the rate limit.
     /// Only members are reported, because peers could fill the memory with invented ids.
     pub(crate) fn should_report_skew(&mut self, node: NodeId, now: Moment) -> bool {
-        let is_recent = |at: &Moment| *at + CLOCK_AHEAD_EVENT_SPACING > now;
-        let is_due = self.all.contains_key(&node) && !self.clock_reported.get(&node).is_some_and(is_recent);
-        if is_due {
-            self.clock_reported.retain(|node, _| self.all.contains_key(node));
-            self.clock_reported.insert(node, now);
+        if !self.all.contains_key(&node) {
+            return false;
         }
-        is_due
+        if let Some(&reported_at) = self.clock_reported.get(&node)
+            && now < reported_at + CLOCK_AHEAD_EVENT_SPACING
+        {
+            return false;
+        }
+        self.clock_reported.retain(|node, _| self.all.contains_key(node));
+        self.clock_reported.insert(node, now);
+        true
     }
 }

@@ -353,7 +353,8 @@ impl Message {
             | Message::Latest { bundles } => {
                 let entries = bundles.iter().flat_map(|bundle| bundle.entries());
                 let seen = entries.map(|entry| entry.highest_seen_counter(writer)).max().unwrap_or(0);
-                seen.max(highest_counter(bundles.iter().flat_map(|bundle| bundle.dots()), writer))
+                let carried = highest_counter(bundles.iter().flat_map(|bundle| bundle.dots()), writer);
+                seen.max(carried)
             }
             Message::Context { context: Some(context), .. } | Message::Piece { piece: context, .. } => {
                 let removed = context.pending_removals.iter().map(|(dot, _)| *dot);

@@ -107,7 +107,9 @@ impl Peer {
 
     /// A clock that covers the state of the peer's latest summary; `None` if its last report is older.
     pub(crate) fn clock_of_summary(&self) -> Option<&Clock> {
-        (self.reported? == self.summary?.clock).then_some(&self.known)
+        let reported = self.reported?;
+        let summary = self.summary?;
+        if reported == summary.clock { Some(&self.known) } else { None }
     }
 
     /// Whether the peer's whole clock is known from this connection,
@@ -144,7 +146,10 @@ impl Peer {
 impl Peer {
     /// Merges a part of the peer's report into the known clock. `ours` is the local clock.
     pub(crate) fn merge_reported_clock(&mut self, clock: &Clock, ours: &Clock) {
-        self.is_truncated |= !merge_bounded(&mut self.known, clock, ours);
+        let is_all_merged = merge_bounded(&mut self.known, clock, ours);
+        if !is_all_merged {
+            self.is_truncated = true;
+        }
     }
 
     /// Merges the clock of an acknowledgement or a transfer context into the known clock.
@@ -156,12 +161,12 @@ impl Peer {
     /// Handles the last part of a report of the clock with this `digest`. Returns false if the report has
     /// only the changes `since` a clock that this node doesn't have.
     pub(crate) fn completes_report(&mut self, since: Option<Digest>, digest: Digest) -> bool {
-        let fits = since.is_none() || since == self.reported;
+        let has_base = since.is_none() || since == self.reported;
         // After a truncated report, the next report of changes is rejected,
         // so that the peer sends its whole clock again.
-        let is_complete = !std::mem::take(&mut self.is_truncated);
-        self.reported = (fits && is_complete).then_some(digest);
-        fits
+        self.reported = if has_base && !self.is_truncated { Some(digest) } else { None };
+        self.is_truncated = false;
+        has_base
     }
 
     /// Records that both sides have confirmed having `clock`, the local clock at `version`.
@@ -198,8 +203,10 @@ impl Peer {
     /// reported as behind.
     pub(crate) fn newly_behind(&mut self, ours: &Clock) -> Option<u64> {
         let ops = ours.count_minus(&self.known);
-        let was_behind = std::mem::replace(&mut self.behind_emitted, ops > 0);
-        (ops > 0 && !was_behind).then_some(ops)
+        let was_behind = self.behind_emitted;
+        let is_behind = ops > 0;
+        self.behind_emitted = is_behind;
+        if is_behind && !was_behind { Some(ops) } else { None }
     }
 
     /// A local log position up to which the peer is known to have all entries.
@@ -220,8 +227,12 @@ impl Peer {
         if self.covered_all_at == Some(now.commit) {
             return replica.position();
         }
-        let unknown = replica.logged_after(after).find(|(_, dot)| !self.covers(*dot));
-        unknown.map_or(replica.position(), |(position, _)| position - 1)
+        for (position, dot) in replica.logged_after(after) {
+            if !self.covers(dot) {
+                return position - 1;
+            }
+        }
+        replica.position()
     }
 }
 
@@ -252,12 +263,15 @@ impl Peer {
         if ours.unsettled || theirs.unsettled {
             // An unsettled state may contain more than its clock covers. The difference disappears as the
             // entries arrive, unless the peer that sent the cells is gone.
-            let is_lasting = *self.differs_since.get_or_insert(now) + settle_timeout <= now;
+            let differs_since = *self.differs_since.get_or_insert(now);
+            let is_lasting = differs_since + settle_timeout <= now;
             return Comparison::Unsettled { is_lasting };
         }
         // It is unknown which side is right, and joining cells would spread either side's loss to both.
         // So the mismatch is only reported, for an operator to resolve.
-        Comparison::Corrupt { is_new: self.corrupt_at.replace(ours.state) != Some(ours.state) }
+        let is_new = self.corrupt_at != Some(ours.state);
+        self.corrupt_at = Some(ours.state);
+        Comparison::Corrupt { is_new }
     }
 
     /// Records the local summary `ours` as the peer's summary, after the peer has confirmed that the two
@@ -295,15 +309,19 @@ impl Peer {
         let mut parts = split_clock(clock, &replicas, CLOCK_PART_BYTES_MAX);
         let is_truncated = parts.len() > REPORT_PARTS_MAX;
         parts.truncate(REPORT_PARTS_MAX);
-        self.last_report = match parts.last().and_then(|part| part.replicas().last()).filter(|_| is_truncated)
+        self.last_report = if is_truncated
+            && let Some(last_part) = parts.last()
+            && let Some(last_replica) = last_part.replicas().last()
         {
-            Some(last) => LastReport::UpTo(last),
-            // Earlier parts may have changed since they were sent.
-            None if matches!(self.last_report, LastReport::UpTo(_)) => LastReport::Nothing,
-            None => LastReport::Whole(versions.now()),
+            LastReport::UpTo(last_replica)
+        } else if matches!(self.last_report, LastReport::UpTo(_)) {
+            // The earlier parts may have changed since they were sent, so the next report starts anew.
+            LastReport::Nothing
+        } else {
+            LastReport::Whole(versions.now())
         };
         // A truncated report is valid by itself, and doesn't refer to an earlier report.
-        (since.filter(|_| !is_truncated), parts)
+        if is_truncated { (None, parts) } else { (since, parts) }
     }
 
     /// The version of the local clock that the peer knows from this node's reports.

@@ -7,6 +7,7 @@
 //! clocks instead would let one member stop anti-entropy between all other members,
 //! by making their clocks large.)
 
+use chinwag_base::ReplicaId;
 use chinwag_base::limits::{CLOCK_GAPS_MAX, CLOCK_REPLICAS_MAX, PEER_CLOCK_GAPS_MAX};
 use chinwag_crdt::Clock;
 
@@ -16,36 +17,51 @@ use chinwag_crdt::Clock;
 /// Beyond the local clock `ours`, the limits are [`CLOCK_REPLICAS_MAX`] replicas and [`PEER_CLOCK_GAPS_MAX`]
 /// gaps, and [`CLOCK_GAPS_MAX`] gaps per replica.
 pub(crate) fn merge_bounded(known: &mut Clock, reported: &Clock, ours: &Clock) -> bool {
-    let is_unknown = |clock: &Clock, replica| clock.last(replica) == 0 && ours.last(replica) == 0;
-    let mut is_complete = true;
-    // The remaining replica and gap budgets are computed lazily, because acknowledgements are frequent.
-    let mut remaining = None;
-    let mut gaps = None;
-    let mut taken = Vec::new();
-    for replica in reported.replicas() {
-        if is_unknown(known, replica) {
-            let unknown = || known.replicas().filter(|replica| ours.last(*replica) == 0).count();
-            let remaining = remaining.get_or_insert_with(|| CLOCK_REPLICAS_MAX.saturating_sub(unknown()));
-            if *remaining == 0 {
-                is_complete = false;
-                continue;
-            }
-            *remaining -= 1;
-        }
-        taken.push(replica);
-    }
-    known.reserve(&taken);
-    for replica in taken {
+    let (accepted, mut is_complete) = accepted_replicas(known, reported, ours);
+    known.reserve(&accepted);
+    // Counting the gaps reads both clocks. Acknowledgements are frequent, so that is done only when needed.
+    let mut gaps_left = None;
+    for replica in accepted {
         if reported.gaps_of(replica) == 0 {
             known.merge_replica(reported, replica, CLOCK_GAPS_MAX);
             continue;
         }
-        let free =
-            gaps.get_or_insert_with(|| (ours.gaps() + PEER_CLOCK_GAPS_MAX).saturating_sub(known.gaps()));
-        let before = known.gaps_of(replica);
-        is_complete &= known.merge_replica(reported, replica, CLOCK_GAPS_MAX.min(before + *free));
-        *free = (*free + before).saturating_sub(known.gaps_of(replica));
+        let gaps_left = gaps_left.get_or_insert_with(|| room_for_gaps(known, ours));
+        // The merge may also close gaps of this replica, which leaves more room for the next ones.
+        let allowed = known.gaps_of(replica) + *gaps_left;
+        is_complete &= known.merge_replica(reported, replica, allowed.min(CLOCK_GAPS_MAX));
+        *gaps_left = allowed.saturating_sub(known.gaps_of(replica));
     }
     known.drop_empty();
     is_complete
+}
+
+/// Returns the replicas of `reported` for which `known` has room, and whether these are all.
+fn accepted_replicas(known: &Clock, reported: &Clock, ours: &Clock) -> (Vec<ReplicaId>, bool) {
+    let mut accepted = Vec::new();
+    let mut is_complete = true;
+    // Like the room for gaps, this is computed only when needed.
+    let mut replicas_left = None;
+    for replica in reported.replicas() {
+        let is_new = known.last(replica) == 0 && ours.last(replica) == 0;
+        if is_new {
+            let replicas_left = replicas_left.get_or_insert_with(|| room_for_replicas(known, ours));
+            if *replicas_left == 0 {
+                is_complete = false;
+                continue;
+            }
+            *replicas_left -= 1;
+        }
+        accepted.push(replica);
+    }
+    (accepted, is_complete)
+}
+
+fn room_for_replicas(known: &Clock, ours: &Clock) -> usize {
+    let only_in_known = known.replicas().filter(|replica| ours.last(*replica) == 0).count();
+    CLOCK_REPLICAS_MAX.saturating_sub(only_in_known)
+}
+
+fn room_for_gaps(known: &Clock, ours: &Clock) -> usize {
+    (ours.gaps() + PEER_CLOCK_GAPS_MAX).saturating_sub(known.gaps())
 }

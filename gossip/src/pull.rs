@@ -185,9 +185,11 @@ impl Pull {
 
     pub(crate) fn next_deadline(&self, cx: &Context) -> Option<Moment> {
         let timeouts = self.requests.iter().map(|(peer, request)| request.timeout(cx, peer));
-        let turn = self.turn.filter(|turn| turn.progress != Progress::Overdue);
-        let overdue_at = turn.and_then(|turn| self.overdue_at(cx, turn.peer));
-        timeouts.chain(overdue_at).chain(self.paused_until).min()
+        let overdue_at = match self.turn {
+            Some(turn) if turn.progress != Progress::Overdue => self.overdue_at(cx, turn.peer),
+            _ => None,
+        };
+        [timeouts.min(), overdue_at, self.paused_until].into_iter().flatten().min()
     }
 
     pub(crate) fn has_open_requests(&self) -> bool {
@@ -217,8 +219,10 @@ impl Pull {
         let Some(peer) = state.peers().get(&id) else { return false };
         let known = peer.known_clock();
         let is_queued = backlog.dots.iter().any(|(writer, first, _)| known.covers(Dot::new(writer, first)));
-        let is_missing = || self.first_missing(known, state, backlog).is_some();
-        is_queued || self.requests.contains_key(&id) || self.sources.contains_key(&id) && is_missing()
+        if is_queued || self.requests.contains_key(&id) {
+            return true;
+        }
+        self.sources.contains_key(&id) && self.first_missing(known, state, backlog).is_some()
     }
 
     #[cfg(test)]
@@ -237,23 +241,21 @@ impl Pull {
         self.is_due = false;
         let holder = self.turn.map(|turn| turn.peer);
         if let Some(turn) = self.turn {
-            if self.requests.contains_key(&turn.peer) {
-                if turn.progress != Progress::Overdue {
-                    return;
-                }
-            } else if cx.now() < turn.began + cx.config().turn_timeout
-                && self.is_worth_asking(turn.peer, state, backlog)
-            {
+            let awaits_answer = self.requests.contains_key(&turn.peer);
+            if awaits_answer && turn.progress != Progress::Overdue {
+                return;
+            }
+            let has_time_left = cx.now() < turn.began + cx.config().turn_timeout;
+            if !awaits_answer && has_time_left && self.is_worth_asking(turn.peer, state, backlog) {
                 return self.request_in_turn(cx, state, backlog, turn.peer, turn.began);
             }
         }
-        match self.next_holder(cx, state, backlog, holder) {
-            Some(peer) => self.request_in_turn(cx, state, backlog, peer, cx.now()),
-            None if self.has_open_requests() => self.turn = None,
-            None => {
-                self.turn = None;
-                self.last_chunk = None;
-            }
+        if let Some(peer) = self.next_holder(cx, state, backlog, holder) {
+            return self.request_in_turn(cx, state, backlog, peer, cx.now());
+        }
+        self.turn = None;
+        if !self.has_open_requests() {
+            self.last_chunk = None;
         }
     }
 
@@ -271,10 +273,13 @@ impl Pull {
         let mut peers: Vec<NodeId> = self.sources.keys().copied().collect();
         let first = cx.random(peers.len());
         peers.rotate_left(first);
+        // `false` sorts first, so offline members go to the end. The sort is stable, and keeps the random
+        // start.
         peers.sort_by_key(|id| (!state.is_alive(*id), Some(*id) == last));
-        let worth_asking = peers.iter().copied().find(|id| self.is_worth_asking(*id, state, backlog));
-        if worth_asking.is_some() {
-            return worth_asking;
+        for &peer in &peers {
+            if self.is_worth_asking(peer, state, backlog) {
+                return Some(peer);
+            }
         }
         // The last resort is the remainder of a cut log.
         let may_serve_cells = |(id, source): (&NodeId, &Source)| {
@@ -297,9 +302,8 @@ impl Pull {
         if !self.may_ask(id, state, backlog) {
             return false;
         }
-        let (Some(source), Some(peer)) = (self.sources.get(&id), state.peers().get(&id)) else {
-            return false;
-        };
+        let Some(source) = self.sources.get(&id) else { return false };
+        let Some(peer) = state.peers().get(&id) else { return false };
         let is_worth_it = matches!(source, Source::Reading { .. })
             || self.first_missing(peer.known_clock(), state, backlog).is_some();
         if !is_worth_it {
@@ -330,9 +334,12 @@ impl Pull {
         if self.requests.iter().any(is_arriving) {
             return Some(silent_at);
         }
-        // A peer's own slow chunk is no excuse, or it could extend its turn at will.
-        let of_another = self.last_chunk.filter(|(sender, _)| *sender != peer);
-        let allowed = of_another.map_or(timeout, |(_, took)| timeout.max(2 * took));
+        // For the same reason, this chunk may take twice as long as the last one of another peer. The peer's
+        // own slow chunk doesn't count, or it could extend its turn at will.
+        let allowed = match self.last_chunk {
+            Some((sender, took)) if sender != peer => timeout.max(2 * took),
+            _ => timeout,
+        };
         Some(silent_at.min(sent_at + allowed))
     }
 
@@ -353,21 +360,26 @@ impl Pull {
             return None;
         }
         let is_reading_logs = self.turn.is_some() || self.has_open_requests() || expects_other_logs(state);
-        let timeout = match is_reading_logs {
-            false => Duration::ZERO,
-            true if self.is_catching_up() => LONG_FETCH_TIMEOUT,
-            true => other_logs_timeout(cx),
+        let timeout = if !is_reading_logs {
+            Duration::ZERO
+        } else if self.is_catching_up() {
+            LONG_FETCH_TIMEOUT
+        } else {
+            other_logs_timeout(cx)
         };
-        let is_due = |id: &NodeId| match self.sources.get(id) {
-            Some(Source::Cut { dot, since }) => *since + timeout <= cx.now() && !state.has(*dot, backlog),
-            _ => false,
-        };
-        let is_cut = |id: &NodeId| matches!(self.sources.get(id), Some(Source::Cut { dot, .. }) if !state.has(*dot, backlog));
-        let sources: Vec<NodeId> = state.transfer_sources().into_iter().map(|(id, _)| id).collect();
-        if !sources.iter().any(is_due) {
+        let mut useful = Vec::new();
+        let mut has_waited_enough = false;
+        for (id, _) in state.transfer_sources() {
+            if let Some(&Source::Cut { dot, since }) = self.sources.get(&id)
+                && !state.has(dot, backlog)
+            {
+                useful.push(id);
+                has_waited_enough |= since + timeout <= cx.now();
+            }
+        }
+        if !has_waited_enough {
             return None;
         }
-        let useful: Vec<NodeId> = sources.into_iter().filter(is_cut).collect();
         let is_first = self.transferred_at.is_none_or(|at| cx.now().since(at) >= CONSECUTIVE_TRANSFER_TIME);
         if is_first {
             return useful.first().copied();
@@ -387,13 +399,18 @@ impl Pull {
         began: Moment,
     ) {
         self.request(cx, state, backlog, peer, None);
-        let is_long =
-            self.requests.get(&peer).zip(state.peers().get(&peer)).is_some_and(|(request, peer)| {
-                request.position > 0
-                    || peer.known_clock().count_minus(&request.had) >= CHUNK_ENTRIES_MAX as u64
-            });
-        let progress = if is_long || self.last_chunk.is_some() { Progress::Long } else { Progress::Short };
+        let progress = if self.is_long_fetch(peer, state) { Progress::Long } else { Progress::Short };
         self.turn = Some(Turn { peer, began, progress });
+    }
+
+    /// Whether the open request to the peer `id` belongs to a fetch of several chunks.
+    fn is_long_fetch(&self, id: NodeId, state: &State) -> bool {
+        if self.last_chunk.is_some() {
+            return true;
+        }
+        let Some(request) = self.requests.get(&id) else { return false };
+        let Some(peer) = state.peers().get(&id) else { return false };
+        request.position > 0 || peer.known_clock().count_minus(&request.had) >= CHUNK_ENTRIES_MAX as u64
     }
 
     /// Asks the peer `from` without waiting for a turn. Returns false if that must be tried again later.
@@ -427,7 +444,9 @@ impl Pull {
     /// Handles the timers. Returns the peers whose request has timed out.
     pub(crate) fn on_tick(&mut self, cx: &Context) -> Vec<NodeId> {
         self.is_due = true;
-        self.paused_until.take_if(|until| *until <= cx.now());
+        if self.paused_until.is_some_and(|until| until <= cx.now()) {
+            self.paused_until = None;
+        }
         self.refused.expire(cx.now());
         self.early.expire(cx.now());
         let overdue_at = self.turn.and_then(|turn| self.overdue_at(cx, turn.peer));
@@ -490,7 +509,9 @@ impl Pull {
     /// peer's next report. Returns whether a request was open.
     pub(crate) fn abandon(&mut self, peer: NodeId) -> bool {
         self.sources.remove(&peer);
-        self.turn.take_if(|turn| turn.peer == peer);
+        if self.turn.is_some_and(|turn| turn.peer == peer) {
+            self.turn = None;
+        }
         self.is_due = true;
         self.requests.remove(&peer).is_some()
     }

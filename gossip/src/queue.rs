@@ -100,15 +100,21 @@ impl Queue {
 
     /// Removes and returns the next write, if it has at most `ops_max` operations and `bytes_max` bytes.
     pub(crate) fn pop_write(&mut self, ops_max: usize, bytes_max: usize) -> Option<Write> {
-        self.writes.front().filter(|w| w.ops.len() <= ops_max && ops_bytes(&w.ops) <= bytes_max)?;
-        let write = self.writes.pop_front()?;
-        self.shrink(write.ops.len(), ops_bytes(&write.ops));
-        Some(write)
+        let next = self.writes.front()?;
+        let ops = next.ops.len();
+        let bytes = ops_bytes(&next.ops);
+        if ops > ops_max || bytes > bytes_max {
+            return None;
+        }
+        self.shrink(ops, bytes);
+        self.writes.pop_front()
     }
 
     /// Removes and returns the next received bundle, if it has at most `bytes_max` bytes.
     pub(crate) fn pop_received(&mut self, bytes_max: usize) -> Option<ReceivedBundle> {
-        self.received.front().filter(|r| r.bundle.weight() <= bytes_max)?;
+        if self.received.front()?.bundle.weight() > bytes_max {
+            return None;
+        }
         let received = self.received.pop_front()?;
         self.shrink(received.bundle.entries().len(), received.bundle.weight());
         Some(received)
@@ -142,18 +148,18 @@ impl Queue {
 fn ops_bytes(ops: &[Op]) -> usize {
     /// Per-entry overhead: a dot, a hybrid logical clock and the length fields.
     const ENTRY_OVERHEAD_BYTES: usize = 96;
-    ops.iter()
-        .map(|op| {
-            ENTRY_OVERHEAD_BYTES
-                + match op.bare() {
-                    Op::Set { key, value } => key.as_str().len() + value.as_bytes().len(),
-                    Op::Add { key, element } | Op::Remove { key, element } => {
-                        key.as_str().len() + element.as_bytes().len()
-                    }
-                    _ => op.key().as_str().len(),
-                }
-        })
-        .sum()
+    let mut bytes = 0;
+    for op in ops {
+        let content_bytes = match op.bare() {
+            Op::Set { key, value } => key.as_str().len() + value.as_bytes().len(),
+            Op::Add { key, element } | Op::Remove { key, element } => {
+                key.as_str().len() + element.as_bytes().len()
+            }
+            _ => op.key().as_str().len(),
+        };
+        bytes += ENTRY_OVERHEAD_BYTES + content_bytes;
+    }
+    bytes
 }
 
 /// Group-commit delay: the next batch waits for clients that are likely to write again.
@@ -173,14 +179,18 @@ pub(crate) struct CommitDelay {
 }
 
 impl CommitDelay {
-    /// Whether the queued writes keep waiting. A write that needs only this disk never waits for a round
-    /// trip, and joins any commit of received entries.
+    /// Whether the queued writes keep waiting.
     pub(crate) fn holds(&self, now: Moment, queue: &Queue) -> bool {
-        let is_worth_it = || match self.is_replicated {
-            true => queue.writes.iter().all(|write| write.wait != Wait::Local),
-            false => !queue.has_received(),
-        };
-        now < self.until && queue.writes.len() < self.writes && is_worth_it()
+        if self.until <= now || queue.writes.len() >= self.writes {
+            return false;
+        }
+        if self.is_replicated {
+            // A write that needs only this disk never waits for a round trip to other members.
+            queue.writes.iter().all(|write| write.wait != Wait::Local)
+        } else {
+            // Received entries start a commit anyway, so the writes join it.
+            !queue.has_received()
+        }
     }
 }
 

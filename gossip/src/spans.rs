@@ -63,7 +63,9 @@ impl Spans {
 
     /// Makes `clock` cover these dots.
     pub(crate) fn add_to(&self, clock: &mut Clock) {
-        self.iter().for_each(|(replica, first, last)| clock.insert_run(replica, first, last));
+        for (replica, first, last) in self.iter() {
+            clock.insert_run(replica, first, last);
+        }
     }
 
     /// Removes a dot. Returns whether it was present.

@@ -12,6 +12,7 @@ use chinwag_base::limits::COUNTER_AHEAD_MAX;
 use chinwag_base::{Digest, MemberState, Moment, NodeId, ReplicaId};
 use chinwag_crdt::{Bundle, Change, Clock, Dot, Entry, Integrity, Replica};
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -97,8 +98,14 @@ impl State {
 
     /// Returns the dot of an entry in `bundle` that differs from the local log's entry with the same dot.
     pub(crate) fn forked_dot(&self, bundle: &Bundle) -> Option<Dot> {
-        let is_other = |entry: &&Arc<Entry>| self.replica.entry(entry.dot).is_some_and(|ours| ours != *entry);
-        bundle.entries().iter().find(is_other).map(|entry| entry.dot)
+        for entry in bundle.entries() {
+            if let Some(ours) = self.replica.entry(entry.dot)
+                && ours != entry
+            {
+                return Some(entry.dot);
+            }
+        }
+        None
     }
 
     /// Records that other members have removed or covered this node's dots up to `counter`, so that unused
@@ -112,7 +119,8 @@ impl State {
 
     /// The counter up to which this node must skip its own dots, if any.
     pub(crate) fn counter_to_skip_to(&self) -> Option<u64> {
-        Some(self.claimed).filter(|claimed| *claimed > self.replica.clock().last(self.replica.me()))
+        let last_used = self.replica.clock().last(self.replica.me());
+        if self.claimed > last_used { Some(self.claimed) } else { None }
     }
 
     /// Whether the clock of a running state transfer covers the entry `dot`,
@@ -145,17 +153,28 @@ impl State {
             if !self.replica.can_accept(Dot::new(replica, *range.start())) {
                 continue;
             }
-            let mut next = Some(*range.start());
-            while let Some(counter) = next.filter(|counter| counter <= range.end()) {
-                // Skip a whole run of excluded dots in one step.
-                next = excluded.iter().try_fold(counter, |counter, spans| spans.skip(replica, counter));
-                if next == Some(counter) {
-                    return Some(Dot::new(replica, counter));
-                }
+            if let Some(counter) = first_not_excluded(replica, range, excluded) {
+                return Some(Dot::new(replica, counter));
             }
         }
         None
     }
+}
+
+/// The first of the `counters` of `replica` that is in none of the `excluded` sets.
+fn first_not_excluded(replica: ReplicaId, counters: RangeInclusive<u64>, excluded: &[&Spans]) -> Option<u64> {
+    let mut counter = *counters.start();
+    // Skipping a run of one set may land in a run of another, so this repeats until no set moves the counter.
+    while counter <= *counters.end() {
+        let before = counter;
+        for spans in excluded {
+            counter = spans.skip(replica, counter)?;
+        }
+        if counter == before {
+            return Some(counter);
+        }
+    }
+    None
 }
 
 /// Members and peers.
@@ -178,9 +197,9 @@ impl State {
 
     pub(crate) fn set_member(&mut self, member: Member) {
         self.updated.insert(member.node);
-        if !member.state.is_online()
-            || self.members.get(member.node).is_none_or(|old| old.generation != member.generation)
-        {
+        let is_new_process =
+            self.members.get(member.node).is_none_or(|old| old.generation != member.generation);
+        if !member.state.is_online() || is_new_process {
             self.indirectly_agreeing.remove(&member.node);
         }
         if self.begins_outage(&member)
@@ -267,13 +286,17 @@ impl State {
     /// Peers from which a state transfer may be requested, most trusted first: admins, then peers whose state
     /// another peer shares, then the rest.
     pub(crate) fn transfer_sources(&self) -> Vec<(NodeId, &Peer)> {
-        let state = |peer: &Peer| peer.summary().map(|summary| summary.both());
-        let mut states: BTreeMap<Option<Digest>, usize> = BTreeMap::new();
-        self.peers.values().for_each(|peer| *states.entry(state(peer)).or_default() += 1);
-        let distrust = |(id, peer): &(NodeId, &Peer)| match state(peer) {
-            _ if self.members.is_admin(*id) => 0,
-            Some(both) if states[&Some(both)] > 1 => 1,
-            _ => 2,
+        let mut peers_with_state: BTreeMap<Digest, usize> = BTreeMap::new();
+        for summary in self.peers.values().filter_map(Peer::summary) {
+            *peers_with_state.entry(summary.both()).or_default() += 1;
+        }
+        // A transfer deletes the values that its sender lacks, and no signature can prove that it is right.
+        let distrust = |(id, peer): &(NodeId, &Peer)| {
+            if self.members.is_admin(*id) {
+                return 0;
+            }
+            let is_shared = peer.summary().is_some_and(|summary| peers_with_state[&summary.both()] > 1);
+            if is_shared { 1 } else { 2 }
         };
         let sources = self.peers.iter().map(|(id, peer)| (*id, peer));
         let mut sources: Vec<_> = sources.filter(|(id, _)| self.can_serve_cells(*id)).collect();
@@ -301,17 +324,18 @@ impl State {
     /// Whether the member `id` is alive and has exactly the local state. Its own summary outweighs the
     /// reports of other peers.
     pub(crate) fn agrees(&self, id: NodeId) -> bool {
-        match self.peers.get(&id).filter(|peer| peer.summary().is_some()) {
-            Some(peer) => self.is_alive(id) && self.is_in_sync(peer) && !self.needs_confirmation(id),
-            None => self.indirectly_agreeing.contains(&id),
+        if let Some(peer) = self.peers.get(&id)
+            && peer.summary().is_some()
+        {
+            return self.is_alive(id) && self.is_in_sync(peer) && !self.needs_confirmation(id);
         }
+        self.indirectly_agreeing.contains(&id)
     }
 
     /// Whether the peer `id` is in sync only by a summary that may be older than an outage.
     pub(crate) fn needs_confirmation(&self, id: NodeId) -> bool {
-        self.peers
-            .get(&id)
-            .is_some_and(|peer| self.is_in_sync(peer) && peer.may_predate_outage(self.replica.clock_digest()))
+        let Some(peer) = self.peers.get(&id) else { return false };
+        self.is_in_sync(peer) && peer.may_predate_outage(self.replica.clock_digest())
     }
 
     /// Records that the online member `id` has had the local state.
@@ -377,7 +401,10 @@ impl State {
         let Some(peer) = self.peers.get_mut(&from) else { return Ok(false) };
         self.updated.insert(from);
         peer.merge_reported_clock(&report.clock, self.replica.clock());
-        Ok(report.more || peer.completes_report(report.since, report.summary.clock))
+        if report.more {
+            return Ok(true);
+        }
+        Ok(peer.completes_report(report.since, report.summary.clock))
     }
 
     /// Returns the number of local writes that `peer` lacks;
@@ -437,7 +464,7 @@ impl State {
     pub(crate) fn holds(&self, member: NodeId, dot: Dot) -> bool {
         dot.replica.node == member
             || self.acknowledged.covers(member, self.peers.get(&member), dot)
-            || self.indirectly_agreeing.contains(&member) && self.replica.clock().covers(dot)
+            || (self.indirectly_agreeing.contains(&member) && self.replica.clock().covers(dot))
     }
 
     /// A member's acknowledged clock at the end of its last connection.
@@ -459,8 +486,11 @@ impl State {
         let ours = self.replica.clock();
         let mut confirmed = ours.only(ours.replicas().filter(|writer| writer.node != self.replica.me().node));
         confirmed.merge(self.acknowledged.confirmed());
-        self.acknowledged_clocks().for_each(|(_, clock)| confirmed.merge(&clock));
-        // A peer may have reported writes that never arrive.
+        for (_, clock) in self.acknowledged_clocks() {
+            confirmed.merge(&clock);
+        }
+        // A peer may have reported writes that never arrive, so only those count that this node has. But a
+        // replica that has lost state must keep the others too, because it waits for them.
         if self.integrity().may_read_all() { common_prefix(&confirmed, ours) } else { confirmed }
     }
 
@@ -486,11 +516,18 @@ impl State {
     /// Number of writes that no other member has made or acknowledged.
     pub(crate) fn writes_only_here(&self) -> u64 {
         let mut elsewhere = Clock::new();
-        self.acknowledged_clocks().for_each(|(_, clock)| elsewhere.merge(&clock));
-        let is_other_member = |node| node != self.replica.me().node && self.members.get(node).is_some();
-        let unacknowledged = self.replica.clock().minus(&elsewhere);
-        let only_here = unacknowledged.filter(|(writer, _)| !is_other_member(writer.node));
-        only_here.fold(0, |sum: u64, (_, range)| sum.saturating_add(range.end() - range.start() + 1))
+        for (_, clock) in self.acknowledged_clocks() {
+            elsewhere.merge(&clock);
+        }
+        let mut count: u64 = 0;
+        for (writer, counters) in self.replica.clock().minus(&elsewhere) {
+            let is_other_member =
+                writer.node != self.replica.me().node && self.members.get(writer.node).is_some();
+            if !is_other_member {
+                count = count.saturating_add(counters.end() - counters.start() + 1);
+            }
+        }
+        count
     }
 
     /// The oldest entry in the log that a member lacked at the end of its last connection.
@@ -528,12 +565,23 @@ impl State {
 
     /// Members for which log entries are kept, because these members aren't known to have every logged entry.
     pub(crate) fn log_waits_for(&self) -> Vec<NodeId> {
+        if self.replica.log_len() == 0 {
+            return Vec::new();
+        }
         let now = self.versions.now();
-        let covers =
-            |peer: &Peer| peer.covered_log_position_from(0, &self.replica, now) == self.replica.position();
-        let has_all = |id: &NodeId| self.peers.get(id).map_or(self.indirectly_agreeing.contains(id), covers);
-        let lacks = |id: &NodeId| self.replica.log_len() > 0 && !has_all(id);
-        self.members.others().map(|member| member.node).filter(lacks).collect()
+        let mut lacking = Vec::new();
+        for member in self.members.others() {
+            let has_all = match self.peers.get(&member.node) {
+                Some(peer) => {
+                    peer.covered_log_position_from(0, &self.replica, now) == self.replica.position()
+                }
+                None => self.indirectly_agreeing.contains(&member.node),
+            };
+            if !has_all {
+                lacking.push(member.node);
+            }
+        }
+        lacking
     }
 
     /// Drops the reset baselines of replicas that can't deliver an increment from before the reset any more:
@@ -543,11 +591,14 @@ impl State {
         if !self.replica.has_baselines_without_increments() {
             return;
         }
-        let in_sync = self.peers.iter().filter(|(_, peer)| self.is_in_sync(peer));
-        let over: BTreeSet<_> = in_sync.filter_map(|(id, peer)| Some((*id, peer.generation()?))).collect();
-        let me = self.replica.me();
-        self.replica.drop_reset_baselines(|replica| {
-            replica == me || over.contains(&(replica.node, replica.generation))
-        });
+        let mut caught_up = BTreeSet::from([self.replica.me()]);
+        for (&node, peer) in &self.peers {
+            if self.is_in_sync(peer)
+                && let Some(generation) = peer.generation()
+            {
+                caught_up.insert(ReplicaId { node, generation });
+            }
+        }
+        self.replica.drop_reset_baselines(|replica| caught_up.contains(&replica));
     }
 }

@@ -34,7 +34,8 @@ impl MemoryStore {
                 self.cells.insert(key, parts);
             }
         }
-        self.rows = self.rows.split_off(&(cut.min(checkpoint.position) + 1));
+        let first_kept = cut.min(checkpoint.position) + 1;
+        self.rows = self.rows.split_off(&first_kept);
         self.checkpoint = checkpoint;
     }
 
@@ -93,11 +94,15 @@ impl MemoryStore {
     /// row that the checkpoint includes, the store is [replaced](MemoryStore::salvage).
     pub fn damage(&mut self, wall: WallTime, mut is_bad: impl FnMut() -> bool) {
         let mut is_database_damaged = false;
-        for (position, row) in self.rows.iter_mut().filter(|_| is_bad()) {
-            *row = Row::Lost;
-            is_database_damaged |= *position <= self.checkpoint.position;
+        for (position, row) in &mut self.rows {
+            if is_bad() {
+                *row = Row::Lost;
+                is_database_damaged |= *position <= self.checkpoint.position;
+            }
         }
-        is_database_damaged |= self.cells.keys().filter(|_| is_bad()).count() > 0;
+        for _cell in self.cells.keys() {
+            is_database_damaged |= is_bad();
+        }
         if is_database_damaged {
             self.salvage(wall);
         }

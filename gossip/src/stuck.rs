@@ -64,7 +64,7 @@ impl StuckSyncDetector {
         // Count at most two rounds: a longer gap between checks means that this process was paused or the
         // machine slept.
         let elapsed = cx.now().since(self.checked).min(cx.config().round * 2);
-        let has_new_cells = cells > self.cells && cells > Some(0);
+        let has_new_cells = cells.unwrap_or(0) > self.cells.unwrap_or(0);
         self.checked = cx.now();
         self.cells = cells;
         self.open.retain(|id, _| state.is_alive(*id) && !state.agrees(*id));
@@ -102,19 +102,29 @@ impl Difference {
     fn update(&mut self, state: &State, peer: &Peer) -> bool {
         let mut is_following = false;
         let mut receives_cells = false;
-        if let Some(summary) = peer.summary()
-            && let Some((clock, cells)) = self.digests.replace((summary.clock, summary.state))
-        {
-            is_following = summary.clock != clock && state.versions().had_recent_digest(summary.clock);
-            receives_cells = summary.unsettled && summary.state != cells && summary.clock == clock;
+        if let Some(summary) = peer.summary() {
+            if let Some((old_clock, old_state)) = self.digests {
+                // The peer has moved on to a clock that this node had a moment ago.
+                is_following =
+                    summary.clock != old_clock && state.versions().had_recent_digest(summary.clock);
+                // A state transfer changes the peer's cells first, and its clock only at the end.
+                receives_cells =
+                    summary.unsettled && summary.state != old_state && summary.clock == old_clock;
+            }
+            self.digests = Some((summary.clock, summary.state));
         }
         let they_lack = self.ours.count_minus(peer.known_clock());
-        let remaining = they_lack.saturating_add(self.theirs.count_minus(state.replica().clock()));
+        let we_lack = self.theirs.count_minus(state.replica().clock());
+        let remaining = they_lack.saturating_add(we_lack);
         let has_fallen = remaining < self.remaining;
         self.remaining = self.remaining.min(remaining);
         if remaining == 0 || is_following {
             *self = Difference { idle: self.idle, ..Difference::new(state, peer) };
         }
-        receives_cells || (has_fallen || is_following) && !peer.has_other_state()
+        if peer.has_other_state() {
+            // The states have differed although the clocks were equal, and new writes don't mend that.
+            return receives_cells;
+        }
+        receives_cells || has_fallen || is_following
     }
 }

@@ -36,13 +36,22 @@ impl Summaries {
     pub(crate) fn plan(&mut self, cx: &Context, peers: usize) {
         let now = cx.now();
         let config = cx.config();
-        let gap =
-            self.changed.replace(now).map(|at| now.since(at)).filter(|gap| *gap < config.summary_spacing);
-        let quiet = (gap.unwrap_or_default() * 2).min(config.summary_spacing).max(config.settle);
-        // The spacing grows with the size of the overlay.
-        let factor = 1 + peers as u32 / PEERS_PER_SPACING;
-        let spaced = self.sent.map_or(now, |sent| sent + config.summary_spacing * factor);
-        self.due = (peers > 0).then(|| spaced.max(now + quiet));
+        // In a series of changes, only a pause of twice their last interval counts as the end.
+        let mut quiet = config.settle;
+        if let Some(changed) = self.changed
+            && now.since(changed) < config.summary_spacing
+        {
+            let pause = (now.since(changed) * 2).min(config.summary_spacing);
+            quiet = quiet.max(pause);
+        }
+        self.changed = Some(now);
+
+        let mut due = now + quiet;
+        if let Some(sent) = self.sent {
+            let factor = 1 + peers as u32 / PEERS_PER_SPACING;
+            due = due.max(sent + config.summary_spacing * factor);
+        }
+        self.due = if peers > 0 { Some(due) } else { None };
     }
 
     /// Sends the planned summary to all peers, if it is due.

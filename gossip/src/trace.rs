@@ -37,6 +37,14 @@ struct OpenTrace {
     until: Moment,
 }
 
+impl OpenTrace {
+    /// Whether a peer hasn't answered yet, and is still connected.
+    fn awaits_answer(&self, state: &State) -> bool {
+        let mut members = self.trace.members.iter();
+        members.any(|(id, status)| *status == TraceStatus::Silent && state.peers().contains_key(id))
+    }
+}
+
 /// Recorded arrivals of writes, and open traces.
 /// They serve diagnosis only, and replication doesn't depend on them.
 #[derive(Debug, Default)]
@@ -87,7 +95,7 @@ impl Traces {
     fn latest_write_to(&self, key: &Key) -> Option<(Hlc, Dot, &Key)> {
         let writes = self.records.iter().filter_map(|(&(counter, replica), record)| {
             let (written, hlc) = record.write.as_ref()?;
-            let is_meant = written == key || written.has_fields() && written.root() == *key;
+            let is_meant = written == key || (written.has_fields() && written.root() == *key);
             is_meant.then_some((*hlc, Dot::new(replica, counter), written))
         });
         writes.max()
@@ -109,14 +117,17 @@ impl Traces {
         if self.open.len() >= TRACES_OPEN_MAX {
             return cx.reply(request, Reply::Traced(Err(TraceError::Busy)));
         }
-        let Some((hlc, dot, key)) = self.latest_write_to(key).map(|(hlc, dot, key)| (hlc, dot, key.clone()))
-        else {
+        let Some((hlc, dot, key)) = self.latest_write_to(key) else {
             return cx.reply(request, Reply::Traced(Err(TraceError::Unknown)));
         };
-        let unconnected = state.members().online().map(|id| (id, TraceStatus::Unconnected));
-        let offline =
-            state.members().offline().map(|id| (id, TraceStatus::Offline { holds: state.holds(id, dot) }));
-        let mut members: BTreeMap<NodeId, TraceStatus> = unconnected.chain(offline).collect();
+        let key = key.clone();
+        let mut members = BTreeMap::new();
+        for id in state.members().online() {
+            members.insert(id, TraceStatus::Unconnected);
+        }
+        for id in state.members().offline() {
+            members.insert(id, TraceStatus::Offline { holds: state.holds(id, dot) });
+        }
         self.number = self.number.wrapping_add(1);
         let is_offline = |id: NodeId| state.members().get(id).is_some_and(|member| !member.state.is_online());
         for peer in state.peers().keys().filter(|id| !is_offline(**id)) {
@@ -144,21 +155,17 @@ impl Traces {
 
     /// Records a peer's answer to a trace. Only the first answer of each asked peer counts.
     pub(crate) fn on_traced(&mut self, from: NodeId, number: u32, holds: bool, arrival: Option<Arrival>) {
-        let open = self.open.get_mut(&number).and_then(|open| open.trace.members.get_mut(&from));
-        if let Some(known) = open.filter(|known| **known == TraceStatus::Silent) {
+        let Some(open) = self.open.get_mut(&number) else { return };
+        let Some(known) = open.trace.members.get_mut(&from) else { return };
+        if *known == TraceStatus::Silent {
             *known = status(holds, arrival);
         }
     }
 
     /// Answers clients whose trace is complete or has timed out.
     pub(crate) fn answer_finished_traces(&mut self, cx: &mut Context, state: &State) {
-        let now = cx.now();
-        let is_done = |open: &OpenTrace| {
-            let mut silent = open.trace.members.iter().filter(|(_, known)| **known == TraceStatus::Silent);
-            open.until <= now || !silent.any(|(id, _)| state.peers().contains_key(id))
-        };
         self.open.retain(|_, open| {
-            let is_done = is_done(open);
+            let is_done = open.until <= cx.now() || !open.awaits_answer(state);
             if is_done {
                 cx.reply(open.request, Reply::Traced(Ok(open.trace.clone())));
             }

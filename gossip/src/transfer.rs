@@ -138,10 +138,10 @@ impl Transfer {
     }
 
     pub(crate) fn transfer_progress(&self) -> Option<TransferProgress> {
-        let request = self
-            .request
-            .as_ref()
-            .filter(|request| !matches!(request.method, TransferMethod::PendingRemovals))?;
+        let request = self.request.as_ref()?;
+        if matches!(request.method, TransferMethod::PendingRemovals) {
+            return None;
+        }
         Some(request.progress())
     }
 
@@ -151,7 +151,10 @@ impl Transfer {
 
     /// The deadline of the open request; `None` while the local disk is writing received cells.
     pub(crate) fn next_deadline(&self, cx: &Context) -> Option<Moment> {
-        let request = self.request.as_ref().filter(|_| !self.waits_for_disk())?;
+        if self.waits_for_disk() {
+            return None;
+        }
+        let request = self.request.as_ref()?;
         Some(cx.deadline(&request.peer, request.sent_at, cx.config().exchange_timeout))
     }
 
@@ -197,21 +200,31 @@ impl Transfer {
         if state.replica().session().is_some() {
             return self.resume(cx, state);
         }
-        if let Some(counter) = state.counter_to_skip_to().filter(|_| self.may_skip_from <= cx.now()) {
-            self.may_skip_from = cx.now() + COUNTER_SKIP_SPACING;
-            let me = cx.me();
-            cx.event(Event::Skipped { to: counter, from: state.replica().clock().last(me) });
-            return self.rows.extend(state.replica().skip_to(counter).map(|row| (me.node, row)));
-        }
-        if let Some(peer) =
-            self.differing.iter().copied().find(|peer| state.can_serve_cells(*peer)).or_else(|| needed(cx))
+        if let Some(counter) = state.counter_to_skip_to()
+            && self.may_skip_from <= cx.now()
         {
-            self.open(cx, peer, differing::initial_symbol_count(state, peer));
-        } else if let Some(peer) = self.corrupt.pop_first().filter(|peer| state.can_serve_cells(*peer)) {
-            self.send_request(cx, peer, TransferMethod::PendingRemovals, |number| Message::Open {
-                number,
-                symbols: 0,
-            });
+            return self.skip_own_counters(cx, state.replica(), counter);
+        }
+        let differing_peer = self.differing.iter().copied().find(|peer| state.can_serve_cells(*peer));
+        if let Some(peer) = differing_peer.or_else(|| needed(cx)) {
+            return self.open(cx, peer, differing::initial_symbol_count(state, peer));
+        }
+        if let Some(peer) = self.corrupt.pop_first()
+            && state.can_serve_cells(peer)
+        {
+            let open = |number| Message::Open { number, symbols: 0 };
+            self.send_request(cx, peer, TransferMethod::PendingRemovals, open);
+        }
+    }
+
+    /// Makes the local clock cover this node's unused dots up to `counter`, by a transfer from itself that
+    /// has no cells. [`State::record_claimed_counter`] has the reason.
+    fn skip_own_counters(&mut self, cx: &mut Context, replica: &Replica, counter: u64) {
+        self.may_skip_from = cx.now() + COUNTER_SKIP_SPACING;
+        let me = cx.me();
+        cx.event(Event::Skipped { to: counter, from: replica.clock().last(me) });
+        for row in replica.skip_to(counter) {
+            self.rows.push((me.node, row));
         }
     }
 
@@ -219,19 +232,23 @@ impl Transfer {
     fn resume(&mut self, cx: &mut Context, state: &State) {
         let Some(session) = state.replica().session() else { return };
         let covers = |peer: &Peer| peer.known_clock().contains_all(&session.clock);
-        let sources = state.transfer_sources().into_iter().find(|(_, peer)| covers(peer)).map(|(id, _)| id);
+        let source = state.transfer_sources().into_iter().find(|(_, peer)| covers(peer));
         let cannot_continue = |peer: &Peer| peer.has_reported_all() && !covers(peer);
         let is_without_peer = !state.peers().is_empty() && state.peers().values().all(cannot_continue);
         let waits_since = *self.waits_since.get_or_insert(cx.now());
-        self.without_peer_since = is_without_peer.then(|| self.without_peer_since.unwrap_or(cx.now()));
+        if is_without_peer {
+            self.without_peer_since.get_or_insert(cx.now());
+        } else {
+            self.without_peer_since = None;
+        }
         let timeout = cx.config().round * ROUNDS_WITHOUT_PEER_MAX;
         let has_timed_out = self.without_peer_since.is_some_and(|since| since + timeout <= cx.now());
         // Counters are skipped only between sessions. Until then this node refuses the clocks that cover
         // those counters, so it would wait in vain for a peer that covers the context.
-        let blocks_skip = sources.is_none() && state.counter_to_skip_to().is_some();
+        let blocks_skip = source.is_none() && state.counter_to_skip_to().is_some();
         if waits_since + SESSION_TIMEOUT <= cx.now() || has_timed_out || blocks_skip {
             self.rows.push((cx.me().node, Row::TransferAborted));
-        } else if let Some(peer) = sources {
+        } else if let Some((peer, _)) = source {
             self.request_by_range(cx, state.replica(), peer);
         }
     }
@@ -287,44 +304,53 @@ impl Transfer {
     fn send_next_request(&mut self, cx: &mut Context, replica: &Replica) {
         let Some(request) = &mut self.request else { return };
         let peer = request.peer;
-        let cells = request.of.unwrap_or(0);
-        match std::mem::replace(&mut request.method, TransferMethod::ByRange) {
-            method if request.pieces.is_some() => {
-                self.send_request(cx, peer, method, |number| Message::NextPiece { number });
-            }
+        let method = std::mem::replace(&mut request.method, TransferMethod::ByRange);
+        if request.pieces.is_some() {
+            // The transfer context isn't complete yet.
+            return self.send_request(cx, peer, method, |number| Message::NextPiece { number });
+        }
+        match method {
             TransferMethod::PendingRemovals => self.request = None,
             TransferMethod::Opening { .. } | TransferMethod::ByRange => {
                 self.request_by_range(cx, replica, peer)
             }
             TransferMethod::ByKey { differing } => self.request_by_key(cx, peer, differing),
-            TransferMethod::BySketch { symbols, requested } => match differing::compare(replica, &symbols) {
-                SketchResult::DifferingCells(differing) if differing.is_empty() => {
-                    self.rows.push((peer, Row::TransferCompleted))
+            TransferMethod::BySketch { symbols, requested } => {
+                self.decode_sketch(cx, replica, symbols, requested)
+            }
+        }
+    }
+
+    /// Tries to decode the peer's sketch, and then requests the differing cells, more symbols, or all cells.
+    fn decode_sketch(&mut self, cx: &mut Context, replica: &Replica, symbols: Vec<Symbol>, requested: usize) {
+        let Some(request) = &mut self.request else { return };
+        let peer = request.peer;
+        match differing::compare(replica, &symbols) {
+            SketchResult::DifferingCells(differing) if differing.is_empty() => {
+                self.rows.push((peer, Row::TransferCompleted))
+            }
+            SketchResult::DifferingCells(differing) => {
+                request.of = Some(differing.len());
+                self.request_by_key(cx, peer, differing);
+            }
+            SketchResult::Undecoded { enough } => {
+                let their_cells = request.of.unwrap_or(0);
+                let wanted = enough.min(differing::symbols_max(replica.cells(), their_cells));
+                // A peer that returned fewer symbols than requested has no more.
+                let has_more = symbols.len() >= requested;
+                if has_more
+                    && wanted > symbols.len()
+                    && let Some(&first) = symbols.first()
+                {
+                    let have = symbols.len() as u32;
+                    let more = |number| Message::MoreSymbols { number, have, first, symbols: wanted as u32 };
+                    let method = TransferMethod::BySketch { symbols, requested: wanted };
+                    self.send_request(cx, peer, method, more);
+                } else {
+                    self.request_by_range(cx, replica, peer);
                 }
-                SketchResult::DifferingCells(differing) => {
-                    request.of = Some(differing.len());
-                    self.request_by_key(cx, peer, differing);
-                }
-                SketchResult::Undecoded { enough } => {
-                    // A peer that returned fewer symbols than requested has no more.
-                    let len = enough.min(differing::symbols_max(replica.cells(), cells));
-                    match symbols.first().copied() {
-                        Some(first) if symbols.len() >= requested && len > symbols.len() => {
-                            let have = symbols.len() as u32;
-                            let symbols_len = len as u32;
-                            let method = TransferMethod::BySketch { symbols, requested: len };
-                            self.send_request(cx, peer, method, |number| Message::MoreSymbols {
-                                number,
-                                have,
-                                first,
-                                symbols: symbols_len,
-                            });
-                        }
-                        _ => self.request_by_range(cx, replica, peer),
-                    }
-                }
-                SketchResult::Undecodable => self.request_by_range(cx, replica, peer),
-            },
+            }
+            SketchResult::Undecodable => self.request_by_range(cx, replica, peer),
         }
     }
 }
@@ -345,8 +371,9 @@ impl Transfer {
             }
             // Remember only deleted values as saved: the driver may skip saving overwritten values when disk
             // space is short.
-            let deleted = replaced.iter().rfind(|replaced| !replaced.is_overwritten);
-            request.replaced = deleted.cloned().or(request.replaced.take());
+            if let Some(last_deleted) = replaced.iter().rfind(|replaced| !replaced.is_overwritten) {
+                request.replaced = Some(last_deleted.clone());
+            }
         }
         Some(TransferRows { rows, replaced })
     }

@@ -115,7 +115,9 @@ impl Waits {
                 over.push(*request);
             }
         }
-        over.into_iter().for_each(|request| self.answer(cx, members, request));
+        for request in over {
+            self.answer(cx, members, request);
+        }
     }
 
     /// Re-evaluates all waits after a membership change, and answers the waits that end as a result.
@@ -144,10 +146,9 @@ impl Waits {
         let now = cx.now();
         let needed: BTreeSet<NodeId> =
             self.open.values().flat_map(|wait| wait.members_to_connect(state, now)).collect();
-        needed
-            .into_iter()
-            .take(CONNECTIONS_ON_DEMAND_MAX)
-            .for_each(|peer| cx.output(Output::Connect { peer }));
+        for peer in needed.into_iter().take(CONNECTIONS_ON_DEMAND_MAX) {
+            cx.output(Output::Connect { peer });
+        }
     }
 
     /// The members that keep a wait open: the online ones that haven't confirmed its write, and the offline
@@ -286,19 +287,23 @@ impl OpenWait {
     }
 
     fn is_met(&self, members: &Members) -> bool {
-        self.wait == Wait::Local
-            || members.are_known() && self.holder_count() >= self.needed_holder_count(members)
+        if self.wait == Wait::Local {
+            return true;
+        }
+        members.are_known() && self.holder_count() >= self.needed_holder_count(members)
     }
 
     fn is_over(&self, members: &Members, now: Moment) -> bool {
-        self.is_met(members) || self.until <= now || self.ends_early && self.expected.is_empty()
+        let is_hopeless = self.ends_early && self.expected.is_empty();
+        self.is_met(members) || self.until <= now || is_hopeless
     }
 
     fn close(self, members: &Members, now: Moment) -> Written {
         let met = self.is_met(members);
-        let lacking = match met {
-            true => Vec::from_iter(self.skipped.difference(&self.confirmed).copied()),
-            false => self.unconfirmed(members).collect(),
+        let lacking = if met {
+            self.skipped.difference(&self.confirmed).copied().collect()
+        } else {
+            self.unconfirmed(members).collect()
         };
         Written {
             holders: self.holder_count(),

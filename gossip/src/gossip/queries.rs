@@ -54,10 +54,13 @@ impl Gossip {
     /// Whether `peer` has acknowledged all durable local writes on its current connection. False for an
     /// unconnected peer, and for one with the same writes and another state.
     pub fn has_acknowledged_all(&self, peer: NodeId) -> bool {
-        self.state.peers().get(&peer).is_some_and(|peer| match peer.summary() {
-            Some(theirs) if theirs.clock == self.replica().clock_digest() => self.state.is_in_sync(peer),
-            _ => peer.has_reported() && peer.known_clock().contains_all(self.replica().clock()),
-        })
+        let Some(peer) = self.state.peers().get(&peer) else { return false };
+        let has_same_clock =
+            peer.summary().is_some_and(|theirs| theirs.clock == self.replica().clock_digest());
+        if has_same_clock {
+            return self.state.is_in_sync(peer);
+        }
+        peer.has_reported() && peer.known_clock().contains_all(self.replica().clock())
     }
 
     /// Each other member's last acknowledged clock. The driver stores these clocks periodically, for
@@ -130,15 +133,18 @@ impl Gossip {
     /// large for connections to all members, the reports of peers count for the unconnected ones.
     pub fn convergence_since(&self, since: Moment) -> Convergence {
         let members = self.state.members();
-        let known = self.convergence();
-        let is_exempt = |id: NodeId| !members.can_connect_to_all() && !self.state.peers().contains_key(&id);
-        let agrees = |id: NodeId| {
-            self.state.agrees(id) && (is_exempt(id) || self.anti_entropy.has_exchanged_since(id, since))
-        };
-        match members.online().filter(|id| !agrees(*id)).collect::<Vec<_>>() {
-            differing if differing.is_empty() => known,
-            differing => Convergence::Differing { differing, missing: members.offline().collect() },
+        let mut differing = Vec::new();
+        for id in members.online() {
+            let can_exchange = members.can_connect_to_all() || self.state.peers().contains_key(&id);
+            let agrees = if can_exchange { self.agrees_since(id, since) } else { self.agrees_with(id) };
+            if !agrees {
+                differing.push(id);
+            }
         }
+        if differing.is_empty() {
+            return self.convergence();
+        }
+        Convergence::Differing { differing, missing: members.offline().collect() }
     }
 
     /// Whether `member` is online and known to have this node's state.

@@ -7,10 +7,26 @@ use crate::held::Stream;
 use crate::pull::{FetchedBundles, Urgency};
 use crate::queue::ReceivedBundle;
 use crate::{After, Path, Refusal};
-use chinwag_base::NodeId;
+use chinwag_base::{NodeId, ReplicaId};
 use chinwag_crdt::{Bundle, Dot};
 use std::collections::BTreeSet;
 use std::sync::Arc;
+
+/// What became of the bundles of one `Push` or `Relay`, and so what must be sent in response.
+#[derive(Default)]
+struct PushOutcome {
+    /// The writers whose bundles were durable here already.
+    to_acknowledge: BTreeSet<ReplicaId>,
+    /// The first dot of each bundle that had arrived before.
+    duplicates: Vec<Dot>,
+    to_forward: Vec<Arc<Bundle>>,
+    /// What the first bundle of `to_forward` follows.
+    forwarded_after: After,
+    /// The number of entries that didn't fit the queue for the disk.
+    dropped: usize,
+    /// Whether any bundle was queued or held.
+    has_new: bool,
+}
 
 impl Gossip {
     /// Handles bundles that a peer has pushed directly or forwarded along the tree.
@@ -22,68 +38,88 @@ impl Gossip {
         path: Path,
     ) {
         let is_relayed = matches!(path, Path::Relayed { .. });
-        let mut to_acknowledge = BTreeSet::new();
-        let mut duplicates = Vec::new();
-        let mut to_forward = Vec::new();
-        let mut forwarded_after = After::default();
-        let mut dropped = 0;
-        let mut has_new = false;
+        let mut outcome = PushOutcome::default();
         for bundle in bundles {
             // The list belongs to the first bundle, and the later ones follow that bundle.
             let after = std::mem::take(&mut after);
-            let first = bundle.first();
             if let Err(why) = self.check_bundle(from, &bundle, is_relayed) {
                 self.cx.refuse(from, why);
                 break;
             }
-            if to_forward.is_empty() {
-                forwarded_after = after.clone();
+            if outcome.to_forward.is_empty() {
+                outcome.forwarded_after = after.clone();
             }
             if self.is_known(&bundle) {
-                // The dots are known, but a malicious author may have signed other content for them.
-                self.cx.report_fork(&self.state, &bundle);
-                if is_relayed && self.broadcast.has_only_fetched(&bundle) {
-                    to_forward.push(bundle.clone());
-                } else {
-                    duplicates.push(first);
-                }
-                // No commit follows that would acknowledge these entries, and their writer may be waiting for
-                // that.
-                if bundle.author() == from && self.is_durable(&bundle) {
-                    to_acknowledge.insert(first.replica);
-                }
-                continue;
-            }
-            if self.is_unwanted(&bundle) {
-                continue;
-            }
-            let mut received = ReceivedBundle { bundle: bundle.clone(), path, after };
-            let is_ready = received.check_past(&self.state, self.commits.backlog());
-            // If this copy is ready and an earlier one isn't, that one had an invented list. Then the tree
-            // needs this copy, and this connection.
-            let is_duplicate =
-                self.broadcast.was_forwarded(&bundle) && !(is_ready && self.held.contains(first));
-            if is_duplicate {
-                duplicates.push(first);
-            }
-            // A bundle that is refused or dropped never enters the clock. So it isn't forwarded, or it could
-            // circulate forever.
-            let is_forwarded = is_relayed && !is_duplicate && self.replica().would_accept(&bundle);
-            if !is_ready {
-                // The space for held bundles is bounded for each author, and a member can make up authors.
-                let is_member = self.state.members().get(bundle.author()).is_some();
-                if !is_member || !self.held.hold(&self.cx, from, received) {
-                    continue;
-                }
-            } else if !self.enqueue(received) {
-                dropped += bundle.entries().len();
-                continue;
-            }
-            has_new = true;
-            if is_forwarded {
-                to_forward.push(bundle);
+                self.on_known_bundle(from, bundle, is_relayed, &mut outcome);
+            } else if !self.is_unwanted(&bundle) {
+                self.on_new_bundle(from, ReceivedBundle { bundle, path, after }, is_relayed, &mut outcome);
             }
         }
+        self.respond_to_push(from, is_relayed, outcome);
+    }
+
+    fn on_known_bundle(
+        &mut self,
+        from: NodeId,
+        bundle: Arc<Bundle>,
+        is_relayed: bool,
+        outcome: &mut PushOutcome,
+    ) {
+        // The dots are known, but a malicious author may have signed other content for them.
+        self.cx.report_fork(&self.state, &bundle);
+        // No commit follows that would acknowledge these entries, and their writer may be waiting for that.
+        if bundle.author() == from && self.is_durable(&bundle) {
+            outcome.to_acknowledge.insert(bundle.first().replica);
+        }
+        if is_relayed && self.broadcast.has_only_fetched(&bundle) {
+            // The nodes behind this one in the tree still wait for their copy.
+            outcome.to_forward.push(bundle);
+        } else {
+            outcome.duplicates.push(bundle.first());
+        }
+    }
+
+    /// Queues a bundle for the disk, or holds it back until the writes that it follows have arrived.
+    fn on_new_bundle(
+        &mut self,
+        from: NodeId,
+        mut received: ReceivedBundle,
+        is_relayed: bool,
+        outcome: &mut PushOutcome,
+    ) {
+        let bundle = received.bundle.clone();
+        let is_ready = received.check_past(&self.state, self.commits.backlog());
+        // If this copy is ready while an earlier one is still held, the earlier one came with an invented
+        // list of the writes that it follows. Then the tree needs this copy, and this connection.
+        let replaces_held_copy = || is_ready && self.held.contains(bundle.first());
+        let is_duplicate = self.broadcast.was_forwarded(&bundle) && !replaces_held_copy();
+        if is_duplicate {
+            outcome.duplicates.push(bundle.first());
+        }
+        // A bundle that is refused or dropped never enters the clock. So it isn't forwarded, or it could
+        // circulate forever.
+        let is_forwarded = is_relayed && !is_duplicate && self.replica().would_accept(&bundle);
+        if is_ready {
+            if !self.enqueue(received) {
+                outcome.dropped += bundle.entries().len();
+                return;
+            }
+        } else {
+            // The space for held bundles is bounded for each author, and a member can make up authors.
+            let is_member = self.state.members().get(bundle.author()).is_some();
+            if !is_member || !self.held.hold(&self.cx, from, received) {
+                return;
+            }
+        }
+        outcome.has_new = true;
+        if is_forwarded {
+            outcome.to_forward.push(bundle);
+        }
+    }
+
+    fn respond_to_push(&mut self, from: NodeId, is_relayed: bool, outcome: PushOutcome) {
+        let PushOutcome { to_acknowledge, duplicates, to_forward, forwarded_after, dropped, has_new } =
+            outcome;
         let Gossip { cx, state, broadcast, .. } = self;
         if !has_new {
             // A peer can repeat such bundles for free, so the driver limits the time for these messages.
@@ -99,7 +135,7 @@ impl Gossip {
             broadcast.on_first_delivery(cx, state, from);
             broadcast.forward(cx, state, to_forward, forwarded_after, Some(from));
         } else if is_relayed && dropped == 0 {
-            // Not after a full queue: then the relay had new entries, and its connection is still needed.
+            // A relay whose entries were dropped had new ones, so its connection is still needed.
             broadcast.on_duplicate_relay(cx, from, &duplicates);
         }
     }
@@ -117,15 +153,9 @@ impl Gossip {
                 continue;
             }
             self.catch_up.expect_return(&mut self.cx, &self.state, bundle.author());
-            graft = graft.or(match fetched.urgency {
-                Some(Urgency::Announced) => Some(from),
-                // This fetch has repaired a loss before the announcements of the lost bundle were overdue.
-                // The tree still needs the second path that they would have given it.
-                Some(Urgency::Held) if !self.broadcast.was_forwarded(&bundle) => {
-                    self.broadcast.first_announcer()
-                }
-                Some(Urgency::Held) | None => None,
-            });
+            if graft.is_none() {
+                graft = self.peer_to_graft(from, &bundle, fetched.urgency);
+            }
             if !self.anti_entropy.is_catching_up() {
                 self.broadcast.record_fetched(&bundle);
             }
@@ -142,11 +172,24 @@ impl Gossip {
         self.anti_entropy.on_queue_overflow(&mut self.cx, from, dropped);
     }
 
+    /// The peer whose connection should join the broadcast tree, if the fetch of `bundle` from the peer
+    /// `from` shows that the tree has failed to deliver it.
+    fn peer_to_graft(&self, from: NodeId, bundle: &Bundle, urgency: Option<Urgency>) -> Option<NodeId> {
+        match urgency? {
+            Urgency::Announced => Some(from),
+            Urgency::Held if self.broadcast.was_forwarded(bundle) => None,
+            // This fetch has repaired a loss before the announcements of the lost bundle were overdue.
+            // The tree still needs the second path that they would have given it.
+            Urgency::Held => self.broadcast.first_announcer(),
+        }
+    }
+
     /// Queues the held bundles whose past has arrived, and forgets those that have arrived in another way.
     pub(super) fn release_held_bundles(&mut self) {
         // One released bundle may be the last that a bundle of an earlier stream has waited for.
         let mut has_released = true;
-        while std::mem::take(&mut has_released) {
+        while has_released {
+            has_released = false;
             for stream in self.held.streams() {
                 while self.release_first(stream) {
                     has_released = true;
@@ -176,23 +219,29 @@ impl Gossip {
         let path = received.path;
         let is_taken = self.commits.receive(received);
         if is_taken {
-            new.into_iter().for_each(|dot| self.traces.record_arrival(dot, path, self.cx.wall()));
+            for dot in new {
+                self.traces.record_arrival(dot, path, self.cx.wall());
+            }
         }
         is_taken
     }
 
+    /// Refuses a bundle that a correct peer would not have pushed.
     fn check_bundle(&mut self, from: NodeId, bundle: &Bundle, is_relayed: bool) -> Result<(), Refusal> {
-        let is_own = bundle.author() == from;
-        if !is_own && !is_relayed {
+        let is_from_author = bundle.author() == from;
+        if !is_from_author && !is_relayed {
             return Err(Refusal::NotAuthor);
         }
+        // A write of this process is durable before it returns here: see `deferred`.
         if bundle.first().replica == self.cx.me() && !self.is_durable(bundle) {
             return Err(Refusal::BogusClock);
         }
-        if is_own
-            && !self.state.peer_mut(from).is_some_and(|peer| peer.is_of_newest_generation(bundle.first()))
-        {
-            return Err(Refusal::StaleGeneration);
+        if is_from_author {
+            let peer = self.state.peer_mut(from);
+            let is_newest = peer.is_some_and(|peer| peer.is_of_newest_generation(bundle.first()));
+            if !is_newest {
+                return Err(Refusal::StaleGeneration);
+            }
         }
         Ok(())
     }

@@ -47,19 +47,23 @@ impl Pull {
         let number = self.next_number;
         self.next_number = number.wrapping_add(1);
         cx.send(to, Message::Want(Want { number, clock, position, accepts_gaps }));
-        let request = Request {
-            number,
-            sent_at: cx.now(),
-            position,
-            accepts_gaps,
-            had,
-            named,
-            expected: self.first_missing(peer.known_clock(), state, backlog).filter(|_| !accepts_gaps),
-            urgency,
-        };
+        // A log with gaps may lack any write, so no particular one is expected from it.
+        let expected =
+            if accepts_gaps { None } else { self.first_missing(peer.known_clock(), state, backlog) };
+        let request =
+            Request { number, sent_at: cx.now(), position, accepts_gaps, had, named, expected, urgency };
         self.requests.insert(to, request);
     }
 
+    /// Removes the open request to `peer`, if it has this number.
+    fn take_request(&mut self, peer: NodeId, number: u32) -> Option<Request> {
+        if self.requests.get(&peer)?.number != number {
+            return None;
+        }
+        self.requests.remove(&peer)
+    }
+
+    /// Handles the answer of the peer `from` to the request `number`.
     pub(crate) fn on_chunk(
         &mut self,
         cx: &mut Context,
@@ -69,8 +73,7 @@ impl Pull {
         number: u32,
         answer: LogAnswer,
     ) -> ChunkOutcome {
-        let is_open = self.requests.get(&from).is_some_and(|request| request.number == number);
-        let Some(request) = is_open.then(|| self.requests.remove(&from)).flatten() else {
+        let Some(request) = self.take_request(from, number) else {
             // A late answer to an abandoned request is no violation. Its entries are requested again.
             if number >= self.next_number {
                 cx.refuse(from, Refusal::Unsolicited);
@@ -93,21 +96,26 @@ impl Pull {
             let is_sent = bundles.iter().any(|bundle| bundle.entry(dot).is_some());
             !is_sent && !state.has(dot, backlog) && !self.is_refused(dot)
         };
-        match next {
-            Some(position) if has_new => {
-                self.last_chunk = Some((from, cx.now().since(request.sent_at)));
-                self.sources.insert(from, Source::Reading { position, accepts_gaps: request.accepts_gaps });
+        if let Some(position) = next {
+            if !has_new {
+                return self.on_useless_answer(state, from, &request);
             }
-            None if !request.expected.is_some_and(is_omitted) => {
-                self.last_chunk = None;
-                // This node now has all that the peer had, so its earlier reports are dealt with.
-                if matches!(self.sources.get(&from), Some(Source::Reported)) {
-                    self.sources.remove(&from);
-                }
+            self.last_chunk = Some((from, cx.now().since(request.sent_at)));
+            self.sources.insert(from, Source::Reading { position, accepts_gaps: request.accepts_gaps });
+        } else if request.expected.is_some_and(is_omitted) {
+            // The log has ended without a write that the peer claims to have.
+            if !has_new && request.position == 0 {
+                return self.on_useless_answer(state, from, &request);
             }
-            // The write may be before the position, if its back-off has ended during the fetch.
-            None if has_new || request.position > 0 => _ = self.sources.insert(from, Source::Reported),
-            _ => return self.on_useless_answer(state, from, &request),
+            // An earlier request may have skipped that write, if its back-off has ended only during the
+            // fetch. So the log is read again from its start.
+            self.sources.insert(from, Source::Reported);
+        } else {
+            self.last_chunk = None;
+            // This node now has all that the peer had, so its earlier reports are dealt with.
+            if matches!(self.sources.get(&from), Some(Source::Reported)) {
+                self.sources.remove(&from);
+            }
         }
         ChunkOutcome::Entries(FetchedBundles { bundles, urgency: request.urgency })
     }
@@ -135,9 +143,14 @@ impl Pull {
             return;
         }
         // Just after a reconnection the other peers haven't reported their clocks yet, so all are asked.
-        let is_recent_cut = |source: &Source| matches!(source, Source::Cut { since, .. } if cx.now() < *since + other_logs_timeout(cx));
+        let is_recent_cut = |source: &Source| match source {
+            Source::Cut { since, .. } => cx.now() < *since + other_logs_timeout(cx),
+            _ => false,
+        };
         if !self.sources.values().any(is_recent_cut) {
-            state.live_peers().for_each(|(id, _)| self.read_log_of(id));
+            for (id, _) in state.live_peers() {
+                self.read_log_of(id);
+            }
         }
         self.sources.insert(from, Source::Cut { dot, since: cx.now() });
     }

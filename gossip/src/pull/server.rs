@@ -21,7 +21,8 @@ pub(crate) fn answer_want(replica: &Replica, peer: &Peer, want: &Want) -> LogAns
     }
     let mut budget = FrameBudget::new(Lane::Bulk);
     let mut bundles = Vec::new();
-    for (position, bundle) in replica.bundles_after(want.position.max(peer.covered_log_position())) {
+    let start = want.position.max(peer.covered_log_position());
+    for (position, bundle) in replica.bundles_after(start) {
         if bundle.dots().all(|dot| theirs.covers(dot)) || !fits(bundle, Lane::Bulk) {
             continue;
         }
@@ -36,7 +37,15 @@ pub(crate) fn answer_want(replica: &Replica, peer: &Peer, want: &Want) -> LogAns
 /// The latest bundles of the log, as many as fit a chunk.
 pub(crate) fn latest_bundles(replica: &Replica) -> Vec<Arc<Bundle>> {
     let mut budget = FrameBudget::new(Lane::Bulk);
-    let newest_first = replica.bundles_after(0).rev().map(|(_, bundle)| bundle);
-    let sendable = newest_first.filter(|bundle| fits(bundle, Lane::Bulk));
-    sendable.take_while(|bundle| budget.try_add(bundle)).cloned().collect()
+    let mut bundles = Vec::new();
+    for (_, bundle) in replica.bundles_after(0).rev() {
+        if !fits(bundle, Lane::Bulk) {
+            continue;
+        }
+        if !budget.try_add(bundle) {
+            break;
+        }
+        bundles.push(bundle.clone());
+    }
+    bundles
 }

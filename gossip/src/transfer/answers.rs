@@ -36,19 +36,13 @@ impl Transfer {
             return Ok(());
         }
         self.check_context(cx, state, from, &piece)?;
-        let Some(
-            request @ Request {
-                method:
-                    TransferMethod::Opening { .. }
-                    | TransferMethod::BySketch { .. }
-                    | TransferMethod::PendingRemovals,
-                ..
-            },
-        ) = &mut self.request
-        else {
+        let Some(request) = &mut self.request else { return Ok(()) };
+        if matches!(request.method, TransferMethod::ByKey { .. } | TransferMethod::ByRange) {
+            // The request was for cells, and not for a context.
             return Ok(());
-        };
-        request.pieces.get_or_insert_default().merge(&std::mem::take(&mut piece.clock));
+        }
+        let clock = std::mem::take(&mut piece.clock);
+        request.pieces.get_or_insert_default().merge(&clock);
         if matches!(request.method, TransferMethod::PendingRemovals) {
             piece = state.replica().missing_pending_removals(piece);
         }
@@ -95,33 +89,35 @@ impl Transfer {
         let context = context.ok_or(AbandonReason::Undelivered)?;
         self.check_context(cx, state, from, &context)?;
         let Some(request) = &mut self.request else { return Ok(()) };
-        let by_sketch = |requested| match symbols.is_empty() {
-            true => TransferMethod::ByRange,
-            false => TransferMethod::BySketch { symbols, requested },
-        };
-        request.method = match &request.method {
-            TransferMethod::Opening { symbols: requested } => by_sketch(*requested),
+        let requested = match request.method {
+            TransferMethod::Opening { symbols: requested } => requested,
             // The peer's cells have changed before its first sketch could be decoded.
-            TransferMethod::BySketch { requested, .. } => by_sketch(*requested),
+            TransferMethod::BySketch { requested, .. } => requested,
             TransferMethod::PendingRemovals => {
                 let missing = state.replica().missing_pending_removals(context);
-                self.rows.extend(
-                    missing.has_removals_or_reset_baselines().then_some((from, Row::ContextPiece(missing))),
-                );
+                if missing.has_removals_or_reset_baselines() {
+                    self.rows.push((from, Row::ContextPiece(missing)));
+                }
                 self.request = None;
                 return Ok(());
             }
             TransferMethod::ByKey { .. } | TransferMethod::ByRange => return Ok(()),
         };
+        request.method = if symbols.is_empty() {
+            TransferMethod::ByRange
+        } else {
+            TransferMethod::BySketch { symbols, requested }
+        };
         request.of = usize::try_from(cells).ok();
-        let earlier = request.pieces.take().filter(|clock| !clock.is_empty()).map(TransferContext::of_clock);
         self.rows.push((from, Row::TransferBegun(context)));
-        self.rows.extend(
-            earlier
-                .into_iter()
-                .flat_map(TransferContext::into_pieces)
-                .map(|it| (from, Row::ContextPiece(it))),
-        );
+        // The clock of the earlier pieces extends that of the session, so its rows follow in the same commit.
+        if let Some(earlier) = request.pieces.take()
+            && !earlier.is_empty()
+        {
+            for piece in TransferContext::of_clock(earlier).into_pieces() {
+                self.rows.push((from, Row::ContextPiece(piece)));
+            }
+        }
         Ok(())
     }
 
@@ -152,14 +148,17 @@ impl Transfer {
         if !self.is_answer(cx, from, number) {
             return Ok(());
         }
-        let (Some(session), Some(request)) = (replica.session(), &mut self.request) else { return Ok(()) };
-        let (is_next, end) = match (&slice.extent, &mut request.method) {
+        let Some(session) = replica.session() else { return Ok(()) };
+        let Some(request) = &mut self.request else { return Ok(()) };
+        let (is_expected, is_last) = match (&slice.extent, &mut request.method) {
             (Extent::Range { after, until }, TransferMethod::ByRange) => {
-                let continues = match (after, until) {
-                    (_, None) | (None, Some(_)) => true,
+                // A slice must begin where the last one has ended, so that no cell is skipped. And it must
+                // advance, so that the transfer ends.
+                let advances = match (after, until) {
                     (Some(after), Some(until)) => until.is_beyond(after),
+                    _ => true,
                 };
-                (*after == session.done && continues, until.is_none().then_some(Row::TransferCompleted))
+                (*after == session.done && advances, until.is_none())
             }
             (Extent::Keys, TransferMethod::ByKey { differing }) => {
                 let is_too_large = slice.cells.is_empty() && !left.is_empty();
@@ -170,11 +169,11 @@ impl Transfer {
                     return Ok(());
                 }
                 let is_within = differing.record_answer(slice.cells.iter().map(|(key, _)| key), left);
-                (is_within, differing.is_empty().then_some(Row::TransferCompleted))
+                (is_within, differing.is_empty())
             }
-            _ => (false, None),
+            _ => (false, false),
         };
-        if !is_next {
+        if !is_expected {
             cx.refuse(from, Refusal::Unsolicited);
             return Err(AbandonReason::Undelivered);
         }
@@ -183,7 +182,9 @@ impl Transfer {
         }
         request.cells += slice.cells.len();
         self.rows.push((from, Row::Slice(slice)));
-        self.rows.extend(end.map(|end| (from, end)));
+        if is_last {
+            self.rows.push((from, Row::TransferCompleted));
+        }
         Ok(())
     }
 

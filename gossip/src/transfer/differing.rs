@@ -58,11 +58,23 @@ impl DifferingCells {
     /// Takes the ids or keys for one request.
     /// Ids go first, because their answer usually covers most of the keys too.
     pub(crate) fn take_next_request(&mut self) -> (BTreeSet<CellId>, BTreeSet<Key>) {
-        let ids: BTreeSet<CellId> =
-            std::iter::from_fn(|| self.ids.pop_first()).take(REQUESTED_CELLS_MAX).collect();
-        let remaining = if ids.is_empty() { REQUESTED_CELLS_MAX } else { 0 };
-        (ids, std::iter::from_fn(|| self.keys.pop_first()).take(remaining).collect())
+        if self.ids.is_empty() {
+            (BTreeSet::new(), take_one_request(&mut self.keys))
+        } else {
+            (take_one_request(&mut self.ids), BTreeSet::new())
+        }
     }
+}
+
+/// Removes and returns the first elements of `set`, as many as one request may name.
+fn take_one_request<T: Ord>(set: &mut BTreeSet<T>) -> BTreeSet<T> {
+    let mut taken = BTreeSet::new();
+    while taken.len() < REQUESTED_CELLS_MAX
+        && let Some(first) = set.pop_first()
+    {
+        taken.insert(first);
+    }
+    taken
 }
 
 #[derive(Debug)]
@@ -81,21 +93,30 @@ pub(crate) enum SketchResult {
 pub(crate) fn initial_symbol_count(state: &State, peer: NodeId) -> usize {
     let clock = state.replica().clock();
     let cells = state.replica().cells();
-    let Some(peer) = state.peers().get(&peer).filter(|_| cells > 0) else { return 0 };
-    let writes = peer.known_clock().count_minus(clock).saturating_add(clock.count_minus(peer.known_clock()));
-    writes.saturating_mul(3).min(FIRST_SYMBOLS_MAX.min(cells) as u64) as usize + SYMBOLS_MIN
+    if cells == 0 {
+        return 0;
+    }
+    let Some(peer) = state.peers().get(&peer) else { return 0 };
+    let we_lack = peer.known_clock().count_minus(clock);
+    let they_lack = clock.count_minus(peer.known_clock());
+    // Each missing write changes at most one cell. That cell has another id on each side, and decoding an id
+    // takes 1.35 to 1.72 symbols. So a write needs about three.
+    let estimate = we_lack.saturating_add(they_lack).saturating_mul(3);
+    let limit = FIRST_SYMBOLS_MAX.min(cells);
+    estimate.min(limit as u64) as usize + SYMBOLS_MIN
 }
 
 /// The longest sketch that is cheaper than all `theirs` cells of the peer, for a replica with `ours` cells.
 pub(crate) fn symbols_max(ours: usize, theirs: usize) -> usize {
-    // The counts alone can show that most cells are new, or more than a sketch decodes.
-    // A cell is cheaper than four symbols.
-    let new = ours.abs_diff(theirs);
-    if new > ours.min(CELL_SYMBOLS_MAX * 2 / 3) {
-        0
-    } else {
-        CELL_SYMBOLS_MAX.min(4 * theirs.min(ours * 2) + SYMBOLS_MIN)
+    // The counts alone can show that most cells are new, or that more differ than any sketch can decode.
+    let differing_at_least = ours.abs_diff(theirs);
+    let decodable_max = CELL_SYMBOLS_MAX * 2 / 3;
+    if differing_at_least > ours || differing_at_least > decodable_max {
+        return 0;
     }
+    // Sending a cell is cheaper than sending four symbols.
+    let worthwhile = 4 * theirs.min(ours * 2) + SYMBOLS_MIN;
+    worthwhile.min(CELL_SYMBOLS_MAX)
 }
 
 /// Finds the cells that differ, by decoding the peer's sketch `symbols` against the replica's current sketch.

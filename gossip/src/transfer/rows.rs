@@ -1,7 +1,7 @@
 //! Log rows of a state transfer that wait for the disk, and the values that they replace.
 
 use crate::Event;
-use chinwag_base::NodeId;
+use chinwag_base::{Key, NodeId};
 use chinwag_crdt::{Extent, KeyContent, Replaced, Row};
 use std::collections::BTreeSet;
 
@@ -18,23 +18,35 @@ impl TransferRows {
     /// The `Replaced` event to emit once the rows are durable; `None` if the rows replace no value.
     pub(super) fn event(&self) -> Option<Event> {
         let (from, _) = self.rows.first()?;
+        if self.replaced.is_empty() {
+            return None;
+        }
         let overwritten = self.replaced.iter().filter(|replaced| replaced.is_overwritten).count();
         let keys = self.replaced.len() - overwritten;
-        (!self.replaced.is_empty()).then_some(Event::Replaced { from: *from, keys, overwritten })
+        Some(Event::Replaced { from: *from, keys, overwritten })
     }
 }
 
 /// Whether the copy `saved` already contains the values `now` that `rows` are about to replace. A large cell
 /// arrives in several slices and is saved before the first slice, but may gain values afterwards.
 pub(super) fn is_already_saved(saved: &Replaced, now: &Replaced, rows: &[(NodeId, Row)]) -> bool {
-    let continues = |(_, row): &(NodeId, Row)| matches!(row, Row::Slice(slice) if matches!(&slice.extent, Extent::Range { after: Some(after), .. } if after.key == now.key));
-    saved.key == now.key
-        && match (&saved.was, &now.was) {
-            (KeyContent::Set(saved), KeyContent::Set(now)) => {
-                BTreeSet::from_iter(now).is_subset(&BTreeSet::from_iter(saved))
-            }
-            // A counter that is only partly merged has a sum that no client has seen, so don't save it again.
-            (KeyContent::Counter(_), KeyContent::Counter(_)) if rows.iter().any(continues) => true,
-            (saved, now) => saved == now,
+    if saved.key != now.key {
+        return false;
+    }
+    let is_partly_merged = rows.iter().any(|(_, row)| continues_cell(row, &now.key));
+    match (&saved.was, &now.was) {
+        (KeyContent::Set(saved), KeyContent::Set(now)) => {
+            BTreeSet::from_iter(now).is_subset(&BTreeSet::from_iter(saved))
         }
+        // A counter that is only partly merged has a sum that no client has seen, so don't save it again.
+        (KeyContent::Counter(_), KeyContent::Counter(_)) if is_partly_merged => true,
+        (saved, now) => saved == now,
+    }
+}
+
+/// Whether `row` is a slice that begins where an earlier one has ended in the cell of `key`.
+fn continues_cell(row: &Row, key: &Key) -> bool {
+    let Row::Slice(slice) = row else { return false };
+    let Extent::Range { after: Some(start), .. } = &slice.extent else { return false };
+    start.key == *key
 }

@@ -39,33 +39,41 @@ impl CellServer {
         from: NodeId,
         request: Message,
     ) -> Result<Message, Refusal> {
+        // Any request other than the expected `NextPiece` discards the unsent pieces.
         let unsent = self.unsent.remove(&from);
-        let (number, unsent) = match request {
-            Message::Open { number, symbols } => (number, prepare_context(replica, symbols)),
-            Message::NextPiece { number } => (number, unsent.filter(|unsent| unsent.next_number == number)),
+        match request {
+            Message::Open { number, symbols } => {
+                Ok(self.next_piece(from, number, prepare_context(replica, symbols)))
+            }
+            Message::NextPiece { number } => {
+                let unsent = unsent.filter(|unsent| unsent.next_number == number);
+                Ok(self.next_piece(from, number, unsent))
+            }
             Message::MoreSymbols { number, have, first, symbols } => {
-                match more_symbols(replica, have, first, symbols) {
-                    Some(symbols) => return Ok(Message::Symbols { number, symbols }),
-                    None => (number, prepare_context(replica, with_margin(replica, symbols))),
+                if let Some(symbols) = more_symbols(replica, have, first, symbols) {
+                    return Ok(Message::Symbols { number, symbols });
                 }
+                let new_context = prepare_context(replica, with_margin(replica, symbols));
+                Ok(self.next_piece(from, number, new_context))
             }
-            Message::NextSlice { number, after } => {
-                return Ok(next_slice(cx, replica, number, after.as_ref()));
-            }
-            Message::Cells { number, ids, keys } => {
-                return answer_with_cells(cx, replica, number, &ids, keys);
-            }
-            _ => return Err(Refusal::Unsolicited),
-        };
-        let Some(mut unsent) = unsent else { return Ok(cells_unavailable_message(number)) };
-        Ok(match unsent.pieces.pop_front() {
-            Some(piece) if !unsent.pieces.is_empty() => {
-                unsent.next_number = number.wrapping_add(1);
-                self.unsent.insert(from, unsent);
-                Message::Piece { number, piece }
-            }
-            context => Message::Context { number, context, cells: unsent.cells, symbols: unsent.symbols },
-        })
+            Message::NextSlice { number, after } => Ok(next_slice(cx, replica, number, after.as_ref())),
+            Message::Cells { number, ids, keys } => answer_with_cells(cx, replica, number, &ids, keys),
+            _ => Err(Refusal::Unsolicited),
+        }
+    }
+
+    /// Builds the answer with the next piece of a context, and keeps the rest. The last piece is a `Context`.
+    fn next_piece(&mut self, peer: NodeId, number: u32, unsent: Option<UnsentContext>) -> Message {
+        let Some(mut unsent) = unsent else { return cells_unavailable_message(number) };
+        if unsent.pieces.len() > 1
+            && let Some(piece) = unsent.pieces.pop_front()
+        {
+            unsent.next_number = number.wrapping_add(1);
+            self.unsent.insert(peer, unsent);
+            return Message::Piece { number, piece };
+        }
+        let context = unsent.pieces.pop_front();
+        Message::Context { number, context, cells: unsent.cells, symbols: unsent.symbols }
     }
 
     pub(crate) fn on_peer_disconnected(&mut self, peer: NodeId) {
@@ -76,33 +84,39 @@ impl CellServer {
 /// Builds the context of a state transfer, with the first `symbols` symbols of the cells' sketch.
 /// Returns `None` if the clock can't be encoded exactly.
 fn prepare_context(replica: &Replica, symbols: u32) -> Option<UnsentContext> {
-    let symbols = first_symbols(replica, symbols);
-    // Requests by key need a context with all reset baselines. If that is large, the sketch is omitted.
-    let by_key = (!symbols.is_empty()).then(|| replica.transfer_context_by_key());
-    let is_cheap = |context: &TransferContext| {
-        context.baselines.is_empty() || context.weight() <= TRANSFER_CONTEXT_PIECE_BYTES_MAX
-    };
-    let (context, symbols) = match by_key {
-        Some(context) if is_cheap(&context) => (context, symbols),
-        _ => (replica.transfer_context(), Vec::new()),
-    };
+    let (context, symbols) = context_and_sketch(replica, symbols);
     let pieces = context.into_pieces();
     // The encoding would round a clock with too many gaps down, and a context must not be sent in part.
     let is_exact = pieces.iter().all(|piece| piece.clock.encodes_exactly());
-    is_exact.then(|| UnsentContext {
-        pieces: pieces.into(),
-        cells: replica.cells() as u64,
-        symbols,
-        next_number: 0,
-    })
+    if !is_exact {
+        return None;
+    }
+    Some(UnsentContext { pieces: pieces.into(), cells: replica.cells() as u64, symbols, next_number: 0 })
+}
+
+/// Returns a context and `count` symbols of the sketch, or no symbols if the peer should request all cells.
+fn context_and_sketch(replica: &Replica, count: u32) -> (TransferContext, Vec<Symbol>) {
+    let symbols = first_symbols(replica, count);
+    if !symbols.is_empty() {
+        // A peer that requests only some cells needs a context with the resets of all counters (their
+        // *baselines*). If that is large, the sketch is omitted.
+        let context = replica.transfer_context_by_key();
+        if context.baselines.is_empty() || context.weight() <= TRANSFER_CONTEXT_PIECE_BYTES_MAX {
+            return (context, symbols);
+        }
+    }
+    (replica.transfer_context(), Vec::new())
 }
 
 /// Returns the sketch symbols from index `have` on; `None` if the local cells have changed, so that the peer
 /// needs a new context.
 fn more_symbols(replica: &Replica, have: u32, first: Symbol, symbols: u32) -> Option<Vec<Symbol>> {
-    let mut more_symbols = first_symbols(replica, symbols);
-    let is_unchanged = more_symbols.first() == Some(&first) && have <= symbols;
-    is_unchanged.then(|| more_symbols.split_off(have as usize))
+    let mut all = first_symbols(replica, symbols);
+    // The first symbol sums all cells, so it changes with any of them.
+    if all.first() != Some(&first) || have > symbols {
+        return None;
+    }
+    Some(all.split_off(have as usize))
 }
 
 /// The length of a sketch that starts anew because the cells have changed: a quarter more than `requested`.
