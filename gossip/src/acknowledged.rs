@@ -1,8 +1,11 @@
-//! The last acknowledged clock of each member, kept across disconnects.
+//! Remembers which writes each member has acknowledged, also after its connection has ended.
 //!
-//! These clocks answer "which writes are only on this machine?" while members are offline. They never satisfy
-//! a wait and never shorten the log, because a member may return with an older disk.
-//! A returning member's first complete report replaces its stored clock.
+//! Suppose that bob acknowledges ada's writes 1 to 7 and closes his laptop, and that she then makes write 8.
+//! She keeps his clock (see the [terms](crate#terms)), so she can tell her user that only one write is on her
+//! machine alone.
+//!
+//! bob may return with an older disk. So a kept clock never satisfies a client's wait and never shortens the
+//! log, and it is ignored as soon as he has reported his whole clock on a new connection.
 
 use crate::peer::Peer;
 use chinwag_base::NodeId;
@@ -15,6 +18,7 @@ pub(crate) struct AcknowledgedClocks {
     clocks: BTreeMap<NodeId, Clock>,
     /// The union of all such clocks so far, also of those that a member has lost since.
     confirmed: Clock,
+    /// The members that have been in sync with this process, or have acknowledged writes to an earlier one.
     synced: BTreeSet<NodeId>,
 }
 
@@ -42,8 +46,8 @@ impl AcknowledgedClocks {
         &self.confirmed
     }
 
-    /// Forgets the confirmed writes that `ours` lacks after a loss has ended. They would delay each later
-    /// repair.
+    /// Forgets the confirmed writes that the local clock `ours` still lacks after the recovery from a damaged
+    /// disk. Otherwise each later recovery would wait for these writes again.
     pub(crate) fn forget_lost_writes(&mut self, ours: &Clock) {
         self.confirmed = common_prefix(&self.confirmed, ours);
     }
@@ -108,7 +112,8 @@ impl AcknowledgedClocks {
     }
 }
 
-/// The writes of `clock` that `ours` covers; if that isn't all, only those before a gap.
+/// Returns writes that both clocks cover: all of `clock` if `ours` contains it, and otherwise each writer's
+/// writes up to the first one that either clock lacks. For example, {1, 2, 3, 4} and {1, 2, 4} give {1, 2}.
 pub(crate) fn common_prefix(clock: &Clock, ours: &Clock) -> Clock {
     if ours.contains_all(clock) {
         return clock.clone();

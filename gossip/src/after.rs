@@ -1,7 +1,8 @@
 //! What a pushed write follows, so that a receiver can apply the writes in the order in which they happened.
 //!
-//! Suppose that a sets a key, and b reads it and deletes it. The two pushes race to c. So b's push names a's
-//! write, and c holds the delete back until it has the set (`held`).
+//! Suppose that ada sets a key, and bob reads it and deletes it. The two pushes race to cleo. So bob's push
+//! names ada's write by its dot (see the [terms](crate#terms)), and cleo holds the delete back until she has
+//! the set (`held`). bob makes this list, [`After`], from his [`Frontier`].
 //!
 //! A writer has seen everything that its clock covers, but the clock is too large for each push. A member
 //! that has a write also has all that this write follows. So it is enough to name the *direct* predecessors
@@ -124,7 +125,7 @@ impl ShortDot {
         NodeId::from_bytes(bytes)
     }
 
-    /// The dots that this can stand for, among `writers` whose nodes ascend from its lowest possible one.
+    /// The full dots that this short one can stand for. `writers` must ascend from [`Self::lowest_node`].
     fn expand(self, writers: impl Iterator<Item = ReplicaId>) -> impl Iterator<Item = Dot> {
         /// A node may have very many generations. A miss of an old one only costs a fetch.
         const SEARCHED_GENERATIONS_MAX: usize = 64;

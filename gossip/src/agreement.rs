@@ -1,5 +1,9 @@
-//! Convergence: whether all members are known to have the local state,
-//! and for how long some member has lacked a write.
+//! Tracks whether all members are known to have the local state, and emits the events about convergence.
+//!
+//! Suppose that ada, bob and cleo are in sync (see the [terms](crate#terms)), and that ada makes a write. She
+//! emits `Diverged`. Once the summaries of bob and cleo equal hers again, she emits `Converged`, with the
+//! time for which some member has lacked the write. If cleo is offline and only bob agrees, she emits
+//! `Partial`.
 //!
 //! An offline member never counts as agreeing, even if it has acknowledged all local writes: it may have
 //! unsent writes of its own.
@@ -52,6 +56,7 @@ pub(crate) struct Agreement {
     has_unreported_change: bool,
     /// The lowest number of agreeing members since the last `Converged` or `Partial` event.
     fewest_agreeing: usize,
+    /// The earliest time of the next `Partial` event.
     partial_from: Moment,
 }
 

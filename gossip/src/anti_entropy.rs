@@ -14,6 +14,10 @@
 //!               Cells -> Slice, again       the cells that differ, without their history
 //!               NextSlice -> Slice, again   or, if most of them differ, all cells in key order
 //! ```
+//!
+//! For example, if bob has missed one push, the digests differ, the clocks show which write he lacks, and he
+//! fetches it. He needs step 3 only if he was away for so long that his peers have dropped that write from
+//! their logs. The crate's documentation explains the [terms](crate#terms).
 
 use crate::backlog::Backlog;
 use crate::context::Context;
@@ -75,6 +79,7 @@ impl AntiEntropy {
         both: Digest,
         unsettled: bool,
     ) {
+        // If the digests are equal, this is the peer's summary too, so it gets the peer's number and flag.
         let ours = Summary { number, unsettled, ..state.summary() };
         if both != ours.both() {
             return self.send_clock_report(cx, state, from, true);
@@ -140,11 +145,14 @@ impl AntiEntropy {
             Comparison::Corrupt { is_new: true } => {
                 let ours = state.replica().digest();
                 cx.event(Event::Corrupt { peer: from, ours, theirs: theirs.state });
+                // A writer may have signed two versions of one write. With these bundles the peer can find
+                // it.
                 cx.send(from, Message::Latest { bundles: latest_bundles(state.replica()) });
                 self.transfer.schedule_pending_removals_fetch_from(from);
             }
             _ => {}
         }
+        // The clocks are equal, so an exchange would find no missing entry.
         self.exchanges.cancel_planned(from);
         self.plan_confirmation(cx, state, from);
     }
@@ -173,7 +181,8 @@ impl AntiEntropy {
         let is_round = self.exchanges.is_round_due(cx);
         if is_round {
             let differing = state.peers().iter().filter(|(_, peer)| !state.is_in_sync(peer));
-            // While writes go on, each peer sends its summary in its own round.
+            // A planned summary shows that writes are going on. Then each peer sends its summary in its own
+            // round, and needn't be asked for it.
             let ask = self.summaries.next_deadline().is_none();
             self.summaries.send(cx, state, differing.map(|(id, _)| *id), ask);
             if let Some(peer) = self.exchanges.pick_peer(cx) {
@@ -355,6 +364,7 @@ impl AntiEntropy {
             state.record_claimed_counter(counter);
         }
         if let Some(peer) = self.transfer.abandon() {
+            // A failure of the local disk is not the peer's fault.
             if why != AbandonReason::Disk {
                 state.back_off(peer, cx.now() + cx.config().peer_backoff);
             }
@@ -399,7 +409,8 @@ impl AntiEntropy {
         self.on_peer_connected(cx, state, peer);
     }
 
-    /// Plans an exchange with a member that only seems to agree after an outage.
+    /// Plans an exchange with a member that seems to be in sync, if its summary may be older than an outage.
+    /// The member may have made writes while it was unreachable.
     pub(crate) fn plan_confirmation(&mut self, cx: &Context, state: &State, member: NodeId) {
         if state.needs_confirmation(member) {
             self.exchanges.plan(member, cx.now());
@@ -436,7 +447,8 @@ impl AntiEntropy {
         self.exchanges.on_activity(cx);
     }
 
-    /// Called when the members have changed. The limit on generations depends on them.
+    /// Looks for missing writes again after the members have changed, because the members decide how many
+    /// generations of a writer the replica accepts.
     pub(crate) fn members_changed(&mut self) {
         self.pull.mark_planning_due();
     }

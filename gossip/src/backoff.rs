@@ -1,4 +1,9 @@
 //! Back-off for requesting entries that the replica has refused.
+//!
+//! If the replica refuses ada's write 7, the local clock doesn't cover its dot (see the
+//! [terms](crate#terms)). Each comparison with a peer would then find that write missing, and fetch it only
+//! to refuse it again. So `pull` keeps the dot in a [`Backoff`], and leaves it out of its requests for a
+//! while.
 
 use crate::spans::Spans;
 use chinwag_base::Moment;

@@ -1,6 +1,9 @@
 //! The broadcast of new entries: direct pushes, or a tree if the overlay is large or the writer isn't
 //! connected to all members.
 //!
+//! Among five laptops, ada sends a new write to the other four. Among a thousand members she sends it to a
+//! few peers, and each of them forwards it. The crate's documentation explains the [terms](crate#terms).
+//!
 //! In Plumtree (Leitão, Pereira, Rodrigues, *Epidemic broadcast trees*, SRDS 2007) every node divides its
 //! connections into two groups. On *eager* connections, new entries are forwarded at once
 //! ([`Message::Relay`]); on *lazy* ones they are only announced. At first too many connections are eager, and
@@ -288,6 +291,8 @@ impl Broadcast {
                 is_superfluous |= copies.first != Some(from) && copies.count > wanted;
             }
         }
+        // A peer that has recently sent a graft is losing packets, and needs this connection as its second
+        // path.
         let is_kept =
             self.grafted.get(&from).is_some_and(|at| *at + cx.config().dual_path_duration > cx.now());
         if is_superfluous && !is_kept {

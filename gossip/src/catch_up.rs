@@ -1,5 +1,9 @@
 //! Counts the writes received and sent when members reconnect.
 //!
+//! Suppose that ada makes 3 writes on a train, while the other members make 40. When she is back, one event
+//! should say that she has received 40 writes and sent 3. The crate's documentation explains the
+//! [terms](crate#terms).
+//!
 //! The entries of one exchange don't give these numbers. A returning member fetches its missing writes from
 //! the first peer that it reaches, and that peer forwards the member's own writes to the remaining members,
 //! often before they have reconnected. So a *catch-up* compares clocks instead, and covers all peers that
@@ -46,7 +50,9 @@ struct ActiveCatchUp {
     sources: BTreeSet<NodeId>,
     /// The number of local writes that each returning peer lacked. It outlasts the peer's connection.
     lacked: BTreeMap<NodeId, u64>,
+    /// Whether a state transfer has brought some of the writes.
     by_cells: bool,
+    /// Until when the catch-up waits for further members to return.
     open_until: Moment,
     /// When progress is checked next. `progress` has the counts of received and unsent writes at the last
     /// check.
@@ -60,6 +66,7 @@ struct ReturningPeer {
     ours: Clock,
     /// From when the peer's reports are current. An old connection first delivers its delayed frames.
     current_from: Moment,
+    /// Whether the peer's whole clock has arrived since `current_from`.
     has_reported: bool,
 }
 
@@ -101,6 +108,7 @@ impl CatchUp {
         self.add_returning(cx, state, id, state.last_clock(id), cx.now());
     }
 
+    /// Makes the catch-up wait for the peer `id`. `last` is its acknowledged clock from before its absence.
     fn add_returning(
         &mut self,
         cx: &mut Context,
@@ -118,6 +126,7 @@ impl CatchUp {
         open.waiting.insert(id, ReturningPeer { ours, current_from, has_reported: false });
     }
 
+    /// Begins a catch-up, or extends the running one.
     fn begin(&mut self, cx: &mut Context, state: &State) -> &mut ActiveCatchUp {
         let now = cx.now();
         let open = self.open.get_or_insert_with(|| {
@@ -188,6 +197,7 @@ impl CatchUp {
         self.indirect = state.members().online().filter(|id| !open.has_synced(state, *id)).collect();
         let sent = open.done.iter().filter_map(|id| open.lacked.get(id).copied()).max().unwrap_or(0);
         if open.done.is_empty() {
+            // No peer has caught up, so the event names the peers that have delivered writes.
             open.done = open.sources;
             open.done_at = cx.now();
         }
@@ -202,6 +212,7 @@ impl CatchUp {
 }
 
 impl ActiveCatchUp {
+    /// Moves the peers that have caught up from `waiting` to `done`, and returns whether the catch-up ends.
     fn is_over(&mut self, cx: &Context, state: &State) -> bool {
         // Stop at the first peer that hasn't caught up, so that each input to `Gossip` costs only one clock
         // comparison.
@@ -212,12 +223,14 @@ impl ActiveCatchUp {
             self.mark_caught_up(id, cx.now());
         }
         if self.waiting.is_empty() {
+            // Further members may be about to return, except those that have announced their shutdown.
             let mut expected = state.members().others().filter(|member| member.state != MemberState::Stopped);
             return self.open_until <= cx.now() || expected.all(|member| self.has_synced(state, member.node));
         }
         if !self.is_stuck(cx, state) {
             return false;
         }
+        // The catch-up gives up on the first peer, but those behind it may have caught up.
         for (id, returning) in std::mem::take(&mut self.waiting) {
             if returning.has_caught_up(state, id) {
                 self.mark_caught_up(id, cx.now());

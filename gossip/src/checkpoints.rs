@@ -1,4 +1,11 @@
-//! Checkpoints: when to write the changed cells, which replace the log rows before them.
+//! Decides when to write a checkpoint.
+//!
+//! A commit only appends rows to the log on disk, and a start replays them. A *checkpoint* stores the cells
+//! that have changed (see the [terms](crate#terms)), so that a start needn't replay the rows before it. For
+//! example, after 4,096 writes to one key, the checkpoint stores one cell.
+//!
+//! A checkpoint also stores the replica's [`Loss`], which says whether it is recovering from a damaged disk.
+//! So a change of the loss starts a checkpoint too.
 
 use crate::context::Context;
 use crate::{Event, Output};

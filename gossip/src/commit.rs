@@ -1,5 +1,14 @@
 //! The commit path: writes and received entries are queued, staged and written to disk, one batch at a time.
 //! Only then does `gossip` make them visible and acknowledge them.
+//!
+//! For example, a client's `set` passes these steps (see the [terms](crate#terms)):
+//!
+//! 1. [`Commits::write`] checks the request and queues it.
+//! 2. When the disk is free, [`Commits::commit`] stages the queued writes, and emits them as one batch.
+//! 3. While the fsync runs, [`Commits::take_early_push`] returns the writes that may be sent to the peers.
+//! 4. After the fsync, [`Commits::answer_clients`] replies, or lets the client wait for other members.
+//!
+//! A bundle from a peer enters the same queue through [`Commits::receive`].
 
 use crate::backlog::Backlog;
 use crate::context::Context;
@@ -27,6 +36,7 @@ const COMMIT_DELAY_THRESHOLD: Duration = Duration::from_millis(4);
 /// batches. It covers a peer's fsync and the round trip on a LAN.
 const REPLICATED_COMMIT_DELAY: Duration = Duration::from_millis(5);
 /// Delay before a process may write, if its node has more than [`UNTHROTTLED_GENERATIONS_MAX`] generations.
+/// Each generation that writes stays in every member's clock, so a crash loop would fill the clocks.
 const CRASH_LOOP_DELAY: Duration = Duration::from_secs(60);
 
 #[derive(Debug)]
@@ -117,6 +127,8 @@ impl Commits {
         self.queue.push_write(write).map_err(|_| WriteError::Busy { waiting })
     }
 
+    /// Forgets the request of a client that has disconnected. A write that the disk already has is still
+    /// committed, but gets no reply.
     pub(crate) fn cancel(&mut self, request: RequestId) {
         if self.queue.cancel(request) || self.waits.cancel(request) {
             return;
@@ -140,7 +152,7 @@ impl Commits {
     }
 
     /// Answers the clients of a durable batch, or lets them wait until other members have stored their
-    /// writes. Then decides whether to delay the next writes for these clients' next writes.
+    /// writes.
     pub(crate) fn answer_clients(&mut self, cx: &mut Context, state: &State, batch: Batch) {
         for (request, error) in batch.refusals {
             cx.reply_to_write(request, Err(error.into()));
@@ -251,6 +263,7 @@ impl Commits {
         self.in_flight.is_none()
     }
 
+    /// Sends the rows of a state transfer to the disk, as a batch of their own.
     pub(crate) fn write_rows(&mut self, cx: &mut Context, replica: &Replica, transferred: TransferRows) {
         let rows = transferred.rows.iter().map(|(_, row)| row.clone()).collect();
         let mut batch = self.new_batch(cx);
@@ -322,6 +335,8 @@ impl Commits {
                 Err(error) if replica.staged().is_empty() => {
                     cx.reply_to_write(write.request, Err(error.into()))
                 }
+                // A staged write may be the reason for the refusal. The client must be able to read that
+                // write when it gets the error, so the reply waits for the commit.
                 Err(error) => batch.refusals.push((write.request, error)),
             }
         }

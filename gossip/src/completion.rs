@@ -1,10 +1,14 @@
 //! Decides when a replica that has lost state is complete again (`chinwag_crdt::loss`).
 //!
-//! The replica must have caught up with a peer that isn't incomplete, or with each other member. An
-//! incomplete replica calls itself unsettled in its summaries. That flag travels with the digests that it
-//! qualifies, while a tag in the member's record could arrive after them.
+//! Suppose that ada's disk was damaged. Her replica (see the [terms](crate#terms)) is then *incomplete*: she
+//! can't tell a key that never existed from one that she has lost. She is complete again once she has all
+//! writes of bob, provided that bob isn't incomplete too. If all members are, she must catch up with each.
 //!
-//! A replica that lacks a write which a peer had confirmed waits for it, or until all members agree.
+//! ada knows that bob is incomplete from the flag `unsettled` in his summary. That flag travels with the
+//! digests to which it applies, while a tag in his member record could arrive after them.
+//!
+//! ada also remembers which writes her peers had confirmed before the damage. While she lacks one of these,
+//! some member may still have it. So she stays incomplete until it arrives, or all members have her state.
 //!
 //! A replica without other members never becomes complete by itself: nothing can return what it has lost.
 
@@ -29,7 +33,7 @@ struct Target {
 }
 
 impl Completion {
-    /// The peer may return with another disk.
+    /// Forgets the peer's target, because the peer may return with another disk.
     pub(crate) fn on_peer_disconnected(&mut self, peer: NodeId) {
         self.targets.remove(&peer);
     }
@@ -38,6 +42,7 @@ impl Completion {
     pub(crate) fn check(&mut self, state: &State) -> bool {
         let replica = state.replica();
         if replica.session().is_some() {
+            // A state transfer is running, so only some of the cells have arrived.
             return false;
         }
         let may_end = |caught_up| state.integrity().may_end_loss(caught_up, state.lacks_confirmed_writes());

@@ -1,4 +1,7 @@
-//! Configuration, identity and recovered state of a [`Gossip`](crate::Gossip).
+//! What a [`Gossip`](crate::Gossip) starts with: its settings, and the state that was read from the disk.
+//!
+//! With the defaults, for example, a node tells its peers of a new state 20 ms after a write, and compares
+//! its state with one of them each second. The crate's documentation explains the [terms](crate#terms).
 
 use chinwag_base::NodeId;
 use chinwag_base::limits::{CHUNK_BYTES_MAX, PUSH_PEERS_MAX};
@@ -14,7 +17,7 @@ pub struct Config {
     /// bytes. The rounds of an idle node are five times as long.
     pub round: Duration,
     /// Time without a change of the state after which its digests (a summary) are sent to the peers.
-    /// Up to `summary_spacing` after writes that came at longer intervals.
+    /// If writes follow each other at longer intervals, this time grows, up to `summary_spacing`.
     pub settle: Duration,
     /// Minimum time between two summaries to the same peers.
     pub summary_spacing: Duration,
@@ -73,6 +76,7 @@ impl Default for Config {
     }
 }
 
+/// The state that a start has read from the disk. The default is that of a new node.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Recovered {
     /// The last checkpoint.

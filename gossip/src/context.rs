@@ -1,5 +1,12 @@
 //! The context that every component of `Gossip` receives: time, settings, random numbers,
 //! and the output queue.
+//!
+//! A component does no I/O. For example, `cx.send(bob, message)` only queues an [`Output::Send`], which the
+//! daemon or the simulator later takes from [`Context::poll_output`] and carries out.
+//!
+//! There are three kinds of time. A [`Moment`] is monotonic, and serves the timeouts. [`WallTime`] is the
+//! date, which stamps the writes and may jump. [`Uptime`] is the node's running time over all its restarts,
+//! which decides when an expired value is deleted.
 
 use crate::state::State;
 use crate::{Config, Event, Message, Output, Refusal, Reply, RequestId, WriteError, Written};
@@ -18,6 +25,7 @@ pub(crate) struct Context {
     /// The last wall-clock reading, and when it was taken; `None` before the first reading.
     wall: Option<(WallTime, Moment)>,
     uptime: UptimeClock,
+    /// When bytes of a large message last moved to or from each peer.
     activity: BulkActivity,
     rng: ChaCha8Rng,
     outputs: VecDeque<Output>,

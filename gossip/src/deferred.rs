@@ -4,6 +4,9 @@
 //! overwrite it, before this node has applied it. To all other components that would look like a lie, because
 //! the local clock doesn't cover the write yet. Such a message therefore waits here until the fsync has
 //! ended, and the peer's later messages wait behind it, because their order matters.
+//!
+//! For example, bob's acknowledgement of ada's write 7 arrives after 2 ms, but her own fsync takes 20 ms. She
+//! handles his message 18 ms later. The crate's documentation explains the [terms](crate#terms).
 
 use crate::Message;
 use chinwag_base::limits::{DEFERRED_BYTES_MAX, DEFERRED_MESSAGES_MAX, DEFERRED_PEER_BYTES_MAX};

@@ -1,4 +1,8 @@
-//! The difference between this node and a peer, from the clocks already exchanged; sends nothing.
+//! Describes the difference between this node and another member, for a person to read.
+//!
+//! For example: bob lacks three writes, two of them to the key `color`, and this node lacks one write of
+//! cleo. The counts come from the clocks that the two have already exchanged (see the [terms](crate#terms)),
+//! and the keys from the local log, so no message is sent.
 
 use crate::state::State;
 use chinwag_base::{Digest, Key, NodeId};

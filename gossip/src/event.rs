@@ -1,4 +1,7 @@
 //! Events of the replicated state: the source of logs, metrics, `watch` and the simulator's checkers.
+//!
+//! For example, a write in a healthy overlay causes [`Event::Applied`] and [`Event::Diverged`], and a moment
+//! later [`Event::Converged`]. The crate's documentation explains the [terms](crate#terms).
 
 use chinwag_base::{Digest, Key, NodeId};
 use chinwag_crdt::{Change, Dot, KeyContent};
@@ -59,7 +62,7 @@ pub enum Event {
     /// An anti-entropy exchange, or a request for entries or cells, was abandoned.
     ExchangeAbandoned { peer: NodeId, why: AbandonReason },
     /// All members are online and known to have this node's state; emitted once per change or new member.
-    /// It requires a connection to every member, because unconnected members send no summaries.
+    /// In a partial mesh, the peers report the state of the members that aren't connected to this node.
     Converged {
         /// The shared digest.
         digest: Digest,
@@ -120,6 +123,7 @@ pub enum Event {
         /// How far the timestamp is ahead, in milliseconds.
         ms: u64,
     },
+    /// The replica has refused a received bundle, whose first entry is `dot`.
     EntryRefused {
         from: NodeId,
         dot: Dot,

@@ -8,6 +8,10 @@
 //! Rounds are rarer while nothing changes and all members agree, as in Trickle (Levis and others, RFC 6206).
 //! That delays no write: a node that has one differs from its peers,
 //! and keeps the short rounds until they have it too.
+//!
+//! For example, bob's summary shows ada that their clocks differ (see the [terms](crate#terms)). She *plans*
+//! an exchange for 100 ms later, and cancels it if their clocks are equal by then. This file only keeps the
+//! schedule and the open exchanges. `anti_entropy` sends the messages.
 
 use crate::context::Context;
 use crate::versions::Version;
@@ -56,8 +60,10 @@ pub(crate) struct Exchanges {
     open: BTreeMap<NodeId, Exchange>,
     /// When to start an additional exchange (outside the regular rounds) with each peer.
     planned: BTreeMap<NodeId, Moment>,
+    /// Has an entry for each connected peer, and for no other node.
     history: BTreeMap<NodeId, ExchangeHistory>,
     next_round: Moment,
+    /// From this time on the rounds are long, unless there is activity before.
     idle_from: Moment,
     /// Earliest start of the next additional exchange.
     spaced_until: Moment,
@@ -135,11 +141,11 @@ impl Exchanges {
         postponed.max(self.spaced_until)
     }
 
-    /// Postpones each additional exchange by at most a round. The cap guards against a peer that claims many
-    /// entries and delivers few. A peer that has reported only waits for its turn, so its exchange can't
-    /// time out.
+    /// Postpones the additional exchanges while this node fetches many entries. Each is postponed by a round
+    /// at most, because a peer could claim many entries and deliver few.
     pub(crate) fn postpone(&mut self, cx: &Context) {
         self.postponed_until = cx.now() + cx.config().difference_timeout;
+        // A peer that has sent its clock only waits until this node fetches from it, so it must not time out.
         for exchange in self.open.values_mut().filter(|exchange| exchange.has_reported) {
             exchange.answered = cx.now();
         }

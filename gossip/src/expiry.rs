@@ -1,4 +1,8 @@
-//! Deleting expired leases.
+//! Chooses the expired values that this node deletes.
+//!
+//! A *lease* limits the life of a value. For example, ada sets a key with a ttl of 60 s, or as *ephemeral*,
+//! which means for as long as her daemon runs. The crate's documentation explains the other
+//! [terms](crate#terms).
 //!
 //! An expired lease hides its value from all readers at once, each by its own clock
 //! ([`chinwag_crdt::lease`]). Once the ttl has elapsed in monotonic time, the value's writer deletes the

@@ -1,5 +1,12 @@
 //! The top-level state machine: passes each input to its component, and then runs follow-up work in
 //! [`Gossip::run_follow_up_work`].
+//!
+//! For example, [`Input::Write`] only queues a client's write. The follow-up work finds the disk free, and
+//! emits [`Output::Persist`]. When [`Input::Persisted`] arrives, [`Gossip::on_durable`] makes the write
+//! visible and answers the client. The follow-up work then sees a new state, and schedules a summary for the
+//! peers.
+//!
+//! The crate's documentation explains the [terms](crate#terms) and lists the [components](crate#components).
 
 mod queries;
 mod receive;
@@ -244,7 +251,8 @@ impl Gossip {
         self.agreement.update_status(cx, state, has_changed);
         self.checkpoints.write_due(cx, state.replica_mut());
         let by_leases = state.replica_mut().take_keys_hidden_or_shown_by_leases();
-        // Each round also repeats the dials of waits, and deletes expired values.
+        // The rounds stay short while they have work. Besides comparing states, a round repeats the dials for
+        // waiting clients, and deletes expired values.
         if has_changed
             || self.agreement.is_differing()
             || self.commits.open_waits() > 0
@@ -354,6 +362,7 @@ impl Gossip {
         self.indirect_agreement.on_tick(cx, state);
         for peer in self.broadcast.take_overdue_announcers(cx.now()) {
             if !self.anti_entropy.request_announced_entries(cx, state, commits.backlog(), peer) {
+                // The peer can't be asked now, so its timer starts again.
                 self.broadcast.on_announcement(cx, peer);
             }
         }
@@ -377,7 +386,8 @@ impl Gossip {
         if self.agreement.online_peers_agree() {
             state.record_online_agreement();
         }
-        // A node without other members may have lost their list too.
+        // A node that seems to be alone may have lost its list of members together with its keys. It must not
+        // conclude that no member has its lost writes.
         if state.members().count() > 1 {
             state.record_synced_members();
         }

@@ -1,5 +1,8 @@
 //! Pushed bundles that have arrived before a write that they follow (see `after`).
 //!
+//! For example, bob's delete of a key reaches cleo before ada's write that has set the key. His bundle (see
+//! the [terms](crate#terms)) comes with a list that names ada's write, so cleo knows that it is early.
+//!
 //! Such a bundle waits in memory, and isn't acknowledged. Usually the missing write is a moment behind on
 //! another connection. If it isn't there after `gap_timeout`, this node fetches from the bundle's sender,
 //! whose log has both writes in the right order. So a held bundle is only a shortcut: dropping it loses
@@ -129,6 +132,7 @@ impl HeldBundles {
                 overdue.push(stream.sender);
             }
         }
+        // The streams are sorted by sender, so this leaves each peer once.
         overdue.dedup();
         overdue
     }

@@ -1,13 +1,17 @@
 //! Agreement with members that aren't connected, in a partial mesh.
 //!
+//! In a large overlay, each member is connected to only some others. Suppose that ada and cleo are both
+//! connected to bob, but not to each other. Only bob can tell ada that cleo is in sync (see the
+//! [terms](crate#terms)).
+//!
 //! Summaries travel one hop. So peers that have the same state also gossip the set of members that are known
 //! to have that state, as a bitmap, and each merges the bitmaps by union. The set is complete on all members
 //! after as many steps as the mesh has hops. (Guo, Hayden, van Renesse, Vogels, Birman, *GSGC: An efficient
 //! gossip-style garbage collection scheme for scalable reliable multicast*, 1997, section 3, detects
 //! stability with such a bitmap.)
 //!
-//! A peer can set any bit. So a bitmap never satisfies a client's wait: it ends in a log line, a status,
-//! and a shorter log.
+//! A malicious peer can set any bit. So a bitmap never satisfies a client's wait. It only decides what this
+//! node reports about convergence, and which entries it drops from its log.
 
 use crate::context::Context;
 use crate::state::State;
@@ -30,6 +34,7 @@ pub(crate) struct IndirectAgreement {
 struct BitmapExchange {
     received: Option<AgreementBitmap>,
     sent: Option<AgreementBitmap>,
+    /// Whether the peer has asked for the local bitmap, and hasn't got it yet.
     has_asked: bool,
 }
 
@@ -46,8 +51,10 @@ impl IndirectAgreement {
         self.due
     }
 
-    /// Schedules a step, because the local state, a member or a peer's state has changed. A node in a full
-    /// mesh takes part only for peers that don't have one: the thresholds of two members may differ.
+    /// Schedules a step, because the local state, a member or a peer's state has changed.
+    ///
+    /// A node with a full mesh needs no bitmaps itself. But members may switch to a partial mesh at different
+    /// sizes of the overlay, so it still serves the peers that have sent it one.
     pub(crate) fn plan(&mut self, cx: &Context, state: &State) {
         if state.members().has_partial_mesh() || !self.links.is_empty() {
             self.due.get_or_insert(cx.now() + cx.config().summary_spacing);

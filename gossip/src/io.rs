@@ -1,4 +1,13 @@
 //! Inputs and outputs of a [`Gossip`](crate::Gossip).
+//!
+//! The driver (see the [terms](crate#terms)) passes the inputs in, and carries the outputs out. For example,
+//! one write of a client takes these steps:
+//!
+//! ```text
+//! Input::Write       ->  Output::Persist    the driver appends the rows to its log
+//! Input::Written     ->  Output::Send       the write travels to the peers while the fsync runs
+//! Input::Persisted   ->  Output::Reply      the client gets its answer
+//! ```
 
 use crate::{Event, Message, Trace, TraceError};
 use chinwag_base::limits::UNTHROTTLED_GENERATIONS_MAX;
@@ -43,6 +52,7 @@ pub enum Input {
     Members {
         members: Vec<Member>,
     },
+    /// Like `Members`, but with only the differences to the last list.
     MembersChanged {
         /// New or changed members.
         members: Vec<Member>,
@@ -99,6 +109,7 @@ pub enum Input {
     Written {
         batch: BatchId,
     },
+    /// A batch of [`Output::Persist`] is durable.
     Persisted {
         batch: BatchId,
     },
@@ -113,6 +124,7 @@ pub enum Input {
     ///
     /// [`Gossip::is_checkpoint_done`]: crate::Gossip::is_checkpoint_done
     RequestCheckpoint,
+    /// The last [`Output::Checkpoint`] is durable.
     Checkpointed,
     /// A checkpoint is certainly *not* durable.
     CheckpointFailed {
@@ -127,6 +139,7 @@ pub enum Input {
     },
 }
 
+/// What replication needs to know about a member of the overlay.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Member {
     pub node: NodeId,

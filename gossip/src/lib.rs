@@ -3,6 +3,23 @@
 //! A [`Gossip`] owns this node's [`Replica`](chinwag_crdt::Replica) and decides when a write is durable and
 //! how it spreads. It is a [`Core`](chinwag_base::Core) without I/O.
 //!
+//! # Terms
+//!
+//! Suppose that a client of the member ada runs `chinwag set color red`.
+//!
+//! - ada's copy of all keys is her *replica*, and the content of the key `color` is a *cell*.
+//! - Each run of her daemon is a new *generation*, and counts as a new *writer*. A `ReplicaId` names it.
+//! - The write gets an id, its *dot*, which consists of the writer and a counter, such as (ada, 7).
+//! - The write is stored as an *entry* in her *log*. Consecutive entries are signed and sent as a *bundle*.
+//! - The entry is *staged* while the disk writes it: it has its dot, but no reader sees it yet.
+//! - Her *clock* is the set of all dots that she has applied. It now *covers* (ada, 7).
+//! - A *digest* is a short hash of a clock or of all cells, and a *summary* contains both digests.
+//! - bob is a *member* whether he runs or not, and ada's *peer* while the two are connected. He is *in sync*
+//!   if his summary equals hers.
+//! - Their connection has several streams, called *lanes*. The gossip lane drops messages if bob is too slow,
+//!   and the bulk lane refuses them, so that the sender knows.
+//! - The *driver* is the code around this state machine, which has the sockets and the disk.
+//!
 //! # Writes: from a client to the disk
 //!
 //! Client writes and received entries share a bounded queue. Whenever the disk is free, the whole queue
@@ -72,7 +89,7 @@
 //!
 //! # Knowledge about peers
 //!
-//! `known` is a clock that never covers more than the peer has stored durably. This clock decides when a
+//! A peer's *known clock* never covers more than the peer has stored durably. This clock decides when a
 //! `--wait` is satisfied and which peers are behind. It is dropped with the connection, since the peer may
 //! return with another disk. A clock that covers writes that this node never made is refused, and a peer that
 //! doesn't deliver the entries that its clock covers gets no requests for a while.

@@ -1,4 +1,9 @@
-//! The overlay's members, with the liveness, generation and role of each.
+//! This crate's copy of the member list, which the membership protocol supplies.
+//!
+//! The list includes offline members. For example, if two of five laptops are closed, a write that waits for
+//! a majority still needs three copies. In this crate *alive* means the same as *online*, so it includes a
+//! member that is only suspected of being down. The crate's documentation explains the other
+//! [terms](crate#terms).
 
 use crate::Member;
 use chinwag_base::limits::CONNECTIONS_ON_DEMAND_MAX;

@@ -1,4 +1,18 @@
-//! Messages between replicas, and their lanes.
+//! The messages between replicas, and the lane on which each travels (see the [terms](crate#terms)).
+//!
+//! For example, ada sends a new write to bob in a `Push`, and he returns an `Ack` once he has stored it. The
+//! encoding identifies a variant by its position, so the enum isn't sorted by topic. This table is:
+//!
+//! | purpose | messages | explained in |
+//! |---|---|---|
+//! | spread new writes | `Push`, `Relay`, `Ack`, `Prune`, `Graft` | `broadcast` |
+//! | learn which members are in sync | `Summary`, `Agreeing` | `summaries`, `indirect_agreement` |
+//! | find a difference | `Compare`, `Same`, `Report`, `WantClock`, `Latest` | `anti_entropy` |
+//! | fetch missing writes | `Want`, `Chunk` | `pull` |
+//! | begin a state transfer | `Open`, `Context`, `NextPiece`, `Piece` | `transfer` |
+//! | find the cells that differ | `MoreSymbols`, `Symbols` | `transfer` |
+//! | copy cells | `Cells`, `NextSlice`, `Slice` | `transfer` |
+//! | answer `chinwag trace` | `Trace`, `Traced` | `trace` |
 
 use crate::{After, AgreementBitmap, Arrival};
 use chinwag_base::{Digest, Key, Lane, ReplicaId};
@@ -67,8 +81,9 @@ pub enum Message {
     /// Bulk lane, digest comparison: both sides have the same state, which ends the exchange.
     Same {
         exchange: u32,
-        /// Like [`Summary::unsettled`], but false once the online members have agreed. So it can complete an
-        /// incomplete receiver, but must not settle the receiver's cells.
+        /// Like [`Summary::unsettled`], but already false once all online members have had the sender's
+        /// state. That is enough for a receiver that has lost data to count as complete again. It doesn't
+        /// prove that the cells match the clock, so an unsettled receiver stays unsettled.
         unsettled: bool,
     },
     /// Bulk lane, clock exchange: the sender's whole clock, or the changes since the sender's last report.

@@ -1,5 +1,11 @@
-//! What this node knows about a connected peer: the peer's clock and summary, and the last report sent to the
-//! peer. Dropped with the connection, since the peer may return with another disk.
+//! What this node knows about a connected peer, and what it has told that peer.
+//!
+//! ada learns about bob in three ways (see the [terms](crate#terms)). His *summary* shows whether their
+//! states are equal. His *acknowledgement* names writes that he has just stored. His *report* contains his
+//! whole clock at first, and later only the changes since his last report. From all three she builds his
+//! *known clock*: the writes that he certainly has.
+//!
+//! All of this is dropped with the connection, because bob may return with another disk.
 
 use crate::Summary;
 use crate::frames::split_clock;

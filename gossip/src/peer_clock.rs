@@ -1,5 +1,9 @@
 //! Limits for the known clocks of peers.
 //!
+//! A clock (see the [terms](crate#terms)) takes memory for each writer, and for each *gap* in a writer's
+//! counters. For example, a malicious peer could report a million invented writers, or the writes 1, 3, 5 and
+//! so on of one.
+//!
 //! A peer chooses the content of its clock, which is stored until the connection ends. So the parts that the
 //! local clock doesn't have are bounded, and the excess is ignored: the peer is then assumed to have fewer
 //! entries than it does, which is always safe. Once the accepted entries are fetched, they are in the local

@@ -4,6 +4,9 @@
 //! start, and skips only what it has already, applies the writes in an order in which they can have happened
 //! (Petersen et al., *Flexible update propagation for weakly consistent replication*, SOSP 1997, section 3).
 //!
+//! Each request carries this node's clock (see the [terms](crate#terms)), and each answer a *chunk* of the
+//! log. A log is *cut* if the peer has dropped a write that this node still needs:
+//!
 //! ```text
 //! Want { clock, position: 0 }   ->   Bundles { .., next: Some(731) }    as many as fit a chunk
 //! Want { clock, position: 731 } ->   Bundles { .., next: None }         the end of the log
@@ -16,12 +19,13 @@
 //!
 //! # Turns
 //!
-//! Two peers would answer with the same bundles, so one peer at a time has the *turn*. It passes to another
-//! peer with missing writes at the first answer after `turn_timeout`, or when an answer takes that long, so
-//! that a slow or silent peer can't delay them. A late answer is still taken, because this node still has
-//! all that its request has claimed.
+//! Suppose that cleo returns, and that ada and bob both have the writes that she lacks. They would answer
+//! with the same bundles, so cleo asks only ada, who then has the *turn*. A slow or silent peer must not
+//! delay her. So the turn passes to bob at ada's first answer after `turn_timeout`, or when one answer takes
+//! that long. A late answer of ada is still taken, because cleo still has all writes that it skips.
 //!
-//! A write that was announced, or that is held back, is urgent. It is requested at once, without a turn.
+//! A write is *urgent* if a peer has announced it and it didn't arrive (`broadcast`), or if a pushed bundle
+//! waits for it (`held`). It is requested at once, without a turn.
 
 mod requests;
 mod server;
@@ -54,6 +58,7 @@ const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// The peers that may have missing writes, the open requests, and the dots in back-off.
 #[derive(Debug)]
 pub(crate) struct Pull {
+    /// The peers that may have missing writes. Sending a request takes its peer out of this map.
     sources: BTreeMap<NodeId, Source>,
     turn: Option<Turn>,
     /// At most one request is open to each peer.
@@ -66,6 +71,7 @@ pub(crate) struct Pull {
     refused: Backoff,
     /// Dots that are refused until the writes that they remove have arrived.
     early: Backoff,
+    /// After a failed commit, no request is sent until this time.
     paused_until: Option<Moment>,
     /// Whether something has happened since the last [`Pull::plan`] that may allow another request.
     is_due: bool,
@@ -76,7 +82,8 @@ pub(crate) struct Pull {
 enum Source {
     /// The peer is asked if its known clock covers a missing write.
     Reported,
-    /// The peer is asked in any case. This node has the bundles of its log up to `position`.
+    /// The peer is asked in any case. This node has the bundles of its log up to `position`. With
+    /// `accepts_gaps`, it takes what is left in a cut log.
     Reading { position: u64, accepts_gaps: bool },
     /// The peer has the missing write `dot`, but no longer in its log. So a state transfer is needed, unless
     /// another log has that write.
@@ -98,6 +105,7 @@ struct Turn {
 enum Progress {
     /// The missing writes seem to fit one chunk.
     Short,
+    /// The fetch takes several chunks, so this node is catching up.
     Long,
     /// The answer is late, so any other peer may take the turn.
     Overdue,
@@ -118,6 +126,7 @@ struct Request {
     urgency: Option<Urgency>,
 }
 
+/// How much of this node's clock a request has carried.
 #[derive(Debug, Clone, Copy)]
 enum Named {
     /// The changes since the last report.
@@ -159,8 +168,9 @@ fn other_logs_timeout(cx: &Context) -> Duration {
     cx.config().turn_timeout + cx.config().round
 }
 
-/// Whether a member with a longer log may be about to connect, as just after a start. An empty replica
-/// doesn't wait for that, because it has shown nothing that the skipped steps would belong to.
+/// Whether a member with a longer log may be about to connect, as just after a start. Its log would show each
+/// missed write, while a state transfer shows only their result. An empty replica doesn't wait for that,
+/// because its readers have seen no earlier state.
 fn expects_other_logs(state: &State) -> bool {
     let members = state.members();
     let is_connecting = |id: NodeId| !state.peers().contains_key(&id);
@@ -321,13 +331,14 @@ impl Pull {
         !is_cut && !self.requests.contains_key(&id) && !state.is_backed_off(id)
     }
 
-    /// When the open request to `peer` stops protecting its turn.
+    /// When the answer of `peer` is so late that another peer may take the turn.
     fn overdue_at(&self, cx: &Context, peer: NodeId) -> Option<Moment> {
         let timeout = cx.config().turn_timeout;
         let sent_at = self.requests.get(&peer)?.sent_at;
+        // This deadline moves on for as long as bytes of the answer arrive.
         let silent_at = cx.deadline(&peer, sent_at, timeout);
-        // Bytes are arriving, so the slow link may be this node's own, and a second peer would only halve
-        // its speed. Hence a chunk may take twice as long as the last one, and no third peer is asked.
+        // If the answer of another peer is still arriving too, the slow link is probably this node's own. A
+        // third peer would only send the same bytes through it, so only silence ends this turn.
         let is_arriving = |(other, request): (&NodeId, &Request)| {
             *other != peer && cx.deadline(other, request.sent_at, timeout) > sent_at + timeout
         };
@@ -422,8 +433,8 @@ impl Pull {
         from: NodeId,
         urgency: Urgency,
     ) -> bool {
-        // During a catch-up every new write is early, and each peer would answer with the same chunk. So
-        // the peer only applies for a turn.
+        // During a long fetch, every pushed write arrives before those that it follows. Each peer would
+        // answer with the chunk that is already on its way, so this peer is only noted for a later turn.
         if self.is_catching_up() {
             if urgency == Urgency::Held {
                 self.read_log_of(from);
@@ -458,7 +469,8 @@ impl Pull {
         let mut timed_out = Vec::new();
         for (peer, request) in &self.requests {
             if request.timeout(cx, peer) <= cx.now() {
-                // If two chunks at once were too much for the link, the next one gets the link for itself.
+                // Two chunks at once may have been too much for the link. With this time in `last_chunk`, the
+                // next peer's turn lasts long enough that its chunk has the link for itself.
                 let took = cx.now().since(request.sent_at);
                 if took >= Duration::from_millis(SLOW_REQUEST_MS_MAX) {
                     self.last_chunk = Some((*peer, took));

@@ -8,6 +8,10 @@
 //! writes that wait for other members are grouped by the round trip instead of the fsync: they wait for the
 //! clients of the previous batch, as small segments wait for an acknowledgement in Nagle's algorithm (RFC
 //! 896).
+//!
+//! For example, if 20 clients write during one fsync, their writes wait in the [`Queue`], and then form one
+//! [`Batch`]. A [`CommitDelay`] holds the following batch back until they have written again, for some
+//! milliseconds at most. The crate's documentation explains the [terms](crate#terms).
 
 use crate::backlog::Backlog;
 use crate::state::State;
@@ -25,7 +29,9 @@ pub(crate) struct Write {
     pub(crate) request: RequestId,
     pub(crate) ops: Vec<Op>,
     pub(crate) wait: Wait,
+    /// The client's deadline for the wait, if it has given one.
     pub(crate) until: Option<Moment>,
+    /// When the request arrived.
     pub(crate) asked: Moment,
 }
 

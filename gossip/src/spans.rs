@@ -1,4 +1,8 @@
 //! Sets of dots as runs of counters, for queued and refused entries.
+//!
+//! A dot is the id of a write: its writer (a replica) and a counter. ada's writes 1, 2, 3 and 7 are stored as
+//! the two runs `1..=3` and `7..=7`. Removing write 2 splits the first run, and adding it again joins the
+//! halves.
 
 use chinwag_base::{NodeId, ReplicaId};
 use chinwag_crdt::{Clock, Dot};

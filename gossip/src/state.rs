@@ -1,5 +1,12 @@
 //! The shared state: this node's replica, the members, and the clock of each connected peer.
 //! All components of `Gossip` read it, and those that change it take `&mut State`.
+//!
+//! The components don't call each other, so this is where they learn of each other's results. For example,
+//! when bob acknowledges a write, [`State::record_acknowledgement`] extends his known clock and marks him as
+//! updated. `Gossip` finds him in [`State::take_updated`], and answers the clients that have waited for him.
+//! Once all members have the write, [`State::cut_log`] drops it from the log.
+//!
+//! The crate's documentation explains the [terms](crate#terms).
 
 use crate::acknowledged::{AcknowledgedClocks, common_prefix};
 use crate::backlog::Backlog;
@@ -108,8 +115,11 @@ impl State {
         None
     }
 
-    /// Records that other members have removed or covered this node's dots up to `counter`, so that unused
-    /// counters are skipped. An implausibly high counter is ignored.
+    /// Records that other members have removed or covered this node's dots up to `counter`.
+    ///
+    /// Suppose that this node has made 7 writes, and a malicious member convinces a peer that it has made 20.
+    /// That peer would ignore the writes 8 to 20 as duplicates, so this node skips these counters. An
+    /// implausibly high counter is ignored, because it would use up the range of counters.
     pub(crate) fn record_claimed_counter(&mut self, counter: u64) {
         let last = self.replica.clock().last(self.replica.me());
         if counter <= last.saturating_add(2 * COUNTER_AHEAD_MAX) {
@@ -207,7 +217,8 @@ impl State {
         {
             peer.record_outage(self.replica.clock_digest());
         }
-        // A sleep of this node neither shows nor hides a member's ephemeral values.
+        // A member's ephemeral values are shown while it is online. After a sleep of this node, a member is
+        // `Connecting`, which says nothing about that member. So its values stay as they were.
         if member.state != MemberState::Connecting || self.members.get(member.node).is_none() {
             self.replica.set_present(member.node, member.state.is_online().then_some(member.generation));
         }
@@ -505,7 +516,8 @@ impl State {
         self.record_synced_members();
     }
 
-    /// See [`Integrity::awaits`].
+    /// After a loss of state, records which members are in sync, and so have returned all that they had. See
+    /// [`Integrity::awaits`].
     pub(crate) fn record_synced_members(&mut self) {
         if self.replica.loss().synced.is_some() && self.members.are_known() {
             let others: Vec<_> = self.members.others().map(|it| (it.node, self.agrees(it.node))).collect();
@@ -587,6 +599,8 @@ impl State {
     /// Drops the reset baselines of replicas that can't deliver an increment from before the reset any more:
     /// this node, or the current generation of a peer that is in sync. Baselines of earlier generations stay,
     /// because a long-absent member may still have writes of those generations.
+    ///
+    /// A *reset baseline* records which increments of one writer the reset of a counter has removed.
     fn drop_reset_baselines(&mut self) {
         if !self.replica.has_baselines_without_increments() {
             return;

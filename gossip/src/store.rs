@@ -3,6 +3,10 @@
 //! A store has a log of numbered rows and a checkpoint with the cells as of one log position. A commit only
 //! appends rows, which takes one sequential write; changed cells follow later in bulk.
 //! Opening a store reads the checkpoint and replays the rows after it.
+//!
+//! For example, with a checkpoint at position 100 and the rows 80 to 120, a start replays the rows from 101
+//! on. The older rows remain only for members that may still lack them. The crate's documentation explains
+//! the [terms](crate#terms).
 
 use crate::Recovered;
 use chinwag_base::{Key, NodeId, WallTime};

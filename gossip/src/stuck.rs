@@ -5,6 +5,10 @@
 //! difference is first seen, and each round counts the recorded writes that either side still lacks.
 //! Progress means that this count falls. At zero, the clocks are recorded again.
 //!
+//! For example, bob lacks ada's writes 5 to 9 when she records their clocks (see the [terms](crate#terms)).
+//! If he gets all but write 7, the count stays at 1 however many newer writes reach him, and she emits
+//! [`Event::Stuck`].
+//!
 //! Two other signs also count as progress: transferred cells that arrive on either side, and peer summaries
 //! that follow recent local clocks. While the clocks are equal and the states differ,
 //! only transferred cells count.

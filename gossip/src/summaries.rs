@@ -1,11 +1,18 @@
-//! Summaries: when to send the digests of our state to the peers.
+//! Decides when to send the peers a summary: the digests of the local clock and state (see the
+//! [terms](crate#terms)).
+//!
+//! From a summary, a peer learns whether it is in sync with this node. A summary after each write would be
+//! wasteful, because each member would send it to every other, and the next write would outdate it. So it is
+//! sent once the writes seem to have ended: by default 20 ms after a single write, or 30 ms after the last of
+//! several that came 15 ms apart. While writes go on, the rounds of anti-entropy send summaries instead.
 
 use crate::context::Context;
 use crate::state::State;
 use crate::{Message, Summary};
 use chinwag_base::{Moment, NodeId};
 
-/// Summaries are one `summary_spacing` further apart for each so many peers, which bounds their rate.
+/// The time between two summaries grows by one `summary_spacing` for every 32 peers, which bounds the number
+/// of messages in a second.
 const PEERS_PER_SPACING: u32 = 32;
 
 #[derive(Debug, Default)]
@@ -30,9 +37,7 @@ impl Summaries {
         Summary { number: self.number, ..state.summary() }
     }
 
-    /// Schedules a summary after a change of the local state, for the moment at which the changes seem to
-    /// have ended. Each member would send it to every other, and it would be outdated on arrival. While
-    /// changes go on, the rounds send summaries.
+    /// Schedules a summary after a change of the local state, or postpones the one that is scheduled.
     pub(crate) fn plan(&mut self, cx: &Context, peers: usize) {
         let now = cx.now();
         let config = cx.config();

@@ -1,6 +1,10 @@
 //! Tracing writes: each replica records how and when its latest writes arrived,
 //! and answers requests for these records.
 //!
+//! For `chinwag trace color`, this node looks up the dot of the last write to `color` (see the
+//! [terms](crate#terms)), and asks each peer for its record of that dot. It replies when all have answered,
+//! or after two seconds.
+//!
 //! All times are by the clock of the member that reports them. Clocks differ, so the times of two members
 //! aren't directly comparable.
 
@@ -131,6 +135,7 @@ impl Traces {
         self.number = self.number.wrapping_add(1);
         let is_offline = |id: NodeId| state.members().get(id).is_some_and(|member| !member.state.is_online());
         for peer in state.peers().keys().filter(|id| !is_offline(**id)) {
+            // A peer counts as silent until its answer arrives.
             members.insert(*peer, TraceStatus::Silent);
             cx.send(*peer, Message::Trace { number: self.number, dot });
         }

@@ -1,5 +1,9 @@
 //! Step 3 of anti-entropy: a state transfer, for a replica that lacks entries that are in no log any more.
 //!
+//! Suppose that cleo was away for a month, and that her peers have dropped the writes of that time from their
+//! logs. She then merges bob's current cells into her own (see the [terms](crate#terms)). If she has a value
+//! that he doesn't, his clock tells her whether he has deleted it or has never seen it.
+//!
 //! The replica that is behind opens a *session* ([`Message::Open`]). The peer answers with a transfer
 //! context: its clock, and the removals that this clock doesn't cover. Once the context is durable, the
 //! replica requests cells, merges each with its own under both clocks, and extends its clock when the whole
@@ -14,6 +18,10 @@
 //!
 //! The answering side (`server`) keeps no session, and any peer that covers the context's clock can send the
 //! next slice. So a session survives the loss of its first peer, and a restart.
+//!
+//! Only one request is open at a time. Its answer becomes rows of the log (`answers`),
+//! [`Transfer::next_rows`] passes them to the disk, and [`Transfer::apply`] merges them and sends the next
+//! request.
 
 mod answers;
 mod differing;
@@ -175,6 +183,8 @@ impl Transfer {
     /// Schedules a fetch of the pending removals of `peer`, which has applied the same entries as this node
     /// but has a different state. Two versions of one write may have left different pending removals, which
     /// no client can overwrite, so each side takes the other side's.
+    ///
+    /// A *pending removal* is the dot of a value that was removed before its own entry arrived.
     pub(crate) fn schedule_pending_removals_fetch_from(&mut self, peer: NodeId) {
         self.corrupt.insert(peer);
     }
@@ -228,7 +238,7 @@ impl Transfer {
         }
     }
 
-    /// Continues the session with another peer that covers the context.
+    /// Continues the session with a peer that covers its context, or aborts it if none is found in time.
     fn resume(&mut self, cx: &mut Context, state: &State) {
         let Some(session) = state.replica().session() else { return };
         let covers = |peer: &Peer| peer.known_clock().contains_all(&session.clock);
@@ -258,6 +268,7 @@ impl Transfer {
         self.send_request(cx, peer, TransferMethod::Opening { symbols }, open);
     }
 
+    /// Sends the request that `message` builds from its number. The progress of earlier requests is kept.
     fn send_request(
         &mut self,
         cx: &mut Context,

@@ -1,4 +1,9 @@
-//! Versions of the local clock, one per commit. A clock report contains the changes since an earlier version.
+//! Numbers the states of the local clock, so that a peer can be sent only what has changed.
+//!
+//! A clock has a part for each replica that has ever written (see the [terms](crate#terms)), so it grows with
+//! the age of the overlay. Suppose that bob got the whole clock at commit 40, and that only ada has written
+//! since. Then [`Versions::changed_since`] returns her replica, and the next report to bob contains only that
+//! part.
 
 use chinwag_base::{Digest, ReplicaId};
 use std::collections::{BTreeMap, VecDeque};
@@ -20,6 +25,7 @@ pub(crate) struct Versions {
     /// The commit at which each replica's part of the local clock last changed.
     /// Replicas unchanged since the start are absent.
     changed: BTreeMap<ReplicaId, u64>,
+    /// The clock's digest after each of the latest commits, oldest first.
     recent: VecDeque<Digest>,
 }
 

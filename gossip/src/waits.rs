@@ -1,9 +1,13 @@
 //! Clients that wait until other members have stored their write durably.
 //!
-//! A wait counts all current members, online or not, and ends when enough have confirmed the write or at the
-//! client's timeout. Without a timeout, a wait that the online members can't satisfy ends once they have all
-//! confirmed, so that the answer names exactly the offline members. [`Wait::Online`] is met without a member
-//! that goes offline or falls silent, and names it.
+//! Suppose that a client of ada writes with `--wait all`, while bob is online and cleo is not. A member
+//! *confirms* the write by sending a clock that covers it (see the [terms](crate#terms)). A wait counts all
+//! members, online or not, so this one needs cleo too. If the client has given a timeout, it waits that long
+//! for her. Otherwise it is answered as soon as bob has confirmed, and the answer names only cleo as lacking
+//! the write.
+//!
+//! [`Wait::Online`] is different: it is met without a member that goes offline or falls silent, and the
+//! answer names that member.
 //!
 //! A write that changed nothing, such as a repeated delete, has no dots. It waits for all writes that this
 //! node has, because one of them made it unnecessary.
@@ -32,6 +36,7 @@ pub(crate) struct Waits {
 /// A write that is durable here and waits for other members.
 #[derive(Debug)]
 struct OpenWait {
+    /// The dots of the write.
     token: Vec<Dot>,
     /// For a write without dots: the clock that a member must cover instead.
     awaited: Option<Clock>,
@@ -216,6 +221,8 @@ impl OpenWait {
         }
         self.expected = members.online().filter(|id| !self.confirmed.contains(id)).collect();
         if self.wait == Wait::Online {
+            // Only the members that were online at the start count. One that was skipped is required again if
+            // it has returned.
             let mut members_at_start = self.required.take().unwrap_or_else(|| self.expected.clone());
             members_at_start.append(&mut self.skipped);
             members_at_start.retain(|id| members.get(*id).is_some() && !self.confirmed.contains(id));
@@ -242,8 +249,8 @@ impl OpenWait {
         self.confirmed.insert(member)
     }
 
-    /// As many unconnected members as the connected ones fall short of the wait, and as many more for each
-    /// second that it has lasted, because a dial may fail.
+    /// The unconnected members to dial for this wait. If it needs two more confirmations than the connected
+    /// members can give, these are two at first. A dial may fail, so they are four after a second, and so on.
     fn members_to_connect(&self, state: &State, now: Moment) -> impl Iterator<Item = NodeId> {
         let candidates = self.required.as_ref().unwrap_or(&self.expected);
         let connected = state.peers().keys().filter(|id| candidates.contains(id)).count();

@@ -1,4 +1,8 @@
-//! What the other protocols and the daemon ask a [`Gossip`].
+//! The methods that read a [`Gossip`] without changing it.
+//!
+//! For example, the daemon reads keys through [`Gossip::replica`], and a node that leaves the overlay asks
+//! [`Gossip::writes_only_here`] whether data would be lost. All answers come from what this node already
+//! knows, so no message is sent. The crate's documentation explains the [terms](crate#terms).
 
 use super::Gossip;
 use crate::agreement::Convergence;

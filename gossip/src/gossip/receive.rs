@@ -1,5 +1,9 @@
 //! The way of a received bundle into the queue for the disk. A pushed one may have to wait for the writes
 //! that it follows. A fetched one never does, because it arrives in the order of its sender's log.
+//!
+//! Suppose that cleo receives a bundle with ada's write 7 (see the [terms](crate#terms)). If she has that
+//! write already, the bundle is a duplicate. If she still lacks write 6, she holds the bundle back (`held`).
+//! Otherwise she queues it. If it is the first copy that came along the broadcast tree, she also forwards it.
 
 use super::Gossip;
 use crate::broadcast::acknowledge;

@@ -1,4 +1,11 @@
 //! One request for a chunk of a peer's log, and what its answer means for the rest of the fetch.
+//!
+//! cleo sends bob a [`Want`] with her clock (see the [terms](crate#terms)) and a position in his log. He
+//! answers with the next bundles that she lacks and the position at which to continue, or with `Cut` if his
+//! log no longer has one of her missing writes. She records in his [`Source`] what to ask him next.
+//!
+//! She also checks that he delivers. If his clock covers a write that he never sends, she would otherwise ask
+//! him for ever.
 
 use super::{ChunkOutcome, FetchedBundles, Named, Pull, Request, Source, Urgency, other_logs_timeout};
 use crate::backlog::Backlog;
@@ -11,6 +18,7 @@ use chinwag_base::{NodeId, ReplicaId};
 use chinwag_crdt::Dot;
 
 impl Pull {
+    /// Asks the peer `to` for the next chunk of its log.
     pub(super) fn request(
         &mut self,
         cx: &mut Context,
@@ -43,6 +51,7 @@ impl Pull {
             None if parts.len() == 1 => Named::All,
             None => Named::Some,
         };
+        // A request is one message, so it carries only the first part of a very large clock.
         let clock = parts.swap_remove(0);
         let number = self.next_number;
         self.next_number = number.wrapping_add(1);
@@ -82,6 +91,7 @@ impl Pull {
         };
         self.is_due = true;
         let (bundles, next) = match answer {
+            // This node doesn't need that write, or has asked for the rest of the log without it.
             LogAnswer::Cut { dot } if request.had.covers(dot) || request.accepts_gaps => {
                 return self.on_useless_answer(state, from, &request);
             }
@@ -136,8 +146,9 @@ impl Pull {
         ChunkOutcome::Ignored
     }
 
+    /// Records that the peer `from` has the missing write `dot`, but no longer in its log.
     fn on_cut(&mut self, cx: &Context, state: &State, from: NodeId, dot: Dot) {
-        // A transfer would not make the clock cover that write either.
+        // If the replica refuses this write, a state transfer would not make the clock cover it either.
         if !state.replica().can_accept(dot) {
             self.sources.insert(from, Source::CutWithoutCells { dot });
             return;

@@ -1,4 +1,8 @@
 //! The sending side of a fetch. It keeps no state between two requests.
+//!
+//! Suppose that a peer lacks the bundles at the positions 5 to 900 of the local log (see the
+//! [terms](crate#terms)), and that those up to 731 fit one answer, a *chunk*. The answer then has
+//! `next: Some(731)`, and the peer's next request names that position.
 
 use crate::frames::{FrameBudget, fits};
 use crate::peer::Peer;

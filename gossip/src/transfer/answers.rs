@@ -1,6 +1,13 @@
-//! Validates the peer's answers, and turns them into rows for the disk.
+//! Validates the peer's answers in a state transfer, and turns them into rows for the disk.
 //!
-//! An error ends the request; another peer may continue the session.
+//! The peer first sends its *transfer context*: its clock (see the [terms](crate#terms)), and the removals
+//! that this clock doesn't cover. A large context comes in *pieces*. Then it sends its cells, in *slices*.
+//! For example, a small transfer has two answers: the context becomes [`Row::TransferBegun`], and the only
+//! slice becomes [`Row::Slice`] and [`Row::TransferCompleted`]. The replica changes only when these rows are
+//! durable.
+//!
+//! An answer to an older request is ignored. An error ends the request, and another peer may continue the
+//! transfer.
 
 use super::{Request, Transfer, TransferMethod};
 use crate::context::Context;
@@ -75,6 +82,9 @@ impl Transfer {
         state.replica().admit_context(piece, is_current).map_err(|why| self.refuse(cx, from, &why))
     }
 
+    /// Handles a transfer context, or its last piece. `context` is `None` if the peer can't send cells,
+    /// `cells` is their number, and `symbols` is the start of their sketch, from which `differing` finds
+    /// those to request.
     pub(crate) fn on_context(
         &mut self,
         cx: &mut Context,
@@ -137,6 +147,8 @@ impl Transfer {
         }
     }
 
+    /// Handles a slice of cells. `left` has the requested keys that didn't fit, and `stale` means that the
+    /// peer no longer has some of the requested cells.
     pub(crate) fn on_slice(
         &mut self,
         cx: &mut Context,

@@ -1,5 +1,10 @@
 //! State transfer by sketch: finding the cells that differ,
 //! with a sketch that is extended until it can be decoded.
+//!
+//! Suppose that two replicas have a million cells (see the [terms](crate#terms)), of which ten differ. Each
+//! cell has an *id*, a hash of its key and content. A *sketch* is a sequence of *symbols*, each of which sums
+//! some of these ids. Subtracting the local sketch from the peer's cancels all equal cells, so a few dozen
+//! symbols are enough to recover the ids of the ten. `chinwag_crdt`'s `sketch` has the algorithm.
 
 use crate::state::State;
 use chinwag_base::limits::{CELL_SYMBOLS_MAX, REQUESTED_CELLS_MAX};
@@ -88,8 +93,7 @@ pub(crate) enum SketchResult {
     Undecodable,
 }
 
-/// Number of sketch symbols to request first; 0 for a replica without cells. Each missing write changes at
-/// most one cell; a differing cell has one id or two, one per side; and each id needs 1.35 to 1.72 symbols.
+/// The number of symbols to request first. It is 0 for a replica without cells, which needs all cells anyway.
 pub(crate) fn initial_symbol_count(state: &State, peer: NodeId) -> usize {
     let clock = state.replica().clock();
     let cells = state.replica().cells();

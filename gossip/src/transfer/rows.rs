@@ -1,4 +1,8 @@
 //! Log rows of a state transfer that wait for the disk, and the values that they replace.
+//!
+//! A state transfer merges a peer's cells into the local ones (see the [terms](crate#terms)). If the peer
+//! claims that the key `color` was deleted, the local value is deleted too, although no signature proves that
+//! claim. So each batch of rows comes with the values that it replaces, and the driver saves these first.
 
 use crate::Event;
 use chinwag_base::{Key, NodeId};

@@ -1,5 +1,16 @@
 //! The sending side of a state transfer. Between requests, the server keeps only the unsent pieces of a
 //! large context, because all pieces must describe the same moment.
+//!
+//! A peer that has missed more writes than the logs contain copies this node's cells (see the
+//! [terms](crate#terms)). It sends these requests:
+//!
+//! ```text
+//! Open         ->  Context    the local clock, the removals beyond it, and the start of a sketch
+//!              ->  Piece      the first part of a large context; NextPiece requests each further one
+//! MoreSymbols  ->  Symbols    more of the sketch, from which the peer computes which cells differ
+//! Cells        ->  Slice      the cells that the peer names
+//! NextSlice    ->  Slice      the next of all cells, in key order
+//! ```
 
 use crate::context::Context;
 use crate::{Message, Refusal};
