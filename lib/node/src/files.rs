@@ -27,6 +27,7 @@ mod review;
 mod upload;
 mod version;
 
+pub(crate) use abandoned::ABORT_REQUEST;
 pub(crate) use manifests::Manifests;
 pub use manifests::{Children, ManifestDecoder};
 pub(crate) use review::PinReview;
@@ -34,13 +35,11 @@ pub use upload::Upload;
 pub use version::{FileVersion, FileWrite};
 
 use chinwag_base::limits::{BATCH_OPS_MAX, REPLACED_VERSIONS_MAX};
-use chinwag_base::{BlobHash, FileName, Key, ReservedPrefix, Value};
+use chinwag_base::{BlobHash, FileName, Key, Value};
 use chinwag_crdt::restore::has_lost_value;
 use chinwag_crdt::{Clock, Op, Replica, Restore};
 use std::collections::BTreeSet;
-use version::{Phase, StoredVersion, interrupted_prefix_of, name_in, prefix_of};
-
-const PREFIX: &str = ReservedPrefix::Files.as_str();
+use version::{PREFIX, Phase, StoredVersion, interrupted_prefix_of, name_in, prefix_of};
 
 /// The named files, by name. Several versions of one name were put concurrently; the newest is first.
 pub fn list(replica: &Replica) -> Vec<FileVersion> {

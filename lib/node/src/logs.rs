@@ -4,7 +4,6 @@
 //! It keeps no state for the asker, so nothing is sent while no client asks.
 //! The node has no log: its driver reads each page, at most one in [`LOG_PAGE_SPACING_MS`].
 
-use crate::io::{Output, Reply};
 use chinwag_base::limits::{
     CONNECTIONS_ON_DEMAND_MAX, LOG_PAGE_BYTES_MAX, LOG_PAGE_SPACING_MS, LOG_QUERIES_PER_PEER_MAX,
 };
@@ -63,12 +62,20 @@ pub struct EventPage {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct TooManyQueries;
 
+/// A peer's query for a page of this member's log.
+#[derive(Debug)]
+pub(crate) struct ReceivedQuery {
+    pub(crate) peer: NodeId,
+    pub(crate) number: u64,
+    pub(crate) start: PageStart,
+}
+
 /// The requests of this node's clients, and the queries of its peers.
 #[derive(Debug, Default)]
 pub(crate) struct LogQueries {
     /// A request stays until it is answered or cancelled. Its id is the number of its query.
     requests: BTreeMap<RequestId, (NodeId, PageStart)>,
-    received: VecDeque<(NodeId, u64, PageStart)>,
+    received: VecDeque<ReceivedQuery>,
     next_read: Moment,
 }
 
@@ -90,36 +97,39 @@ impl LogQueries {
         requests.map(|(request, (_, start))| (*request, *start)).collect()
     }
 
-    /// Returns the reply to a client, if the message answers its request.
-    pub(crate) fn on_message(&mut self, from: NodeId, message: Message) -> Option<Output> {
-        match message {
-            Message::Query { number, start } => {
-                let waiting = self.received.iter().filter(|(peer, ..)| *peer == from).count();
-                self.received.extend((waiting < LOG_QUERIES_PER_PEER_MAX).then_some((from, number, start)));
-                None
-            }
-            Message::Page { number, page } => {
-                let request = RequestId(number);
-                let is_expected = self.requests.get(&request).is_some_and(|(asked, _)| *asked == from);
-                (is_expected && page.events.len() <= LOG_PAGE_BYTES_MAX).then(|| {
-                    self.cancel(request);
-                    Output::Reply { request, reply: Reply::Log(Ok(page)) }
-                })
-            }
+    /// Queues a peer's query, unless too many of that peer are waiting.
+    pub(crate) fn on_query(&mut self, query: ReceivedQuery) {
+        let waiting = self.received.iter().filter(|earlier| earlier.peer == query.peer).count();
+        if waiting < LOG_QUERIES_PER_PEER_MAX {
+            self.received.push_back(query);
         }
+    }
+
+    /// Ends and returns the client's request that this page answers. Returns `None` if the page is too long,
+    /// or if the peer `from` wasn't asked for it.
+    pub(crate) fn on_page(&mut self, from: NodeId, number: u64, page: &EventPage) -> Option<RequestId> {
+        let request = RequestId(number);
+        let (asked, _) = self.requests.get(&request)?;
+        if *asked != from || page.events.len() > LOG_PAGE_BYTES_MAX {
+            return None;
+        }
+        self.requests.remove(&request);
+        Some(request)
     }
 
     /// Drops the peer's queries. Its next process may use their numbers again.
     pub(crate) fn on_peer_down(&mut self, peer: NodeId) {
-        self.received.retain(|(from, ..)| *from != peer);
+        self.received.retain(|query| query.peer != peer);
     }
 
-    /// The next page for the driver to read, if it is due.
-    pub(crate) fn poll_read(&mut self, now: Moment) -> Option<Output> {
-        self.next_deadline().filter(|due| *due <= now)?;
-        let (peer, number, start) = self.received.pop_front()?;
+    /// Takes the next query, if the driver may read another page now.
+    pub(crate) fn take_due_query(&mut self, now: Moment) -> Option<ReceivedQuery> {
+        if now < self.next_read {
+            return None;
+        }
+        let query = self.received.pop_front()?;
         self.next_read = now + Duration::from_millis(LOG_PAGE_SPACING_MS);
-        Some(Output::ReadLog { peer, number, start })
+        Some(query)
     }
 
     pub(crate) fn next_deadline(&self) -> Option<Moment> {

@@ -5,7 +5,7 @@ use crate::event::{Event, FrameError};
 use crate::files::{self, FileVersion, Manifests, PinReview};
 use crate::io::{Ages, Config, Identity, Input, Output, Recovered, Reply};
 use crate::leave::{Leave, LeaveError, Left, SoleCopies, Step};
-use crate::logs::{self, LogQueries, TooManyQueries};
+use crate::logs::{self, LogQueries, ReceivedQuery, TooManyQueries};
 use crate::member_feed::MemberFeed;
 use crate::pending_reads::PendingReads;
 use crate::wire::{self, DHT_SLOT, Frame, LOG_SLOT};
@@ -160,7 +160,7 @@ impl Core for Node {
                 self.gossip.handle(now, chinwag_gossip::Input::Tick);
                 self.dht.handle(now, chinwag_dht::Input::Tick);
                 self.outputs.extend(self.pending_reads.expire(now));
-                self.outputs.extend(self.log_queries.poll_read(now));
+                self.read_log_if_due(now);
                 self.probe_awaited_members(now);
             }
             Input::Frame { from, lane, bytes } => {
@@ -381,6 +381,26 @@ impl Node {
         self.send_log_query(request, member, start);
     }
 
+    fn on_log_message(&mut self, now: Moment, from: NodeId, message: logs::Message) {
+        match message {
+            logs::Message::Query { number, start } => {
+                self.log_queries.on_query(ReceivedQuery { peer: from, number, start })
+            }
+            logs::Message::Page { number, page } => {
+                if let Some(request) = self.log_queries.on_page(from, number, &page) {
+                    self.outputs.push_back(Output::Reply { request, reply: Reply::Log(Ok(page)) });
+                }
+            }
+        }
+        self.read_log_if_due(now);
+    }
+
+    fn read_log_if_due(&mut self, now: Moment) {
+        if let Some(ReceivedQuery { peer, number, start }) = self.log_queries.take_due_query(now) {
+            self.outputs.push_back(Output::ReadLog { peer, number, start });
+        }
+    }
+
     /// Does nothing until the member is connected.
     fn send_log_query(&mut self, request: RequestId, member: NodeId, start: logs::PageStart) {
         if self.admitted.version(&member).is_some() {
@@ -535,10 +555,7 @@ impl Node {
                 }
                 self.pass_to_dht(now, chinwag_dht::Input::Message { from, message });
             }
-            Ok(Frame::Log(message)) => {
-                self.outputs.extend(self.log_queries.on_message(from, message));
-                self.outputs.extend(self.log_queries.poll_read(now));
-            }
+            Ok(Frame::Log(message)) => self.on_log_message(now, from, message),
             Err(why) => {
                 self.outputs.push_back(Output::Event(Event::FrameRefused { from, lane, why }));
                 let bad = self.bad_frames.entry(from).or_default();
@@ -623,7 +640,7 @@ impl Node {
                 return self.membership.handle(now, chinwag_membership::Input::ConnectionNeeded { peer });
             }
             From::Checkpoint { checkpoint, cut } => Output::Checkpoint { checkpoint, cut },
-            From::Reply { request: PinReview::REQUEST, .. } => return,
+            From::Reply { request: files::ABORT_REQUEST, .. } => return,
             From::Reply { request, reply } => {
                 // A wait without a timeout ends before any dial. Its repetition should find the members.
                 if let chinwag_gossip::Reply::Written(Ok(written)) = &reply

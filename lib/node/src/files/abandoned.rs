@@ -10,14 +10,16 @@
 //! of those, so it ends no upload. Nor does a node end one that began before its disk was damaged: it may
 //! have lost the only copy of the last write.
 
-use super::PinReview;
 use super::upload::abort;
-use chinwag_base::{Core, Key, Moment, NodeId};
+use chinwag_base::{Core, Key, Moment, NodeId, RequestId};
 use chinwag_crdt::Dot;
 use chinwag_gossip::{Gossip, Wait};
 use chinwag_membership::Membership;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
+
+/// The request id of the writes that end abandoned uploads. No client waits for their replies.
+pub(crate) const ABORT_REQUEST: RequestId = RequestId(u64::MAX);
 
 /// Time for which a member must be connected before its state counts. By then it has learned of the writer's
 /// removal, and the writer's last entries no longer wait for its disk.
@@ -78,7 +80,7 @@ impl AbandonedUploads {
         // One batch for each upload, so that one that has just turned out to be finished doesn't block the
         // others.
         for key in self.pins.iter().filter_map(|pin| uploads.get(pin)).take(ABORTS_MAX) {
-            let request = PinReview::REQUEST;
+            let request = ABORT_REQUEST;
             let ops = vec![abort(key.clone())];
             gossip.handle(
                 now,

@@ -1,10 +1,9 @@
 //! Derives the states of all pins from the replicated state, for the DHT, and finds the unfinished uploads.
 
-use super::PREFIX;
 use super::abandoned::AbandonedUploads;
 use super::manifests::{ManifestDecoder, Manifests, Version};
-use super::version::{Phase, name_in};
-use chinwag_base::{Core, Digest, Key, Moment, RequestId};
+use super::version::{PREFIX, Phase, name_in};
+use chinwag_base::{Core, Digest, Key, Moment};
 use chinwag_crdt::{Dot, Loss, Replica};
 use chinwag_dht::{CollectionMode, Dht, PinState, PinStates, Pins};
 use chinwag_gossip::{Convergence, Gossip};
@@ -31,9 +30,6 @@ pub(crate) struct PinReview {
 }
 
 impl PinReview {
-    /// The request id of the writes that end abandoned uploads. No client waits for their replies.
-    pub(crate) const REQUEST: RequestId = RequestId(u64::MAX);
-
     pub(crate) fn new(decode: ManifestDecoder) -> Self {
         PinReview {
             scanned: None,

@@ -1,11 +1,12 @@
 //! The register of one version of a file: its key, and its values.
 
-use super::PREFIX;
 use chinwag_base::limits::REMOVED_FILE_TTL_MS;
-use chinwag_base::{BlobHash, FileAttributes, FileName, Key, NodeId, Value, WallTime, codec};
+use chinwag_base::{BlobHash, FileAttributes, FileName, Key, NodeId, ReservedPrefix, Value, WallTime, codec};
 use chinwag_crdt::{Dot, Hlc, KeyContent, Lease, LeaseDuration, Op, Replica, Sibling};
 use serde::{Deserialize, Serialize};
 use std::cmp::Ordering;
+
+pub(super) const PREFIX: &str = ReservedPrefix::Files.as_str();
 
 /// Upper bound of an encoded [`Phase`].
 const PHASE_BYTES_MAX: usize = 256;
