@@ -43,16 +43,13 @@ use version::{PREFIX, Phase, StoredVersion, interrupted_prefix_of, name_in, pref
 
 /// The named files, by name. Several versions of one name were put concurrently; the newest is first.
 pub fn list(replica: &Replica) -> Vec<FileVersion> {
-    shown(replica, PREFIX, false).into_iter().map(StoredVersion::into_file).collect()
+    named(replica, PREFIX)
 }
 
 /// Like [`list`] or [`list_removed`], but reads only the names that start with `prefix`.
 pub fn list_with_prefix(replica: &Replica, prefix: &str, is_removed: bool) -> Vec<FileVersion> {
     let prefix = format!("{PREFIX}{prefix}");
-    match is_removed {
-        true => removed(replica, &prefix),
-        false => shown(replica, &prefix, false).into_iter().map(StoredVersion::into_file).collect(),
-    }
+    if is_removed { removed(replica, &prefix) } else { named(replica, &prefix) }
 }
 
 /// The puts of all named and removed versions whose names start with `prefix`, and the last removal of each
@@ -73,8 +70,13 @@ pub fn writes_with_prefix(replica: &Replica, prefix: &str) -> Vec<FileWrite> {
 
 /// Whether damage to this node's disk may have lost the newest version of this name.
 pub fn may_have_lost(replica: &Replica, name: &FileName) -> bool {
-    let is_put_since = |newest: &FileVersion| replica.is_written_since_loss(newest.pin);
-    !replica.integrity().may_read_all() && !versions(replica, name).first().is_some_and(is_put_since)
+    if replica.integrity().may_read_all() {
+        return false;
+    }
+    match versions(replica, name).first() {
+        Some(newest) => !replica.is_written_since_loss(newest.pin),
+        None => true,
+    }
 }
 
 /// The named or the removed versions, including those that the wall clock hides.
@@ -96,7 +98,7 @@ pub fn list_lost(saved: &Replica, present: &Replica) -> Vec<FileVersion> {
     for version in shown(saved, PREFIX, false) {
         let is_lost = has_lost_value(saved, present, version.key());
         let file = version.into_file();
-        if is_lost && versions(present, &file.name).iter().all(|named| named.hash != file.hash) {
+        if is_lost && !has_named_content(present, &file) {
             lost.push(file);
         }
     }
@@ -122,7 +124,7 @@ pub fn key_of_name(name: &FileName) -> Key {
 
 /// The versions that have this name, the newest first. Empty if there is no such file.
 pub fn versions(replica: &Replica, name: &FileName) -> Vec<FileVersion> {
-    shown(replica, &prefix_of(name), false).into_iter().map(StoredVersion::into_file).collect()
+    named(replica, &prefix_of(name))
 }
 
 /// The removed or replaced versions that an undo would bring back, by name; the latest removal is first.
@@ -162,7 +164,8 @@ pub fn purge(replica: &Replica, name: &FileName) -> Vec<Op> {
         }
         ops.push(delete_if_present(version.key().clone()));
     }
-    ops.extend(interrupted_puts(replica, name).map(delete_if_present).take(BATCH_OPS_MAX - ops.len()));
+    let room = BATCH_OPS_MAX - ops.len();
+    ops.extend(interrupted_puts(replica, name).take(room).map(delete_if_present));
     ops
 }
 
@@ -186,14 +189,23 @@ fn surplus_versions(replica: &Replica, name: &FileName, new: BlobHash) -> Vec<Ke
     let mut contents = BTreeSet::from([new]);
     contents.extend(shown(replica, &prefix, false).iter().map(StoredVersion::hash));
     let removed = shown(replica, &prefix, true);
-    let mut is_latest = |hash| contents.len() <= REPLACED_VERSIONS_MAX && contents.insert(hash);
-    let latest: Vec<bool> = removed.iter().map(|version| is_latest(version.hash())).collect();
+    let mut latest = BTreeSet::new();
+    for version in &removed {
+        if contents.len() > REPLACED_VERSIONS_MAX {
+            break;
+        }
+        let is_new_content = contents.insert(version.hash());
+        if is_new_content {
+            latest.insert(version.key());
+        }
+    }
 
     let mut days = BTreeSet::new();
     let mut surplus = Vec::new();
-    for (version, is_latest) in removed.iter().zip(latest).rev() {
+    let oldest_first = removed.iter().rev();
+    for version in oldest_first {
         let is_first_of_day = days.insert(version.day());
-        if !is_latest && !is_first_of_day {
+        if !latest.contains(version.key()) && !is_first_of_day {
             surplus.push(version.key().clone());
         }
     }
@@ -216,8 +228,17 @@ fn shown(replica: &Replica, prefix: &str, is_removed: bool) -> Vec<StoredVersion
     versions
 }
 
-/// Leaves out the removed versions whose content has the name again.
+fn named(replica: &Replica, prefix: &str) -> Vec<FileVersion> {
+    shown(replica, prefix, false).into_iter().map(StoredVersion::into_file).collect()
+}
+
+/// The removed versions, except those whose content has been put under the same name again.
 fn removed(replica: &Replica, prefix: &str) -> Vec<FileVersion> {
     let removed = shown(replica, prefix, true).into_iter().map(StoredVersion::into_file);
-    removed.filter(|old| versions(replica, &old.name).iter().all(|named| named.hash != old.hash)).collect()
+    removed.filter(|old| !has_named_content(replica, old)).collect()
+}
+
+/// Whether a named version has the name and the content of `file`.
+fn has_named_content(replica: &Replica, file: &FileVersion) -> bool {
+    versions(replica, &file.name).iter().any(|named| named.hash == file.hash)
 }

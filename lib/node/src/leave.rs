@@ -165,7 +165,8 @@ impl Leave {
 
     pub(crate) fn deadline(&self) -> Option<Moment> {
         match self.phase {
-            Phase::HandingOver { stalls_at, until, .. } => until.into_iter().chain([stalls_at]).min(),
+            Phase::HandingOver { stalls_at, until: Some(until), .. } => Some(stalls_at.min(until)),
+            Phase::HandingOver { stalls_at, until: None, .. } => Some(stalls_at),
             Phase::Storing { until } | Phase::Confirming { until, .. } => Some(until),
             Phase::Unconfirmed => None,
         }

@@ -82,9 +82,11 @@ pub(crate) struct LogQueries {
 impl LogQueries {
     /// Returns false if too many requests are open.
     pub(crate) fn add_request(&mut self, request: RequestId, member: NodeId, start: PageStart) -> bool {
-        let has_room = self.requests.len() < CONNECTIONS_ON_DEMAND_MAX;
-        self.requests.extend(has_room.then_some((request, (member, start))));
-        has_room
+        if self.requests.len() >= CONNECTIONS_ON_DEMAND_MAX {
+            return false;
+        }
+        self.requests.insert(request, (member, start));
+        true
     }
 
     pub(crate) fn cancel(&mut self, request: RequestId) {

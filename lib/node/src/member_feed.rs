@@ -119,8 +119,11 @@ fn pass_common_protocol(now: Moment, membership: &Membership, gossip: &mut Gossi
 
 /// The newest protocol version that all members have announced; 0 while there may be unknown members.
 pub(crate) fn common_protocol(membership: &Membership) -> u16 {
-    let common = membership.records().map(|record| record.statement().protocols.1).min();
     // A list from the disk lacks the members that have joined since, and these may be older.
     let is_alone = membership.knows_all_members() && membership.records().count() == 1;
-    common.filter(|_| is_alone || membership.has_exchanged_views()).unwrap_or(0)
+    if !is_alone && !membership.has_exchanged_views() {
+        return 0;
+    }
+    let ranges = membership.records().map(|record| record.statement().protocols);
+    ranges.map(|(_oldest, newest)| newest).min().unwrap_or(0)
 }

@@ -117,9 +117,10 @@ impl Node {
             ..Node::new(config, me, recovered, seed, now)
         };
         let replica = node.gossip.replica().me();
-        (node, move |state| {
+        let build_gossip = move |state| {
             Gossip::new(settings, replica, signer, state, seed ^ GOSSIP_SEED_MASK, now).with_lease_ages(&ages)
-        })
+        };
+        (node, build_gossip)
     }
 
     /// Whether the node has its replicated state. See [`Node::without_state`].
@@ -168,19 +169,7 @@ impl Core for Node {
             }
             Input::DecodedFrame { from, lane, frame } => self.on_frame(now, from, lane, Ok(*frame)),
             Input::PartialFrame { from, lane } => self.on_partial_frame(now, from, lane),
-            Input::Connected { peer, grant, version } => {
-                self.bad_frames.remove(&peer);
-                // Membership learns of every connection. Gossip and the DHT get only peers that have a role.
-                let is_admitted = self.membership.role(&grant).is_some() && version >= self.protocol_min;
-                self.admitted.insert(peer, grant, version, is_admitted);
-                self.membership.handle(now, chinwag_membership::Input::Connected { peer });
-                if is_admitted {
-                    self.peer_up(now, peer);
-                } else {
-                    // The peer was removed, or has become too old, after its admission.
-                    self.outputs.push_back(Output::Close { peer });
-                }
-            }
+            Input::Connected { peer, grant, version } => self.on_connected(now, peer, grant, version),
             Input::ConnectionReplaced { peer } => {
                 if self.admitted.contains(&peer) {
                     self.repeat_requests(now, peer);
@@ -230,17 +219,7 @@ impl Core for Node {
             Input::LogRead { peer, number, page } => {
                 self.send([peer], Lane::Bulk, &Frame::Log(logs::Message::Page { number, page }));
             }
-            Input::Cancel { request } => {
-                // Once the data is handed over, a peer may store the leave, so it goes on without its client.
-                if self.leave.as_ref().is_some_and(|leave| leave.request() == request && !leave.is_sent()) {
-                    self.set_leave(now, None);
-                }
-                // The id doesn't show which part has the request. The others ignore it.
-                self.pending_reads.cancel(request);
-                self.log_queries.cancel(request);
-                self.gossip.handle(now, chinwag_gossip::Input::Cancel { request });
-                self.dht.handle(now, chinwag_dht::Input::Cancel { request });
-            }
+            Input::Cancel { request } => self.cancel(now, request),
             Input::AcceptLoss => self.accept_loss(now),
             Input::ReviewPins => self.review_pins(now),
             Input::Membership(chinwag_membership::Input::Tags(tags)) => self.set_tags(now, tags),
@@ -269,17 +248,16 @@ impl Core for Node {
     }
 
     fn next_deadline(&self) -> Option<Moment> {
-        let cores = [self.membership.next_deadline(), self.gossip.next_deadline(), self.dht.next_deadline()];
-        cores
-            .into_iter()
-            .chain([
-                self.leave.as_ref().and_then(Leave::deadline),
-                self.pending_reads.next_deadline(),
-                self.log_queries.next_deadline(),
-                self.awaited_since.map(|since| since + AWAITED_PROBE_DELAY),
-            ])
-            .flatten()
-            .min()
+        let deadlines = [
+            self.membership.next_deadline(),
+            self.gossip.next_deadline(),
+            self.dht.next_deadline(),
+            self.leave.as_ref().and_then(Leave::deadline),
+            self.pending_reads.next_deadline(),
+            self.log_queries.next_deadline(),
+            self.awaited_since.map(|since| since + AWAITED_PROBE_DELAY),
+        ];
+        deadlines.into_iter().flatten().min()
     }
 }
 
@@ -317,6 +295,30 @@ impl Node {
             .collect()
     }
 
+    /// The ages to store for the next process, periodically and at shutdown; `None` until the replicated
+    /// state is recovered. The cost is linear in the number of leases.
+    pub fn ages(&self, now: Moment) -> Option<Ages> {
+        if !self.is_recovered() {
+            return None;
+        }
+        Some(Ages { leases: self.gossip.replica().lease_ages(), records: self.dht.ages(now) })
+    }
+}
+
+/// Requests of clients.
+impl Node {
+    fn cancel(&mut self, now: Moment, request: RequestId) {
+        // Once the data is handed over, a peer may store the leave, so it goes on without its client.
+        if self.leave.as_ref().is_some_and(|leave| leave.request() == request && !leave.is_sent()) {
+            self.set_leave(now, None);
+        }
+        // The id doesn't show which part has the request. The others ignore it.
+        self.pending_reads.cancel(request);
+        self.log_queries.cancel(request);
+        self.gossip.handle(now, chinwag_gossip::Input::Cancel { request });
+        self.dht.handle(now, chinwag_dht::Input::Cancel { request });
+    }
+
     fn pass_to_dht(&mut self, now: Moment, input: chinwag_dht::Input) {
         use chinwag_dht::Input::{CheckHandoffs, Message};
         // A client waits. The latest removals may free room, without which this node would count as full.
@@ -336,7 +338,9 @@ impl Node {
     /// Announces `tags` with the state of the disk, which explains to peers why this node has no room.
     fn set_tags(&mut self, now: Moment, mut tags: Tags) {
         tags.remove(tag::DISK);
-        tags.extend(self.dht.store().blob_disk().tag().map(|state| (tag::DISK.to_owned(), state.to_owned())));
+        if let Some(state) = self.dht.store().blob_disk().tag() {
+            tags.insert(tag::DISK.to_owned(), state.to_owned());
+        }
         self.membership.handle(now, chinwag_membership::Input::Tags(tags));
     }
 
@@ -354,10 +358,13 @@ impl Node {
         }
     }
 
+    /// Asks membership to check the members that keep a client waiting, and repeats that while any does.
     fn probe_awaited_members(&mut self, now: Moment) {
-        let Some(since) = self.awaited_since.take_if(|since| *since + AWAITED_PROBE_DELAY <= now) else {
+        let Some(since) = self.awaited_since else { return };
+        if now < since + AWAITED_PROBE_DELAY {
             return;
-        };
+        }
+        self.awaited_since = None;
         let writers = self.pending_reads.awaited_writers(self.gossip.replica());
         let awaited: BTreeSet<NodeId> = self.gossip.awaited_members().chain(writers).collect();
         for peer in awaited {
@@ -371,7 +378,10 @@ impl Node {
             self.awaited_since = Some(now);
         }
     }
+}
 
+/// Queries for the logs of members: see [`logs`].
+impl Node {
     fn on_log_request(&mut self, now: Moment, request: RequestId, member: NodeId, start: logs::PageStart) {
         if !self.log_queries.add_request(request, member, start) {
             return self.outputs.push_back(Output::Reply { request, reply: Reply::Log(Err(TooManyQueries)) });
@@ -407,7 +417,10 @@ impl Node {
             self.send([member], Lane::Bulk, &Frame::Log(logs::Message::Query { number: request.0, start }));
         }
     }
+}
 
+/// Leaving the overlay. `Leave` decides the steps, and these methods carry them out.
+impl Node {
     fn on_leave_request(&mut self, now: Moment, request: RequestId, force: bool, until: Option<Moment>) {
         let Some(leave) = &mut self.leave else {
             self.set_leave(now, Some(Leave::new(request, force, until, now)));
@@ -465,12 +478,22 @@ impl Node {
         self.leave.as_ref().is_some_and(Leave::is_sent)
             || self.membership.access_list().leave(&self.membership.me()).is_some()
     }
+}
 
-    /// The ages to store for the next process, periodically and at shutdown; `None` until the replicated
-    /// state is recovered. The cost is linear in the number of leases.
-    pub fn ages(&self, now: Moment) -> Option<Ages> {
-        self.is_recovered()
-            .then(|| Ages { leases: self.gossip.replica().lease_ages(), records: self.dht.ages(now) })
+/// Connections, and the frames that arrive on them.
+impl Node {
+    fn on_connected(&mut self, now: Moment, peer: NodeId, grant: Box<Grant>, version: u16) {
+        self.bad_frames.remove(&peer);
+        // Membership learns of every connection. Gossip and the DHT get only peers that have a role.
+        let is_admitted = self.membership.role(&grant).is_some() && version >= self.protocol_min;
+        self.admitted.insert(peer, grant, version, is_admitted);
+        self.membership.handle(now, chinwag_membership::Input::Connected { peer });
+        if is_admitted {
+            self.peer_up(now, peer);
+        } else {
+            // The peer was removed, or has become too old, after its admission.
+            self.outputs.push_back(Output::Close { peer });
+        }
     }
 
     fn peer_up(&mut self, now: Moment, peer: NodeId) {
@@ -521,49 +544,66 @@ impl Node {
     }
 
     fn on_frame(&mut self, now: Moment, from: NodeId, lane: Lane, frame: Result<Frame, FrameError>) {
-        let checked = frame.and_then(|frame| match &frame {
-            frame if !frame.is_allowed_on(lane) => Err(FrameError::Lane),
-            frame if !frame.verify(&self.verifier, self.overlay) => Err(FrameError::Signature),
-            _ => Ok(frame),
-        });
-        match checked {
-            Ok(Frame::Membership(message)) => {
+        let frame = match frame {
+            Ok(frame) => frame,
+            Err(why) => return self.refuse_frame(from, lane, why),
+        };
+        if !frame.is_allowed_on(lane) {
+            return self.refuse_frame(from, lane, FrameError::Lane);
+        }
+        if !frame.verify(&self.verifier, self.overlay) {
+            return self.refuse_frame(from, lane, FrameError::Signature);
+        }
+        match frame {
+            Frame::Membership(message) => {
                 let before = self.membership.shortest_round_trip(&from);
                 self.membership.handle(now, chinwag_membership::Input::Message { from, message });
-                if let Some(shortest) =
-                    self.membership.shortest_round_trip(&from).filter(|rtt| Some(*rtt) != before)
+                // The DHT tells near peers from far ones by the round trips that membership measures.
+                let after = self.membership.shortest_round_trip(&from);
+                if after != before
+                    && let Some(shortest) = after
                 {
                     self.dht.handle(now, chinwag_dht::Input::RoundTrip { peer: from, shortest });
                 }
             }
             // Gossip and the DHT accept any author's writes from a peer, so this check alone keeps out a
             // removed member. Its frames may still arrive after its connection has closed.
-            Ok(Frame::Gossip(_) | Frame::Dht(_) | Frame::Log(_)) if !self.admitted.contains(&from) => {}
-            Ok(Frame::Gossip(message)) => {
+            Frame::Gossip(_) | Frame::Dht(_) | Frame::Log(_) if !self.admitted.contains(&from) => {}
+            Frame::Gossip(message) => {
                 self.membership.handle(now, chinwag_membership::Input::FrameReceived { peer: from });
-                match self.peers_before_recovery.as_mut().and_then(|waiting| waiting.get_mut(&from)) {
-                    Some(compare) if matches!(message, Message::Compare { .. }) => *compare = Some(message),
-                    Some(_) => {}
-                    None => self.gossip.handle(now, chinwag_gossip::Input::Message { from, message }),
-                }
+                self.on_gossip_message(now, from, message);
             }
-            Ok(Frame::Dht(message)) => {
+            Frame::Dht(message) => {
                 self.membership.handle(now, chinwag_membership::Input::FrameReceived { peer: from });
-                // Gossip's requests share the lane with the chunks that the peer is receiving.
+                // The peer is still receiving a chunk. Gossip's requests wait behind that chunk on the same
+                // lane, so they must not time out either.
                 if message == chinwag_dht::Message::Progress {
                     self.gossip.handle(now, chinwag_gossip::Input::BulkProgress { peer: from });
                 }
                 self.pass_to_dht(now, chinwag_dht::Input::Message { from, message });
             }
-            Ok(Frame::Log(message)) => self.on_log_message(now, from, message),
-            Err(why) => {
-                self.outputs.push_back(Output::Event(Event::FrameRefused { from, lane, why }));
-                let bad = self.bad_frames.entry(from).or_default();
-                *bad += 1;
-                if *bad >= BAD_FRAMES_MAX {
-                    self.outputs.push_back(Output::Close { peer: from });
-                }
+            Frame::Log(message) => self.on_log_message(now, from, message),
+        }
+    }
+
+    fn on_gossip_message(&mut self, now: Moment, from: NodeId, message: Message) {
+        if let Some(waiting) = &mut self.peers_before_recovery
+            && let Some(latest_compare) = waiting.get_mut(&from)
+        {
+            if matches!(message, Message::Compare { .. }) {
+                *latest_compare = Some(message);
             }
+            return;
+        }
+        self.gossip.handle(now, chinwag_gossip::Input::Message { from, message });
+    }
+
+    fn refuse_frame(&mut self, from: NodeId, lane: Lane, why: FrameError) {
+        self.outputs.push_back(Output::Event(Event::FrameRefused { from, lane, why }));
+        let bad = self.bad_frames.entry(from).or_default();
+        *bad += 1;
+        if *bad >= BAD_FRAMES_MAX {
+            self.outputs.push_back(Output::Close { peer: from });
         }
     }
 
@@ -577,7 +617,10 @@ impl Node {
             self.dht.handle(now, chinwag_dht::Input::PartialFrame { from });
         }
     }
+}
 
+/// The outputs of the cores.
+impl Node {
     /// Drains the outputs of the cores until all cores are idle.
     /// One core's output may be another core's input.
     fn drain(&mut self, now: Moment) {
@@ -614,7 +657,7 @@ impl Node {
 
     fn membership_output(&mut self, output: chinwag_membership::Output) {
         use chinwag_membership::Output as From;
-        self.outputs.push_back(match output {
+        let output = match output {
             From::Send { to, lane, message } => return self.send([to], lane, &Frame::Membership(message)),
             From::Dial { peer, addresses } => Output::Dial { peer, addresses },
             From::Redial { peer, addresses } => Output::Redial { peer, addresses },
@@ -625,7 +668,8 @@ impl Node {
             From::ShutdownReady => Output::ShutdownReady,
             From::Reply { request, reply } => Output::Reply { request, reply: Reply::Membership(reply) },
             From::Event(event) => Output::Event(Event::Membership(event)),
-        });
+        };
+        self.outputs.push_back(output);
     }
 
     fn gossip_output(&mut self, now: Moment, output: chinwag_gossip::Output) {
@@ -664,10 +708,8 @@ impl Node {
 
     fn dht_output(&mut self, now: Moment, output: chinwag_dht::Output) {
         use chinwag_dht::Output as From;
-        if matches!(output, From::Send { .. }) && self.has_sent_leave() {
-            return;
-        }
-        self.outputs.push_back(match output {
+        let output = match output {
+            From::Send { .. } if self.has_sent_leave() => return,
             From::Connect { peer } => {
                 return self.membership.handle(now, chinwag_membership::Input::ConnectionNeeded { peer });
             }
@@ -680,15 +722,18 @@ impl Node {
             }
             From::Reply { request, reply } => Output::Reply { request, reply: Reply::Dht(reply) },
             From::Event(event) => Output::Event(Event::Dht(event)),
-        });
+        };
+        self.outputs.push_back(output);
     }
 
     /// Sends a frame to those of the peers whose protocol version has its message.
     fn send(&mut self, peers: impl AsRef<[NodeId]>, lane: Lane, frame: &Frame) {
         let copies = std::iter::repeat_n(wire::encode(frame), peers.as_ref().len());
         for (&to, bytes) in peers.as_ref().iter().zip(copies) {
-            let bytes = wire::for_version(bytes, self.admitted.version(&to).unwrap_or(PROTOCOL_VERSION));
-            self.outputs.extend(bytes.map(|bytes| Output::Send { to, lane, slot: frame.slot(), bytes }));
+            let version = self.admitted.version(&to).unwrap_or(PROTOCOL_VERSION);
+            if let Some(bytes) = wire::for_version(bytes, version) {
+                self.outputs.push_back(Output::Send { to, lane, slot: frame.slot(), bytes });
+            }
         }
     }
 

@@ -72,7 +72,9 @@ impl PendingReads {
         let mut replies = Vec::new();
         self.reads.retain(|request, read| {
             let is_due = is_due(read);
-            replies.extend(is_due.then(|| reply(*request, Some(is_visible))));
+            if is_due {
+                replies.push(reply(*request, Some(is_visible)));
+            }
             !is_due
         });
         replies

@@ -66,9 +66,13 @@ pub(crate) fn for_version(bytes: Vec<u8>, version: u16) -> Option<Vec<u8>> {
 
 fn for_version_by(mut bytes: Vec<u8>, version: u16, message_counts: &[(u16, [u8; 4])]) -> Option<Vec<u8>> {
     let (_, counts) = message_counts.iter().rfind(|(since, _)| *since <= version)?;
-    let [first, core, message, ..] = bytes.as_mut_slice() else { return None };
-    *first = version as u8;
-    (*message < *counts.get(usize::from(*core))?).then_some(bytes)
+    let [version_byte, core_tag, message_tag, ..] = bytes.as_mut_slice() else { return None };
+    let known_messages = *counts.get(usize::from(*core_tag))?;
+    if *message_tag >= known_messages {
+        return None;
+    }
+    *version_byte = version as u8;
+    Some(bytes)
 }
 
 /// Whether an encoded frame is of a kind that carries authors' signatures.

@@ -56,25 +56,29 @@ impl AbandonedUploads {
         membership: &mut Membership,
         gossip: &mut Gossip,
     ) {
-        let me = gossip.replica().me();
-        let is_ours = |pin: &Dot| match pin.replica.node {
-            writer if writer == me.node => pin.replica != me,
-            writer => {
-                !membership.is_member(&writer)
-                    && membership.access_list().removal(&writer).is_some()
-                    && lowest_online_member(now, membership) == Some(me.node)
+        let replica = gossip.replica();
+        let mut pins = BTreeSet::new();
+        for &pin in uploads.keys() {
+            let began_before_damage = replica.loss().follows(pin);
+            if is_ours_to_end(now, pin, gossip, membership) && !began_before_damage {
+                pins.insert(pin);
             }
-        };
-        let may_be_finished = |pin: &Dot| gossip.replica().loss().follows(*pin);
-        let pins: BTreeSet<Dot> =
-            uploads.keys().copied().filter(|pin| is_ours(pin) && !may_be_finished(pin)).collect();
-        // A member that is gone may have passed the write to one that was in sync before.
-        if !pins.is_subset(&self.pins) || self.members.keys().any(|member| !membership.is_member(member)) {
+        }
+        // The comparisons so far say nothing about a further upload. And a member that is gone may have
+        // passed the finishing write to one that was in sync before. In both cases all members are compared
+        // again.
+        let has_new_upload = !pins.is_subset(&self.pins);
+        let has_lost_member = self.members.keys().any(|member| !membership.is_member(member));
+        if has_new_upload || has_lost_member {
             self.members.clear();
         }
         self.pins = pins;
         let knows_others = membership.knows_all_members() && membership.records().nth(1).is_some();
-        if self.pins.is_empty() || !knows_others || !self.sync_all(now, membership, gossip) {
+        if self.pins.is_empty() || !knows_others {
+            return;
+        }
+        let have_all_synced = self.sync_all(now, membership, gossip);
+        if !have_all_synced {
             return;
         }
         // One batch for each upload, so that one that has just turned out to be finished doesn't block the
@@ -95,31 +99,49 @@ impl AbandonedUploads {
         let mut needs_exchange = false;
         for member in membership.records().map(|record| record.id()).filter(|member| *member != me) {
             let progress = self.members.entry(member).or_insert(SyncProgress::Unconnected);
-            *progress = match *progress {
-                SyncProgress::InSync => SyncProgress::InSync,
-                _ if !membership.is_connected(&member) => SyncProgress::Unconnected,
-                SyncProgress::Unconnected => SyncProgress::Connected { counts_from: now + SETTLE_TIME },
-                SyncProgress::Connected { counts_from } if gossip.agrees_since(member, counts_from) => {
-                    SyncProgress::InSync
-                }
-                SyncProgress::Connected { counts_from } => {
-                    needs_exchange |= counts_from <= now;
-                    SyncProgress::Connected { counts_from }
-                }
+            if *progress == SyncProgress::InSync {
+                continue;
+            }
+            if !membership.is_connected(&member) {
+                *progress = SyncProgress::Unconnected;
+                continue;
+            }
+            let SyncProgress::Connected { counts_from } = *progress else {
+                *progress = SyncProgress::Connected { counts_from: now + SETTLE_TIME };
+                continue;
             };
+            if gossip.agrees_since(member, counts_from) {
+                *progress = SyncProgress::InSync;
+            } else if counts_from <= now {
+                needs_exchange = true;
+            }
         }
         if needs_exchange {
             gossip.handle(now, chinwag_gossip::Input::CompareAll { since: now });
         }
-        let awaited = self
-            .members
-            .iter()
-            .filter(|(member, progress)| **progress != SyncProgress::InSync && membership.is_alive(member));
-        for peer in awaited.map(|(member, _)| *member).take(DIALS_MAX).collect::<Vec<_>>() {
+        let mut awaited = Vec::new();
+        for (member, progress) in &self.members {
+            if *progress != SyncProgress::InSync && membership.is_alive(member) {
+                awaited.push(*member);
+            }
+        }
+        for peer in awaited.into_iter().take(DIALS_MAX) {
             membership.handle(now, chinwag_membership::Input::ConnectionNeeded { peer });
         }
         self.members.values().all(|progress| *progress == SyncProgress::InSync)
     }
+}
+
+/// Whether the process that began the upload `pin` is gone, and it is this node's task to end the upload.
+fn is_ours_to_end(now: Moment, pin: Dot, gossip: &Gossip, membership: &Membership) -> bool {
+    let me = gossip.replica().me();
+    let writer = pin.replica;
+    if writer.node == me.node {
+        return writer.generation != me.generation;
+    }
+    let is_removed =
+        !membership.is_member(&writer.node) && membership.access_list().removal(&writer.node).is_some();
+    is_removed && lowest_online_member(now, membership) == Some(me.node)
 }
 
 fn lowest_online_member(now: Moment, membership: &Membership) -> Option<NodeId> {

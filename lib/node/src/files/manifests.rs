@@ -90,7 +90,9 @@ impl Manifests {
         if self.versions.keys().any(|pin| !versions.contains_key(pin)) {
             self.queued.extend(&self.unreachable);
         }
-        versions.iter().for_each(|(pin, version)| self.add((*pin, version.hash)));
+        for (pin, version) in &versions {
+            self.add((*pin, version.hash));
+        }
         self.versions = versions;
     }
 
@@ -99,11 +101,18 @@ impl Manifests {
     }
 
     fn add(&mut self, manifest: ManifestId) {
-        self.queued.extend(self.known.insert(manifest).then_some(manifest));
+        let is_new = self.known.insert(manifest);
+        if is_new {
+            self.queued.insert(manifest);
+        }
     }
 
+    /// What the DHT may delete: nothing until each manifest was tried once, and only as much as it needs room
+    /// for while a manifest that matters is unreachable.
     pub(super) fn mode(&self, store: &Store) -> CollectionMode {
-        if self.queued.iter().chain(&self.requested).any(|it| !self.unreachable.contains(it)) {
+        let mut outstanding = self.queued.iter().chain(&self.requested);
+        let has_untried = outstanding.any(|manifest| !self.unreachable.contains(manifest));
+        if has_untried {
             return CollectionMode::Paused;
         }
         let is_retrying = !self.queued.is_empty() || self.requested.is_some();
@@ -118,9 +127,15 @@ impl Manifests {
 
     /// The pins of the removed versions that have the name of a file with an unreachable manifest.
     fn replaced_by_unreachable(&self) -> Pins {
-        let unreachable = self.unreachable.iter().filter_map(|(pin, _)| self.versions.get(pin));
-        let names: BTreeSet<_> = unreachable.filter(|it| it.is_named).map(|it| &it.name).collect();
-        let replaced = self.versions.iter().filter(|(_, it)| !it.is_named && names.contains(&it.name));
+        let mut names = BTreeSet::new();
+        for (pin, _) in &self.unreachable {
+            if let Some(version) = self.versions.get(pin)
+                && version.is_named
+            {
+                names.insert(&version.name);
+            }
+        }
+        let replaced = self.versions.iter().filter(|(_, old)| !old.is_named && names.contains(&old.name));
         replaced.map(|(pin, _)| *pin).collect()
     }
 
@@ -131,22 +146,27 @@ impl Manifests {
 
     /// Requests the next manifest if one is needed. Returns whether a request is open.
     pub(super) fn fetch_next(&mut self, now: Moment, dht: &mut Dht) -> bool {
-        if self.requested.is_none() && dht.store().has_unheld_blobs() {
-            if self.queued.is_empty() && !self.unreachable.is_empty() {
-                self.retry_if_due(now, dht.unavailable_members().count());
-            }
-            self.requested = self.queued.pop_first();
-            if let Some((pin, hash)) = self.requested {
-                dht.handle(now, Input::Listed { pin, blobs: vec![hash] });
-                let op = RecordOp::Get { key: RecordKey::Blob(hash), quorum: None };
-                dht.handle(now, Input::Request { request: Self::REQUEST, op, until: now + FETCH_TIMEOUT });
-            }
+        if self.requested.is_some() {
+            return true;
         }
-        self.requested.is_some()
+        if !dht.store().has_unheld_blobs() {
+            return false;
+        }
+        if self.queued.is_empty() && !self.unreachable.is_empty() {
+            self.retry_if_due(now, dht.unavailable_members().count());
+        }
+        let Some((pin, hash)) = self.queued.pop_first() else { return false };
+        self.requested = Some((pin, hash));
+        // The manifest is itself a blob of its version, so it needs the pin too.
+        dht.handle(now, Input::Listed { pin, blobs: vec![hash] });
+        let op = RecordOp::Get { key: RecordKey::Blob(hash), quorum: None };
+        dht.handle(now, Input::Request { request: Self::REQUEST, op, until: now + FETCH_TIMEOUT });
+        true
     }
 
     fn retry_if_due(&mut self, now: Moment, unavailable_members: usize) {
-        if std::mem::replace(&mut self.unavailable_members, unavailable_members) != unavailable_members {
+        if self.unavailable_members != unavailable_members {
+            self.unavailable_members = unavailable_members;
             self.retry_delay = RETRY_DELAY_MIN;
         }
         if self.failed_at + self.retry_delay <= now {
@@ -158,9 +178,12 @@ impl Manifests {
     /// Handles the answer to the open request. `is_in_sync` says whether the online members have the local
     /// keys.
     pub(super) fn on_reply(&mut self, now: Moment, reply: Reply, is_in_sync: bool, dht: &mut Dht) {
-        let Some(manifest @ (pin, _)) = self.requested.take().filter(|it| self.known.contains(it)) else {
+        let Some(manifest) = self.requested.take() else { return };
+        if !self.known.contains(&manifest) {
+            // Its version was deleted while the request was open.
             return;
-        };
+        }
+        let (pin, _) = manifest;
         self.unreachable.remove(&manifest);
         let is_absent =
             reply.unasked.is_empty() && reply.trace.iter().all(|asked| asked.status == AttemptStatus::Absent);
@@ -169,7 +192,9 @@ impl Manifests {
                 match (self.decode)(&bytes) {
                     Some(Children::Chunks(blobs)) => dht.handle(now, Input::Listed { pin, blobs }),
                     Some(Children::Manifests(lower)) => {
-                        lower.into_iter().for_each(|hash| self.add((pin, hash)))
+                        for hash in lower {
+                            self.add((pin, hash));
+                        }
                     }
                     None => {}
                 }

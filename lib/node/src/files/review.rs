@@ -72,11 +72,12 @@ impl PinReview {
             self.pass_states(now, gossip, dht);
         }
         self.manifests.fetch_next(now, dht);
-        let mode = match self.manifests.mode(dht.store()) {
-            _ if gossip.is_catching_up() => CollectionMode::Paused,
-            CollectionMode::All if !is_current => CollectionMode::ForRoom { replaced: Pins::default() },
-            mode => mode,
-        };
+        let mut mode = self.manifests.mode(dht.store());
+        if gossip.is_catching_up() {
+            mode = CollectionMode::Paused;
+        } else if mode == CollectionMode::All && !is_current {
+            mode = CollectionMode::ForRoom { replaced: Pins::default() };
+        }
         if mode != *dht.store().collection_mode() {
             dht.handle(now, chinwag_dht::Input::CollectionMode(mode));
         }
@@ -139,7 +140,8 @@ impl PinReview {
                     }
                     Some(Phase::Removed { pin, hash, .. }) => {
                         // An interrupted put has neither a name nor a manifest.
-                        if let name @ Some(_) = name_in(key) {
+                        let name = name_in(key);
+                        if name.is_some() {
                             versions.entry(pin).or_insert(Version { name, hash, is_named: false });
                         }
                         (pin, PinState::Removed)
@@ -165,8 +167,11 @@ impl PinReview {
 
 /// The state of a pin whose write is lost, and which has no value.
 fn state_of_lost_pins(loss: &Loss) -> PinState {
+    if !loss.is_final() {
+        // A member may still return the write.
+        return PinState::Held;
+    }
     match loss.noticed_by {
-        _ if !loss.is_final() => PinState::Held,
         Some(_) => PinState::Nameless,
         // An operator has asked to delete the chunks without a name.
         None => PinState::Released,

@@ -61,13 +61,15 @@ impl Upload {
             Some(ms) => Op::Leased { term: LeaseDuration::Ms(ms), op: Box::new(set) },
             None => set,
         };
-        let removals = remove(replica, &self.name);
-        let deletions = surplus_versions(replica, &self.name, hash);
-        let deletions =
-            deletions.into_iter().chain(interrupted_puts(replica, &self.name)).map(delete_if_present);
+        let mut ops = vec![if_uploading(set)];
+        ops.extend(remove(replica, &self.name));
+        let mut obsolete = surplus_versions(replica, &self.name, hash);
+        obsolete.extend(interrupted_puts(replica, &self.name));
         // The next put deletes the rest.
-        let deletions = deletions.take(DELETIONS_MAX);
-        std::iter::once(if_uploading(set)).chain(removals).chain(deletions).take(BATCH_OPS_MAX).collect()
+        obsolete.truncate(DELETIONS_MAX);
+        ops.extend(obsolete.into_iter().map(delete_if_present));
+        ops.truncate(BATCH_OPS_MAX);
+        ops
     }
 
     /// Like [`Upload::abort`], but the owners keep the blobs for a day as those of a removed file, so that a

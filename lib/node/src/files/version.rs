@@ -88,7 +88,8 @@ pub(super) fn interrupted_prefix_of(name: &FileName) -> String {
 }
 
 pub(super) fn name_in(key: &Key) -> Option<FileName> {
-    key.as_str().strip_prefix(PREFIX)?.split_once('/')?.0.parse().ok()
+    let (name, _nonce) = key.as_str().strip_prefix(PREFIX)?.split_once('/')?;
+    name.parse().ok()
 }
 
 /// A named or removed version, as a replica stores it.
@@ -121,15 +122,13 @@ impl StoredVersion {
     }
 
     fn parse(key: &Key, sibling: &Sibling) -> Option<Self> {
-        let (pin, hash, size, attributes, added, is_removed) = match Phase::decode(&sibling.value)? {
+        let phase = Phase::decode(&sibling.value)?;
+        let (pin, hash, size, attributes, added) = match phase {
             Phase::Uploading => return None,
-            Phase::Named { pin, hash, size, attributes } => {
-                (pin, hash, size, attributes, sibling.hlc.wall(), false)
-            }
-            Phase::Removed { pin, hash, size, attributes, added } => {
-                (pin, hash, size, attributes, added, true)
-            }
+            Phase::Named { pin, hash, size, attributes } => (pin, hash, size, attributes, sibling.hlc.wall()),
+            Phase::Removed { pin, hash, size, attributes, added } => (pin, hash, size, attributes, added),
         };
+        let is_removed = matches!(phase, Phase::Removed { .. });
         let name = name_in(key)?;
         let by = pin.replica.node;
         let file = FileVersion { name, hash, size, attributes, by, added, expires: None, pin };
@@ -189,7 +188,9 @@ impl StoredVersion {
 
     /// Orders by name, and then the latest write first.
     pub(super) fn cmp_for_listing(&self, other: &Self) -> Ordering {
-        (&self.file.name, other.written).cmp(&(&other.file.name, self.written))
+        let by_name = self.file.name.cmp(&other.file.name);
+        let latest_first = self.written.cmp(&other.written).reverse();
+        by_name.then(latest_first)
     }
 
     /// The write that removes this version. Its lease counts the time for an undo, so that all owners delete
