@@ -1,6 +1,9 @@
 //! The grants and protocol versions of the connected peers, and whether these still admit them.
 //!
-//! A peer can withhold its member record, so membership alone doesn't notice when it is removed.
+//! A *grant* is the certificate that makes a node a member, and the transport checks it when a connection
+//! opens. Suppose that an admin evicts bob while he is connected. The member list may not show that, because
+//! bob can withhold the record that would put him on it. So the node keeps the grant of each connection, and
+//! checks all of them again whenever a member's rights or the oldest allowed protocol version change.
 
 use chinwag_base::{Grant, NodeId};
 use std::collections::BTreeMap;

@@ -1,7 +1,12 @@
 //! Files: their names in the replicated state, and the writes that put, remove and purge them.
 //!
-//! Each *version* of a file is one register, `_files/NAME/NONCE`, so concurrent puts of one name keep both
-//! files. The register passes through these values:
+//! A file is stored in two places. Its name is a key, which every member has. Its content is in the DHT, as
+//! *blobs*: the *chunks* of its bytes, and *manifests* that list them. Each blob is on a few members, its
+//! *owners*. The crate's documentation explains the other [terms](crate#terms).
+//!
+//! Each put makes a new *version* of the file, with a register (a key with a plain value) of its own,
+//! `_files/NAME/NONCE`. So if ada and bob both put `notes.txt` during a partition, both files are kept. The
+//! register passes through these values:
 //!
 //! ```text
 //! begin ──► Uploading ──finish──► Named ──remove, or the next finish──► Removed
@@ -157,8 +162,10 @@ pub fn remove(replica: &Replica, name: &FileName) -> Vec<Op> {
 pub fn purge(replica: &Replica, name: &FileName) -> Vec<Op> {
     let prefix = prefix_of(name);
     let mut ops = Vec::new();
+    // A version takes up to two operations.
     for version in StoredVersion::all(replica, &prefix).take(BATCH_OPS_MAX / 2) {
-        // A wall clock that is ahead hides the value, and only a visible value can be deleted.
+        // A wall clock that is ahead hides the value, and only a visible value can be deleted. So the value
+        // is first written again.
         if replica.get(version.key()).is_none() {
             ops.push(version.removal());
         }
@@ -181,8 +188,10 @@ fn interrupted_puts(replica: &Replica, name: &FileName) -> impl Iterator<Item = 
     replica.keys_with_prefix(&interrupted_prefix_of(name)).collect::<Vec<_>>().into_iter()
 }
 
-/// The removed versions of this name that are neither the first of their day, nor the newest version of one
-/// of the latest contents, once a put of the content `new` has replaced the named versions.
+/// The removed versions of this name that a put of the content `new` deletes for good.
+///
+/// Two kinds of version stay, so that they can be restored: the newest version of each of the last
+/// [`REPLACED_VERSIONS_MAX`] contents, and the first version of each day.
 fn surplus_versions(replica: &Replica, name: &FileName, new: BlobHash) -> Vec<Key> {
     let prefix = prefix_of(name);
     // Equal content counts once, so that puts of an unchanged file displace no other version.

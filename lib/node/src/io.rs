@@ -1,4 +1,9 @@
 //! Inputs and outputs of a node.
+//!
+//! The node does no I/O, so its driver (see the [terms](crate#terms)) carries out each [`Output`], and
+//! reports the result as an [`Input`]. For example, after [`Output::Dial`] it opens a connection and passes
+//! [`Input::Connected`]. From then on it writes the bytes of each [`Output::Send`] to that connection, and
+//! passes each received message as an [`Input::Frame`].
 
 use crate::event::Event;
 use crate::leave::{LeaveError, Left};
@@ -24,6 +29,7 @@ pub struct Config {
     pub decode_manifest: crate::files::ManifestDecoder,
 }
 
+/// The state that a start has read from the disk. The default is that of a new node.
 #[derive(Debug, Clone, Default)]
 pub struct Recovered {
     /// The replicated state: a checkpoint, and the log rows after it.

@@ -1,4 +1,14 @@
-//! Send queues of one connection, by lane, with the policy for a slow peer: replace, drop or refuse.
+//! The queues of the encoded messages (*frames*) that wait to be sent to one peer.
+//!
+//! If the answer to a ping waited behind megabytes of a file, the peer would declare this node down. So a
+//! connection has three streams, called *lanes*, and each has its own rule for a peer that is too slow:
+//!
+//! - On the *probe* lane, a new frame replaces a waiting one of the same kind, because an old ping is
+//!   useless.
+//! - On the *gossip* lane, the oldest frames are dropped, because a later comparison finds what is missing.
+//! - On the *bulk* lane, the new frame is refused, so that its sender can give up or ask another member.
+//!
+//! A frame's *slot* is a number for its kind ([`Frame::slot`](crate::wire::Frame::slot)).
 //!
 //! The queues do no I/O, so the daemon and the simulator share them.
 

@@ -1,10 +1,18 @@
 //! Leaving the overlay permanently, without losing data of which this node has the only copy.
 //!
-//! The node first hands over: a connected member that isn't leaving must acknowledge all entries of the
-//! replica, and the next owners must confirm all DHT records, and verify their copies of all chunks. Only
-//! then does it send its signed leave (`chinwag_membership`, `dissemination/leave.rs`). From that moment it
-//! sends no acknowledgement, so no peer counts on a copy that is about to be deleted. It stores the leave
-//! first: peers that have the leave confirm no handoff any more, so a restarted node couldn't repeat it.
+//! Suppose that ada has made writes while offline, and now runs `chinwag leave`. Her node passes three phases
+//! (see the [terms](crate#terms)):
+//!
+//! 1. It *hands over* its data. A connected member that isn't leaving too, the *successor*, must acknowledge
+//!    all writes. The next owners must confirm all DHT records, and verify their copies of all chunks.
+//! 2. It *stores* its signed leave on its own disk. Peers that have the leave confirm no handoff any more, so
+//!    a node that restarts after phase 3 must know that its handoff is done.
+//! 3. It sends the leave, and waits until a peer *confirms* it (`chinwag_membership`,
+//!    `dissemination/leave.rs`).
+//!
+//! From phase 2 on the node acknowledges no data, so that no peer counts on a copy that is about to be
+//! deleted. A *forced* leave goes on even if the handoff fails. This file only decides the next [`Step`], and
+//! the node carries it out.
 
 use chinwag_base::limits::{HANDOFF_RECORDS_MAX, SLOW_REQUEST_MS_MAX};
 use chinwag_base::{Moment, NodeId, RequestId};
@@ -158,7 +166,7 @@ impl Leave {
         self.request
     }
 
-    /// Whether the leave is sent, and so can't be cancelled.
+    /// Whether the handoff is over, so that the leave is sent or about to be, and can't be cancelled.
     pub(crate) fn is_sent(&self) -> bool {
         !matches!(self.phase, Phase::HandingOver { .. })
     }
@@ -185,6 +193,8 @@ impl Leave {
                 if best.update(gossip, dht) {
                     *since = now;
                 }
+                // On a slow link, bytes may flow for long before a count falls. They extend the timeout, up
+                // to a limit.
                 let last_activity = dht.last_bulk_activity().unwrap_or(Moment::ZERO).max(*since);
                 *stalls_at = (last_activity + STALL_TIMEOUT).min(*since + SLOW_STALL_TIMEOUT);
                 let stalled_for = now.since(*since);
@@ -232,7 +242,8 @@ impl Leave {
             return Step::Store;
         }
 
-        // A forced leave goes ahead after an error, so refused records must not cost it the keys as well.
+        // A forced leave goes ahead after an error. So it ignores a refusal of records until the keys are
+        // handed over, or it would lose the keys as well.
         let is_refusal_final = (are_keys_done || !self.is_forced) && stalled_for >= REFUSAL_DELAY;
         let error = if has_no_successor(membership) {
             LeaveError::NoSuccessor(lost)

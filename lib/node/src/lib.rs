@@ -12,6 +12,16 @@
 //! bytes in ──► wire ──► membership ──► live members ──► gossip ──► wire ──► bytes out
 //!                   └──► gossip ──► a sign of life ──► membership
 //! ```
+//!
+//! # Terms
+//!
+//! - A *core* is a state machine without I/O: membership, gossip, the DHT, or the node that contains them.
+//! - The *driver* is the code around the node, which has the sockets, the disk and the clock.
+//! - A *member* belongs to the overlay whether it runs or not. A *peer* is connected to this node.
+//! - A *frame* is one encoded message. It travels on one of a connection's three streams, its [`lanes`].
+//! - The *replica* is this node's copy of all keys. Each write has an id, its *dot*, and the replica's
+//!   *clock* is the set of dots that it has applied, or *covers*.
+//! - A *record* of the DHT, such as a chunk of a file, is stored on only a few members, its *owners*.
 
 mod admitted;
 mod event;

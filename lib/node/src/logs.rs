@@ -1,8 +1,11 @@
 //! Queries for the log of another member, for `chinwag logs --all`.
 //!
-//! A client's request becomes one [`Message::Query`], and the member answers with one [`EventPage`].
-//! It keeps no state for the asker, so nothing is sent while no client asks.
-//! The node has no log: its driver reads each page, at most one in [`LOG_PAGE_SPACING_MS`].
+//! Suppose that a client of ada wants bob's events. Its *request* becomes one [`Message::Query`], and bob
+//! answers with one [`EventPage`]. The page ends with a [`Cursor`], from which the client's next request
+//! continues. So bob keeps no state for ada between two pages, and nothing is sent while no client asks.
+//!
+//! The node itself has no log. It queues the queries of its peers, and lets its driver (see the
+//! [terms](crate#terms)) read at most one page in [`LOG_PAGE_SPACING_MS`].
 
 use chinwag_base::limits::{
     CONNECTIONS_ON_DEMAND_MAX, LOG_PAGE_BYTES_MAX, LOG_PAGE_SPACING_MS, LOG_QUERIES_PER_PEER_MAX,
@@ -30,8 +33,8 @@ pub enum Message {
 pub enum PageStart {
     /// The event after this one.
     After(Cursor),
-    /// The oldest event of at most `age_ms_max`, but with only the last `tail` of those that are older than
-    /// `tail_age_ms`.
+    /// The oldest event that is at most `age_ms_max` old. Of the events that are older than `tail_age_ms`,
+    /// all but the last `tail` are skipped.
     Past { age_ms_max: u64, tail: u32, tail_age_ms: u64 },
 }
 

@@ -1,4 +1,12 @@
 //! Passes the member list to gossip and the DHT, which don't depend on the membership crate.
+//!
+//! For example, when membership declares bob down, gossip must stop waiting for his acknowledgements, and the
+//! DHT must choose another member for his records. So the node calls [`MemberFeed::pass_changes`] after each
+//! input.
+//!
+//! Three facts about the whole list are passed on too: whether it is complete, which it isn't just after a
+//! join; whether the overlay is so large that this node connects to only some members (a *partial mesh*); and
+//! the newest protocol version that all members speak.
 
 use chinwag_base::{Core, Moment, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN};
 use chinwag_dht::Dht;
@@ -28,6 +36,7 @@ impl MemberFeed {
         gossip: &mut Gossip,
         dht: &mut Dht,
     ) {
+        // The whole list includes these changes, so they needn't be passed again.
         membership.take_changed();
         let converted = membership.members(now).map(|member| convert(membership, member));
         let (members, owners): (Vec<_>, Vec<_>) = converted.unzip();
@@ -108,8 +117,8 @@ fn convert(membership: &Membership, member: Member) -> (chinwag_gossip::Member, 
     )
 }
 
-/// Passes on the newest protocol version that all members have announced, as long as that decides which
-/// entries may be written.
+/// Passes on the newest protocol version that all members have announced, which decides the kinds of entry
+/// that may be written. That is unnecessary once the replica uses the newest version of this program.
 fn pass_common_protocol(now: Moment, membership: &Membership, gossip: &mut Gossip) {
     let in_use = gossip.replica().protocol_min().max(PROTOCOL_VERSION_MIN);
     if in_use < PROTOCOL_VERSION {

@@ -1,4 +1,12 @@
 //! The top-level state machine: passes inputs to the three cores, and information between the cores.
+//!
+//! The cores are membership, gossip and the DHT (see the [terms](crate#terms)). Each input takes two steps.
+//! First `handle` passes it to the cores that it concerns. Then [`Node::drain`] takes their outputs, and
+//! turns each into an output of the node or into an input of another core.
+//!
+//! For example, a frame with bob's write is decoded and verified. Membership learns from it that bob is
+//! alive, and gossip gets the write. Gossip then asks for it to be stored, which leaves the node as
+//! [`Output::Persist`].
 
 use crate::admitted::AdmittedPeers;
 use crate::event::{Event, FrameError};
@@ -21,6 +29,7 @@ use chinwag_membership::Membership;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
+/// One node of the overlay: membership, replication and the DHT as a single state machine.
 pub struct Node {
     membership: Membership,
     gossip: Gossip,
@@ -59,7 +68,8 @@ impl Node {
         let replica = ReplicaId { node: me.keypair.id(), generation: me.generation };
         let overlay = me.grant.overlay();
         let signer = Signer::new(me.keypair.clone(), overlay);
-        // A machine that joins again with a new key keeps its stored members.
+        // A machine that joins again with a new key keeps its stored members, and with them the leave of its
+        // old key. That leave must not end the new membership.
         let own_leave = recovered.members.own_leave.clone().filter(|leave| leave.node() == replica.node);
         let mut node = Node {
             membership: Membership::new(config.membership, me, recovered.members, seed, now),
@@ -261,6 +271,7 @@ impl Core for Node {
     }
 }
 
+/// Reading the node's state.
 impl Node {
     pub fn membership(&self) -> &Membership {
         &self.membership
@@ -321,7 +332,8 @@ impl Node {
 
     fn pass_to_dht(&mut self, now: Moment, input: chinwag_dht::Input) {
         use chinwag_dht::Input::{CheckHandoffs, Message};
-        // A client waits. The latest removals may free room, without which this node would count as full.
+        // A client waits for the result of this check. The latest removals of files may free room, without
+        // which this node would count as full. So the pins are reviewed now, and not within the next second.
         let is_check = matches!(
             input,
             CheckHandoffs { .. } | Message { message: chinwag_dht::Message::HandoffQuery(_), .. }
@@ -352,7 +364,7 @@ impl Node {
 
     fn accept_loss(&mut self, now: Moment) {
         self.gossip.handle(now, chinwag_gossip::Input::AcceptLoss);
-        // A connected peer is about to send the members.
+        // A lost list of members is given up only without a peer, because a peer is about to send its own.
         if self.membership.connected().next().is_none() {
             self.membership.handle(now, chinwag_membership::Input::AcceptPartialView);
         }
@@ -452,10 +464,12 @@ impl Node {
             Step::Send => self.membership.handle(now, chinwag_membership::Input::Leave(signed())),
             Step::Finish(result) => {
                 if let Ok(Left { is_confirmed: false, .. }) = result {
+                    // No peer has confirmed this forced leave, so the node adds it to its access list itself.
                     self.membership.handle(now, chinwag_membership::Input::AccessChanges(vec![signed()]));
                 }
                 if let Err(LeaveError::NoSuccessor(_)) = result {
-                    // The leave has failed before any dial. Its repetition should find a member.
+                    // The leave has failed without dialling the offline members. They are dialled now, so
+                    // that a second attempt finds one that has returned.
                     let members = self.membership.records().map(|record| record.id()).collect();
                     self.membership.handle(now, chinwag_membership::Input::Wanted(members));
                 }
@@ -686,7 +700,8 @@ impl Node {
             From::Checkpoint { checkpoint, cut } => Output::Checkpoint { checkpoint, cut },
             From::Reply { request: files::ABORT_REQUEST, .. } => return,
             From::Reply { request, reply } => {
-                // A wait without a timeout ends before any dial. Its repetition should find the members.
+                // A wait without a timeout ends without dialling the offline members. They are dialled now,
+                // so that a second attempt finds those that have returned.
                 if let chinwag_gossip::Reply::Written(Ok(written)) = &reply
                     && !written.met
                 {
@@ -695,7 +710,8 @@ impl Node {
                 Output::Reply { request, reply: Reply::Gossip(reply) }
             }
             From::Event(event) => {
-                // Only observers ping a member regularly, so other peers learn of a cut path this way.
+                // Only a few members ping each member regularly. For its other peers, a timeout is the first
+                // sign that the path is cut, so membership checks the path now.
                 if let chinwag_gossip::Event::ExchangeAbandoned { peer, why: AbandonReason::Timeout } = event
                 {
                     self.membership.handle(now, chinwag_membership::Input::Measure { peer });
@@ -728,6 +744,7 @@ impl Node {
 
     /// Sends a frame to those of the peers whose protocol version has its message.
     fn send(&mut self, peers: impl AsRef<[NodeId]>, lane: Lane, frame: &Frame) {
+        // `repeat_n` gives the last peer the original, so a large frame for one peer is never copied.
         let copies = std::iter::repeat_n(wire::encode(frame), peers.as_ref().len());
         for (&to, bytes) in peers.as_ref().iter().zip(copies) {
             let version = self.admitted.version(&to).unwrap_or(PROTOCOL_VERSION);

@@ -1,4 +1,8 @@
 //! Read-your-writes: reads that wait until a write is visible in the local replica.
+//!
+//! Suppose that a client writes at ada, and then reads at bob, whom the write hasn't reached yet. ada's reply
+//! has a *token*, the dots of the write (see the [terms](crate#terms)). The client passes it to bob, and its
+//! read waits here until bob's clock covers these dots, or until its deadline.
 
 use crate::io::{Output, Reply};
 use chinwag_base::limits::WAITS_MAX;
@@ -68,6 +72,7 @@ impl PendingReads {
         self.reads.values().map(|read| read.until).min()
     }
 
+    /// Removes the reads for which `is_due` is true, and returns a reply with `is_visible` for each.
     fn answer(&mut self, is_visible: bool, is_due: impl Fn(&PendingRead) -> bool) -> Vec<Output> {
         let mut replies = Vec::new();
         self.reads.retain(|request, read| {

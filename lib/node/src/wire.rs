@@ -6,6 +6,9 @@
 //!
 //! bincode writes a variant's position and no names. So a message never changes once it is released: a new
 //! one is appended to its enum, and [`MESSAGE_COUNTS`] keeps it from peers that don't know it.
+//!
+//! For example, a pushed write begins with the bytes `[version, 1, 0]`, because `Gossip` is variant 1 of
+//! [`Frame`], and `Push` is variant 0 of gossip's messages. [`crate::lanes`] explains lanes and slots.
 
 use chinwag_base::codec::{self, DecodeError};
 use chinwag_base::{Blob, Lane, OverlayId, PROTOCOL_0_3, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN};

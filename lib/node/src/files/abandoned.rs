@@ -1,14 +1,18 @@
 //! Ends the uploads whose process is gone, so that an interrupted put doesn't keep its blobs for good.
 //!
+//! Suppose that ada's daemon crashes during a put. The put's key still says "uploading", so its *pin* makes
+//! other members keep the chunks that they have received (see [`crate::files`]). Deleting the key frees them.
+//!
 //! A node ends the uploads of its own earlier processes. Those of a removed member are ended by the online
 //! member with the lowest id. No timeout ends an upload: its writer may be slow, or behind a partition.
 //!
 //! An upload that is unfinished here may have finished: this node may be restored from a backup, or the
 //! removed member's last write may have reached only a member that is offline now. So the upload is ended
 //! only after *every* member has been in sync with this node. The members needn't be online at the same time.
-//! They also tell it of the members that have joined since a backup. A node without other members can't learn
-//! of those, so it ends no upload. Nor does a node end one that began before its disk was damaged: it may
-//! have lost the only copy of the last write.
+//!
+//! In two cases even that is not enough, and the upload stays. A node without other members may have been
+//! restored from a backup that is older than their joining, and has no peer to tell it of them. And a node
+//! whose disk was damaged after the upload began may have lost the only copy of the finishing write.
 
 use super::upload::abort;
 use chinwag_base::{Core, Key, Moment, NodeId, RequestId};

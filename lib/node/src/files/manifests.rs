@@ -1,12 +1,18 @@
-//! Reads the manifests of the named and removed versions before an owner collects a chunk.
+//! Reads the manifests of all files before this node deletes (*collects*) a chunk.
 //!
-//! A put releases an old version's pin by a write, and pins the same chunks again by messages to their
-//! owners. An owner that was away gets the write first, and would delete chunks that a later version has. So
-//! once an owner has a blob without a held pin, it fetches each version's manifests, once in a process, and
-//! passes their lists to the DHT. [`CollectionMode`] says what it may delete meanwhile.
+//! A *manifest* lists the chunks of one version of a file, and each chunk carries a *pin* of each version
+//! that needs it (see [`crate::files`]). Suppose that bob stores some chunks and is away, while ada puts a
+//! second version with mostly the same chunks, and the first one expires. When he returns, the keys reach him
+//! quickly and release the old pin. The new pins reach him only later, from the other members that store
+//! these chunks. In between, he would delete chunks that the second version needs.
 //!
-//! The manifest of a removed version isn't handed off, so it may be unreachable for the whole week. It
-//! therefore delays a collection only by one attempt.
+//! So as soon as this node has a blob that no pin holds, it fetches the manifests of each version, one at a
+//! time and once in a process. It passes their lists to the DHT, which pins the listed chunks.
+//! [`CollectionMode`] says what the DHT may delete meanwhile.
+//!
+//! A removed version can be restored for a week, so its manifests are read too. But their lost copies aren't
+//! replaced, so they may be unreachable for the whole week. They therefore delay a collection only by one
+//! attempt.
 
 use chinwag_base::{BlobHash, Core, FileName, Moment, RequestId};
 use chinwag_crdt::Dot;
@@ -42,7 +48,7 @@ pub(super) struct Version {
     pub(super) is_named: bool,
 }
 
-/// A manifest, after the pin of its version.
+/// The pin of a version, and the hash of one of its manifests.
 type ManifestId = (Dot, BlobHash);
 
 #[derive(Debug)]
@@ -199,7 +205,8 @@ impl Manifests {
                     None => {}
                 }
             }
-            // The file is lost. Before the sync it may have been replaced by a version that is unknown here.
+            // No owner has the manifest, so the file is lost and a retry is useless. That holds only while
+            // this node is in sync. Otherwise a version that it doesn't know yet may have replaced the file.
             Ok(_) if is_absent && is_in_sync => {}
             _ => {
                 self.unreachable.insert(manifest);

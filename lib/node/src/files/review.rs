@@ -1,4 +1,14 @@
-//! Derives the states of all pins from the replicated state, for the DHT, and finds the unfinished uploads.
+//! Tells the DHT which chunks of files are still needed.
+//!
+//! The DHT knows only that each chunk carries *pins*, one for each version of a file that contains it (see
+//! [`crate::files`]). Whether a version still exists is in the replicated keys. So about once a second, this
+//! file scans the keys under `_files/`, and passes the state of each pin to the DHT.
+//!
+//! For example, the pin of `notes.txt` is *held* during its put and while the file has its name, and
+//! *removed* after `chinwag file rm`. Once its key is deleted, the local clock covers the pin but no key has
+//! it. The pin is then *released*, and the DHT may delete (*collect*) the chunks that have no other pin.
+//!
+//! The scan also finds the unfinished uploads for `abandoned`, and the versions for `manifests`.
 
 use super::abandoned::AbandonedUploads;
 use super::manifests::{ManifestDecoder, Manifests, Version};
@@ -66,7 +76,8 @@ impl PinReview {
 
     /// Passes the pins' states to the DHT if they may have changed, and what it may collect.
     pub(crate) fn update(&mut self, now: Moment, gossip: &Gossip, dht: &mut Dht) {
-        // A part of the missed writes may have a purge without the next put of the same content.
+        // While this node catches up, it may have the purge of a file, but not yet the next put of the same
+        // content. It would then release chunks that are needed again.
         let is_current = gossip.replica().integrity().may_collect_chunks() && !gossip.is_catching_up();
         if is_current {
             self.pass_states(now, gossip, dht);
@@ -118,6 +129,8 @@ impl PinReview {
         }
     }
 
+    /// Reads the keys of all files, and returns the states of their pins.
+    ///
     /// Returns `None` if a value is unreadable: a later release may have written it, and it may hold any pin.
     fn scan(&mut self, now: Moment, replica: &Replica) -> Option<PinStates> {
         let mut present = BTreeMap::new();
@@ -128,7 +141,8 @@ impl PinReview {
             for sibling in &siblings {
                 let (pin, state) = match Phase::decode(&sibling.value) {
                     Some(Phase::Uploading) => {
-                        // Beside a later value, this one only waits for the write that has replaced it.
+                        // If the key has a second value, the upload has finished, and only the write that
+                        // replaces this value hasn't arrived yet.
                         if siblings.len() == 1 {
                             self.uploads.insert(sibling.dot, key.clone());
                         }
@@ -151,6 +165,7 @@ impl PinReview {
                         continue;
                     }
                 };
+                // Concurrent values may name the same pin. The state that keeps the chunks longest wins.
                 let strongest = present.entry(pin).or_insert(state);
                 *strongest = state.max(*strongest);
             }

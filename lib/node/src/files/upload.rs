@@ -1,4 +1,8 @@
-//! The writes of one put, or of one undo.
+//! Builds the writes with which a put of a file begins and ends. Undoing a removal is such a put too.
+//!
+//! For example, a put of `notes.txt` first sets the key `_files/notes.txt/NONCE` to "uploading". The id of
+//! that write is the *pin*, which makes other members keep the file's chunks (see [`crate::files`]). When all
+//! chunks are stored, a second write sets the same key to the file's hash, and readers see the file.
 
 use super::version::{Phase, interrupted_prefix_of, key_of};
 use super::{delete, delete_if_present, interrupted_puts, remove, surplus_versions};
@@ -78,6 +82,7 @@ impl Upload {
         let nonce = self.key.as_str().rsplit('/').next().unwrap_or_default();
         let key =
             (interrupted_prefix_of(&self.name) + nonce).parse().expect("a key, because the upload's is one");
+        // Only the pin matters. The put has no manifest yet, and no listing shows this key.
         let hash = BlobHash::from_bytes([0; 32]);
         let added = WallTime::from_unix_ms(0);
         let value =

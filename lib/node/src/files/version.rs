@@ -1,4 +1,9 @@
 //! The register of one version of a file: its key, and its values.
+//!
+//! For example, one put of `notes.txt` has the key `_files/notes.txt/00000000000004d2`, which ends in a
+//! random number. Its value is an encoded [`Phase`]. Concurrent writes can leave several values in a
+//! register, called *siblings*, and then the first that is a named or removed version counts.
+//! [`crate::files`] explains the phases, pins and manifests.
 
 use chinwag_base::limits::REMOVED_FILE_TTL_MS;
 use chinwag_base::{BlobHash, FileAttributes, FileName, Key, NodeId, ReservedPrefix, Value, WallTime, codec};
@@ -172,6 +177,7 @@ impl StoredVersion {
 
     /// The put that has named this version.
     pub(super) fn put(&self) -> FileWrite {
+        // A removal has overwritten the put's timestamp, and has kept only its milliseconds.
         let hlc = if self.is_removed { Hlc::new(self.file.added.unix_ms(), 0) } else { self.written };
         FileWrite { file: self.file.clone(), is_removal: false, writer: self.file.by, hlc }
     }
