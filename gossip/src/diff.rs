@@ -35,11 +35,11 @@ pub struct Diff {
 /// The number of writes that an offline member hasn't confirmed; `None` if it was never connected.
 pub(crate) fn unconfirmed(state: &State, member: NodeId) -> Option<u64> {
     let theirs = state.last_clock(member)?;
-    let mut count = 0;
+    let mut count: u64 = 0;
     for (writer, counters) in state.replica().clock().minus(theirs) {
         // A member has its own writes, whether it has acknowledged them or not.
         if writer.node != member {
-            count += counters.end() - counters.start() + 1;
+            count = count.saturating_add(counters.end() - counters.start() + 1);
         }
     }
     Some(count)
@@ -65,7 +65,9 @@ pub(crate) fn diff(state: &State, member: NodeId) -> Option<Diff> {
         ..Diff::default()
     };
     for (replica, span) in peer.known_clock().minus(ours) {
-        *diff.we_lack.entry(replica.node).or_default() += span.end() - span.start() + 1;
+        // A peer may claim any counters, so their sum can exceed 64 bits.
+        let count = diff.we_lack.entry(replica.node).or_default();
+        *count = count.saturating_add(span.end() - span.start() + 1);
     }
     if diff.in_sync {
         return Some(diff);

@@ -115,6 +115,16 @@ fn a_node_skips_its_unused_dots_that_a_forged_entry_has_removed() {
 }
 
 #[test]
+fn a_diff_does_not_overflow_on_the_highest_counters() {
+    let mut world = World::new(2, 62);
+    world.run(1_000 * MS);
+    let mut claimed = Clock::up_to(dot(5, 1, u64::MAX));
+    claimed.merge(&Clock::up_to(dot(5, 2, u64::MAX)));
+    receive(&mut world, report(900, claimed));
+    assert_eq!(world.gossip(0).diff(id(1)).unwrap().we_lack[&id(5)], u64::MAX);
+}
+
+#[test]
 fn a_peer_that_does_not_deliver_its_claimed_entries_is_put_in_back_off() {
     let mut world = World::new(2, 62);
     world.run(1_000 * MS);
