@@ -17,6 +17,13 @@ use std::time::Duration;
 /// that would still fit must not queue behind the checkpoint.
 const RETRY_DELAY: Duration = Duration::from_secs(10);
 
+/// How many times rarer checkpoints are while the node fetches a long part of a peer's log.
+///
+/// A returning member applies thousands of writes in a fraction of a second, and checkpoints would take the
+/// processor from that. The postponed checkpoint stays small, because the peer's log has a bounded size. A
+/// state transfer has no such bound, so it postpones nothing.
+const CATCH_UP_FACTOR: u64 = 8;
+
 #[derive(Debug)]
 pub(crate) struct Checkpoints {
     /// [`Replica::logged`] as of the last checkpoint passed to the disk.
@@ -47,8 +54,8 @@ impl Checkpoints {
     }
 
     /// Starts a checkpoint on request, after a change of the loss, or once `checkpoint_rows` entries were
-    /// logged or cells changed.
-    pub(crate) fn write_due(&mut self, cx: &mut Context, replica: &mut Replica) {
+    /// logged or cells changed. It takes [`CATCH_UP_FACTOR`] times as many while the node `is_fetching_log`.
+    pub(crate) fn write_due(&mut self, cx: &mut Context, replica: &mut Replica, is_fetching_log: bool) {
         if self.writing.is_some() {
             return;
         }
@@ -60,7 +67,8 @@ impl Checkpoints {
             return;
         }
         let changes = logged.max(replica.changed_cells() as u64);
-        let is_due = has_new_loss || changes >= cx.config().checkpoint_rows;
+        let factor = if is_fetching_log { CATCH_UP_FACTOR } else { 1 };
+        let is_due = has_new_loss || changes / factor >= cx.config().checkpoint_rows;
         let has_just_failed = cx.now() < self.from;
         if is_requested || (is_due && !has_just_failed) {
             let checkpoint = Box::new(replica.checkpoint());

@@ -249,7 +249,7 @@ impl Gossip {
         let Gossip { cx, state, .. } = self;
         self.catch_up.finish_if_over(cx, state);
         self.agreement.update_status(cx, state, has_changed);
-        self.checkpoints.write_due(cx, state.replica_mut());
+        self.checkpoints.write_due(cx, state.replica_mut(), self.anti_entropy.is_fetching_log());
         let by_leases = state.replica_mut().take_keys_hidden_or_shown_by_leases();
         // The rounds stay short while they have work. Besides comparing states, a round repeats the dials for
         // waiting clients, and deletes expired values.
