@@ -3,7 +3,7 @@
 use crate::connect::connections::Route;
 use crate::event::Event;
 use crate::message::{Message, ReachReport};
-use crate::view::snapshots::StoredMembers;
+use crate::view::stored::StoredMembers;
 use chinwag_base::{AccessChange, Address, Lane, Moment, NodeId, RequestId, Tags};
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -141,7 +141,7 @@ pub use view::member::{Liveness, Member};
 pub use view::pool::RecordPool;
 pub use view::record::{AnnouncedState, INCARNATION_MAX, Record, RecordError, Statement};
 pub use view::rumour;
-pub use view::snapshots::{StoredMember, StoredMembers};
+pub use view::stored::{StoredMember, StoredMembers};
 pub use view::version::{State, Version};
 
 #[cfg(test)]

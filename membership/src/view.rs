@@ -1,10 +1,11 @@
 //! The view: all members, as this node sees them.
 //!
 //! A member stays in the view, alive or not, for as long as a grant admits it. Every component reads the
-//! [`View`]. It changes through `merge` (other members), `local` (this node) and `access` (roles and
+//! [`View`]. It changes through `merge` (other members), `local` (this node) and `access_changes` (roles and
 //! removals), and `snapshots` stores it.
 
 pub(crate) mod access;
+pub(crate) mod access_changes;
 pub(crate) mod deadlines;
 pub(crate) mod entry;
 pub(crate) mod local;
@@ -13,8 +14,10 @@ pub(crate) mod merge;
 pub(crate) mod pool;
 pub(crate) mod record;
 pub(crate) mod rings;
+mod roles;
 pub mod rumour;
 pub(crate) mod snapshots;
+pub(crate) mod stored;
 mod topology;
 pub(crate) mod version;
 

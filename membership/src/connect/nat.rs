@@ -397,8 +397,3 @@ pub(crate) fn connect_assigned_relays(cx: &mut Context, view: &View, member: Nod
     relays.iter().for_each(|relay| cx.effect(Effect::KeepConnected(*relay)));
     relays
 }
-
-/// Whether a member has gained a public address, at which dials that have failed may succeed.
-pub(crate) fn has_new_public_address(before: &[Address], after: &[Address]) -> bool {
-    after.iter().any(|address| address.is_public() && !before.contains(address))
-}

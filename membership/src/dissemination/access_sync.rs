@@ -9,7 +9,7 @@
 use crate::context::{Context, Effect};
 use crate::io::Output;
 use crate::message::Message;
-use crate::view::{View, access};
+use crate::view::{View, access_changes};
 use chinwag_base::limits::ACCESS_CHANGES_PER_FRAME_MAX;
 use chinwag_base::{AccessChange, Digest, Lane, Moment, NodeId};
 use std::collections::BTreeMap;
@@ -40,7 +40,7 @@ impl AccessSync {
         let forward = |cx: &mut Context, new: &[Arc<AccessChange>]| {
             cx.peers().into_iter().for_each(|peer| send(cx, peer, Lane::Gossip, new));
         };
-        let Some(new) = access::merge(cx, view, &changes, forward) else {
+        let Some(new) = access_changes::apply(cx, view, &changes, forward) else {
             return cx.refuse_frame(from, "an access change that no admin has signed");
         };
         if !new.is_empty() {

@@ -4,6 +4,7 @@
 use crate::context::Context;
 use crate::detector::pauses::Pauses;
 use crate::view::access::Access;
+use crate::view::local::sign_record;
 use crate::view::{View, merge};
 use crate::{
     AnnouncedState, Config, DialFailure, DisconnectCause, Event, Identity, Input, Membership, Message,
@@ -60,7 +61,7 @@ pub(crate) fn identity(n: usize, generation: u64) -> Identity {
 pub(crate) fn record(n: usize, generation: u64, incarnation: u64) -> Arc<Record> {
     let me = identity(n, generation);
     let incarnation = Incarnation::new(incarnation);
-    Arc::new(Record::sign(
+    Arc::new(sign_record(
         &Config::new(overlay()),
         &me,
         incarnation,

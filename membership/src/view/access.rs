@@ -1,15 +1,15 @@
-//! Access: derives each member's role from the access list, and removes the members that no grant admits.
+//! The access list of the view, which decides whether a node is a member, and in which role.
+//!
+//! A node joins with a *grant*: a signed statement that admits its key as a member or as an admin. The
+//! [`AccessList`] has the signed changes since then: evictions, leaves and newer grants. For example, bob
+//! joins as a member, and ada later makes him an admin. The grant that was issued to him stays the same, but
+//! [`Access::role`] finds the newer one in the list.
+//!
+//! [`access_changes`](super::access_changes) applies a change of the list to the members.
 
-use crate::context::{Context, Effect};
-use crate::event::Event;
-use crate::io::Output;
-use crate::view::record::Record;
-use crate::view::snapshots::StoredMember;
-use crate::view::{View, merge};
-use chinwag_base::{AccessChange, AccessList, Digest, Grant, NodeId, Removal, Role};
+use chinwag_base::{AccessChange, AccessList, Digest, Grant, NodeId, OverlayId, Removal, Role};
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::Duration;
 
 /// The access list, and this node's own grant.
 #[derive(Debug)]
@@ -18,7 +18,8 @@ pub(crate) struct Access {
     issued: Grant,
     list: AccessList,
     digest: Digest,
-    /// The members whose unsettled eviction this process has reported.
+    /// The members for which this process has emitted
+    /// [`Event::EvictionUnsettled`](crate::Event::EvictionUnsettled).
     reported: BTreeSet<NodeId>,
 }
 
@@ -27,6 +28,32 @@ impl Access {
     pub(crate) fn new(issued: Grant, stored: &[Arc<AccessChange>]) -> Self {
         let list = AccessList::recovered(issued.overlay(), stored);
         Access { issued, digest: list.digest(), list, reported: BTreeSet::new() }
+    }
+
+    /// Adds changes to the list. Returns the new ones, or `None` if a change has no valid signature.
+    pub(super) fn merge(
+        &mut self,
+        overlay: OverlayId,
+        changes: &[Arc<AccessChange>],
+    ) -> Option<Vec<Arc<AccessChange>>> {
+        let new = self.list.merge(overlay, changes.iter().cloned()).ok()?;
+        if !new.is_empty() {
+            self.digest = self.list.digest();
+        }
+        Some(new)
+    }
+
+    /// Records that a member's eviction is unsettled. Returns whether that still has to be reported.
+    pub(super) fn mark_unsettled(&mut self, id: NodeId) -> bool {
+        self.reported.insert(id)
+    }
+
+    pub(super) fn clear_unsettled(&mut self, id: &NodeId) {
+        self.reported.remove(id);
+    }
+
+    pub(super) fn issued_grant(&self) -> &Grant {
+        &self.issued
     }
 
     pub(crate) fn list(&self) -> &AccessList {
@@ -52,95 +79,4 @@ impl Access {
     pub(crate) fn role(&self, shown: &Grant) -> Option<Role> {
         self.list.grant(shown).ok().map(Grant::role)
     }
-}
-
-/// Adds changes to the access list, and applies them to all members. Returns the new changes, or `None` if a
-/// change has no valid signature. `on_new` is called with the new changes, if any,
-/// before they close connections.
-pub(crate) fn merge(
-    cx: &mut Context,
-    view: &mut View,
-    changes: &[Arc<AccessChange>],
-    on_new: impl FnOnce(&mut Context, &[Arc<AccessChange>]),
-) -> Option<Vec<Arc<AccessChange>>> {
-    let access = view.access_mut();
-    let was_removed = access.own_removal().is_some();
-    let new = access.list.merge(cx.config().overlay, changes.iter().cloned()).ok()?;
-    if !new.is_empty() {
-        access.digest = access.list.digest();
-        on_new(cx, &new);
-        if !was_removed && access.own_removal().is_some() {
-            report_removal(cx, view.access(), view.own_record());
-        }
-        review_members(cx, view);
-    }
-    Some(new)
-}
-
-/// Derives a member's role again, after its record or the access list has changed,
-/// and reports an unsettled eviction.
-pub(super) fn update_role(cx: &mut Context, view: &mut View, id: NodeId, emit_event: bool) {
-    let Some(record) = view.get(&id).map(|entry| entry.record().clone()) else { return };
-    let access = view.access();
-    let presented = if id == cx.me() { &access.issued } else { record.grant() };
-    let role = access.role(presented).filter(|_| cx.config().has_overlay);
-    let evictor = access.list.unsettled_eviction(presented).map(Removal::signer);
-    // Only this node stays in the view without a role. It then refuses its own clients' writes.
-    if view.set_role(&id, role)
-        && let Some(role) = role.filter(|_| emit_event)
-    {
-        cx.event(Event::Granted { id, name: record.statement().name.clone(), role });
-    }
-    match evictor {
-        Some(by) if view.access_mut().reported.insert(id) => {
-            cx.event(Event::EvictionUnsettled { id, name: record.statement().name.clone(), by });
-        }
-        Some(_) => {}
-        None => _ = view.access_mut().reported.remove(&id),
-    }
-}
-
-/// Updates all roles, and removes the members that no grant admits. Restores former members that are admitted
-/// again, after a new grant or a voided eviction.
-fn review_members(cx: &mut Context, view: &mut View) {
-    let me = cx.me();
-    update_role(cx, view, me, true);
-    cx.effect(Effect::OwnAccessChanged);
-    let is_admitted = |record: &Arc<Record>| view.access().list.admits(record.grant());
-    let (admitted, removed): (Vec<_>, Vec<_>) =
-        view.records().filter(|record| record.id() != me).cloned().partition(is_admitted);
-    let restored: Vec<_> = view.former_records().filter(|record| is_admitted(record)).cloned().collect();
-    for record in admitted {
-        update_role(cx, view, record.id(), true);
-    }
-    for record in removed {
-        let id = record.id();
-        report_removal(cx, view.access(), &record);
-        view.remove(record);
-        view.access_mut().reported.remove(&id);
-        cx.effect(Effect::Removed(id));
-        if cx.is_connected(&id) {
-            cx.output(Output::Close { peer: id });
-        }
-    }
-    for record in restored {
-        merge::restore(cx, view, StoredMember { record, offline_for: Duration::ZERO });
-    }
-}
-
-/// Emits the event that says why no grant admits a node.
-fn report_removal(cx: &mut Context, access: &Access, record: &Record) {
-    let id = record.id();
-    let name = record.statement().name.clone();
-    let event = match access.list.grant(record.grant()) {
-        Ok(_) => return,
-        Err(removal) if removal.is_leave() => Event::Left { id, name },
-        // An evicted node isn't sent the new grants of the members that its evicted admin had invited, so it
-        // can't know whether they are still members.
-        Err(_) if id != cx.me() && access.own_removal().is_some() && access.list.eviction(&id).is_none() => {
-            return;
-        }
-        Err(eviction) => Event::Evicted { id, name, by: eviction.signer() },
-    };
-    cx.event(event);
 }

@@ -1,7 +1,6 @@
 //! The local member: signs this node's record, refutes accusations, and announces stalls and the shutdown.
 
-use crate::config::Identity;
-use crate::connect::nat::has_new_public_address;
+use crate::config::{Config, Identity};
 use crate::context::{Context, Effect};
 use crate::detector::pauses::{Pauses, Stalls};
 use crate::detector::phi::STRETCH_MAX;
@@ -9,13 +8,13 @@ use crate::detector::stall::Stall;
 use crate::event::Event;
 use crate::message::{Message, Update};
 use crate::timers::Timer;
-use crate::view::record::{AnnouncedState, Record};
+use crate::view::record::{AnnouncedState, Record, Statement, has_new_public_address};
 use crate::view::rumour::{self, SelfDecision};
 use crate::view::version::{State, Version};
 use crate::view::{View, merge};
 use chinwag_base::limits::ADDRESSES_MAX;
 use chinwag_base::{
-    AccessChange, Address, Grant, Incarnation, Lane, Moment, NodeId, Removal, Tags, WallTime, tag,
+    AccessChange, Address, Grant, Incarnation, Lane, Moment, NodeId, Release, Removal, Tags, WallTime, tag,
 };
 use std::sync::Arc;
 use std::time::Duration;
@@ -70,7 +69,7 @@ impl LocalMember {
     /// Signs our record at the current incarnation, and puts it into the view.
     pub(crate) fn publish(&mut self, cx: &mut Context, view: &mut View) {
         self.pauses = self.pauses_to_advertise(cx);
-        let record = Record::sign(cx.config(), &self.identity, self.incarnation, self.state, self.pauses);
+        let record = sign_record(cx.config(), &self.identity, self.incarnation, self.state, self.pauses);
         merge::insert(cx, view, Arc::new(record), None);
         cx.effect(Effect::BeliefChanged(cx.me()));
     }
@@ -300,4 +299,28 @@ impl LocalMember {
         let Identity { keypair, grant, name, .. } = &self.identity;
         Arc::new(AccessChange::Removal(Removal::leave(keypair, grant.clone(), name.clone(), at)))
     }
+}
+
+pub(crate) fn sign_record(
+    config: &Config,
+    me: &Identity,
+    incarnation: Incarnation,
+    state: AnnouncedState,
+    pauses: Pauses,
+) -> Record {
+    let statement = Statement {
+        overlay: config.overlay,
+        id: me.keypair.id(),
+        generation: me.generation,
+        incarnation,
+        state,
+        name: me.name.clone(),
+        addresses: me.addresses.clone(),
+        host: me.host.clone(),
+        tags: me.tags.clone(),
+        stall_mean_ms: pauses.encode(),
+        protocols: config.protocols,
+        release: Release::current(),
+    };
+    Record::sign_statement(&me.keypair, me.grant.clone(), statement)
 }

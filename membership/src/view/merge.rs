@@ -8,7 +8,6 @@
 //! [`Entry::is_vouched_for`]. All other records travel as [`Update::Offline`], which changes no member's
 //! state.
 
-use crate::connect::nat::has_new_public_address;
 use crate::context::{Context, Effect};
 use crate::detector::links::Links;
 use crate::detector::{PendingClaim, can_check_claim};
@@ -17,11 +16,11 @@ use crate::evidence::Evidence;
 use crate::io::Output;
 use crate::message::{Claim, MemberVersion, Update};
 use crate::view::entry::{Entry, Unverified};
-use crate::view::record::{Record, RecordError, Statement};
+use crate::view::record::{Record, RecordError, Statement, has_new_public_address};
 use crate::view::rumour::{self, ClaimDecision, RecordDecision};
-use crate::view::snapshots::StoredMember;
+use crate::view::stored::StoredMember;
 use crate::view::version::{State, Version};
-use crate::view::{View, access, deadlines};
+use crate::view::{View, deadlines, roles};
 use chinwag_base::{MemberState, NodeId};
 use std::sync::Arc;
 use std::time::Duration;
@@ -85,7 +84,7 @@ fn offline_record(
             let changes = RecordChanges::of(view, &record);
             close_ended_connection(cx, view, &record);
             view.replace_record(record.clone(), cx.now());
-            access::update_role(cx, view, id, true);
+            roles::update(cx, view, id, true);
             changes.report(cx, view, &record);
         } else {
             insert(cx, view, record, Some(offline_for));
@@ -125,7 +124,7 @@ pub(super) fn insert(cx: &mut Context, view: &mut View, record: Arc<Record>, off
     let id = record.id();
     let is_known = view.contains(&id);
     view.insert(record, offline_for, cx.now());
-    access::update_role(cx, view, id, is_known);
+    roles::update(cx, view, id, is_known);
 }
 
 fn verify(cx: &Context, view: &View, record: Arc<Record>) -> Result<Arc<Record>, RecordError> {

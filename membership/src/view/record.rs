@@ -7,8 +7,6 @@
 //! Every release reads the records of every other, so their fields never change.
 //! A new fact about a member is a tag whose name begins with `_`.
 
-use crate::config::{Config, Identity};
-use crate::detector::pauses::Pauses;
 use crate::view::version::{State, Version};
 use chinwag_base::limits::ADDRESSES_MAX;
 use chinwag_base::{
@@ -102,33 +100,6 @@ pub enum RecordError {
 }
 
 impl Record {
-    pub(crate) fn sign(
-        config: &Config,
-        me: &Identity,
-        incarnation: Incarnation,
-        state: AnnouncedState,
-        pauses: Pauses,
-    ) -> Self {
-        Self::sign_statement(
-            &me.keypair,
-            me.grant.clone(),
-            Statement {
-                overlay: config.overlay,
-                id: me.keypair.id(),
-                generation: me.generation,
-                incarnation,
-                state,
-                name: me.name.clone(),
-                addresses: me.addresses.clone(),
-                host: me.host.clone(),
-                tags: me.tags.clone(),
-                stall_mean_ms: pauses.encode(),
-                protocols: config.protocols,
-                release: Release::current(),
-            },
-        )
-    }
-
     /// Signs any statement with any key, for tools and tests. Peers accept only the subject's own signature.
     pub fn sign_statement(keypair: &Keypair, grant: Grant, statement: Statement) -> Self {
         let signature = keypair.sign(&statement.to_signed_bytes(&grant));
@@ -209,4 +180,9 @@ impl Record {
             + 64
             + self.grant.weight()
     }
+}
+
+/// Whether a member has gained a public address, at which dials that have failed may succeed.
+pub(crate) fn has_new_public_address(before: &[Address], after: &[Address]) -> bool {
+    after.iter().any(|address| address.is_public() && !before.contains(address))
 }

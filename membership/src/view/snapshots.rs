@@ -9,9 +9,8 @@ use crate::io::Output;
 use crate::message::Message;
 use crate::timers::Timer;
 use crate::view::View;
-use crate::view::record::Record;
+use crate::view::stored::{StoredMember, StoredMembers};
 use chinwag_base::{AccessChange, Lane, Moment, NodeId};
-use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,29 +23,6 @@ const MEMBER_SET_CHANGE_INTERVAL_PER_MEMBER: Duration = Duration::from_millis(25
 const RECORD_CHANGE_INTERVAL: Duration = Duration::from_secs(1);
 /// Time between two snapshots that only add to the time for which members have been offline.
 const OFFLINE_TIME_INTERVAL: Duration = Duration::from_secs(6 * 3_600);
-
-/// A snapshot of the members and the access list. The default is that of a node that has stored nothing.
-#[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
-pub struct StoredMembers {
-    /// The records of the other members and of former members. The access list and the wall clock decide
-    /// which are still members.
-    pub members: Vec<StoredMember>,
-    /// The changes that make up the access list.
-    pub access_changes: Vec<Arc<AccessChange>>,
-    /// Whether members may be missing, because no peer has sent its view yet.
-    pub is_partial: bool,
-    /// This node's own leave, once its data is handed over.
-    /// It isn't among the access changes before a peer has stored it.
-    pub own_leave: Option<Arc<AccessChange>>,
-}
-
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct StoredMember {
-    /// The member's newest record.
-    pub record: Arc<Record>,
-    /// As [`Member::offline_for`](crate::Member::offline_for); zero if the member was online.
-    pub offline_for: Duration,
-}
 
 /// Schedules snapshots, and tracks which of them are durable.
 #[derive(Debug, Default)]
