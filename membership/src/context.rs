@@ -5,16 +5,15 @@
 //! [`Membership`](crate::Membership) routes to the components that it concerns.
 //! Outputs queue up behind pending effects, so they leave in the order in which they were caused.
 
+use crate::accusation::Accusation;
 use crate::config::Config;
 use crate::connect::connections::Connections;
-use crate::detector::PendingClaim;
 use crate::detector::stall::Stall;
 use crate::event::Event;
 use crate::evidence::{Evidence, EvidenceLog};
 use crate::io::Output;
 use crate::message::{Message, Purpose};
 use crate::timers::{Timer, Timers};
-use crate::view::entry::Unverified;
 use crate::view::version::State;
 use chinwag_base::{Lane, Moment, NodeId};
 use rand::{RngExt, SeedableRng};
@@ -49,9 +48,7 @@ pub(crate) enum Effect {
     Confirmed(NodeId),
     /// The detector declares a member suspect or down, by its own evidence or by a claim that it has
     /// confirmed.
-    Verdict { id: NodeId, state: State, by: NodeId, phi: f64 },
-    /// The detector declares a member suspect or down by its own phi, without the NACKs to gossip that.
-    UnverifiedVerdict { id: NodeId, state: Unverified, silent: Duration, phi: f64 },
+    Verdict(Accusation),
     /// A member that is no subject may have failed.
     Investigate(NodeId),
     /// Members may be able to confirm the unverified verdicts now.
@@ -82,7 +79,7 @@ pub(crate) enum Effect {
     /// The view has accepted a peer's claim that this member is suspect.
     Suspected(NodeId),
     /// A peer claims that a connected member is down. The detector must check the claim.
-    DownClaimed(NodeId, PendingClaim),
+    DownClaimed(Accusation),
     /// A member is down. `was_down`: the member already counted as down, without a verdict.
     Down { id: NodeId, was_down: bool },
     /// No grant admits this member any more.

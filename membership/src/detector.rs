@@ -1,55 +1,60 @@
 //! The failure detector: measures the paths to peers, and decides which members are suspect or down.
 //!
-//! As in SWIM (Das, Gupta, Motivala 2002, section 3), members are pinged in turn, and a timeout is verified
-//! through other members before it counts. [`Detector`] chooses the subjects and pings them,
-//! and composes these modules:
+//! **Begin with [`swim`]**, which has the protocol from a ping to a verdict. This file owns the state on
+//! which that protocol works, and keeps it true when members, connections or this machine change. For
+//! example, after this process was paused for three seconds, all pings look unanswered, so [`Detector`]
+//! discards them before they can lead to a verdict.
 //!
-//! - `phi`: the rule that decides, and its inputs: measured `silences` and advertised `pauses`;
-//! - `links`: round trips, loss and unanswered pings per peer;
-//! - `schedule`: the ping slots of the members that observe this node;
-//! - `investigation`: the rounds from a timeout to a verdict, and `claims`, the check of a peer's verdict;
-//! - `indirect_probe`: probes on behalf of other members;
-//! - `stall` and `isolation`: whether the silence is this process's or this machine's fault;
-//! - `status`: the measurements as clients see them.
+//! The members that this node pings regularly are its *subjects*, and those that ping it are its *observers*.
+//! An *investigation* is the repeated probing of a member that hasn't answered. The parts are:
 //!
-//! The detector only reads the view. It reports pings, dials and verdicts as [`Effect`]s.
+//! - [`investigation`], [`probers`] and [`investigation_table`]: the evidence about silent members;
+//! - [`phi`]: the formula that weighs this evidence, with measured [`silences`] and advertised [`pauses`];
+//! - [`links`]: round trips, loss and unanswered pings per peer;
+//! - [`schedule`]: the times at which our observers ping this node;
+//! - [`indirect_probe`]: probes on behalf of other members;
+//! - [`stall`] and [`isolation`]: whether a silence is this process's or this machine's fault;
+//! - [`status`]: the measurements as clients see them.
+//!
+//! The detector only reads the member list, the [`View`]. It reports pings, dials and verdicts as
+//! [`Effect`]s.
 
-mod claims;
 pub(crate) mod estimate;
 mod indirect_probe;
 mod investigation;
+mod investigation_table;
 pub(crate) mod isolation;
 pub(crate) mod links;
 pub(crate) mod pauses;
 pub(crate) mod phi;
+mod probers;
 mod schedule;
-mod silences;
+pub(crate) mod silences;
 pub(crate) mod stall;
 mod status;
-
-pub(crate) use claims::{PendingClaim, can_check_claim};
+pub(crate) mod swim;
 
 use crate::context::{Context, Effect};
 use crate::evidence::Evidence;
 use crate::io::{DialFailure, DisconnectCause, Output};
-use crate::message::{Claim, PingReq, PingReqReply, ProbeResult, Purpose, Verdict};
+use crate::message::{Claim, PingReq, ProbeResult};
 use crate::timers::Timer;
 use crate::view::View;
 use crate::view::entry::Entry;
 use crate::view::version::State;
 use chinwag_base::{MemberState, Moment, NodeId};
-use indirect_probe::{DIAL_TIMEOUT_RTOS, IndirectProbes};
-use investigation::{Investigation, Investigations};
+use indirect_probe::IndirectProbes;
+use investigation_table::InvestigationTable;
 use isolation::{Isolation, IsolationMonitor};
 use links::Links;
 use schedule::ObserverSchedule;
+use silences::Silences;
 use stall::Stall;
 use status::Status;
 use std::collections::BTreeSet;
 use std::time::Duration;
+use swim::Swim;
 
-/// Maximum number of periods by which a subject can postpone an observer's next ping.
-const PING_DELAY_PERIODS_MAX: u32 = 32;
 /// Periods without any answer to our pings after which our own network may have failed.
 const OUTAGE_PERIODS: u32 = 3;
 /// Periods without a ping of any observer after which this node pings its subjects out of turn.
@@ -65,8 +70,9 @@ pub(crate) struct Detector {
     /// Members that this node pings in turn.
     subjects: BTreeSet<NodeId>,
     links: Links,
+    silences: Silences,
     schedule: ObserverSchedule,
-    investigations: Investigations,
+    investigations: InvestigationTable,
     indirect_probes: IndirectProbes,
     isolation: IsolationMonitor,
     /// The end of the last stall.
@@ -75,19 +81,25 @@ pub(crate) struct Detector {
     rings_changed: Moment,
 }
 
-/// Pings and acks.
+/// Subjects and observers.
 impl Detector {
     pub(crate) fn new(now: Moment) -> Self {
         Detector {
             subjects: BTreeSet::new(),
             links: Links::default(),
+            silences: Silences::default(),
             schedule: ObserverSchedule::default(),
-            investigations: Investigations::default(),
+            investigations: InvestigationTable::default(),
             indirect_probes: IndirectProbes::default(),
             isolation: IsolationMonitor::new(now),
             last_stall: None,
             rings_changed: now,
         }
+    }
+
+    /// The steps of SWIM's round.
+    pub(crate) fn swim(&mut self) -> Swim<'_> {
+        Swim::new(&self.subjects, &mut self.links, &self.silences, &mut self.investigations)
     }
 
     /// Recomputes the subjects (the members that this node pings) from the hash rings.
@@ -115,28 +127,6 @@ impl Detector {
         self.rings_changed = cx.now();
     }
 
-    /// Sends a subject its regular ping.
-    pub(crate) fn on_ping_due(&mut self, cx: &mut Context, view: &View, subject: NodeId) {
-        if !self.subjects.contains(&subject) || view.has_stopped() {
-            return;
-        }
-        // Fallback in case no ack names the time of the next ping: one period per observer.
-        let observers = view.online_count().saturating_sub(1).min(cx.config().rings).max(1) as u32;
-        cx.set_timer(Timer::Ping(subject), cx.now() + cx.period() * observers);
-        if !self.investigations.contains(&subject) {
-            match cx.is_connected(&subject) {
-                true => cx.effect(Effect::Probe(subject, Purpose::Observe)),
-                false => self.dial_with_timeout(cx, subject),
-            }
-        }
-    }
-
-    /// Dials a member, and notices if that takes longer than it would if the member were alive.
-    pub(crate) fn dial_with_timeout(&self, cx: &mut Context, id: NodeId) {
-        cx.effect(Effect::Dial(id));
-        cx.set_timer_earlier(Timer::SlowDial(id), cx.now() + self.links.rto(cx, &id) * DIAL_TIMEOUT_RTOS);
-    }
-
     /// Investigates a subject or a connecting member that is still unconnected.
     /// The dial of a host that has vanished would take five seconds to fail.
     pub(crate) fn on_slow_dial(&mut self, cx: &mut Context, view: &View, id: NodeId) {
@@ -145,7 +135,7 @@ impl Detector {
             // All dials of an overloaded node are slow.
             cx.set_timer(Timer::SlowDial(id), cx.now() + cx.period());
         } else if is_connecting || self.subjects.contains(&id) {
-            self.investigate(cx, view, id);
+            self.swim().investigate(cx, view, id);
         }
     }
 
@@ -186,36 +176,6 @@ impl Detector {
         u32::try_from(next.as_millis()).unwrap_or(u32::MAX)
     }
 
-    /// Measures the path to `from`. If `from` is a subject,
-    /// schedules its next ping at the time that the ack names.
-    pub(crate) fn on_ack(&mut self, cx: &mut Context, from: NodeId, sequence: u64, next_ms: Option<u32>) {
-        self.links.on_ack(cx, from, sequence);
-        if let Some(next_ms) = next_ms.filter(|_| self.subjects.contains(&from)) {
-            let next = Duration::from_millis(u64::from(next_ms));
-            let next = next.clamp(cx.period() / 4, cx.period() * PING_DELAY_PERIODS_MAX);
-            cx.set_timer(Timer::Ping(from), cx.now() + next);
-        }
-    }
-
-    /// Handles the timeout of a ping, which can open an investigation but doesn't accuse the peer.
-    pub(crate) fn on_ping_timeout(&mut self, cx: &mut Context, view: &View, peer: NodeId) {
-        let Some(sent) = self.links.on_ping_timeout(cx, peer) else { return };
-        if self.subjects.contains(&peer) || self.investigations.contains(&peer) {
-            cx.log_evidence(peer, Evidence::PingTimeout { rto: self.links.rto(cx, &peer) });
-        }
-        self.on_probe_failed(cx, view, peer, sent);
-    }
-
-    /// Counts our own failed probe in the peer's investigation. If none is open and the peer is a subject,
-    /// opens an investigation.
-    fn on_probe_failed(&mut self, cx: &mut Context, view: &View, peer: NodeId, sent: Moment) {
-        if self.investigations.contains(&peer) {
-            self.investigations.count_own_failure(cx, view, &self.links, peer);
-        } else if self.subjects.contains(&peer) {
-            self.investigations.open(cx, view, &self.links, peer, Investigation::new(sent, 1));
-        }
-    }
-
     /// Records a frame from `peer` as evidence that the peer and our own network work.
     pub(crate) fn on_frame(&mut self, cx: &mut Context, view: &View, peer: NodeId) {
         if self.links.total_silence(cx.now()) >= cx.period() * OUTAGE_PERIODS {
@@ -226,7 +186,8 @@ impl Detector {
         if self.investigations.contains(&peer) {
             cx.log_evidence(peer, Evidence::FrameReceived);
         }
-        self.links.on_frame(cx, view, peer);
+        self.silences.on_frame(cx, view, &self.links, peer);
+        self.links.on_frame(cx, peer);
     }
 }
 
@@ -260,19 +221,7 @@ impl Detector {
         if reason == DisconnectCause::Local || !view.is_online(&peer) {
             return false;
         }
-        cx.log_evidence(peer, Evidence::ConnectionLost);
-        if let Some(PendingClaim { by, phi }) = self.investigations.take_claim(&peer) {
-            cx.effect(Effect::Verdict { id: peer, state: State::Down, by, phi });
-            return true;
-        }
-        if self.investigations.contains(&peer) {
-            self.investigations.count_own_failure(cx, view, &self.links, peer);
-            // A new dial can show whether the host refuses connections, which is stronger evidence.
-            cx.effect(Effect::Dial(peer));
-        } else if self.subjects.contains(&peer) {
-            self.investigate(cx, view, peer);
-        }
-        false
+        self.swim().on_connection_lost(cx, view, peer)
     }
 
     /// Whether a refused dial of `peer` can only have come from that peer's host.
@@ -297,33 +246,13 @@ impl Detector {
         if self.is_investigating(&peer)
             || matches!(why, DialFailure::Refused | DialFailure::Rejected | DialFailure::TimedOut)
         {
-            self.on_probe_failed(cx, view, peer, cx.now());
+            self.swim().on_probe_failed(cx, view, peer, cx.now());
         }
     }
 }
 
-/// Investigations and indirect probes.
+/// Indirect probes.
 impl Detector {
-    pub(crate) fn start_round(&mut self, cx: &mut Context, view: &View, subject: NodeId) {
-        self.investigations.start_round(cx, view, &self.links, subject);
-    }
-
-    /// Investigates an online member, whether or not it is a subject.
-    pub(crate) fn investigate(&mut self, cx: &mut Context, view: &View, id: NodeId) {
-        if view.is_online(&id) {
-            self.investigations.open(cx, view, &self.links, id, Investigation::new(cx.now(), 0));
-        }
-    }
-
-    pub(crate) fn on_probers_available(&mut self, cx: &mut Context, view: &View) {
-        self.investigations.open_for_unverified(cx, view, &self.links);
-    }
-
-    /// Declares `subject` suspect or down if its investigation has enough evidence.
-    pub(crate) fn evaluate(&self, cx: &mut Context, view: &View, subject: NodeId) {
-        self.investigations.evaluate(cx, view, &self.links, subject);
-    }
-
     pub(crate) fn dial_probers(&self, cx: &mut Context, subject: NodeId) {
         self.investigations.dial_probers(cx, subject);
     }
@@ -337,52 +266,8 @@ impl Detector {
         self.indirect_probes.on_request(cx, view, &self.links, from, request);
     }
 
-    pub(crate) fn on_ping_req_reply(
-        &mut self,
-        cx: &mut Context,
-        view: &View,
-        from: NodeId,
-        reply: PingReqReply,
-    ) {
-        if self.investigations.on_reply(cx, view, &self.links, from, reply) {
-            self.links.on_confirmed(cx, reply.subject);
-            cx.effect(Effect::Confirmed(reply.subject));
-        }
-    }
-
     pub(crate) fn on_indirect_probe_timeout(&mut self, cx: &mut Context, subject: NodeId) {
         self.indirect_probes.on_timeout(cx, &self.links, subject);
-    }
-
-    /// Handles a peer's suspicion: a subject is investigated now, any other member is checked later.
-    pub(crate) fn on_suspected(&mut self, cx: &mut Context, view: &View, id: NodeId) {
-        if self.subjects.contains(&id) {
-            self.investigate(cx, view, id);
-        }
-        claims::schedule_check(cx, view, &self.links, id);
-    }
-
-    /// Investigates a member that peers suspect, for as long as it stays suspect.
-    pub(crate) fn check_suspect(&mut self, cx: &mut Context, view: &View, id: NodeId) {
-        if view.state(&id) == Some(State::Suspect) && view.is_online(&id) {
-            self.investigations.open(cx, view, &self.links, id, Investigation::of_claim(cx.now()));
-            cx.set_timer(Timer::CheckSuspect(id), cx.now() + cx.period() * claims::LATE_VERDICT_PERIODS);
-        }
-    }
-
-    /// Stores a claim that a connected member is down as pending,
-    /// until our own probes confirm or contradict the claim.
-    pub(crate) fn on_down_claimed(&mut self, cx: &mut Context, view: &View, id: NodeId, claim: PendingClaim) {
-        if self.investigations.add_claim(id, claim) {
-            cx.log_evidence(id, Evidence::DownClaimed { by: claim.by, phi: claim.phi });
-            // A pending claim is still gossiped: a check at every hop would slow dissemination.
-            cx.effect(Effect::BeliefChanged(id));
-        }
-        self.evaluate(cx, view, id);
-    }
-
-    pub(crate) fn check_pending_claims(&mut self, cx: &mut Context, view: &View) {
-        self.investigations.open_for_claims(cx, view, &self.links);
     }
 }
 
@@ -390,27 +275,24 @@ impl Detector {
 impl Detector {
     /// Begins to measure the silence of a member that has become suspect.
     pub(crate) fn on_fell_silent(&mut self, cx: &mut Context, view: &View, id: NodeId) {
-        self.links.on_suspicion(cx, view, id);
+        self.silences.on_suspicion(cx, view, &self.links, id);
     }
 
     pub(crate) fn expire_silences(&mut self, cx: &mut Context, view: &View) {
-        self.links.silences_mut().expire(cx, view);
+        self.silences.expire(cx, view);
     }
 
     /// Ends all probing of a member after a sign of life, and prompts an accused member to refute.
     pub(crate) fn on_alive(&mut self, cx: &mut Context, view: &View, id: NodeId) {
-        self.links.silences_mut().on_alive(cx, &id);
-        self.investigations.close(cx, &id);
+        self.silences.on_alive(cx, &id);
         self.indirect_probes.finish(cx, id, ProbeResult::Alive);
-        if matches!(view.state(&id), Some(State::Suspect | State::Down)) {
-            cx.effect(Effect::SendBelief(id, None));
-        }
+        self.swim().on_sign_of_life(cx, view, id);
     }
 
     /// Ends the investigation of a member that has signed a newer record.
     pub(crate) fn on_record(&mut self, cx: &mut Context, view: &View, id: NodeId) {
-        self.links.silences_mut().on_record(cx, view, &id);
-        self.investigations.close(cx, &id);
+        self.silences.on_record(cx, view, &id);
+        self.swim().on_newer_record(cx, id);
         if view.is_online(&id) {
             self.links.forget_failed_dial(&id);
             self.indirect_probes.finish(cx, id, ProbeResult::Alive);
@@ -420,8 +302,8 @@ impl Detector {
     /// Investigates an online member whose newer record has come from a peer that misses it. A running
     /// investigation begins again, because its evidence and its claim are about the earlier incarnation.
     pub(crate) fn on_offline_record(&mut self, cx: &mut Context, view: &View, id: NodeId) {
-        self.investigations.close(cx, &id);
-        self.investigate(cx, view, id);
+        self.swim().on_newer_record(cx, id);
+        self.swim().investigate(cx, view, id);
     }
 
     /// Stops probing a member that is down.
@@ -466,7 +348,7 @@ impl Detector {
     /// member, and a check could only replace one kind of verdict by the other.
     pub(crate) fn recheck_verdicts(&mut self, cx: &mut Context, view: &View, do_views_differ: bool) {
         if do_views_differ || cx.now().since(self.rings_changed) < RECHECK_TIME {
-            self.on_probers_available(cx, view);
+            self.swim().on_probers_available(cx, view);
         }
     }
 
@@ -476,7 +358,7 @@ impl Detector {
         for (&id, entry) in view.iter() {
             let is_suspect = entry.last_state() == MemberState::Suspect;
             if entry.is_unconfirmed() || is_suspect && !cx.is_timer_set(Timer::CheckSuspect(id)) {
-                self.investigate(cx, view, id);
+                self.swim().investigate(cx, view, id);
             }
             if !entry.is_online() && cx.is_connected(&id) {
                 let is_silent = |heard: Moment| cx.now().since(heard) > OFFLINE_CONNECTION_TIMEOUT;
@@ -490,17 +372,27 @@ impl Detector {
 
 /// Stalls of this process and outages of its network.
 impl Detector {
+    /// Detects a stall of this process by a timer that should have run a while ago.
     pub(crate) fn check_timer_lag(&mut self, cx: &mut Context, view: &View) {
-        self.end_stall(cx, view, Stall::from_timer_lag(cx, &self.links));
+        let Some(deadline) = cx.next_deadline() else { return };
+        let lag = cx.now().since(deadline);
+        // The timer stays late until the next tick, so each input before that would report the same stall.
+        if self.links.were_reset_within(cx, lag) {
+            return;
+        }
+        if let Some(stall) = Stall::from_timer_lag(lag) {
+            self.end_stall(cx, view, stall);
+        }
     }
 
     /// Handles a stall that the driver has measured.
     pub(crate) fn on_stalled(&mut self, cx: &mut Context, view: &View, lasted: Duration, is_suspend: bool) {
-        self.end_stall(cx, view, Stall::from_measurement(cx, self.last_stall, lasted, is_suspend));
+        if let Some(stall) = Stall::from_measurement(cx.now(), self.last_stall, lasted, is_suspend) {
+            self.end_stall(cx, view, stall);
+        }
     }
 
-    fn end_stall(&mut self, cx: &mut Context, view: &View, stall: Option<Stall>) {
-        let Some(stall) = stall else { return };
+    fn end_stall(&mut self, cx: &mut Context, view: &View, stall: Stall) {
         self.last_stall = Some(cx.now());
         self.isolation.on_stalled(cx, view, &self.links, stall.unreported());
         if stall.is_sleep() {
@@ -515,7 +407,7 @@ impl Detector {
             self.links.reset_pings(cx);
         } else {
             self.discard_evidence(cx, &Evidence::LocalStall);
-            self.links.silences_mut().on_stalled(cx, stall.is_sleep());
+            self.silences.on_stalled(cx, stall.is_sleep());
         }
         cx.effect(Effect::Stalled(stall));
     }
@@ -541,6 +433,10 @@ impl Detector {
         &self.links
     }
 
+    pub(crate) fn silences(&self) -> &Silences {
+        &self.silences
+    }
+
     /// The members that have recently sent this node their regular pings.
     pub(crate) fn observers(&self) -> impl Iterator<Item = NodeId> + '_ {
         self.schedule.observers()
@@ -558,8 +454,8 @@ impl Detector {
 
     /// The pending claim about a member, in the form in which this node gossips it.
     pub(crate) fn pending_claim(&self, view: &View, id: &NodeId) -> Option<Claim> {
-        let PendingClaim { by, phi } = self.investigations.claim(id)?;
-        Some(view.get(id)?.to_accusation(Verdict::Down, by, phi))
+        let claim = self.investigations.claim(id)?;
+        Some(view.get(id)?.to_claim(claim.verdict, claim.by, claim.phi))
     }
 
     pub(crate) fn isolation(&self, cx: &Context, view: &View, now: Moment) -> Option<Isolation> {
@@ -568,7 +464,7 @@ impl Detector {
 
     /// The state of the members at `now`, for clients.
     pub(crate) fn status<'a>(&'a self, cx: &'a Context, view: &'a View, now: Moment) -> Status<'a> {
-        Status::new(cx, view, &self.links, &self.investigations, &self.subjects, now)
+        Status::new(cx, view, &self.links, &self.silences, &self.investigations, &self.subjects, now)
     }
 }
 

@@ -7,7 +7,8 @@
 //! 2004), which needs an arrival history per pair, has no data to work with; all-to-all heartbeats cost O(N)
 //! bytes per member. This crate combines the two:
 //!
-//! **Failure detection** (`detector/`)
+//! **Failure detection** (`detector/`). Begin with `detector/swim.rs`, which has the round in the paper's
+//! order: ping, indirect probes, suspicion, verdict, refutation.
 //! - Each member observes its successors on eight hash rings (`view/rings`), so pairs are few and long-lived.
 //! - The *subject* schedules its observers (`schedule`), so it is pinged about once a period, evenly.
 //! - A timeout opens an *investigation*. Each round sends one probe of our own and asks three new members for
@@ -20,7 +21,7 @@
 //! - A refused connection is evidence of a dead process: the host answers that nothing listens, which it
 //!   doesn't do for a suspended one. A killed process is down within a second;
 //!   a suspended one gets the full time.
-//! - A claim that a connected member is down is checked before it is accepted (`claims`).
+//! - A claim that a connected member is down is checked before it is accepted (`view/claims`).
 //! - A process that didn't run discards the evidence it was collecting, and advertises repeated short stalls
 //!   (`stall`). If no member on another machine answers, this machine is probably offline (`isolation`).
 //!
@@ -28,6 +29,7 @@
 //! - Only a member's own signature can announce, change or retire it, or refute an accusation (`record`,
 //!   `local`).
 //! - [`rumour`] decides which records and claims are accepted, as pure functions; `merge` applies them.
+//! - Every suspicion and every verdict, our own or a peer's, is stored by `apply` in `verdict`.
 //! - A peer takes a record for a sign of life, so this node sends it as such only for a member that it
 //!   *vouches* for: one that it shows as online, and has heard of since its start or sleep (`entry`).
 //! - Other protocols and clients see one [`MemberState`](chinwag_base::MemberState), and wait three seconds
@@ -110,6 +112,7 @@
 //! assert_eq!(membership.poll_output(), Some(Output::Dial { peer, addresses }));
 //! ```
 
+mod accusation;
 mod config;
 mod connect;
 mod context;

@@ -26,7 +26,7 @@ use crate::view::local::LocalMember;
 use crate::view::snapshots::Snapshots;
 use crate::view::stored::StoredMembers;
 use crate::view::version::{State, Version};
-use crate::view::{View, deadlines, merge};
+use crate::view::{View, deadlines, merge, verdict};
 use chinwag_base::{AccessChange, Core, Lane, Moment, NodeId};
 use std::sync::Arc;
 use std::time::Duration;
@@ -162,7 +162,7 @@ impl Core for Membership {
                 if !cx.is_connected(&peer) {
                     self.dialer.dial_for_client(cx, view, self.detector.links(), peer);
                 } else if self.detector.links().last_heard(&peer) < Some(since) {
-                    self.detector.investigate(cx, view, peer);
+                    self.detector.swim().investigate(cx, view, peer);
                 }
             }
             Input::Wanted(peers) => {
@@ -223,21 +223,21 @@ impl Membership {
         match timer {
             Timer::Ping(subject) => match self.dialer.subject_delayed_until(cx, view, &subject) {
                 Some(until) => detector.postpone_ping(cx, subject, until),
-                None => detector.on_ping_due(cx, view, subject),
+                None => detector.swim().on_ping_due(cx, view, subject),
             },
             Timer::Unobserved => detector.on_unobserved(cx, view),
             Timer::SlowDial(subject) => detector.on_slow_dial(cx, view, subject),
             Timer::PingTimeout(peer) => {
-                detector.on_ping_timeout(cx, view, peer);
+                detector.swim().on_ping_timeout(cx, view, peer);
                 self.recovery.on_ping_timeout(cx, detector.links(), peer);
             }
             Timer::Recovery(peer) => {
                 self.recovery.check(cx, view, detector.links(), peer, detector.is_investigating(&peer))
             }
-            Timer::InvestigationRound(subject) => detector.start_round(cx, view, subject),
-            Timer::PhiThreshold(subject) => detector.evaluate(cx, view, subject),
+            Timer::InvestigationRound(subject) => detector.swim().start_round(cx, view, subject),
+            Timer::PhiThreshold(subject) => detector.swim().evaluate(cx, view, subject),
             Timer::DialProbers(subject) => detector.dial_probers(cx, subject),
-            Timer::CheckSuspect(subject) => detector.check_suspect(cx, view, subject),
+            Timer::CheckSuspect(subject) => detector.swim().check_suspect(cx, view, subject),
             Timer::Silent(id) => deadlines::check_silence(cx, view, detector.links(), id),
             Timer::Connecting => deadlines::end_all_connecting(view),
             Timer::IndirectProbeTimeout(subject) => detector.on_indirect_probe_timeout(cx, subject),
@@ -305,15 +305,10 @@ impl Membership {
                 self.nat.on_confirmed(cx, id);
                 self.on_alive(id);
             }
-            Effect::Verdict { id, state, by, phi } => merge::accusation(cx, view, id, state, by, phi),
-            Effect::UnverifiedVerdict { id, state, silent, phi } => {
-                merge::unverified_verdict(cx, view, id, state, silent, phi);
-            }
-            Effect::Investigate(id) => detector.investigate(cx, view, id),
-            Effect::ProbersAvailable => detector.on_probers_available(cx, view),
-            Effect::OwnDropout => {
-                self.local.advertise_pauses(cx, view, detector.links().silences().own_stretch(cx))
-            }
+            Effect::Verdict(accusation) => verdict::apply(cx, view, accusation),
+            Effect::Investigate(id) => detector.swim().investigate(cx, view, id),
+            Effect::ProbersAvailable => detector.swim().on_probers_available(cx, view),
+            Effect::OwnDropout => self.local.advertise_pauses(cx, view, detector.silences().own_stretch(cx)),
             Effect::Stalled(stall) => self.on_stalled(stall),
             Effect::RelayRestored => detector.discard_evidence(cx, &Evidence::LocalOutage),
 
@@ -346,12 +341,12 @@ impl Membership {
             Effect::Restored(id) => dialer.plan_now(cx, id),
             Effect::Online(id) => {
                 dialer.plan_first_dial(cx, view, id);
-                detector.on_probers_available(cx, view);
+                detector.swim().on_probers_available(cx, view);
             }
             Effect::AddressChanged(id) => self.nat.on_address_changed(cx, view, id),
             Effect::FellSilent(id) => detector.on_fell_silent(cx, view, id),
-            Effect::Suspected(id) => detector.on_suspected(cx, view, id),
-            Effect::DownClaimed(id, claim) => detector.on_down_claimed(cx, view, id, claim),
+            Effect::Suspected(id) => detector.swim().on_suspected(cx, view, id),
+            Effect::DownClaimed(claim) => detector.swim().on_down_claimed(cx, view, claim),
             Effect::Down { id, was_down } => {
                 detector.on_down(cx, id);
                 // A member that was down already keeps its back-off.
@@ -412,7 +407,7 @@ impl Membership {
                 self.dialer.plan_first_dial(cx, view, peer);
             }
         }
-        self.detector.check_pending_claims(cx, view);
+        self.detector.swim().check_pending_claims(cx, view);
         self.apply_effects();
         let is_overlay_growing = self.dialer.is_overlay_growing(&self.cx);
         self.broadcasts.schedule_push(&mut self.cx, &self.view, is_overlay_growing);
@@ -426,7 +421,7 @@ impl Membership {
         self.snapshots.schedule_offline_time(cx, view);
         self.view_sync.mark_complete_if_digests_match(cx, view, self.local.grant());
         self.detector.expire_silences(cx, view);
-        self.local.advertise_pauses(cx, view, self.detector.links().silences().own_stretch(cx));
+        self.local.advertise_pauses(cx, view, self.detector.silences().own_stretch(cx));
         if !view.has_stopped() {
             let do_views_differ = self.view_sync.has_seen_a_difference(cx, HOUSEKEEPING_INTERVAL);
             self.detector.recheck_verdicts(cx, view, do_views_differ);
@@ -463,7 +458,7 @@ impl Membership {
         self.ping(peer, Purpose::Check, None);
         let Membership { cx, view, .. } = self;
         self.detector.send_deferred_requests(cx, peer);
-        self.detector.on_probers_available(cx, view);
+        self.detector.swim().on_probers_available(cx, view);
         // A member that we hold for down or stopped stays connecting until its newer record arrives.
         if view.is_online(&peer) {
             deadlines::end_connecting(view, &peer);
@@ -489,7 +484,7 @@ impl Membership {
             self.nat.on_disconnected(&mut self.cx, &self.view, peer);
         }
         if self.view.get(&peer).is_some_and(Entry::is_connecting) && self.view.should_dial(&peer) {
-            self.detector.dial_with_timeout(&mut self.cx, peer);
+            self.detector.swim().dial_with_timeout(&mut self.cx, peer);
         }
     }
 
@@ -543,7 +538,7 @@ impl Membership {
             Message::Ping(ping) => self.on_ping(from, ping),
             Message::Ack(ack) => self.on_ack(from, ack),
             Message::PingReq(request) => self.detector.on_ping_req(cx, view, from, request),
-            Message::PingReqReply(reply) => self.detector.on_ping_req_reply(cx, view, from, reply),
+            Message::PingReqReply(reply) => self.detector.swim().on_ping_req_reply(cx, view, from, reply),
             Message::Updates(updates) => self.merge_updates(from, updates),
             Message::View(updates) => {
                 let new: Vec<NodeId> =
@@ -609,7 +604,7 @@ impl Membership {
         if let Some(sent) = self.detector.links().ping_sent_at(&from, ack.sequence) {
             self.reach.on_ack(&mut self.cx, &self.view, from, sent);
         }
-        self.detector.on_ack(&mut self.cx, from, ack.sequence, ack.next_ms);
+        self.detector.swim().on_ack(&mut self.cx, from, ack.sequence, ack.next_ms);
         if self.on_belief(from, ack.belief) {
             self.local.send_record(&mut self.cx, &self.view, from);
         }

@@ -194,17 +194,19 @@ pub enum Verdict {
     Down,
 }
 
+impl Verdict {
+    pub(crate) fn state(self) -> State {
+        match self {
+            Verdict::Suspect => State::Suspect,
+            Verdict::Down => State::Down,
+        }
+    }
+}
+
 impl Claim {
     /// The accused member's version (generation, incarnation, state) once this claim is accepted.
     pub fn version(&self) -> Version {
-        Version {
-            generation: self.generation,
-            incarnation: self.incarnation,
-            state: match self.verdict {
-                Verdict::Suspect => State::Suspect,
-                Verdict::Down => State::Down,
-            },
-        }
+        Version { generation: self.generation, incarnation: self.incarnation, state: self.verdict.state() }
     }
 }
 

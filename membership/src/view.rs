@@ -6,6 +6,7 @@
 
 pub(crate) mod access;
 pub(crate) mod access_changes;
+pub(crate) mod claims;
 pub(crate) mod deadlines;
 pub(crate) mod entry;
 pub(crate) mod local;
@@ -19,6 +20,7 @@ pub mod rumour;
 pub(crate) mod snapshots;
 pub(crate) mod stored;
 mod topology;
+pub(crate) mod verdict;
 pub(crate) mod version;
 
 use crate::config::Config;
@@ -253,6 +255,11 @@ impl View {
     /// Whether a member is online, and not suspected.
     pub(crate) fn is_alive(&self, id: &NodeId) -> bool {
         self.get(id).is_some_and(|entry| entry.last_state() == MemberState::Alive)
+    }
+
+    /// Whether a member is suspect, by a gossiped suspicion or by an unverified one.
+    pub(crate) fn is_suspect(&self, id: &NodeId) -> bool {
+        self.get(id).is_some_and(|entry| entry.last_state() == MemberState::Suspect)
     }
 
     pub(crate) fn is_metered(&self, id: &NodeId) -> bool {

@@ -1,7 +1,7 @@
 //! Isolation: detects that this machine has lost its network, as opposed to all other members having failed.
 //!
 //! A node that is cut off sees all members go down, by verdicts that no indirect prober confirms (see
-//! `investigation`). The silence of *every* member on another machine is evidence about this node too. It
+//! `swim`). The silence of *every* member on another machine is evidence about this node too. It
 //! ends with a frame from one of them, or with a refused connection, which proves that the network works.
 //! Members on the same machine don't count, since they are reachable without a network.
 //!

@@ -1,12 +1,10 @@
-//! Measurements of the path to each peer: unanswered pings, round trips, silences and loss.
+//! Measurements of the path to each peer: unanswered pings, round trips and loss.
 
 use crate::context::Context;
 use crate::detector::estimate::{LossRate, RoundTrip};
-use crate::detector::silences::Silences;
 use crate::detector::stall::Stall;
 use crate::io::DialFailure;
 use crate::timers::Timer;
-use crate::view::View;
 use chinwag_base::{Moment, NodeId};
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -45,7 +43,6 @@ struct Link {
 pub(crate) struct Links {
     links: BTreeMap<NodeId, Link>,
     loss: LossRate,
-    silences: Silences,
     /// Time of the first unanswered ping since the last frame from any peer.
     silent_since: Option<Moment>,
     /// End of the last local stall or outage.
@@ -107,29 +104,11 @@ impl Links {
         Some(first)
     }
 
-    pub(super) fn on_frame(&mut self, cx: &mut Context, view: &View, peer: NodeId) {
-        if self.silences.awaits_a_witness() {
-            self.update_silences(|silences, links| silences.on_frame(cx, view, links, peer));
-        }
+    pub(super) fn on_frame(&mut self, cx: &Context, peer: NodeId) {
         self.silent_since = None;
-        if let Some(due) = self.ack_due(&peer) {
-            self.silences.on_frame_after_ping(cx, due);
-        }
         if let Some(link) = self.links.get_mut(&peer) {
             link.last_heard = Some(cx.now());
         }
-    }
-
-    /// Begins to measure the silence of a member that has become suspect.
-    pub(super) fn on_suspicion(&mut self, cx: &mut Context, view: &View, id: NodeId) {
-        self.update_silences(|silences, links| silences.on_suspicion(cx, view, links, id));
-    }
-
-    /// Lets the silences change while they read the other measurements.
-    fn update_silences(&mut self, update: impl FnOnce(&mut Silences, &Links)) {
-        let mut silences = std::mem::take(&mut self.silences);
-        update(&mut silences, self);
-        self.silences = silences;
     }
 
     /// Records that an indirect probe has reached `peer`. Our overdue pings to the peer then count as lost.
@@ -207,10 +186,6 @@ impl Links {
         self.overloaded_until = (!stall.is_sleep()).then(|| cx.now() + cx.period() * OVERLOAD_PERIODS);
     }
 
-    pub(super) fn silences_mut(&mut self) -> &mut Silences {
-        &mut self.silences
-    }
-
     pub(super) fn remove(&mut self, peer: &NodeId) {
         self.links.remove(peer);
     }
@@ -241,6 +216,11 @@ impl Links {
     /// Arrival of the last frame from a peer.
     pub(crate) fn last_heard(&self, peer: &NodeId) -> Option<Moment> {
         self.links.get(peer)?.last_heard
+    }
+
+    /// Whether no frame of a peer has arrived at `since` or later.
+    pub(crate) fn is_unheard_since(&self, peer: &NodeId, since: Moment) -> bool {
+        self.last_heard(peer).is_none_or(|heard| heard < since)
     }
 
     /// All peers that were heard, with the arrival of their last frame.
@@ -303,10 +283,6 @@ impl Links {
 
     pub(crate) fn failed_dial(&self, peer: &NodeId) -> Option<&(Moment, DialFailure)> {
         self.links.get(peer)?.failed_dial.as_ref()
-    }
-
-    pub(crate) fn silences(&self) -> &Silences {
-        &self.silences
     }
 
     /// The time for which no peer at all has answered our pings.

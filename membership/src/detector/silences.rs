@@ -131,6 +131,13 @@ impl Silences {
 
     /// Takes a frame from `from` as evidence about the open silences. `links` must not know of it yet.
     pub(super) fn on_frame(&mut self, cx: &mut Context, view: &View, links: &Links, from: NodeId) {
+        self.find_owners(cx, view, links, from);
+        if is_ack_late(cx, links, &from) {
+            self.path_returned = Some(cx.now());
+        }
+    }
+
+    fn find_owners(&mut self, cx: &mut Context, view: &View, links: &Links, from: NodeId) {
         let undecided = self.open.iter().filter(|(id, silence)| {
             silence.witness == Witness::Awaited && paths::crosses_our_link_like(cx, view, &from, id)
         });
@@ -153,21 +160,13 @@ impl Silences {
             return self.on_own_dropout(cx, *first_suspected);
         }
 
-        let is_sender_late =
-            links.is_overdue(&from) || links.ack_due(&from).is_some_and(|due| is_late(cx, due));
+        let is_sender_late = links.is_overdue(&from) || is_ack_late(cx, links, &from);
         let was_sender_silent = undecided.contains_key(&from) || is_sender_late;
         let witness = if was_sender_silent { Witness::WasSilent } else { Witness::Spoke(cx.now()) };
         for (id, silence) in &mut self.open {
             if undecided.contains_key(id) && paths::can_witness(cx, view, links, &from, id) {
                 silence.witness = witness;
             }
-        }
-    }
-
-    /// Records the first frame of a peer since a ping whose ack was expected at `due`.
-    pub(super) fn on_frame_after_ping(&mut self, cx: &Context, due: Moment) {
-        if is_late(cx, due) {
-            self.path_returned = Some(cx.now());
         }
     }
 
@@ -272,11 +271,6 @@ impl Silences {
     pub(crate) fn is_unstable(&self, id: &NodeId) -> bool {
         self.unstable.contains(id)
     }
-
-    /// Whether any open silence still waits for another path to speak.
-    pub(super) fn awaits_a_witness(&self) -> bool {
-        self.open.values().any(|silence| silence.witness == Witness::Awaited)
-    }
 }
 
 /// The time from the beginning of a silence to its suspicion.
@@ -290,10 +284,10 @@ fn overlap(cx: &Context) -> Duration {
     suspicion_time(cx) / 2
 }
 
-/// Whether an ack that was expected at `due` shows a silent path. A busy machine delays its acks by less. The
+/// Whether the ack of `peer` is so late that its path was silent. A busy machine delays its acks by less. The
 /// ping's timeout would be no measure, because earlier dropouts have lengthened it.
-fn is_late(cx: &Context, due: Moment) -> bool {
-    cx.now().since(due) >= overlap(cx)
+fn is_ack_late(cx: &Context, links: &Links, peer: &NodeId) -> bool {
+    links.ack_due(peer).is_some_and(|due| cx.now().since(due) >= overlap(cx))
 }
 
 /// The longest silence that any allowance would cover.

@@ -4,8 +4,6 @@
 //! collecting. Repeated short stalls are advertised, so that its observers allow for them.
 //! A sleep is not: it says nothing about the next silence.
 
-use crate::context::Context;
-use crate::detector::links::Links;
 use chinwag_base::Moment;
 use std::time::Duration;
 
@@ -24,25 +22,29 @@ pub(crate) struct Stall {
 }
 
 impl Stall {
-    /// Detects a stall by a late timer.
-    pub(super) fn from_timer_lag(cx: &Context, links: &Links) -> Option<Self> {
-        let lasted = cx.now().since(cx.next_deadline()?);
-        (lasted >= TIMER_LAG_MIN && !links.were_reset_within(cx, lasted)).then_some(Stall {
-            lasted,
-            unreported: lasted,
-            is_suspend: false,
-        })
+    /// The stall that a timer shows by being late for `lag`; `None` if such a delay is normal.
+    pub(super) fn from_timer_lag(lag: Duration) -> Option<Self> {
+        if lag < TIMER_LAG_MIN {
+            return None;
+        }
+        Some(Stall { lasted: lag, unreported: lag, is_suspend: false })
     }
 
     /// Creates a stall from the driver's measurement, which may overlap the one that ended at `last_stall`.
     pub(super) fn from_measurement(
-        cx: &Context,
+        now: Moment,
         last_stall: Option<Moment>,
         lasted: Duration,
         is_suspend: bool,
     ) -> Option<Self> {
-        let unreported = last_stall.map_or(lasted, |ended| lasted.min(cx.now().since(ended)));
-        (lasted >= TIMER_LAG_MIN).then_some(Stall { lasted, unreported, is_suspend })
+        if lasted < TIMER_LAG_MIN {
+            return None;
+        }
+        let unreported = match last_stall {
+            Some(ended) => lasted.min(now.since(ended)),
+            None => lasted,
+        };
+        Some(Stall { lasted, unreported, is_suspend })
     }
 
     pub(crate) fn unreported(self) -> Duration {

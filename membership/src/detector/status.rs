@@ -1,20 +1,28 @@
 //! Combines the view's entries with the detector's measurements, for clients.
+//!
+//! For example, bob's row in `chinwag members` takes his name and state from his [`Entry`] in the member
+//! list, his round trip from [`Links`], and his [`phi`](super::phi) from the investigation that probes him
+//! while he is silent. Phi rises with time, so it is computed for each query.
 
 use crate::context::Context;
-use crate::detector::investigation::Investigations;
+use crate::detector::investigation_table::InvestigationTable;
 use crate::detector::links::Links;
+use crate::detector::silences::Silences;
 use crate::view::View;
 use crate::view::entry::Entry;
 use crate::view::member::{Liveness, Member};
+use crate::view::version::State;
 use chinwag_base::{MemberState, Moment, NodeId, tag};
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 /// Read-only access to the view and the detector at one moment.
 pub(crate) struct Status<'a> {
     cx: &'a Context,
     view: &'a View,
     links: &'a Links,
-    investigations: &'a Investigations,
+    silences: &'a Silences,
+    investigations: &'a InvestigationTable,
     subjects: &'a BTreeSet<NodeId>,
     now: Moment,
 }
@@ -24,24 +32,22 @@ impl<'a> Status<'a> {
         cx: &'a Context,
         view: &'a View,
         links: &'a Links,
-        investigations: &'a Investigations,
+        silences: &'a Silences,
+        investigations: &'a InvestigationTable,
         subjects: &'a BTreeSet<NodeId>,
         now: Moment,
     ) -> Self {
-        Status { cx, view, links, investigations, subjects, now }
+        Status { cx, view, links, silences, investigations, subjects, now }
     }
 
     pub(crate) fn liveness(&self, entry: &Entry) -> Liveness {
-        let Status { cx, view, now, .. } = *self;
         let id = entry.record().id();
-        let phi = self.investigations.phi(cx, view, self.links, now, &id);
         Liveness {
             id,
             state: entry.member_state(),
-            // Without a failed probe or an accusation, nothing speaks against the member.
-            phi: phi.or(entry.accuser().map(|(_, phi)| phi)).unwrap_or(0.0),
-            heard: self.links.last_heard(&id).map(|heard| now.since(heard)),
-            connected: cx.is_connected(&id),
+            phi: self.phi(entry),
+            heard: self.links.last_heard(&id).map(|heard| self.now.since(heard)),
+            connected: self.cx.is_connected(&id),
             observed: self.subjects.contains(&id),
         }
     }
@@ -50,13 +56,6 @@ impl<'a> Status<'a> {
     pub(crate) fn member(&self, entry: &Entry) -> Member {
         let Status { cx, view, now, .. } = *self;
         let Liveness { id, state, phi, heard, connected, observed, .. } = self.liveness(entry);
-        let mut suspected_by = Vec::from_iter(entry.accuser().map(|(by, _)| by));
-        if entry.last_state() != MemberState::Alive
-            && self.investigations.contains(&id)
-            && !suspected_by.contains(&cx.me())
-        {
-            suspected_by.push(cx.me());
-        }
         let mut tags = entry.record().statement().tags.clone();
         tags.retain(|name, _| !tag::is_reserved(name));
         Member {
@@ -66,7 +65,7 @@ impl<'a> Status<'a> {
             state,
             is_silent: entry.is_silent(),
             unverified: entry.unverified().is_some(),
-            offline_for: entry.offline_for(now).filter(|_| id != cx.me()),
+            offline_for: if id == cx.me() { None } else { entry.offline_for(now) },
             generation: entry.version().generation,
             incarnation: entry.version().incarnation,
             phi,
@@ -77,11 +76,56 @@ impl<'a> Status<'a> {
             host: entry.record().statement().host.clone(),
             tags,
             role: entry.role(),
-            suspected_by,
-            down_in: self.investigations.time_to_verdict(cx, view, self.links, now, &id),
+            suspected_by: self.accusers(entry),
+            down_in: self.time_to_verdict(entry),
             stall_mean: entry.pauses().mean(cx.config().profile.stall_floor()),
             connected,
             observed,
         }
+    }
+
+    /// The phi of our own investigation, or else that of the accuser.
+    fn phi(&self, entry: &Entry) -> f64 {
+        let id = entry.record().id();
+        if let Some(investigation) = self.investigations.get(&id) {
+            let curve = self.silences.curve(self.cx, self.view, &id);
+            let nacks_needed = self.investigations.nacks_needed(self.cx, self.view, &id);
+            return investigation.phi(self.now, self.links, curve, nacks_needed);
+        }
+        match entry.accuser() {
+            Some((_, phi)) => phi,
+            // Without a failed probe or an accusation, nothing speaks against the member.
+            None => 0.0,
+        }
+    }
+
+    /// The author of the stored accusation, and this node if it misses the member too.
+    fn accusers(&self, entry: &Entry) -> Vec<NodeId> {
+        let mut accusers = Vec::new();
+        if let Some((by, _)) = entry.accuser() {
+            accusers.push(by);
+        }
+        let is_missed_here =
+            entry.last_state() != MemberState::Alive && self.investigations.contains(&entry.record().id());
+        if is_missed_here && !accusers.contains(&self.cx.me()) {
+            accusers.push(self.cx.me());
+        }
+        accusers
+    }
+
+    /// Estimated time until a member's silence leads to a verdict.
+    fn time_to_verdict(&self, entry: &Entry) -> Option<Duration> {
+        if !entry.is_online() {
+            return None;
+        }
+        let id = entry.record().id();
+        let silent_since = match self.investigations.get(&id) {
+            Some(investigation) => investigation.silent_since(),
+            None if entry.state() == State::Suspect => entry.since(),
+            None => return None,
+        };
+        let curve = self.silences.curve(self.cx, self.view, &id);
+        let verdict_at = silent_since + curve.silence_at(self.cx.config().phi_down);
+        Some(verdict_at.since(self.now))
     }
 }

@@ -203,17 +203,17 @@ impl Membership {
 
     /// The recent silences of a member; for this node, the times at which it has lost all peers at once.
     pub fn silences(&self, id: &NodeId) -> Option<SilenceSummary> {
-        self.detector.links().silences().summary(&self.cx, id)
+        self.detector.silences().summary(&self.cx, id)
     }
 
     /// The silence after which a member would be down, on a network without loss.
     pub fn down_after(&self, id: &NodeId) -> Duration {
-        self.detector.links().silences().curve(&self.cx, &self.view, id).silence_at(self.phi_down())
+        self.detector.silences().curve(&self.cx, &self.view, id).silence_at(self.phi_down())
     }
 
     /// Whether [`Event::LinkUnstable`](crate::Event::LinkUnstable) holds for a member or for this node.
     pub fn is_link_unstable(&self, id: &NodeId) -> bool {
-        [id, &self.me()].into_iter().any(|id| self.detector.links().silences().is_unstable(id))
+        [id, &self.me()].into_iter().any(|id| self.detector.silences().is_unstable(id))
     }
 
     /// The phi at which a member is suspected.

@@ -287,11 +287,11 @@ impl Entry {
             State::Alive | State::Stopped => return None,
         };
         let (by, phi) = self.accuser()?;
-        Some(self.to_accusation(verdict, by, phi))
+        Some(self.to_claim(verdict, by, phi))
     }
 
-    /// An accusation by `by` that the member is suspect or down at its known incarnation.
-    pub(crate) fn to_accusation(&self, verdict: Verdict, by: NodeId, phi: f64) -> Claim {
+    /// A claim by `by` that the member is suspect or down at its known incarnation.
+    pub(crate) fn to_claim(&self, verdict: Verdict, by: NodeId, phi: f64) -> Claim {
         let Version { generation, incarnation, .. } = self.version;
         Claim { id: self.record.id(), generation, incarnation, verdict, by, phi_tenths: (phi * 10.0) as u16 }
     }

@@ -1,26 +1,30 @@
-//! Merges updates of peers and verdicts of the detector into the view, for members other than this node.
+//! Merges the updates of peers into the view, for members other than this node.
 //!
-//! A record is accepted if it is newer, within bounds and signed by its subject; a claim if it names the
-//! incarnation that we know. A bare version is never accepted, it only causes a request for the record.
-//! [`crate::rumour`] has the rules; this file applies them.
+//! A peer can send four kinds of [`Update`] about a member, for example bob:
 //!
-//! A record or a bare version is also a sign of life, because its sender *vouches* for the member: see
-//! [`Entry::is_vouched_for`]. All other records travel as [`Update::Offline`], which changes no member's
-//! state.
+//! - His *record*, which he has signed. It is accepted if it is valid and newer than the known one.
+//! - His *bare version*, without the record. It proves nothing, so a newer one only causes a request for the
+//!   record.
+//! - An *offline record*: his record from a peer that doesn't know him to be alive. It is stored, but doesn't
+//!   bring him online.
+//! - A *claim* that he is suspect or down, which [`claims`] handles.
+//!
+//! The first two are also a sign of life, because their sender *vouches* for bob: see
+//! [`Entry::is_vouched_for`]. [`rumour`] has the rules that compare versions, and this file acts on their
+//! result.
 
 use crate::context::{Context, Effect};
 use crate::detector::links::Links;
-use crate::detector::{PendingClaim, can_check_claim};
 use crate::event::Event;
 use crate::evidence::Evidence;
 use crate::io::Output;
-use crate::message::{Claim, MemberVersion, Update};
-use crate::view::entry::{Entry, Unverified};
+use crate::message::{MemberVersion, Update};
+use crate::view::entry::Entry;
 use crate::view::record::{Record, RecordError, Statement, has_new_public_address};
-use crate::view::rumour::{self, ClaimDecision, RecordDecision};
+use crate::view::rumour::{self, RecordDecision};
 use crate::view::stored::StoredMember;
 use crate::view::version::{State, Version};
-use crate::view::{View, deadlines, roles};
+use crate::view::{View, claims, deadlines, roles};
 use chinwag_base::{MemberState, NodeId};
 use std::sync::Arc;
 use std::time::Duration;
@@ -33,7 +37,7 @@ pub(crate) fn update(cx: &mut Context, view: &mut View, links: &Links, from: Nod
             offline_record(cx, view, links, from, record, Duration::from_secs(offline_s.into()));
         }
         Update::Version(version) => return bare_version(cx, view, links, from, version),
-        Update::Claim(new) => return claim(cx, view, links, from, new),
+        Update::Claim(new) => return claims::receive(cx, view, links, from, new),
     }
     false
 }
@@ -242,115 +246,7 @@ fn bare_version(
         confirm_by_peer(cx, view, id);
     }
     // Suspicion and death need a claim, a shutdown needs its signed record.
-    is_wanted && !reject_accusation_if_heard(cx, links, from, id, version.state)
-}
-
-/// Handles a peer's claim that a member is suspect or down. Returns whether the record that the claim refers
-/// to should be requested.
-fn claim(cx: &mut Context, view: &mut View, links: &Links, from: NodeId, claim: Claim) -> bool {
-    let id = claim.id;
-    let state = claim.version().state;
-    match rumour::on_claim(view.version(&id), claim.version()) {
-        ClaimDecision::Ignore => return false,
-        ClaimDecision::RequestRecord => return true,
-        ClaimDecision::Accept if reject_accusation_if_heard(cx, links, from, id, state) => return false,
-        // The claim may have been queued while we stalled, and refuted since. If it still stands, the next
-        // digest exchange delivers it again, or the housekeeping investigates the member.
-        ClaimDecision::Accept if state == State::Down && links.may_have_queued_frames(cx, &from) => {
-            return false;
-        }
-        ClaimDecision::Accept => {}
-    }
-    let by = claim.by;
-    let phi = f64::from(claim.phi_tenths) / 10.0;
-    if state == State::Down && can_check_claim(cx, view, &id) {
-        // The member is suspect until our own check ends.
-        if view.state(&id) == Some(State::Alive) {
-            accusation(cx, view, id, State::Suspect, by, phi);
-        }
-        cx.effect(Effect::DownClaimed(id, PendingClaim { by, phi }));
-        return false;
-    }
-    accusation(cx, view, id, state, by, phi);
-    if state == State::Suspect {
-        cx.effect(Effect::Suspected(id));
-    }
-    false
-}
-
-/// Rejects an accusation of a member that we currently receive frames from, and forwards the accusation so
-/// that the member can refute it. Returns whether the accusation is rejected.
-fn reject_accusation_if_heard(
-    cx: &mut Context,
-    links: &Links,
-    from: NodeId,
-    id: NodeId,
-    state: State,
-) -> bool {
-    let recent = (links.rto(cx, &id) * 2).max(cx.config().profile.stall_floor());
-    let is_heard = links.last_heard(&id).is_some_and(|heard| cx.now().since(heard) < recent);
-    let is_rejected = is_heard && cx.is_connected(&id) && state != State::Stopped && from != id;
-    if is_rejected {
-        cx.effect(Effect::SendBelief(id, Some(state)));
-    }
-    is_rejected
-}
-
-/// Applies an accusation: a verdict of our own, or an accepted claim.
-pub(crate) fn accusation(cx: &mut Context, view: &mut View, id: NodeId, state: State, by: NodeId, phi: f64) {
-    let Some(entry) = view.get(&id) else { return };
-    let name = entry.name().clone();
-    let before = entry.last_state();
-    let was_unverified = entry.unverified();
-    let Version { generation, incarnation, .. } = entry.version();
-    view.accuse(&id, state, by, phi, cx.now());
-    cx.log_evidence(id, Evidence::Accused { state, by, phi });
-    cx.effect(Effect::BeliefChanged(id));
-    // The confirmation of an unverified state changes nothing for clients.
-    if state == State::Suspect {
-        if before == MemberState::Alive {
-            deadlines::restart_silence(cx, view, id);
-            cx.effect(Effect::FellSilent(id));
-            cx.event(Event::Suspect { id, name, generation, incarnation, by, phi, unverified: false });
-        }
-        return;
-    }
-    if was_unverified != Some(Unverified::Down) {
-        cx.event(Event::Down { id, name, generation, incarnation, by, phi, unverified: false });
-    }
-    cx.effect(Effect::Down { id, was_down: before == MemberState::Down });
-}
-
-/// Applies a suspicion or a verdict of our own that isn't gossiped.
-pub(crate) fn unverified_verdict(
-    cx: &mut Context,
-    view: &mut View,
-    id: NodeId,
-    state: Unverified,
-    silent: Duration,
-    phi: f64,
-) {
-    let Some(entry) = view.get(&id) else { return };
-    let name = entry.name().clone();
-    let before = entry.last_state();
-    let by = cx.me();
-    let Version { generation, incarnation, .. } = entry.version();
-    if state == Unverified::Suspect {
-        if before == MemberState::Alive {
-            view.set_unverified(&id, Some(state), Duration::ZERO, cx.now());
-            deadlines::restart_silence(cx, view, id);
-            cx.log_evidence(id, Evidence::Accused { state: State::Suspect, by, phi });
-            cx.effect(Effect::FellSilent(id));
-            cx.event(Event::Suspect { id, name, generation, incarnation, by, phi, unverified: true });
-        }
-        return;
-    }
-    if before.is_online() {
-        view.set_unverified(&id, Some(state), silent, cx.now());
-        cx.log_evidence(id, Evidence::SilenceTimeout { silent });
-        cx.event(Event::Down { id, name, generation, incarnation, by, phi, unverified: true });
-    }
-    cx.effect(Effect::Down { id, was_down: !before.is_online() });
+    is_wanted && !claims::reject_if_heard(cx, links, from, id, version.state)
 }
 
 /// Ends a member's unverified state. A member that was accused by a gossiped claim must refute it instead.
