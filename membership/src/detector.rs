@@ -107,7 +107,8 @@ impl Detector {
         let subjects = view.rings().subjects(cx.config().rings);
         for former in self.subjects.difference(&subjects) {
             cx.cancel_timer(Timer::Ping(*former));
-            if view.get(former).is_none_or(|entry| entry.last_state() == MemberState::Alive) {
+            // The member's new observers take over, unless something speaks against it already.
+            if !view.contains(former) || view.is_alive(former) {
                 self.investigations.close_if_without_evidence(cx, former);
             }
         }
@@ -143,12 +144,17 @@ impl Detector {
     /// If many members have vanished, the turn of the few remaining observers may be eight periods away.
     pub(crate) fn on_unobserved(&self, cx: &mut Context, view: &View) {
         let gap = cx.period().mul_f64(UNOBSERVED_PERIODS);
-        for subject in self.subjects.iter().filter(|id| !self.is_investigating(id) && !view.has_stopped()) {
-            if self.links.last_heard(subject).is_some_and(|heard| cx.now().since(heard) >= gap) {
+        for subject in &self.subjects {
+            let is_silent = self.links.last_heard(subject).is_some_and(|heard| cx.now().since(heard) >= gap);
+            if is_silent && !self.is_investigating(subject) && !view.has_stopped() {
                 cx.effect(Effect::Ping(*subject));
             }
         }
-        cx.update_timer(Timer::Unobserved, (!self.subjects.is_empty()).then(|| cx.now() + gap));
+        if self.subjects.is_empty() {
+            cx.cancel_timer(Timer::Unobserved);
+        } else {
+            cx.set_timer(Timer::Unobserved, cx.now() + gap);
+        }
     }
 
     /// Moves a subject's regular ping to the period after `until`.
@@ -164,7 +170,7 @@ impl Detector {
     }
 
     /// Whether to send a peer the version that we hold for it now, outside the regular pings:
-    /// at most once per RTO.
+    /// at most once per ping timeout (RTO).
     pub(crate) fn may_prompt_refutation(&mut self, cx: &Context, to: NodeId) -> bool {
         cx.is_connected(&to) && self.links.may_prompt_refutation(cx, to)
     }
@@ -178,6 +184,8 @@ impl Detector {
 
     /// Records a frame from `peer` as evidence that the peer and our own network work.
     pub(crate) fn on_frame(&mut self, cx: &mut Context, view: &View, peer: NodeId) {
+        // If no peer at all has answered for a while, this frame probably ends an outage of our own network.
+        // The probes that have failed meanwhile then prove nothing about their receivers.
         if self.links.total_silence(cx.now()) >= cx.period() * OUTAGE_PERIODS {
             self.indirect_probes.clear(cx);
             self.investigations.on_outage(cx);
@@ -198,8 +206,8 @@ impl Detector {
         self.links.on_connected(peer);
     }
 
-    /// Repeats an overdue ping on a connection that has replaced another. The old pings weren't lost at
-    /// random.
+    /// Repeats an overdue ping on a connection that has replaced another. The old pings are forgotten,
+    /// because they weren't lost at random and would distort the measured loss.
     pub(crate) fn on_rerouted(&mut self, cx: &mut Context, peer: NodeId) {
         self.links.forget_pings(&peer);
         cx.effect(Effect::Ping(peer));
@@ -356,8 +364,9 @@ impl Detector {
     /// connections of offline ones.
     pub(crate) fn check_members(&mut self, cx: &mut Context, view: &View) {
         for (&id, entry) in view.iter() {
-            let is_suspect = entry.last_state() == MemberState::Suspect;
-            if entry.is_unconfirmed() || is_suspect && !cx.is_timer_set(Timer::CheckSuspect(id)) {
+            let is_unchecked_suspect =
+                entry.last_state() == MemberState::Suspect && !cx.is_timer_set(Timer::CheckSuspect(id));
+            if entry.is_unconfirmed() || is_unchecked_suspect {
                 self.swim().investigate(cx, view, id);
             }
             if !entry.is_online() && cx.is_connected(&id) {

@@ -1,5 +1,10 @@
 //! The recent evidence behind each member's state, for `chinwag explain` and the log.
 //! No decision reads it.
+//!
+//! For example, the log of a member that has vanished reads: a ping timed out (9 times), cleo couldn't reach
+//! it (8 times), it was declared down. Probes repeat, so equal observations share one entry with a counter.
+//! That ends at an entry which changes the situation, such as a suspicion or a sign of life, so that the log
+//! keeps its order. An *indirect probe* is a ping that another member, the *prober*, sends for this node.
 
 use crate::io::DialFailure;
 use crate::message::ProbeResult;
@@ -127,9 +132,9 @@ impl EvidenceLog {
     pub(crate) fn add(&mut self, now: Moment, id: NodeId, evidence: Evidence) {
         if self.by_member.len() >= EVIDENCE_MEMBERS_MAX
             && !self.by_member.contains_key(&id)
-            && let Some((_, stale)) = self.changed.first()
+            && let Some((_, least_recent)) = self.changed.first()
         {
-            self.forget(&stale);
+            self.forget(&least_recent);
         }
         self.changed.set(id, now);
         let entries = self.by_member.entry(id).or_default();
@@ -160,6 +165,7 @@ impl EvidenceLog {
                 Evidence::DialFailed(DialFailure::Refused)
                 | Evidence::IndirectProbeResult { result: ProbeResult::Refused, .. } => has_refusal = true,
                 Evidence::IndirectProbeResult { result: ProbeResult::Alive, .. } => has_refusal = false,
+                // An accusation ends a round too, but it is no reason to doubt the refusal.
                 Evidence::Accused { .. } | Evidence::SilenceTimeout { .. } => {}
                 _ if entry.evidence.ends_round() => has_refusal = false,
                 _ => {}

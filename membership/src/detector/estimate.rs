@@ -1,5 +1,8 @@
-//! Estimates of a path: its loss, and a timeout by RFC 6298 (smoothed round trip plus four deviations, backed
-//! off when it proves too short).
+//! Estimates of a path: its loss, and the timeout of a ping.
+//!
+//! The timeout is TCP's retransmission timeout, the *RTO* of RFC 6298: the smoothed round trip plus four
+//! deviations, doubled when it proves too short. For example, a first round trip of 100 ms gives 300 ms, and
+//! many equal ones bring that down to 200 ms.
 
 use chinwag_base::RttEstimator;
 use std::time::Duration;
@@ -8,6 +11,8 @@ use std::time::Duration;
 pub(crate) const RTO_MIN: Duration = Duration::from_millis(50);
 /// Upper bound of a ping's timeout. A longer timeout would delay a suspicion by more than a lost probe does.
 pub(crate) const RTO_MAX: Duration = Duration::from_secs(2);
+/// Doublings that take [`RTO_MIN`] beyond [`RTO_MAX`], so that more would change nothing.
+const BACKOFF_MAX: u8 = 6;
 /// Bounds for the measured loss probability: a few lucky samples prove little, and a very lossy link must not
 /// disable detection.
 const LOSS_MIN: f64 = 0.01;
@@ -17,6 +22,7 @@ const LOSS_MAX: f64 = 0.5;
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct RoundTrip {
     estimator: RttEstimator,
+    /// The number of times that the timeout has doubled since the last sample.
     backoff: u8,
 }
 
@@ -29,7 +35,7 @@ impl RoundTrip {
     /// Doubles the timeout after an ack arrived too late. By Karn's algorithm, such an ack gives no
     /// round-trip sample.
     pub(crate) fn back_off(&mut self) {
-        self.backoff = (self.backoff + 1).min(6);
+        self.backoff = (self.backoff + 1).min(BACKOFF_MAX);
     }
 
     pub(crate) fn smoothed(&self) -> Option<Duration> {
@@ -40,8 +46,9 @@ impl RoundTrip {
     /// granularity; this adds at least one more round trip, because a few similar samples would otherwise
     /// give a timeout that the next ack misses, and an investigation costs more than the longer wait.
     pub(crate) fn rto(&self, initial: Duration) -> Duration {
-        let base = self.smoothed().and_then(|smoothed| self.estimator.rto(smoothed)).unwrap_or(initial);
-        (base.clamp(RTO_MIN, RTO_MAX) * (1 << self.backoff)).min(RTO_MAX)
+        let measured = self.smoothed().and_then(|smoothed| self.estimator.rto(smoothed));
+        let base = measured.unwrap_or(initial).clamp(RTO_MIN, RTO_MAX);
+        (base * (1 << self.backoff)).min(RTO_MAX)
     }
 }
 
@@ -50,9 +57,11 @@ impl RoundTrip {
 pub(crate) struct LossRate(f64);
 
 impl LossRate {
+    /// Adds the result of one ping to an exponential moving average.
     pub(crate) fn sample(&mut self, failed: bool) {
         const WEIGHT: f64 = 1.0 / 64.0;
-        self.0 += WEIGHT * (f64::from(u8::from(failed)) - self.0);
+        let sample = if failed { 1.0 } else { 0.0 };
+        self.0 += WEIGHT * (sample - self.0);
     }
 
     pub(crate) fn get(&self) -> f64 {

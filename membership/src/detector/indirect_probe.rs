@@ -1,5 +1,9 @@
-//! Indirect probes (SWIM's ping-req): pinging a subject over our own path,
-//! for another member's investigation.
+//! Indirect probes (SWIM's ping-req), on the side of the member that is asked for one.
+//!
+//! For example, ada's pings to bob time out, so she sends this node a [`PingReq`] with bob as its *subject*.
+//! This node pings or dials him over its own path, and replies that he is alive, is silent, or refuses
+//! connections. The last two replies are *NACKs*, and count towards ada's verdict ([`swim`](super::swim)). So
+//! if the fault may be this node's own, it doesn't reply at all.
 //!
 //! If the path leads through a relay, the relay is pinged too. The subject is reported as silent only if the
 //! relay answers; otherwise one failed relay would get all members behind it declared down.
@@ -15,7 +19,8 @@ use chinwag_base::limits::INDIRECT_PROBES_MAX;
 use chinwag_base::{Lane, Moment, NodeId};
 use std::collections::BTreeMap;
 
-/// Number of RTOs allowed for a dial, which takes several round trips (connection, encryption, admission).
+/// Number of ping timeouts (RTOs) allowed for a dial, which takes several round trips (connection,
+/// encryption, admission).
 pub(super) const DIAL_TIMEOUT_RTOS: u32 = 5;
 
 /// A peer's ping-req that waits for the result of this node's probe.
@@ -32,15 +37,18 @@ struct OpenPingReq {
 
 impl OpenPingReq {
     fn answer(self, cx: &mut Context, subject: NodeId, result: ProbeResult) {
-        if result != ProbeResult::Silent || !self.is_silence_inconclusive {
-            reply(cx, self.from, subject, self.nonce, result);
+        if result == ProbeResult::Silent && self.is_silence_inconclusive {
+            return;
         }
+        reply(cx, self.from, subject, self.nonce, result);
     }
 }
 
 /// The open ping-reqs of peers, by the member to probe.
 #[derive(Debug, Default)]
-pub(super) struct IndirectProbes(BTreeMap<NodeId, Vec<OpenPingReq>>);
+pub(super) struct IndirectProbes {
+    requests: BTreeMap<NodeId, Vec<OpenPingReq>>,
+}
 
 impl IndirectProbes {
     pub(super) fn on_request(
@@ -56,7 +64,7 @@ impl IndirectProbes {
             return reply(cx, from, subject, nonce, ProbeResult::Alive);
         }
         let is_running = view.state(&subject).is_some_and(|state| state != State::Stopped);
-        let is_full = self.0.values().map(Vec::len).sum::<usize>() >= INDIRECT_PROBES_MAX;
+        let is_full = self.requests.values().map(Vec::len).sum::<usize>() >= INDIRECT_PROBES_MAX;
         if !is_running || is_full || subject == from {
             return;
         }
@@ -64,41 +72,61 @@ impl IndirectProbes {
         if !is_silence_inconclusive && was_just_closed_for_ping_timeout(cx, view, links, &subject) {
             return reply(cx, from, subject, nonce, ProbeResult::Silent);
         }
+        // An overloaded node avoids the handshake of a new connection. A dial that is refused needs none.
         if links.is_overloaded(cx) && !cx.is_connected(&subject) && !links.is_refused(&subject) {
             return;
         }
         let rto = links.rto(cx, &subject);
-        let deadline = cx.now() + if cx.is_connected(&subject) { rto } else { rto * DIAL_TIMEOUT_RTOS };
-        let relay = cx.connections().last_relay(&subject);
-        let requests = self.0.entry(subject).or_default();
+        let timeout = if cx.is_connected(&subject) { rto } else { rto * DIAL_TIMEOUT_RTOS };
+        let received = cx.now();
+        let request =
+            OpenPingReq { from, nonce, received, deadline: received + timeout, is_silence_inconclusive };
+        self.insert(cx, view, subject, request);
+        cx.effect(Effect::Probe(subject, Purpose::Check));
+        if let Some(relay) = cx.connections().last_relay(&subject) {
+            cx.effect(Effect::Probe(relay, Purpose::Check));
+        }
+    }
+
+    /// Stores a request, in place of an earlier one of the same peer.
+    fn insert(&mut self, cx: &mut Context, view: &View, subject: NodeId, mut new: OpenPingReq) {
         // No failed dial ends the probe of a connected or relayed subject, so a repeated request must not
         // postpone its deadline. Nor must it for a subject that is down here too: the dial of a host that has
         // vanished takes longer to fail than the peer's investigation lasts.
-        let keeps_deadline = relay.is_some() || cx.is_connected(&subject) || view.is_down(&subject);
-        let earlier =
-            requests.iter().find(|r| r.from == from && keeps_deadline && !r.is_silence_inconclusive);
-        let (received, deadline) = earlier.map_or((cx.now(), deadline), |r| (r.received, r.deadline));
-        requests.retain(|request| request.from != from);
-        requests.push(OpenPingReq { from, nonce, received, deadline, is_silence_inconclusive });
-        cx.set_timer_earlier(Timer::IndirectProbeTimeout(subject), deadline);
-        for peer in [subject].into_iter().chain(relay) {
-            cx.effect(Effect::Probe(peer, Purpose::Check));
+        let is_relayed = cx.connections().last_relay(&subject).is_some();
+        let keeps_deadline = is_relayed || cx.is_connected(&subject) || view.is_down(&subject);
+        let requests = self.requests.entry(subject).or_default();
+        if let Some(index) = requests.iter().position(|request| request.from == new.from) {
+            let earlier = requests.remove(index);
+            if keeps_deadline && !earlier.is_silence_inconclusive {
+                new.received = earlier.received;
+                new.deadline = earlier.deadline;
+            }
         }
+        cx.set_timer_earlier(Timer::IndirectProbeTimeout(subject), new.deadline);
+        requests.push(new);
     }
 
     /// Sends a NACK for each request whose deadline has passed.
     pub(super) fn on_timeout(&mut self, cx: &mut Context, links: &Links, subject: NodeId) {
-        let Some(requests) = self.0.remove(&subject) else { return };
-        let (mut expired, open): (Vec<_>, Vec<_>) =
-            requests.into_iter().partition(|r| r.deadline <= cx.now());
+        let Some(requests) = self.requests.remove(&subject) else { return };
+        let (expired, open): (Vec<_>, Vec<_>) =
+            requests.into_iter().partition(|request| request.deadline <= cx.now());
         if let Some(next) = open.iter().map(|request| request.deadline).min() {
-            self.0.insert(subject, open);
+            self.requests.insert(subject, open);
             cx.set_timer(Timer::IndirectProbeTimeout(subject), next);
         }
-        if let Some(relay) = cx.connections().last_relay(&subject) {
-            expired.retain(|r| cx.connections().is_direct(&relay) && links.has_acked(&relay, r.received));
+        for request in expired {
+            let does_path_work = match cx.connections().last_relay(&subject) {
+                Some(relay) => {
+                    cx.connections().is_direct(&relay) && links.has_acked(&relay, request.received)
+                }
+                None => true,
+            };
+            if does_path_work {
+                request.answer(cx, subject, ProbeResult::Silent);
+            }
         }
-        expired.into_iter().for_each(|request| request.answer(cx, subject, ProbeResult::Silent));
     }
 
     /// Answers the open requests about `subject` with the result of a failed dial.
@@ -116,7 +144,7 @@ impl IndirectProbes {
             }
             // Local limits and missing routes are no evidence about the peer.
             DialFailure::Busy | DialFailure::Other => {
-                self.0.remove(&subject);
+                self.requests.remove(&subject);
                 cx.cancel_timer(Timer::IndirectProbeTimeout(subject));
             }
         }
@@ -124,25 +152,29 @@ impl IndirectProbes {
 
     /// Sends the result of a probe to all members that have requested a probe of `subject`.
     pub(super) fn finish(&mut self, cx: &mut Context, subject: NodeId, result: ProbeResult) {
-        if let Some(requests) = self.0.remove(&subject) {
+        if let Some(requests) = self.requests.remove(&subject) {
             cx.cancel_timer(Timer::IndirectProbeTimeout(subject));
-            requests.into_iter().for_each(|request| request.answer(cx, subject, result));
+            for request in requests {
+                request.answer(cx, subject, result);
+            }
         }
     }
 
     pub(super) fn on_short_stall(&mut self) {
-        self.0.values_mut().flatten().for_each(|request| request.is_silence_inconclusive = true);
+        for request in self.requests.values_mut().flatten() {
+            request.is_silence_inconclusive = true;
+        }
     }
 
     /// Drops all requests without a reply.
     pub(super) fn clear(&mut self, cx: &mut Context) {
-        for subject in std::mem::take(&mut self.0).into_keys() {
+        for subject in std::mem::take(&mut self.requests).into_keys() {
             cx.cancel_timer(Timer::IndirectProbeTimeout(subject));
         }
     }
 
     pub(super) fn contains(&self, subject: &NodeId) -> bool {
-        self.0.contains_key(subject)
+        self.requests.contains_key(subject)
     }
 }
 

@@ -1,9 +1,9 @@
 //! Isolation: detects that this machine has lost its network, as opposed to all other members having failed.
 //!
-//! A node that is cut off sees all members go down, by verdicts that no indirect prober confirms (see
-//! `swim`). The silence of *every* member on another machine is evidence about this node too. It
-//! ends with a frame from one of them, or with a refused connection, which proves that the network works.
-//! Members on the same machine don't count, since they are reachable without a network.
+//! For example, a laptop loses its Wi-Fi, and sees all members go down. Its user should read that this
+//! machine is offline, so [`IsolationMonitor::check`] reports when *every* member on another machine is
+//! silent. That ends with a frame from one of them, or with a refused connection, which proves that the
+//! network works. Members on the same machine don't count, since they are reachable without a network.
 //!
 //! A captive portal refuses connections too, in the name of every host behind it. So after a start, a sleep
 //! or a change of network, a refusal proves nothing until some member has answered across that network.
@@ -13,7 +13,6 @@ use crate::context::Context;
 use crate::detector::links::Links;
 use crate::io::DialFailure;
 use crate::view::View;
-use crate::view::entry::Entry;
 use crate::view::version::State;
 use chinwag_base::{Address, Moment, NodeId, address};
 use std::time::Duration;
@@ -67,14 +66,21 @@ impl IsolationMonitor {
         if !is_remote(cx, view, peer) {
             return true;
         }
-        let route = |id: &NodeId| cx.connections().last_route(id);
-        // Two laptops behind one portal still reach each other, so a neighbour proves only this network.
-        let is_neighbour = route(peer) != Route::Internet && is_in_our_subnet(view, peer);
-        links.last_heard_by_peer().any(|(id, heard)| {
-            let is_as_far =
-                id == peer || route(id) == Route::Internet || is_neighbour && is_remote(cx, view, id);
-            heard > self.network_changed && is_as_far
-        })
+        let is_across_internet = |id: &NodeId| cx.connections().last_route(id) == Route::Internet;
+        let is_peer_on_our_lan = !is_across_internet(peer) && is_in_our_subnet(view, peer);
+        for (id, heard) in links.last_heard_by_peer() {
+            if heard <= self.network_changed {
+                continue;
+            }
+            if id == peer || is_across_internet(id) {
+                return true;
+            }
+            // Two laptops behind one portal still reach each other, so any other frame proves only the LAN.
+            if is_peer_on_our_lan && is_remote(cx, view, id) {
+                return true;
+            }
+        }
+        false
     }
 
     /// Records a refused or denied dial of a remote peer as proof that the network works.
@@ -97,13 +103,15 @@ impl IsolationMonitor {
         if silent <= detection + cx.period() * ISOLATION_MARGIN_PERIODS {
             return None;
         }
-        // A member whose process is known to have ended is not expected to answer.
-        let should_answer = |id: &NodeId, entry: &Entry| {
+        let mut missed = Vec::new();
+        for (id, entry) in view.iter() {
+            // A member whose process is known to have ended is not expected to answer.
             let has_verdict = entry.state() == State::Down && entry.unverified().is_none();
-            entry.state() != State::Stopped && !has_verdict && !links.is_refused(id)
-        };
-        let missed = view.iter().filter(|(id, entry)| should_answer(id, entry) && is_remote(cx, view, id));
-        let missed: Vec<NodeId> = missed.map(|(id, _)| *id).collect();
+            let has_ended = has_verdict || entry.state() == State::Stopped || links.is_refused(id);
+            if !has_ended && is_remote(cx, view, id) {
+                missed.push(*id);
+            }
+        }
         let first = *missed.first()?;
         // A member that was not heard since the start may have been down before.
         let fell_silent = missed.iter().filter(|id| links.last_heard(id).is_some());
@@ -113,10 +121,15 @@ impl IsolationMonitor {
         Some(Isolation { silent, is_offline, is_rejected, missed: missed.len(), first })
     }
 
+    /// The last proof that the network works, including frames from other machines.
     fn last_contact(&self, cx: &Context, view: &View, links: &Links) -> Moment {
-        let newer =
-            links.last_heard_by_peer().filter(|(id, heard)| *heard > self.contact && is_remote(cx, view, id));
-        newer.map(|(_, heard)| heard).max().unwrap_or(self.contact)
+        let mut last = self.contact;
+        for (id, heard) in links.last_heard_by_peer() {
+            if heard > last && is_remote(cx, view, id) {
+                last = heard;
+            }
+        }
+        last
     }
 }
 

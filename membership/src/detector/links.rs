@@ -1,4 +1,13 @@
 //! Measurements of the path to each peer: unanswered pings, round trips and loss.
+//!
+//! For example, this node sends bob ping 7, and his ack arrives after 20 ms. That is a sample of the round
+//! trip, from which the timeout of his next ping follows, the *RTO* (see [`estimate`](super::estimate)). If
+//! ping 6 is long overdue by then, it was lost, which raises the measured loss. Loss is one figure for all
+//! peers.
+//!
+//! A peer is *heard* when any frame from it arrives, and *confirmed* when another member has reached it for
+//! us by an indirect probe. Both are signs of life. A [`Stall`] is a pause of this process, and an *outage* a
+//! failure of its network. After either, unanswered pings prove nothing, so they are forgotten.
 
 use crate::context::Context;
 use crate::detector::estimate::{LossRate, RoundTrip};
@@ -17,6 +26,12 @@ const SEQUENCE_MODULUS: u64 = 128;
 /// Periods after a stall in which this node counts as overloaded.
 const OVERLOAD_PERIODS: u32 = 3;
 
+#[derive(Debug, Clone, Copy)]
+struct SentPing {
+    sequence: u64,
+    sent: Moment,
+}
+
 #[derive(Debug, Default)]
 struct Link {
     /// Arrival of the last frame.
@@ -32,10 +47,18 @@ struct Link {
     shortest_rtt: Option<Duration>,
     /// Sequence number of the last ping.
     sequence: u64,
-    /// Pings without an ack: sequence and time, oldest first.
-    unanswered: VecDeque<(u64, Moment)>,
+    /// Pings without an ack, oldest first.
+    unanswered: VecDeque<SentPing>,
     /// The time and the reason of the last dial's failure, until the peer connects.
     failed_dial: Option<(Moment, DialFailure)>,
+}
+
+impl Link {
+    /// The time of the first unanswered ping that was sent after `time`; of the very first if that is `None`.
+    fn first_ping_after(&self, time: Option<Moment>) -> Option<Moment> {
+        let ping = self.unanswered.iter().find(|ping| time.is_none_or(|time| ping.sent > time))?;
+        Some(ping.sent)
+    }
 }
 
 /// Measurements of the paths to all peers. Only the detector changes them; other components read them.
@@ -61,7 +84,7 @@ impl Links {
         if link.unanswered.len() == UNANSWERED_PINGS_MAX {
             link.unanswered.pop_front();
         }
-        link.unanswered.push_back((link.sequence, cx.now()));
+        link.unanswered.push_back(SentPing { sequence: link.sequence, sent: cx.now() });
         link.sequence
     }
 
@@ -70,21 +93,24 @@ impl Links {
         let now = cx.now();
         let rto = self.rto(cx, &from);
         let Some(link) = self.links.get_mut(&from) else { return };
-        let Some(at) = link.unanswered.iter().position(|(s, _)| *s == sequence) else { return };
-        let rtt = now.since(link.unanswered[at].1);
+        let Some(acked) = link.unanswered.iter().position(|ping| ping.sequence == sequence) else { return };
+        let rtt = now.since(link.unanswered[acked].sent);
         link.shortest_rtt = Some(link.shortest_rtt.map_or(rtt, |shortest| shortest.min(rtt)));
         if rtt <= rto {
             link.rtt.sample(rtt);
         } else {
             link.rtt.back_off();
         }
-        // A lane keeps the order of frames, so older pings that are overdue were lost.
-        let lost = link.unanswered.drain(..=at).filter(|(_, sent)| now.since(*sent) > rto * 2).count();
-        let lost = lost - usize::from(rtt > rto * 2);
-        let next_timeout = link.unanswered.front().map(|(_, oldest)| (*oldest + rto).max(now));
-        cx.update_timer(Timer::PingTimeout(from), next_timeout);
-        (0..lost).for_each(|_| self.loss.sample(true));
+        // Pings and acks keep their order, so older pings that are overdue were lost.
+        for older in link.unanswered.range(..acked) {
+            if now.since(older.sent) > rto * 2 {
+                self.loss.sample(true);
+            }
+        }
         self.loss.sample(false);
+        link.unanswered.drain(..=acked);
+        let next_timeout = link.unanswered.front().map(|oldest| oldest.sent + rto);
+        cx.update_timer(Timer::PingTimeout(from), next_timeout);
     }
 
     /// Handles the ping timer. If a ping has timed out since the last sign of life, returns when it was sent.
@@ -94,8 +120,8 @@ impl Links {
         // A ping isn't investigated again once an indirect probe has reached the peer (`None` sorts before
         // any time). Otherwise a link that is cut one way would be investigated constantly, until a prober's
         // own ping is late.
-        let alive = link.last_heard.max(link.last_confirmed);
-        let &(_, first) = link.unanswered.iter().find(|(_, sent)| alive < Some(*sent))?;
+        let last_sign_of_life = link.last_heard.max(link.last_confirmed);
+        let first = link.first_ping_after(last_sign_of_life)?;
         if cx.now() < first + rto {
             cx.set_timer(Timer::PingTimeout(peer), first + rto);
             return None;
@@ -115,7 +141,9 @@ impl Links {
     pub(super) fn on_confirmed(&mut self, cx: &Context, peer: NodeId) {
         self.links.entry(peer).or_default().last_confirmed = Some(cx.now());
         let lost = self.drop_pings_older_than(cx, &peer, self.rto(cx, &peer) * 4);
-        (0..lost).for_each(|_| self.loss.sample(true));
+        for _ in 0..lost {
+            self.loss.sample(true);
+        }
     }
 
     /// Rate limit for sending a peer the version that we hold for it, so that it can refute: returns true at
@@ -138,9 +166,12 @@ impl Links {
         link.shortest_rtt = None;
     }
 
-    /// A VPN keeps its connections when this machine moves, but their paths change.
+    /// Forgets the shortest round trips. A VPN keeps its connections when this machine moves, but their paths
+    /// change.
     pub(super) fn on_network_changed(&mut self) {
-        self.links.values_mut().for_each(|link| link.shortest_rtt = None);
+        for link in self.links.values_mut() {
+            link.shortest_rtt = None;
+        }
     }
 
     pub(super) fn on_dial_failed(&mut self, now: Moment, peer: NodeId, why: DialFailure) {
@@ -168,7 +199,7 @@ impl Links {
     fn drop_pings_older_than(&mut self, cx: &Context, peer: &NodeId, age: Duration) -> usize {
         let Some(link) = self.links.get_mut(peer) else { return 0 };
         let before = link.unanswered.len();
-        link.unanswered.retain(|(_, sent)| cx.now().since(*sent) <= age);
+        link.unanswered.retain(|ping| cx.now().since(ping.sent) <= age);
         before - link.unanswered.len()
     }
 
@@ -183,7 +214,11 @@ impl Links {
     }
 
     pub(super) fn on_stalled(&mut self, cx: &Context, stall: Stall) {
-        self.overloaded_until = (!stall.is_sleep()).then(|| cx.now() + cx.period() * OVERLOAD_PERIODS);
+        if stall.is_sleep() {
+            self.overloaded_until = None;
+        } else {
+            self.overloaded_until = Some(cx.now() + cx.period() * OVERLOAD_PERIODS);
+        }
     }
 
     pub(super) fn remove(&mut self, peer: &NodeId) {
@@ -230,20 +265,21 @@ impl Links {
 
     /// The time at which an unanswered ping was sent.
     pub(crate) fn ping_sent_at(&self, peer: &NodeId, sequence: u64) -> Option<Moment> {
-        let unanswered = &self.links.get(peer)?.unanswered;
-        unanswered.iter().find(|(other, _)| *other == sequence).map(|(_, sent)| *sent)
+        let ping = self.links.get(peer)?.unanswered.iter().find(|ping| ping.sequence == sequence)?;
+        Some(ping.sent)
     }
 
     /// Whether a ping was sent to this peer since its last frame. Other members may have reached it.
     pub(crate) fn is_unanswered(&self, peer: &NodeId) -> bool {
-        self.links.get(peer).is_some_and(|link| {
-            link.unanswered.back().is_some_and(|(_, sent)| Some(*sent) >= link.last_heard)
-        })
+        let Some(link) = self.links.get(peer) else { return false };
+        let Some(newest) = link.unanswered.back() else { return false };
+        link.last_heard.is_none_or(|heard| heard <= newest.sent)
     }
 
     /// Whether an indirect probe has reached this peer within that time.
     pub(crate) fn was_confirmed_within(&self, cx: &Context, peer: &NodeId, time: Duration) -> bool {
-        self.links.get(peer).and_then(|link| link.last_confirmed).is_some_and(|at| cx.now().since(at) < time)
+        let Some(link) = self.links.get(peer) else { return false };
+        link.last_confirmed.is_some_and(|at| cx.now().since(at) < time)
     }
 
     /// Whether a ping to this peer has timed out, and no frame has arrived since.
@@ -253,14 +289,17 @@ impl Links {
 
     /// Time of the last timeout of a ping, if no frame has arrived since.
     pub(super) fn overdue_since(&self, peer: &NodeId) -> Option<Moment> {
-        self.links.get(peer).and_then(|link| link.last_timeout.filter(|at| Some(*at) > link.last_heard))
+        let link = self.links.get(peer)?;
+        let timeout = link.last_timeout?;
+        let was_heard_since = link.last_heard.is_some_and(|heard| heard >= timeout);
+        if was_heard_since { None } else { Some(timeout) }
     }
 
     /// The time at which the ack of the first ping since a peer's last frame was expected.
     pub(super) fn ack_due(&self, peer: &NodeId) -> Option<Moment> {
         let link = self.links.get(peer)?;
-        let (_, sent) = link.unanswered.iter().find(|(_, sent)| Some(*sent) > link.last_heard)?;
-        Some(*sent + link.rtt.smoothed().unwrap_or_default())
+        let sent = link.first_ping_after(link.last_heard)?;
+        Some(sent + link.rtt.smoothed().unwrap_or_default())
     }
 
     /// All peers that are [overdue](Links::is_overdue), each with the time of its last timeout.
@@ -271,9 +310,9 @@ impl Links {
     /// Whether a peer has answered the ping that was sent at this time.
     /// Other frames may have been in flight for longer.
     pub(super) fn has_acked(&self, peer: &NodeId, sent_at: Moment) -> bool {
-        self.links.get(peer).is_some_and(|link| {
-            link.last_heard > Some(sent_at) && link.unanswered.iter().all(|(_, sent)| *sent > sent_at)
-        })
+        let Some(link) = self.links.get(peer) else { return false };
+        let was_heard_since = link.last_heard.is_some_and(|heard| heard > sent_at);
+        was_heard_since && link.unanswered.iter().all(|ping| ping.sent > sent_at)
     }
 
     /// Whether the peer's host refused the last dial: the peer's process has ended.
@@ -305,7 +344,9 @@ impl Links {
     /// Whether the frames that arrive from `peer` now may have waited during a local stall or outage. Those
     /// of a connection that has opened since are new.
     pub(crate) fn may_have_queued_frames(&self, cx: &Context, peer: &NodeId) -> bool {
-        self.are_missing_acks_inconclusive(cx) && cx.connections().opened(peer) < self.last_reset
+        let Some(reset) = self.last_reset else { return false };
+        let has_opened_since = cx.connections().opened(peer).is_some_and(|opened| opened >= reset);
+        self.are_missing_acks_inconclusive(cx) && !has_opened_since
     }
 
     /// Whether a local stall or outage has ended within this time.

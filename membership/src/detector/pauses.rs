@@ -1,8 +1,16 @@
-//! What a member advertises about its own pauses, in `stall_mean_ms` of its record.
+//! What a member advertises about its own pauses, in `stall_mean_ms` of its signed record.
 //!
-//! The observer with the shortest allowance decides, and a new observer has no history. So each member
-//! advertises what it has measured itself. The value is the mean of an exponential distribution, which the
-//! observer clamps. That leaves two bits free: the lowest names the cause, and the highest reports a sleep.
+//! For example, ada's Wi-Fi often drops out for six seconds. bob has learned that, and has lengthened her
+//! *allowance*, the silence after which he declares her down. But cleo has just joined, and would declare her
+//! down at the next dropout. So each member advertises what it has measured about itself.
+//!
+//! The value is a mean length of pauses in milliseconds, from which the receiver derives a [`PhiCurve`]. The
+//! receiver limits it to between one and three times the *floor*, the mean that its profile assumes for any
+//! member. That range needs neither the lowest nor the highest bit, so these are flags:
+//!
+//! - The lowest bit names the cause: dropouts of the link if it is set, and otherwise *stalls* of the
+//!   process.
+//! - The highest bit says that the member has just slept.
 
 use crate::detector::phi::{MEMORY, PhiCurve, STRETCH_MAX};
 use chinwag_base::Moment;
@@ -51,6 +59,7 @@ impl Pauses {
         Duration::from_millis((self.0 & !SLEEP_BIT).into()).clamp(floor, floor * STRETCH_MAX)
     }
 
+    /// The curve of phi for this member. Stalls delay suspicion and verdict, dropouts only the verdict.
     pub(crate) fn curve(self, floor: Duration) -> PhiCurve {
         let curve = PhiCurve::exponential(self.mean(floor));
         if self.0 & DROPOUTS_BIT == 0 {
@@ -69,11 +78,17 @@ pub(crate) struct Stalls {
 }
 
 impl Stalls {
-    /// A stall that overlaps the last one is the same stall, measured again.
+    /// Records a stall that ends now.
     pub(crate) fn record(&mut self, now: Moment, lasted: Duration) {
-        if self.last.replace(now).is_some_and(|last| (lasted..MEMORY).contains(&now.since(last))) {
-            self.repeated_until = now + MEMORY;
+        if let Some(last) = self.last {
+            let since_last = now.since(last);
+            // A stall that overlaps the last one is the same stall, measured again.
+            let is_another_stall = since_last >= lasted;
+            if is_another_stall && since_last < MEMORY {
+                self.repeated_until = now + MEMORY;
+            }
         }
+        self.last = Some(now);
     }
 
     /// Forgets a single stall, because a machine is often slow just before and after a sleep.

@@ -79,7 +79,9 @@ impl PhiCurve {
     }
 
     pub(crate) fn silence_at(self, phi: f64) -> Duration {
-        self.at_1.mul_f64(phi.clamp(0.0, 1.0)) + (self.at_8 - self.at_1).mul_f64((phi - 1.0).max(0.0) / 7.0)
+        let up_to_1 = self.at_1.mul_f64(phi.clamp(0.0, 1.0));
+        let beyond_1 = (self.at_8 - self.at_1).mul_f64((phi - 1.0).max(0.0) / 7.0);
+        up_to_1 + beyond_1
     }
 
     fn phi_at(self, silent: Duration) -> f64 {
@@ -113,7 +115,7 @@ impl History {
         if confidence <= 0.0 {
             return usual;
         }
-        // Nor does one long silence among short ones.
+        // One long silence among short ones teaches nothing either, so it counts as the second longest.
         let mut lengths: Vec<Duration> = self.0.iter().map(|silence| silence.lasted).collect();
         lengths.sort_unstable();
         let second_longest = lengths[lengths.len() - 2];

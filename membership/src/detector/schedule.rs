@@ -3,6 +3,9 @@
 //! Each ack names the observer's next ping: the first free slot of a queue with one slot per period. A member
 //! is thus pinged evenly, about once a period, without synchronised clocks and regardless of its number of
 //! observers.
+//!
+//! For example, with three observers and a period of one second, the slots are one second apart, and each
+//! observer is asked to ping again after three seconds.
 
 use chinwag_base::{Moment, NodeId};
 use std::collections::BTreeMap;
@@ -14,18 +17,22 @@ const OBSERVERS_MAX: usize = 64;
 
 #[derive(Debug, Default)]
 pub(crate) struct ObserverSchedule {
+    /// The slot that was assigned last.
     last: Moment,
+    /// The time of each observer's next ping.
     slots: BTreeMap<NodeId, Moment>,
 }
 
 impl ObserverSchedule {
     /// Time until `observer`, which pings now, should ping again.
     pub(crate) fn next(&mut self, now: Moment, observer: NodeId, period: Duration) -> Duration {
+        // A member that has missed its slot by a whole period no longer counts as an observer.
         self.slots.retain(|_, slot| *slot + period > now);
-        match self.slots.get(&observer) {
-            // The ping came long before the slot: the slot stays, so early pings gain nothing.
-            Some(slot) if slot.since(now) > period / 2 => return slot.since(now),
-            _ => {}
+        // The ping came long before the slot: the slot stays, so early pings gain nothing.
+        if let Some(slot) = self.slots.get(&observer)
+            && slot.since(now) > period / 2
+        {
+            return slot.since(now);
         }
         if self.slots.len() >= OBSERVERS_MAX && !self.slots.contains_key(&observer) {
             return period * OBSERVERS_MAX as u32;
@@ -36,9 +43,9 @@ impl ObserverSchedule {
         slot.since(now)
     }
 
-    /// Frees all ping time slots after a change of the hash rings. Slots of former observers would delay the
-    /// new ones: during a large join, a member is pinged by dozens of observers that soon find a closer
-    /// subject.
+    /// Lets the queue of slots begin now, because our observers have changed. Slots of former observers would
+    /// delay the new ones: during a large join, a member is pinged by dozens of observers that soon find a
+    /// closer subject.
     pub(crate) fn reset(&mut self, now: Moment) {
         self.last = now;
     }

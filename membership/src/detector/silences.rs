@@ -10,6 +10,10 @@
 //! | two or more paths were silent, and none spoke | this machine | our own history, which is advertised |
 //! | another path spoke | the member | the member's history |
 //! | there is no other path | the link, which may mean either end | the member's history |
+//!
+//! A peer whose frame shows that another path works is a *witness*. A [`History`] lengthens a member's
+//! *allowance*, the silence after which it is down. A sleep, a restart or a very long silence is an
+//! *absence*. Nothing learns from an absence, because it says nothing about the link.
 
 mod paths;
 
@@ -37,6 +41,7 @@ pub(crate) struct Silences {
     /// The members that have been silent for too long to learn from.
     absent: BTreeSet<NodeId>,
     peers: BTreeMap<NodeId, Peer>,
+    /// The dropouts of this machine.
     own: History,
     /// The end of this machine's last sleep.
     woke: Option<Moment>,
@@ -102,14 +107,17 @@ impl Silences {
         self.report_if_unstable(cx, view, cx.me());
         self.report_if_unstable(cx, view, id);
         // TCP's back-off keeps some connections silent for seconds after a dropout of ours has ended.
-        let began_before = |end| is_within(cx, end, longest_learned(cx)) && links.last_heard(&id) < end;
-        if began_before(self.reconnected) || self.open.contains_key(&id) {
+        if began_before(cx, links, &id, self.reconnected) || self.open.contains_key(&id) {
             return;
         }
-        let witness = match paths::last_witness_frame(cx, view, links, &id) {
-            _ if began_before(self.path_returned) => Witness::WasSilent,
-            Some(heard) if cx.now().since(heard) < overlap(cx) => Witness::Spoke(heard),
-            _ => Witness::Awaited,
+        let witness = if began_before(cx, links, &id, self.path_returned) {
+            Witness::WasSilent
+        } else if let Some(heard) = paths::last_witness_frame(cx, view, links, &id)
+            && cx.now().since(heard) < overlap(cx)
+        {
+            Witness::Spoke(heard)
+        } else {
+            Witness::Awaited
         };
         if witness == Witness::Awaited && !links.is_overloaded(cx) {
             let witnesses = paths::connected_witnesses(cx, view, links, &id);
@@ -121,9 +129,8 @@ impl Silences {
     }
 
     fn report_if_unstable(&mut self, cx: &mut Context, view: &View, id: NodeId) {
-        if let Some(silences) = self.summary(cx, &id).filter(|silences| silences.count > 1)
-            && self.unstable.insert(id)
-        {
+        let Some(silences) = self.summary(cx, &id) else { return };
+        if silences.count > 1 && self.unstable.insert(id) {
             let down_after = self.curve(cx, view, &id).silence_at(cx.config().phi_down);
             cx.event(Event::LinkUnstable { id, silences, down_after });
         }
@@ -137,37 +144,64 @@ impl Silences {
         }
     }
 
+    /// Decides what a frame from `from` shows about the silences that still await a witness.
     fn find_owners(&mut self, cx: &mut Context, view: &View, links: &Links, from: NodeId) {
-        let undecided = self.open.iter().filter(|(id, silence)| {
-            silence.witness == Witness::Awaited && paths::crosses_our_link_like(cx, view, &from, id)
-        });
-        let undecided: BTreeMap<NodeId, Moment> =
-            undecided.map(|(id, silence)| (*id, silence.suspected)).collect();
-        let Some((first_id, first_suspected)) = undecided.iter().min_by_key(|(_, at)| **at) else { return };
-        let is_since_first = |at: Moment| at + overlap(cx) > *first_suspected;
-
-        // A member with a silence that is decided already has a reason of its own.
-        let overdue =
-            links.overdue_peers().filter(|(id, at)| is_since_first(*at) && !self.open.contains_key(id));
-        let silent = undecided.keys().copied().chain(overdue.map(|(id, _)| id));
-        let silent_paths: BTreeSet<NodeId> = silent.map(|id| paths::path_to(cx, &id)).collect();
-        let was_silent = silent_paths.contains(&paths::path_to(cx, &from));
-        let has_any_spoken = links
-            .last_heard_by_peer()
-            .any(|(id, heard)| is_since_first(heard) && paths::crosses_our_link_like(cx, view, id, first_id));
-        if was_silent && silent_paths.len() > 1 && !has_any_spoken {
+        let mut undecided = BTreeMap::new();
+        for (id, silence) in &self.open {
+            if silence.witness == Witness::Awaited && paths::crosses_our_link_like(cx, view, &from, id) {
+                undecided.insert(*id, silence.suspected);
+            }
+        }
+        if undecided.is_empty() {
+            return;
+        }
+        if let Some(suspected) = self.own_dropout_since(cx, view, links, from, &undecided) {
             self.open.retain(|id, _| !undecided.contains_key(id));
-            return self.on_own_dropout(cx, *first_suspected);
+            return self.on_own_dropout(cx, suspected);
         }
 
-        let is_sender_late = links.is_overdue(&from) || is_ack_late(cx, links, &from);
-        let was_sender_silent = undecided.contains_key(&from) || is_sender_late;
+        let was_sender_silent =
+            undecided.contains_key(&from) || links.is_overdue(&from) || is_ack_late(cx, links, &from);
         let witness = if was_sender_silent { Witness::WasSilent } else { Witness::Spoke(cx.now()) };
         for (id, silence) in &mut self.open {
             if undecided.contains_key(id) && paths::can_witness(cx, view, links, &from, id) {
                 silence.witness = witness;
             }
         }
+    }
+
+    /// If a frame from `from` ends a dropout of this machine, returns the time of its first suspicion.
+    /// `undecided` has the members whose silence has no owner yet, each with the time of its suspicion.
+    fn own_dropout_since(
+        &self,
+        cx: &Context,
+        view: &View,
+        links: &Links,
+        from: NodeId,
+        undecided: &BTreeMap<NodeId, Moment>,
+    ) -> Option<Moment> {
+        let (first_id, &first_suspected) = undecided.iter().min_by_key(|(_, suspected)| **suspected)?;
+        let is_during_silence = |at: Moment| at + overlap(cx) > first_suspected;
+
+        // Two or more paths must have been silent, and the sender's must be one of them.
+        let mut silent_paths: BTreeSet<NodeId> = undecided.keys().map(|id| paths::path_to(cx, id)).collect();
+        for (id, timed_out) in links.overdue_peers() {
+            // A member with a silence that is decided already has a reason of its own.
+            if is_during_silence(timed_out) && !self.open.contains_key(&id) {
+                silent_paths.insert(paths::path_to(cx, &id));
+            }
+        }
+        if silent_paths.len() < 2 || !silent_paths.contains(&paths::path_to(cx, &from)) {
+            return None;
+        }
+
+        // Any frame that has crossed our link meanwhile shows that the link has worked.
+        for (id, heard) in links.last_heard_by_peer() {
+            if is_during_silence(heard) && paths::crosses_our_link_like(cx, view, id, first_id) {
+                return None;
+            }
+        }
+        Some(first_suspected)
     }
 
     fn on_own_dropout(&mut self, cx: &mut Context, suspected: Moment) {
@@ -201,11 +235,13 @@ impl Silences {
     /// Ends the silence of a member that has signed a newer record, and discards it after a restart or sleep.
     pub(super) fn on_record(&mut self, cx: &Context, view: &View, id: &NodeId) {
         self.on_alive(cx, id);
-        let Some((peer, entry)) = self.peers.get_mut(id).zip(view.get(id)) else { return };
-        let current = entry.version().generation;
-        let has_restarted = std::mem::replace(&mut peer.generation, current) != current;
+        let Some(peer) = self.peers.get_mut(id) else { return };
+        let Some(entry) = view.get(id) else { return };
+        let has_restarted = peer.generation != entry.version().generation;
+        peer.generation = entry.version().generation;
         if has_restarted || entry.state() == State::Stopped || entry.pauses().has_slept() {
             peer.on_absence(cx.now(), RECORD_DELAY_MAX);
+            // Members that were absent together may just have been taken for a dropout of our own.
             self.own.on_absence(cx.now(), RECORD_DELAY_MAX);
         }
     }
@@ -238,7 +274,8 @@ impl Silences {
         });
         self.unstable.retain(|id| view.contains(id));
         let is_steady = |id: &NodeId| view.is_online(id) && self.summary(cx, id).is_none();
-        for id in self.unstable.iter().copied().filter(is_steady).collect::<Vec<_>>() {
+        let steady: Vec<NodeId> = self.unstable.iter().copied().filter(is_steady).collect();
+        for id in steady {
             self.unstable.remove(&id);
             cx.event(Event::LinkSteady { id });
         }
@@ -251,11 +288,12 @@ impl Silences {
     pub(crate) fn curve(&self, cx: &Context, view: &View, id: &NodeId) -> PhiCurve {
         let usual = cx.config().usual_curve();
         let floor = cx.config().profile.stall_floor();
-        let advertised = view.get(id).map_or(usual, |entry| entry.pauses().curve(floor));
-        let histories = self.peers.get(id).map(|peer| &peer.history).into_iter().chain([&self.own]);
-        histories
-            .map(|history| history.allowance(cx.now(), usual.allowance()))
-            .fold(advertised, PhiCurve::stretched_to)
+        let mut curve = view.get(id).map_or(usual, |entry| entry.pauses().curve(floor));
+        if let Some(peer) = self.peers.get(id) {
+            curve = curve.stretched_to(peer.history.allowance(cx.now(), usual.allowance()));
+        }
+        // A dropout of our own link silences every member.
+        curve.stretched_to(self.own.allowance(cx.now(), usual.allowance()))
     }
 
     /// The factor by which this node's own dropouts stretch its allowance.
@@ -299,6 +337,12 @@ fn longest_learned(cx: &Context) -> Duration {
 fn learned_length(cx: &Context, suspected: Moment) -> Option<Duration> {
     let lasted = suspicion_time(cx) + cx.now().since(suspected);
     (lasted <= longest_learned(cx)).then_some(lasted)
+}
+
+/// Whether `event` is recent, and the member `id` was silent already before it.
+fn began_before(cx: &Context, links: &Links, id: &NodeId, event: Option<Moment>) -> bool {
+    let Some(event) = event else { return false };
+    cx.now().since(event) < longest_learned(cx) && links.is_unheard_since(id, event)
 }
 
 fn is_within(cx: &Context, event: Option<Moment>, time: Duration) -> bool {

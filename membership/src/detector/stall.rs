@@ -1,8 +1,12 @@
 //! Local stalls and sleeps: times in which this process didn't run.
 //!
-//! To a process that didn't run all other members look silent, so it discards the evidence that it was
-//! collecting. Repeated short stalls are advertised, so that its observers allow for them.
-//! A sleep is not: it says nothing about the next silence.
+//! A *stall* is a short pause, for example of two seconds while the machine swaps. A *sleep* is a suspend, or
+//! a pause of more than 30 s. To a process that didn't run all other members look silent, so the
+//! [`Detector`](super::Detector) discards the evidence that it was collecting. Repeated stalls are also
+//! advertised to the other members ([`pauses`](super::pauses)), so that they wait longer for this node.
+//!
+//! One pause can be noticed twice: a timer runs late, and the *driver*, the code that runs this state
+//! machine, measures the pause too. [`Stall::unreported`] keeps it from counting twice.
 
 use chinwag_base::Moment;
 use std::time::Duration;

@@ -2,6 +2,10 @@
 //!
 //! A *path* is a direct connection, with all the peers that are relayed over it. A frame from a *witness*
 //! proves that everything between this node and the silent member works, except for the member's own link.
+//!
+//! For example, bob is silent. If cleo's frames keep arriving from another machine, our own Wi-Fi works, so
+//! she is a witness. But if bob is connected through a relay, only that relay and the other peers behind it
+//! are witnesses, because cleo's frames don't show that the relay works.
 
 use crate::context::Context;
 use crate::detector::isolation::is_remote;
@@ -17,16 +21,16 @@ pub(super) fn path_to(cx: &Context, id: &NodeId) -> NodeId {
 /// Whether the frames of `peer` need this machine's network link if those of `member` do. A peer on this
 /// machine keeps answering while the Wi-Fi is out.
 pub(super) fn crosses_our_link_like(cx: &Context, view: &View, peer: &NodeId, member: &NodeId) -> bool {
-    is_remote(cx, view, peer) || !is_remote(cx, view, member)
+    if is_remote(cx, view, member) { is_remote(cx, view, peer) } else { true }
 }
 
 /// Whether a frame from `peer` would show that the silence of `member` is that member's own.
 pub(super) fn can_witness(cx: &Context, view: &View, links: &Links, peer: &NodeId, member: &NodeId) -> bool {
     let path = path_to(cx, peer);
-    // A path that has opened during the silence says nothing about its beginning. For example, a relay
-    // answers again after its reboot, seconds before the members behind it have found it.
     // A closed path carries no frames. It is the last route of a peer that has just connected in another way.
     let Some(opened) = cx.connections().opened(&path) else { return false };
+    // A path that has opened during the silence says nothing about its beginning. For example, a relay
+    // answers again after its reboot, seconds before the members behind it have found it.
     if links.last_heard(member).is_some_and(|heard| opened > heard) {
         return false;
     }
@@ -46,7 +50,7 @@ pub(super) fn last_witness_frame(
 ) -> Option<Moment> {
     let mut last = None;
     for (peer, heard) in links.last_heard_by_peer() {
-        if Some(heard) > last && can_witness(cx, view, links, peer, member) {
+        if last.is_none_or(|last| heard > last) && can_witness(cx, view, links, peer, member) {
             last = Some(heard);
         }
     }
