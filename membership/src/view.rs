@@ -1,8 +1,16 @@
 //! The view: all members, as this node sees them.
 //!
-//! A member stays in the view, alive or not, for as long as a grant admits it. Every component reads the
-//! [`View`]. It changes through `merge` (other members), `local` (this node) and `access_changes` (roles and
-//! removals), and `snapshots` stores it.
+//! The [`View`] has one [`Entry`] for each member, including this node. A member stays in it, alive or not,
+//! for as long as its signed *grant* admits it (see [`access`]). A member is *online* while it is alive or
+//! suspect. [`entry`] explains the other terms for its state: unverified, unconfirmed and vouched for.
+//!
+//! The view also keeps what follows from the entries, and [`View::change_entry`] updates that. For example,
+//! when bob goes down, he leaves the [`rings`] that decide who pings whom, and the *digest* changes: the hash
+//! by which two members compare their views.
+//!
+//! Every component reads the view. It changes through [`merge`] (records of other members), [`verdict`]
+//! (suspect and down), [`local`] (this node) and [`access_changes`] (roles and removals). [`snapshots`]
+//! stores it.
 
 pub(crate) mod access;
 pub(crate) mod access_changes;
@@ -90,8 +98,7 @@ impl View {
 
     /// Stores a verified, newer record of an online member, and leaves the member's state as it is.
     fn replace_record(&mut self, record: Arc<Record>, now: Moment) {
-        let id = record.id();
-        self.change_entry(&id, |entries| entries.get_mut(&id).map(|entry| entry.replace_record(record, now)));
+        self.update_entry(&record.id(), |entry| entry.replace_record(record, now));
     }
 
     /// Makes the subject of a record a former member.
@@ -105,7 +112,10 @@ impl View {
 
     /// Sets a member's role. Returns whether it changed.
     fn set_role(&mut self, id: &NodeId, role: Option<Role>) -> bool {
-        let Some(entry) = self.entries.get_mut(id).filter(|entry| entry.role() != role) else { return false };
+        let Some(entry) = self.entries.get_mut(id) else { return false };
+        if entry.role() == role {
+            return false;
+        }
         entry.set_role(role);
         self.changed.insert(*id);
         true
@@ -113,7 +123,7 @@ impl View {
 
     /// Applies a claim about the known incarnation.
     fn accuse(&mut self, id: &NodeId, state: State, by: NodeId, phi: f64, now: Moment) {
-        self.change_entry(id, |entries| entries.get_mut(id).map(|entry| entry.accuse(state, by, phi, now)));
+        self.update_entry(id, |entry| entry.accuse(state, by, phi, now));
     }
 
     /// Sets or clears the state that isn't gossiped. Returns whether it changed.
@@ -126,9 +136,7 @@ impl View {
     ) -> bool {
         let differs = self.entries.get(id).is_some_and(|entry| entry.unverified() != state);
         if differs {
-            self.change_entry(id, |entries| {
-                entries.get_mut(id).map(|entry| entry.set_unverified(state, silent, now))
-            });
+            self.update_entry(id, |entry| entry.set_unverified(state, silent, now));
         }
         differs
     }
@@ -136,21 +144,15 @@ impl View {
     /// Records a sign of life of a member that this node hasn't heard of since it started or woke up.
     fn confirm(&mut self, id: &NodeId, now: Moment) {
         if self.entries.get(id).is_some_and(Entry::is_unconfirmed) {
-            self.set_unconfirmed(id, false, now);
+            self.update_entry(id, |entry| entry.set_unconfirmed(false, now));
         }
     }
 
     /// Stops vouching for all other members, because this process hasn't run for a long time.
     pub(crate) fn unconfirm_all(&mut self, now: Moment) {
         for id in Vec::from_iter(self.online_peers()) {
-            self.set_unconfirmed(&id, true, now);
+            self.update_entry(&id, |entry| entry.set_unconfirmed(true, now));
         }
-    }
-
-    fn set_unconfirmed(&mut self, id: &NodeId, is_unconfirmed: bool, now: Moment) {
-        self.change_entry(id, |entries| {
-            entries.get_mut(id).map(|entry| entry.set_unconfirmed(is_unconfirmed, now))
-        });
     }
 
     /// Changes a flag of an entry on which neither the digest nor the rings depend.
@@ -193,7 +195,15 @@ impl View {
         std::mem::take(&mut self.changed)
     }
 
-    /// Changes an entry, and updates all that is derived from it.
+    fn update_entry(&mut self, id: &NodeId, update: impl FnOnce(&mut Entry)) {
+        self.change_entry(id, |entries| {
+            if let Some(entry) = entries.get_mut(id) {
+                update(entry);
+            }
+        });
+    }
+
+    /// Adds, changes or removes the entry of `id`, and updates all that is derived from it.
     fn change_entry<T>(&mut self, id: &NodeId, change: impl FnOnce(&mut BTreeMap<NodeId, Entry>) -> T) {
         let (digest_before, name_before) = self.digest_and_online_name(id);
         change(&mut self.entries);
@@ -206,23 +216,35 @@ impl View {
         } else {
             self.unverified_down.remove(id);
         }
-        if name_before.is_some() != name.is_some() {
-            self.rings_changed = true;
-            if name.is_some() {
-                self.rings.insert(*id);
-            } else if self.rings.remove(id) {
-                let online = self.entries.iter().filter(|(_, entry)| entry.is_online());
-                self.rings.refill(online.map(|(id, _)| *id));
-            }
+        let was_online = name_before.is_some();
+        let is_online = name.is_some();
+        if was_online != is_online {
+            self.update_rings(id, is_online);
         }
         if name_before != name {
             if let Some(name) = name_before {
                 self.names.remove(&(name, *id));
             }
-            self.names.extend(name.map(|name| (name, *id)));
+            if let Some(name) = name {
+                self.names.insert((name, *id));
+            }
         }
     }
 
+    fn update_rings(&mut self, id: &NodeId, is_online: bool) {
+        self.rings_changed = true;
+        if is_online {
+            self.rings.insert(*id);
+            return;
+        }
+        let needs_refill = self.rings.remove(id);
+        if needs_refill {
+            let online = self.entries.iter().filter(|(_, entry)| entry.is_online());
+            self.rings.refill(online.map(|(id, _)| *id));
+        }
+    }
+
+    /// A member's share of the digest, and its name if it is online.
     fn digest_and_online_name(&self, id: &NodeId) -> (Digest, Option<Name>) {
         let Some(entry) = self.entries.get(id) else { return (Digest::default(), None) };
         (entry.digest(), entry.is_online().then(|| entry.name().clone()))
@@ -283,6 +305,7 @@ impl View {
 
     /// Whether this node dials the member by itself, even if no other protocol needs the connection.
     pub(crate) fn should_dial(&self, id: &NodeId) -> bool {
+        // Every node dials the offline members, to notice their return.
         self.topology.includes(id) || !self.is_online(id)
     }
 
@@ -314,6 +337,10 @@ impl View {
 impl View {
     pub(crate) fn iter(&self) -> impl Iterator<Item = (&NodeId, &Entry)> {
         self.entries.iter()
+    }
+
+    pub(crate) fn ids(&self) -> impl Iterator<Item = NodeId> + '_ {
+        self.entries.keys().copied()
     }
 
     /// The online members other than this node.
@@ -387,8 +414,14 @@ impl View {
         for (id, entry) in &self.entries {
             parts[usize::from(part_of(id, bits))] += entry.digest();
         }
-        parts.iter().map(|d| d.to_bytes()[..8].iter().fold(0, |sum, &b| sum << 8 | u64::from(b))).collect()
+        parts.into_iter().map(shorten).collect()
     }
+}
+
+fn shorten(digest: Digest) -> u64 {
+    let mut leading = [0; 8];
+    leading.copy_from_slice(&digest.to_bytes()[..8]);
+    u64::from_be_bytes(leading)
 }
 
 /// The part of the view that a member belongs to: the leading bits of its id.

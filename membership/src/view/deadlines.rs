@@ -1,11 +1,19 @@
 //! The time for which requests wait for a member that may be gone: one that is connecting, or suspect.
+//!
+//! A client's request, such as a write that waits for all online members, reads two flags of each member.
+//! This file sets and clears them:
+//!
+//! - *Connecting*: this node has just started or woken up, and doesn't know yet whether the member is there.
+//!   Requests wait until the first dial ends, and for three seconds at most.
+//! - *Silent*: the member is suspect, and its last frame is three seconds old. Requests no longer wait for
+//!   it, although the verdict may take several seconds more.
 
 use crate::context::Context;
 use crate::detector::links::Links;
 use crate::timers::Timer;
 use crate::view::View;
+use chinwag_base::NodeId;
 use chinwag_base::limits::MEMBER_WAIT_MS;
-use chinwag_base::{MemberState, NodeId};
 use std::time::Duration;
 
 const MEMBER_WAIT: Duration = Duration::from_millis(MEMBER_WAIT_MS);
@@ -15,7 +23,8 @@ const REFUTATION_TIME: Duration = Duration::from_millis(800);
 
 /// Marks all other members as connecting, after a start or a sleep.
 pub(crate) fn begin_connecting(cx: &mut Context, view: &mut View) {
-    for id in view.iter().map(|(id, _)| *id).filter(|id| *id != cx.me()).collect::<Vec<_>>() {
+    let others: Vec<NodeId> = view.ids().filter(|id| *id != cx.me()).collect();
+    for id in others {
         view.set_flag(&id, |entry| entry.set_connecting(true));
         cx.set_timer(Timer::Connecting, cx.now() + MEMBER_WAIT);
     }
@@ -26,8 +35,10 @@ pub(crate) fn end_connecting(view: &mut View, id: &NodeId) {
 }
 
 pub(crate) fn end_all_connecting(view: &mut View) {
-    let members: Vec<NodeId> = view.iter().map(|(id, _)| *id).collect();
-    members.iter().for_each(|id| end_connecting(view, id));
+    let members: Vec<NodeId> = view.ids().collect();
+    for id in members {
+        end_connecting(view, &id);
+    }
 }
 
 /// Lets requests wait for a member that has just become suspect, or that is suspect and has just been heard.
@@ -38,11 +49,14 @@ pub(super) fn restart_silence(cx: &mut Context, view: &mut View, id: NodeId) {
 
 /// Marks a suspect as silent, now or when its last frame is old enough.
 pub(crate) fn check_silence(cx: &mut Context, view: &mut View, links: &Links, id: NodeId) {
-    if view.get(&id).is_none_or(|entry| entry.last_state() != MemberState::Suspect) {
+    if !view.is_suspect(&id) {
         return;
     }
-    match links.last_heard(&id).map(|heard| heard + MEMBER_WAIT).filter(|due| *due > cx.now()) {
-        Some(due) => cx.set_timer(Timer::Silent(id), due),
-        None => view.set_flag(&id, |entry| entry.set_silent(true)),
+    if let Some(heard) = links.last_heard(&id)
+        && cx.now() < heard + MEMBER_WAIT
+    {
+        cx.set_timer(Timer::Silent(id), heard + MEMBER_WAIT);
+    } else {
+        view.set_flag(&id, |entry| entry.set_silent(true));
     }
 }

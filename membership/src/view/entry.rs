@@ -1,4 +1,17 @@
-//! One member's entry in the view.
+//! One member's entry in the view: its newest signed [`Record`], and what this node knows about its state.
+//!
+//! The state has three layers, because this node doesn't gossip all that it believes:
+//!
+//! 1. The [`Version`] has the state that members gossip: alive, suspect, down or stopped.
+//! 2. An [`Unverified`] state is known only here. For example, this node misses bob, but no other member has
+//!    confirmed that. His version still says alive, and [`Entry::last_state`] says down.
+//! 3. For a few seconds after this node's start or sleep, a member is *connecting*. Clients then see that
+//!    instead, in [`Entry::member_state`].
+//!
+//! A member is *online* if it is alive or suspect by the first two layers. It is *unconfirmed* while this
+//! node has had no sign of life of it since its own start or sleep. This node *vouches* for a member that is
+//! online and confirmed, and only such a member is passed on to peers as alive. Otherwise a laptop that wakes
+//! in the morning would announce all the members of last night.
 
 use crate::detector::pauses::Pauses;
 use crate::message::{Claim, Update, Verdict};
@@ -63,11 +76,14 @@ impl Entry {
         now: Moment,
     ) -> Self {
         let version = record.version();
-        let mut bytes = [0; 48];
-        bytes[..32].copy_from_slice(record.id().as_bytes());
-        bytes[32..40].copy_from_slice(&version.generation.get().to_be_bytes());
-        bytes[40..].copy_from_slice(&version.incarnation.get().to_be_bytes());
+        let incarnation_digest = incarnation_digest(&record);
         let is_unheard = offline_for.is_some() && version.state.is_online();
+        let absence = match offline_for {
+            Some(lasted) => Some(Absence { at: now, lasted }),
+            None if version.state.is_online() => None,
+            // The member has just announced its shutdown.
+            None => Some(Absence { at: now, lasted: Duration::ZERO }),
+        };
         Entry {
             record,
             role,
@@ -77,10 +93,9 @@ impl Entry {
             is_connecting: false,
             is_silent: false,
             since: now,
-            absence: (is_unheard || !version.state.is_online())
-                .then(|| Absence { at: now, lasted: offline_for.unwrap_or_default() }),
+            absence,
             accuser: None,
-            incarnation_digest: Digest::of("member", &bytes),
+            incarnation_digest,
         }
     }
 
@@ -107,6 +122,8 @@ impl Entry {
         }
         self.version.state = state;
         self.accuser = Some(Box::new((by, phi)));
+        // The accusation replaces an unverified state, except that a mere suspicion must not bring a member
+        // online that is down here.
         if state == State::Down || self.unverified == Some(Unverified::Suspect) {
             self.unverified = None;
         }
@@ -256,16 +273,20 @@ impl Entry {
 
     /// The member's version, unless it says "online" and this node doesn't vouch for that.
     pub(crate) fn version_for_peers(&self) -> Option<Version> {
-        (self.is_vouched_for() || !self.version.state.is_online()).then_some(self.version)
+        if self.version.state.is_online() && !self.is_vouched_for() {
+            return None;
+        }
+        Some(self.version)
     }
 
     /// The time for which the member has been offline; `None` if it is online.
     pub(crate) fn offline_for(&self, now: Moment) -> Option<Duration> {
-        (!self.is_online()).then(|| self.absent_for(now))
+        if self.is_online() { None } else { Some(self.absent_for(now)) }
     }
 
     fn absent_for(&self, now: Moment) -> Duration {
-        self.absence.map_or(Duration::ZERO, |absence| absence.lasted.saturating_add(now.since(absence.at)))
+        let Some(absence) = self.absence else { return Duration::ZERO };
+        absence.lasted.saturating_add(now.since(absence.at))
     }
 
     /// The entry's summand in the view's digest, which depends on whether this node vouches for the member.
@@ -312,4 +333,13 @@ impl Entry {
         updates.extend(self.claim().map(Update::Claim));
         updates
     }
+}
+
+fn incarnation_digest(record: &Record) -> Digest {
+    let version = record.version();
+    let mut bytes = [0; 48];
+    bytes[..32].copy_from_slice(record.id().as_bytes());
+    bytes[32..40].copy_from_slice(&version.generation.get().to_be_bytes());
+    bytes[40..].copy_from_slice(&version.incarnation.get().to_be_bytes());
+    Digest::of("member", &bytes)
 }

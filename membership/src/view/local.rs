@@ -1,4 +1,12 @@
 //! The local member: signs this node's record, refutes accusations, and announces stalls and the shutdown.
+//!
+//! The [`Record`] is this node's signed description of itself. Peers keep the one with the highest
+//! *generation*, which rises at each start of the process, and within that the highest *incarnation*. So each
+//! change of addresses, tags or [pauses](crate::detector::pauses) is a new record with the next incarnation.
+//!
+//! A refutation works in the same way (step 5 of [`swim`](crate::detector::swim)). Each ping and ack carries
+//! its sender's *belief*, the version that it holds for the receiver. If that is "suspect at incarnation 4",
+//! this node signs a record of incarnation 5, which overrides the suspicion on all members.
 
 use crate::config::{Config, Identity};
 use crate::context::{Context, Effect};
@@ -20,8 +28,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// Up to this many connected peers, all receive the shutdown announcement.
-/// With more, only our observers and three random peers do.
 const SHUTDOWN_PEERS_MAX: usize = 16;
+/// With more, this many random peers receive it, besides the members that ping this node (its observers).
+const SHUTDOWN_RANDOM_PEERS: usize = 3;
 /// Time between the shutdown announcements and the end of the process, so that the frames are sent.
 const SHUTDOWN_DELAY: Duration = Duration::from_millis(100);
 /// Minimum time between refutations. An honest accuser of the new incarnation needs longer than this anyway.
@@ -34,8 +43,11 @@ pub(crate) struct LocalMember {
     incarnation: Incarnation,
     state: AnnouncedState,
     stalls: Stalls,
-    /// The factor by which the dropouts of our link stretch our allowance.
+    /// The factor by which the dropouts of our link lengthen our allowance, the silence after which peers
+    /// declare this node down.
     dropout_stretch: f64,
+    /// Until this time our record says that this node has slept, so that peers don't take its silence for a
+    /// bad link.
     sleep_notice_until: Moment,
     /// The pauses in our newest record.
     pauses: Pauses,
@@ -148,6 +160,7 @@ impl LocalMember {
     fn pauses_to_advertise(&self, cx: &Context) -> Pauses {
         let floor = cx.config().profile.stall_floor();
         let stalls = self.stalls.mean(cx.now(), floor);
+        // The record names one cause. Repeated stalls come first, because they get the longest allowance.
         let pauses = if stalls <= floor && self.dropout_stretch > 1.0 {
             Pauses::dropouts(floor.mul_f64(self.dropout_stretch))
         } else {
@@ -169,9 +182,16 @@ impl LocalMember {
         }
         self.state = AnnouncedState::Stopped;
         self.publish_next(cx, view);
-        let peers = cx.peers();
-        let peers = if peers.len() <= SHUTDOWN_PEERS_MAX { peers } else { cx.sample(peers, 3) };
-        for peer in peers.iter().copied().chain(observers.filter(|id| !peers.contains(id))) {
+        let mut peers = cx.peers();
+        if peers.len() > SHUTDOWN_PEERS_MAX {
+            peers = cx.sample(peers, SHUTDOWN_RANDOM_PEERS);
+        }
+        for observer in observers {
+            if !peers.contains(&observer) {
+                peers.push(observer);
+            }
+        }
+        for peer in peers {
             self.send_record(cx, view, peer);
         }
         cx.set_timer(Timer::Shutdown, cx.now() + SHUTDOWN_DELAY);
@@ -209,7 +229,9 @@ impl LocalMember {
         from: NodeId,
         belief: Version,
     ) -> bool {
-        self.is_known_to_peers |= belief.generation == self.identity.generation;
+        if belief.generation == self.identity.generation {
+            self.is_known_to_peers = true;
+        }
         match rumour::on_self(view.own_record().version(), belief) {
             SelfDecision::Ignore => {}
             SelfDecision::NewerGeneration => {
@@ -231,10 +253,12 @@ impl LocalMember {
     /// So a peer that accuses in a loop causes only a few new records a second.
     pub(crate) fn refute(&mut self, cx: &mut Context, view: &mut View) {
         let own = view.own_record().version();
-        let Some(next) = self.accused.and_then(|accused| rumour::refutation(own, accused)) else { return };
-        let earliest = self.last_refutation.map(|last| last + REFUTATION_INTERVAL);
-        if let Some(earliest) = earliest.filter(|earliest| cx.now() < *earliest) {
-            return cx.set_timer(Timer::Refute, earliest);
+        let Some(accused) = self.accused else { return };
+        let Some(next) = rumour::refutation(own, accused) else { return };
+        if let Some(last) = self.last_refutation
+            && cx.now() < last + REFUTATION_INTERVAL
+        {
+            return cx.set_timer(Timer::Refute, last + REFUTATION_INTERVAL);
         }
         self.last_refutation = Some(cx.now());
         self.accused = None;
@@ -254,7 +278,8 @@ impl LocalMember {
             return;
         }
         let is_down = |belief: Version| belief.generation == generation && belief.state == State::Down;
-        if self.is_known_to_peers && state.is_online() && !self.newer_generation.is_some_and(is_down) {
+        let is_running = state.is_online() && !self.newer_generation.is_some_and(is_down);
+        if self.is_known_to_peers && is_running {
             cx.event(Event::Conflict { generation });
         } else {
             cx.event(Event::Outdated { generation });

@@ -1,4 +1,9 @@
 //! Public description of a member.
+//!
+//! A [`Member`] is a copy for clients, such as one row of `chinwag members`. It combines the member's signed
+//! record with this node's own measurements, so two nodes may describe the same member differently. Its
+//! *generation* rises at each start of its process, and its *incarnation* with each new record of that
+//! process.
 
 use chinwag_base::{Address, Generation, HostAddress, Incarnation, MemberState, Name, NodeId, Role, Tags};
 use std::time::Duration;

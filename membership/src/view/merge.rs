@@ -48,6 +48,7 @@ pub(crate) fn record(cx: &mut Context, view: &mut View, from: NodeId, record: Ar
     let is_same = |entry: &Entry| entry.version() == record.version() && *entry.record() == record;
     match rumour::on_record(view.version(&id), record.version()) {
         RecordDecision::Stale => {
+            // The record is nothing new, but the fact that its sender vouches for the member may be.
             if view.get(&id).is_some_and(|entry| entry.awaits_confirmation() && is_same(entry)) {
                 confirm_by_peer(cx, view, id);
             }
@@ -139,8 +140,10 @@ fn verify(cx: &Context, view: &View, record: Arc<Record>) -> Result<Arc<Record>,
     if known.is_none() && view.is_full() {
         return Err(RecordError::Full);
     }
-    let verified = known.or_else(|| view.get(&cx.me())).map(|entry| entry.record().grant());
-    cx.config().pool.verify(record, cx.config().overlay, verified)
+    // Grants share the signatures of their admins, and those of a grant in the view are verified already.
+    let similar = known.or_else(|| view.get(&cx.me()));
+    let verified_grant = similar.map(|entry| entry.record().grant());
+    cx.config().pool.verify(record, cx.config().overlay, verified_grant)
 }
 
 fn refuse(cx: &mut Context, from: NodeId, about: NodeId, why: RecordError) {
@@ -204,11 +207,17 @@ struct RecordChanges {
 impl RecordChanges {
     /// Compares a record with the view, which must not contain it yet.
     fn of(view: &View, record: &Record) -> Self {
-        let known = view.get(&record.id());
         let Statement { addresses, tags, .. } = record.statement();
+        let Some(known) = view.get(&record.id()) else {
+            return RecordChanges {
+                has_moved: false,
+                has_new_tags: !tags.is_empty(),
+                had_name_conflict: false,
+            };
+        };
         RecordChanges {
-            has_moved: known.is_some_and(|entry| has_new_public_address(entry.addresses(), addresses)),
-            has_new_tags: known.map_or(!tags.is_empty(), |entry| entry.record().statement().tags != *tags),
+            has_moved: has_new_public_address(known.addresses(), addresses),
+            has_new_tags: known.record().statement().tags != *tags,
             had_name_conflict: view.name_conflict(&record.id()).is_some(),
         }
     }
@@ -222,7 +231,9 @@ impl RecordChanges {
         if self.has_new_tags {
             cx.event(Event::Tagged { id, name: name.clone(), tags: tags.clone() });
         }
-        if let Some(second) = view.name_conflict(&id).filter(|_| !self.had_name_conflict) {
+        if !self.had_name_conflict
+            && let Some(second) = view.name_conflict(&id)
+        {
             cx.event(Event::NameConflict { name: name.clone(), first: id, second });
         }
     }
@@ -239,21 +250,28 @@ fn bare_version(
 ) -> bool {
     let MemberVersion { id, version } = heard;
     let is_wanted = rumour::is_wanted(view.version(&id), version);
-    let Some(entry) = view.get(&id).filter(|entry| version.is_same_incarnation(&entry.version())) else {
+    let Some(entry) = view.get(&id) else { return is_wanted };
+    if !version.is_same_incarnation(&entry.version()) {
         return is_wanted;
-    };
+    }
     if version >= entry.version() && version.state.is_online() && entry.awaits_confirmation() {
         confirm_by_peer(cx, view, id);
     }
-    // Suspicion and death need a claim, a shutdown needs its signed record.
-    is_wanted && !claims::reject_if_heard(cx, links, from, id, version.state)
+    if !is_wanted {
+        return false;
+    }
+    // The version says suspect, down or stopped. That needs a claim or a signed record, which the request
+    // fetches, unless we know that the member is alive.
+    let is_rejected = claims::reject_if_heard(cx, links, from, id, version.state);
+    !is_rejected
 }
 
 /// Ends a member's unverified state. A member that was accused by a gossiped claim must refute it instead.
 pub(crate) fn sign_of_life(cx: &mut Context, view: &mut View, id: NodeId) {
     let was_down = view.is_down(&id);
     view.confirm(&id, cx.now());
-    if view.set_unverified(&id, None, Duration::ZERO, cx.now()) {
+    let was_unverified = view.set_unverified(&id, None, Duration::ZERO, cx.now());
+    if was_unverified {
         report_alive(cx, view, id, Evidence::FrameReceived);
         if was_down {
             cx.effect(Effect::BeliefChanged(id));

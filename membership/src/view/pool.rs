@@ -1,4 +1,4 @@
-//! A cache of verified records, shared by all nodes of a process.
+//! A cache of verified [`Record`]s (the members' signed descriptions), shared by all nodes of a process.
 //!
 //! Checking a record's signature and grant takes some hundred microseconds. A daemon checks each record once,
 //! because it ignores records that it knows. With many nodes in one process, as in the simulator, each of N
@@ -47,9 +47,10 @@ impl RecordPool {
         let key = (record.id(), record.version());
         // For one overlay, two equal records are both valid or both invalid.
         if record.statement().overlay == overlay
-            && let Some(equal) = pool.records.get(&key).filter(|verified| **verified == record)
+            && let Some(verified) = pool.records.get(&key)
+            && *verified == record
         {
-            return Ok(equal.clone());
+            return Ok(verified.clone());
         }
         record.verify_with_known_grant(overlay, known)?;
         pool.insert(key, record.clone());

@@ -1,8 +1,9 @@
 //! A member's signed statement about itself.
 //!
-//! A record is signed by its subject and carries the subject's grant, so a relay can't invent, resurrect,
-//! rename or retire a member. Suspicion and death are claims of other members; only the subject can refute
-//! them, with a record of the next incarnation.
+//! For example: "I am bob, I am running, and I listen at 10.0.0.2:7171." The member that a record describes
+//! is its *subject*. It signs the record, and adds its *grant*, the signed proof that it was admitted. So a
+//! peer that forwards records can't invent, resurrect, rename or retire a member. Suspicion and death are
+//! claims of other members; only the subject can refute them, with a record of the next incarnation.
 //!
 //! Every release reads the records of every other, so their fields never change.
 //! A new fact about a member is a tag whose name begins with `_`.
@@ -120,21 +121,21 @@ impl Record {
         overlay: OverlayId,
         known: Option<&Grant>,
     ) -> Result<(), RecordError> {
-        let s = &self.statement;
-        if s.overlay != overlay {
+        let statement = &self.statement;
+        if statement.overlay != overlay {
             return Err(RecordError::Foreign);
         }
-        if s.addresses.len() > ADDRESSES_MAX {
+        if statement.addresses.len() > ADDRESSES_MAX {
             return Err(RecordError::TooLarge);
         }
-        if !tag::are_valid_in_record(&s.tags) {
+        if !tag::are_valid_in_record(&statement.tags) {
             return Err(RecordError::Tags);
         }
-        if s.incarnation.get() > INCARNATION_MAX {
+        if statement.incarnation.get() > INCARNATION_MAX {
             return Err(RecordError::Jump);
         }
-        self.grant.verify_given(known, overlay, s.id)?;
-        if !s.id.verify(&s.to_signed_bytes(&self.grant), &self.signature) {
+        self.grant.verify_given(known, overlay, statement.id)?;
+        if !statement.id.verify(&statement.to_signed_bytes(&self.grant), &self.signature) {
             return Err(RecordError::Forged);
         }
         Ok(())
@@ -169,6 +170,8 @@ impl Record {
 
     /// Upper bound of the record's encoded size in bytes.
     pub fn weight(&self) -> usize {
+        const SIGNATURE_BYTES: usize = 64;
+        // The fields of a `Statement` in their order, with only the prefixes of names and lists.
         const STATEMENT_FIXED_BYTES: usize = 16 + 32 + 9 + 9 + 1 + 2 + 3 + 1 + 3 + 5 + 6 + 9;
         let addresses = self.statement.addresses.iter().map(|a| if a.socket.is_ipv4() { 10 } else { 22 });
         let tags = self.statement.tags.iter().map(|(tag, value)| tag.len() + value.len() + 2);
@@ -177,7 +180,7 @@ impl Record {
             + addresses.sum::<usize>()
             + self.statement.host.as_ref().map_or(0, |host| host.name.as_str().len() + 6)
             + tags.sum::<usize>()
-            + 64
+            + SIGNATURE_BYTES
             + self.grant.weight()
     }
 }

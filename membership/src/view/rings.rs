@@ -1,9 +1,13 @@
-//! The observer graph: K hash rings.
+//! The observer graph, which decides who pings whom: K hash rings.
 //!
-//! On ring r, members are ordered by hash(r, id), and each observes its successor, skipping subjects that it
-//! already has from lower rings. Each member therefore has about K observers and K subjects regardless of
-//! churn, and pairs last long enough for an arrival history. While views differ, a few probes are missing or
-//! redundant. (Rapid, Suresh and others 2018, section 4.1, uses such rings for the same purpose.)
+//! On each ring, the online members are ordered by another hash of their ids, and each member pings its
+//! successor. For example, if one ring reads ada, cleo, bob, then ada pings cleo, cleo pings bob, and bob
+//! pings ada. ada is an *observer* of cleo, and cleo is a *subject* of ada. If cleo follows ada on the next
+//! ring too, ada takes the member after her there.
+//!
+//! Each member therefore has about K observers and K subjects regardless of churn, and pairs last long enough
+//! to measure their path. While member lists differ, a few probes are missing or redundant. (Rapid, Suresh
+//! and others 2018, section 4.1, uses such rings for the same purpose.)
 
 use chinwag_base::NodeId;
 use std::collections::BTreeSet;
@@ -38,7 +42,10 @@ impl Successors {
 
     fn insert(&mut self, successor: (u64, NodeId)) {
         let at = self.next.partition_point(|other| *other < successor);
-        if self.next.get(at) == Some(&successor) || at == self.next.len() && !self.is_complete {
+        let is_known = self.next.get(at) == Some(&successor);
+        // Beyond the end of an incomplete list, members that were dropped from it may come first.
+        let may_leave_gap = at == self.next.len() && !self.is_complete;
+        if is_known || may_leave_gap {
             return;
         }
         self.next.insert(at, successor);
@@ -63,8 +70,9 @@ fn positions(id: &NodeId) -> [u64; RINGS] {
     hasher.update(id.as_bytes());
     hasher.finalize_xof().fill(&mut bytes);
     let mut positions = [0; RINGS];
-    for (position, chunk) in positions.iter_mut().zip(bytes.chunks_exact(8)) {
-        *position = chunk.iter().fold(0, |sum, &byte| sum << 8 | u64::from(byte));
+    let (chunks, _) = bytes.as_chunks::<8>();
+    for (position, chunk) in positions.iter_mut().zip(chunks) {
+        *position = u64::from_be_bytes(*chunk);
     }
     positions
 }
@@ -75,9 +83,9 @@ pub(crate) fn predecessors(subject: &NodeId, members: impl Iterator<Item = NodeI
     let mut nearest = [None; RINGS];
     for id in members.filter(|id| id != subject) {
         for (ring, position) in positions(&id).into_iter().enumerate() {
-            let before = (own[ring].wrapping_sub(position), id);
-            if nearest[ring].is_none_or(|other| before < other) {
-                nearest[ring] = Some(before);
+            let distance = own[ring].wrapping_sub(position);
+            if nearest[ring].is_none_or(|other| (distance, id) < other) {
+                nearest[ring] = Some((distance, id));
             }
         }
     }
@@ -102,7 +110,9 @@ impl Rings {
         let distances = self.distances(id);
         for (ring, distance) in self.rings.iter_mut().zip(distances) {
             ring.remove(&(distance, *id));
-            is_short |= !ring.is_complete && ring.next.len() < RINGS;
+            if !ring.is_complete && ring.next.len() < RINGS {
+                is_short = true;
+            }
         }
         is_short
     }
@@ -110,7 +120,9 @@ impl Rings {
     /// Rebuilds the successor lists from all members.
     pub(crate) fn refill(&mut self, members: impl Iterator<Item = NodeId>) {
         self.rings = [Successors::NONE; RINGS];
-        members.for_each(|id| self.add_successor(id));
+        for id in members {
+            self.add_successor(id);
+        }
     }
 
     fn add_successor(&mut self, id: NodeId) {
@@ -139,23 +151,20 @@ impl Rings {
     /// The members that this node pings, one on each of the first `count` rings.
     /// Each ring skips at most seven members, so eight successors are enough.
     pub(crate) fn subjects(&self, count: usize) -> BTreeSet<NodeId> {
-        let mut subjects = BTreeSet::new();
-        for ring in self.rings.iter().take(count) {
-            let next = ring.next.iter().map(|(_, id)| *id).find(|id| !subjects.contains(id));
-            subjects.extend(next);
-        }
-        subjects
+        self.nearest_successors(count, &BTreeSet::new())
     }
 
-    /// Chooses up to `count` neighbours, one per ring: the nearest successor that is neither a subject nor
-    /// already chosen.
-    pub(crate) fn neighbours(&self, count: usize, subjects: &BTreeSet<NodeId>) -> BTreeSet<NodeId> {
-        let mut neighbours = BTreeSet::new();
+    /// One member from each of the first `count` rings: the nearest successor that is neither `excluded` nor
+    /// chosen on an earlier ring.
+    pub(crate) fn nearest_successors(&self, count: usize, excluded: &BTreeSet<NodeId>) -> BTreeSet<NodeId> {
+        let mut chosen = BTreeSet::new();
         for ring in self.rings.iter().take(count) {
-            let is_new = |id: &NodeId| !subjects.contains(id) && !neighbours.contains(id);
-            neighbours.extend(ring.next.iter().map(|(_, id)| *id).find(is_new));
+            let nearest = ring.next.iter().find(|(_, id)| !excluded.contains(id) && !chosen.contains(id));
+            if let Some((_, id)) = nearest {
+                chosen.insert(*id);
+            }
         }
-        neighbours
+        chosen
     }
 }
 

@@ -9,10 +9,13 @@
 //! - a claim is accepted only for the incarnation whose record is known. For any other one, the receiver
 //!   requests the record first. So no claim can refer to a member or an incarnation that never existed.
 //!
+//! For example, this node knows bob as alive at incarnation 2. It accepts the claim "down at 2", ignores
+//! "down at 1", and answers "down at 3" by requesting his record.
+//!
 //! A member stays in the view in every state, so an old rumour never brings it back to life.
 //! In the functions below, `known` is the member's current version in the view, or `None` if it is unknown.
 //!
-//! `merge` and `local` call these functions and then act on the result (timers, dials, events); the
+//! `merge`, `claims` and `local` call these functions and then act on the result (timers, dials, events); the
 //! model checker runs the same functions through every order of arrival.
 
 use crate::view::version::{State, Version};
@@ -91,14 +94,10 @@ pub fn is_wanted(known: Option<Version>, received: Version) -> bool {
 /// `own` is the version of our newest record.
 pub fn on_self(own: Version, received: Version) -> SelfDecision {
     let is_accused = matches!(received.state, State::Suspect | State::Down);
-    if received.generation != own.generation {
-        return if received.generation > own.generation {
-            SelfDecision::NewerGeneration
-        } else {
-            SelfDecision::Ignore
-        };
+    if received.generation > own.generation {
+        return SelfDecision::NewerGeneration;
     }
-    if !is_accused || own.state == State::Stopped {
+    if received.generation < own.generation || !is_accused || own.state == State::Stopped {
         return SelfDecision::Ignore;
     }
     // Only we raise our incarnation, so no peer can have seen a higher one of this generation.
@@ -111,7 +110,10 @@ pub fn on_self(own: Version, received: Version) -> SelfDecision {
 
 /// The incarnation that refutes an accusation of `accused`; `None` if it has been refuted or we have stopped.
 pub fn refutation(own: Version, accused: Incarnation) -> Option<Incarnation> {
-    (own.state != State::Stopped && accused >= own.incarnation).then(|| own.incarnation.next())
+    if own.state == State::Stopped || accused < own.incarnation {
+        return None;
+    }
+    Some(own.incarnation.next())
 }
 
 #[cfg(test)]

@@ -3,6 +3,10 @@
 //! Both are security state. Without the records a node counts too few members, and without the access list it
 //! admits evicted nodes. Each snapshot replaces the previous one atomically. Snapshots are rate-limited, so a
 //! member that changes its record in a loop can't cause a disk write each time.
+//!
+//! For example, bob joins. A timer soon takes snapshot 7, which leaves this crate as [`Output::Store`]. When
+//! [`Input::Stored`](crate::Input::Stored) returns that serial number, the snapshot is *durable*. From then
+//! on bob can get a *receipt*: this node's confirmation that it will still know him after a crash.
 
 use crate::context::Context;
 use crate::io::Output;
@@ -47,13 +51,18 @@ impl Snapshots {
         view: &View,
         leaves: impl Iterator<Item = Arc<AccessChange>>,
     ) {
-        let others = view.iter().filter(|(id, _)| **id != cx.me());
-        let members = others
-            .map(|(_, entry)| (entry.record(), entry.offline_for(cx.now()).unwrap_or_default()))
-            .chain(view.former_records().map(|record| (record, Duration::ZERO)))
-            .map(|(record, offline_for)| StoredMember { record: record.clone(), offline_for });
+        let mut members = Vec::new();
+        for (id, entry) in view.iter() {
+            if *id != cx.me() {
+                let offline_for = entry.offline_for(cx.now()).unwrap_or_default();
+                members.push(StoredMember { record: entry.record().clone(), offline_for });
+            }
+        }
+        for record in view.former_records() {
+            members.push(StoredMember { record: record.clone(), offline_for: Duration::ZERO });
+        }
         let members = Arc::new(StoredMembers {
-            members: members.collect(),
+            members,
             access_changes: view.access().list().changes().cloned().chain(leaves).collect(),
             is_partial: view.is_partial(),
             own_leave: self.own_leave.clone(),
@@ -109,7 +118,10 @@ impl Snapshots {
     }
 
     fn schedule(&self, cx: &mut Context, interval: Duration) {
-        let due = self.last_taken.map_or(cx.now(), |taken| (taken + interval).max(cx.now()));
+        let due = match self.last_taken {
+            Some(taken) => taken + interval,
+            None => cx.now(),
+        };
         cx.set_timer_earlier(Timer::Snapshot, due);
     }
 

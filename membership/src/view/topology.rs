@@ -1,12 +1,14 @@
 //! The topology: the online members that this node dials.
 //!
-//! Up to [`Config::mesh_max`] members form a full mesh, where an update is one hop from every
-//! member. Beyond that, a full mesh would cost each daemon hundreds of connections, growing with the square
-//! of the overlay. A member then dials only its K subjects and one more *neighbour* on half of the rings. Its
-//! observers and the members that have it as a neighbour dial it, which gives about 3K connections. The rings
-//! are independent random permutations, and a union of random cycles is an expander: an update crosses it in
-//! a few hops. (HyParView, Leitão, Pereira, Rodrigues 2007, keeps small active views for the same reason and
-//! shuffles them; here they follow from the rings, so members with equal views agree on them.)
+//! Up to [`Config::mesh_max`] members form a *full mesh*, in which every member connects to every other.
+//! Among a thousand members that would cost each daemon a thousand connections, so a larger overlay is a
+//! *partial mesh*. A member then dials only its eight *subjects*, which are its successors on the eight
+//! [`Rings`] and which it pings anyway, and four further successors, its *neighbours*. About as many members
+//! dial it, which gives about 24 connections at any size.
+//!
+//! Each ring is another random order of the members, so an update still reaches all members in a few hops.
+//! (HyParView, Leitão, Pereira, Rodrigues 2007, keeps few connections for the same reason and shuffles them;
+//! here they follow from the rings, so members with equal member lists agree on them.)
 
 use crate::config::Config;
 use crate::view::rings::Rings;
@@ -30,6 +32,7 @@ impl Topology {
     /// returning to a full mesh differ, so that a single member that joins and leaves doesn't cause mass
     /// dialling.
     pub(super) fn update(&mut self, rings: &Rings, config: &Config) -> Vec<NodeId> {
+        // This leaves the default in `self`, a full mesh, which stays if the overlay is small enough.
         let (threshold, before) = match std::mem::take(self) {
             Topology::FullMesh => (largest_full_mesh(config), BTreeSet::new()),
             Topology::PartialMesh { neighbours, .. } => (config.mesh_max, neighbours),
@@ -38,7 +41,7 @@ impl Topology {
             return Vec::new();
         }
         let subjects = rings.subjects(config.rings);
-        let neighbours = rings.neighbours(config.rings / 2, &subjects);
+        let neighbours = rings.nearest_successors(config.rings / 2, &subjects);
         let new = neighbours.difference(&before).copied().collect();
         *self = Topology::PartialMesh { subjects, neighbours };
         new

@@ -4,6 +4,9 @@
 //! state. Here a restart has a new *generation*, which ranks above all incarnations of the previous one.
 //! Versions are therefore totally ordered, merging takes the larger one,
 //! and every order of arrival gives the same result.
+//!
+//! For example, "suspect at incarnation 1" overrides "alive at 1". The member refutes that with "alive at 2",
+//! which also overrides a late "down at 1".
 
 use chinwag_base::{Generation, Incarnation};
 use serde::{Deserialize, Serialize};
