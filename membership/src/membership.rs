@@ -6,9 +6,10 @@ mod queries;
 use crate::config::{Config, Identity};
 use crate::connect::dialer::Dialer;
 use crate::connect::mesh::Mesh;
-use crate::connect::nat::{self, NatTraversal};
+use crate::connect::nat::NatTraversal;
 use crate::connect::reach::ReachQueries;
 use crate::connect::recovery::Recovery;
+use crate::connect::relays;
 use crate::context::{Context, Effect};
 use crate::detector::Detector;
 use crate::detector::stall::Stall;
@@ -430,7 +431,7 @@ impl Membership {
             self.nat.retry_relays(cx, view);
             self.leaves.repeat(cx, view);
         }
-        nat::connect_assigned_relays(cx, view, cx.me());
+        relays::connect_assigned_relays(cx, view, cx.me());
         self.apply_effects();
         let Membership { cx, view, .. } = self;
         self.nat.prune(cx, view);

@@ -327,6 +327,11 @@ impl View {
         &self.own_record().statement().addresses
     }
 
+    /// Whether this node announces the same IP address, on any port.
+    pub(crate) fn is_own_ip(&self, address: &Address) -> bool {
+        self.own_addresses().iter().any(|own| own.socket.ip() == address.socket.ip())
+    }
+
     /// Whether this node has announced its shutdown.
     pub(crate) fn has_stopped(&self) -> bool {
         self.state(&self.me) == Some(State::Stopped)

@@ -1,9 +1,12 @@
 //! The budget of dials that absent members share.
 //!
 //! An unanswered dial costs about 10 kB for each address, mostly in QUIC's padded packets. So after a minute
-//! of failures only the most recently seen member keeps its own back-off. The others take turns, which costs
-//! the same for any number of them. That delays few reunions: a returning member dials by itself, and one
-//! success dials all.
+//! of failures only the most recently seen member keeps its own back-off. The others take turns of 72 s,
+//! which costs the same for any number of them. For example, of four laptops that are away, one is dialled
+//! every minute, and each of the other three every 216 s.
+//!
+//! That seldom delays a reunion, because a returning member dials by itself, and because this node dials all
+//! offline members as soon as one of them has connected.
 //!
 //! The budget is for idle time. A client that waits for a member dials it at once: see
 //! [`Input::Wanted`](crate::Input::Wanted).
@@ -27,21 +30,40 @@ const PUBLIC_MEMBER_LEAD: Duration = Duration::from_secs(60);
 /// The time of the next dial of `peer`; `None` if it is online, or the offline member that keeps its
 /// back-off.
 pub(super) fn next_turn(cx: &Context, view: &View, peer: &NodeId) -> Option<Moment> {
-    let is_long = |offline: Duration| offline >= cx.config().long_absence;
-    let mut absent: Vec<(NodeId, Duration)> =
-        view.iter().filter_map(|(id, entry)| Some((*id, entry.offline_for(cx.now())?))).collect();
-    absent.sort_by_cached_key(|(id, offline)| {
-        if view.is_publicly_reachable(id) {
-            return (false, *offline);
-        }
-        // A member that has stopped dials at its own start, so it comes after those that may only be cut off.
-        let has_stopped = view.state(id) == Some(State::Stopped);
-        (has_stopped, offline.saturating_add(PUBLIC_MEMBER_LEAD))
-    });
-    let waiting = if is_long(absent.first()?.1) { &absent[..] } else { &absent[1..] };
-    let turn = waiting.iter().position(|(id, _)| id == peer)?;
-    let turns_min = if is_long(waiting[turn].1) { LONG_ABSENCE_TURNS_MIN } else { 1 };
-    let cycle_ms = TURN_MS * turns_min.max(waiting.len() as u64);
-    let since_turn_ms = (cx.now().as_millis() + TURN_MS * turn as u64) % cycle_ms;
+    let is_long = |offline_for: Duration| offline_for >= cx.config().long_absence;
+    let absent = offline_members(cx, view);
+    // The first member keeps its own back-off, unless even that one has been away for long.
+    let (_, first_offline_for) = *absent.first()?;
+    let waiting = if is_long(first_offline_for) { &absent[..] } else { &absent[1..] };
+
+    let position = waiting.iter().position(|(id, _)| id == peer)?;
+    let (_, offline_for) = waiting[position];
+    let mut turns = waiting.len() as u64;
+    if is_long(offline_for) {
+        turns = turns.max(LONG_ABSENCE_TURNS_MIN);
+    }
+
+    // The turns follow from the clock, so they need no state. Each position shifts the cycle by one turn.
+    let cycle_ms = TURN_MS * turns;
+    let since_turn_ms = (cx.now().as_millis() + TURN_MS * position as u64) % cycle_ms;
     Some(cx.now() + Duration::from_millis(cycle_ms - since_turn_ms))
+}
+
+/// The offline members with the length of their absence. The one that is most worth a dial comes first.
+fn offline_members(cx: &Context, view: &View) -> Vec<(NodeId, Duration)> {
+    let mut members = Vec::new();
+    for (id, entry) in view.iter() {
+        if let Some(offline_for) = entry.offline_for(cx.now()) {
+            members.push((*id, offline_for));
+        }
+    }
+    members.sort_by_cached_key(|(id, offline_for)| {
+        let is_public = view.is_publicly_reachable(id);
+        // A member that has stopped dials at its own start, so it comes after those that may only be cut off.
+        let comes_last = !is_public && view.state(id) == Some(State::Stopped);
+        let unseen_for =
+            if is_public { *offline_for } else { offline_for.saturating_add(PUBLIC_MEMBER_LEAD) };
+        (comes_last, unseen_for)
+    });
+    members
 }

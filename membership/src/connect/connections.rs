@@ -1,4 +1,9 @@
 //! The table of open connections, and the route of each.
+//!
+//! The table only mirrors what the transport reports, with one entry for each connected peer. For example,
+//! bob is behind a NAT, and cleo forwards his frames: his route is `Route::Relay(cleo)`. When that connection
+//! closes, [`Connections::route`] returns `None`. But [`Connections::last_route`] still names cleo, so the
+//! next dial looks for a relay at once.
 
 use chinwag_base::{Generation, Moment, NodeId};
 use std::collections::BTreeMap;
@@ -39,12 +44,16 @@ impl Connections {
     }
 
     pub(crate) fn set_generation(&mut self, peer: NodeId, generation: Generation) {
-        self.open.entry(peer).and_modify(|connection| connection.generation = Some(generation));
+        if let Some(connection) = self.open.get_mut(&peer) {
+            connection.generation = Some(generation);
+        }
     }
 
     /// Marks the open connection to `peer` as one from before a sleep, or as a new one in its place.
     pub(crate) fn set_stale(&mut self, peer: NodeId, is_stale: bool) {
-        self.open.entry(peer).and_modify(|connection| connection.is_stale = is_stale);
+        if let Some(connection) = self.open.get_mut(&peer) {
+            connection.is_stale = is_stale;
+        }
     }
 
     /// Whether the frames of `peer` may have waited in their connection while this machine slept.

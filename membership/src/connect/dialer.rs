@@ -6,6 +6,10 @@
 //! they share a budget: see [`absent`].
 //! Dials for the failure detector and for a waiting client ignore the plan. First dials are paced: see
 //! [`pace`](super::pace).
+//!
+//! For example, bob's connection breaks. He is dialled after a second or two, and after each failure again,
+//! about 1, 2, 4 and 8 seconds later. His plan ends when he connects. A *seed* is a peer whose addresses come
+//! from an invite or from discovery. It gets a plan too, although it may not be in the member list yet.
 
 use crate::connect::absent;
 use crate::connect::connections::Route;
@@ -112,14 +116,19 @@ impl Dialer {
 
     /// Makes all planned dials due now, after an outage of the network or a long stall of this process.
     pub(crate) fn reset_backoffs(&mut self, cx: &Context) {
-        let later: Vec<_> = self.plans.iter().filter(|(plan, _)| plan.due > cx.now()).collect();
-        later.into_iter().for_each(|(_, peer)| self.plan_now(cx, peer));
+        for (_, peer) in self.future_plans(cx) {
+            self.plan_now(cx, peer);
+        }
+    }
+
+    fn future_plans(&self, cx: &Context) -> Vec<(PlannedDial, NodeId)> {
+        self.plans.iter().filter(|(plan, _)| plan.due > cx.now()).collect()
     }
 
     /// Makes all planned dials due now, because other members may have returned with this one.
     /// An absent member gets one dial, and then waits for its turn again.
     pub(crate) fn on_member_found(&mut self, cx: &Context, view: &View) {
-        for (plan, peer) in Vec::from_iter(self.plans.iter().filter(|(plan, _)| plan.due > cx.now())) {
+        for (plan, peer) in self.future_plans(cx) {
             let failures = if self.is_absent(view, &peer) { plan.failures } else { 0 };
             self.plans.set(peer, PlannedDial { due: cx.now(), failures });
         }
@@ -163,9 +172,15 @@ impl Dialer {
 
     /// Sets the timer for the next planned dial or timeout.
     pub(crate) fn schedule(&self, cx: &mut Context) {
-        let plan = self.plans.first().filter(|_| self.running.len() < DIALS_MAX).map(|(plan, _)| plan.due);
-        let timeout = self.running.values().map(|started| *started + DIAL_TIMEOUT).min();
-        cx.update_timer(Timer::Dial, plan.into_iter().chain(timeout).min());
+        let mut next = self.running.values().map(|started| *started + DIAL_TIMEOUT).min();
+        // At the limit, a plan has to wait until a running dial ends.
+        if self.running.len() < DIALS_MAX
+            && let Some((plan, _)) = self.plans.first()
+            && next.is_none_or(|timeout| plan.due < timeout)
+        {
+            next = Some(plan.due);
+        }
+        cx.update_timer(Timer::Dial, next);
     }
 }
 
@@ -174,31 +189,41 @@ impl Dialer {
     /// Starts the planned dials that are due, up to the limit.
     pub(crate) fn start_due(&mut self, cx: &mut Context, view: &View, links: &Links) {
         while self.running.len() < DIALS_MAX {
-            let due = self.plans.first().filter(|(plan, _)| plan.due <= cx.now());
-            let Some((PlannedDial { failures, .. }, peer)) = due else { break };
-            let absent_dials = || self.running.keys().filter(|id| self.is_long_absent(cx, view, id)).count();
+            let Some((plan, peer)) = self.plans.first() else { break };
+            if plan.due > cx.now() {
+                break;
+            }
             if cx.is_connected(&peer) || !view.should_dial(&peer) || view.has_stopped() {
                 self.drop_plan(&peer);
-            } else if self.is_paced(cx, view, &peer) && cx.now() < self.pace.next_dial() {
-                // In random order, or all members would dial the same one at a time.
-                let delay = self.pace.next_dial().since(cx.now());
-                self.plans.set(
-                    peer,
-                    PlannedDial { due: cx.random_deadline(delay, delay + DIAL_SPACING / 2), failures },
-                );
-            } else if self.is_long_absent(cx, view, &peer) && absent_dials() >= LONG_ABSENT_DIALS_MAX {
-                self.plans.set(
-                    peer,
-                    PlannedDial { due: cx.random_deadline(BACKOFF_MIN, LONG_ABSENT_RETRY_MAX), failures },
-                );
-            } else {
-                self.plans.set(peer, PlannedDial { due: cx.now() + BACKOFF_MAX, failures });
-                if self.is_paced(cx, view, &peer) {
-                    self.pace.on_dial(cx.now());
-                }
-                self.dial(cx, view, links, peer);
+                continue;
+            }
+            if let Some(due) = self.postponed_until(cx, view, &peer) {
+                self.plans.set(peer, PlannedDial { due, ..plan });
+                continue;
+            }
+            // The plan must move even if no dial starts, for lack of an address, or this loop wouldn't end.
+            self.plans.set(peer, PlannedDial { due: cx.now() + BACKOFF_MAX, ..plan });
+            if self.is_paced(cx, view, &peer) {
+                self.pace.on_dial(cx.now());
+            }
+            self.dial(cx, view, links, peer);
+        }
+    }
+
+    /// The new time of a due dial that has to wait for the pace, or for other dials of long-absent members.
+    fn postponed_until(&self, cx: &mut Context, view: &View, peer: &NodeId) -> Option<Moment> {
+        if self.is_paced(cx, view, peer) && cx.now() < self.pace.next_dial() {
+            // In random order, or all members would dial the same one at a time.
+            let delay = self.pace.next_dial().since(cx.now());
+            return Some(cx.random_deadline(delay, delay + DIAL_SPACING / 2));
+        }
+        if self.is_long_absent(cx, view, peer) {
+            let running = self.running.keys().filter(|id| self.is_long_absent(cx, view, id)).count();
+            if running >= LONG_ABSENT_DIALS_MAX {
+                return Some(cx.random_deadline(BACKOFF_MIN, LONG_ABSENT_RETRY_MAX));
             }
         }
+        None
     }
 
     /// Dials `peer` at once if only the pace delays its planned dial.
@@ -240,6 +265,7 @@ impl Dialer {
             return;
         }
         match view.get(&peer) {
+            // The lookup's addresses are unverified, and a known member has signed ones.
             Some(entry) if entry.is_online() || entry.is_not_yet_heard() => addresses.clear(),
             Some(_) => return,
             None => addresses.truncate(ADDRESSES_MAX),
@@ -261,7 +287,9 @@ impl Dialer {
         peers.extend(view.online_peers().filter(|peer| view.should_dial(peer)));
         let mut peers = Vec::from_iter(peers);
         peers.sort_by_key(|peer| !view.is_publicly_reachable(peer));
-        peers.into_iter().for_each(|peer| self.restart(cx, view, links, peer));
+        for peer in peers {
+            self.restart(cx, view, links, peer);
+        }
         self.reset_backoffs(cx);
     }
 
@@ -284,12 +312,10 @@ impl Dialer {
         if !view.contains(&peer) && view.access().list().removal(&peer).is_some() {
             return self.drop_plan(&peer);
         }
-        let seeded = self.seeds.get(&peer).map_or(&[][..], Vec::as_slice);
-        let announced = view.get(&peer).map_or(&[][..], Entry::addresses).iter();
-        let announced = announced
-            .filter(|at| !seeded.contains(at) && !is_own_routers_public_address(cx, view, links, &peer, at));
-        let addresses: Vec<Address> = seeded.iter().chain(announced).copied().collect();
-        let addresses = if addresses.is_empty() { fallback } else { addresses };
+        let mut addresses = self.known_addresses(cx, view, links, &peer);
+        if addresses.is_empty() {
+            addresses = fallback;
+        }
         if addresses.is_empty() {
             return; // The peer has to dial us.
         }
@@ -325,12 +351,15 @@ impl Dialer {
         if let DialFailure::Denied(why) = why {
             cx.event(Event::Denied { peer, why: why.clone() });
         }
+        // A relay gets no back-off while members behind it have no other route.
         let is_relay = cx.connections().is_needed_as_relay(&peer, |id| view.is_online(id));
         let failures = if is_relay { 0 } else { self.failures(&peer) };
         let is_removed = view.access().own_removal().is_some();
         let longest = if is_removed { BACKOFF_REMOVED_MAX } else { BACKOFF_MAX };
         let wait = (BACKOFF_MIN * (1 << failures.min(10))).min(longest);
         let mut due = cx.random_deadline(wait.mul_f64(0.75), wait.mul_f64(1.25));
+        // After its first minute an offline member waits for its turn. That must not shorten the longer
+        // back-off of a node that is no member any more.
         if failures + 1 >= absent::OWN_DIALS
             && let Some(turn) = absent::next_turn(cx, view, &peer)
         {
@@ -364,7 +393,7 @@ impl Dialer {
         cx.now() < self.pace.growing_until()
     }
 
-    /// The time until which a new subject isn't dialled for its regular ping.
+    /// The time until which a new subject (a member that this node pings regularly) isn't dialled.
     /// While the overlay grows, most subjects are replaced within moments.
     pub(crate) fn subject_delayed_until(
         &self,
@@ -373,34 +402,57 @@ impl Dialer {
         subject: &NodeId,
     ) -> Option<Moment> {
         let until = self.pace.growing_until();
-        (cx.now() < until && !cx.is_connected(subject) && self.is_paced(cx, view, subject)).then_some(until)
+        let is_delayed = cx.now() < until && !cx.is_connected(subject) && self.is_paced(cx, view, subject);
+        if is_delayed { Some(until) } else { None }
     }
 
     /// Whether a dial of `peer` would be a first dial, while this node has enough connections.
     /// Across the internet no dial is paced: any member may be the relay that another one needs.
     fn is_paced(&self, cx: &Context, view: &View, peer: &NodeId) -> bool {
-        let unknown_seeds = || self.seeds.keys().filter(|id| !view.contains(id)).count();
+        let may_be_online = view.get(peer).is_none_or(|entry| entry.is_online() || entry.is_not_yet_heard());
+        let is_first_dial = may_be_online && self.failures(peer) == 0;
+        if !is_first_dial || !cx.connections().are_all_local() || self.is_overlay_small(view) {
+            return false;
+        }
         // Dials of offline members don't count: most of them fail,
         // and must not delay the search for one that is online.
-        let promising_dials =
-            || self.running.keys().filter(|id| view.is_online(id) || !view.contains(id)).count();
-        self.failures(peer) == 0
-            && cx.connections().are_all_local()
-            && (view.len() > UNPACED_MEMBERS_MAX || view.len() + unknown_seeds() > UNPACED_MEMBERS_MAX)
-            && cx.connections().len() + promising_dials() >= UNPACED_CONNECTIONS_MAX
-            && view.get(peer).is_none_or(|entry| entry.is_online() || entry.is_not_yet_heard())
+        let promising_dials = self.running.keys().filter(|id| !view.is_offline(id)).count();
+        cx.connections().len() + promising_dials >= UNPACED_CONNECTIONS_MAX
+    }
+
+    /// Whether the overlay needs no pace, even if all seeds turn out to be members.
+    fn is_overlay_small(&self, view: &View) -> bool {
+        if view.len() > UNPACED_MEMBERS_MAX {
+            return false;
+        }
+        let unknown_seeds = self.seeds.keys().filter(|id| !view.contains(id)).count();
+        view.len() + unknown_seeds <= UNPACED_MEMBERS_MAX
+    }
+
+    /// The addresses of a peer's seed, followed by those in its record.
+    fn known_addresses(&self, cx: &Context, view: &View, links: &Links, peer: &NodeId) -> Vec<Address> {
+        let seeded = self.seeds.get(peer).map(Vec::as_slice).unwrap_or_default();
+        let announced = view.get(peer).map(Entry::addresses).unwrap_or_default();
+        let mut addresses = seeded.to_vec();
+        for address in announced {
+            if !seeded.contains(address) && !is_own_routers_public_address(cx, view, links, peer, address) {
+                addresses.push(*address);
+            }
+        }
+        addresses
     }
 
     fn failures(&self, peer: &NodeId) -> u32 {
         self.plans.get(peer).map_or(0, |plan| plan.failures)
     }
 
+    /// Whether an offline member has had the dials of its first minute: see [`absent`].
     fn is_absent(&self, view: &View, peer: &NodeId) -> bool {
         view.is_offline(peer) && self.failures(peer) >= absent::OWN_DIALS
     }
 
     fn should_retry(&self, view: &View, peer: &NodeId) -> bool {
-        view.contains(peer) && view.should_dial(peer) || self.seeds.contains_key(peer)
+        (view.contains(peer) && view.should_dial(peer)) || self.seeds.contains_key(peer)
     }
 
     fn is_long_absent(&self, cx: &Context, view: &View, peer: &NodeId) -> bool {
@@ -420,10 +472,12 @@ fn is_own_routers_public_address(
     peer: &NodeId,
     address: &Address,
 ) -> bool {
-    let has_private = |entry: &Entry| entry.addresses().iter().any(|at| !at.is_public() && !at.is_loopback());
-    address.is_public()
-        && view.own_addresses().iter().any(|own| own.socket.ip() == address.socket.ip())
-        && cx.connections().last_route(peer) == Route::Local
-        && links.last_heard(peer).is_some()
-        && view.get(peer).is_some_and(|entry| entry.is_online() && has_private(entry))
+    if !address.is_public() || !view.is_own_ip(address) {
+        return false;
+    }
+    let Some(entry) = view.get(peer) else { return false };
+    let was_on_our_lan =
+        links.last_heard(peer).is_some() && cx.connections().last_route(peer) == Route::Local;
+    let has_lan_address = entry.addresses().iter().any(|at| !at.is_public() && !at.is_loopback());
+    entry.is_online() && was_on_our_lan && has_lan_address
 }

@@ -2,6 +2,10 @@
 //!
 //! The view's topology says which members this node always dials. Members that another protocol needs are
 //! dialled too, and their connections are closed when they are no longer in use.
+//!
+//! For example, in an overlay of 500 members each has about two dozen connections: a *partial mesh*. The DHT
+//! needs a record from bob, who isn't among them. [`Mesh::keep_connected`] dials him, and a minute after the
+//! last use [`Mesh::close_unused`] closes that connection.
 
 use crate::connect::connections::Connection;
 use crate::context::{Context, Effect};
@@ -50,7 +54,9 @@ impl Mesh {
         if view.has_partial_mesh() {
             let unused = self.unused_connections(cx, view, CONNECTION_AGE_MIN, IDLE_TIMEOUT, is_used);
             let outbound = unused.into_iter().filter(|(_, connection)| connection.is_outbound);
-            outbound.take(CLOSES_PER_RUN_MAX).for_each(|(peer, _)| cx.output(Output::Close { peer }));
+            for (peer, _) in outbound.take(CLOSES_PER_RUN_MAX) {
+                cx.output(Output::Close { peer });
+            }
         }
     }
 
@@ -64,7 +70,8 @@ impl Mesh {
                 IDLE_TIMEOUT_ABOVE_WATERMARK,
                 is_used,
             );
-            if let Some((peer, _)) = unused.into_iter().min_by_key(|(peer, c)| (c.opened, *peer)) {
+            let oldest = unused.into_iter().min_by_key(|(peer, connection)| (connection.opened, *peer));
+            if let Some((peer, _)) = oldest {
                 cx.output(Output::Close { peer });
             }
         }
@@ -79,10 +86,15 @@ impl Mesh {
         idle_timeout: Duration,
         is_used: impl Fn(&NodeId) -> bool,
     ) -> Vec<(NodeId, Connection)> {
-        let is_needed = |peer: &NodeId| {
-            let is_recent = |needed: &Moment| cx.now().since(*needed) < idle_timeout;
-            view.should_dial(peer) || is_used(peer) || self.last_needed.get(peer).is_some_and(is_recent)
-        };
-        cx.connections().iter().filter(|(peer, c)| c.opened + age <= cx.now() && !is_needed(peer)).collect()
+        let mut unused = Vec::new();
+        for (peer, connection) in cx.connections().iter() {
+            let is_young = cx.now() < connection.opened + age;
+            let was_needed = self.last_needed.get(&peer).is_some_and(|at| cx.now().since(*at) < idle_timeout);
+            if is_young || was_needed || view.should_dial(&peer) || is_used(&peer) {
+                continue;
+            }
+            unused.push((peer, connection));
+        }
+        unused
     }
 }

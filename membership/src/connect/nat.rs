@@ -17,6 +17,7 @@
 //! through another relay. Meanwhile the peer's silence is no evidence against it: see `indirect_probe`.
 
 use crate::connect::connections::Route;
+use crate::connect::relays::choose_relays;
 use crate::context::{Context, Effect};
 use crate::detector::links::Links;
 use crate::event::Event;
@@ -24,7 +25,7 @@ use crate::io::{DialFailure, Output};
 use crate::message::{HolePunch, Message};
 use crate::timers::Timer;
 use crate::view::View;
-use chinwag_base::{Address, Lane, Moment, NodeId};
+use chinwag_base::{Lane, Moment, NodeId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -32,9 +33,6 @@ use std::time::Duration;
 const DIRECT_DIAL_HEAD_START: Duration = Duration::from_millis(500);
 /// Interval of dials through relays while a direct dial of an online member runs.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
-/// Number of best-ranked relays that are tried.
-/// One more relay is chosen at random, in case the best ones refuse.
-const RELAYS: usize = 2;
 /// Interval of the checks of relayed connections.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// A relay that has sent no frame for this long is pinged.
@@ -67,7 +65,7 @@ pub(crate) struct NatTraversal {
 }
 
 /// What is known about the direct path to a peer.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 enum DirectPath {
     #[default]
     Untried,
@@ -93,8 +91,11 @@ struct Traversal {
 impl Traversal {
     /// Records whether the relayed connection is failing, and returns for how long it has been failing.
     fn failing_for(&mut self, now: Moment, is_failing: bool) -> Duration {
-        let since = self.failing_since.filter(|_| is_failing).unwrap_or(now);
-        self.failing_since = is_failing.then_some(since);
+        if !is_failing {
+            self.failing_since = None;
+            return Duration::ZERO;
+        }
+        let since = *self.failing_since.get_or_insert(now);
         now.since(since)
     }
 }
@@ -140,7 +141,9 @@ impl NatTraversal {
         }
         if route == Route::Internet {
             // This peer may be the first member that can relay, so retry NAT traversal for the running dials.
-            dialling.into_iter().for_each(|peer| self.schedule(cx, peer));
+            for other in dialling {
+                self.schedule(cx, other);
+            }
         }
     }
 
@@ -160,8 +163,10 @@ impl NatTraversal {
     pub(crate) fn on_dial_failed(&mut self, cx: &mut Context, view: &View, peer: NodeId, why: &DialFailure) {
         // A peer that denies admission would do so through a relay too.
         if view.is_alive(&peer) && !matches!(why, DialFailure::Denied(_) | DialFailure::Busy) {
-            let direct = &mut self.traversal(peer).direct;
-            *direct = DirectPath::Unreachable.max(*direct);
+            let traversal = self.traversal(peer);
+            if traversal.direct == DirectPath::Untried {
+                traversal.direct = DirectPath::Unreachable;
+            }
             cx.set_timer_earlier(Timer::NatTraversal(peer), cx.now() + DIRECT_DIAL_HEAD_START);
         }
     }
@@ -201,7 +206,9 @@ impl NatTraversal {
         cx.connections_mut().set_route(peer, route);
         match route {
             Route::Relay(_) => self.traversal(peer).failing_since = None,
-            Route::Local | Route::Internet => drop(self.peers.remove(&peer)),
+            Route::Local | Route::Internet => {
+                self.peers.remove(&peer);
+            }
         }
     }
 
@@ -222,20 +229,32 @@ impl NatTraversal {
         }
         let with_local = view.is_alive(&peer) && self.needs_relay(cx, &peer) && !links.is_overloaded(cx);
         let relays = choose_relays(cx, view, links, peer, with_local);
-        let Some(&best) = relays.iter().min_by_key(|id| !view.is_publicly_reachable(id)) else { return };
-        // A publicly reachable member that is known to relay would reach the peer if it were alive.
-        let is_proven = view.is_publicly_reachable(&best)
-            && cx.connections().relayed().any(|(id, relay)| relay == best && cx.is_connected(&id));
-        if cx.connections().last_relay(&peer).is_some()
-            && self.traversal(peer).failing_for(cx.now(), true) >= FAILOVER_TIMEOUT
-            && is_proven
-        {
-            self.set_route(cx, peer, Route::Relay(best));
+        if relays.is_empty() {
+            return;
+        }
+        if cx.connections().last_relay(&peer).is_some() {
+            self.replace_failed_relay(cx, view, peer, &relays);
         }
         if view.is_online(&peer) {
             self.punch(cx, view, peer, &relays);
         }
         cx.output(Output::DialThrough { peer, relays });
+    }
+
+    /// Names another relay as the route of an unconnected peer, after [`FAILOVER_TIMEOUT`]. A peer's silence
+    /// counts against it only while its relay answers, so a peer that has vanished together with its relay
+    /// would otherwise never be reported as silent.
+    fn replace_failed_relay(&mut self, cx: &mut Context, view: &View, peer: NodeId, relays: &[NodeId]) {
+        let failing_for = self.traversal(peer).failing_for(cx.now(), true);
+        if failing_for < FAILOVER_TIMEOUT {
+            return;
+        }
+        // A publicly reachable member that is known to relay would reach the peer if it were alive.
+        let Some(&best) = relays.iter().find(|id| view.is_publicly_reachable(id)) else { return };
+        let is_relaying = cx.connections().relayed().any(|(id, relay)| relay == best && cx.is_connected(&id));
+        if is_relaying {
+            self.set_route(cx, peer, Route::Relay(best));
+        }
     }
 
     /// Dials a member whose record has a new public address.
@@ -259,13 +278,15 @@ impl NatTraversal {
             return;
         }
         cx.set_timer(Timer::CheckRelays, cx.now() + CHECK_INTERVAL);
-        for relay in relayed.iter().map(|(_, relay)| *relay).collect::<BTreeSet<_>>() {
+        let relays_in_use: BTreeSet<NodeId> = relayed.iter().map(|(_, relay)| *relay).collect();
+        for relay in relays_in_use {
             cx.effect(Effect::KeepConnected(relay));
             if links.last_heard(&relay).is_none_or(|heard| cx.now().since(heard) >= RELAY_IDLE_MAX) {
                 cx.effect(Effect::Ping(relay));
             }
         }
         for (peer, relay) in relayed {
+            // The relayed connection carries the request, so it is sent to the peer itself.
             self.punch(cx, view, peer, &[peer]);
             let is_failing = links.is_overdue(&relay) || links.is_overdue(&peer);
             if self.traversal(peer).failing_for(cx.now(), is_failing) >= RELAY_TIMEOUT {
@@ -312,7 +333,9 @@ impl NatTraversal {
         let last = if is_temporary { 1 } else { PUNCH_INTERVALS_S.len() - 1 };
         traversal.punches = (traversal.punches + 1).min(last);
         let request = HolePunch { from: cx.me(), to: peer };
-        through.iter().for_each(|member| cx.send(*member, Lane::Probe, Message::HolePunch(request)));
+        for member in through {
+            cx.send(*member, Lane::Probe, Message::HolePunch(request));
+        }
         cx.event(Event::HolePunchRequested { peer });
         cx.effect(Effect::Dial(peer));
     }
@@ -333,67 +356,15 @@ impl NatTraversal {
             }
             return;
         }
-        if view.contains(&from)
-            && !cx.connections().is_direct(&from)
-            && !view.has_stopped()
-            && self.traversal(from).punch_dials.allow(cx.now(), 1)
-            && self.punch_dials.allow(cx.now(), PUNCH_DIALS_MAX)
-        {
+        if !view.contains(&from) || cx.connections().is_direct(&from) || view.has_stopped() {
+            return;
+        }
+        // The member's own limit comes first, so that one member can't use up the limit of all.
+        if !self.traversal(from).punch_dials.allow(cx.now(), 1) {
+            return;
+        }
+        if self.punch_dials.allow(cx.now(), PUNCH_DIALS_MAX) {
             cx.effect(Effect::Dial(from));
         }
     }
-}
-
-/// The members to ask to relay a connection to `peer`, best first: those on the peer's side of our router,
-/// the others, and then the metered ones. Members of this LAN are asked only `with_local`.
-/// Within each group, publicly reachable and near members come first.
-fn choose_relays(
-    cx: &mut Context,
-    view: &View,
-    links: &Links,
-    peer: NodeId,
-    with_local: bool,
-) -> Vec<NodeId> {
-    let assigned = connect_assigned_relays(cx, view, peer);
-    let connections = cx.connections();
-    let is_ours = |at: &Address| view.own_addresses().iter().any(|own| own.socket.ip() == at.socket.ip());
-    let is_remote = view
-        .get(&peer)
-        .is_some_and(|entry| entry.addresses().iter().any(|at| at.is_public() && !is_ours(at)));
-    let mut groups = BTreeMap::<(bool, bool), Vec<NodeId>>::new();
-    for id in connections.peers().filter(|id| connections.is_direct(id) && !links.is_overdue(id)) {
-        let is_outside = connections.route(&id) == Some(Route::Internet) || view.is_publicly_reachable(&id);
-        if is_outside || with_local {
-            groups.entry((view.is_metered(&id), is_outside != is_remote)).or_default().push(id);
-        }
-    }
-    let mut relays = Vec::new();
-    for mut group in groups.into_values() {
-        group.sort_by_cached_key(|id| {
-            (
-                !assigned.contains(id),
-                !view.is_publicly_reachable(id),
-                links.round_trip(id).unwrap_or(Duration::MAX),
-            )
-        });
-        let others = group.split_off(RELAYS.min(group.len()));
-        relays.extend(group);
-        relays.extend(cx.sample(others, 1));
-    }
-    relays
-}
-
-/// Connects to the relays that are assigned to `member`, and returns them.
-///
-/// In a partial mesh two members may have no peer in common. So a member behind a NAT stays connected to the
-/// publicly reachable members whose ids follow its own.
-pub(crate) fn connect_assigned_relays(cx: &mut Context, view: &View, member: NodeId) -> Vec<NodeId> {
-    if !view.has_partial_mesh() || cx.connections().are_all_local() || view.is_publicly_reachable(&member) {
-        return Vec::new();
-    }
-    let mut relays: Vec<NodeId> = view.online_peers().filter(|id| view.is_publicly_reachable(id)).collect();
-    relays.sort_by_key(|id| *id < member);
-    relays.truncate(RELAYS);
-    relays.iter().for_each(|relay| cx.effect(Effect::KeepConnected(*relay)));
-    relays
 }

@@ -5,6 +5,9 @@
 //! their views are still incomplete. So a node of a larger overlay that has a few connections waits until the
 //! overlay has stopped growing, and then fills its mesh one dial at a time.
 //! A protocol that needs a member earlier asks for the connection.
+//!
+//! For example, a hundred daemons start together. Each opens four connections at once. When no new member has
+//! appeared for a second, each dials five more members a second.
 
 use crate::view::rings::RINGS;
 use chinwag_base::Moment;
@@ -27,18 +30,31 @@ pub(super) const DIAL_SPACING: Duration = Duration::from_millis(200);
 #[derive(Debug, Default)]
 pub(super) struct DialPace {
     online: usize,
-    /// The start and the end of the latest growth.
-    growth: Option<(Moment, Moment)>,
+    last_growth: Option<Growth>,
+    /// The time of the last paced dial, plus [`DIAL_SPACING`].
     spaced_until: Moment,
+}
+
+/// A time in which members keep coming online.
+#[derive(Debug, Clone, Copy)]
+struct Growth {
+    began: Moment,
+    ends: Moment,
 }
 
 impl DialPace {
     /// Records the number of online members.
     pub(super) fn on_online_count(&mut self, now: Moment, online: usize) {
-        if online > std::mem::replace(&mut self.online, online) {
-            let continued = self.growth.filter(|(_, ends)| now < *ends + GROWTH_PAUSE_MAX);
-            self.growth = Some((continued.map_or(now, |(began, _)| began), now + GROWTH_TIMEOUT));
+        let has_grown = online > self.online;
+        self.online = online;
+        if !has_grown {
+            return;
         }
+        let began = match self.last_growth {
+            Some(last) if now < last.ends + GROWTH_PAUSE_MAX => last.began,
+            _ => now,
+        };
+        self.last_growth = Some(Growth { began, ends: now + GROWTH_TIMEOUT });
     }
 
     pub(super) fn on_dial(&mut self, now: Moment) {
@@ -47,7 +63,8 @@ impl DialPace {
 
     /// The time until which the overlay counts as growing.
     pub(super) fn growing_until(&self) -> Moment {
-        self.growth.map_or(Moment::ZERO, |(began, ends)| ends.min(began + GROWTH_MAX))
+        let Some(growth) = self.last_growth else { return Moment::ZERO };
+        growth.ends.min(growth.began + GROWTH_MAX)
     }
 
     /// The earliest time of the next paced dial.

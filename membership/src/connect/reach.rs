@@ -1,5 +1,8 @@
 //! Reach queries: find out which members answer, and which can't reach each other.
 //!
+//! For example, `chinwag doctor --reach` on ada's machine, the *origin*, finds that bob receives cleo's
+//! frames, but cleo doesn't receive his.
+//!
 //! A query is flooded over all connections. A member that receives it for the first time forwards it,
 //! remembers the sender, checks which of its peers it hears, and returns a report along the path of the
 //! query. This is the echo algorithm (Chang: *Echo Algorithms: Depth Parallel Operations on General Graphs*,
@@ -47,7 +50,9 @@ const QUERY_TTL: Duration = Duration::from_secs(6);
 
 /// Recent reach queries, including our own.
 #[derive(Debug, Default)]
-pub(crate) struct ReachQueries(Vec<TrackedQuery>);
+pub(crate) struct ReachQueries {
+    queries: Vec<TrackedQuery>,
+}
 
 #[derive(Debug)]
 struct TrackedQuery {
@@ -77,28 +82,45 @@ struct OwnQuery {
 
 impl TrackedQuery {
     fn next_deadline(&self) -> Moment {
-        let end = self.started + if self.own.is_some() { QUERY_TIMEOUT } else { QUERY_TTL };
-        if self.report.is_some() { end } else { self.next_ping.min(self.started + LISTEN_TIMEOUT) }
+        if self.report.is_none() {
+            return self.next_ping.min(self.started + LISTEN_TIMEOUT);
+        }
+        let lifetime = if self.own.is_some() { QUERY_TIMEOUT } else { QUERY_TTL };
+        self.started + lifetime
+    }
+
+    fn is_report_due(&self, now: Moment) -> bool {
+        let has_listened_enough = self.silent.is_empty() || now >= self.started + LISTEN_TIMEOUT;
+        self.report.is_none() && has_listened_enough
     }
 
     /// Returns whether `peer` was the last silent one.
     fn hear(&mut self, peer: NodeId) -> bool {
-        let was_silent = self.silent.remove(&peer);
-        self.heard += u32::from(was_silent);
-        was_silent && self.silent.is_empty()
+        if !self.silent.remove(&peer) {
+            return false;
+        }
+        self.heard += 1;
+        self.silent.is_empty()
     }
 
     fn take_report(&mut self, cx: &Context, view: &View) -> ReachReport {
-        let silent =
-            std::mem::take(&mut self.silent).into_iter().filter(|id| expects_frames_from(cx, view, id));
-        let why = |id: &NodeId| {
-            if cx.is_connected(id) { UnreachableReason::Silent } else { UnreachableReason::Unconnected }
-        };
-        let silent: Vec<UnreachablePeer> = silent.map(|id| UnreachablePeer { id, why: why(&id) }).collect();
-        let down = view.iter().filter(|(_, entry)| entry.is_down());
-        let down = down.map(|(id, _)| UnreachablePeer { id: *id, why: UnreachableReason::Down });
-        let more = u32::try_from(silent.len().saturating_sub(REACH_SILENT_MAX)).unwrap_or(u32::MAX);
-        let unreachable = silent.into_iter().chain(down).take(REACH_SILENT_MAX).collect();
+        let mut unreachable = Vec::new();
+        for id in std::mem::take(&mut self.silent) {
+            if !expects_frames_from(cx, view, &id) {
+                continue;
+            }
+            let why =
+                if cx.is_connected(&id) { UnreachableReason::Silent } else { UnreachableReason::Unconnected };
+            unreachable.push(UnreachablePeer { id, why });
+        }
+        let more = u32::try_from(unreachable.len().saturating_sub(REACH_SILENT_MAX)).unwrap_or(u32::MAX);
+        unreachable.truncate(REACH_SILENT_MAX);
+        // Members that are down only fill the remaining room, and don't count in `more`.
+        for (&id, entry) in view.iter() {
+            if entry.is_down() && unreachable.len() < REACH_SILENT_MAX {
+                unreachable.push(UnreachablePeer { id, why: UnreachableReason::Down });
+            }
+        }
         ReachReport { by: cx.me(), heard: self.heard, unreachable, more }
     }
 }
@@ -106,7 +128,7 @@ impl TrackedQuery {
 impl ReachQueries {
     /// Starts a query for a client. Answered by [`Reply::Reach`].
     pub(crate) fn start(&mut self, cx: &mut Context, view: &View, request: RequestId) {
-        if self.0.iter().filter(|tracked| tracked.own.is_some()).count() >= REACH_QUERIES_PER_PEER_MAX {
+        if self.queries.iter().filter(|tracked| tracked.own.is_some()).count() >= REACH_QUERIES_PER_PEER_MAX {
             return cx.output(Output::Reply { request, reply: Reply::Reach(None) });
         }
         let query = ReachQuery { origin: cx.me(), number: cx.nonce() };
@@ -114,6 +136,7 @@ impl ReachQueries {
         self.track(cx, view, None, query, Some(own));
     }
 
+    /// Tracks and forwards a new query. A duplicate adds a return path, and shows that its sender is heard.
     pub(crate) fn on_query(&mut self, cx: &mut Context, view: &View, from: NodeId, query: ReachQuery) {
         let is_own = query.origin == cx.me();
         if let Some(tracked) = self.find(query) {
@@ -164,10 +187,13 @@ impl ReachQueries {
         self.hear(cx, view, peer, |started| started <= ping_sent);
     }
 
+    /// Counts `peer` as heard in each query for whose start `is_after` says that the frame was sent later.
     fn hear(&mut self, cx: &mut Context, view: &View, peer: NodeId, is_after: impl Fn(Moment) -> bool) {
         let mut is_complete = false;
-        for tracked in self.0.iter_mut().filter(|tracked| is_after(tracked.started)) {
-            is_complete |= tracked.hear(peer);
+        for tracked in self.queries.iter_mut().filter(|tracked| is_after(tracked.started)) {
+            if tracked.hear(peer) {
+                is_complete = true;
+            }
         }
         if is_complete {
             self.send_due_reports(cx, view);
@@ -177,22 +203,27 @@ impl ReachQueries {
     /// Pings the silent peers again, and sends the reports that are due.
     pub(crate) fn on_timer(&mut self, cx: &mut Context, view: &View) {
         let mut silent = BTreeSet::new();
-        for tracked in self.0.iter_mut().filter(|t| t.report.is_none() && t.next_ping <= cx.now()) {
+        for tracked in &mut self.queries {
+            if tracked.report.is_some() || cx.now() < tracked.next_ping {
+                continue;
+            }
             tracked.next_ping = cx.now() + PING_INTERVAL;
             tracked.silent.retain(|id| expects_frames_from(cx, view, id));
             silent.extend(tracked.silent.iter().copied());
         }
-        silent.into_iter().for_each(|peer| cx.effect(Effect::Ping(peer)));
+        for peer in silent {
+            cx.effect(Effect::Ping(peer));
+        }
         self.send_due_reports(cx, view);
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.queries.is_empty()
     }
 
     #[cfg(test)]
     pub(crate) fn len(&self) -> usize {
-        self.0.len()
+        self.queries.len()
     }
 
     /// Floods a new query, and probes all peers from which this node expects frames.
@@ -218,8 +249,10 @@ impl ReachQueries {
             heard = 1;
         }
         // Unconnected peers are dialled only now, because each failure postpones the next planned dial.
-        silent.iter().for_each(|peer| cx.effect(Effect::Probe(*peer, Purpose::Check)));
-        self.0.push(TrackedQuery {
+        for peer in &silent {
+            cx.effect(Effect::Probe(*peer, Purpose::Check));
+        }
+        self.queries.push(TrackedQuery {
             query,
             started: cx.now(),
             next_ping: cx.now() + PING_INTERVAL,
@@ -235,19 +268,20 @@ impl ReachQueries {
 
     /// Sends the reports of queries whose peers are all heard or whose listening time is over.
     fn send_due_reports(&mut self, cx: &mut Context, view: &View) {
-        let is_due = |t: &TrackedQuery| {
-            t.report.is_none() && (t.silent.is_empty() || t.started + LISTEN_TIMEOUT <= cx.now())
-        };
-        let (due, open): (Vec<_>, Vec<_>) = std::mem::take(&mut self.0).into_iter().partition(is_due);
-        self.0 = open;
+        let queries = std::mem::take(&mut self.queries);
+        let (due, open): (Vec<_>, Vec<_>) =
+            queries.into_iter().partition(|tracked| tracked.is_report_due(cx.now()));
+        self.queries = open;
         for mut tracked in due {
             let report = tracked.take_report(cx, view);
             if let Some(own) = &mut tracked.own {
                 own.reports.insert(cx.me(), (report.clone(), cx.now().since(tracked.started)));
             }
-            tracked.via.iter().for_each(|via| send_report(cx, *via, tracked.query, report.clone()));
+            for via in &tracked.via {
+                send_report(cx, *via, tracked.query, report.clone());
+            }
             tracked.report = Some(report);
-            self.0.push(tracked);
+            self.queries.push(tracked);
         }
         self.finish_queries(cx, view);
     }
@@ -255,7 +289,7 @@ impl ReachQueries {
     /// Answers the clients whose queries are complete or timed out,
     /// and drops the expired queries of other members.
     fn finish_queries(&mut self, cx: &mut Context, view: &View) {
-        self.0.retain_mut(|tracked| {
+        self.queries.retain_mut(|tracked| {
             let after = cx.now().since(tracked.started);
             let Some(own) = &mut tracked.own else { return after < QUERY_TTL };
             let is_answered = |id: &NodeId| own.reports.contains_key(id) || !view.is_online(id);
@@ -269,20 +303,20 @@ impl ReachQueries {
             cx.output(Output::Reply { request: own.request, reply });
             false
         });
-        cx.update_timer(Timer::Reach, self.0.iter().map(TrackedQuery::next_deadline).min());
+        cx.update_timer(Timer::Reach, self.queries.iter().map(TrackedQuery::next_deadline).min());
     }
 
     fn find(&mut self, query: ReachQuery) -> Option<&mut TrackedQuery> {
-        self.0.iter_mut().find(|tracked| tracked.query == query)
+        self.queries.iter_mut().find(|tracked| tracked.query == query)
     }
 
     /// Whether another member's query may be processed. Finished queries have a separate limit.
     fn has_capacity_for(&self, origin: NodeId) -> bool {
-        let open = self.0.iter().filter(|tracked| tracked.own.is_none() && tracked.report.is_none());
+        let open = self.queries.iter().filter(|tracked| tracked.own.is_none() && tracked.report.is_none());
         let of_origin = open.clone().filter(|tracked| tracked.query.origin == origin).count();
         open.count() < REACH_QUERIES_MAX
             && of_origin < REACH_QUERIES_PER_PEER_MAX
-            && self.0.len() < REACH_QUERIES_SEEN_MAX
+            && self.queries.len() < REACH_QUERIES_SEEN_MAX
     }
 }
 

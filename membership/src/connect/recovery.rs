@@ -6,6 +6,10 @@
 //!
 //! If other members keep reaching the peer meanwhile, only this path is cut. The connection is then closed,
 //! so that a relay can take over.
+//!
+//! For example, a firewall begins to drop the packets between this node and bob. Each second,
+//! [`Recovery::check`] starts an *investigation*, which asks other members to ping him. Their success is a
+//! *confirmation*. After the first one bob is dialled again, and after the fourth his connection is closed.
 
 use crate::connect::connections::Route;
 use crate::context::{Context, Effect};
@@ -22,25 +26,27 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// a new dial has had its time, and a congested link has delivered some bytes.
 const CONFIRMATIONS_MAX: u32 = 4;
 
-/// The number of such checks for each silent connection.
 #[derive(Debug, Default)]
-pub(crate) struct Recovery(BTreeMap<NodeId, u32>);
+pub(crate) struct Recovery {
+    /// For each peer with a silent connection, the number of checks that have found a confirmation.
+    silent: BTreeMap<NodeId, u32>,
+}
 
 impl Recovery {
     /// Begins the checks of a peer whose ping has had its time.
     pub(crate) fn on_ping_timeout(&mut self, cx: &mut Context, links: &Links, peer: NodeId) {
         if links.is_unanswered(&peer) && !self.is_silent(&peer) {
-            self.0.insert(peer, 0);
+            self.silent.insert(peer, 0);
             cx.set_timer(Timer::Recovery(peer), cx.now() + CHECK_INTERVAL);
         }
     }
 
     pub(crate) fn is_silent(&self, peer: &NodeId) -> bool {
-        self.0.contains_key(peer)
+        self.silent.contains_key(peer)
     }
 
     pub(crate) fn end(&mut self, cx: &mut Context, peer: NodeId) {
-        if self.0.remove(&peer).is_some() {
+        if self.silent.remove(&peer).is_some() {
             cx.cancel_timer(Timer::Recovery(peer));
         }
     }
@@ -48,13 +54,14 @@ impl Recovery {
     /// Closes the silent connections through `relay`, whose own connection was replaced. They would stay on
     /// the old one until its back-off ends.
     pub(crate) fn close_circuits(&self, cx: &mut Context, relay: NodeId) {
-        for &peer in self.0.keys() {
+        for &peer in self.silent.keys() {
             if cx.connections().route(&peer) == Some(Route::Relay(relay)) {
                 cx.output(Output::Close { peer });
             }
         }
     }
 
+    /// Dials a silent peer again, or closes its connection. Runs each second until a frame arrives.
     pub(crate) fn check(
         &mut self,
         cx: &mut Context,
@@ -63,17 +70,24 @@ impl Recovery {
         peer: NodeId,
         is_investigating: bool,
     ) {
-        let entry = view.get(&peer).filter(|entry| entry.is_online() && cx.is_connected(&peer));
-        let Some((entry, confirmations)) = entry.zip(self.0.get_mut(&peer)) else {
+        if !view.is_online(&peer) || !cx.is_connected(&peer) {
             return self.end(cx, peer);
-        };
+        }
+        let Some(entry) = view.get(&peer) else { return };
+        let Some(confirmations) = self.silent.get_mut(&peer) else { return };
         cx.set_timer(Timer::Recovery(peer), cx.now() + CHECK_INTERVAL);
-        // A suspect may be stalled, so it gets the handshakes of its observers and not those of all probers.
-        let is_suspect = entry.last_state() == MemberState::Suspect;
-        if is_suspect && !is_investigating || links.is_overloaded(cx) || view.has_stopped() {
+        if links.is_overloaded(cx) || view.has_stopped() {
             return;
         }
-        *confirmations += u32::from(links.was_confirmed_within(cx, &peer, CHECK_INTERVAL * 3 / 2));
+        // A suspect's process may only be paused. So just the members that investigate it dial it again, and
+        // not all those that have pinged it for them.
+        let is_suspect = entry.last_state() == MemberState::Suspect;
+        if is_suspect && !is_investigating {
+            return;
+        }
+        if links.was_confirmed_within(cx, &peer, CHECK_INTERVAL * 3 / 2) {
+            *confirmations += 1;
+        }
         if *confirmations >= CONFIRMATIONS_MAX {
             if cx.connections().is_direct(&peer) {
                 cx.effect(Effect::PathCut(peer));

@@ -1,0 +1,93 @@
+//! The choice of relays: members that forward the frames between two others which have no direct path.
+//!
+//! For example, ada and bob are at home behind their routers, and both are connected to a server. ada doesn't
+//! know to whom bob is connected, so she ranks her own peers by how likely they are to reach him. The server
+//! accepts dials from the internet (it is *publicly reachable*), so it comes first. [`nat`](super::nat)
+//! decides when a relay is needed.
+
+use crate::connect::connections::Route;
+use crate::context::{Context, Effect};
+use crate::detector::links::Links;
+use crate::view::View;
+use chinwag_base::NodeId;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// Number of best-ranked relays that are tried in each group, and of relays that are assigned to a member.
+const RELAYS: usize = 2;
+
+/// A class of possible relays. Groups are tried in their sort order, in which `false` comes first.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Group {
+    /// Whether the relay pays for its traffic.
+    is_metered: bool,
+    /// Whether our router lies between the relay and the peer.
+    is_across_our_router: bool,
+}
+
+/// The members to ask to relay a connection to `peer`, best first. Members of this LAN are asked only
+/// `with_local`.
+pub(super) fn choose_relays(
+    cx: &mut Context,
+    view: &View,
+    links: &Links,
+    peer: NodeId,
+    with_local: bool,
+) -> Vec<NodeId> {
+    let assigned = connect_assigned_relays(cx, view, peer);
+    let is_peer_outside = has_other_public_address(view, &peer);
+    let connections = cx.connections();
+    let mut groups = BTreeMap::<Group, Vec<NodeId>>::new();
+    for id in connections.peers() {
+        if !connections.is_direct(&id) || links.is_overdue(&id) {
+            continue;
+        }
+        let is_outside = connections.route(&id) == Some(Route::Internet) || view.is_publicly_reachable(&id);
+        if is_outside || with_local {
+            let group = Group {
+                is_metered: view.is_metered(&id),
+                is_across_our_router: is_outside != is_peer_outside,
+            };
+            groups.entry(group).or_default().push(id);
+        }
+    }
+
+    let mut relays = Vec::new();
+    for mut members in groups.into_values() {
+        // Assigned relays come first, then publicly reachable ones, and among equals the nearest.
+        members.sort_by_cached_key(|id| {
+            let round_trip = links.round_trip(id).unwrap_or(Duration::MAX);
+            (!assigned.contains(id), !view.is_publicly_reachable(id), round_trip)
+        });
+        let others = members.split_off(RELAYS.min(members.len()));
+        relays.extend(members);
+        // One more is chosen at random, in case the best ones refuse.
+        relays.extend(cx.sample(others, 1));
+    }
+    relays
+}
+
+/// Connects to the relays that are assigned to `member`, and returns them.
+///
+/// In a large overlay, which is only a partial mesh, two members may have no peer in common. So a member
+/// behind a NAT stays connected to the publicly reachable members whose ids follow its own.
+pub(crate) fn connect_assigned_relays(cx: &mut Context, view: &View, member: NodeId) -> Vec<NodeId> {
+    if !view.has_partial_mesh() || cx.connections().are_all_local() || view.is_publicly_reachable(&member) {
+        return Vec::new();
+    }
+    let mut relays: Vec<NodeId> = view.online_peers().filter(|id| view.is_publicly_reachable(id)).collect();
+    // The list is in id order. It wraps around, so the lower ids follow the highest one.
+    let lower_ids = relays.partition_point(|id| *id < member);
+    relays.rotate_left(lower_ids);
+    relays.truncate(RELAYS);
+    for relay in &relays {
+        cx.effect(Effect::KeepConnected(*relay));
+    }
+    relays
+}
+
+/// Whether a member has a public address other than ours, and so isn't behind our router.
+fn has_other_public_address(view: &View, id: &NodeId) -> bool {
+    let Some(entry) = view.get(id) else { return false };
+    entry.addresses().iter().any(|address| address.is_public() && !view.is_own_ip(address))
+}
