@@ -39,7 +39,7 @@
 //!
 //! **Dissemination** (`dissemination/`)
 //! - Updates are piggybacked on pings and pushed while they are new (`broadcast`).
-//! - Digests find what the broadcast has missed (`view_sync`, `access_sync`).
+//! - Digests find what the broadcast has missed (`view_sync`, `view_diff`, `access_sync`).
 //!
 //! **Connections** (`connect/`)
 //! - A small overlay is a full mesh; in a large one each member has about 2K + 8 connections

@@ -16,6 +16,7 @@ use crate::detector::stall::Stall;
 use crate::dissemination::access_sync::AccessSync;
 use crate::dissemination::broadcast::BroadcastQueue;
 use crate::dissemination::leave::PendingLeaves;
+use crate::dissemination::view_diff;
 use crate::dissemination::view_sync::ViewSync;
 use crate::evidence::Evidence;
 use crate::io::{DialFailure, DisconnectCause, Input, Output};
@@ -549,14 +550,14 @@ impl Membership {
             }
             Message::ViewEnd if cx.config().ignores_unknown_members => {}
             Message::ViewEnd => self.view_sync.on_view_end(cx, view),
-            Message::Want(ids) => self.view_sync.on_want(cx, view, from, &ids),
+            Message::Want(ids) => view_diff::on_want(cx, view, from, &ids),
             Message::Hello(hello) => self.on_hello(from, &hello),
             Message::Summary(summary) => {
                 self.access_sync.on_digest(cx, view, from, summary.access_list);
-                self.view_sync.on_summary(cx, view, from, &summary);
+                view_diff::on_summary(cx, view, from, &summary);
             }
             Message::ViewParts(parts) => {
-                let differing = self.view_sync.on_parts(cx, view, from, parts);
+                let differing = view_diff::on_parts(cx, view, from, parts);
                 self.merge_updates(from, differing);
             }
             Message::AccessChanges(changes) => self.on_access_changes(from, changes),

@@ -1,10 +1,14 @@
-//! Replication of the access list.
+//! Replication of the access list: the signed evictions, leaves and grants that decide who is a member.
 //!
 //! A member sends each access change that is new to it to all connected peers. Members that were away get the
 //! whole list when they connect ([`Hello`](crate::Hello)), and digests on pings reveal a lost frame.
 //!
 //! A change is forwarded before it is stored, so a forwarded change confirms nothing.
 //! A member that must know what a peer has stored asks for a *receipt*.
+//!
+//! For example, ada evicts bob. cleo forwards that eviction at once, stores it, and then answers ada's
+//! request with the *digest* (the hash) of the list on her disk. That receipt counts for as long as ada's own
+//! list has the same digest.
 
 use crate::context::{Context, Effect};
 use crate::io::Output;
@@ -38,7 +42,9 @@ impl AccessSync {
         changes: Vec<Arc<AccessChange>>,
     ) {
         let forward = |cx: &mut Context, new: &[Arc<AccessChange>]| {
-            cx.peers().into_iter().for_each(|peer| send(cx, peer, Lane::Gossip, new));
+            for peer in cx.peers() {
+                send(cx, peer, Lane::Gossip, new);
+            }
         };
         let Some(new) = access_changes::apply(cx, view, &changes, forward) else {
             return cx.refuse_frame(from, "an access change that no admin has signed");
@@ -52,11 +58,14 @@ impl AccessSync {
     /// Sends the whole access list to a peer whose digest differs,
     /// unless the peer was sent the list recently.
     pub(crate) fn on_digest(&mut self, cx: &mut Context, view: &View, from: NodeId, digest: Digest) {
-        let is_recent = |sent: &Moment| cx.now().since(*sent) < FULL_SYNC_INTERVAL;
-        if digest != view.access().digest() && !self.last_full_sync.get(&from).is_some_and(is_recent) {
-            self.last_full_sync.insert(from, cx.now());
-            send(cx, from, Lane::Bulk, &view.access().list().changes().cloned().collect::<Vec<_>>());
+        let was_sent_recently =
+            self.last_full_sync.get(&from).is_some_and(|sent| cx.now().since(*sent) < FULL_SYNC_INTERVAL);
+        if digest == view.access().digest() || was_sent_recently {
+            return;
         }
+        self.last_full_sync.insert(from, cx.now());
+        let changes: Vec<_> = view.access().list().changes().cloned().collect();
+        send(cx, from, Lane::Bulk, &changes);
     }
 
     pub(crate) fn on_disconnected(&mut self, peer: &NodeId) {

@@ -1,5 +1,9 @@
 //! The broadcast queue: updates are piggybacked on pings and acks, and pushed while they are new.
 //!
+//! An *update* is news about one member, for example that bob has joined or is down. It is the member's
+//! signed *record*, only the *version* of that record, or another member's *claim* that it is suspect or
+//! down.
+//!
 //! SWIM's infection-style dissemination (section 4.1) piggybacks each update on a number of frames that grows
 //! with log N, least-sent first. In addition, queued updates are pushed at once to three random members
 //! (eight while the overlay grows), and again at each interval, so a change reaches all members after a few
@@ -75,7 +79,11 @@ impl BroadcastQueue {
     /// Removes the queued updates about the alive members among `ids`, which came with a peer's whole view
     /// and need no gossip.
     pub(crate) fn remove_alive(&mut self, view: &View, ids: &[NodeId]) {
-        ids.iter().filter(|id| view.state(id) == Some(State::Alive)).for_each(|id| self.remove(id));
+        for id in ids {
+            if view.state(id) == Some(State::Alive) {
+                self.remove(id);
+            }
+        }
     }
 
     /// Requests a push of the queued updates, if any, because a new peer has connected.
@@ -100,8 +108,9 @@ impl BroadcastQueue {
         self.sends.first().is_some_and(|(sends, _)| sends < sends_max(view))
     }
 
-    /// Selects the least-sent updates that fit into `budget` bytes of a frame to `to`,
-    /// and counts them as sent.
+    /// Selects the least-sent updates that fit into `budget` bytes of a frame to `to`, and counts them as
+    /// sent. `pending_claim` returns a peer's claim that this node is still checking, and that the view
+    /// therefore lacks.
     pub(crate) fn select(
         &mut self,
         now: Moment,
@@ -122,27 +131,19 @@ impl BroadcastQueue {
             {
                 break;
             }
-            if id == to && sends < sends_max {
+            if sends >= sends_max {
+                finished.push(id);
+                continue;
+            }
+            if id == to {
                 // The peer knows its own state best. The send counts anyway, so that the update leaves the
                 // queue even if this is the only peer.
                 sent.push((id, sends + 1));
                 continue;
             }
-            let Some(entry) = view.get(&id).filter(|_| sends < sends_max) else {
+            let Some(update) = update_about(now, view, id, sends, pending_claim(&id)) else {
                 finished.push(id);
                 continue;
-            };
-            let is_full = entry.state() == State::Stopped || sends < SENDS_WITH_FULL_RECORD;
-            let update = match pending_claim(&id).or_else(|| entry.claim()) {
-                Some(claim) => Update::Claim(claim),
-                // The member has gone since its update was queued, which the receiver would take for a sign
-                // of life.
-                None if entry.version_for_peers().is_none() => {
-                    finished.push(id);
-                    continue;
-                }
-                None if is_full => entry.record_update(now),
-                None => Update::Version(MemberVersion { id, version: entry.version() }),
             };
             if update.weight() <= budget {
                 budget -= update.weight();
@@ -152,8 +153,12 @@ impl BroadcastQueue {
                 skips += 1;
             }
         }
-        sent.into_iter().for_each(|(id, sends)| self.sends.set(id, sends));
-        finished.iter().for_each(|id| self.remove(id));
+        for (id, sends) in sent {
+            self.sends.set(id, sends);
+        }
+        for id in finished {
+            self.remove(&id);
+        }
         selected
     }
 
@@ -167,7 +172,8 @@ impl BroadcastQueue {
     ) {
         let peers = cx.connections().peers().filter(|id| view.is_online(id) && !is_silent(id)).collect();
         let is_growth = self.spacing > PUSH_INTERVAL_MIN;
-        for peer in cx.sample(peers, if is_growth { GROWTH_FANOUT } else { FANOUT }) {
+        let fanout = if is_growth { GROWTH_FANOUT } else { FANOUT };
+        for peer in cx.sample(peers, fanout) {
             let updates = self.select(cx.now(), view, peer, PUSH_BYTES_MAX, &pending_claim);
             if !updates.is_empty() {
                 cx.send(peer, Lane::Gossip, Message::Updates(updates));
@@ -181,12 +187,38 @@ impl BroadcastQueue {
 
     /// Schedules a push of new updates, together with those of the same burst of inputs.
     pub(crate) fn schedule_push(&mut self, cx: &mut Context, view: &View, is_overlay_growing: bool) {
-        let members = if is_overlay_growing { view.online_count() as u32 } else { 0 };
-        self.spacing =
-            (GROWTH_PUSH_INTERVAL_PER_MEMBER * members).clamp(PUSH_INTERVAL_MIN, GROWTH_PUSH_INTERVAL_MAX);
-        if std::mem::take(&mut self.needs_push) && !cx.connections().is_empty() {
-            cx.set_timer_earlier(Timer::Push, (cx.now() + PUSH_DELAY).max(self.last_push + self.spacing));
+        self.spacing = if is_overlay_growing {
+            let interval = GROWTH_PUSH_INTERVAL_PER_MEMBER * view.online_count() as u32;
+            interval.clamp(PUSH_INTERVAL_MIN, GROWTH_PUSH_INTERVAL_MAX)
+        } else {
+            PUSH_INTERVAL_MIN
+        };
+        if self.needs_push && !cx.connections().is_empty() {
+            let earliest = self.last_push + self.spacing;
+            cx.set_timer_earlier(Timer::Push, earliest.max(cx.now() + PUSH_DELAY));
         }
+        self.needs_push = false;
+    }
+}
+
+/// The next update about a member, after `sends` earlier ones; `None` if there is nothing left to send.
+fn update_about(
+    now: Moment,
+    view: &View,
+    id: NodeId,
+    sends: u32,
+    pending_claim: Option<Claim>,
+) -> Option<Update> {
+    let entry = view.get(&id)?;
+    if let Some(claim) = pending_claim.or_else(|| entry.claim()) {
+        return Some(Update::Claim(claim));
+    }
+    // The member may have gone since its update was queued, which the receiver would take for a sign of life.
+    let version = entry.version_for_peers()?;
+    if version.state == State::Stopped || sends < SENDS_WITH_FULL_RECORD {
+        Some(entry.record_update(now))
+    } else {
+        Some(Update::Version(MemberVersion { id, version }))
     }
 }
 

@@ -1,5 +1,9 @@
 //! Leaving the overlay permanently.
 //!
+//! A node leaves by signing a *leave*, which all members keep in their *access list*, beside evictions and
+//! grants. If it erased its key before any peer had stored that leave, it would stay an offline member. So it
+//! takes three steps:
+//!
 //! 1. The node asks each connected peer whether it is leaving too ([`Message::Leaving`]). Of two nodes that
 //!    leave at the same time, the later one receives a yes from the other, so they never both hand their data
 //!    over to each other.
@@ -20,9 +24,14 @@ use std::sync::Arc;
 #[derive(Debug, Default)]
 pub(crate) struct PendingLeaves {
     own: Option<LeaveAttempt>,
-    /// For each leaving member: the serial number of the first snapshot that contains its leave,
-    /// and the leave.
-    unstored: BTreeMap<NodeId, (u64, Arc<AccessChange>)>,
+    unstored: BTreeMap<NodeId, UnstoredLeave>,
+}
+
+#[derive(Debug)]
+struct UnstoredLeave {
+    /// The serial number of the first snapshot of the member list that contains the leave.
+    serial: u64,
+    leave: Arc<AccessChange>,
 }
 
 #[derive(Debug)]
@@ -38,25 +47,32 @@ struct LeaveAttempt {
 impl PendingLeaves {
     /// Begins or cancels an attempt to leave.
     pub(crate) fn set_leaving(&mut self, cx: &mut Context, is_leaving: bool) {
-        self.own =
-            is_leaving.then(|| LeaveAttempt { nonce: cx.nonce(), answers: BTreeMap::new(), leave: None });
-        cx.peers().into_iter().for_each(|peer| self.announce(cx, peer));
+        if !is_leaving {
+            self.own = None;
+            return;
+        }
+        self.own = Some(LeaveAttempt { nonce: cx.nonce(), answers: BTreeMap::new(), leave: None });
+        for peer in cx.peers() {
+            self.announce(cx, peer);
+        }
     }
 
     /// Sends our signed leave to all peers, during an attempt to leave.
     pub(crate) fn send_leave(&mut self, cx: &mut Context, leave: Arc<AccessChange>) {
         let Some(attempt) = &mut self.own else { return };
         attempt.leave = Some(leave);
-        cx.peers().into_iter().for_each(|peer| self.announce(cx, peer));
+        for peer in cx.peers() {
+            self.announce(cx, peer);
+        }
     }
 
     /// Sends `peer` our `Leaving` question, or our signed leave once it exists.
     /// Does nothing unless this node is leaving.
     pub(crate) fn announce(&self, cx: &mut Context, peer: NodeId) {
-        let message = match &self.own {
-            None => return,
-            Some(LeaveAttempt { leave: Some(leave), .. }) => Message::AccessChanges(vec![leave.clone()]),
-            Some(LeaveAttempt { nonce, .. }) => Message::Leaving { nonce: *nonce },
+        let Some(attempt) = &self.own else { return };
+        let message = match &attempt.leave {
+            Some(leave) => Message::AccessChanges(vec![leave.clone()]),
+            None => Message::Leaving { nonce: attempt.nonce },
         };
         cx.send(peer, Lane::Bulk, message);
     }
@@ -76,7 +92,8 @@ impl PendingLeaves {
     }
 
     pub(crate) fn on_ack(&mut self, view: &View, from: NodeId, nonce: u64, is_leaving: bool) {
-        if let Some(attempt) = self.own.as_mut().filter(|own| own.nonce == nonce && view.contains(&from)) {
+        let Some(attempt) = &mut self.own else { return };
+        if attempt.nonce == nonce && view.contains(&from) {
             attempt.answers.insert(from, is_leaving);
         }
     }
@@ -108,20 +125,25 @@ impl PendingLeaves {
         if leave.verify(cx.config().overlay).is_err() {
             return cx.refuse_frame(from, "a leave without a valid signature");
         }
-        self.unstored.insert(from, (serial, leave));
+        self.unstored.insert(from, UnstoredLeave { serial, leave });
         cx.effect(Effect::Snapshot);
     }
 
     /// The leaves that the next snapshot must contain, and that are not yet in the access list.
     pub(crate) fn unstored_leaves(&self) -> impl Iterator<Item = Arc<AccessChange>> + '_ {
-        self.unstored.values().map(|(_, leave)| leave.clone())
+        self.unstored.values().map(|unstored| unstored.leave.clone())
     }
 
     /// Takes the leaves that the durable snapshot `serial` contains, if any.
     pub(crate) fn take_stored_leaves(&mut self, serial: u64) -> Option<Vec<Arc<AccessChange>>> {
-        let (stored, unstored): (BTreeMap<_, _>, _) =
-            std::mem::take(&mut self.unstored).into_iter().partition(|(_, (first, _))| *first <= serial);
-        self.unstored = unstored;
-        (!stored.is_empty()).then(|| stored.into_values().map(|(_, leave)| leave).collect())
+        let mut stored = Vec::new();
+        for (id, unstored) in std::mem::take(&mut self.unstored) {
+            if unstored.serial <= serial {
+                stored.push(unstored.leave);
+            } else {
+                self.unstored.insert(id, unstored);
+            }
+        }
+        if stored.is_empty() { None } else { Some(stored) }
     }
 }

@@ -1,27 +1,30 @@
-//! Anti-entropy for the view: an exchange when a connection opens, and reconciliation when digests differ.
+//! Anti-entropy for the member list (the *view*): decides when this node compares its view with a peer's.
 //!
-//! A newcomer gets the whole view, offline members included. Other peers compare the digests of the view's
-//! *parts* (id-prefix ranges), then the versions in the parts that differ, and then send only the records
-//! that one side lacks, so the cost is proportional to the difference. Without this, a large join would leave
-//! a few views incomplete.
+//! Gossip can miss a member, for example during a large join. So each connection begins with a [`Hello`], and
+//! that and each ping and ack carry the *digest* of the sender's view, a hash of all its entries.
 //!
-//! Some differences outlast a reconciliation. For example, one peer has an unverified verdict about a member
-//! that the other still vouches for, and neither may adopt the other's state. So two views that haven't
-//! changed since their last reconciliation are compared again only at growing intervals.
+//! - A *newcomer*, which has just joined, started or woken up, is sent the whole view, offline members
+//!   included.
+//! - If another peer's digest differs from ours, a *reconciliation* is planned. It usually waits for a
+//!   second, because the missing update may be in flight. [`view_diff`](super::view_diff) then finds and
+//!   sends the difference.
+//!
+//! Some differences outlast a reconciliation. For example, ada alone finds bob down while cleo still takes
+//! him for alive, and neither may adopt the other's state (see [`entry`](crate::view::entry)). So two views
+//! that haven't changed since their last reconciliation are compared again only at growing intervals.
 
 use crate::context::{Context, Effect};
+use crate::dissemination::view_diff::{send_summary, send_updates};
 use crate::event::Event;
-use crate::message::{Hello, MemberVersion, Message, Summary, Update, ViewParts};
+use crate::message::{Hello, Message};
 use crate::timers::Timer;
 use crate::view::version::State;
-use crate::view::{View, merge, part_of};
-use chinwag_base::limits::{MEMBERS_MAX, UPDATES_PER_FRAME_MAX};
+use crate::view::{View, merge};
+use chinwag_base::limits::MEMBERS_MAX;
 use chinwag_base::{Digest, Grant, Lane, Moment, NodeId};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// Maximum size of one frame: small enough that a slow link still answers pings in between.
-const FRAME_BYTES_MAX: usize = 60 * 1024;
 /// Minimum time before the same record is requested from another peer.
 const REQUEST_TIMEOUT: Duration = Duration::from_millis(300);
 /// Time for which digests may differ before reconciliation starts: the difference may be an update in flight.
@@ -134,17 +137,13 @@ impl ViewSync {
     pub(crate) fn on_record(&mut self, id: &NodeId) {
         self.requested.remove(id);
     }
-
-    pub(crate) fn on_want(&self, cx: &mut Context, view: &View, from: NodeId, ids: &[NodeId]) {
-        send_updates(cx, view, from, ids, Message::Updates);
-    }
 }
 
 /// The exchange on a new connection.
 impl ViewSync {
     pub(crate) fn send_hello(&mut self, cx: &mut Context, view: &View, to: NodeId) {
-        let last_hello = cx.now();
-        self.peers.entry(to).or_insert(PeerSyncState::new(last_hello)).last_hello = last_hello;
+        let peer = self.peers.entry(to).or_insert(PeerSyncState::new(cx.now()));
+        peer.last_hello = cx.now();
         let hello = Hello {
             record: view.own_record().clone(),
             digest: view.digest(),
@@ -172,7 +171,7 @@ impl ViewSync {
             self.send_hello(cx, view, from);
         }
         if hello.newcomer && view.contains(&from) {
-            let ids: Vec<NodeId> = view.iter().map(|(id, _)| *id).filter(|id| *id != from).collect();
+            let ids: Vec<NodeId> = view.ids().filter(|id| *id != from).collect();
             send_updates(cx, view, from, &ids, Message::View);
             if !view.is_partial() {
                 cx.send(from, Lane::Bulk, Message::ViewEnd);
@@ -183,6 +182,7 @@ impl ViewSync {
                 // During a large join all views differ, and the missing records are already in flight.
                 self.plan(cx, view, from, cx.now() + self.delay(view), 0);
             } else {
+                // No update is in flight that would remove the difference, so this isn't postponed.
                 let at = cx.random_deadline(RECONCILE_DELAY_FIRST, RECONCILE_DELAY_FIRST * 3);
                 self.plan(cx, view, from, at, POSTPONEMENTS_MAX);
             }
@@ -218,14 +218,14 @@ impl ViewSync {
         view: &mut View,
         own_grant: &Grant,
     ) {
+        if !view.is_partial() {
+            return;
+        }
         let inviter = own_grant.signer();
-        let knows_inviter = || {
-            own_grant.is_by_root()
-                || view.contains(&inviter)
-                || view.access().list().removal(&inviter).is_some()
-        };
-        let agrees = |peer: &PeerSyncState| peer.digest == Some(view.digest());
-        if view.is_partial() && knows_inviter() && self.peers.values().any(agrees) {
+        let is_inviter_removed = view.access().list().removal(&inviter).is_some();
+        let knows_inviter = own_grant.is_by_root() || view.contains(&inviter) || is_inviter_removed;
+        let does_a_peer_agree = self.peers.values().any(|peer| peer.digest == Some(view.digest()));
+        if knows_inviter && does_a_peer_agree {
             merge::view_end(cx, view);
         }
     }
@@ -243,10 +243,13 @@ impl ViewSync {
         }
         if let Some(peer) = self.peers.get_mut(&from) {
             peer.last_difference = Some(cx.now());
+            if let Some(last) = peer.fruitless_attempt(view.digest())
+                && cx.now() < last.at + last.repeat_after
+            {
+                return;
+            }
         }
-        let fruitless = self.peers.get(&from).and_then(|peer| peer.fruitless_attempt(view.digest()));
-        let is_too_soon = fruitless.is_some_and(|last| cx.now() < last.at + last.repeat_after);
-        if !self.planned.contains_key(&from) && !is_too_soon {
+        if !self.planned.contains_key(&from) {
             self.plan(cx, view, from, cx.now() + self.delay(view), 0);
         }
     }
@@ -297,92 +300,35 @@ impl ViewSync {
     ) -> Option<NodeId> {
         let now = cx.now();
         let digest = view.digest();
-        while let Some((&peer, &Reconciliation { postponements, own_digest, .. })) =
-            self.planned.iter().filter(|(_, plan)| plan.at <= now).min_by_key(|(id, plan)| (plan.at, **id))
-        {
-            self.planned.remove(&peer);
-            if self.peers.get(&peer).and_then(|peer| peer.digest).is_none_or(|theirs| theirs == digest) {
+        while let Some((peer, plan)) = self.take_due_plan(now) {
+            let Some(state) = self.peers.get_mut(&peer) else { continue };
+            let still_differs = state.digest.is_some_and(|theirs| theirs != digest);
+            if !still_differs {
                 continue;
             }
-            if postponements < POSTPONEMENTS_MAX && (is_broadcasting || own_digest != digest) {
-                self.plan(cx, view, peer, now + self.delay(view), postponements + 1);
+            let are_views_changing = is_broadcasting || plan.own_digest != digest;
+            if are_views_changing && plan.postponements < POSTPONEMENTS_MAX {
+                self.plan(cx, view, peer, now + self.delay(view), plan.postponements + 1);
                 return Some(peer);
             }
-            if let Some(state) = self.peers.get_mut(&peer) {
-                state.record_attempt(now, digest);
-            }
+            state.record_attempt(now, digest);
             cx.event(Event::Diverged { peer, digest });
             send_summary(cx, view, peer);
             break;
         }
-        let next = self.planned.values().map(|plan| plan.at).min()?;
-        cx.set_timer(Timer::Reconcile, next.max(now + RECONCILE_INTERVAL));
+        if let Some(next) = self.planned.values().map(|plan| plan.at).min() {
+            cx.set_timer(Timer::Reconcile, next.max(now + RECONCILE_INTERVAL));
+        }
         None
     }
 
-    /// Answers a peer's `Summary` with the versions of all members in the parts of the view whose digests
-    /// differ.
-    pub(crate) fn on_summary(&self, cx: &mut Context, view: &View, from: NodeId, summary: &Summary) {
-        if view.part_bits() > summary.bits.saturating_add(2) {
-            // Our view is much larger: longer id prefixes give smaller answers.
-            return send_summary(cx, view, from);
+    /// Takes the earliest planned reconciliation, if it is due.
+    fn take_due_plan(&mut self, now: Moment) -> Option<(NodeId, Reconciliation)> {
+        let (&peer, plan) = self.planned.iter().min_by_key(|(id, plan)| (plan.at, **id))?;
+        if plan.at > now {
+            return None;
         }
-        let ours = view.part_digests(summary.bits);
-        let mut differing: BTreeMap<u16, Vec<MemberVersion>> = (0u16..)
-            .zip(ours.iter().zip(&summary.parts))
-            .filter(|(_, (our, their))| our != their)
-            .map(|(part, _)| (part, Vec::new()))
-            .collect();
-        // The peer sends us the members that we leave out, and so confirms those that it vouches for.
-        for (id, entry) in view.iter() {
-            if let Some(part) = differing.get_mut(&part_of(id, summary.bits))
-                && let Some(version) = entry.version_for_peers()
-            {
-                part.push(MemberVersion { id: *id, version });
-            }
-        }
-        send_parts(cx, from, summary.bits, differing);
-    }
-
-    /// Sends the records that the peer lacks in these parts (id-prefix ranges) of the view.
-    /// Returns the peer's versions that our view must merge.
-    pub(crate) fn on_parts(
-        &self,
-        cx: &mut Context,
-        view: &View,
-        from: NodeId,
-        parts: ViewParts,
-    ) -> Vec<Update> {
-        let mut theirs = parts.members;
-        // A correct peer sends the members sorted and without duplicates, but any order is tolerated.
-        theirs.sort_by_key(|their| their.id);
-        let mut theirs =
-            theirs.chunk_by(|one, next| one.id == next.id).filter_map(|same| same.last()).peekable();
-        let named: BTreeSet<u16> = parts.parts.iter().copied().collect();
-        let mut to_send = Vec::new();
-        let mut to_merge = Vec::new();
-        // Merge join of two sorted lists: during a large join, large parts differ in a few members only.
-        for (id, entry) in view.iter() {
-            while let Some(their) = theirs.next_if(|their| their.id < *id) {
-                to_merge.push(Update::Version(*their));
-            }
-            let is_ours_newer = match theirs.next_if(|their| their.id == *id) {
-                Some(their) => {
-                    // An equal version matters only if it confirms a member that we haven't heard yet.
-                    if their.version != entry.version() || entry.awaits_confirmation() {
-                        to_merge.push(Update::Version(*their));
-                    }
-                    their.version < entry.version()
-                }
-                None => named.contains(&part_of(id, parts.bits)),
-            };
-            if is_ours_newer {
-                to_send.push(*id);
-            }
-        }
-        to_merge.extend(theirs.map(|their| Update::Version(*their)));
-        send_updates(cx, view, from, &to_send, Message::Updates);
-        to_merge
+        self.planned.remove_entry(&peer)
     }
 }
 
@@ -392,49 +338,8 @@ impl ViewSync {
 fn ask_about_unconfirmed(cx: &mut Context, view: &View, peer: NodeId) {
     let unconfirmed = view.iter().filter(|(id, entry)| entry.is_unconfirmed() && **id != peer);
     let ids: Vec<NodeId> = unconfirmed.map(|(id, _)| *id).take(UNCONFIRMED_REQUESTS_MAX + 1).collect();
-    if (1..=UNCONFIRMED_REQUESTS_MAX).contains(&ids.len()) {
+    if !ids.is_empty() && ids.len() <= UNCONFIRMED_REQUESTS_MAX {
         cx.send(peer, Lane::Gossip, Message::Want(ids));
-    }
-}
-
-fn send_summary(cx: &mut Context, view: &View, to: NodeId) {
-    let bits = view.part_bits();
-    let summary = Summary { bits, parts: view.part_digests(bits), access_list: view.access().digest() };
-    cx.send(to, Lane::Bulk, Message::Summary(summary));
-}
-
-/// Sends the member versions of these parts of the view, with as many whole parts per frame as fit.
-fn send_parts(cx: &mut Context, to: NodeId, bits: u8, parts: BTreeMap<u16, Vec<MemberVersion>>) {
-    let empty = || ViewParts { bits, parts: Vec::new(), members: Vec::new() };
-    let mut frame = empty();
-    for (part, members) in parts.into_iter().filter(|(_, members)| members.len() <= UPDATES_PER_FRAME_MAX) {
-        if frame.members.len() + members.len() > UPDATES_PER_FRAME_MAX && !frame.parts.is_empty() {
-            cx.send(to, Lane::Bulk, Message::ViewParts(std::mem::replace(&mut frame, empty())));
-        }
-        frame.parts.push(part);
-        frame.members.extend(members);
-    }
-    if !frame.parts.is_empty() {
-        cx.send(to, Lane::Bulk, Message::ViewParts(frame));
-    }
-}
-
-/// Sends the updates that describe these members, in as many frames of `kind` as needed.
-fn send_updates(cx: &mut Context, view: &View, to: NodeId, ids: &[NodeId], kind: fn(Vec<Update>) -> Message) {
-    let mut frame = Vec::new();
-    let mut bytes = 0;
-    for entry in ids.iter().filter_map(|id| view.get(id)) {
-        let updates = entry.updates(cx.now());
-        let weight: usize = updates.iter().map(Update::weight).sum();
-        if bytes + weight > FRAME_BYTES_MAX || frame.len() + updates.len() > UPDATES_PER_FRAME_MAX {
-            cx.send(to, Lane::Bulk, kind(std::mem::take(&mut frame)));
-            bytes = 0;
-        }
-        bytes += weight;
-        frame.extend(updates);
-    }
-    if !frame.is_empty() {
-        cx.send(to, Lane::Bulk, kind(frame));
     }
 }
 
