@@ -1,4 +1,9 @@
 //! Configuration and initial state of the `Membership` state machine.
+//!
+//! [`Config`] has the settings, and [`Identity`] says who this node is. The [`Profile`] and two thresholds
+//! decide how soon a failure is detected. The thresholds apply to [`phi`](crate::detector::phi), which rises
+//! while a member is silent. With the defaults, a member is suspect after 0.7 s of silence, and down after
+//! 5.5 s.
 
 use crate::detector::phi::PhiCurve;
 use crate::view::pool::RecordPool;
@@ -115,6 +120,7 @@ impl Config {
     }
 }
 
+/// What this node announces about itself, and the key with which it signs that.
 #[derive(Debug, Clone)]
 pub struct Identity {
     /// Our key; its public half is our id.

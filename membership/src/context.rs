@@ -4,6 +4,13 @@
 //! A component (detector, view, dialer, ...) never calls another one. It reports an [`Effect`], which
 //! [`Membership`](crate::Membership) routes to the components that it concerns.
 //! Outputs queue up behind pending effects, so they leave in the order in which they were caused.
+//!
+//! For example, the view stores that bob is down, and reports [`Effect::Down`]. `Membership` passes that to
+//! the detector, which stops probing him, and to the dialer, which plans to dial him again. An effect stays
+//! within this crate, whereas an [`Output`] leaves it.
+//!
+//! The *view* is the member list. [`swim`](crate::detector::swim) explains the detector's terms (subject,
+//! verdict, refutation), and [`entry`](crate::view::entry) those of the view (unverified, vouch).
 
 use crate::accusation::Accusation;
 use crate::config::Config;
@@ -209,12 +216,14 @@ impl Context {
     pub(crate) fn random_deadline(&mut self, min: Duration, max: Duration) -> Moment {
         let min = min.as_micros() as u64;
         let max = max.as_micros() as u64;
-        self.now + Duration::from_micros(if min < max { self.rng.random_range(min..max) } else { min })
+        let delay = if min < max { self.rng.random_range(min..max) } else { min };
+        self.now + Duration::from_micros(delay)
     }
 
     /// Up to `count` random elements of `ids`.
     pub(crate) fn sample(&mut self, mut ids: Vec<NodeId>, count: usize) -> Vec<NodeId> {
         let count = count.min(ids.len());
+        // The first `count` steps of a Fisher-Yates shuffle.
         for at in 0..count {
             let other = self.rng.random_range(at..ids.len());
             ids.swap(at, other);

@@ -1,4 +1,10 @@
 //! Membership events: the only source of logs, metrics, `watch` and the simulator's checkers.
+//!
+//! For example, when bob's laptop sleeps for a minute, the other members emit [`Event::Suspect`],
+//! [`Event::Down`] and then [`Event::Alive`]. bob emits [`Event::SelfStalled`] and [`Event::SelfRefuted`].
+//!
+//! A member's *generation* rises at each start of its process, and its *incarnation* whenever that process
+//! announces a change or refutes an accusation. [`swim`](crate::detector::swim) explains phi and probers.
 
 use crate::detector::phi::SilenceSummary;
 use crate::view::record::RecordError;
@@ -25,6 +31,7 @@ pub enum Event {
         /// No indirect prober has confirmed the suspicion, so it is not gossiped.
         unverified: bool,
     },
+    /// A member has been silent for too long, or its host refuses connections. It stays a member.
     Down {
         id: NodeId,
         name: Name,

@@ -1,4 +1,11 @@
 //! Inputs and outputs of the `Membership` state machine.
+//!
+//! The state machine has no sockets, disk or clock. The code that runs it, the *driver*, carries out each
+//! [`Output`] and reports what happens as an [`Input`]. For example, it answers [`Output::Dial`] with
+//! [`Input::Connected`] or [`Input::DialFailed`].
+//!
+//! A *frame* is one message on a connection. The *view* is this node's member list, and the *access list* has
+//! the signed evictions, leaves and grants that decide who is a member.
 
 use crate::connect::connections::Route;
 use crate::event::Event;

@@ -1,20 +1,22 @@
 //! Failure detection and membership: SWIM on ring observers with phi-accrual suspicion,
 //! as a pure state machine.
 //!
-//! SWIM (Das, Gupta, Motivala, "SWIM: scalable weakly-consistent infection-style process group
-//! membership", 2002) separates failure detection, at constant cost per member, from the dissemination of its
-//! results. It probes a given pair only once in N periods, so an accrual detector (Hayashibara and others,
-//! 2004), which needs an arrival history per pair, has no data to work with; all-to-all heartbeats cost O(N)
-//! bytes per member. This crate combines the two:
+//! Each node keeps a list of all members, its *view*, and has to notice when one of them fails. In SWIM (Das,
+//! Gupta, Motivala, "SWIM: scalable weakly-consistent infection-style process group membership", 2002), each
+//! member pings one random other member per period, and gossips what it finds. That costs each member the
+//! same in an overlay of any size, but it needs a fixed timeout. An accrual detector (Hayashibara and others,
+//! 2004) instead learns from a member's history how unlikely its silence is, and calls that *phi*. Random
+//! pairs meet too seldom to have a history. So here each member is pinged by a few fixed *observers*, whose
+//! *subject* it is.
 //!
 //! **Failure detection** (`detector/`). Begin with `detector/swim.rs`, which has the round in the paper's
 //! order: ping, indirect probes, suspicion, verdict, refutation.
 //! - Each member observes its successors on eight hash rings (`view/rings`), so pairs are few and long-lived.
-//! - The *subject* schedules its observers (`schedule`), so it is pinged about once a period, evenly.
-//! - A timeout opens an *investigation*. Each round sends one probe of our own and asks three new members for
-//!   an indirect probe. A sign of life ends it. Phi decides suspicion and verdict; they are gossiped only
-//!   with NACKs from distinct members. So two members detect as fast as ten, and a node that was itself cut
-//!   off accuses no member.
+//! - The subject schedules its observers (`schedule`), so it is pinged about once a period, evenly.
+//! - A timeout opens an *investigation*. In each round this node pings the subject, and asks three other
+//!   members to ping it too. A sign of life ends the investigation. Phi alone decides suspicion and verdict,
+//!   so two members detect a failure as fast as ten. But the result is gossiped only if the other members
+//!   have failed too, so a node that was itself cut off accuses no member.
 //! - Phi is `-log10(p^n + S(t))`, from the measured loss, the subject's history of silences and the
 //!   pauses that it advertises (`phi`). Each silence has one owner: the subject, this machine or the link
 //!   (`silences`).

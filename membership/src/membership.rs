@@ -1,5 +1,14 @@
 //! The top-level [`Membership`]: routes inputs, timers and effects to the detector, the view,
 //! dissemination and the dialer.
+//!
+//! For example, [`Input::Tick`] runs the timer of a ping, which `on_timer` passes to the detector. The
+//! detector doesn't call the other components, but reports an [`Effect`], here "probe bob". `apply` then
+//! sends the ping, with gossip from the broadcast queue, or asks the dialer for a connection. Effects are
+//! applied in order, and all of them before `handle` returns.
+//!
+//! For the protocol, read [`swim`](crate::detector::swim). The *view* is the member list, and
+//! [`entry`](crate::view::entry) explains a member's states in it. A *belief* is the version (generation,
+//! incarnation, state) that one node holds for another.
 
 mod queries;
 
@@ -64,7 +73,7 @@ impl Membership {
     pub fn new(config: Config, mut me: Identity, stored: StoredMembers, seed: u64, now: Moment) -> Self {
         let id = me.keypair.id();
         // A node without stored members has a partial view, unless it is the overlay's founder.
-        let is_partial = stored.is_partial || stored.members.is_empty() && !me.grant.is_by_root();
+        let is_partial = stored.is_partial || (stored.members.is_empty() && !me.grant.is_by_root());
         let is_founder = !is_partial && stored.members.is_empty();
         let access = Access::new(me.grant, &stored.access_changes);
         me.grant = access.own_grant().clone();
@@ -126,12 +135,13 @@ impl Core for Membership {
             Input::DialFailed { peer, why } => self.on_dial_failed(peer, why),
             Input::Route { peer, route } => {
                 self.nat.on_route(cx, view, peer, route, self.dialer.running());
+                // A new route of a silent peer means that another connection has replaced the silent one.
                 if self.recovery.is_silent(&peer) {
                     self.detector.on_rerouted(cx, peer);
                     self.recovery.close_circuits(cx, peer);
                 }
             }
-            // Timers repeat the probes.
+            // Messages in flight may be lost. Probes need no repetition here, because timers repeat them.
             Input::ConnectionReplaced { peer } => {
                 cx.connections_mut().set_stale(peer, false);
                 self.leaves.announce(cx, peer);
@@ -163,7 +173,7 @@ impl Core for Membership {
             Input::Awaited { peer, since } => {
                 if !cx.is_connected(&peer) {
                     self.dialer.dial_for_client(cx, view, self.detector.links(), peer);
-                } else if self.detector.links().last_heard(&peer) < Some(since) {
+                } else if self.detector.links().is_unheard_since(&peer, since) {
                     self.detector.swim().investigate(cx, view, peer);
                 }
             }
@@ -257,13 +267,7 @@ impl Membership {
                 let pending_claim = |id: &NodeId| detector.pending_claim(view, id);
                 self.broadcasts.push(cx, view, |id| detector.is_investigating(id), pending_claim);
             }
-            Timer::Reconcile => {
-                while let Some(peer) =
-                    self.view_sync.reconcile(&mut self.cx, &self.view, self.broadcasts.is_active(&self.view))
-                {
-                    self.ping(peer, Purpose::Check, None);
-                }
-            }
+            Timer::Reconcile => self.reconcile_views(),
             Timer::Refute => self.local.refute(cx, view),
             Timer::Reach => self.reach.on_timer(cx, view),
             Timer::Snapshot => self.snapshots.store(cx, view, self.leaves.unstored_leaves()),
@@ -274,6 +278,17 @@ impl Membership {
             }
         }
         self.apply_effects();
+    }
+
+    /// Starts a comparison of views that is due. A peer whose comparison is postponed is pinged instead,
+    /// because its ack brings the current digest of its view.
+    fn reconcile_views(&mut self) {
+        loop {
+            let is_broadcasting = self.broadcasts.is_active(&self.view);
+            let postponed = self.view_sync.reconcile(&mut self.cx, &self.view, is_broadcasting);
+            let Some(peer) = postponed else { return };
+            self.ping(peer, Purpose::Check, None);
+        }
     }
 
     /// Applies the pending effects in order, each with all of its own effects before the next.
@@ -319,9 +334,10 @@ impl Membership {
                 self.broadcasts.enqueue(id);
                 self.view_sync.on_record(&id);
                 // A new member counts in every majority, so it is stored sooner than a changed record.
-                match is_new {
-                    true => self.snapshots.on_added(cx, id),
-                    false => self.snapshots.on_changed(cx, false),
+                if is_new {
+                    self.snapshots.on_added(cx, id);
+                } else {
+                    self.snapshots.on_changed(cx, false);
                 }
                 // Only the member itself can sign a newer record, which makes the evidence against it
                 // obsolete.
@@ -438,8 +454,8 @@ impl Membership {
         self.nat.prune(cx, view);
         self.dialer.prune(cx);
         // Keep all connections during a reach query, because its reports may return over any of them.
-        self.mesh
-            .close_unused(cx, view, |peer| !self.reach.is_empty() || self.detector.needs_connection_to(peer));
+        let is_used = |peer: &NodeId| !self.reach.is_empty() || self.detector.needs_connection_to(peer);
+        self.mesh.close_unused(cx, view, is_used);
         cx.set_timer(Timer::Housekeeping, cx.now() + HOUSEKEEPING_INTERVAL);
     }
 }
@@ -485,12 +501,15 @@ impl Membership {
             self.dialer.plan_redial(&mut self.cx, &self.view, peer);
             self.nat.on_disconnected(&mut self.cx, &self.view, peer);
         }
+        // After a sleep this node closes its old connections. Requests wait for the new ones, so the dial
+        // doesn't wait for its back-off.
         if self.view.get(&peer).is_some_and(Entry::is_connecting) && self.view.should_dial(&peer) {
             self.detector.swim().dial_with_timeout(&mut self.cx, peer);
         }
     }
 
     fn on_dial_failed(&mut self, peer: NodeId, mut why: DialFailure) {
+        // A captive portal refuses connections too, which says nothing about the peer's process.
         if why == DialFailure::Refused && !self.detector.is_refusal_conclusive(&self.cx, &self.view, &peer) {
             why = DialFailure::Rejected;
         }
@@ -546,6 +565,7 @@ impl Membership {
                 let new: Vec<NodeId> =
                     updates.iter().map(Update::id).filter(|id| !view.contains(id)).collect();
                 self.merge_updates(from, updates);
+                // These members are new only to this node, so they need no gossip.
                 self.broadcasts.remove_alive(&self.view, &new);
             }
             Message::ViewEnd if cx.config().ignores_unknown_members => {}
@@ -578,19 +598,26 @@ impl Membership {
             return;
         }
         let sequence = self.detector.on_ping_sent(&mut self.cx, to);
-        let belief = self.view.version(&to).map(|own| Version { state: state.unwrap_or(own.state), ..own });
+        let mut belief = self.view.version(&to);
+        if let Some(belief) = &mut belief
+            && let Some(state) = state
+        {
+            belief.state = state;
+        }
         let updates = self.piggyback(to, PIGGYBACK_BYTES_MAX);
         let ping = Ping { sequence, purpose, belief, digest: self.view.digest(), updates };
         self.cx.send(to, Lane::Probe, Message::Ping(ping));
     }
 
     fn on_ping(&mut self, from: NodeId, ping: Ping) {
-        let is_outdated = self.on_belief(from, ping.belief);
+        let needs_our_record = self.on_belief(from, ping.belief);
         self.merge_updates(from, ping.updates);
-        let next_ms =
-            (ping.purpose == Purpose::Observe).then(|| self.detector.next_ping_ms(&mut self.cx, from));
+        let next_ms = match ping.purpose {
+            Purpose::Observe => Some(self.detector.next_ping_ms(&mut self.cx, from)),
+            Purpose::Check => None,
+        };
         let mut updates = Vec::new();
-        if is_outdated {
+        if needs_our_record {
             updates.extend(self.local.piggyback_record(&mut self.cx, &self.view, from, PIGGYBACK_BYTES_MAX));
         }
         let budget = PIGGYBACK_BYTES_MAX - updates.iter().map(Update::weight).sum::<usize>();
@@ -607,7 +634,8 @@ impl Membership {
             self.reach.on_ack(&mut self.cx, &self.view, from, sent);
         }
         self.detector.swim().on_ack(&mut self.cx, from, ack.sequence, ack.next_ms);
-        if self.on_belief(from, ack.belief) {
+        let needs_our_record = self.on_belief(from, ack.belief);
+        if needs_our_record {
             self.local.send_record(&mut self.cx, &self.view, from);
         }
         self.merge_updates(from, ack.updates);
@@ -619,13 +647,16 @@ impl Membership {
     fn on_belief(&mut self, from: NodeId, belief: Option<Version>) -> bool {
         let Some(belief) = belief else { return true };
         let Membership { cx, view, .. } = self;
-        if self.local.on_belief(cx, view, from, belief) && self.view_sync.may_request(cx, cx.me()) {
+        // A newer generation would be another process with our key, which only its signed record proves.
+        let is_newer_generation = self.local.on_belief(cx, view, from, belief);
+        if is_newer_generation && self.view_sync.may_request(cx, cx.me()) {
             cx.send(from, Lane::Gossip, Message::Want(vec![cx.me()]));
         }
         self.apply_effects();
         belief < self.record().version()
     }
 
+    /// The queued gossip that fits into `budget` bytes of a ping or an ack.
     fn piggyback(&mut self, to: NodeId, budget: usize) -> Vec<Update> {
         let pending_claim = |id: &NodeId| self.detector.pending_claim(&self.view, id);
         self.broadcasts.select(self.cx.now(), &self.view, to, budget, pending_claim)
@@ -670,11 +701,11 @@ impl Membership {
 
     /// Merges a peer's access changes. The peer's own leave is merged only after it is stored on disk.
     fn on_access_changes(&mut self, from: NodeId, changes: Vec<Arc<AccessChange>>) {
-        let (mut own, others): (Vec<_>, Vec<_>) =
+        let (mut senders_leaves, others): (Vec<_>, Vec<_>) =
             changes.into_iter().partition(|change| change.is_leave() && change.node() == from);
         self.access_sync.merge(&mut self.cx, &mut self.view, from, others);
         self.apply_effects();
-        if let Some(leave) = own.pop() {
+        if let Some(leave) = senders_leaves.pop() {
             self.leaves.on_leave(&mut self.cx, &self.view, from, leave, self.snapshots.next_serial());
         }
     }

@@ -1,8 +1,14 @@
 //! The membership protocol's messages.
 //!
-//! Pings, acks, indirect probes and hole punching use the probe lane, pushed updates the gossip lane, view
-//! exchange the bulk lane. The transport authenticates the sender; statements about third members are either
-//! signed by them (a [`Record`]) or a claim of the sender.
+//! For example, ada sends bob a [`Ping`], and he answers with an [`Ack`]. Both carry a few [`Update`]s, which
+//! are gossip about members, and a *digest*: the hash of the sender's member list, its *view*.
+//! [`swim`](crate::detector::swim) explains the probes, and [`view_diff`](crate::dissemination::view_diff)
+//! the messages that follow if the digests differ.
+//!
+//! A connection has three *lanes*, classes of traffic with separate queues, so that a large transfer doesn't
+//! hold up a ping. Pings, acks, indirect probes and hole punching use the probe lane, pushed updates the
+//! gossip lane, and the exchange of views the bulk lane. The transport authenticates the sender. A statement
+//! about a third member is either signed by that member (a [`Record`]), or is only a [`Claim`].
 
 use crate::view::record::Record;
 use crate::view::version::{State, Version};
@@ -369,6 +375,8 @@ impl Message {
 
     /// Upper bound of the message's encoded size in bytes.
     pub fn weight(&self) -> usize {
+        // Each sum adds the largest encodings of the fields: 1 byte for a variant or a flag, 3 for a `u16` or
+        // the length of a list, 5 for a `u32`, 9 for a `u64`, 19 for a digest and 32 for an id.
         let weight = |updates: &[Update]| updates.iter().map(Update::weight).sum::<usize>();
         match self {
             Message::Ping(ping) => PROBE_HEADER_BYTES + weight(&ping.updates),
@@ -411,12 +419,18 @@ impl Message {
             Message::ReachReply(reply) => reply.report.unreachable.len() <= REACH_SILENT_MAX,
             Message::Want(ids) => ids.len() <= UPDATES_PER_FRAME_MAX,
             Message::AccessChanges(changes) => changes.len() <= ACCESS_CHANGES_PER_FRAME_MAX,
-            Message::Summary(s) => s.bits <= PARTS_BITS_MAX && s.parts.len() == 1 << s.bits,
-            Message::ViewParts(p) => {
-                p.bits <= PARTS_BITS_MAX
-                    && p.parts.len() <= 1 << p.bits
-                    && p.parts.iter().all(|&part| usize::from(part) < 1 << p.bits)
-                    && p.members.len() <= UPDATES_PER_FRAME_MAX
+            // `bits` is checked first, because a larger shift would overflow.
+            Message::Summary(Summary { bits, parts, .. }) => {
+                *bits <= PARTS_BITS_MAX && parts.len() == 1 << *bits
+            }
+            Message::ViewParts(ViewParts { bits, parts, members }) => {
+                if *bits > PARTS_BITS_MAX {
+                    return false;
+                }
+                let part_count = 1_usize << *bits;
+                parts.len() <= part_count
+                    && parts.iter().all(|&part| usize::from(part) < part_count)
+                    && members.len() <= UPDATES_PER_FRAME_MAX
             }
         }
     }

@@ -1,10 +1,14 @@
 //! A priority queue with keyed updates: a map that can also be read in the order of its values.
+//!
+//! For example, the timer table maps each timer to its deadline. It has to find the earliest deadline, and to
+//! move or cancel any one timer, which a binary heap can't do. Equal values are ordered by their keys.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Debug)]
 pub(crate) struct PriorityMap<K, V> {
     values: BTreeMap<K, V>,
+    /// The same entries as `values`, sorted by value.
     order: BTreeSet<(V, K)>,
 }
 

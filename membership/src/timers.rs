@@ -1,4 +1,9 @@
 //! The timer table. Each timer has at most one deadline; setting it again replaces the deadline.
+//!
+//! The table reads no clock. The caller of `Membership` sleeps until the earliest deadline and then passes
+//! [`Input::Tick`](crate::Input::Tick), which runs the expired timers. A timer's member is part of its key,
+//! so `Ping(ada)` and `Ping(bob)` are two timers. [`swim`](crate::detector::swim) explains the terms of the
+//! failure detector: subject, observer, investigation, prober and phi.
 
 use crate::priority_map::PriorityMap;
 use chinwag_base::{Moment, NodeId};
@@ -34,9 +39,11 @@ pub(crate) enum Timer {
     Recovery(NodeId),
     /// Send this peer a hole-punch request, and dial it through relays.
     NatTraversal(NodeId),
+    /// Ping the relays in use, and replace those that fail.
     CheckRelays,
     /// Gossip the queued updates about members.
     Push,
+    /// Compare our member list with that of a peer whose list differs.
     Reconcile,
     /// Refute an accusation that arrived too soon after the last refutation.
     Refute,
@@ -66,7 +73,10 @@ impl Timers {
 
     /// Takes the earliest timer that has expired.
     pub(crate) fn pop_expired(&mut self, now: Moment) -> Option<Timer> {
-        let (_, timer) = self.first().filter(|(at, _)| *at <= now)?;
+        let (deadline, timer) = self.first()?;
+        if deadline > now {
+            return None;
+        }
         self.remove(&timer);
         Some(timer)
     }

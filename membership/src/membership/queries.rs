@@ -1,4 +1,10 @@
 //! What the other protocols and the daemon ask a [`Membership`].
+//!
+//! For example, `chinwag members` prints [`Membership::members`], and `chinwag explain bob` prints
+//! [`Membership::evidence`]. No query sends a message. Each answers from this node's own measurements and
+//! member list, its *view*, so another node may answer differently. A *record* is a member's signed
+//! description of itself, a *grant* is the signed proof of its admission, and [`phi`](crate::detector::phi)
+//! says how unlikely its silence would be if it were alive.
 
 use super::Membership;
 use crate::connect::connections::Route;
@@ -30,14 +36,14 @@ impl Membership {
 
     /// All members in id order, including this node.
     pub fn members(&self, now: Moment) -> impl Iterator<Item = Member> + '_ {
-        self.view.iter().map(move |(_, entry)| self.detector.status(&self.cx, &self.view, now).member(entry))
+        let status = self.detector.status(&self.cx, &self.view, now);
+        self.view.iter().map(move |(_, entry)| status.member(entry))
     }
 
     /// The liveness of all members in id order, including this node. Cheaper than [`Membership::members`].
     pub fn liveness(&self, now: Moment) -> impl Iterator<Item = Liveness> + '_ {
-        self.view
-            .iter()
-            .map(move |(_, entry)| self.detector.status(&self.cx, &self.view, now).liveness(entry))
+        let status = self.detector.status(&self.cx, &self.view, now);
+        self.view.iter().map(move |(_, entry)| status.liveness(entry))
     }
 
     pub fn liveness_of(&self, now: Moment, id: &NodeId) -> Option<Liveness> {
@@ -213,7 +219,8 @@ impl Membership {
 
     /// Whether [`Event::LinkUnstable`](crate::Event::LinkUnstable) holds for a member or for this node.
     pub fn is_link_unstable(&self, id: &NodeId) -> bool {
-        [id, &self.me()].into_iter().any(|id| self.detector.silences().is_unstable(id))
+        let silences = self.detector.silences();
+        silences.is_unstable(id) || silences.is_unstable(&self.me())
     }
 
     /// The phi at which a member is suspected.
