@@ -152,6 +152,10 @@ impl Dialer {
             && let Some(worst) = self.seeds.keys().copied().max_by_key(|seed| self.failures(seed))
         {
             self.drop_seed(&worst);
+            // A stranger has no address now, so no dial would ever end its plan.
+            if !view.contains(&worst) {
+                self.drop_plan(&worst);
+            }
         }
         self.seeds.insert(peer, addresses);
         self.plan_now(cx, peer);
@@ -480,4 +484,21 @@ fn is_own_routers_public_address(
         links.last_heard(peer).is_some() && cx.connections().last_route(peer) == Route::Local;
     let has_lan_address = entry.addresses().iter().any(|at| !at.is_public() && !at.is_loopback());
     entry.is_online() && was_on_our_lan && has_lan_address
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::tests::network::context_and_view;
+
+    #[test]
+    fn the_discovery_of_ever_new_nodes_leaves_a_bounded_number_of_plans() {
+        let (cx, view) = context_and_view(1);
+        let mut dialer = Dialer::default();
+        for number in 0..200 {
+            let address = "/ip4/192.0.2.1/tcp/7171".parse().unwrap();
+            dialer.add_seed(&cx, &view, NodeId::from_bytes([number; 32]), vec![address]);
+        }
+        assert_eq!(dialer.plans.iter().count(), SEEDS_MAX);
+    }
 }
