@@ -121,10 +121,17 @@ fn quic_to_io_error(error: quic::Error) -> io::Error {
     match error {
         quic::Error::Io(error) => error,
         quic::Error::HandshakeTimedOut => io::ErrorKind::TimedOut.into(),
-        // libp2p hides the variants of the connection's error, so this compares quinn's text.
-        quic::Error::Connection(error) if error.to_string() == "timed out" => io::ErrorKind::TimedOut.into(),
+        quic::Error::Connection(error) if is_quic_timeout(&error) => io::ErrorKind::TimedOut.into(),
         other => io::Error::other(other),
     }
+}
+
+/// Whether `error` is quinn's `ConnectionError::TimedOut`, or a wrapper that displays it unchanged.
+///
+/// libp2p keeps quinn's error in a private field, and doesn't return it from `source()`. So only the text
+/// shows the variant. A test below fails if a new version of quinn changes that text.
+pub(super) fn is_quic_timeout(error: &dyn Error) -> bool {
+    error.to_string() == "timed out"
 }
 
 /// Wraps an I/O error so that `source()` returns that error. libp2p's `Either` exposes only the source of the
@@ -154,4 +161,18 @@ pub(crate) fn innermost_io_error<'a>(error: &'a (dyn Error + 'static)) -> Option
         }
     }
     found
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use quinn_proto::ConnectionError;
+
+    /// `a_killed_quic_peer_times_out` tests the same through libp2p's wrappers.
+    #[test]
+    fn a_timeout_of_quinn_is_recognized_by_its_text() {
+        assert!(is_quic_timeout(&ConnectionError::TimedOut));
+        assert!(!is_quic_timeout(&ConnectionError::Reset));
+        assert!(!is_quic_timeout(&ConnectionError::LocallyClosed));
+    }
 }

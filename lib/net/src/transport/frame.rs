@@ -3,7 +3,7 @@
 //! of the other end have arrived.
 
 use super::DisconnectReason;
-use super::base::innermost_io_error;
+use super::base::{innermost_io_error, is_quic_timeout};
 use chinwag_base::Lane;
 use futures::{AsyncRead, AsyncWrite, TryStreamExt, stream};
 use std::io;
@@ -90,8 +90,7 @@ pub fn frames(lane: Lane, bytes: &[u8], step: usize) -> (Vec<Vec<u8>>, bool) {
 /// Whether the transport timed out. On QUIC a timeout is the only sign of a dead process.
 pub(super) fn is_timeout(error: &io::Error) -> bool {
     let kind = innermost_io_error(error).map(io::Error::kind);
-    // libp2p hides QUIC's error, so this compares quinn's text.
-    kind == Some(io::ErrorKind::TimedOut) || error.to_string() == "timed out"
+    kind == Some(io::ErrorKind::TimedOut) || is_quic_timeout(error)
 }
 
 /// Writes one lane's frames in batches.
