@@ -1,7 +1,6 @@
 //! Queries and replies for reading the replicated state.
 
 use crate::bytes::{self, Bytes};
-use crate::write::Token;
 use chinwag_base::Digest;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::collections::BTreeMap;
@@ -376,3 +375,11 @@ pub struct KeyRow {
     /// The type of the key's cell.
     pub kind: Kind,
 }
+
+/// An opaque identifier of a write: its dots. A read on any member can wait until the write is visible.
+/// Queries accept several tokens, separated by commas.
+#[derive(
+    Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, derive_more::Display,
+)]
+#[serde(transparent)]
+pub struct Token(pub String);

@@ -125,7 +125,7 @@ mod golden;
 pub use bytes::{Base64, Bytes};
 pub use cell::{
     Cell, CellQuery, Cells, CellsQuery, Content, Count, Expiry, KeyQuery, KeyRow, Keys, KeysQuery,
-    Kind as CellKind, Sibling,
+    Kind as CellKind, Sibling, Token,
 };
 pub use check::{Check, CheckQuery, CheckedRecords, CheckedStore};
 pub use chinwag_base::{BlobHash, Digest, Pattern};
@@ -180,6 +180,4 @@ pub use status::{
     Receiving, StateTransfer, Status, SyncCount, Version,
 };
 pub use trace::{Trace, TraceMember, TracePath};
-pub use write::{
-    Condition, KeyWriteQuery, Operation, Outcome, Token, Wait, WriteOp, WriteReply, WriteRequest,
-};
+pub use write::{Condition, KeyWriteQuery, Operation, Outcome, Wait, WriteOp, WriteReply, WriteRequest};

@@ -1,7 +1,7 @@
 //! Requests and replies for writing to the replicated state.
 
 use crate::bytes::{self, Base64, Bytes};
-use crate::cell::{Count, Kind};
+use crate::cell::{Count, Kind, Token};
 use crate::failure::Failure;
 use crate::json;
 use chinwag_base::Digest;
@@ -418,14 +418,6 @@ impl<'de> Deserialize<'de> for Wait {
         }
     }
 }
-
-/// An opaque identifier of a write: its dots. A read on any member can wait until the write is visible.
-/// Queries accept several tokens, separated by commas.
-#[derive(
-    Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, derive_more::Display,
-)]
-#[serde(transparent)]
-pub struct Token(pub String);
 
 /// The reply to `POST /v1/write`. The write is durable on the answering daemon and must not be repeated,
 /// whether enough members confirmed it (status 200) or not (202).

@@ -88,7 +88,7 @@ fn decode_with_memory_limit<const MEMORY: usize, T: DeserializeOwned>(
 /// Truncates an error text, so that a peer can't choose its length in the log.
 fn truncate_error_text(text: &str) -> String {
     const CHARS_MAX: usize = 120;
-    crate::key::printable(text).chars().take(CHARS_MAX).collect()
+    crate::escape::printable(text).chars().take(CHARS_MAX).collect()
 }
 
 /// Serializes bytes as one block instead of a sequence of numbers: the same encoding, but faster.

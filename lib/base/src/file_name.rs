@@ -1,6 +1,6 @@
 //! Names of shared files.
 
-use crate::key::is_unprintable;
+use crate::escape::is_unprintable;
 use crate::limits::FILE_NAME_BYTES_MAX;
 use serde::{Deserialize, Serialize};
 use std::str::FromStr;

@@ -1,10 +1,11 @@
 //! Keys and values of the replicated state.
 
+pub use crate::escape::{is_unprintable, printable};
+
 use crate::codec;
 use crate::limits::{KEY_BYTES_MAX, MAP_DEPTH_MAX, VALUE_BYTES_MAX};
 use serde::de::{self, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
-use std::borrow::Cow;
 use std::cmp::Ordering;
 use std::fmt;
 use std::str::FromStr;
@@ -41,25 +42,6 @@ pub enum KeyError {
         /// The value's length in bytes.
         len: usize,
     },
-}
-
-/// Whether a character could control a terminal: C0 and C1 controls, line separators, and marks that change
-/// the text direction.
-pub fn is_unprintable(c: char) -> bool {
-    c.is_control()
-        || matches!(c, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}' | '\u{200e}' | '\u{200f}' | '\u{feff}')
-}
-
-/// Escapes characters that could control a terminal.
-pub fn printable(text: &str) -> Cow<'_, str> {
-    if text.contains(is_unprintable) {
-        let escape = |c: char| -> String {
-            if is_unprintable(c) { c.escape_default().to_string() } else { c.to_string() }
-        };
-        Cow::Owned(text.chars().map(escape).collect())
-    } else {
-        Cow::Borrowed(text)
-    }
 }
 
 /// A key: `namespace/key`, UTF-8 without control characters. A key without a slash is in the namespace "".

@@ -10,6 +10,7 @@ mod bulk_activity;
 pub mod codec;
 pub mod digest;
 pub mod disk;
+mod escape;
 mod file_attributes;
 pub mod file_name;
 pub mod hex;

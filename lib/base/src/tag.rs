@@ -53,7 +53,7 @@ impl Tag {
         if name.is_empty() || name.len() > TAG_BYTES_MAX || !name.chars().all(is_of_name) {
             return Err(TagError::Name(name.to_owned()));
         }
-        let is_of_value = |c: char| !crate::key::is_unprintable(c) && !c.is_whitespace() && c != ',';
+        let is_of_value = |c: char| !crate::escape::is_unprintable(c) && !c.is_whitespace() && c != ',';
         if value.len() > TAG_BYTES_MAX || !value.chars().all(is_of_value) {
             return Err(TagError::Value(value.to_owned()));
         }

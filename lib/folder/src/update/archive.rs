@@ -3,7 +3,6 @@
 //! The archive is never written as a whole. Each chunk is verified when it is read, so a local file that
 //! changes meanwhile fails the update, and never gives wrong bytes.
 
-use super::index::with_offsets;
 use crate::Entry;
 use crate::pack::{BLOCK_BYTES, END_BYTES, headers};
 use crate::target::Target;
@@ -219,4 +218,15 @@ impl LocalArchive {
         }
         bytes
     }
+}
+
+/// Pairs each chunk with the offset at which it begins in the archive.
+pub(super) fn with_offsets(chunks: &[Child]) -> Vec<(u64, Child)> {
+    let mut pairs = Vec::with_capacity(chunks.len());
+    let mut offset = 0;
+    for chunk in chunks {
+        pairs.push((offset, *chunk));
+        offset += chunk.len;
+    }
+    pairs
 }

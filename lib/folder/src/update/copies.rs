@@ -229,6 +229,30 @@ fn remove_empty_dirs(moved: &Target, path: &Path) -> io::Result<()> {
     moved.locate(path).and_then(|(dir, name)| dir.remove_dir(name))
 }
 
+/// Hashes the files and links among `paths`. Returns those that a get has written, and the others.
+pub(super) fn split_edits<'p>(
+    root: &Target,
+    paths: impl IntoIterator<Item = &'p PathBuf>,
+    was_written: impl Fn(&KeptCopy) -> bool,
+) -> (Vec<KeptCopy>, Vec<PathBuf>) {
+    let mut copies = Vec::new();
+    let mut edited = Vec::new();
+    for path in paths {
+        let len = match root.metadata(path) {
+            Ok(None) => continue,
+            Ok(Some(about)) if about.is_dir() => continue,
+            Ok(Some(about)) if about.is_file() => about.len(),
+            // A link has no length in an archive. Anything else has no hash, and so counts as an edit.
+            _ => 0,
+        };
+        match root.hash(path).map(|hash| KeptCopy::new(path.clone(), len, hash)) {
+            Some(copy) if was_written(&copy) => copies.push(copy),
+            _ => edited.push(path.clone()),
+        }
+    }
+    (copies, edited)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -10,10 +10,9 @@
 //! | `work/` | the fetched chunks of an unfinished update, and its checks of the file system |
 //! | `lock` | locked by the running update |
 
-use super::copies::{self, Copies, KeptCopy};
+use super::copies::{self, Copies, KeptCopy, split_edits};
 use super::index::Index;
 use super::moves::UNREPORTED;
-use super::report::split_edits;
 use crate::source::at;
 use crate::target::Target;
 use cap_std::fs::Metadata;

@@ -2,7 +2,7 @@
 //!
 //! It is only a cache. Without it an update reads the whole copy, and keeps all that it replaces.
 
-use super::archive::Archive;
+use super::archive::{Archive, with_offsets};
 use super::copies::FILE_OVERHEAD_BYTES;
 use crate::Entry;
 use chinwag_api::file::manifest::Child;
@@ -134,9 +134,4 @@ impl Tail {
     pub(super) fn verify(self, archive: &mut Archive) -> Option<Entry> {
         archive.is_start_of(self.range(), self.old_chunk).then_some(self.entry)
     }
-}
-
-/// Each chunk after its offset.
-pub(super) fn with_offsets(chunks: &[Child]) -> Vec<(u64, Child)> {
-    chunks.iter().scan(0, |end, chunk| Some((std::mem::replace(end, *end + chunk.len), *chunk))).collect()
 }

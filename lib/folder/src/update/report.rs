@@ -1,6 +1,6 @@
 //! The changes of an update, for its user.
 
-use super::copies::KeptCopy;
+use super::copies::split_edits;
 use super::index::Index;
 use super::plan::Plan;
 use crate::target::Target;
@@ -62,30 +62,6 @@ pub(super) fn done(
 pub(super) fn leaves(target: &Target, paths: &[PathBuf]) -> Vec<PathBuf> {
     let leaves = paths.iter().flat_map(|path| target.leaves(path));
     leaves.filter(|leaf| !leaf.ancestors().any(is_own_name)).collect()
-}
-
-/// Hashes the files and links among `paths`. Returns those that a get has written, and the others.
-pub(super) fn split_edits<'p>(
-    root: &Target,
-    paths: impl IntoIterator<Item = &'p PathBuf>,
-    was_written: impl Fn(&KeptCopy) -> bool,
-) -> (Vec<KeptCopy>, Vec<PathBuf>) {
-    let mut copies = Vec::new();
-    let mut edited = Vec::new();
-    for path in paths {
-        let len = match root.metadata(path) {
-            Ok(None) => continue,
-            Ok(Some(about)) if about.is_dir() => continue,
-            Ok(Some(about)) if about.is_file() => about.len(),
-            // A link has no length in an archive. Anything else has no hash, and so counts as an edit.
-            _ => 0,
-        };
-        match root.hash(path).map(|hash| KeptCopy::new(path.clone(), len, hash)) {
-            Some(copy) if was_written(&copy) => copies.push(copy),
-            _ => edited.push(path.clone()),
-        }
-    }
-    (copies, edited)
 }
 
 /// The paths after the name of the target.

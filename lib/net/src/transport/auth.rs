@@ -11,6 +11,7 @@ use super::base::{Muxed, innermost_io_error};
 use super::clocks::PeerClocks;
 use super::close_timeout::CloseTimeout;
 use super::dialling::{DialPlans, DialSlot};
+use super::event::AuthTransportError;
 use super::exchange::{self, Handshake, Outcome};
 use super::inbox::{EventSender, QueuedEvent};
 use super::{ANSWER_MS_MAX, DialFailure, HANDSHAKE_MS_MAX, NetEvent, OPEN_LANES_MS_MAX};
@@ -34,15 +35,6 @@ use std::time::Duration;
 use tokio::sync::mpsc::WeakSender;
 use tokio::sync::{Semaphore, watch};
 use tokio::time::timeout;
-
-/// The error of a connection or a listener.
-#[derive(Debug, thiserror::Error)]
-pub(super) enum AuthTransportError {
-    #[error("the connection failed: {0}")]
-    Failed(#[from] DialFailure),
-    #[error("cannot listen: {0}")]
-    Listen(#[source] io::Error),
-}
 
 impl From<io::Error> for DialFailure {
     fn from(error: io::Error) -> Self {

@@ -8,7 +8,7 @@
 //! But a firewall may refuse TCP too, so QUIC gets a dial of its own afterwards ([`untried_quic`]).
 
 use super::address::{from_multiaddr, to_node, without_peer};
-use super::auth::AuthTransportError;
+use super::event::AuthTransportError;
 use super::{DIAL_STAGGER_MS, DialFailure};
 use chinwag_base::Address;
 use chinwag_base::address::{self, Network, Transport};

@@ -1,8 +1,9 @@
-//! The events that the network delivers to the driver.
+//! The events that the network delivers to the driver, and the ways in which a connection fails.
 
 use super::admission::RefusalReason;
 use chinwag_base::{Address, Grant, Lane, NodeId, Removal};
 use chinwag_membership::Route;
+use std::io;
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum DisconnectReason {
@@ -177,4 +178,13 @@ impl NetEvent {
             _ => None,
         }
     }
+}
+
+/// The error of a connection or a listener.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum AuthTransportError {
+    #[error("the connection failed: {0}")]
+    Failed(#[from] DialFailure),
+    #[error("cannot listen: {0}")]
+    Listen(#[source] io::Error),
 }
