@@ -5,7 +5,7 @@ use crate::context::Context;
 use crate::exit::Abort;
 use crate::render::text::{self, Align};
 use crate::render::time;
-use crate::render::value::{key_path, quoted_value, summary};
+use crate::render::value::{key_arguments, key_path, quoted_value, summary};
 use crate::{complete, destination};
 use chinwag_api::{Cell, CellQuery, Content, Exit, Failure, Kind, Pattern, Sibling, human};
 use chinwag_base::key::printable;
@@ -216,12 +216,6 @@ fn append_field_rows(fields: &BTreeMap<String, Content>, above: &str, rows: &mut
             content => rows.push(vec![name, content.kind().to_string(), summary(content)]),
         }
     }
-}
-
-/// Formats a key and its field path as command-line arguments: `user --field address`.
-pub(super) fn key_arguments(key: &str, field: &[String]) -> String {
-    let fields: String = field.iter().map(|name| format!(" --field {}", text::argument(name))).collect();
-    format!("{}{fields}", text::argument(key))
 }
 
 fn binary_value_failure(verb: &str, typed: &str, bytes: usize) -> Failure {

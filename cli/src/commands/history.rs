@@ -1,13 +1,12 @@
 mod table;
 
-use super::get::key_arguments;
 use super::write::FieldArgs;
 use crate::context::Context;
 use crate::exit::Abort;
 use crate::render::output::Output;
 use crate::render::text;
 use crate::render::time::day_and_time;
-use crate::render::value::key_path;
+use crate::render::value::{key_arguments, key_path};
 use crate::{complete, duration};
 use chinwag_api::past::CHANGES_MAX;
 use chinwag_api::{

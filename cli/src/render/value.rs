@@ -10,6 +10,12 @@ pub(crate) fn key_path(key: &str, field: &[String]) -> String {
     format!("{}{fields}", printable(key))
 }
 
+/// Formats a key and its field path as command-line arguments: `user --field address`.
+pub(crate) fn key_arguments(key: &str, field: &[String]) -> String {
+    let fields: String = field.iter().map(|name| format!(" --field {}", text::argument(name))).collect();
+    format!("{}{fields}", text::argument(key))
+}
+
 /// A value on one line, cut at 200 characters.
 pub(crate) fn quoted_value(value: &Bytes) -> String {
     const CHARS_MAX: usize = 200;

@@ -8,6 +8,11 @@ use ratatui::style::{Color, Modifier, Style};
 use ratatui::text::{Line, Span};
 use ratatui::widgets::Widget as _;
 
+/// The smallest terminal width at which the phi-accrual value and the round-trip time are shown, and the
+/// lists are side by side.
+pub(super) const WIDE_LAYOUT_COLUMNS: usize = 110;
+pub(super) const COLUMN_GAP: usize = 2;
+
 /// The colours that a terminal has.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Palette {

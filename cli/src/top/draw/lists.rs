@@ -1,7 +1,6 @@
 //! The two lists below the members: what happened to members, and the latest writes.
 
-use super::canvas::{Canvas, FAINT};
-use super::overview::{COLUMN_GAP, WIDE_LAYOUT_COLUMNS};
+use super::canvas::{COLUMN_GAP, Canvas, FAINT, WIDE_LAYOUT_COLUMNS};
 use crate::render::text::{count, cut, list, thousands};
 use crate::render::value::{change_value, key_path};
 use crate::top::model::{Model, short};

@@ -1,6 +1,6 @@
 //! The first screen: the summary, a row for each member, the incidents, and the latest writes.
 
-use super::canvas::{BOLD, Canvas, FAINT, sentence};
+use super::canvas::{BOLD, COLUMN_GAP, Canvas, FAINT, WIDE_LAYOUT_COLUMNS, sentence};
 use super::lists;
 use crate::render::text::{UNKNOWN, count, cut_label};
 use crate::top::model::{Model, Row};
@@ -10,9 +10,6 @@ use chinwag_base::{HealthKind, MemberHealth};
 use ratatui::style::Modifier;
 use ratatui::text::Span;
 
-/// The smallest terminal width at which the phi-accrual value and the round-trip time are shown, and the
-/// lists are side by side.
-pub(super) const WIDE_LAYOUT_COLUMNS: usize = 110;
 /// The smallest terminal width at which the last minute has its own health strip (a bar chart over time).
 const MEDIUM_LAYOUT_COLUMNS: usize = 80;
 /// The terminal widths from which the time since a member's last response, and its state in words, are shown.
@@ -20,7 +17,6 @@ const HEARD_SHOWN_FROM_COLUMNS: usize = 56;
 const STATE_SHOWN_FROM_COLUMNS: usize = 44;
 /// The width of the state column, which fits `suspected, down in 12 s`.
 const STATE_WIDTH: usize = 23;
-pub(super) const COLUMN_GAP: usize = 2;
 const NAME_WIDTH_MIN: usize = 8;
 const NAME_WIDTH_MAX: usize = 20;
 
