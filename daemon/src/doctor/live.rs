@@ -6,6 +6,7 @@ mod members;
 mod ports;
 
 use super::clocks;
+use crate::engine::problem::ProblemKind;
 use crate::engine::{Engine, Gauges, State, health};
 use crate::events::Reporter;
 use crate::ops::grants::eviction_problems;
@@ -60,7 +61,7 @@ pub(super) async fn examine(state: &State) -> Result<Vec<Finding>, Failure> {
 /// Whether `finding` says that this node is a former member.
 /// The members refuse it, so advice on the network would mislead.
 pub(super) fn is_removal(finding: &Finding) -> bool {
-    finding.check == health::ProblemKind::Evicted.as_str()
+    finding.check == ProblemKind::Evicted.as_str()
 }
 
 /// Checks this member's DNS name, then those of unconnected members, then the rest.

@@ -1,13 +1,16 @@
 //! The members that may return what a damaged disk has lost, and the step that ends the wait for them.
 
 use super::State;
-use super::health::ACCEPT_LOSS_HINT;
 use crate::events::Reporter;
 use chinwag_api::status::AWAITED_PROBLEM;
 use chinwag_api::{Problem, on_member};
 use chinwag_base::{Moment, NodeId};
 use chinwag_node::Node;
 use chinwag_store::salvaged;
+
+/// The hint for a member that has lost keys, or its list of members.
+pub(crate) const ACCEPT_LOSS_HINT: &str =
+    "start another member, which sends what is lost; if none will: chinwag data accept-loss";
 
 fn members(node: &Node) -> impl Iterator<Item = NodeId> {
     let others =

@@ -1,5 +1,6 @@
 //! Counters and current conditions that the driver records for the API.
 
+use super::problem::Problem;
 use chinwag_base::{DiskError, Moment, NodeId};
 use chinwag_net::transport::Path;
 use std::collections::{BTreeMap, BTreeSet};
@@ -21,7 +22,7 @@ pub(crate) struct Gauges {
     /// Why the disk of the blobs takes none.
     pub(crate) blobs_fault: Option<DiskError>,
     /// The problem of an incomplete node.
-    pub(crate) loss: Option<super::health::Problem>,
+    pub(crate) loss: Option<Problem>,
     /// The time since which the member list has been incomplete.
     pub(crate) members_partial_since: Option<Moment>,
     /// See [`Membership::has_exchanged_views`](chinwag_membership::Membership::has_exchanged_views).

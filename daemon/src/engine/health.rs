@@ -7,7 +7,9 @@
 //! and the metric `chinwag_healthy` all read [`State::problems`].
 
 use super::State;
+use super::awaited::ACCEPT_LOSS_HINT;
 use super::gauges::Gauges;
+use super::problem::{Problem, ProblemKind};
 use crate::events::open_warnings::Warning;
 use crate::events::{EventSink, LogEvent};
 use chinwag_api::{Finding, human, on_member};
@@ -22,9 +24,6 @@ use std::time::Duration;
 pub(crate) fn check_disk_hint() -> String {
     disk::hint(DiskErrorKind::Other)
 }
-/// The hint for a member that has lost keys, or its list of members.
-pub(crate) const ACCEPT_LOSS_HINT: &str =
-    "start another member, which sends what is lost; if none will: chinwag data accept-loss";
 /// The hint for a problem that only a bug in the daemon can cause.
 pub(super) const RESTART_HINT: &str = "restart the daemon, and report this with its log";
 
@@ -34,116 +33,6 @@ const TRANSFER_FAULT_TTL: Duration = Duration::from_secs(60);
 /// How long the member list may be incomplete before that is a problem.
 /// It usually arrives within a few round trips.
 const MEMBER_LIST_TIMEOUT: Duration = Duration::from_secs(15);
-
-/// The cause of a [`Problem`]. The book's chapter on monitoring describes each kind.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum ProblemKind {
-    Blobs,
-    Config,
-    Deleted,
-    Disk,
-    Evicted,
-    Grant,
-    Incomplete,
-    Invite,
-    Join,
-    Leaving,
-    Members,
-    Network,
-    Node,
-    Records,
-    Restarting,
-    Space,
-    Storage,
-    Sync,
-    Task,
-}
-
-impl ProblemKind {
-    /// The kind's stable name in the API.
-    pub(crate) const fn as_str(self) -> &'static str {
-        match self {
-            Self::Blobs => "blobs",
-            Self::Config => "config",
-            Self::Deleted => "deleted",
-            Self::Disk => "disk",
-            Self::Evicted => "evicted",
-            Self::Grant => "grant",
-            Self::Incomplete => chinwag_api::status::INCOMPLETE_PROBLEM,
-            Self::Invite => "invite",
-            Self::Join => "join",
-            Self::Leaving => "leaving",
-            Self::Members => "members",
-            Self::Network => "network",
-            Self::Node => "node",
-            Self::Records => "records",
-            Self::Restarting => "restarting",
-            Self::Space => "space",
-            Self::Storage => "storage",
-            Self::Sync => "sync",
-            Self::Task => "task",
-        }
-    }
-}
-
-/// A condition that makes the daemon unhealthy.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Problem {
-    kind: ProblemKind,
-    message: String,
-    hint: String,
-    /// Whether a task's current step has timed out, as opposed to failed.
-    is_stuck: bool,
-}
-
-impl Problem {
-    pub(crate) fn new(kind: ProblemKind, message: impl Into<String>, hint: impl Into<String>) -> Self {
-        Problem { kind, message: message.into(), hint: hint.into(), is_stuck: false }
-    }
-
-    /// The problem of a step that has exceeded its timeout, if `progress` has one.
-    /// The duration is appended to `message`.
-    pub(super) fn if_stuck(
-        kind: ProblemKind,
-        progress: &Progress,
-        message: &str,
-        hint: &str,
-    ) -> Option<Self> {
-        let message = format!("{message} for {}", human::duration(progress.stuck()?));
-        Some(Problem { is_stuck: true, ..Problem::new(kind, message, hint) })
-    }
-
-    pub(crate) const fn kind(&self) -> ProblemKind {
-        self.kind
-    }
-
-    pub(crate) fn message(&self) -> &str {
-        &self.message
-    }
-
-    /// The value of the tag `health` that other members see; `None` for a transient problem.
-    fn health_tag(&self) -> Option<&'static str> {
-        use ProblemKind::{Blobs, Disk, Leaving, Network, Node, Records, Restarting, Space, Storage, Sync};
-        Some(match self.kind {
-            Space => "disk_full",
-            Blobs => "disk_absent",
-            Disk => "disk_stuck",
-            Storage | Records if self.is_stuck => "disk_stuck",
-            Storage => "writes_refused",
-            Records => "records_refused",
-            Node | Network => "stuck",
-            Sync => "sync_stuck",
-            Restarting | Leaving => return None,
-            kind => kind.as_str(),
-        })
-    }
-}
-
-impl From<Problem> for chinwag_api::Problem {
-    fn from(problem: Problem) -> Self {
-        Self { kind: problem.kind.as_str().into(), message: problem.message, hint: Some(problem.hint) }
-    }
-}
 
 /// The current problems that background tasks have reported, at most one of each kind, and their panics.
 #[derive(Debug, Default)]
@@ -164,7 +53,7 @@ struct OpenProblems {
 impl Problems {
     /// Adds a problem, and replaces any earlier problem of the same kind.
     pub(crate) fn report(&self, problem: Problem) {
-        lock(&self.inner).reported.insert(problem.kind, problem);
+        lock(&self.inner).reported.insert(problem.kind(), problem);
     }
 
     pub(crate) fn clear(&self, kind: ProblemKind) {
@@ -223,7 +112,7 @@ impl Problems {
 
 fn unhealthy_event(problems: &[Problem]) -> LogEvent {
     let messages: Vec<&str> = problems.iter().map(Problem::message).collect();
-    let kinds: Vec<&str> = problems.iter().map(|problem| problem.kind.as_str()).collect();
+    let kinds: Vec<&str> = problems.iter().map(|problem| problem.kind().as_str()).collect();
     LogEvent::DaemonUnhealthy { kinds, problems: messages.join("; ") }
 }
 
@@ -236,21 +125,14 @@ pub(crate) async fn findings(state: &State) -> Vec<Finding> {
         warnings.extend(engine.query(super::awaited::problem).await.unwrap_or_default());
     }
     problems
-        .filter(|problem| !matches!(problem.kind, ProblemKind::Space | ProblemKind::Grant))
-        .map(|problem| Finding::bad(problem.kind.as_str(), problem.message, problem.hint))
+        .filter(|problem| !matches!(problem.kind(), ProblemKind::Space | ProblemKind::Grant))
+        .map(|problem| Finding::bad(problem.kind().as_str(), problem.message(), problem.hint()))
         .chain(
             warnings
                 .into_iter()
                 .map(|at| Finding::warning(&at.kind, at.message, at.hint.unwrap_or_default())),
         )
         .collect()
-}
-
-/// Returns the `health` tag of the most important problem: a full disk, which causes most other problems,
-/// or else the first.
-pub(crate) fn health_tag(problems: &[Problem]) -> Option<&'static str> {
-    let disk_full = problems.iter().find(|problem| problem.kind == ProblemKind::Space);
-    disk_full.into_iter().chain(problems).find_map(Problem::health_tag)
 }
 
 /// Converts the faults that the driver has recorded in `gauges` to problems.
@@ -315,8 +197,9 @@ fn sync_stuck_problem(peers: &[(String, Duration)]) -> Option<Problem> {
 
 #[cfg(test)]
 mod tests {
-    use super::ProblemKind::{Config, Invite, Leaving, Space, Storage};
+    use super::ProblemKind::{Config, Invite, Space};
     use super::*;
+    use crate::engine::problem::health_tag;
 
     #[test]
     fn a_reported_problem_replaces_an_earlier_problem_of_its_kind_and_can_be_cleared() {
@@ -325,7 +208,8 @@ mod tests {
         problems.report(Problem::new(Invite, "no directory", "mkdir"));
         problems.report(Problem::new(Invite, "no permission", "chmod"));
         problems.report(Problem::new(Config, "line 3", "edit it"));
-        let messages: Vec<String> = problems.list().into_iter().map(|problem| problem.message).collect();
+        let messages: Vec<String> =
+            problems.list().into_iter().map(|problem| problem.message().to_owned()).collect();
         assert_eq!(messages, ["line 3", "no permission"]);
         problems.clear(Invite);
         problems.clear(Config);
@@ -333,23 +217,12 @@ mod tests {
     }
 
     #[test]
-    fn the_health_tag_names_the_most_important_problem() {
-        let of = |kind| Problem::new(kind, "", "");
-        assert_eq!(health_tag(&[]), None);
-        assert_eq!(health_tag(&[of(Leaving)]), None);
-        assert_eq!(health_tag(&[of(Storage), of(Space)]), Some("disk_full"));
-        assert_eq!(health_tag(&[Problem { is_stuck: true, ..of(Storage) }, of(Invite)]), Some("disk_stuck"));
-        assert_eq!(health_tag(&[of(Storage)]), Some("writes_refused"));
-        assert_eq!(health_tag(&[of(Config)]), Some("config"));
-    }
-
-    #[test]
     fn a_stuck_sync_names_the_peer_that_is_stuck_longest() {
         assert_eq!(sync_stuck_problem(&[]), None);
         let peers = [("bob", 61), ("cleo", 90)].map(|(name, s)| (name.to_owned(), Duration::from_secs(s)));
         let problem = sync_stuck_problem(&peers).unwrap();
-        assert!(problem.message.starts_with("the sync with cleo has made no progress for "));
-        assert!(problem.message.ends_with("; it is stuck with 1 more too"));
+        assert!(problem.message().starts_with("the sync with cleo has made no progress for "));
+        assert!(problem.message().ends_with("; it is stuck with 1 more too"));
         assert_eq!(health_tag(&[problem]), Some("sync_stuck"));
     }
 

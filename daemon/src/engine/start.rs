@@ -1,6 +1,7 @@
 //! The start of an [`Engine`]: identity, stores, writers, sockets, driver, and last the replicated state.
 
 use super::authorizer::Authorizer;
+use super::awaited::ACCEPT_LOSS_HINT;
 use super::blob_store::OverlayBlobStore;
 use super::driver::{self, Connections, Disks, DriverResources};
 use super::recovery::{self, lost_row_events, thread_start_failure};
@@ -81,7 +82,7 @@ impl Engine {
         })??;
         lock(&self.threads).push(jobs.start(store).map_err(thread_start_failure)?);
         lock(&self.gauges).loss =
-            health::loss_problem(gossip.replica().loss(), || health::ACCEPT_LOSS_HINT.to_owned());
+            health::loss_problem(gossip.replica().loss(), || ACCEPT_LOSS_HINT.to_owned());
         let damage = lost_row_events(&lost_rows).collect();
         // If the driver has stopped meanwhile, `stopped` reports the reason, so the send error is ignored.
         let _ = self.commands.send(Command::Recover(gossip, damage)).await;

@@ -1,6 +1,7 @@
 //! The state of a daemon that outlives its engines. Operations and background tasks share it.
 
-use super::health::{Problem, ProblemKind, Problems};
+use super::health::Problems;
+use super::problem::{Problem, ProblemKind};
 use super::registration::Registration;
 use super::services::Services;
 use super::slots::Slots;

@@ -5,7 +5,7 @@ use super::Api;
 use super::response::ApiResult;
 use crate::engine::State;
 use crate::engine::gauges::Gauges;
-use crate::engine::health::{Problem, ProblemKind};
+use crate::engine::problem::{Problem, ProblemKind};
 use crate::events::Reporter;
 use crate::ops::members::peer_views;
 use crate::ops::status::NodeStats;

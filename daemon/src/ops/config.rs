@@ -3,7 +3,7 @@
 
 use crate::config::Config;
 use crate::engine::State;
-use crate::engine::health::{Problem, ProblemKind};
+use crate::engine::problem::{Problem, ProblemKind};
 use crate::events::{LogEvent, log};
 use chinwag_api::{Failure, Kind, Settings};
 

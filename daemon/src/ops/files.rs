@@ -15,7 +15,7 @@ mod reception;
 mod room;
 
 pub(crate) use adopt::{adopt, delete_unindexed, unnamed_bytes};
-pub(crate) use blobs::repair as repair_blobs;
+pub(crate) use blobs::{check_blob_disk, repair as repair_blobs};
 pub(crate) use collection::delayed_collection;
 pub(crate) use download::Download;
 pub(crate) use put::Put;

@@ -5,7 +5,7 @@ mod addresses;
 use super::admins::{AdminTask, with_admins};
 use super::overlay;
 use super::reader;
-use crate::engine::health::ACCEPT_LOSS_HINT;
+use crate::engine::awaited::ACCEPT_LOSS_HINT;
 use crate::engine::{Engine, State};
 use crate::events::Reporter;
 use chinwag_api::{Failure, InviteReply, InviteRequest, Kind};

@@ -30,7 +30,7 @@ pub(crate) async fn leave(
         engine.check_member().map_err(|excluded| excluded.hint(FORCE_HINT))?;
     }
     if !force && engine.check_member().is_ok() {
-        super::loss::check_blob_disk(&engine).await.map_err(|failure| failure.hint(FORCE_HINT))?;
+        super::files::check_blob_disk(&engine).await.map_err(|failure| failure.hint(FORCE_HINT))?;
         super::files::adopt(state).await.map_err(|failure| failure.hint(FORCE_HINT))?;
     }
     // Without a peer the deletions would reach no member, and only count as lost writes.

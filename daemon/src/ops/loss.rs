@@ -4,25 +4,16 @@
 mod restore;
 mod turn;
 
+use super::files::check_blob_disk;
 use super::reader;
 use crate::engine::{Command, Engine, State, awaited};
 use crate::events::LogEvent;
 use chinwag_api::{AcceptLossQuery, Failure, Kind, LossAccepted};
-use chinwag_base::DiskErrorKind;
 use chinwag_node::files::{self, FileVersion};
 use chinwag_node::{Input, Node};
 use chinwag_store::salvaged::{self, SalvagedStore};
 use chinwag_store::{dht, disk};
 use std::sync::Arc;
-
-/// Refuses a request that would lose the chunks on an absent disk.
-pub(crate) async fn check_blob_disk(engine: &Engine) -> Result<(), Failure> {
-    if !engine.query(|node, _, _| node.dht().store().is_blob_disk_absent()).await? {
-        return Ok(());
-    }
-    Err(Failure::new(Kind::Storage, "the disk with this member's chunks is absent")
-        .hint(disk::hint(DiskErrorKind::Absent)))
-}
 
 /// The files that a damaged store had named, and that wait for a restore.
 pub(crate) async fn list_lost_files(state: &State) -> Result<Vec<FileVersion>, Failure> {

@@ -5,7 +5,7 @@ use super::members::{is_unverified, isolation_problem};
 use super::overlay;
 use super::reader;
 use crate::engine::authorizer::format_eviction;
-use crate::engine::health::ProblemKind;
+use crate::engine::problem::ProblemKind;
 use crate::engine::{Engine, State, awaited};
 use crate::events::Reporter;
 use chinwag_api::status::CONFLICTS_COUNTED_MAX;

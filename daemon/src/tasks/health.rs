@@ -1,7 +1,7 @@
 //! Periodic health checks, and the tag `health` that shows their result to other members.
 
 use crate::doctor::clocks;
-use crate::engine::health::{Problem, ProblemKind, health_tag};
+use crate::engine::problem::{Problem, ProblemKind, health_tag};
 use crate::engine::{Engine, State};
 use chinwag_api::human;
 use chinwag_base::DiskErrorKind;

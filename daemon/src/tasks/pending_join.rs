@@ -5,7 +5,7 @@
 
 use crate::config::{InviteSource, parse_invite};
 use crate::engine::State;
-use crate::engine::health::{Problem, ProblemKind};
+use crate::engine::problem::{Problem, ProblemKind};
 use crate::events::LogEvent;
 use crate::ops::join::join;
 use chinwag_api::{Failure, JoinRequest, Kind, text_file};

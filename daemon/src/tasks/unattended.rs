@@ -7,7 +7,8 @@
 use crate::config::{Config, InviteSource, parse_invite};
 use crate::engine::Engine;
 use crate::engine::State;
-use crate::engine::health::{Problem, ProblemKind, Problems};
+use crate::engine::health::Problems;
+use crate::engine::problem::{Problem, ProblemKind};
 use crate::events::EventSink;
 use crate::events::LogEvent;
 use crate::ops::invite;

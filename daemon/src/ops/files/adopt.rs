@@ -131,7 +131,7 @@ fn unindexed_bytes(node: &Node) -> u64 {
 pub(crate) async fn delete_unindexed(state: &State) -> Result<u64, Failure> {
     let engine = state.engine().await?;
     reader::check_complete(&engine).await?;
-    loss::check_blob_disk(&engine).await?;
+    super::check_blob_disk(&engine).await?;
     if let Some(file) = loss::list_lost_files(state).await?.first() {
         return Err(Failure::new(Kind::Refused, "some chunks may belong to files that wait for their names")
             .because(format!("{} has lost its name with a damaged store", file.name))

@@ -3,13 +3,12 @@
 use crate::engine::{Command, Engine, State};
 use crate::ops::dht::owners::Owners;
 use crate::ops::dht::request::{OwnerReplies, ask_owners};
-use crate::ops::loss;
 use crate::ops::reader;
 use chinwag_api::file::CHUNK_TIMEOUT_MS;
 use chinwag_api::file::manifest::{Child, ManifestError};
 use chinwag_api::file::tree::{Seek, TreeCursor};
 use chinwag_api::{BlobHash, Failure, FilePutQuery, Kind};
-use chinwag_base::Blob;
+use chinwag_base::{Blob, DiskErrorKind};
 use chinwag_crdt::Dot;
 use chinwag_dht::{Content, DhtError, Input, Outcome, Record, RecordKey, RecordOp, Refusal, Text};
 use chinwag_node::{Node, files};
@@ -71,7 +70,7 @@ pub(super) async fn store(
     let refusing = [Refusal::Full, Refusal::Disk(Text::new(""))].map(|why| replies.refusers(&why)).concat();
     if replies.result.is_err() && refusing.iter().all(|name| *name == state.name().as_str()) {
         // To the DHT, a member without its disk has no room.
-        loss::check_blob_disk(&engine).await?;
+        check_blob_disk(&engine).await?;
     }
     if matches!(replies.result, Err(DhtError::Refused { why: Refusal::Full })) {
         return Ok(StoreResult::Full(refusing.into_iter().collect()));
@@ -105,7 +104,7 @@ async fn fetch(state: &State, hash: BlobHash, timeout_ms: Option<u64>) -> Result
         Ok(Outcome::Found(Some(Record { content: Content::Blob(blob), .. }))) => Ok(FetchResult::Found(blob)),
         Err(failure) if failure.kind == Kind::Storage => {
             let hint = "start another member that has the file";
-            loss::check_blob_disk(&engine).await.map_err(|absent| absent.hint(hint))?;
+            check_blob_disk(&engine).await.map_err(|absent| absent.hint(hint))?;
             Err(failure)
         }
         Err(failure) if failure.kind != Kind::Inconclusive => Err(failure),
@@ -324,4 +323,13 @@ impl Tree {
             }
         }
     }
+}
+
+/// Refuses a request that would lose the chunks on an absent disk.
+pub(crate) async fn check_blob_disk(engine: &Engine) -> Result<(), Failure> {
+    if !engine.query(|node, _, _| node.dht().store().is_blob_disk_absent()).await? {
+        return Ok(());
+    }
+    Err(Failure::new(Kind::Storage, "the disk with this member's chunks is absent")
+        .hint(disk::hint(DiskErrorKind::Absent)))
 }

@@ -223,7 +223,7 @@ impl RunningRestore<'_> {
                 Ok(FileRestore::Expired) => self.report.expired.push(&saved.name),
                 Err(Failure { kind: Kind::NoSuchKey | Kind::Incompatible, .. }) => {
                     // The chunks on an absent disk are not lost.
-                    super::check_blob_disk(&*self.state.engine().await?).await?;
+                    crate::ops::files::check_blob_disk(&*self.state.engine().await?).await?;
                     self.report.unavailable_files.push(saved.clone());
                 }
                 Err(failure) => return Err(failure),
