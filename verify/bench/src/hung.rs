@@ -5,7 +5,7 @@
 //! packets and its connections stay open, but the process doesn't answer. This is the most expensive fault
 //! for a distributed system, because only silence distinguishes it from slowness.
 
-use crate::{kad, ours};
+use crate::{embedded, kad};
 use anyhow::{Context as _, Result, bail, ensure};
 use rustix::process::{Pid, Signal, kill_process};
 use std::ffi::OsString;
@@ -141,7 +141,7 @@ pub async fn member(args: &[String]) -> Result<()> {
             run_until_stdin_closes().await
         }
         ["chinwag", ip, data, name, invite] => {
-            let daemon = ours::join(ip.parse()?, Path::new(data), name, invite).await?;
+            let daemon = embedded::join(ip.parse()?, Path::new(data), name, invite).await?;
             let result = run_until_stdin_closes().await;
             daemon.stop().await;
             result

@@ -9,6 +9,8 @@
 //! - [`wire`]: a network with a delay; [`link`]: two hosts with a slow link; [`packets`]: the delay of both.
 
 pub mod cost;
+#[cfg(feature = "in-process")]
+mod embedded;
 pub mod figures;
 pub mod http;
 #[cfg(feature = "in-process")]

@@ -3,10 +3,11 @@
 //! These are complete daemons, each with its own store, log and failure detector, as the library starts them.
 //! They use TCP only, because stock Kademlia is measured over TCP.
 
+use crate::embedded::{builder, join};
 use crate::hung::Member;
 use crate::scratch::{self, Store};
 use anyhow::{Context as _, Result, ensure};
-use chinwag_daemon::library::{Builder, MemberState, Node};
+use chinwag_daemon::library::{MemberState, Node};
 use futures::{StreamExt as _, TryStreamExt as _};
 use std::net::IpAddr;
 use std::path::Path;
@@ -121,16 +122,6 @@ impl Overlay {
 /// The number of members that `daemon` sees alive, including itself.
 async fn alive_members(daemon: &Node) -> Result<u64> {
     Ok(daemon.members().await?.iter().filter(|member| member.state == MemberState::Alive).count() as u64)
-}
-
-/// Starts a daemon that joins with an invite.
-pub async fn join(ip: IpAddr, data: &Path, name: &str, invite: &str) -> Result<Node> {
-    Ok(builder(ip, data, name).join(invite).start().await?)
-}
-
-/// A daemon that listens on TCP at `ip`, which is an IPv4 address.
-fn builder(ip: IpAddr, data: &Path, name: &str) -> Builder {
-    Node::builder(data).name(name).listen(format!("/ip4/{ip}/tcp/0"))
 }
 
 fn daemon_name(number: usize) -> String {

@@ -16,6 +16,7 @@ mod neighbours;
 mod paths;
 mod reads;
 mod registers;
+mod time_limits;
 
 pub mod acknowledged;
 pub mod authorship;
@@ -70,6 +71,7 @@ pub use resurrection::Resurrection;
 pub use set_full::SetFull;
 pub use sleep::Sleep;
 pub use slow_links::{ArrivingBytes, ChunkCopies};
+pub use time_limits::TimeLimits;
 pub use tokens::Tokens;
 pub use ttl::Ttl;
 
@@ -78,7 +80,6 @@ use crate::plan::{Action, Plan};
 use chinwag_base::Moment;
 use serde::Serialize;
 use std::any::Any;
-use std::time::Duration;
 
 /// The largest overlay in which every member connects to all others.
 pub const FULL_MESH_HOSTS_MAX: u32 = 64;
@@ -106,23 +107,6 @@ pub trait Checker: Any {
 
     /// Named counts of the checks made. A run in which all are zero proves nothing.
     fn coverage(&self) -> Vec<(&'static str, u64)>;
-}
-
-/// Time limits for a run, derived from its plan.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct TimeLimits {
-    /// Time limit from a crash until every host that runs unpaused has detected the crash.
-    pub crash_known: Duration,
-    /// Time limit from [`Healed`](crate::observation::Fact::Healed) until
-    /// [`Meshed`](crate::observation::Fact::Meshed).
-    pub meshed: Duration,
-    /// Time limit from `Meshed` until all digests are equal:
-    /// three anti-entropy rounds plus the transfer time of the data.
-    pub converged: Duration,
-    /// How long after a cut or a pause that fault may still cause a member to be suspected or declared down.
-    pub grace_period: Duration,
-    /// Whether the network is a LAN without loss, and the only faults are members that sleep or lose power.
-    pub is_clean_lan: bool,
 }
 
 /// Creates one checker of every kind.
@@ -189,7 +173,7 @@ impl Checkers {
         if plan.hosts > FULL_MESH_HOSTS_MAX {
             return self;
         }
-        let verdict_time_max = crate::run::verdict_time_max(plan);
+        let verdict_time_max = time_limits::verdict_time_max(plan);
         self.all.push(Box::new(false_life::FalseLife::new(verdict_time_max)));
         if !plan.has_unreliable_links() {
             let has_bad_disks =

@@ -5,7 +5,6 @@
 //! node's state. Checkers read nothing else, so a test can pass them a handwritten history, a simulated one,
 //! or one assembled from the logs of real daemons.
 
-use crate::plan::WaitFor;
 use chinwag_base::{Digest, Generation, Incarnation, Key, Moment, Value};
 use chinwag_crdt::{ChangeKind, Clock, Dot, KeyContent, Op};
 use chinwag_dht::Id;
@@ -575,4 +574,17 @@ pub enum Answer {
     },
     /// The write was refused and will never take effect.
     Refused,
+}
+
+/// The members whose acknowledgement a client awaits.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum WaitFor {
+    /// Only the host that receives the request.
+    #[default]
+    Local,
+    /// More than half of all members.
+    Majority,
+    Online,
+    All,
 }

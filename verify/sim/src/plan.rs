@@ -6,6 +6,7 @@
 mod files;
 mod household;
 
+pub use crate::observation::WaitFor;
 pub use files::{FileOp, FilePlan};
 pub use household::HouseholdPlan;
 
@@ -428,19 +429,6 @@ pub enum PlannedOp {
     ResetTally(u32),
     /// Write a new key under `ttl/`, with a ttl of this many milliseconds.
     Ttl(u64),
-}
-
-/// The members whose acknowledgement a client awaits.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum WaitFor {
-    /// Only the host that receives the request.
-    #[default]
-    Local,
-    /// More than half of all members.
-    Majority,
-    Online,
-    All,
 }
 
 impl Plan {

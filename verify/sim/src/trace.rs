@@ -1,7 +1,6 @@
 //! Text form of a run, for `--trace` and scenario files.
 
 use crate::observation::{Fact, Host, Stop};
-use crate::world::World;
 use chinwag_base::NodeId;
 use chinwag_crdt::ChangeKind;
 use chinwag_dht::Message as Dht;
@@ -10,6 +9,10 @@ use chinwag_gossip::Message as Gossip;
 use chinwag_membership::{Message as Membership, ProbeResult, Update};
 use chinwag_node::wire::{self, Frame};
 use chinwag_node::{Event, Input};
+use rustc_hash::FxHashMap;
+
+/// Lets a trace name each node by its host.
+pub(crate) type HostsById = FxHashMap<NodeId, Host>;
 
 /// The source of a trace line.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -51,22 +54,22 @@ pub(crate) fn frame_kind(lane: chinwag_base::Lane, bytes: &[u8]) -> Option<&'sta
 }
 
 /// Formats a node's input for the trace; `None` if the trace omits this input.
-pub(crate) fn describe_input(world: &World, host: Host, input: &Input) -> Option<String> {
+pub(crate) fn describe_input(hosts: &HostsById, host: Host, input: &Input) -> Option<String> {
     match input {
         Input::Frame { from, lane, bytes } => {
-            let from = name(world, from);
+            let from = name(hosts, from);
             let what = match wire::decode(*lane, bytes) {
-                Ok(frame) => describe_frame(world, &frame),
+                Ok(frame) => describe_frame(hosts, &frame),
                 Err(why) => format!("{why}"),
             };
             Some(format!("{host} <- {from}  {what}"))
         }
-        Input::Connected { peer, .. } => Some(format!("{host} connected to {}", name(world, peer))),
+        Input::Connected { peer, .. } => Some(format!("{host} connected to {}", name(hosts, peer))),
         Input::Disconnected { peer, reason } => {
-            Some(format!("{host} lost {} ({reason:?})", name(world, peer)).to_lowercase())
+            Some(format!("{host} lost {} ({reason:?})", name(hosts, peer)).to_lowercase())
         }
         Input::Membership(chinwag_membership::Input::DialFailed { peer, why }) => {
-            Some(format!("{host} cannot reach {} ({why:?})", name(world, peer)).to_lowercase())
+            Some(format!("{host} cannot reach {} ({why:?})", name(hosts, peer)).to_lowercase())
         }
         Input::Membership(chinwag_membership::Input::Stalled { lasted }) => {
             Some(format!("{host} did not run for {} ms", lasted.as_millis()))
@@ -81,28 +84,28 @@ pub(crate) fn describe_input(world: &World, host: Host, input: &Input) -> Option
     }
 }
 
-fn name(world: &World, id: &NodeId) -> String {
-    world.host_of(id).map_or_else(|| id.short(), |host| host.to_string())
+fn name(hosts: &HostsById, id: &NodeId) -> String {
+    hosts.get(id).map_or_else(|| id.short(), |host| host.to_string())
 }
 
-fn describe_frame(world: &World, frame: &Frame) -> String {
+fn describe_frame(hosts: &HostsById, frame: &Frame) -> String {
     match frame {
         Frame::Membership(message) => match message {
             Membership::HolePunch(_) => "hole-punch".into(),
             Membership::Ping(ping) => format!("ping {}", ping.sequence),
             Membership::Ack(ack) => format!("ack {}", ack.sequence),
-            Membership::PingReq(verify) => format!("ping-req {}", name(world, &verify.subject)),
+            Membership::PingReq(verify) => format!("ping-req {}", name(hosts, &verify.subject)),
             Membership::PingReqReply(finding) => {
                 let found = match finding.result {
                     ProbeResult::Alive => "alive",
                     ProbeResult::Silent => "silent",
                     ProbeResult::Refused => "refused",
                 };
-                format!("ping-req-reply {} {found}", name(world, &finding.subject))
+                format!("ping-req-reply {} {found}", name(hosts, &finding.subject))
             }
             Membership::Updates(updates) | Membership::View(updates) => {
                 let updates: Vec<String> =
-                    updates.iter().map(|update| describe_update(world, update)).collect();
+                    updates.iter().map(|update| describe_update(hosts, update)).collect();
                 format!("updates {}", updates.join(", "))
             }
             Membership::Want(ids) => format!("wants {} records", ids.len()),
@@ -114,13 +117,13 @@ fn describe_frame(world: &World, frame: &Frame) -> String {
             Membership::LeavingAck { is_leaving, .. } => format!("leaving too: {is_leaving}"),
             Membership::ReceiptRequest => "receipt request".to_owned(),
             Membership::Receipt(_) => "receipt".to_owned(),
-            Membership::ReachQuery(call) => format!("reach query of {}", name(world, &call.origin)),
+            Membership::ReachQuery(call) => format!("reach query of {}", name(hosts, &call.origin)),
             Membership::AccessChanges(access_changes) => {
                 let about: Vec<String> =
-                    access_changes.iter().map(|change| name(world, &change.node())).collect();
+                    access_changes.iter().map(|change| name(hosts, &change.node())).collect();
                 format!("access changes about {}", about.join(", "))
             }
-            Membership::ReachReply(answer) => format!("reach reply of {}", name(world, &answer.report.by)),
+            Membership::ReachReply(answer) => format!("reach reply of {}", name(hosts, &answer.report.by)),
         },
         Frame::Gossip(message) => match message {
             Gossip::Push { bundles, .. } | Gossip::Relay { bundles, .. } => {
@@ -158,46 +161,46 @@ fn describe_frame(world: &World, frame: &Frame) -> String {
     }
 }
 
-fn describe_update(world: &World, update: &Update) -> String {
+fn describe_update(hosts: &HostsById, update: &Update) -> String {
     match update {
         Update::Record(record) => {
             let version = record.version();
-            format!("{} {} {}", name(world, &record.id()), version.state, version.incarnation)
+            format!("{} {} {}", name(hosts, &record.id()), version.state, version.incarnation)
         }
-        Update::Version(brief) => format!("{} known", name(world, &brief.id)),
-        Update::Offline { record, .. } => format!("offline member {}", name(world, &record.id())),
-        Update::Claim(claim) => format!("{} {:?}", name(world, &claim.id), claim.verdict).to_lowercase(),
+        Update::Version(brief) => format!("{} known", name(hosts, &brief.id)),
+        Update::Offline { record, .. } => format!("offline member {}", name(hosts, &record.id())),
+        Update::Claim(claim) => format!("{} {:?}", name(hosts, &claim.id), claim.verdict).to_lowercase(),
     }
 }
 
 /// Formats a node's event for the trace; `None` if the trace omits this event.
-pub(crate) fn describe_event(world: &World, host: Host, event: &Event) -> Option<String> {
+pub(crate) fn describe_event(hosts: &HostsById, host: Host, event: &Event) -> Option<String> {
     use chinwag_gossip::Event as G;
     use chinwag_membership::Event as M;
     let what = match event {
         Event::Membership(event) => match event {
             M::Alive { id, incarnation, .. } => {
-                format!("{} is alive, incarnation {incarnation}", name(world, id))
+                format!("{} is alive, incarnation {incarnation}", name(hosts, id))
             }
             M::Suspect { id, by, phi, .. } => {
-                format!("suspects {}, by {}, phi {phi:.1}", name(world, id), name(world, by))
+                format!("suspects {}, by {}, phi {phi:.1}", name(hosts, id), name(hosts, by))
             }
             M::Down { id, by, phi, unverified, .. } => {
                 let how = if *unverified { ", by silence alone" } else { "" };
-                format!("{} is down, by {}, phi {phi:.1}{how}", name(world, id), name(world, by))
+                format!("{} is down, by {}, phi {phi:.1}{how}", name(hosts, id), name(hosts, by))
             }
-            M::Tagged { id, tags, .. } => format!("{} has the tags {tags:?}", name(world, id)),
-            M::Stopped { id, .. } => format!("{} has stopped", name(world, id)),
-            M::Left { id, .. } => format!("{} has left", name(world, id)),
-            M::Evicted { id, by, .. } => format!("{} is evicted by {}", name(world, id), name(world, by)),
-            M::EvictionUnsettled { id, .. } => format!("the eviction of {} has no effect", name(world, id)),
-            M::Granted { id, role, .. } => format!("{} is {role}", name(world, id)),
+            M::Tagged { id, tags, .. } => format!("{} has the tags {tags:?}", name(hosts, id)),
+            M::Stopped { id, .. } => format!("{} has stopped", name(hosts, id)),
+            M::Left { id, .. } => format!("{} has left", name(hosts, id)),
+            M::Evicted { id, by, .. } => format!("{} is evicted by {}", name(hosts, id), name(hosts, by)),
+            M::EvictionUnsettled { id, .. } => format!("the eviction of {} has no effect", name(hosts, id)),
+            M::Granted { id, role, .. } => format!("{} is {role}", name(hosts, id)),
             M::LinkUnstable { id, down_after, .. } => {
-                format!("finds the link of {} unstable: down after {down_after:.1?}", name(world, id))
+                format!("finds the link of {} unstable: down after {down_after:.1?}", name(hosts, id))
             }
             M::SelfRefuted { incarnation } => format!("refutes, incarnation {incarnation}"),
             M::SelfStalled { ms, .. } => format!("detects its own stall of {ms} ms"),
-            M::Diverged { peer, .. } => format!("and {} reconcile their views", name(world, peer)),
+            M::Diverged { peer, .. } => format!("and {} reconcile their views", name(hosts, peer)),
             other => format!("{other:?}"),
         },
         Event::Gossip(event) => match event {
@@ -205,25 +208,25 @@ pub(crate) fn describe_event(world: &World, host: Host, event: &Event) -> Option
             G::Applied { .. } => return None,
             G::ExchangeDone { equal: true, .. } | G::VisibilityChanged { .. } => return None,
             G::ExchangeDone { peer, sent, received, .. } => {
-                format!("synced with {}: {sent} sent, {received} received", name(world, peer))
+                format!("synced with {}: {sent} sent, {received} received", name(hosts, peer))
             }
             G::ExchangeAbandoned { peer, why } => {
-                format!("abandons an exchange with {} ({why:?})", name(world, peer)).to_lowercase()
+                format!("abandons an exchange with {} ({why:?})", name(hosts, peer)).to_lowercase()
             }
             G::TransferProgress { .. } | G::CatchUpBegan | G::CaughtUp { .. } => return None,
             G::TransferDone { from, cells, .. } => {
-                format!("finished a state transfer from {}: {cells} cells received", name(world, from))
+                format!("finished a state transfer from {}: {cells} cells received", name(hosts, from))
             }
             G::Converged { members, .. } => format!("sees {members} members in sync"),
             G::Partial { members, missing, .. } => {
                 format!("sees {members} of {} members in sync", members + missing.len())
             }
             G::Diverged { .. } => "sees that members differ".to_owned(),
-            G::Behind { peer, ops } => format!("sees {} behind by {ops}", name(world, peer)),
+            G::Behind { peer, ops } => format!("sees {} behind by {ops}", name(hosts, peer)),
             other => format!("{other:?}"),
         },
         Event::Dht(event) => format!("{event:?}"),
-        Event::FrameRefused { from, why, .. } => format!("refuses a frame of {}: {why}", name(world, from)),
+        Event::FrameRefused { from, why, .. } => format!("refuses a frame of {}: {why}", name(hosts, from)),
     };
     Some(format!("{host} {what}"))
 }

@@ -21,6 +21,7 @@ mod losses;
 pub(crate) mod machine;
 mod members;
 mod network;
+mod open_request;
 mod oracle;
 mod record_values;
 mod sim_event;
@@ -32,7 +33,7 @@ pub use network::Traffic;
 use crate::interceptor::Interceptor;
 use crate::observation::{Fact, Host, LostWrite, Observation, Request, Stop};
 use crate::plan::Plan;
-use crate::trace::LineKind;
+use crate::trace::{HostsById, LineKind};
 use chinwag_base::{Core, Key, Moment, NodeId};
 use chinwag_base::{DiskError, DiskErrorKind};
 use chinwag_crdt::{Checkpoint, Dot, Entry, Row, Verifier};
@@ -47,7 +48,6 @@ use network::Network;
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 use record_values::RecordValues;
-use rustc_hash::FxHashMap;
 use sim_event::{ConnectionId, ProcessId, SimEvent};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::hash::Hasher;
@@ -68,7 +68,7 @@ pub struct World {
     pub(crate) pool: chinwag_membership::RecordPool,
     /// Verifies the signatures on bundles of log entries, with a cache shared by all nodes.
     pub(crate) verifier: Verifier,
-    index: FxHashMap<NodeId, Host>,
+    index: HostsById,
     pub(crate) network: Network,
     pub(crate) retired: VecDeque<(Moment, ConnectionId)>,
     pub(crate) traffic: Traffic,
@@ -628,7 +628,7 @@ impl World {
             None => input,
         };
         if self.is_traced()
-            && let Some(text) = crate::trace::describe_input(self, host, &input)
+            && let Some(text) = crate::trace::describe_input(&self.index, host, &input)
         {
             self.trace(LineKind::Input, &text);
         }

@@ -5,7 +5,7 @@ use super::writes::{WriteId, Writes};
 use crate::deltas::writes::ClientOp;
 use chinwag_base::{Key, ReplicaId, WallTime};
 use chinwag_crdt::{
-    Checkpoint, Cursor, Dot, Entry, Extent, Part, PartId, Replica, Row, Slice, Staged, TransferContext,
+    Checkpoint, Cursor, Dot, Entry, Part, PartId, Replica, Row, Slice, Staged, TransferContext,
 };
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fmt::Debug;
@@ -298,8 +298,4 @@ impl Fingerprint {
 /// Returns the live parts of all cells of `replica`, by key.
 pub(crate) fn parts(replica: &Replica) -> Vec<(Key, Vec<Part>)> {
     replica.slice_after(None, usize::MAX).cells
-}
-
-pub(crate) fn is_last(slice: &Slice) -> bool {
-    matches!(slice.extent, Extent::Range { until: None, .. })
 }

@@ -1,7 +1,6 @@
 //! The rules for state transfers: those of a real [`Replica`], unless a mutant replaces one.
 
-use super::process;
-use chinwag_crdt::{Clock, Replica, Slice, TransferContext};
+use chinwag_crdt::{Clock, Extent, Replica, Slice, TransferContext};
 
 /// The replaceable rules. The defaults are the daemon's.
 pub trait Rules: Clone + Send + Sync + 'static {
@@ -26,7 +25,7 @@ pub trait Rules: Clone + Send + Sync + 'static {
     }
 
     fn is_last(&self, slice: &Slice) -> bool {
-        process::is_last(slice)
+        matches!(slice.extent, Extent::Range { until: None, .. })
     }
 
     fn logs_abandoned_sessions(&self) -> bool {

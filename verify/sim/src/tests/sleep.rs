@@ -1,11 +1,11 @@
 //! Overlays whose members sleep and wake for hours, on a clean LAN.
 
 use super::mutants::{assert_mutant_detected, fault_free_plan};
-use crate::checkers::{Checker, Sleep};
+use crate::checkers::{Checker, Sleep, TimeLimits};
 use crate::interceptor::Interceptor;
 use crate::observation::Host;
 use crate::plan::{Action, NetworkPlan, Plan, PlannedOp, Step, Transport, WaitFor};
-use crate::run::{run_observed, time_limits};
+use crate::run::run_observed;
 use crate::world::World;
 use chinwag_gossip::Wait;
 use chinwag_membership::{Input as Membership, Profile};
@@ -66,7 +66,7 @@ fn sleeping_overlay(seed: u64, hosts: u32, (begin_ms, end_ms): (u64, u64), cycle
 
 fn assert_passes(plan: Plan) {
     let hosts = plan.hosts;
-    let mut checker = Sleep::new(&time_limits(&plan));
+    let mut checker = Sleep::new(&TimeLimits::of(&plan));
     let outcome = run_observed(World::new(plan), &mut |_, seen| {
         seen.iter().for_each(|seen| checker.observe(seen, &mut Vec::new()));
     });

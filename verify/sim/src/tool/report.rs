@@ -1,7 +1,6 @@
 //! Formats the results of runs, as text or JSON.
 
 use crate::args::Args;
-use crate::sweep::SeedResult;
 use chinwag_sim::checkers::causality::{WRITES_EXEMPT, WRITES_IN_ORDER};
 use chinwag_sim::checkers::{MEMBER_CHECKERS, Violation};
 use chinwag_sim::metrics::{Metrics, Percentiles};
@@ -289,4 +288,11 @@ impl Summary {
         })
         .to_string()
     }
+}
+
+pub(crate) struct SeedResult {
+    pub(crate) outcome: Outcome,
+    pub(crate) took: Duration,
+    /// Whether a second run of the seed gave a different trace hash; `None` if the seed ran only once.
+    pub(crate) differs: Option<bool>,
 }

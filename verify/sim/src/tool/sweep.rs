@@ -1,19 +1,12 @@
 //! Runs many seeds on all cores.
 
 use crate::args::Args;
-use crate::report;
-use chinwag_sim::run::{self, Outcome};
+use crate::report::{self, SeedResult};
+use chinwag_sim::run;
 use chinwag_sim::swarm;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::time::{Duration, Instant};
-
-pub(crate) struct SeedResult {
-    pub(crate) outcome: Outcome,
-    pub(crate) took: Duration,
-    /// Whether a second run of the seed gave a different trace hash; `None` if the seed ran only once.
-    pub(crate) differs: Option<bool>,
-}
+use std::time::Instant;
 
 /// Runs the seeds and prints a summary. Returns whether all passed.
 pub(crate) fn run_seeds(args: &Args, seeds: u64) -> Result<bool, String> {

@@ -1,7 +1,7 @@
 //! Simulated clients: their requests to the nodes, and the answers.
 
 use super::World;
-use super::machine::OpenRequest;
+use super::open_request::OpenRequest;
 use super::record_values::siblings;
 use crate::checkers::ttl;
 use crate::observation::{Answer, Fact, Host, Request};

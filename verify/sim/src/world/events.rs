@@ -12,7 +12,7 @@ use chinwag_node::{Event, Node};
 impl World {
     pub(crate) fn event(&mut self, host: Host, event: Event, node: &Node) {
         if self.is_traced()
-            && let Some(text) = crate::trace::describe_event(self, host, &event)
+            && let Some(text) = crate::trace::describe_event(&self.index, host, &event)
         {
             self.trace(LineKind::Event, &text);
         }

@@ -4,7 +4,7 @@
 mod oracle;
 
 use super::World;
-use super::machine::OpenRequest;
+use super::open_request::{FileTransfer, OpenRequest, TransferStep};
 use super::sim_event::{ProcessId, SimEvent};
 use crate::observation::{Fact, Host, Request};
 use crate::plan::FileOp;
@@ -37,33 +37,6 @@ pub(crate) struct KnownVersion {
     pin: Option<Dot>,
 }
 
-/// A running put or undo.
-#[derive(Debug, Clone)]
-pub(crate) struct FileTransfer {
-    key: Key,
-    name: FileName,
-    content: u32,
-    chunks: [Blob; 4],
-    ttl_ms: Option<u64>,
-    pause: Duration,
-    /// Whether the chunks are read from the DHT.
-    is_undo: bool,
-    /// Whether the name was put before.
-    is_repeat: bool,
-    /// The request that is open, or is sent next.
-    step: TransferStep,
-}
-
-/// The steps of a [`FileTransfer`]. A number is the position of a chunk in the file.
-#[derive(Debug, Clone)]
-enum TransferStep {
-    Begin,
-    Read(Upload, usize),
-    Store(Upload, usize, Blob),
-    Finish(Upload),
-    Abort(Upload),
-}
-
 /// Three chunks, of which the next contents share two and one, and last a manifest that no other content has.
 fn chunks_of(content: u32, len: usize) -> [Blob; 4] {
     let blob = |kind: &str, number: u64| {
@@ -80,17 +53,6 @@ pub(crate) fn decode_manifest(blob: &[u8]) -> Option<files::Children> {
         str::from_utf8(blob.get(..CHUNK_BYTES)?).ok()?.strip_prefix("manifest")?.trim().parse().ok()?;
     let [chunks @ .., _] = chunks_of(content, blob.len());
     Some(files::Children::Chunks(chunks.iter().map(Blob::hash).collect()))
-}
-
-impl FileTransfer {
-    /// The first step for the chunk at `position`, or the last write if there is no such chunk.
-    fn step_for(&self, upload: Upload, position: usize) -> TransferStep {
-        match self.chunks.get(position) {
-            None => TransferStep::Finish(upload),
-            Some(_) if self.is_undo => TransferStep::Read(upload, position),
-            Some(chunk) => TransferStep::Store(upload, position, chunk.clone()),
-        }
-    }
 }
 
 impl World {

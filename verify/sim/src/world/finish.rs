@@ -1,9 +1,9 @@
 //! The end of a run: after all faults have ended, the nodes are watched until they agree, and then read.
 
 use super::World;
-use super::machine::OpenRequest;
+use super::open_request::OpenRequest;
 use super::sim_event::SimEvent;
-use crate::checkers::{FULL_MESH_HOSTS_MAX, ttl};
+use crate::checkers::{FULL_MESH_HOSTS_MAX, TimeLimits, ttl};
 use crate::observation::{Fact, Host};
 use crate::plan::{Action, PlannedOp};
 use chinwag_base::{Digest, Key, MemberState, Moment};
@@ -66,7 +66,7 @@ impl World {
                 if self.is_fully_connected() {
                     self.observe(Fact::Meshed);
                     self.enter(Stage::Converge);
-                } else if in_stage > MESH_TIMEOUT && in_stage > crate::run::time_limits(&self.plan).meshed {
+                } else if in_stage > MESH_TIMEOUT && in_stage > TimeLimits::of(&self.plan).meshed {
                     self.enter(Stage::Converge);
                 }
             }
@@ -90,7 +90,7 @@ impl World {
                 if is_settled {
                     self.check_reach();
                 }
-                let converge_timeout = CONVERGE_TIMEOUT.max(crate::run::time_limits(&self.plan).converged);
+                let converge_timeout = CONVERGE_TIMEOUT.max(TimeLimits::of(&self.plan).converged);
                 if is_settled || in_stage > converge_timeout + settle {
                     self.read_records();
                     self.report_files(self.progress.is_a_year_later);

@@ -1,12 +1,11 @@
 //! One host: its process, disk, clocks, and connections.
 
 use super::disk::Disk;
-use super::files::FileTransfer;
 use super::handoff_wait::HandoffWait;
-use super::members::Leaving;
+use super::open_request::{Leaving, OpenRequest};
 use super::sim_event::{ConnectionId, ProcessId, SimEvent};
-use crate::observation::{Host, Request, Stop};
-use crate::plan::{Plan, WaitFor};
+use crate::observation::{Host, Stop};
+use crate::plan::Plan;
 use chinwag_base::{Address, Grant, Keypair, Moment, Name, NodeId, OverlayId, Role, WallTime};
 use chinwag_crdt::{Dot, Entry, Row};
 use chinwag_dht::{Change, Id};
@@ -37,24 +36,6 @@ pub(crate) struct Link {
     pub(crate) end: u8,
     /// The process at the other end.
     pub(crate) peer_process: ProcessId,
-}
-
-/// A client's request that the node hasn't answered yet.
-#[derive(Debug, Clone)]
-pub(crate) enum OpenRequest {
-    Write(Request, WaitFor),
-    Await {
-        request: Request,
-        token: Vec<Dot>,
-    },
-    Put(Request),
-    File(Box<FileTransfer>),
-    Leave(Leaving),
-    Read(chinwag_base::Key),
-    /// A `reach` request, with the number of hosts that ran when it was sent.
-    Reach {
-        running: usize,
-    },
 }
 
 /// A simulated host: its key, process, disk, clocks and connections.

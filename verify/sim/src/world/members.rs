@@ -4,21 +4,14 @@
 //! Each host refuses removed nodes by its node's access list, as the daemon's admission does.
 
 use super::World;
-use super::machine::{FOUNDER, OpenRequest, grant_by_founder};
+use super::machine::{FOUNDER, grant_by_founder};
+use super::open_request::{Leaving, OpenRequest};
 use crate::observation::{Damage, Fact, Host};
 use chinwag_base::{AccessChange, AccessList, Grant, Keypair, Removal, RequestId, Role};
 use chinwag_membership::Membership;
 use chinwag_node::{Input, LeaveError, Left};
 use rand::RngExt;
 use std::sync::Arc;
-
-/// A client's request that a node leave the overlay.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct Leaving {
-    is_forced: bool,
-    /// Number of disks that were damaged or abandoned before the request.
-    disks_lost: u64,
-}
 
 /// The key of an admin of rank 2 that has no host.
 fn deputy() -> Keypair {

@@ -35,7 +35,7 @@ const RETRY_MIN: Duration = Duration::from_millis(30);
 /// Maximum retransmission time-out.
 const RETRY_MAX: Duration = Duration::from_secs(60);
 /// After the faults, random loss drops no more retransmissions of one packet than this. Each doubles the
-/// stall, so without a maximum no [time limit](crate::run::time_limits) would hold for every seed.
+/// stall, so without a maximum no [time limit](crate::checkers::TimeLimits) would hold for every seed.
 const RETRIES_LOST_MAX: u32 = 3;
 /// Number of packets that must arrive after a lost packet to trigger a fast retransmit.
 const FAST_RETRANSMIT_THRESHOLD: u32 = 3;

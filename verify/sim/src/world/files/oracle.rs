@@ -4,7 +4,7 @@ use crate::checkers::endless_work::CATCH_UP_TIME;
 use crate::observation::{Fact, Host, LostWrite};
 use crate::world::World;
 use crate::world::disk::Disk;
-use crate::world::machine::OpenRequest;
+use crate::world::open_request::OpenRequest;
 use chinwag_base::{Key, ReservedPrefix};
 use chinwag_crdt::Dot;
 use chinwag_dht::{BlobDisk, Change, Id};
