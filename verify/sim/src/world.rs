@@ -9,6 +9,8 @@ mod circuits;
 mod clients;
 mod deliveries;
 mod disk;
+mod disk_io;
+mod driver;
 mod events;
 mod faults;
 pub(crate) mod files;
@@ -34,16 +36,12 @@ use crate::interceptor::Interceptor;
 use crate::observation::{Fact, Host, LostWrite, Observation, Request, Stop};
 use crate::plan::Plan;
 use crate::trace::{HostsById, LineKind};
-use chinwag_base::{Core, Key, Moment, NodeId};
-use chinwag_base::{DiskError, DiskErrorKind};
-use chinwag_crdt::{Checkpoint, Dot, Entry, Row, Verifier};
-use chinwag_dht::{BlobDisk, Input as Dht};
-use chinwag_gossip::BatchId;
-use chinwag_gossip::Input as Gossip;
-use chinwag_node::{Input, Node, Output};
+use chinwag_base::{Key, Moment, NodeId};
+use chinwag_crdt::{Dot, Entry, Verifier};
+use chinwag_node::{Input, Node};
 use chinwag_world::Queue;
 use finish::Stage;
-use machine::{Machine, ProcessState};
+use machine::Machine;
 use network::Network;
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
@@ -108,15 +106,6 @@ pub struct World {
 
 /// Counts of what took place in a run, by name.
 pub type Tally = BTreeMap<&'static str, u64>;
-
-/// How late a timer fires, in microseconds, as in a real process.
-const TIMER_DELAY_US: std::ops::Range<u64> = 50..1_000;
-/// One commit in so many goes to the database instead of the journal, and so isn't reported as written.
-const DATABASE_COMMIT_EVERY: u64 = 8;
-/// The error of a disk that is unplugged.
-const ABSENT: &str = "its disk is absent";
-/// Interval at which a node receives the wall-clock time.
-const WALL_EVERY: Duration = Duration::from_secs(1);
 
 impl World {
     /// The initial world of a plan. The plan must be valid ([`Plan::validation_error`]).
@@ -373,28 +362,8 @@ impl World {
                     self.feed(host, chinwag_membership::Input::Stored { serial });
                 }
             }
-            SimEvent::Measured { host, process, load, id } => {
-                if self.is_alive(host, process) {
-                    let disk = &self.machines[host.index()].disk;
-                    let len = disk
-                        .blobs
-                        .get(&id)
-                        .filter(|_| disk.blob_disk != BlobDisk::Absent)
-                        .map(|blob| blob.len());
-                    self.feed(host, Dht::Measured { load, len });
-                }
-            }
-            SimEvent::Loaded { host, process, load, id } => {
-                if self.is_alive(host, process) {
-                    let disk = &self.machines[host.index()].disk;
-                    let blob = if disk.blob_disk == BlobDisk::Absent {
-                        Err(DiskError::new(DiskErrorKind::Absent, ABSENT))
-                    } else {
-                        Ok(disk.blobs.get(&id).cloned())
-                    };
-                    self.feed(host, Dht::Loaded { load, blob });
-                }
-            }
+            SimEvent::Measured { host, process, load, id } => self.on_blob_measured(host, process, load, id),
+            SimEvent::Loaded { host, process, load, id } => self.on_blob_loaded(host, process, load, id),
             SimEvent::Exit(host, process) => {
                 if self.is_alive(host, process) {
                     self.stop(host, Stop::Clean);
@@ -427,325 +396,8 @@ impl World {
         machine.process == process && machine.is_up()
     }
 
-    fn tick(&mut self, host: Host, process: ProcessId) {
-        let now = self.now;
-        let machine = &mut self.machines[host.index()];
-        if machine.process != process || machine.tick_at.is_none_or(|at| at > now) {
-            return;
-        }
-        machine.tick_at = None;
-        if !machine.is_running() {
-            return;
-        }
-        let local = machine.moment(now);
-        if machine.node.as_ref().and_then(|node| node.next_deadline()).is_some_and(|at| at <= local) {
-            self.feed(host, Input::Tick);
-        } else {
-            self.schedule_tick(host);
-        }
-    }
-
-    fn on_wall_timer(&mut self, host: Host, process: ProcessId) {
-        if !self.is_alive(host, process) {
-            return;
-        }
-        self.queue.put(self.now + WALL_EVERY, SimEvent::Wall(host, process));
-        if self.machines[host.index()].is_running() {
-            let wall = self.machines[host.index()].wall(self.now);
-            self.sample_protected_files(host);
-            self.feed(host, Input::Wall(wall));
-            self.report_blob_disk(host);
-            self.report_recovered_disk(host);
-            self.read_lost_keys(host);
-            self.measure(host);
-            self.compare_with_peers(host);
-            self.report_view(host);
-            self.poll_handoff_wait(host);
-        }
-    }
-
-    /// Tells the node the state of the disk of its chunks. As in the daemon, that follows a change only
-    /// after a while.
-    fn report_blob_disk(&mut self, host: Host) {
-        if self.plan.files.is_none() {
-            return;
-        }
-        let disk = self.machines[host.index()].disk.reported_state();
-        if self.node(host).is_some_and(|node| node.dht().store().blob_disk() != disk) {
-            self.feed(host, Dht::BlobDisk(disk));
-        }
-    }
-
-    fn frame(&mut self, connection: ConnectionId, to: u8, lane: chinwag_base::Lane, bytes: Vec<u8>) {
-        let Some((host, peer)) = self.hosts_at_ends(connection, to) else { return };
-        let machine = &mut self.machines[host.index()];
-        if matches!(machine.state, ProcessState::Paused(_)) {
-            return machine.inbox.push(SimEvent::Frame { connection, to, lane, bytes });
-        }
-        self.on_frame_read(connection, 1 - to, lane, bytes.len());
-        if self.plan.is_hostile(peer) {
-            self.observe(Fact::HostileFrame { host, from: peer });
-            self.report_forged_past(peer, lane, &bytes);
-        }
-        self.report_chunk_in(host, lane, &bytes);
-        let from = self.id_of(peer);
-        self.feed(host, Input::Frame { from, lane, bytes });
-    }
-
-    fn partial_frame(&mut self, connection: ConnectionId, to: u8, lane: chinwag_base::Lane) {
-        let Some((host, peer)) = self.hosts_at_ends(connection, to) else { return };
-        if self.machines[host.index()].is_running() {
-            self.observe(Fact::BytesArrived { host, from: peer });
-            self.feed(host, Input::PartialFrame { from: self.id_of(peer), lane });
-        }
-    }
-
-    fn on_log_written(&mut self, host: Host, process: ProcessId, batch: BatchId) {
-        if !self.is_alive(host, process) || self.machines[host.index()].disk.full {
-            return;
-        }
-        self.machines[host.index()].is_written = true;
-        self.report_written(host);
-        self.feed(host, Gossip::Written { batch });
-    }
-
-    fn on_log_synced(&mut self, host: Host, process: ProcessId, batch: BatchId, first: u64, rows: &[Row]) {
-        if !self.is_alive(host, process) {
-            return;
-        }
-        let machine = &mut self.machines[host.index()];
-        machine.unsynced = None;
-        let is_written = std::mem::take(&mut machine.is_written);
-        if machine.disk.full && !is_written {
-            self.count("full_disk_refusals");
-            return self.feed(
-                host,
-                Gossip::PersistFailed {
-                    batch,
-                    why: DiskError::new(DiskErrorKind::Full, "no space left on device"),
-                },
-            );
-        }
-        machine.disk.commit(first, rows);
-        self.archive_durable(host, rows);
-        if rows.contains(&Row::TransferCompleted) {
-            self.report_stored_clock(host);
-        }
-        self.count("commits");
-        let saved = self.saved.remove(&host).unwrap_or_default();
-        let before = self.values_at_risk(host, rows);
-        self.feed(host, Gossip::Persisted { batch });
-        self.report_erased(host, &before, saved);
-    }
-
-    fn on_checkpoint_written(&mut self, host: Host, process: ProcessId, checkpoint: &Checkpoint, cut: u64) {
-        if !self.is_alive(host, process) {
-            return;
-        }
-        let machine = &mut self.machines[host.index()];
-        if machine.disk.full {
-            let why = DiskError::new(DiskErrorKind::Full, "no space left on device");
-            return self.feed(host, Gossip::CheckpointFailed { why });
-        }
-        machine.disk.checkpoint(checkpoint, cut);
-        self.count("checkpoints");
-        self.feed(host, Gossip::Checkpointed);
-    }
-
-    fn on_records_written(
-        &mut self,
-        host: Host,
-        process: ProcessId,
-        batch: chinwag_dht::BatchId,
-        changes: &[(chinwag_dht::Id, chinwag_dht::Change)],
-    ) {
-        if !self.is_alive(host, process) {
-            return;
-        }
-        let machine = &mut self.machines[host.index()];
-        machine.unsynced_records.clear();
-        if machine.disk.full {
-            let why = DiskError::new(DiskErrorKind::Full, "no space left on device");
-            return self.feed(host, Dht::PersistFailed { batch, why });
-        }
-        if machine.disk.refuses_blobs_of(changes) {
-            return self.feed(
-                host,
-                Dht::PersistFailed { batch, why: DiskError::new(DiskErrorKind::Absent, ABSENT) },
-            );
-        }
-        self.commit_records(host, changes);
-        self.feed(host, Dht::Persisted { batch });
-    }
-
-    /// Passes an input to a node, and executes all resulting outputs.
-    pub(crate) fn feed(&mut self, host: Host, input: impl Into<Input>) {
-        self.pending_inputs.push_back((host, input.into()));
-        if !self.is_feeding {
-            self.feed_all();
-        }
-    }
-
-    /// Completes the start of a process by giving its node the replicated state loaded from disk.
-    fn recover(&mut self, host: Host, process: ProcessId) {
-        if !self.is_alive(host, process) {
-            return;
-        }
-        let machine = &mut self.machines[host.index()];
-        if !machine.is_running() {
-            return machine.inbox.push(SimEvent::Recover(host, process));
-        }
-        let Some(read) = machine.pending_recovery.take() else { return };
-        let wall = machine.wall(self.now);
-        self.count("starts_in_two_steps");
-        self.is_feeding = true;
-        self.drive(host, |node, now| node.recover(now, wall, read()));
-        self.feed_all();
-    }
-
-    fn feed_all(&mut self) {
-        self.is_feeding = true;
-        while let Some((host, input)) = self.pending_inputs.pop_front() {
-            self.feed_one(host, input);
-        }
-        self.is_feeding = false;
-    }
-
-    fn feed_one(&mut self, host: Host, input: Input) {
-        let machine = &mut self.machines[host.index()];
-        if let ProcessState::Paused(_) = machine.state {
-            machine.waiting.push(input);
-            return;
-        }
-        if !machine.is_running() {
-            return;
-        }
-        let input = match &mut self.interceptor {
-            Some(interceptor) => match interceptor.input(host, input) {
-                Some(input) => input,
-                None => return,
-            },
-            None => input,
-        };
-        if self.is_traced()
-            && let Some(text) = crate::trace::describe_input(&self.index, host, &input)
-        {
-            self.trace(LineKind::Input, &text);
-        }
-        self.drive(host, |node, now| node.handle(now, input));
-    }
-
-    /// Calls a node, and executes its outputs.
-    fn drive(&mut self, host: Host, call: impl FnOnce(&mut Node, Moment)) {
-        let machine = &mut self.machines[host.index()];
-        let local = machine.moment(self.now);
-        let Some(mut node) = machine.node.take() else { return };
-        call(&mut node, local);
-        let process = machine.process;
-        self.drain(host, process, &mut node);
-        let machine = &mut self.machines[host.index()];
-        if machine.process == process && machine.is_up() {
-            machine.node = Some(node);
-            self.schedule_tick(host);
-        }
-    }
-
-    fn drain(&mut self, host: Host, process: ProcessId, node: &mut Node) {
-        while let Some(output) = node.poll_output() {
-            match &mut self.interceptor {
-                Some(interceptor) => {
-                    for output in interceptor.output(host, output) {
-                        self.output(host, process, output, node);
-                    }
-                }
-                None => self.output(host, process, output, node),
-            }
-        }
-    }
-
-    /// Schedules a check at the node's next deadline.
-    pub(crate) fn schedule_tick(&mut self, host: Host) {
-        let machine = &mut self.machines[host.index()];
-        let Some(deadline) = machine.node.as_ref().and_then(|node| node.next_deadline()) else { return };
-        let at = (deadline - machine.booted).max(self.now);
-        // Keep a tick that is already scheduled earlier: it will find no timer due and schedule the next
-        // tick.
-        if machine.tick_at.is_some_and(|due| due <= at + Duration::from_micros(TIMER_DELAY_US.end)) {
-            return;
-        }
-        let at = at + Duration::from_micros(self.rng.random_range(TIMER_DELAY_US));
-        machine.tick_at = Some(at);
-        self.queue.put(at, SimEvent::Tick(host, machine.process));
-    }
-
     pub(crate) fn next_process_id(&mut self) -> ProcessId {
         self.processes += 1;
         self.processes
-    }
-}
-
-/// Executes a node's outputs; see `events` and `links`.
-impl World {
-    fn output(&mut self, host: Host, process: ProcessId, output: Output, node: &mut Node) {
-        match output {
-            Output::Send { to, lane, slot, bytes } => {
-                self.report_chunk_out(host, lane, &bytes);
-                self.send(host, to, lane, slot, bytes, node)
-            }
-            Output::Dial { peer, addresses } => self.dial(host, peer, &addresses),
-            Output::Redial { peer, addresses } => self.redial(host, peer, &addresses),
-            Output::DialThrough { peer, relays } => self.dial_through(host, peer, &relays),
-            Output::Close { peer } => self.close(host, peer),
-            Output::Persist { batch, first, rows, replaced } => {
-                self.track_replaced(host, &replaced);
-                self.on_commit_begun(host, &rows, node);
-                let duration = self.draw_fsync_duration(host);
-                self.machines[host.index()].unsynced = Some((first, rows.clone()));
-                if !batch.0.is_multiple_of(DATABASE_COMMIT_EVERY) {
-                    self.queue.put(self.now + duration / 10, SimEvent::LogWritten { host, process, batch });
-                }
-                self.queue
-                    .put(self.now + duration, SimEvent::LogSynced { host, process, batch, first, rows });
-            }
-            Output::Checkpoint { checkpoint, cut } => {
-                let at = self.now + self.draw_fsync_duration(host);
-                self.queue.put(at, SimEvent::CheckpointWritten { host, process, checkpoint, cut });
-            }
-            Output::PersistRecords { batch, changes } => {
-                let at = self.now + self.draw_fsync_duration(host);
-                self.machines[host.index()].unsynced_records = changes.clone();
-                self.queue.put(at, SimEvent::RecordsWritten { host, process, batch, changes });
-            }
-            Output::MeasureBlob { load, id } => {
-                let at = self.now + self.draw_fsync_duration(host);
-                self.queue.put(at, SimEvent::Measured { host, process, load, id });
-            }
-            Output::LoadBlob { load, id } => {
-                let at = self.now + self.draw_fsync_duration(host);
-                self.queue.put(at, SimEvent::Loaded { host, process, load, id });
-            }
-            Output::ReadLog { .. } => unreachable!("no simulated client reads a log"),
-            Output::Store { serial, members } => {
-                let stored = members.members.iter().filter_map(|member| self.index.get(&member.record.id()));
-                self.machines[host.index()].disk.known_members.extend(stored);
-                self.machines[host.index()].disk.members = members;
-                let at = self.now + self.draw_fsync_duration(host);
-                self.queue.put(at, SimEvent::MembersStored { host, process, serial });
-            }
-            Output::AccessChanged => self.apply_access_list(host, node.membership()),
-            Output::Reply { request, reply } => self.on_reply(host, request, reply, node),
-            Output::Event(event) => self.event(host, event, node),
-            Output::ShutdownReady => {
-                // Delay the exit, so that the queued frames are still sent.
-                let at = self.now + Duration::from_millis(100);
-                self.queue.put(at, SimEvent::Exit(host, process));
-            }
-        }
-    }
-
-    fn draw_fsync_duration(&mut self, host: Host) -> Duration {
-        let (min, max) = self.plan.disk.fsync_us;
-        let drawn = if min < max { self.rng.random_range(min..max) } else { min };
-        Duration::from_micros(self.machines[host.index()].disk.slow_us.unwrap_or(drawn))
     }
 }
