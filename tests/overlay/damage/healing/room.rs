@@ -1,105 +1,127 @@
 //! Each command names the same reason for a member that takes no chunks.
+//!
+//! In each test bob stops taking chunks, and ada puts a film. Once the reason has ended, bob gets his copy.
 
 use super::*;
-use chinwag_api::Room;
+use chinwag_api::{Exit, Room};
 use chinwag_harness::process;
 
-const REASONS: [(Room, &str, &str); 5] = [
-    (Room::Full, "bob is full", "`chinwag config set storage_max SIZE`    on bob"),
-    (Room::Metered, "bob is metered", "`chinwag config set metered off`    on bob"),
-    (Room::StoresNothing, "bob is set to store no files", "`chinwag config set storage_max SIZE`    on bob"),
-    (Room::DiskAbsent, "bob is without a disk", "`chinwag doctor`    on bob"),
-    (Room::DiskFailing, "bob is unable to write", "`chinwag doctor`    on bob"),
-];
+/// Why bob takes no chunks, and what ada's commands print about it.
+struct Reason {
+    room: Room,
+    text: &'static str,
+    hint: &'static str,
+}
 
-fn remount(dir: &Path, mode: &str) {
-    assert!(
-        process::command("mount")
-            .args(["-o", &format!("remount,{mode}")])
-            .arg(dir)
-            .status()
-            .unwrap()
-            .success()
-    );
+const FULL: Reason =
+    Reason { room: Room::Full, text: "bob is full", hint: "`chinwag config set storage_max SIZE`    on bob" };
+const METERED: Reason = Reason {
+    room: Room::Metered,
+    text: "bob is metered",
+    hint: "`chinwag config set metered off`    on bob",
+};
+const STORES_NOTHING: Reason = Reason {
+    room: Room::StoresNothing,
+    text: "bob is set to store no files",
+    hint: "`chinwag config set storage_max SIZE`    on bob",
+};
+const DISK_ABSENT: Reason =
+    Reason { room: Room::DiskAbsent, text: "bob is without a disk", hint: "`chinwag doctor`    on bob" };
+const DISK_FAILING: Reason =
+    Reason { room: Room::DiskFailing, text: "bob is unable to write", hint: "`chinwag doctor`    on bob" };
+
+/// How much of a [`Reason`] a command prints.
+#[derive(Clone, Copy, PartialEq)]
+enum Prints {
+    Nothing,
+    Text,
+    TextAndHint,
 }
 
 #[tokio::test]
-async fn each_command_names_each_reason_and_the_copies_follow_when_it_ends() {
-    for (room, reason, hint) in REASONS {
-        let env = TestEnv::new();
-        let [ada, bob] = env.overlay(["ada", "bob"]).await;
-        let blobs = bob.data.join("blobs");
-        let away = env.path().join("away");
-        let disk = (room == Room::DiskFailing).then(|| Disk::mount(&blobs, "64m"));
-        if matches!(disk, Some(None)) {
-            continue;
-        }
-        let film = film(&env);
-        if room != Room::StoresNothing {
-            fs::write(env.path().join("first"), "first").unwrap();
-            run_all(&env, "ada", &["file put first --wait all"]).await;
-        }
-        match room {
-            Room::Full => run_all(&env, "bob", &["config set storage_max 1KiB", "restart"]).await,
-            Room::Metered => run_all(&env, "bob", &["config set metered on"]).await,
-            Room::StoresNothing => run_all(&env, "bob", &["config set storage_max 0", "restart"]).await,
-            Room::DiskAbsent => fs::rename(&blobs, &away).unwrap(),
-            _ => remount(&blobs, "ro"),
-        }
-        if room == Room::Metered {
-            // No copy is missing yet.
-            wait_for_output(&env, "-n ada doctor", reason).await;
-        }
-        // The first put succeeds too, although it may be the one that reveals the fault.
-        run_all(&env, "ada", &["file put film"]).await;
-        wait_for_output(&env, "-n ada status", reason).await;
-        assert_eq!(ada.status().await.no_room.names(room), ["bob"]);
-        assert!(ada.status().await.healthy);
-        // A member that stores nothing is no owner, so a put doesn't ask it.
-        let is_owner = room != Room::StoresNothing;
-        for (line, code, has_reason, has_hint) in [
-            ("file put film", 0, is_owner, false),
-            ("file put film --wait all", if is_owner { 4 } else { 0 }, is_owner, is_owner),
-            ("wait", 0, true, false),
-            ("status", 0, true, true),
-            ("doctor", 1, true, true),
-            ("leave", 4, true, true),
-        ] {
-            let output = env.run(&format!("-n ada {line}")).await;
-            let text = output.out + &output.err;
-            assert_eq!(
-                (output.code, text.contains(reason), text.contains(hint)),
-                (code, has_reason, has_hint),
-                "{room:?}, {line}: {text}"
-            );
-            assert!(
-                REASONS.iter().all(|(other, reason, _)| *other == room || !text.contains(reason)),
-                "{text}"
-            );
-        }
-        match room {
-            Room::Full | Room::StoresNothing => {
-                run_all(&env, "bob", &["config set storage_max 1GiB", "restart"]).await
-            }
-            Room::Metered => run_all(&env, "bob", &["config set metered off"]).await,
-            Room::DiskAbsent => {
-                assert_eq!(bob.status().await.problems.len(), 1);
-                assert!(!env.run("-n bob doctor").await.out.contains("storage_max"));
-                fs::rename(&away, &blobs).unwrap();
-            }
-            _ => {
-                wait_for_output(&env, "-n bob doctor", "mount it for writing").await;
-                remount(&blobs, "rw");
-            }
-        }
-        eventually("bob has the film", async || {
-            ensure(blobs.exists() && chunks(&bob).len() >= 3, || format!("{room:?}"))
-        })
-        .await;
-        wait_for_problem(&bob, None).await;
-        run_all(&env, "ada", &["leave"]).await;
-        assert_gets(&env, "bob", "film", &film).await;
+async fn commands_name_a_full_member() {
+    let env = TestEnv::new();
+    let [ada, bob] = env.overlay(["ada", "bob"]).await;
+    put_on_both(&env).await;
+    run_all(&env, "bob", &["config set storage_max 1KiB", "restart"]).await;
+
+    let film = put_film(&env, &ada, &FULL).await;
+    assert_puts_name(&env, &FULL).await;
+    assert_other_commands_name(&env, &FULL).await;
+
+    run_all(&env, "bob", &["config set storage_max 1GiB", "restart"]).await;
+    assert_bob_gets_a_copy(&env, &bob, &film).await;
+}
+
+#[tokio::test]
+async fn commands_name_a_metered_member() {
+    let env = TestEnv::new();
+    let [ada, bob] = env.overlay(["ada", "bob"]).await;
+    put_on_both(&env).await;
+    run_all(&env, "bob", &["config set metered on"]).await;
+    // No copy is missing yet.
+    wait_for_output(&env, "-n ada doctor", METERED.text).await;
+
+    let film = put_film(&env, &ada, &METERED).await;
+    assert_puts_name(&env, &METERED).await;
+    assert_other_commands_name(&env, &METERED).await;
+
+    run_all(&env, "bob", &["config set metered off"]).await;
+    assert_bob_gets_a_copy(&env, &bob, &film).await;
+}
+
+#[tokio::test]
+async fn commands_other_than_put_name_a_member_that_stores_nothing() {
+    let env = TestEnv::new();
+    let [ada, bob] = env.overlay(["ada", "bob"]).await;
+    run_all(&env, "bob", &["config set storage_max 0", "restart"]).await;
+
+    let film = put_film(&env, &ada, &STORES_NOTHING).await;
+    // A member that stores nothing is no owner, so a put doesn't ask it.
+    for line in ["file put film", "file put film --wait all"] {
+        assert_command(&env, line, Exit::Yes, Prints::Nothing, &STORES_NOTHING).await;
     }
+    assert_other_commands_name(&env, &STORES_NOTHING).await;
+
+    run_all(&env, "bob", &["config set storage_max 1GiB", "restart"]).await;
+    assert_bob_gets_a_copy(&env, &bob, &film).await;
+}
+
+#[tokio::test]
+async fn commands_name_a_member_whose_disk_is_absent() {
+    let env = TestEnv::new();
+    let [ada, bob] = env.overlay(["ada", "bob"]).await;
+    let blobs = bob.data.join("blobs");
+    let away = env.path().join("away");
+    put_on_both(&env).await;
+    fs::rename(&blobs, &away).unwrap();
+
+    let film = put_film(&env, &ada, &DISK_ABSENT).await;
+    assert_puts_name(&env, &DISK_ABSENT).await;
+    assert_other_commands_name(&env, &DISK_ABSENT).await;
+    assert_eq!(bob.status().await.problems.len(), 1);
+    assert!(!env.run("-n bob doctor").await.out.contains("storage_max"));
+
+    fs::rename(&away, &blobs).unwrap();
+    assert_bob_gets_a_copy(&env, &bob, &film).await;
+}
+
+#[tokio::test]
+async fn commands_name_a_member_whose_disk_refuses_writes() {
+    let env = TestEnv::new();
+    let [ada, bob] = env.overlay(["ada", "bob"]).await;
+    let blobs = bob.data.join("blobs");
+    let Some(_disk) = Disk::mount(&blobs, "64m") else { return };
+    put_on_both(&env).await;
+    remount(&blobs, "ro");
+
+    let film = put_film(&env, &ada, &DISK_FAILING).await;
+    assert_puts_name(&env, &DISK_FAILING).await;
+    assert_other_commands_name(&env, &DISK_FAILING).await;
+    wait_for_output(&env, "-n bob doctor", "mount it for writing").await;
+
+    remount(&blobs, "rw");
+    assert_bob_gets_a_copy(&env, &bob, &film).await;
 }
 
 #[tokio::test]
@@ -122,4 +144,62 @@ async fn a_member_that_cannot_delete_a_purged_file_does_not_send_it_again() {
     remount(&blobs, "rw");
     let names = |daemon| Vec::from_iter(chunks(daemon).iter().map(|it| it.file_name().unwrap().to_owned()));
     eventually("bob has caught up", async || ensure(names(&bob) == names(&ada), String::new)).await;
+}
+
+async fn put_on_both(env: &TestEnv) {
+    fs::write(env.path().join("first"), "first").unwrap();
+    run_all(env, "ada", &["file put first --wait all"]).await;
+}
+
+/// Puts a film on ada, and waits until she knows why bob takes none of it. Returns the film's bytes.
+async fn put_film(env: &TestEnv, ada: &Daemon, reason: &Reason) -> Vec<u8> {
+    let film = film(env);
+    // This put succeeds, although it may be the one that reveals the fault.
+    run_all(env, "ada", &["file put film"]).await;
+    wait_for_output(env, "-n ada status", reason.text).await;
+    assert_eq!(ada.status().await.no_room.names(reason.room), ["bob"]);
+    assert!(ada.status().await.healthy);
+    film
+}
+
+async fn assert_puts_name(env: &TestEnv, reason: &Reason) {
+    assert_command(env, "file put film", Exit::Yes, Prints::Text, reason).await;
+    assert_command(env, "file put film --wait all", Exit::Refused, Prints::TextAndHint, reason).await;
+}
+
+async fn assert_other_commands_name(env: &TestEnv, reason: &Reason) {
+    assert_command(env, "wait", Exit::Yes, Prints::Text, reason).await;
+    assert_command(env, "status", Exit::Yes, Prints::TextAndHint, reason).await;
+    assert_command(env, "doctor", Exit::No, Prints::TextAndHint, reason).await;
+    assert_command(env, "leave", Exit::Refused, Prints::TextAndHint, reason).await;
+}
+
+/// Runs a command on ada. It must name no reason other than `reason`.
+async fn assert_command(env: &TestEnv, line: &str, exit: Exit, prints: Prints, reason: &Reason) {
+    let output = env.run(&format!("-n ada {line}")).await;
+    let text = output.out + &output.err;
+    assert_eq!(output.code, i32::from(exit.code()), "{line}: {text}");
+    assert_eq!(text.contains(reason.text), prints != Prints::Nothing, "{line}: {text}");
+    assert_eq!(text.contains(reason.hint), prints == Prints::TextAndHint, "{line}: {text}");
+    for other in [FULL, METERED, STORES_NOTHING, DISK_ABSENT, DISK_FAILING] {
+        if other.room != reason.room {
+            assert!(!text.contains(other.text), "{line}: {text}");
+        }
+    }
+}
+
+async fn assert_bob_gets_a_copy(env: &TestEnv, bob: &Daemon, film: &[u8]) {
+    let blobs = bob.data.join("blobs");
+    eventually("bob has the film", async || ensure(blobs.exists() && chunks(bob).len() >= 3, String::new))
+        .await;
+    wait_for_problem(bob, None).await;
+    // Without ada, the film can only come from bob's own disk.
+    run_all(env, "ada", &["leave"]).await;
+    assert_gets(env, "bob", "film", film).await;
+}
+
+fn remount(dir: &Path, mode: &str) {
+    let options = format!("remount,{mode}");
+    let status = process::command("mount").args(["-o", &options]).arg(dir).status().unwrap();
+    assert!(status.success());
 }
