@@ -108,21 +108,33 @@ fn selector(line: &[String]) -> Selector {
 pub(crate) fn typed_selector(line: &[String]) -> Selector {
     // Some shells make three words of `--name=ada`.
     let words: Vec<&str> = line.iter().map(String::as_str).filter(|word| *word != "=").collect();
-    let value = |flags: &[&str]| {
-        let at = |index: usize, flag: &str| match words[index].strip_prefix(flag)? {
-            "" => words.get(index + 1).copied(),
-            // A short flag with an attached value, such as `-nada` for `-n ada`.
-            attached if !flag.starts_with("--") => Some(attached.trim_start_matches('=')),
-            attached => attached.strip_prefix('='),
-        };
-        (0..words.len()).find_map(|index| flags.iter().find_map(|flag| at(index, flag))).map(str::to_owned)
-    };
     Selector {
-        name: value(&["-n", "--name"]).and_then(|name| name.parse().ok()),
-        overlay: value(&["--overlay"]).and_then(|name| name.parse().ok()),
-        socket: value(&["--socket"]).map(Into::into),
+        name: flag_value(&words, &["-n", "--name"]).and_then(|name| name.parse().ok()),
+        overlay: flag_value(&words, &["--overlay"]).and_then(|name| name.parse().ok()),
+        socket: flag_value(&words, &["--socket"]).map(Into::into),
         data: None,
     }
+}
+
+/// The first value in `words` of a flag that has these `spellings`.
+fn flag_value<'a>(words: &[&'a str], spellings: &[&str]) -> Option<&'a str> {
+    for (index, &word) in words.iter().enumerate() {
+        for &flag in spellings {
+            let Some(attached) = word.strip_prefix(flag) else { continue };
+            let value = if attached.is_empty() {
+                words.get(index + 1).copied()
+            } else if flag.starts_with("--") {
+                attached.strip_prefix('=')
+            } else {
+                // A short flag with an attached value, such as `-nada` for `-n ada`.
+                Some(attached.trim_start_matches('='))
+            };
+            if value.is_some() {
+                return value;
+            }
+        }
+    }
+    None
 }
 
 /// Returns the words typed so far, which the shell's script passes after `--`.

@@ -34,25 +34,41 @@ pub(crate) fn since(text: &str) -> Result<u64, String> {
 }
 
 fn moment_before(now: &Zoned, text: &str) -> Option<Timestamp> {
-    if let Some(age) = parse(text).ok().filter(|_| !text.contains(':')) {
+    // Text with a colon is a time of day, although 09:00:00 would also parse as a duration.
+    if !text.contains(':')
+        && let Ok(age) = parse(text)
+    {
         return Some(now.timestamp().checked_sub(age).unwrap_or(Timestamp::MIN));
     }
-    let today = now.date();
-    let yesterday = today.yesterday().ok()?;
-    // A time such as 9:00 needs its leading zero.
-    let text = match format!("{text:0>5}").parse::<Time>().ok().filter(|_| !text.contains('-')) {
-        Some(time) => format!("{} {time}", if time <= now.time() { today } else { yesterday }),
-        None => {
-            let (day, time) = text.split_at(text.find(' ').unwrap_or(text.len()));
-            match named_day(today, day) {
-                Some(date) if time.is_empty() => date.to_string(),
-                Some(date) => format!("{date} {:0>5}", time.trim()),
-                None => text.to_owned(),
-            }
+    let text = with_date(now, text)?;
+    let moment = match text.parse::<Timestamp>() {
+        Ok(moment) => moment,
+        // Text without an offset is local time.
+        Err(_) => {
+            let local: DateTime = text.parse().ok()?;
+            now.time_zone().to_timestamp(local).ok()?
         }
     };
-    let local = || now.time_zone().to_timestamp(text.parse::<DateTime>()?);
-    text.parse().or_else(|_| local()).ok().filter(|at| *at <= now.timestamp())
+    if moment <= now.timestamp() { Some(moment) } else { None }
+}
+
+/// Gives `9:00` or `yesterday 9:00` its date, as in `2026-03-01 09:00`. Returns other text unchanged.
+fn with_date(now: &Zoned, text: &str) -> Option<String> {
+    let today = now.date();
+    let yesterday = today.yesterday().ok()?;
+    // Text with a dash has its own date. A time such as 9:00 needs its leading zero.
+    if !text.contains('-')
+        && let Ok(time) = format!("{text:0>5}").parse::<Time>()
+    {
+        let date = if time <= now.time() { today } else { yesterday };
+        return Some(format!("{date} {time}"));
+    }
+    let (day, time) = text.split_at(text.find(' ').unwrap_or(text.len()));
+    Some(match named_day(today, day) {
+        Some(date) if time.is_empty() => date.to_string(),
+        Some(date) => format!("{date} {:0>5}", time.trim()),
+        None => text.to_owned(),
+    })
 }
 
 /// The date of `today`, `yesterday`, or a weekday such as `friday` or `Fri`. On a Friday, `friday` is a week

@@ -216,8 +216,14 @@ fn explicit_value(matches: &ArgMatches, id: &str) -> Option<OsString> {
     // clap panics when it is asked for an argument that the command does not have.
     let is_typed =
         matches.ids().any(|known| known == id) && matches.value_source(id) == Some(ValueSource::CommandLine);
-    let value = || matches.get_raw(id).and_then(|mut values| values.next()).map(OsStr::to_owned);
-    is_typed.then(value).flatten().or_else(|| explicit_value(matches.subcommand()?.1, id))
+    if is_typed
+        && let Some(mut values) = matches.get_raw(id)
+        && let Some(value) = values.next()
+    {
+        return Some(value.to_owned());
+    }
+    let (_, subcommand) = matches.subcommand()?;
+    explicit_value(subcommand, id)
 }
 
 fn is_installed_in(dir: &Path, program: &Path) -> bool {

@@ -94,18 +94,23 @@ fn listed(default: &Path) -> Vec<PathBuf> {
 /// The stopped members of the directory `default` and of its list, in this order.
 pub(crate) fn members(default: Option<&Path>, runtime: &Runtime) -> Vec<Member> {
     let Some(default) = default.map(daemon::canonical) else { return Vec::new() };
-    let running: Vec<PathBuf> = runtime.list_all().into_iter().flatten().flatten().map(|e| e.data).collect();
-    let member = |data: PathBuf| {
-        let overlay = daemon::overlay_of(&data)?;
+    let running: Vec<_> = runtime.list_all().unwrap_or_default().into_iter().flatten().collect();
+    let mut dirs = vec![default.clone()];
+    dirs.extend(listed(&default));
+    let mut members = Vec::new();
+    for data in dirs {
+        if running.iter().any(|entry| entry.data == data) {
+            continue;
+        }
+        let Some(overlay) = daemon::overlay_of(&data) else { continue };
         let args = DaemonArgs { data: Some(data.clone()), ..DaemonArgs::default() };
         let (name, invalid, exclusion) = match Background::new(args) {
             Ok(background) => (Some(background.config().name.clone()), None, background.exclusion()),
             Err(failure) => (name_in_invalid_file(&data), Some(failure), None),
         };
-        Some(Member { name, overlay, is_default: data == default, data, invalid, exclusion })
-    };
-    let dirs = [default.clone()].into_iter().chain(listed(&default));
-    dirs.filter(|data| !running.contains(data)).filter_map(member).collect()
+        members.push(Member { name, overlay, is_default: data == default, data, invalid, exclusion });
+    }
+    members
 }
 
 /// Adds to the error that no daemon runs that the directory `default` is from before the first release, and

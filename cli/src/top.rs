@@ -93,16 +93,7 @@ async fn watch(
     palette: Palette,
 ) -> Result<Exit, Abort> {
     let (sender, mut events) = mpsc::channel(64);
-    let keys = sender.clone();
-    // Reading a key blocks, so it has its own thread.
-    // The thread ends with the process, or when the channel closes.
-    std::thread::spawn(move || {
-        while let Ok(event) = event::read() {
-            if keys.blocking_send(LoopEvent::Key(event)).is_err() {
-                return;
-            }
-        }
-    });
+    spawn_key_reader(sender.clone());
     let mut stop = StopSignals::new()?;
     let mut tick = interval(REFRESH_INTERVAL);
     // After a pause of the process, the missed ticks would otherwise all fire at once.
@@ -136,13 +127,7 @@ async fn watch(
             _ = tick.tick() => {
                 if !is_fetching && !model.is_paused {
                     is_fetching = true;
-                    let client = client.clone();
-                    let after = model.timeline.history_cursor();
-                    let sender = sender.clone();
-                    tokio::spawn(async move {
-                        let replies = Box::new(replies(&client, after).await);
-                        let _ = sender.send(LoopEvent::Replies(replies)).await;
-                    });
+                    spawn_refresh(&client, &model, &sender);
                 }
                 if model.is_outdated() {
                     action = Action::Fetch;
@@ -150,20 +135,48 @@ async fn watch(
             }
             () = stop.wait() => return Ok(Exit::Interrupted),
         }
-        match (action, model.request()) {
-            (Action::Quit, _) => return Ok(Exit::Yes),
-            (Action::Fetch, Some(request)) if !is_fetching_detail => {
-                is_fetching_detail = true;
-                let client = client.clone();
-                let sender = sender.clone();
-                tokio::spawn(async move {
-                    let detail = Box::new(detail(&client, &request).await);
-                    let _ = sender.send(LoopEvent::Detail(request, detail)).await;
-                });
-            }
-            _ => {}
+        if matches!(action, Action::Quit) {
+            return Ok(Exit::Yes);
+        }
+        if matches!(action, Action::Fetch)
+            && !is_fetching_detail
+            && let Some(request) = model.request()
+        {
+            is_fetching_detail = true;
+            spawn_detail_request(&client, request, &sender);
         }
     }
+}
+
+fn spawn_key_reader(keys: mpsc::Sender<LoopEvent>) {
+    // Reading a key blocks, so it has its own thread.
+    // The thread ends with the process, or when the channel closes.
+    std::thread::spawn(move || {
+        while let Ok(event) = event::read() {
+            if keys.blocking_send(LoopEvent::Key(event)).is_err() {
+                return;
+            }
+        }
+    });
+}
+
+fn spawn_refresh(client: &Client, model: &Model, sender: &mpsc::Sender<LoopEvent>) {
+    let client = client.clone();
+    let after = model.timeline.history_cursor();
+    let sender = sender.clone();
+    tokio::spawn(async move {
+        let replies = Box::new(replies(&client, after).await);
+        let _ = sender.send(LoopEvent::Replies(replies)).await;
+    });
+}
+
+fn spawn_detail_request(client: &Client, request: DetailRequest, sender: &mpsc::Sender<LoopEvent>) {
+    let client = client.clone();
+    let sender = sender.clone();
+    tokio::spawn(async move {
+        let detail = Box::new(detail(&client, &request).await);
+        let _ = sender.send(LoopEvent::Detail(request, detail)).await;
+    });
 }
 
 /// Prints a frame without the spaces and the blank lines at its ends.

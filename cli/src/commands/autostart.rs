@@ -74,14 +74,19 @@ impl AutostartArgs {
         {
             return Ok(data);
         }
-        let members = stopped::members(context.default_data.as_deref(), &context.runtime);
-        match members.iter().find(|member| member.matches(&selector)) {
-            _ if selector.socket.is_some() => {}
-            Some(member) if running.as_ref().err().is_none_or(|e| e.kind == Kind::Unreachable) => {
+        // A socket selects only a running daemon, never a stopped member.
+        if selector.socket.is_none() {
+            let members = stopped::members(context.default_data.as_deref(), &context.runtime);
+            // `Unreachable` means that no running daemon matches. Any other error, such as several matches,
+            // must reach the user.
+            let has_other_error = running.as_ref().is_err_and(|error| error.kind != Kind::Unreachable);
+            if !has_other_error && let Some(member) = members.iter().find(|member| member.matches(&selector))
+            {
                 return Ok(member.data.clone());
             }
-            _ if matches!(running, Ok(None)) && members.is_empty() => return daemon::default_dir(),
-            _ => {}
+            if matches!(running, Ok(None)) && members.is_empty() {
+                return daemon::default_dir();
+            }
         }
         let unknown = Failure::new(Kind::BadRequest, "the data directory of this daemon is unknown");
         Err(running.err().unwrap_or(unknown).hint("--data DIR"))

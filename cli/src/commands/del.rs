@@ -221,50 +221,68 @@ impl DelArgs {
         deleted.dedup();
         let is_terminal = out.is_terminal();
         // The reply lacks the deleted values, so they are read from the undo file.
-        let shown_file = undo_file.filter(|_| is_terminal && self.kind.is_none());
-        let saved = shown_file.map(|file| undo::first_cells(file, LISTED_KEYS_MAX)).unwrap_or_default();
+        let saved = match undo_file {
+            Some(file) if is_terminal && self.kind.is_none() => undo::first_cells(file, LISTED_KEYS_MAX),
+            _ => Vec::new(),
+        };
         let describe = |key: &str| {
-            let was = saved.iter().find(|cell| cell.key == key);
-            let was = was.map_or_else(String::new, |was| format!(" (was {})", brief(&was.content)));
-            format!("{} deleted{was}", key_path(key, &self.field.field))
+            let path = key_path(key, &self.field.field);
+            match saved.iter().find(|cell| cell.key == key) {
+                Some(cell) => format!("{path} deleted (was {})", brief(&cell.content)),
+                None => format!("{path} deleted"),
+            }
         };
         let summary = if self.is_one_key() {
             let key = self.keys[0].prefix();
-            match (deleted.is_empty(), self.kind) {
+            let path = key_path(key, &self.field.field);
+            let kind = self.kind.map(CellKind::from);
+            if deleted.is_empty() {
+                match kind {
+                    Some(kind) => format!("{path} has no {kind}"),
+                    None => format!("{path} does not exist"),
+                }
+            } else if let Some(kind) = kind
+                && undo_file.is_some_and(is_one_type)
+            {
                 // Only one type of the key is deleted, and the key still exists.
-                (false, Some(kind)) if undo_file.is_some_and(is_one_type) => {
-                    format!("{}: {} deleted", key_path(key, &self.field.field), CellKind::from(kind))
-                }
-                (false, _) => describe(key),
-                (true, None) => format!("{} does not exist", key_path(key, &self.field.field)),
-                (true, Some(kind)) => {
-                    format!("{} has no {}", key_path(key, &self.field.field), CellKind::from(kind))
-                }
+                format!("{path}: {kind} deleted")
+            } else {
+                describe(key)
             }
         } else {
             if is_terminal {
-                deleted.iter().take(LISTED_KEYS_MAX).try_for_each(|key| out.line(&describe(key)))?;
+                for key in deleted.iter().take(LISTED_KEYS_MAX) {
+                    out.line(&describe(key))?;
+                }
                 if deleted.len() > LISTED_KEYS_MAX {
-                    out.line(&format!(
-                        "and {} more",
-                        text::thousands((deleted.len() - LISTED_KEYS_MAX) as u64)
-                    ))?;
+                    let unlisted = deleted.len() - LISTED_KEYS_MAX;
+                    out.line(&format!("and {} more", text::thousands(unlisted as u64)))?;
                 }
             }
             for pattern in selection.unmatched() {
                 out.line(&format!("no key matches {}", printable(pattern.as_str())))?;
             }
-            absent.iter().try_for_each(|key| out.line(&format!("{} does not exist", printable(key))))?;
+            for key in &absent {
+                out.line(&format!("{} does not exist", printable(key)))?;
+            }
             format!("{} deleted", text::count(deleted.len() as u64, "key"))
         };
         out.line(&format!("{summary} · {}", self.wait.format_replication(client, reply).await))?;
+        self.suggest_similar_keys(context, client, &absent).await
+    }
+
+    /// Reads each of the `absent` keys, because the daemon's error for such a read suggests a similar key.
+    async fn suggest_similar_keys(
+        &self,
+        context: &mut Context,
+        client: &Client,
+        absent: &[&str],
+    ) -> Result<(), Abort> {
         for key in absent.iter().take(LISTED_KEYS_MAX) {
-            // The daemon suggests a similar key.
             if let Err(missing) = client.field(key, &self.field.field, &CellQuery::default()).await {
-                missing
-                    .tries
-                    .iter()
-                    .try_for_each(|hint| out.note(&format!("try: {}", out.localize_hint(hint))))?;
+                for hint in &missing.tries {
+                    context.out.note(&format!("try: {}", context.out.localize_hint(hint)))?;
+                }
             }
         }
         Ok(())

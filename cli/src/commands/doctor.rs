@@ -143,16 +143,23 @@ fn offline_report(name: Option<String>, data: PathBuf, mut findings: Vec<Finding
 
 /// Prints the findings, and then the number of problems. Without `all`, the passed checks share a line.
 fn print_findings(context: &mut Context, findings: &[Finding], all: bool) -> std::io::Result<()> {
-    let (passed, listed): (Vec<&Finding>, Vec<_>) =
-        findings.iter().partition(|it| !all && it.status == CheckStatus::Good && it.tries.is_empty());
+    let mut passed = BTreeSet::new();
+    let mut listed = Vec::new();
+    for finding in findings {
+        if !all && finding.status == CheckStatus::Good && finding.tries.is_empty() {
+            passed.insert(finding.check.as_str());
+        } else {
+            listed.push(finding);
+        }
+    }
     let width = listed.iter().map(|finding| finding.check.chars().count()).max().unwrap_or(0);
     for finding in &listed {
         print_finding(context, finding, width)?;
+        // A check can have several findings. It counts as passed only if none of them is listed.
+        passed.remove(finding.check.as_str());
     }
-    let checks =
-        passed.iter().map(|it| it.check.as_str()).filter(|check| listed.iter().all(|it| it.check != *check));
-    let checks = Vec::from_iter(BTreeSet::from_iter(checks));
-    if !checks.is_empty() {
+    if !passed.is_empty() {
+        let checks = Vec::from_iter(passed);
         context.out.done(&printable(&checks.join(" ")))?;
     }
     let is_cut_off = findings.iter().any(|it| {

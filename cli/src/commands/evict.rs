@@ -6,7 +6,7 @@ use crate::context::Context;
 use crate::exit::Abort;
 use crate::render::output::Output;
 use crate::render::text;
-use chinwag_api::{EvictRequest, Evicted, Exit, Failure, Kind, Renewed, human};
+use chinwag_api::{Client, EvictRequest, Evicted, Exit, Failure, Kind, Renewed, human};
 use chinwag_base::key::printable;
 use clap::builder::NonEmptyStringValueParser;
 
@@ -77,27 +77,7 @@ impl EvictArgs {
         let mut request = EvictRequest { member, root, renew: None, readmit: Vec::new(), dry_run: true };
         // A dry run comes first if its plan is to be shown, or if --drop selects from it.
         if self.dry_run || !self.yes || !self.drop.is_empty() {
-            let mut plan = client.evict(&request).await?;
-            // A mistyped name would otherwise renew the very decision that was to be dropped.
-            if let Some(other) =
-                self.drop.iter().find(|name| plan.renewed.iter().all(|one| one.name != **name))
-            {
-                let message =
-                    format!("{} has neither invited nor evicted {}", printable(&plan.name), printable(other));
-                let hint = "--dry-run without --drop lists the names that --drop takes";
-                return Err(Failure::new(Kind::BadRequest, message).hint(hint).into());
-            }
-            // Dropping an invite needs only its omission. Dropping an eviction needs a pardon, and perhaps a
-            // new grant.
-            let is_readmitted = |one: &&Renewed| one.evicted && self.drop.contains(&one.name);
-            request.readmit = plan.renewed.iter().filter(is_readmitted).map(|one| one.id).collect();
-            plan.renewed.retain(|one| !self.drop.contains(&one.name));
-            // Renew only the grants and evictions that were displayed:
-            // a stolen admin key may sign more meanwhile.
-            request.renew = Some(plan.renewed.iter().map(|one| one.id).collect());
-            if !request.readmit.is_empty() {
-                plan.unknown = client.evict(&request).await?.unknown;
-            }
+            let plan = self.plan(&client, &mut request).await?;
             if self.dry_run {
                 if !context.out.json(&plan)? {
                     context.out.line(&describe_eviction(&plan, &context.out))?;
@@ -113,13 +93,42 @@ impl EvictArgs {
         if context.out.json(&evicted)? {
             return Ok(Exit::Yes);
         }
+        self.print_result(context, &evicted)?;
+        Ok(Exit::Yes)
+    }
+
+    /// Asks the daemon what the eviction would do. Applies --drop to that plan, and limits `request` to it.
+    async fn plan(&self, client: &Client, request: &mut EvictRequest) -> Result<Evicted, Abort> {
+        let mut plan = client.evict(request).await?;
+        // A mistyped name would otherwise renew the very decision that was to be dropped.
+        if let Some(other) = self.drop.iter().find(|name| plan.renewed.iter().all(|one| one.name != **name)) {
+            let message =
+                format!("{} has neither invited nor evicted {}", printable(&plan.name), printable(other));
+            let hint = "--dry-run without --drop lists the names that --drop takes";
+            return Err(Failure::new(Kind::BadRequest, message).hint(hint).into());
+        }
+        // Dropping an invite needs only its omission. Dropping an eviction needs a pardon, and perhaps a
+        // new grant.
+        let is_readmitted = |one: &&Renewed| one.evicted && self.drop.contains(&one.name);
+        request.readmit = plan.renewed.iter().filter(is_readmitted).map(|one| one.id).collect();
+        plan.renewed.retain(|one| !self.drop.contains(&one.name));
+        // Renew only the grants and evictions that were displayed:
+        // a stolen admin key may sign more meanwhile.
+        request.renew = Some(plan.renewed.iter().map(|one| one.id).collect());
+        if !request.readmit.is_empty() {
+            plan.unknown = client.evict(request).await?.unknown;
+        }
+        Ok(plan)
+    }
+
+    fn print_result(&self, context: &mut Context, evicted: &Evicted) -> Result<(), Abort> {
         // With --yes, no question has shown the side effects.
         if self.yes
             && !(evicted.renewed.is_empty() && evicted.unknown.is_empty() && evicted.offline.is_empty())
         {
-            context.out.note(&describe_eviction(&evicted, &context.out))?;
+            context.out.note(&describe_eviction(evicted, &context.out))?;
         }
-        let Evicted { name, informed, connected, after_ms, .. } = &evicted;
+        let Evicted { name, informed, connected, after_ms, .. } = evicted;
         let rest = if informed < connected { "; the rest learn of it when they answer again" } else { "" };
         context.out.done(&format!(
             "{} evicted: {informed} of {} informed after {}{rest}",
@@ -136,7 +145,7 @@ impl EvictArgs {
                 "If the machine was stolen, change every password and token that the overlay's keys contain.",
             )?;
         }
-        Ok(Exit::Yes)
+        Ok(())
     }
 }
 

@@ -132,7 +132,6 @@ pub(crate) fn print(
     with_siblings: bool,
     raw: bool,
 ) -> Result<(), Abort> {
-    let named = key_path(key, field);
     let typed = key_arguments(key, field);
     let write = if verb == "get" { "set" } else { "dht put" };
     let one = context.out.localize_hint(&format!("chinwag {write} {typed} VALUE"));
@@ -172,9 +171,10 @@ pub(crate) fn print(
         Content::Counter { count } => context.out.line(&count.to_string())?,
         Content::Set { elements } => {
             for element in elements {
-                let line =
-                    element.as_text().map_or_else(|| element.to_string(), |t| printable(t).into_owned());
-                context.out.line(&line)?;
+                match element.as_text() {
+                    Some(text) => context.out.line(&printable(text))?,
+                    None => context.out.line(&element.to_string())?,
+                }
             }
         }
         // A flag that is off is deleted, and has no content.
@@ -185,25 +185,37 @@ pub(crate) fn print(
             let columns = [("FIELD", Align::Left), ("TYPE", Align::Left), ("VALUE", Align::Left)];
             context.out.table(&columns, &rows, |_| None)?;
         }
-        Content::Conflict { contents } => {
-            for content in contents {
-                context.out.line(&format!("{:<8}  {}", content.kind(), summary(content)))?;
-            }
-            let kind = contents.first().map_or("TYPE".into(), |c| c.kind().to_string());
-            let cure = match verb {
-                "get" => {
-                    // `del` takes a pattern, so a wildcard in the key would select other keys too.
-                    let escaped = key_arguments(&Pattern::escape(key), field);
-                    format!("delete all but one: chinwag del {escaped} --kind {kind}")
-                }
-                // `dht del` has no --kind.
-                _ => format!("delete it and put it again: chinwag dht del {typed}"),
-            };
-            let cure = context.out.localize_hint(&cure);
-            context.out.note(&format!("{named} has several types in conflict; {cure}"))?;
-        }
+        Content::Conflict { contents } => print_conflict(context, verb, key, field, contents)?,
         other => context.out.line(&summary(other))?,
     }
+    Ok(())
+}
+
+/// Prints each type of a key that members have written with different types, and how to end that conflict.
+fn print_conflict(
+    context: &mut Context,
+    verb: &str,
+    key: &str,
+    field: &[String],
+    contents: &[Content],
+) -> Result<(), Abort> {
+    let named = key_path(key, field);
+    let typed = key_arguments(key, field);
+    for content in contents {
+        context.out.line(&format!("{:<8}  {}", content.kind(), summary(content)))?;
+    }
+    let kind = contents.first().map_or("TYPE".into(), |c| c.kind().to_string());
+    let cure = match verb {
+        "get" => {
+            // `del` takes a pattern, so a wildcard in the key would select other keys too.
+            let escaped = key_arguments(&Pattern::escape(key), field);
+            format!("delete all but one: chinwag del {escaped} --kind {kind}")
+        }
+        // `dht del` has no --kind.
+        _ => format!("delete it and put it again: chinwag dht del {typed}"),
+    };
+    let cure = context.out.localize_hint(&cure);
+    context.out.note(&format!("{named} has several types in conflict; {cure}"))?;
     Ok(())
 }
 

@@ -61,11 +61,12 @@ impl HistoryArgs {
         let client = context.client()?;
         let out = &mut context.out;
         let is_narrowed = self.since.is_some() || self.member.is_some() || self.limit.is_some();
-        let Some(key) = self.key.as_deref().filter(|_| !is_narrowed) else {
-            return self.list_changes(&client, out).await;
+        let key = match self.key.as_deref() {
+            Some(key) if !is_narrowed => key,
+            _ => return self.list_changes(&client, out).await,
         };
-        let is_pattern = self.field.field.is_empty()
-            && key.parse::<Pattern>().is_ok_and(|it| it.literal().is_none_or(|key| key.ends_with('/')));
+        // The name of a key may look like a pattern, so the argument is tried as a key first.
+        let is_pattern = self.field.field.is_empty() && looks_like_pattern(key);
         if self.clear {
             let cleared = client.clear_past(key, &self.field.field).await?;
             if is_pattern && cleared.values == 0 && client.past(key, &[]).await.is_err() {
@@ -118,6 +119,15 @@ impl HistoryArgs {
         }
         out.note(&omissions(&found, &query))?;
         Ok(Exit::Yes)
+    }
+}
+
+/// Whether `text` has a wildcard, or ends with a slash.
+fn looks_like_pattern(text: &str) -> bool {
+    let Ok(pattern) = text.parse::<Pattern>() else { return false };
+    match pattern.literal() {
+        Some(key) => key.ends_with('/'),
+        None => true,
     }
 }
 

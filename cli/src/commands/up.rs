@@ -3,7 +3,8 @@ use crate::context::Context;
 use crate::daemon::{self, DaemonArgs, SettingFlags};
 use crate::exit::Abort;
 use crate::lab::restart;
-use crate::{start, stopped};
+use crate::start::{self, Started};
+use crate::stopped;
 use chinwag_api::status::INCOMPLETE_PROBLEM;
 use chinwag_api::{Exit, Failure, Kind, Schema, Status};
 use chinwag_base::key::printable;
@@ -128,9 +129,9 @@ impl UpArgs {
         };
         // The daemon reads its settings from the file, so they are saved before it starts.
         let saved = config::save(&self.settings, &args, None).await?;
-        let by_lab = match args.data.as_ref().filter(|_| self.is_in_lab) {
-            Some(data) => restart::request(data, &context.runtime).await,
-            None => Ok(false),
+        let by_lab = match &args.data {
+            Some(data) if self.is_in_lab => restart::request(data, &context.runtime).await,
+            _ => Ok(false),
         };
         let started = match &by_lab {
             Ok(_) => start::start(context, &args).await,
@@ -142,29 +143,21 @@ impl UpArgs {
             _ => saved.report(&mut context.out)?,
         }
         let mut started = started?;
-        started.was_running &= !by_lab?;
-        // A former member starts, so that its keys can be exported. But with --join, the command was meant to
-        // make it a member.
-        if let Some(failure) = started.exclusion.clone().filter(|_| args.join.is_some()) {
-            let why = format!("{}, but --join does not admit it again", started.summary());
-            return Err(failure.because(why).into());
+        if by_lab? {
+            // The daemon was found running only because the lab has just started it for this command.
+            started.was_running = false;
         }
-        // A daemon that can't reach its inviter runs and keeps trying. It may have succeeded since it wrote
-        // its runtime entry.
-        if args.join.is_some() && started.entry.overlay.is_none() {
-            let status = started.client().status().await?;
-            if status.overlay.is_none() {
-                return Err(not_joined_failure(&status).into());
-            }
+        if args.join.is_some() {
+            check_joined(&started).await?;
         }
         let entry = &started.entry;
         let was_running = started.was_running;
         // The next command should not read old values. A daemon without an overlay, or a former member, has
         // no peers to wait for.
-        let synced = match !was_running && entry.overlay.is_some() && started.exclusion.is_none() {
-            true => Some(start::wait_for_first_sync(&started.client()).await),
-            false => None,
-        };
+        let mut synced = None;
+        if !was_running && entry.overlay.is_some() && started.exclusion.is_none() {
+            synced = Some(start::wait_for_first_sync(&started.client()).await);
+        }
         if context.out.json(&Up { name: entry.name.clone(), pid: entry.pid, was_running, synced })? {
             return Ok(Exit::Yes);
         }
@@ -173,17 +166,7 @@ impl UpArgs {
             let next = context.out.localize_hint("chinwag init NAME, or chinwag join TOKEN");
             context.out.line(&format!("It belongs to no overlay yet. Next: {next}"))?;
         }
-        if let Some(failure) = &started.exclusion {
-            let status = context.out.localize_hint("chinwag status");
-            context.out.line(&format!("! It is not a member: {}. See {status}", failure.message))?;
-        }
-        // An address that can't be bound, lost keys and an absent disk don't stop the start, so they would go
-        // unnoticed. The start has succeeded, even if this request fails.
-        let problems = started.client().status().await.map(|status| status.problems).unwrap_or_default();
-        let kinds = ["address", INCOMPLETE_PROBLEM, "blobs"];
-        for problem in problems.iter().filter(|problem| kinds.contains(&problem.kind.as_str())) {
-            context.out.note(&format!("! {}", printable(&problem.message)))?;
-        }
+        print_problems(context, &started).await?;
         // Offline members are normal, and a script that starts the daemon at each login should stay quiet
         // about them.
         if synced == Some(false) && context.out.is_terminal() {
@@ -216,6 +199,40 @@ impl UpArgs {
                 .hint("chinwag up --join TOKEN, to join one"),
         }
     }
+}
+
+/// Fails unless --join has made the daemon a member.
+async fn check_joined(started: &Started) -> Result<(), Abort> {
+    // A former member starts, so that its keys can be exported. But with --join, the command was meant to
+    // make it a member.
+    if let Some(failure) = started.exclusion.clone() {
+        let why = format!("{}, but --join does not admit it again", started.summary());
+        return Err(failure.because(why).into());
+    }
+    // A daemon that can't reach its inviter runs and keeps trying. It may have succeeded since it wrote
+    // its runtime entry.
+    if started.entry.overlay.is_none() {
+        let status = started.client().status().await?;
+        if status.overlay.is_none() {
+            return Err(not_joined_failure(&status).into());
+        }
+    }
+    Ok(())
+}
+
+async fn print_problems(context: &mut Context, started: &Started) -> Result<(), Abort> {
+    if let Some(failure) = &started.exclusion {
+        let status = context.out.localize_hint("chinwag status");
+        context.out.line(&format!("! It is not a member: {}. See {status}", failure.message))?;
+    }
+    // An address that can't be bound, lost keys and an absent disk don't stop the start, so they would go
+    // unnoticed. The start has succeeded, even if this request fails.
+    let problems = started.client().status().await.map(|status| status.problems).unwrap_or_default();
+    let kinds = ["address", INCOMPLETE_PROBLEM, "blobs"];
+    for problem in problems.iter().filter(|problem| kinds.contains(&problem.kind.as_str())) {
+        context.out.note(&format!("! {}", printable(&problem.message)))?;
+    }
+    Ok(())
 }
 
 #[cfg(test)]

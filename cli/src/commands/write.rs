@@ -201,15 +201,18 @@ async fn look_up(client: &Client, operation: &Operation, begun_unix_ms: u64) -> 
     let look_up = async {
         let me = client.status().await.ok()?.id;
         let trace = client.trace(operation.op.key(), &operation.field).await.ok()?;
-        let is_ours = trace.writer_id == me && trace.written_unix_ms >= begun_unix_ms;
+        // The trace is that of the key's latest write, which may be an older one or another member's.
+        if trace.writer_id != me || trace.written_unix_ms < begun_unix_ms {
+            return None;
+        }
         let lacks = |path| {
             matches!(path, TracePath::Lacks | TracePath::Silent | TracePath::Unconnected | TracePath::Offline)
         };
         let of = trace.members.len();
         let holders = trace.members.iter().filter(|member| !lacks(member.path)).count();
-        is_ours.then_some(Replication { holders, of })
+        Some(Replication { holders, of })
     };
-    tokio::time::timeout(LOOKUP_TIMEOUT, look_up).await.ok().flatten()
+    tokio::time::timeout(LOOKUP_TIMEOUT, look_up).await.ok()?
 }
 
 /// Sends one operation and prints its outcome.

@@ -212,23 +212,36 @@ impl Folded {
     /// One event for the line. It has the subjects in a field without a name, the fields that are equal in
     /// all events, and the longest of each duration unless the subjects differ in it.
     pub(crate) fn summary(&self) -> NodeEvent {
-        let events = || self.reports.iter().map(|(_, event)| event).filter(|it| self.claim.event == kind(it));
+        let reported = self.reports.iter().map(|(_, event)| event);
+        let events: Vec<&NodeEvent> = reported.filter(|event| self.claim.event == kind(event)).collect();
         let first = &self.reports[0].1;
-        let mut summary = events().find(|it| it.event == kind(it)).unwrap_or(first).clone();
+        // The event with which the fact began is preferred to another member's receipt of it.
+        let origin = events.iter().copied().find(|event| event.event == kind(event));
+        let mut summary = origin.unwrap_or(first).clone();
         summary.at_unix_ms = first.at_unix_ms;
         summary.fields.retain(|field, value| {
-            let mut values = events().filter_map(|event| event.fields.get(field));
-            if values.clone().count() < events().count() {
+            let values: Vec<&Value> = events.iter().filter_map(|event| event.fields.get(field)).collect();
+            if values.len() < events.len() {
                 return false;
             }
             if field.ends_with("_ms") {
-                let longest = values.clone().filter_map(Value::as_f64).fold(0.0, f64::max);
+                let durations: Vec<f64> = values.into_iter().filter_map(Value::as_f64).collect();
+                let longest = durations.iter().copied().fold(0.0, f64::max);
                 *value = longest.into();
-                return self.subjects.len() <= 1
-                    || values.filter_map(Value::as_f64).all(|ms| longest - ms <= BURST_MS_MAX as f64);
+                let are_alike = durations.iter().all(|ms| longest - ms <= BURST_MS_MAX as f64);
+                return self.subjects.len() <= 1 || are_alike;
             }
-            Some(field.as_str()) != subject_field(first) && values.all(|other| other == value)
+            let is_subject = Some(field.as_str()) == subject_field(first);
+            !is_subject && values.into_iter().all(|other| other == value)
         });
+        if !self.subjects.is_empty() {
+            summary.fields.shift_insert(0, String::new(), self.counted_subjects());
+        }
+        summary
+    }
+
+    /// A list with each subject once, such as `["color×3", "size"]`.
+    fn counted_subjects(&self) -> Value {
         let mut subjects = self.subjects.clone();
         if self.is_write() {
             // A key that was written repeatedly is counted at the place of its first write.
@@ -240,10 +253,7 @@ impl Folded {
             1 => same[0].clone(),
             count => format!("{}×{count}", same[0]),
         });
-        if !subjects.is_empty() {
-            summary.fields.shift_insert(0, String::new(), counted.collect());
-        }
-        summary
+        counted.collect()
     }
 }
 

@@ -327,22 +327,29 @@ impl<'a> MembersByHealth<'a> {
         let MembersByHealth { suspect, behind, .. } = self;
         let is = self.tense("is", "was");
         if suspect.len() + behind.len() > NAMES_MAX {
-            let all = (!behind.is_empty())
-                .then(|| format!("{} {} behind.", self.names(behind), self.verb_to_be(behind)));
-            return all.into_iter().collect();
+            if behind.is_empty() {
+                return Vec::new();
+            }
+            return vec![format!("{} {} behind.", self.names(behind), self.verb_to_be(behind))];
         }
-        let detail = |member: &&MemberView| {
-            let behind = match member.behind {
-                Some(n) if n > 0 => Some(format!("{is} behind by {}", count(n, "write"))),
-                _ => (member.kind() == HealthKind::Behind).then(|| format!("{is} behind")),
-            };
-            let down = member
-                .down_in_ms
-                .map(|ms| format!("will be declared down in {} s unless it answers", ms.div_ceil(1_000)));
-            let both: Vec<String> = behind.into_iter().chain(down).collect();
-            (!both.is_empty()).then(|| format!("{} {}.", member.name, both.join(", and ")))
-        };
-        behind.iter().chain(suspect).filter_map(detail).collect()
+        let mut sentences = Vec::new();
+        for member in behind.iter().chain(suspect) {
+            let mut clauses = Vec::new();
+            if let Some(writes) = member.behind
+                && writes > 0
+            {
+                clauses.push(format!("{is} behind by {}", count(writes, "write")));
+            } else if member.kind() == HealthKind::Behind {
+                clauses.push(format!("{is} behind"));
+            }
+            if let Some(ms) = member.down_in_ms {
+                clauses.push(format!("will be declared down in {} s unless it answers", ms.div_ceil(1_000)));
+            }
+            if !clauses.is_empty() {
+                sentences.push(format!("{} {}.", member.name, clauses.join(", and ")));
+            }
+        }
+        sentences
     }
 
     fn verb_to_be(&self, members: &[&MemberView]) -> &'static str {

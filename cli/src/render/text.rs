@@ -119,18 +119,30 @@ pub(crate) enum Align {
 /// Rows in columns, two spaces apart. The last column is not padded.
 pub(crate) fn table(columns: &[(&str, Align)], rows: &[Vec<String>]) -> Vec<String> {
     let heading: Vec<String> = columns.iter().map(|(name, _)| (*name).to_owned()).collect();
-    let all = || std::iter::once(&heading).chain(rows);
-    let width =
-        |i: usize| all().filter_map(|row| row.get(i)).map(|cell| cell.chars().count()).max().unwrap_or(0);
-    let widths: Vec<usize> = (0..columns.len()).map(width).collect();
-    let padded = |row: &Vec<String>| {
-        let cells = row.iter().zip(columns).zip(&widths).map(|((cell, (_, side)), width)| match side {
-            Align::Left => format!("{cell:<width$}"),
-            Align::Right => format!("{cell:>width$}"),
-        });
-        cells.collect::<Vec<_>>().join("  ").trim_end().to_owned()
-    };
-    all().map(padded).collect()
+    let mut all_rows = vec![&heading];
+    all_rows.extend(rows);
+
+    let mut widths = vec![0; columns.len()];
+    for row in &all_rows {
+        for (cell, width) in row.iter().zip(&mut widths) {
+            *width = cell.chars().count().max(*width);
+        }
+    }
+
+    let mut lines = Vec::new();
+    for row in all_rows {
+        let mut cells = Vec::new();
+        for (column, cell) in row.iter().take(columns.len()).enumerate() {
+            let (_, align) = &columns[column];
+            let width = widths[column];
+            cells.push(match align {
+                Align::Left => format!("{cell:<width$}"),
+                Align::Right => format!("{cell:>width$}"),
+            });
+        }
+        lines.push(cells.join("  ").trim_end().to_owned());
+    }
+    lines
 }
 
 /// Breaks a line between words, and indents the further rows. It keeps runs of spaces, as in a table.

@@ -11,7 +11,10 @@ const REPLY_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Returns a better error than that no such daemon runs; `None` if `-n` names no such member.
 pub(super) async fn failure(context: &Context) -> Option<Failure> {
-    let name = context.global.name.as_ref().filter(|_| context.global.socket.is_none())?;
+    if context.global.socket.is_some() {
+        return None;
+    }
+    let name = context.global.name.as_ref()?;
     let mut running = context.runtime.list_all().ok()?.concat();
     let stopped = stopped::members(context.default_data.as_deref(), &context.runtime);
     if running.iter().any(|entry| entry.name == *name)
@@ -29,16 +32,18 @@ pub(super) async fn failure(context: &Context) -> Option<Failure> {
             continue;
         };
         let Some(member) = list.members.iter().find(|member| member.name == name.as_str()) else { continue };
+        // A member with only loopback addresses has run on this machine, so the usual error is right.
         if !member.state.is_online() && member.addresses.iter().all(|at| at.is_loopback()) {
             return None;
         }
-        let failure = Failure::new(Kind::Unreachable, format!("{name} is a member on another machine"))
+        let mut failure = Failure::new(Kind::Unreachable, format!("{name} is a member on another machine"))
             .because(format!(
                 "-n selects a daemon on this machine; for {name}'s own view, run the command there"
             ));
-        let hint =
-            |failure: Failure, command| failure.hint(format!("chinwag -n {} {command} {name}", entry.name));
-        return Some(["explain", "logs --member", "history --member"].into_iter().fold(failure, hint));
+        for command in ["explain", "logs --member", "history --member"] {
+            failure = failure.hint(format!("chinwag -n {} {command} {name}", entry.name));
+        }
+        return Some(failure);
     }
     None
 }

@@ -205,35 +205,34 @@ impl Model {
 
     /// The summary of the displayed moment.
     pub(crate) fn summary(&self) -> Summary {
-        let Status { name, problems, overlay, transfer, keys, .. } = &self.status;
-        let problems = problems.iter().chain(&self.members.problems);
-        let member = |member: &Member| {
-            let is_live = self.at.is_none();
-            MemberView {
-                name: short(&member.name),
-                is_self: member.is_self,
-                health: self.health(member).byte(),
-                behind: member.behind.filter(|_| is_live),
-                down_in_ms: member.down_in_ms.filter(|_| is_live),
-            }
+        let Status { name, overlay, transfer, keys, .. } = &self.status;
+        let is_live = self.at.is_none();
+        let mut problems = Vec::new();
+        for problem in self.status.problems.iter().chain(&self.members.problems) {
+            problems.push(Problem { message: printable(&problem.message).into_owned(), ..problem.clone() });
+        }
+        let mut receiving = Vec::new();
+        for file in &self.status.receiving {
+            receiving.push(Receiving { member: short(&file.member), file: short(&file.file), ..*file });
+        }
+        let member = |member: &Member| MemberView {
+            name: short(&member.name),
+            is_self: member.is_self,
+            health: self.health(member).byte(),
+            // These two numbers are known only for the present.
+            behind: if is_live { member.behind } else { None },
+            down_in_ms: if is_live { member.down_in_ms } else { None },
         };
         summarize(&View {
             name: short(name),
-            failure: self.lost.filter(|_| self.at.is_none()).map(|_| FetchError::Daemon),
+            failure: if is_live && self.lost.is_some() { Some(FetchError::Daemon) } else { None },
             at: self.past().map(|at| self.clock(at, "%H:%M:%S")),
-            problems: problems
-                .map(|it| Problem { message: printable(&it.message).into_owned(), ..it.clone() })
-                .collect(),
+            problems,
             conflicts: self.status.conflicts,
             no_room: NoRoom(self.status.no_room.0.iter().map(|(name, room)| (short(name), *room)).collect()),
             no_overlay: overlay.is_none(),
             transfer: transfer.as_ref().map(|c| Transfer { from: short(&c.from), cells: c.cells, of: c.of }),
-            receiving: self
-                .status
-                .receiving
-                .iter()
-                .map(|it| Receiving { member: short(&it.member), file: short(&it.file), ..*it })
-                .collect(),
+            receiving,
             keys: Some(*keys),
             only_here: self.status.only_here,
             members: self.members.members.iter().map(member).collect(),

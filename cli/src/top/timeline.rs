@@ -160,31 +160,20 @@ impl Timeline {
                     outage.from = (now + 1).saturating_sub((absence_ms + 500) / 1_000);
                     outage.is_coarse = false;
                 }
-                // The time of a removal is by another member's clock.
-                outage.until = outage.until.or(removed.map(|second| second.max(outage.from + 1)));
-                let is_same = |other: &&mut Incident| {
-                    let ends = outage.until.zip(other.until);
-                    other.kind == outage.kind
-                        && other.from.abs_diff(outage.from) <= INCIDENT_TOLERANCE_S
-                        && outage.until.is_some() == other.until.is_some()
-                        && ends.is_none_or(|(a, b)| a.abs_diff(b) <= INCIDENT_TOLERANCE_S)
-                };
-                match found.iter_mut().find(is_same) {
-                    Some(other) => {
-                        other.names.push(name.clone());
-                        other.from = other.from.min(outage.from);
-                        other.until = other.until.max(outage.until);
-                        other.is_coarse |= outage.is_coarse;
-                    }
-                    None => {
-                        outage.names.push(name.clone());
-                        found.push(outage);
-                    }
+                if outage.until.is_none()
+                    && let Some(removed) = removed
+                {
+                    // The time of a removal is by another member's clock, so it may precede the outage.
+                    outage.until = Some(removed.max(outage.from + 1));
                 }
+                outage.names.push(name.clone());
+                add_outage(&mut found, outage);
             }
         }
         found.sort_by_key(|incident| std::cmp::Reverse(incident.from));
-        found.iter_mut().for_each(|incident| incident.names.sort());
+        for incident in &mut found {
+            incident.names.sort();
+        }
         found
     }
 
@@ -230,4 +219,25 @@ impl Timeline {
         }
         found
     }
+}
+
+/// Adds one member's outage. Outages of one kind that begin and end together, as in a partition, become one
+/// incident.
+fn add_outage(incidents: &mut Vec<Incident>, outage: Incident) {
+    let is_near = |a: u64, b: u64| a.abs_diff(b) <= INCIDENT_TOLERANCE_S;
+    for other in incidents.iter_mut() {
+        let has_same_end = match (outage.until, other.until) {
+            (Some(a), Some(b)) => is_near(a, b),
+            (None, None) => true,
+            _ => false,
+        };
+        if other.kind == outage.kind && is_near(other.from, outage.from) && has_same_end {
+            other.names.extend(outage.names);
+            other.from = other.from.min(outage.from);
+            other.until = other.until.max(outage.until);
+            other.is_coarse |= outage.is_coarse;
+            return;
+        }
+    }
+    incidents.push(outage);
 }

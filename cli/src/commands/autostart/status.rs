@@ -100,33 +100,47 @@ impl Report {
             (Some(pid), Some(manager)) => format!("running outside {manager} (pid {pid})"),
         };
         let mut rows = vec![("autostart", state.to_owned()), ("data", self.data.display().to_string())];
-        rows.extend(self.entry.clone().map(|entry| ("entry", entry)));
-        rows.extend(self.program.iter().map(|program| ("program", program.display().to_string())));
+        if let Some(entry) = &self.entry {
+            rows.push(("entry", entry.clone()));
+        }
+        if let Some(program) = &self.program {
+            rows.push(("program", program.display().to_string()));
+        }
         rows.push(("daemon", daemon));
         rows.extend(self.problems.iter().map(|problem| ("problem", problem.clone())));
         rows.extend(self.warnings.iter().map(|warning| ("warning", warning.clone())));
-        rows.iter().try_for_each(|(label, text)| context.out.line(&format!("{label:<9}  {text}")))?;
+        for (label, text) in rows {
+            context.out.line(&format!("{label:<9}  {text}"))?;
+        }
+        self.print_next_step(context)?;
+        Ok(exit)
+    }
 
-        let note = match (self.on, self.problems.len() + self.warnings.len()) {
-            (true, 0) => autostart::caveat(),
-            (true, _) if !self.data.is_dir() => Some("To remove the entry: chinwag autostart off".to_owned()),
-            (true, _) => Some("To write the entry again: chinwag autostart on".to_owned()),
-            (false, _) => match switch::check_manager(&self.data) {
-                Ok(()) => Some("To start the daemon at each login: chinwag autostart on".to_owned()),
-                Err(failure) => {
-                    context.out.note(&format!("! {}", failure.message))?;
-                    if !failure.tries.is_empty() {
-                        let tries: Vec<String> =
-                            failure.tries.iter().map(|hint| context.out.localize_hint(hint)).collect();
-                        context.out.note(&format!("  try: {}", human::alternatives(&tries, 2)))?;
-                    }
-                    None
-                }
-            },
+    fn print_next_step(&self, context: &mut Context) -> Result<(), Abort> {
+        if !self.on
+            && let Err(failure) = switch::check_manager(&self.data)
+        {
+            // `autostart on` would fail, so this prints its error instead of suggesting it.
+            context.out.note(&format!("! {}", failure.message))?;
+            if !failure.tries.is_empty() {
+                let tries: Vec<String> =
+                    failure.tries.iter().map(|hint| context.out.localize_hint(hint)).collect();
+                context.out.note(&format!("  try: {}", human::alternatives(&tries, 2)))?;
+            }
+            return Ok(());
+        }
+        let note = if !self.on {
+            Some("To start the daemon at each login: chinwag autostart on".to_owned())
+        } else if self.problems.is_empty() && self.warnings.is_empty() {
+            autostart::caveat()
+        } else if self.data.is_dir() {
+            Some("To write the entry again: chinwag autostart on".to_owned())
+        } else {
+            Some("To remove the entry: chinwag autostart off".to_owned())
         };
         if let Some(note) = note {
             context.out.note(&context.out.localize_hint(&note))?;
         }
-        Ok(exit)
+        Ok(())
     }
 }

@@ -81,21 +81,18 @@ pub(super) async fn on(context: &mut Context, data: &Path, detail: Detail) -> Re
     }
     let mut lost = None;
     if let Some(entry) = &running {
-        // The running daemon may have settings from flags or variables, which its file lacks.
-        let current = Client::new(&entry.socket).config().await?;
-        let leaves = |setting: &Setting| setting.name == LEAVE_ON_TERMINATE && setting.value == "on";
-        if MANAGER.is_none() && current.settings.iter().any(leaves) {
-            let failure = leaves_at_logout(data).hint("restart the daemon without that flag or variable");
-            return Err(failure.into());
-        }
-        save_flags(context, entry, &current)?;
+        let current = save_running_settings(context, entry, data).await?;
         // A daemon that the manager already runs gets the same environment again.
-        lost = lost_settings_warning(&current.settings).filter(|_| autostart.pid() != Some(entry.pid));
+        if autostart.pid() != Some(entry.pid) {
+            lost = lost_settings_warning(&current.settings);
+        }
     }
-    let result = match (autostart.install(&text), kept.clone()) {
-        (Err(error), _) => Err(failed(format!("cannot install {location}"))(error)),
-        (Ok(()), Some(entry)) => Ok(entry),
-        (Ok(()), None) => hand_over(context, &background, data, running.as_ref()).await,
+    let result = if let Err(error) = autostart.install(&text) {
+        Err(failed(format!("cannot install {location}"))(error))
+    } else if let Some(entry) = &kept {
+        Ok(entry.clone())
+    } else {
+        hand_over(context, &background, data, running.as_ref()).await
     };
     let entry = match result {
         Ok(entry) => entry,
@@ -126,6 +123,20 @@ pub(super) async fn on(context: &mut Context, data: &Path, detail: Detail) -> Re
         context.out.note(&context.out.localize_hint(&note))?;
     }
     Ok(())
+}
+
+/// Saves the flags of the running daemon, and returns all its settings. Refuses a daemon that would leave its
+/// overlay at each logout.
+async fn save_running_settings(context: &mut Context, entry: &Entry, data: &Path) -> Result<Settings, Abort> {
+    // The running daemon may have settings from flags or variables, which its file lacks.
+    let current = Client::new(&entry.socket).config().await?;
+    let leaves = |setting: &Setting| setting.name == LEAVE_ON_TERMINATE && setting.value == "on";
+    if MANAGER.is_none() && current.settings.iter().any(leaves) {
+        let failure = leaves_at_logout(data).hint("restart the daemon without that flag or variable");
+        return Err(failure.into());
+    }
+    save_flags(context, entry, &current)?;
+    Ok(current)
 }
 
 fn print_written(context: &mut Context, location: &str, text: &str, detail: Detail) -> std::io::Result<()> {

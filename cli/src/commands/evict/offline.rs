@@ -5,7 +5,7 @@ use crate::duration;
 use crate::exit::Abort;
 use crate::render::text;
 use crate::render::time::now_unix_ms;
-use chinwag_api::{EvictRequest, Exit, Failure, Kind, Member, human};
+use chinwag_api::{Client, EvictRequest, Exit, Failure, Kind, Member, human};
 use chinwag_base::key::printable;
 use std::time::Duration;
 
@@ -17,19 +17,7 @@ pub(super) async fn evict(
 ) -> Result<Exit, Abort> {
     let client = context.client()?;
     let members = client.members().await?.members;
-    let is_due = |member: &&Member| member.offline_ms.is_some_and(|ms| ms >= duration::to_ms(offline_for));
-    let due: Vec<&Member> = members.iter().filter(is_due).collect();
-    let absence_ms = |member: &Member| member.absence_ms(now_unix_ms());
-    for member in members.iter().filter(|member| !is_due(member)) {
-        let Some(unseen_ms) = absence_ms(member).filter(|ms| *ms >= duration::to_ms(offline_for)) else {
-            continue;
-        };
-        context.out.note(&format!(
-            "{} stays: it was last seen {} ago, but may have run while this daemon was off or cut off",
-            printable(&member.name),
-            human::duration_ms(unseen_ms as f64)
-        ))?;
-    }
+    let due = select_due(context, &members, offline_for)?;
     if due.is_empty() {
         context
             .out
@@ -44,7 +32,7 @@ pub(super) async fn evict(
         return Err(failure.into());
     }
     for member in &due {
-        let time = human::duration_ms(absence_ms(member).unwrap_or_default() as f64);
+        let time = human::duration_ms(member.absence_ms(now_unix_ms()).unwrap_or_default() as f64);
         context.out.note(&format!("{} has been offline for {time}", printable(&member.name)))?;
     }
     if !yes && !dry_run {
@@ -58,6 +46,40 @@ pub(super) async fn evict(
             return Ok(Exit::No);
         }
     }
+    evict_each(context, &client, &due, dry_run).await
+}
+
+/// The members that are known to have been offline for that long. Prints a note for each other member that
+/// has been unseen for as long, because the user would expect it in the list.
+fn select_due<'a>(
+    context: &mut Context,
+    members: &'a [Member],
+    offline_for: Duration,
+) -> Result<Vec<&'a Member>, Abort> {
+    let limit_ms = duration::to_ms(offline_for);
+    let mut due = Vec::new();
+    for member in members {
+        if member.offline_ms.is_some_and(|ms| ms >= limit_ms) {
+            due.push(member);
+        } else if let Some(unseen_ms) = member.absence_ms(now_unix_ms())
+            && unseen_ms >= limit_ms
+        {
+            context.out.note(&format!(
+                "{} stays: it was last seen {} ago, but may have run while this daemon was off or cut off",
+                printable(&member.name),
+                human::duration_ms(unseen_ms as f64)
+            ))?;
+        }
+    }
+    Ok(due)
+}
+
+async fn evict_each(
+    context: &mut Context,
+    client: &Client,
+    due: &[&Member],
+    dry_run: bool,
+) -> Result<Exit, Abort> {
     let mut exit = Exit::Yes;
     for member in due {
         let request = EvictRequest {

@@ -72,15 +72,10 @@ impl GetArgs {
         let started = Instant::now();
         let (hash, file, concurrent) = resolve(&client, name).await?;
         let attributes = file.as_ref().map(|file| file.attributes).unwrap_or_default();
-        for other in &concurrent {
-            let sign = context.out.paint_message(Tone::Warning, "!");
-            let get = context.out.localize_hint(&format!("chinwag file get {}", other.hash));
-            context
-                .out
-                .note(&format!("{sign} {} put another file of this name: {get}", printable(&other.by)))?;
-        }
+        warn_of_concurrent_puts(context, &concurrent)?;
+        // The user may have typed a hash instead of the name.
+        let stored_name = file.as_ref().map_or(name, |file| &file.name);
         let path = if self.update.is_update() {
-            let stored_name = file.as_ref().map_or(name, |file| &file.name);
             self.check_name_is_typed(name, stored_name)?;
             self.target_of_update(stored_name, attributes.folder)?
         } else if self.output.as_deref() == Some(Path::new("-")) {
@@ -95,18 +90,15 @@ impl GetArgs {
                 let (bytes, resumed_bytes) = self.save(&client, hash, attributes, &path, &bar).await?;
                 return Ok((bytes, resumed_bytes, None));
             }
-            let name = file.as_ref().map_or(name, |file| &file.name);
             let source = RequestedFile {
-                name,
+                name: stored_name,
                 hash,
                 attributes,
                 timeout_ms: self.timeout.map(to_ms),
                 excluded: &self.exclude,
             };
-            self.update
-                .run(&client, source, &path, &bar)
-                .await
-                .map(|(bytes, changes)| (bytes, 0, Some(changes)))
+            let (bytes, changes) = self.update.run(&client, source, &path, &bar).await?;
+            Ok((bytes, 0, Some(changes)))
         };
         // Neither kind of get pauses once it has begun to replace files.
         let saved = tokio::select! {
@@ -122,20 +114,25 @@ impl GetArgs {
         let concurrent = concurrent.iter().map(|other| other.hash).collect();
         let fetched = FileFetched { hash, bytes, resumed_bytes, concurrent, after_ms, update };
         if !context.out.json(&fetched)? {
-            let resumed = match resumed_bytes {
-                0 => String::new(),
-                had => format!(" · continued from {}", human::size(had)),
-            };
-            let size = human::size(bytes);
-            let took = human::duration_ms(after_ms);
-            match &fetched.update {
-                None => context.out.note(&format!("{shown}  {size} after {took}{resumed}"))?,
-                Some(changes) => self.update.print(&mut context.out, changes, |counts| {
-                    format!("{shown}  {size} · {counts} after {took}")
-                })?,
-            }
+            self.print_fetched(context, &shown, &fetched)?;
         }
         Ok(Exit::Yes)
+    }
+
+    fn print_fetched(&self, context: &mut Context, shown: &str, fetched: &FileFetched) -> Result<(), Abort> {
+        let resumed = match fetched.resumed_bytes {
+            0 => String::new(),
+            had => format!(" · continued from {}", human::size(had)),
+        };
+        let size = human::size(fetched.bytes);
+        let took = human::duration_ms(fetched.after_ms);
+        match &fetched.update {
+            None => context.out.note(&format!("{shown}  {size} after {took}{resumed}"))?,
+            Some(changes) => self.update.print(&mut context.out, changes, |counts| {
+                format!("{shown}  {size} · {counts} after {took}")
+            })?,
+        }
+        Ok(())
     }
 
     /// The path to write. A name that another member has chosen can only become a new entry of the directory.
@@ -271,6 +268,15 @@ impl GetArgs {
             _ => Ok(Exit::Yes),
         }
     }
+}
+
+fn warn_of_concurrent_puts(context: &mut Context, concurrent: &[FileInfo]) -> io::Result<()> {
+    for other in concurrent {
+        let sign = context.out.paint_message(Tone::Warning, "!");
+        let get = context.out.localize_hint(&format!("chinwag file get {}", other.hash));
+        context.out.note(&format!("{sign} {} put another file of this name: {get}", printable(&other.by)))?;
+    }
+    Ok(())
 }
 
 /// The hash of a file, its description unless only the hash is known, and the other files that were put under

@@ -41,10 +41,15 @@ impl LsArgs {
             return Ok(Exit::Yes);
         }
         let has_expiry = files.iter().any(|file| file.expires_unix_ms.is_some());
+        // Only the hash distinguishes two versions of one name.
         let needs_hash = self.removed || files.windows(2).any(|pair| pair[0].name == pair[1].name);
         let mut columns = COLUMNS.to_vec();
-        columns.extend(has_expiry.then_some(("UNTIL", Align::Left)));
-        columns.extend(needs_hash.then_some(("HASH", Align::Left)));
+        if has_expiry {
+            columns.push(("UNTIL", Align::Left));
+        }
+        if needs_hash {
+            columns.push(("HASH", Align::Left));
+        }
         let rows: Vec<Vec<String>> = files.iter().map(|file| row(file, has_expiry, needs_hash)).collect();
         out.table(&columns, &rows, |at| match files[at].copies {
             Some(0) => Some(Tone::Bad),
@@ -53,9 +58,9 @@ impl LsArgs {
         })?;
         let sign = out.paint_message(Tone::Warning, "!");
         for (copies, state) in [(0, "no complete copy online"), (1, "a single copy online")] {
-            let few = files.iter().filter(|file| file.copies == Some(copies) && !self.removed);
+            let few = files.iter().filter(|file| file.copies == Some(copies));
             let names: Vec<String> = few.map(|file| file.name.clone()).collect();
-            if !names.is_empty() {
+            if !names.is_empty() && !self.removed {
                 out.note(&format!("{sign} {state}: {}", text::names(&names)))?;
             }
         }
@@ -77,7 +82,11 @@ fn row(file: &FileInfo, has_expiry: bool, needs_hash: bool) -> Vec<String> {
         printable(&file.by).into_owned(),
         time::timestamp(file.added_unix_ms),
     ];
-    row.extend(has_expiry.then(|| file.expires_unix_ms.map_or_else(|| "-".into(), time::timestamp)));
-    row.extend(needs_hash.then(|| file.hash.to_string()));
+    if has_expiry {
+        row.push(file.expires_unix_ms.map_or_else(|| "-".into(), time::timestamp));
+    }
+    if needs_hash {
+        row.push(file.hash.to_string());
+    }
     row
 }

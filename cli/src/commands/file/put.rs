@@ -105,17 +105,22 @@ fn name_failure(path: &Path, why: String) -> Failure {
 /// As in other shells, a wildcard doesn't match the dot of a hidden file.
 fn expand(path: &Path) -> Option<Vec<PathBuf>> {
     let pattern: Pattern = normalize_name(path.file_name()?.to_str()?).parse().ok()?;
+    // An existing file is meant literally, even if its name contains a wildcard.
     if pattern.literal().is_some() || path.symlink_metadata().is_ok() {
         return None;
     }
-    let is_match = |name: &str| {
-        pattern.matches(&normalize_name(name)) && name.starts_with('.') == pattern.prefix().starts_with('.')
-    };
-    let names = path.with_file_name(".").read_dir().ok()?.flatten().map(|entry| entry.file_name());
-    let names = names.filter(|name| is_match(&name.to_string_lossy()));
-    let mut paths: Vec<PathBuf> = names.map(|name| path.with_file_name(name)).collect();
+    let wants_hidden = pattern.prefix().starts_with('.');
+    let entries = path.with_file_name(".").read_dir().ok()?;
+    let mut paths = Vec::new();
+    for entry in entries.flatten() {
+        let name = entry.file_name();
+        let text = name.to_string_lossy();
+        if pattern.matches(&normalize_name(&text)) && text.starts_with('.') == wants_hidden {
+            paths.push(path.with_file_name(&name));
+        }
+    }
     paths.sort();
-    (!paths.is_empty()).then_some(paths)
+    if paths.is_empty() { None } else { Some(paths) }
 }
 
 /// Opens a file, a folder, or standard input for `-`.

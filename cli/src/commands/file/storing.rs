@@ -42,13 +42,18 @@ pub(super) fn print_stored(context: &mut Context, stored: &FileStored) -> Result
     if out.json(stored)? {
         return Ok(Exit::Yes);
     }
-    let until =
-        stored.expires_unix_ms.map_or_else(String::new, |at| format!(" · until {}", time::timestamp(at)));
-    let is_spreading = stored.copies < stored.owners
-        && [&stored.offline, &stored.full, &stored.silent].iter().all(|names| names.is_empty());
-    let spreading = if is_spreading { text::MORE_COPIES } else { "" };
-    let sent = stored.sent_bytes.filter(|sent| *sent < stored.bytes && stored.owners > 1);
-    let sent = sent.map(|sent| format!(" · {} sent", human::size(sent))).unwrap_or_default();
+    let until = match stored.expires_unix_ms {
+        Some(at) => format!(" · until {}", time::timestamp(at)),
+        None => String::new(),
+    };
+    let lacks_copies = stored.copies < stored.owners;
+    let are_owners_ready = stored.offline.is_empty() && stored.full.is_empty() && stored.silent.is_empty();
+    let spreading = if lacks_copies && are_owners_ready { text::MORE_COPIES } else { "" };
+    // A repeated put sends only the chunks that the other members lack.
+    let sent = match stored.sent_bytes {
+        Some(sent) if sent < stored.bytes && stored.owners > 1 => format!(" · {} sent", human::size(sent)),
+        _ => String::new(),
+    };
     out.line(&format!(
         "{}  {}{sent} · on {} of {} after {}{spreading}{until}",
         printable(&stored.name),
@@ -57,13 +62,11 @@ pub(super) fn print_stored(context: &mut Context, stored: &FileStored) -> Result
         text::count(stored.owners, "member"),
         human::duration_ms(stored.after_ms)
     ))?;
-    let sign = out.paint_message(Tone::Warning, "!");
-    let are = if stored.offline.len() == 1 { "is" } else { "are" };
-    let offline =
-        (!stored.offline.is_empty()).then(|| format!("{} {are} offline", text::names(&stored.offline)));
-    let no_room = stored.no_room.explain("").into_iter().map(|(reason, _)| reason);
-    for reason in offline.into_iter().chain(no_room).filter(|_| stored.copies < stored.owners) {
-        out.note(&format!("{sign} {}, so the file may have fewer copies", printable(&reason)))?;
+    if lacks_copies {
+        let sign = out.paint_message(Tone::Warning, "!");
+        for reason in reasons_for_few_copies(stored) {
+            out.note(&format!("{sign} {}, so the file may have fewer copies", printable(&reason)))?;
+        }
     }
     warn_of_silent_members(out, &stored.silent)?;
     if stored.replaced {
@@ -75,4 +78,16 @@ pub(super) fn print_stored(context: &mut Context, stored: &FileStored) -> Result
         out.note(&format!("It replaces {older}. To undo: {undo}"))?;
     }
     Ok(Exit::Yes)
+}
+
+fn reasons_for_few_copies(stored: &FileStored) -> Vec<String> {
+    let mut reasons = Vec::new();
+    if !stored.offline.is_empty() {
+        let are = if stored.offline.len() == 1 { "is" } else { "are" };
+        reasons.push(format!("{} {are} offline", text::names(&stored.offline)));
+    }
+    for (reason, _hint) in stored.no_room.explain("") {
+        reasons.push(reason);
+    }
+    reasons
 }

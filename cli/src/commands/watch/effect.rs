@@ -392,20 +392,38 @@ impl WatchedFile {
         if old == Some(new) && path.exists() {
             return Ok(None);
         }
+        // A value that this watch has written is replaced without a copy, unless the new value is empty.
         // An empty value often comes from a pipe whose first command has failed.
-        let own = old.filter(|_| self.has_written && !new.is_empty()).unwrap_or_default();
+        let own: &[u8] = match old {
+            Some(old) if self.has_written && !new.is_empty() => old,
+            _ => b"",
+        };
         // Without the past, an earlier value is kept like an edit.
         let past = client.past(&self.key, &[]).await.map(|past| past.writes).unwrap_or_default();
-        let earlier = past.iter().filter_map(|write| Some(write.what.value()?.as_bytes())).chain(old);
-        let copy = keep_copy(path, &[b"", new, own], &Vec::from_iter(earlier));
+        let mut earlier = Vec::new();
+        for write in &past {
+            if let Some(value) = write.what.value() {
+                earlier.push(value.as_bytes());
+            }
+        }
+        earlier.extend(old);
+        let copy = keep_copy(path, &[b"", new, own], &earlier);
         if let Some(copy) = copy.map_err(|error| write_failure(path, &error))? {
             context.out.note(&format!("! the old {} is kept as {}", path.display(), copy.display()))?;
         }
         let line = write_to(context, &cell, path)?;
         let is_new = old != Some(new);
-        self.has_written = line.is_some() || self.has_written && !is_new;
         self.value = Some(new.to_vec());
-        Ok(line.or_else(|| is_new.then(|| format!("{} is up to date", path.display()))))
+        if line.is_some() {
+            self.has_written = true;
+            return Ok(line);
+        }
+        if is_new {
+            // The file had the new value already, so that value may be the user's own edit.
+            self.has_written = false;
+            return Ok(Some(format!("{} is up to date", path.display())));
+        }
+        Ok(None)
     }
 }
 

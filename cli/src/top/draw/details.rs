@@ -8,7 +8,9 @@ use crate::render::text::{argument, count, cut, cut_label, list, thousands};
 use crate::render::value::summary;
 use crate::top::fetch::Detail;
 use crate::top::model::{Model, short};
-use chinwag_api::{Cell, Content, EvidenceKind, Explanation, MemberState, Reach, human};
+use chinwag_api::{
+    Cell, Content, EvidenceKind, Explanation, MemberState, Reach, ReachAnswer, ReachMember, human,
+};
 use chinwag_base::HealthKind;
 use chinwag_base::key::printable;
 use ratatui::style::{Modifier, Style};
@@ -100,40 +102,41 @@ pub(super) fn keys(
     else {
         return;
     };
-    let mut cells: Vec<&Cell> = cells
-        .cells
-        .iter()
-        .filter(|cell| model.filter.is_empty() || cell.key.contains(&model.filter))
-        .collect();
+    let mut cells: Vec<&Cell> = cells.cells.iter().filter(|cell| cell.key.contains(&model.filter)).collect();
     cells.sort_by_key(|cell| !has_conflict(&cell.content));
     let selected = selected.min(cells.len().saturating_sub(1));
-    if let Some(cell) = cells.get(selected).filter(|_| is_open) {
+    if is_open && let Some(cell) = cells.get(selected) {
         return key(canvas, model, cell, first, last);
     }
-    let divided: Vec<String> =
+    let conflicting: Vec<String> =
         cells.iter().filter(|cell| has_conflict(&cell.content)).map(|cell| short(&cell.key)).collect();
-    let heading = match divided.len() {
+    let heading = match conflicting.len() {
         0 => format!("{}.", count(cells.len() as u64, "key")),
-        1 => format!("{} is in conflict.", divided[0]),
-        2 | 3 => format!("{} are in conflict.", list(&divided)),
+        1 => format!("{} is in conflict.", conflicting[0]),
+        2 | 3 => format!("{} are in conflict.", list(&conflicting)),
         n => format!("{n} keys are in conflict."),
     };
-    let line = if divided.is_empty() {
+    let line = if conflicting.is_empty() {
         ""
     } else {
         "The writes were concurrent: neither saw the other. All are kept."
     };
     let y = sentence(canvas, first, &heading, line) + 1;
-    let shown = last.saturating_sub(y);
+    key_rows(canvas, &cells, selected, y, last);
+}
+
+fn key_rows(canvas: &mut Canvas<'_>, cells: &[&Cell], selected: usize, first: usize, last: usize) {
+    // The list scrolls just far enough to show the selected key.
+    let shown = last.saturating_sub(first);
     let from = (selected + 1).saturating_sub(shown);
     let widest = cells.iter().map(|cell| Span::raw(short(&cell.key)).width()).max().unwrap_or_default();
     let width = canvas.width();
-    let name = widest.min(canvas.width() / 2);
-    for ((n, cell), y) in cells.iter().enumerate().skip(from).zip(y..last) {
+    let key_width = widest.min(canvas.width() / 2);
+    for ((n, cell), y) in cells.iter().enumerate().skip(from).zip(first..last) {
         let style = if n == selected { Style::new().add_modifier(Modifier::REVERSED) } else { Style::new() };
-        canvas.put(0, y, name, Span::styled(cut(&short(&cell.key), name), style));
-        let available = width.saturating_sub(name + 2);
-        canvas.put(name + 2, y, available, Span::styled(cut(&summary(&cell.content), available), FAINT));
+        canvas.put(0, y, key_width, Span::styled(cut(&short(&cell.key), key_width), style));
+        let available = width.saturating_sub(key_width + 2);
+        canvas.put(key_width + 2, y, available, Span::styled(cut(&summary(&cell.content), available), FAINT));
     }
 }
 
@@ -182,44 +185,8 @@ fn key(canvas: &mut Canvas<'_>, model: &Model, cell: &Cell, first: usize, last: 
 pub(super) fn reach(canvas: &mut Canvas<'_>, model: &Model, first: usize, last: usize) {
     let asked = "Asking all members…";
     let Some(Detail::Reach(reach)) = detail_or_placeholder(canvas, model, first, asked) else { return };
-    let Reach { answers, missing, down, slow, after_ms } = reach;
-    let has_answered = |id| answers.iter().any(|answer| answer.id == id);
-    let cannot_reach = |by: usize, to: usize| {
-        answers[by].unreachable.iter().any(|unreachable| unreachable.id == answers[to].id)
-    };
-    let mut pairs = Vec::new();
-    for (n, answer) in answers.iter().enumerate() {
-        // A member that hasn't answered has no row, and is reported as missing instead of in pairs.
-        for unreachable in answer.unreachable.iter().filter(|unreachable| has_answered(unreachable.id)) {
-            let other = answers.iter().position(|a| a.id == unreachable.id).unwrap_or_default();
-            // If both members report each other as unreachable, list the pair only once.
-            if n < other || !cannot_reach(other, n) {
-                pairs.push([short(&answer.name), short(&unreachable.name)]);
-            }
-        }
-    }
-    let names = |members: &[chinwag_api::ReachMember]| {
-        list(&members.iter().map(|m| short(&m.name)).take(8).collect::<Vec<_>>())
-    };
-    // The heading names one finding. Broken pairs come first, then members that do not answer.
-    let heading = match (&pairs[..], missing.len()) {
-        ([], 0) if !slow.is_empty() => {
-            format!("A round trip to {} takes too long for this test.", names(slow))
-        }
-        ([], 0) if answers.len() < 2 => "There is no other member to ask.".into(),
-        // In a large overlay a member pings only some of the others.
-        ([], 0) if answers.iter().any(|answer| answer.reachable as usize + 1 < answers.len()) => {
-            "Each member reaches those that it is connected to.".into()
-        }
-        ([], 0) if !down.is_empty() => {
-            format!("{} of {} members reach each other.", answers.len(), answers.len() + down.len())
-        }
-        ([], 0) => "All members reach each other.".into(),
-        ([], 1) => format!("{} does not answer.", names(missing)),
-        ([], _) => format!("{} do not answer.", names(missing)),
-        ([[a, b]], _) => format!("{a} and {b} can't reach each other."),
-        (pairs, _) => format!("{} pairs of members can't reach each other.", pairs.len()),
-    };
+    let Reach { answers, missing, down, after_ms, .. } = reach;
+    let heading = reach_heading(reach);
     let all = answers.len() + missing.len() + down.len();
     let mut line = format!(
         "{} of {all} answered within {}. Each row receives from each column.",
@@ -227,27 +194,81 @@ pub(super) fn reach(canvas: &mut Canvas<'_>, model: &Model, first: usize, last: 
         human::duration_ms(*after_ms)
     );
     if !down.is_empty() {
-        line += &format!(" Not asked, because offline: {}.", names(down));
+        line += &format!(" Not asked, because offline: {}.", reach_names(down));
     }
     let y = sentence(canvas, first, &heading, &line) + 1;
-    let name =
+    reach_matrix(canvas, answers, y, last);
+}
+
+/// Names one finding. Broken pairs come first, then members that do not answer.
+fn reach_heading(reach: &Reach) -> String {
+    let Reach { answers, missing, down, slow, .. } = reach;
+    let pairs = broken_pairs(answers);
+    if let [[a, b]] = &pairs[..] {
+        format!("{a} and {b} can't reach each other.")
+    } else if !pairs.is_empty() {
+        format!("{} pairs of members can't reach each other.", pairs.len())
+    } else if missing.len() == 1 {
+        format!("{} does not answer.", reach_names(missing))
+    } else if !missing.is_empty() {
+        format!("{} do not answer.", reach_names(missing))
+    } else if !slow.is_empty() {
+        format!("A round trip to {} takes too long for this test.", reach_names(slow))
+    } else if answers.len() < 2 {
+        "There is no other member to ask.".into()
+    } else if answers.iter().any(|answer| answer.reachable as usize + 1 < answers.len()) {
+        // In a large overlay a member pings only some of the others.
+        "Each member reaches those that it is connected to.".into()
+    } else if !down.is_empty() {
+        format!("{} of {} members reach each other.", answers.len(), answers.len() + down.len())
+    } else {
+        "All members reach each other.".into()
+    }
+}
+
+fn reach_names(members: &[ReachMember]) -> String {
+    let names: Vec<_> = members.iter().take(8).map(|member| short(&member.name)).collect();
+    list(&names)
+}
+
+/// The names of each two members of which at least one can't reach the other.
+fn broken_pairs(answers: &[ReachAnswer]) -> Vec<[String; 2]> {
+    let mut pairs = Vec::new();
+    for (row, answer) in answers.iter().enumerate() {
+        for unreachable in &answer.unreachable {
+            // A member that hasn't answered has no row, and is reported as missing instead of in pairs.
+            let Some(other) = answers.iter().position(|other| other.id == unreachable.id) else { continue };
+            // If both members report each other as unreachable, list the pair only once.
+            if row < other || !cannot_reach(&answers[other], answer) {
+                pairs.push([short(&answer.name), short(&unreachable.name)]);
+            }
+        }
+    }
+    pairs
+}
+
+fn cannot_reach(by: &ReachAnswer, to: &ReachAnswer) -> bool {
+    by.unreachable.iter().any(|unreachable| unreachable.id == to.id)
+}
+
+fn reach_matrix(canvas: &mut Canvas<'_>, answers: &[ReachAnswer], y: usize, last: usize) {
+    let name_width =
         answers.iter().map(|a| Span::raw(short(&a.name)).width()).max().unwrap_or_default().clamp(6, 16);
     // A column takes six cells and a gap of two. Those that do not fit are left out.
-    let columns = canvas.width().saturating_sub(name) / 8;
+    let columns = canvas.width().saturating_sub(name_width) / 8;
     for (n, to) in answers.iter().enumerate().take(columns) {
-        canvas.put(name + 2 + 8 * n, y, 6, Span::styled(cut_label(&short(&to.name), 6), FAINT));
+        canvas.put(name_width + 2 + 8 * n, y, 6, Span::styled(cut_label(&short(&to.name), 6), FAINT));
     }
     for ((by, answer), y) in answers.iter().enumerate().zip(y + 1..last) {
-        canvas.put(0, y, name, Span::styled(cut_label(&short(&answer.name), name), BOLD));
+        canvas.put(0, y, name_width, Span::styled(cut_label(&short(&answer.name), name_width), BOLD));
         for to in (0..answers.len().min(columns)).filter(|to| *to != by) {
-            let x = name + 2 + 8 * to;
-            match cannot_reach(by, to) {
-                true => canvas.put(x + 2, y, 4, Span::styled("no", canvas.palette.word(HealthKind::Down))),
-                false => {
-                    // A working pair looks like a healthy stretch of the overview's timeline.
-                    let strip = canvas.palette.strip([HealthKind::InSync; 6]);
-                    canvas.put(x, y, 6, strip);
-                }
+            let x = name_width + 2 + 8 * to;
+            if cannot_reach(answer, &answers[to]) {
+                canvas.put(x + 2, y, 4, Span::styled("no", canvas.palette.word(HealthKind::Down)));
+            } else {
+                // A working pair looks like a healthy stretch of the overview's timeline.
+                let strip = canvas.palette.strip([HealthKind::InSync; 6]);
+                canvas.put(x, y, 6, strip);
             }
         }
     }

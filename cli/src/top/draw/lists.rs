@@ -52,33 +52,33 @@ impl List {
     /// The outages and removals of members, up to the displayed moment.
     fn of_incidents(canvas: &Canvas<'_>, model: &Model) -> Self {
         let end = model.past().unwrap_or_else(|| model.end());
-        let outage = |incident: Incident| {
-            let value = match incident.until.unwrap_or(end + 1) - incident.from {
-                seconds if incident.is_coarse => {
-                    format!("up to {} min", seconds.div_ceil(60))
-                }
-                seconds @ 0..60 => format!("{seconds} s"),
-                seconds => human::duration_ms(seconds as f64 * 1_000.0),
+        let former = &model.members.former;
+        let mut entries = Vec::new();
+        for member in former {
+            let unix_s = member.at_unix_ms / 1_000;
+            let is_recent = unix_s + SPAN_S > end;
+            let is_after_displayed_moment = model.at.is_some_and(|at| unix_s > at);
+            if is_recent && !is_after_displayed_moment {
+                let text = vec![Span::raw(describe_removal(member))];
+                entries.push(Entry { unix_s, text, value: String::new() });
+            }
+        }
+        // The member list describes the present, so it is of no use for a past moment.
+        let current = if model.at.is_none() { &model.members.members[..] } else { &[] };
+        for incident in model.timeline.incidents(end, current, former) {
+            let seconds = incident.until.unwrap_or(end + 1) - incident.from;
+            let value = if incident.is_coarse {
+                format!("up to {} min", seconds.div_ceil(60))
+            } else if seconds < 60 {
+                format!("{seconds} s")
+            } else {
+                human::duration_ms(seconds as f64 * 1_000.0)
             };
             let style =
                 if incident.until.is_none() { canvas.palette.word(incident.kind) } else { Style::new() };
-            Entry {
-                unix_s: incident.from,
-                text: vec![Span::styled(describe_incident(model, &incident), style)],
-                value,
-            }
-        };
-        let removal = |member: &FormerMember| Entry {
-            unix_s: member.at_unix_ms / 1_000,
-            text: vec![Span::raw(describe_removal(member))],
-            value: String::new(),
-        };
-        let former = &model.members.former;
-        let is_shown =
-            |entry: &Entry| entry.unix_s + SPAN_S > end && model.at.is_none_or(|at| entry.unix_s <= at);
-        let current = if model.at.is_none() { &model.members.members[..] } else { &[] };
-        let outages = model.timeline.incidents(end, current, former).into_iter().map(outage);
-        let mut entries: Vec<Entry> = former.iter().map(removal).filter(is_shown).chain(outages).collect();
+            let text = vec![Span::styled(describe_incident(model, &incident), style)];
+            entries.push(Entry { unix_s: incident.from, text, value });
+        }
         entries.sort_by_key(|entry| Reverse(entry.unix_s));
         List { heading: "WHAT HAPPENED", placeholder: "nothing in the last 15 minutes", entries }
     }

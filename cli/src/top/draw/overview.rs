@@ -214,21 +214,27 @@ fn draw_member_row(
     if row.member.is_self || model.past().is_some() {
         return;
     }
+    draw_measurements(canvas, y, model, columns, row);
+}
+
+/// Draws how long the member has been silent, its round-trip time and its phi.
+fn draw_measurements(canvas: &mut Canvas<'_>, y: usize, model: &Model, columns: &Columns, row: &Row<'_>) {
     let time = |ms: Option<f64>| ms.map_or(UNKNOWN.into(), human::duration_ms);
     if columns.heard > 0 {
-        let unseen_ms = row.member.last_seen_unix_ms.map(|at| ((model.end() + 1) * 1_000).saturating_sub(at));
-        canvas.put_right(
-            columns.last_heard_x(),
-            y,
-            columns.heard,
-            time(unseen_ms.or(row.member.heard_ms).map(|ms| ms as f64)),
-        );
+        let now_unix_ms = (model.end() + 1) * 1_000;
+        // Only an offline member has a time at which it was last seen.
+        let silence_ms = match row.member.last_seen_unix_ms {
+            Some(seen) => Some(now_unix_ms.saturating_sub(seen)),
+            None => row.member.heard_ms,
+        };
+        canvas.put_right(columns.last_heard_x(), y, columns.heard, time(silence_ms.map(|ms| ms as f64)));
     }
     if columns.more > 0 {
         let x = columns.last_heard_x() + columns.heard;
         let answers =
             !matches!(row.health.kind(), HealthKind::Down | HealthKind::Suspect | HealthKind::Stopped);
-        canvas.put_right(x, y, 8, time(row.member.rtt_ms.filter(|_| answers)));
+        let rtt_ms = if answers { row.member.rtt_ms } else { None };
+        canvas.put_right(x, y, 8, time(rtt_ms));
         let phi = row.member.phi.map_or(UNKNOWN.into(), |phi| format!("{phi:.1}"));
         canvas.put_right(x + 8, y, 6, phi);
     }

@@ -100,8 +100,10 @@ impl UpdateArgs {
         ];
         let mut counts = Vec::new();
         for (kind, paths) in kinds.into_iter().filter(|(_, paths)| !paths.is_empty()) {
-            for path in paths.iter().filter(|_| self.dry_run) {
-                out.line(&format!("{kind:<8}  {}", printable(path)))?;
+            if self.dry_run {
+                for path in paths {
+                    out.line(&format!("{kind:<8}  {}", printable(path)))?;
+                }
             }
             let kind = if kind == "mode" { "given another mode" } else { kind };
             let would = if self.dry_run { "would be " } else { "" };
@@ -116,32 +118,37 @@ impl UpdateArgs {
                 text::count(count, "local file")
             ))?,
         }
-        let moved_to = changes.moved_to.as_deref().map(printable);
-        let sign = out.paint_message(Tone::Warning, "!");
-        for path in &changes.edited {
-            let kept = moved_to.as_ref().map(|dir| format!("; it is kept in {dir}")).unwrap_or_default();
-            out.note(&format!("{sign} {} may have a local edit{kept}", printable(path)))?;
-        }
-        for path in &changes.edited_earlier {
-            let path = printable(path);
-            out.note(&format!(
-                "{sign} {path} may have a local edit; an interrupted update has moved it there"
-            ))?;
-        }
-        let kind = if changes.removed.is_empty() { "replaced" } else { "old" };
-        let kind = if changes.edited.is_empty() { kind } else { "unedited" };
-        let unedited =
-            (changes.replaced.len() + changes.removed.len()).saturating_sub(changes.edited.len()) as u64;
-        let kept = changes.shortage.as_ref().map_or(unedited, |shortage| shortage.kept_files);
-        if let Some(dir) = moved_to.filter(|_| kept > 0) {
-            let which = if kept == unedited { "The".to_owned() } else { text::thousands(kept) };
-            let files_are = if kept == 1 { "file is" } else { "files are" };
-            out.note(&format!("{which} {kind} {files_are} in {dir} for up to a week"))?;
-        }
-        match &changes.shortage {
-            Some(shortage) => out.note(&format!("{sign} {}", describe_shortage(shortage))),
-            None => Ok(()),
-        }
+        print_moved_files(out, changes)
+    }
+}
+
+/// Prints where the update has kept the files that it replaced or removed, and which may have local edits.
+fn print_moved_files(out: &mut Output, changes: &FileUpdate) -> io::Result<()> {
+    let moved_to = changes.moved_to.as_deref().map(printable);
+    let sign = out.paint_message(Tone::Warning, "!");
+    for path in &changes.edited {
+        let kept = moved_to.as_ref().map(|dir| format!("; it is kept in {dir}")).unwrap_or_default();
+        out.note(&format!("{sign} {} may have a local edit{kept}", printable(path)))?;
+    }
+    for path in &changes.edited_earlier {
+        let path = printable(path);
+        out.note(&format!("{sign} {path} may have a local edit; an interrupted update has moved it there"))?;
+    }
+    let kind = if changes.removed.is_empty() { "replaced" } else { "old" };
+    let kind = if changes.edited.is_empty() { kind } else { "unedited" };
+    let unedited =
+        (changes.replaced.len() + changes.removed.len()).saturating_sub(changes.edited.len()) as u64;
+    let kept = changes.shortage.as_ref().map_or(unedited, |shortage| shortage.kept_files);
+    if let Some(dir) = moved_to
+        && kept > 0
+    {
+        let which = if kept == unedited { "The".to_owned() } else { text::thousands(kept) };
+        let files_are = if kept == 1 { "file is" } else { "files are" };
+        out.note(&format!("{which} {kind} {files_are} in {dir} for up to a week"))?;
+    }
+    match &changes.shortage {
+        Some(shortage) => out.note(&format!("{sign} {}", describe_shortage(shortage))),
+        None => Ok(()),
     }
 }
 
