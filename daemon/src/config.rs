@@ -222,13 +222,18 @@ impl Config {
     /// # Errors
     /// If the file is unreadable, has an unknown key or an invalid value, or if the invite is invalid.
     pub fn from_args(args: &DaemonArgs) -> Result<Self, Failure> {
-        let data = args.data.clone().map_or_else(data_dir::default_dir, Ok)?;
+        let data = match &args.data {
+            Some(data) => data.clone(),
+            None => data_dir::default_dir()?,
+        };
         let path = file_path(&data, args.config.as_deref());
         let text = match file::read(&path)? {
+            Some(text) => text,
+            // Only the default file may be missing.
             None if args.config.is_some() => {
                 return Err(Failure::new(Kind::BadRequest, format!("there is no file {}", path.display())));
             }
-            text => text.unwrap_or_default(),
+            None => String::new(),
         };
         let origin = Origin::new(args, &path, &text);
         let mut config = Config { data, ..file::parse(&text, &path)? };
@@ -241,20 +246,29 @@ impl Config {
         config.saved.extend(setting_names().into_iter().filter(|s| origin.source(s) == SettingSource::File));
         config.origin = Some(origin);
 
+        // A flag replaces the file's value, except for the tags, which it adds to those of the file.
         let mut tags = std::mem::take(&mut config.tags);
         args.settings.apply(&mut config);
         tags.append(&mut config.tags);
         tag::check(&tags).map_err(|e| Failure::new(Kind::BadRequest, e.to_string()))?;
         config.tags = tags;
 
-        config.join = args.join.as_deref().map(InviteSource::parse).transpose()?;
+        config.join = match &args.join {
+            Some(invite) => Some(InviteSource::parse(invite)?),
+            None => None,
+        };
         if config.join.is_some() && config.init.is_some() {
             return Err(Failure::new(Kind::BadRequest, "--join cannot be used with `init` in config.toml"));
         }
         address::check_announce(&config.announce).map_err(|why| file::invalid_value("announce", why))?;
-        config.announce.iter_mut().for_each(|address| address.default_port_from(&config.listen));
-        config.on_member.take_if(|command| command.trim().is_empty());
-        config.runtime_dir = args.runtime_dir.clone().or_else(|| Some(Runtime::of_user().path().to_owned()));
+        for address in &mut config.announce {
+            address.default_port_from(&config.listen);
+        }
+        if config.on_member.as_ref().is_some_and(|command| command.trim().is_empty()) {
+            config.on_member = None;
+        }
+        let runtime_dir = args.runtime_dir.clone().unwrap_or_else(|| Runtime::of_user().path().to_owned());
+        config.runtime_dir = Some(runtime_dir);
         Ok(config)
     }
 

@@ -322,31 +322,31 @@ impl Engine {
     /// The node's problems: an eviction, stuck threads and tasks, and the driver's faults.
     fn problems(&self) -> Vec<Problem> {
         use ProblemKind::{Evicted, Grant, Network, Records, Storage};
-        let evicted = self.check_member().err();
-        let disk = |kind, progress, message| Problem::if_stuck(kind, progress, message, &check_disk_hint());
+        let mut problems = Vec::new();
+        if self.has_lost_credentials {
+            let message = "this machine was a member, but overlay.toml is missing, so writes are refused";
+            problems.push(Problem::new(Grant, message, "chinwag doctor"));
+        }
+        if let Err(why) = self.check_member() {
+            let hint = why.tries.last().map_or("", String::as_str);
+            problems.push(Problem::new(Evicted, why.message, hint));
+        }
         let [writing, reading] = self.records.progress();
-        let lost = "this machine was a member, but overlay.toml is missing, so writes are refused";
-        let problems = [
-            self.has_lost_credentials.then(|| Problem::new(Grant, lost, "chinwag doctor")),
-            evicted
-                .map(|why| Problem::new(Evicted, why.message, why.tries.last().map_or("", String::as_str))),
-            disk(Storage, self.storage.progress(), "the disk has not finished a write"),
-            disk(Records, writing, "the disk has not finished a write of DHT records"),
-            disk(Records, reading, "the disk has not finished a read of DHT records"),
-        ];
-        let network = self.network.as_ref().and_then(|network| {
+        for (kind, progress, message) in [
+            (Storage, self.storage.progress(), "the disk has not finished a write"),
+            (Records, writing, "the disk has not finished a write of DHT records"),
+            (Records, reading, "the disk has not finished a read of DHT records"),
+        ] {
+            problems.extend(Problem::if_stuck(kind, progress, message, &check_disk_hint()));
+        }
+        problems.extend(health::fault_problems(&lock(&self.gauges), clock::now()));
+        problems.extend(self.driver_stuck_problem());
+        if let Some(network) = &self.network {
             let message = "the task that owns the connections has not run";
-            Problem::if_stuck(Network, network.progress(), message, RESTART_HINT)
-        });
-        let faults = health::fault_problems(&lock(&self.gauges), clock::now());
+            problems.extend(Problem::if_stuck(Network, network.progress(), message, RESTART_HINT));
+        }
+        problems.extend(self.dead_thread_problem());
         problems
-            .into_iter()
-            .flatten()
-            .chain(faults)
-            .chain(self.driver_stuck_problem())
-            .chain(network)
-            .chain(self.dead_thread_problem())
-            .collect()
     }
 
     /// Returns a problem if a storage thread has panicked. The driver can miss that, because it only notices

@@ -35,10 +35,15 @@ impl Listen {
     }
 
     fn parse_with_ip(text: &str, default_port: u16) -> Option<Self> {
-        let multiaddr = || text.parse().map(Listen::Multiaddr).ok();
-        let socket = || text.parse().map(Listen::Socket).ok();
-        let ip = || text.trim_start_matches('[').trim_end_matches(']').parse::<IpAddr>().ok();
-        multiaddr().or_else(socket).or_else(|| Some(Listen::Socket(SocketAddr::new(ip()?, default_port))))
+        if let Ok(multiaddr) = text.parse() {
+            return Some(Listen::Multiaddr(multiaddr));
+        }
+        if let Ok(socket) = text.parse() {
+            return Some(Listen::Socket(socket));
+        }
+        // An IPv6 address may have its brackets even without a port.
+        let ip: IpAddr = text.trim_start_matches('[').trim_end_matches(']').parse().ok()?;
+        Some(Listen::Socket(SocketAddr::new(ip, default_port)))
     }
 
     fn socket(self) -> SocketAddr {

@@ -43,23 +43,33 @@ impl Config {
         let socket = address.socket;
         let ip = address.socket.ip();
         let port = address.socket.port();
-        let is_same_port = |at: &Address| at.socket.port() == port && at.transport == address.transport;
-        let entries = self.runtime_dir.iter().flat_map(|dir| Runtime::at(dir).entries()).flatten();
-        let mut holders = entries.filter(|entry| entry.addresses.iter().any(is_same_port));
-        let holder = holders.find(|entry| is_running(entry.pid));
-        let holder = holder.map(|entry| format!("the daemon \"{}\" (pid {})", entry.name, entry.pid));
-        let holder = holder.as_deref().unwrap_or("another program");
+        let holder = self.daemon_at_port(address).unwrap_or_else(|| "another program".to_owned());
         let why = match error.kind() {
             io::ErrorKind::AddrNotAvailable => format!("this machine does not have the address {ip}"),
             io::ErrorKind::PermissionDenied => format!("this user may not use port {port}"),
             _ if is_port_taken(error) => format!("port {port} is taken by {holder}"),
             _ => error.to_string(),
         };
-        let hint = match self.saved.contains(setting) {
-            true => format!("chinwag config unset {setting}"),
-            false => format!("another address: --{setting} IP:PORT, or CHINWAG_{}", setting.to_uppercase()),
+        let hint = if self.saved.contains(setting) {
+            format!("chinwag config unset {setting}")
+        } else {
+            format!("another address: --{setting} IP:PORT, or CHINWAG_{}", setting.to_uppercase())
         };
         Failure::new(Kind::Taken, format!("cannot listen on {socket} (`{setting}`): {why}")).hint(hint)
+    }
+
+    /// Describes the running daemon that listens on the port of `address`.
+    fn daemon_at_port(&self, address: Address) -> Option<String> {
+        let is_same_port =
+            |at: &Address| at.socket.port() == address.socket.port() && at.transport == address.transport;
+        let runtime = Runtime::at(self.runtime_dir.as_ref()?);
+        for entry in runtime.entries().ok()? {
+            // A killed daemon leaves its entry behind.
+            if entry.addresses.iter().any(is_same_port) && is_running(entry.pid) {
+                return Some(format!("the daemon \"{}\" (pid {})", entry.name, entry.pid));
+            }
+        }
+        None
     }
 }
 

@@ -131,13 +131,21 @@ pub fn program() -> io::Result<PathBuf> {
     let argv0 = PathBuf::from(env::args_os().next().unwrap_or_default());
     // Linux reveals the program in `/proc`, which a chroot may lack.
     let running = env::current_exe().or_else(|error| real_path(&argv0).map_err(|_| error))?;
+    // A shell searches PATH only for a name without a directory.
     let candidates: Vec<PathBuf> = if argv0.components().count() > 1 {
         vec![argv0]
     } else {
         env::split_paths(&env::var_os("PATH").unwrap_or_default()).map(|dir| dir.join(&argv0)).collect()
     };
-    let is_running = |path: &PathBuf| real_path(path).is_ok_and(|path| path == running);
-    Ok(candidates.into_iter().filter_map(|path| absolute(path).ok()).find(is_running).unwrap_or(running))
+    for candidate in candidates {
+        // The caller chooses argv[0] freely, so it counts only if it leads to the running program.
+        if let Ok(path) = absolute(candidate)
+            && real_path(&path).is_ok_and(|real| real == running)
+        {
+            return Ok(path);
+        }
+    }
+    Ok(running)
 }
 
 /// An argument up to its first `=`.

@@ -76,15 +76,11 @@ fn compare(mut readings: Vec<(String, ClockOffset)>) -> Finding {
     off.sort_by_key(|(_, d)| std::cmp::Reverse(min_offset_ms(d)));
     let agreeing = readings.len() - off.len();
     let Some((first, worst)) = off.first() else {
-        let most = readings.iter().map(|(_, d)| max_offset_ms(d)).max().unwrap_or(0);
-        let oldest = readings.iter().map(|(_, d)| d.age).max().unwrap_or_default();
-        let of =
-            if readings.len() == 1 { readings[0].0.clone() } else { format!("{} members", readings.len()) };
-        let message = format!("within {most} ms of {of}, measured up to {} ago", human::duration(oldest));
-        return Finding::good("clock", message);
+        return agreement_finding(&readings);
     };
     let offsets: Vec<ClockOffset> = readings.iter().map(|(_, offset)| *offset).collect();
     let (message, machine) = if do_all_differ_alike(&offsets) {
+        // If all other clocks differ in the same way, this machine's is probably the wrong one.
         let least = offsets.iter().map(|offset| offset.ahead_ms.unsigned_abs()).min().unwrap_or(0);
         let by = human::duration(Duration::from_millis(least));
         let direction = if worst.ahead_ms > 0 { "behind" } else { "ahead of" };
@@ -96,15 +92,7 @@ fn compare(mut readings: Vec<(String, ClockOffset)>) -> Finding {
             "this machine",
         )
     } else {
-        let mut clocks: Vec<String> = off
-            .iter()
-            .take(LISTED_MEMBERS_MAX)
-            .map(|(name, d)| format!("{name}'s clock is {}", describe_offset(d)))
-            .collect();
-        if off.len() > LISTED_MEMBERS_MAX {
-            clocks.push(format!("{} more differ", off.len() - LISTED_MEMBERS_MAX));
-        }
-        let clocks = clocks.join(", ");
+        let clocks = list_offsets(&off);
         match agreeing {
             0 if off.len() == 1 => {
                 (format!("{clocks}; one of the two is wrong"), "the machine that is wrong")
@@ -117,6 +105,26 @@ fn compare(mut readings: Vec<(String, ClockOffset)>) -> Finding {
     let status =
         if min_offset_ms(worst) > SEVERE_OFFSET_MS { CheckStatus::Bad } else { CheckStatus::Warning };
     Finding::new("clock", status, message).hint(format!("{SYNC_CLOCK}, on {machine}"))
+}
+
+/// The finding if no clock is off.
+fn agreement_finding(readings: &[(String, ClockOffset)]) -> Finding {
+    let most = readings.iter().map(|(_, offset)| max_offset_ms(offset)).max().unwrap_or(0);
+    let oldest = readings.iter().map(|(_, offset)| offset.age).max().unwrap_or_default();
+    let of = if readings.len() == 1 { readings[0].0.clone() } else { format!("{} members", readings.len()) };
+    let message = format!("within {most} ms of {of}, measured up to {} ago", human::duration(oldest));
+    Finding::good("clock", message)
+}
+
+fn list_offsets(off: &[&(String, ClockOffset)]) -> String {
+    let mut clocks = Vec::new();
+    for (name, offset) in off.iter().take(LISTED_MEMBERS_MAX) {
+        clocks.push(format!("{name}'s clock is {}", describe_offset(offset)));
+    }
+    if off.len() > LISTED_MEMBERS_MAX {
+        clocks.push(format!("{} more differ", off.len() - LISTED_MEMBERS_MAX));
+    }
+    clocks.join(", ")
 }
 
 /// Whether there are at least two other clocks, and all differ from the local one in the same direction.

@@ -107,8 +107,15 @@ async fn examine_node(state: &State) -> Result<Vec<Finding>, Failure> {
             .push(Finding::unknown("listen", "it belongs to no overlay, so it does not listen for members"));
         return Ok(findings);
     }
+    findings.extend(examine_member(state, &engine, gauges).await?);
+    Ok(findings)
+}
+
+/// The checks for a member of an overlay: of the other members, the network and the clocks.
+async fn examine_member(state: &State, engine: &Engine, gauges: Gauges) -> Result<Vec<Finding>, Failure> {
+    let mut findings = Vec::new();
     // Just after a start or a wake-up, it is not known yet which members can be reached.
-    crate::ops::members::wait_for_first_dials(&engine).await?;
+    crate::ops::members::wait_for_first_dials(engine).await?;
     let external_addresses = engine.external_addresses();
     let query = engine.query(|node, reporter, now| {
         let peers = other_members(node, reporter, now);
@@ -117,26 +124,29 @@ async fn examine_node(state: &State) -> Result<Vec<Finding>, Failure> {
         (peers, isolation, nat)
     });
     let (peers, isolation, nat) = query.await?;
+
     let addresses = state.addresses();
     let names: BTreeMap<NodeId, String> = peers.iter().map(|peer| (peer.id, peer.name.clone())).collect();
     findings.extend(members::fork_findings(&gauges, &names));
     let ids = names.keys().copied().collect();
-    findings.extend(version_and_eviction_findings(&engine, gauges.clone(), ids).await?);
-    let stats = NodeStats::query(&engine).await?;
+    findings.extend(version_and_eviction_findings(engine, gauges.clone(), ids).await?);
+    let stats = NodeStats::query(engine).await?;
     let is_offline = isolation.as_ref().is_some_and(|problem| problem.kind == OFFLINE_PROBLEM);
-    let online = (!is_offline).then(|| stats.members.online());
+    let online = if is_offline { None } else { Some(stats.members.online()) };
     findings.extend(members::online_count_finding(online, stats.in_sync.of, stats.unreplicated_writes));
     findings.extend(conflicts_finding(stats.conflicts));
     for problem in engine.query(namesakes::problems).await? {
         findings.push(Finding::warning(&problem.kind, problem.message, problem.hint.unwrap_or_default()));
     }
+
     findings.extend(engine.udp_fault().map(ports::udp_fault_finding));
     if gauges.connections.is_empty() {
         // A denied permission looks like unreachable hosts, so it is named whenever no member is connected.
         findings.extend(ports::local_network_finding());
     }
     let lan = mdns_status(state, &peers, &gauges);
-    findings.extend(mdns::unreachable_findings(&engine, &lan, &gauges).await?);
+    findings.extend(mdns::unreachable_findings(engine, &lan, &gauges).await?);
+
     let is_alone = isolation.is_some() || stats.members.online() == 1;
     let mut connected = names.clone();
     connected.retain(|id, _| gauges.connections.contains_key(id));
@@ -152,14 +162,14 @@ async fn examine_node(state: &State) -> Result<Vec<Finding>, Failure> {
             // and their hints would mislead.
             return Ok(findings);
         }
-        clocks::examine(&engine, &BTreeMap::new()).await
+        clocks::examine(engine, &BTreeMap::new()).await
     } else {
         findings.extend(peers.iter().filter_map(members::health_tag_finding));
         findings.extend(members::down_members_findings(&peers));
         let (listen, udp, clock) = tokio::join!(
             ports::listener_findings(&addresses),
             ports::udp_findings(&peers, &gauges),
-            clocks::examine(&engine, &connected)
+            clocks::examine(engine, &connected)
         );
         findings.extend(listen);
         findings.push(ports::inbound_connection_finding(&addresses, &gauges, &names));

@@ -136,43 +136,52 @@ pub(crate) async fn findings(state: &State) -> Vec<Finding> {
 }
 
 /// Converts the faults that the driver has recorded in `gauges` to problems.
-pub(super) fn fault_problems(gauges: &Gauges, now: Moment) -> impl Iterator<Item = Problem> + use<> {
-    let refused = |kind, subject: &str, fault: &Option<DiskError>| {
-        fault
-            .as_ref()
-            .map(|why| Problem::new(kind, format!("{subject} are refused: {why}"), disk::hint(why.kind())))
+pub(super) fn fault_problems(gauges: &Gauges, now: Moment) -> Vec<Problem> {
+    let refused = |kind, subject: &str, why: &DiskError| {
+        Problem::new(kind, format!("{subject} are refused: {why}"), disk::hint(why.kind()))
     };
-    let transfer = gauges.transfer_fault.as_ref().filter(|(at, _)| now.since(*at) < TRANSFER_FAULT_TTL);
-    let partial = gauges.members_partial_since.filter(|since| now.since(*since) >= MEMBER_LIST_TIMEOUT);
-    let absent = "the disk of the directory `blobs` is absent: this member neither serves nor stores files";
-    let kind_of = |fault: &Option<DiskError>| fault.as_ref().map(DiskError::kind);
-    let problems = [
-        gauges.loss.clone(),
-        match kind_of(&gauges.blobs_fault) {
-            Some(kind @ DiskErrorKind::Absent) => {
-                Some(Problem::new(ProblemKind::Blobs, absent, disk::hint(kind)))
-            }
-            _ => refused(ProblemKind::Records, "chunks", &gauges.blobs_fault),
-        },
-        refused(ProblemKind::Storage, "writes", &gauges.storage_fault),
-        transfer.map(|(_, why)| {
-            let message = format!("this daemon can't catch up with other members: {why}");
-            let hint = match why.kind() {
-                DiskErrorKind::Full => "move replaced-*.jsonl elsewhere".to_owned(),
-                kind => disk::hint(kind),
-            };
-            Problem::new(ProblemKind::Storage, message, hint)
-        }),
-        refused(ProblemKind::Storage, "changes of the member list", &gauges.members_fault),
-        refused(ProblemKind::Records, "DHT records", &gauges.records_fault)
-            .filter(|_| kind_of(&gauges.records_fault) != kind_of(&gauges.blobs_fault)),
-        partial.map(|_| {
-            let message = "the list of members is incomplete: counts are too low, and --wait cannot be met";
-            Problem::new(ProblemKind::Members, message, ACCEPT_LOSS_HINT)
-        }),
-        sync_stuck_problem(&gauges.stuck_peers),
-    ];
-    problems.into_iter().flatten()
+    let mut problems = Vec::new();
+    problems.extend(gauges.loss.clone());
+    if let Some(why) = &gauges.blobs_fault {
+        if why.kind() == DiskErrorKind::Absent {
+            let message =
+                "the disk of the directory `blobs` is absent: this member neither serves nor stores files";
+            problems.push(Problem::new(ProblemKind::Blobs, message, disk::hint(why.kind())));
+        } else {
+            problems.push(refused(ProblemKind::Records, "chunks", why));
+        }
+    }
+    if let Some(why) = &gauges.storage_fault {
+        problems.push(refused(ProblemKind::Storage, "writes", why));
+    }
+    if let Some((at, why)) = &gauges.transfer_fault
+        && now.since(*at) < TRANSFER_FAULT_TTL
+    {
+        let message = format!("this daemon can't catch up with other members: {why}");
+        let hint = match why.kind() {
+            DiskErrorKind::Full => "move replaced-*.jsonl elsewhere".to_owned(),
+            kind => disk::hint(kind),
+        };
+        problems.push(Problem::new(ProblemKind::Storage, message, hint));
+    }
+    if let Some(why) = &gauges.members_fault {
+        problems.push(refused(ProblemKind::Storage, "changes of the member list", why));
+    }
+    if let Some(why) = &gauges.records_fault {
+        // Chunks are DHT records too, so a fault of their disk would appear twice.
+        let is_reported = gauges.blobs_fault.as_ref().is_some_and(|fault| fault.kind() == why.kind());
+        if !is_reported {
+            problems.push(refused(ProblemKind::Records, "DHT records", why));
+        }
+    }
+    if let Some(since) = gauges.members_partial_since
+        && now.since(since) >= MEMBER_LIST_TIMEOUT
+    {
+        let message = "the list of members is incomplete: counts are too low, and --wait cannot be met";
+        problems.push(Problem::new(ProblemKind::Members, message, ACCEPT_LOSS_HINT));
+    }
+    problems.extend(sync_stuck_problem(&gauges.stuck_peers));
+    problems
 }
 
 /// The problem of an incomplete replica; `None` for a complete one.

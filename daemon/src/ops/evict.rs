@@ -125,7 +125,7 @@ fn sign_changes(
     readmit: &[NodeId],
 ) -> Result<SignedEviction, Failure> {
     let me = engine.keypair();
-    let own = engine.authorizer().grant();
+    let mut own = engine.authorizer().grant();
     let before = engine.authorizer().access_list();
     // The eviction is tried on a copy of the access list. The difference shows which grants and evictions it
     // voids.
@@ -134,36 +134,42 @@ fn sign_changes(
 
     let mut changes = Vec::new();
     // An eviction by the root may void this node's own grant, if the evicted admin had signed it.
-    let own = match (root, after.grant(&own)) {
-        (Some(_), Ok(grant)) if grant.role() == Role::Admin => grant.clone(),
-        (Some(RootCode(root)), _) => {
-            let own = Grant::by_root(root, me.id(), Role::Admin);
-            changes.push(AccessChange::Grant(own.clone()));
-            own
+    if let Some(RootCode(root)) = root {
+        match after.grant(&own) {
+            Ok(grant) if grant.role() == Role::Admin => own = grant.clone(),
+            _ => {
+                own = Grant::by_root(root, me.id(), Role::Admin);
+                changes.push(AccessChange::Grant(own.clone()));
+            }
         }
-        (None, _) => own,
-    };
+    }
     let grant = |node| {
         let grant = Grant::by_admin(me, &own, node, Role::Member);
         grant.map(AccessChange::Grant).map_err(|why| not_admin_failure(engine, overlay, why))
     };
+
     let mut renewed = Vec::new();
-    for (_, announced) in members.iter().filter(|(_, grant)| grant.node() != id && grant.node() != me.id()) {
-        // Only a member that loses its grant by this eviction, and is not evicted itself, gets a new one.
-        if before.admits(announced)
-            && !after.admits(announced)
-            && after.eviction(&announced.node()).is_none()
-            && is_renewed(&announced.node())
-        {
-            changes.push(grant(announced.node())?);
-            renewed.push((announced.node(), false));
+    for (_, announced) in members {
+        let node = announced.node();
+        if node == id || node == me.id() {
+            continue;
+        }
+        let loses_grant = before.admits(announced) && !after.admits(announced);
+        let is_evicted = after.eviction(&node).is_some();
+        if loses_grant && !is_evicted && is_renewed(&node) {
+            changes.push(grant(node)?);
+            renewed.push((node, false));
         }
     }
+
     // The evictions of the nodes in `readmit` are void now.
     // So are their grants, if the evicted admin had invited them.
     let mut unknown = Vec::new();
-    let is_voided = |node: &&NodeId| before.eviction(node).is_some() && after.removal(node).is_none();
-    for node in readmit.iter().filter(is_voided).filter(|node| **node != me.id()) {
+    for node in readmit {
+        let is_voided = before.eviction(node).is_some() && after.removal(node).is_none();
+        if !is_voided || *node == me.id() {
+            continue;
+        }
         match members.iter().map(|(_, announced)| announced).find(|announced| announced.node() == *node) {
             Some(announced) if after.admits(announced) => {}
             Some(_) => changes.push(grant(*node)?),
@@ -175,7 +181,10 @@ fn sign_changes(
         changes.extend(after.sign_pardon(me, own.clone(), *node));
     }
     // The root code vouches for this machine, which the evicted admin may have evicted.
-    changes.extend(root.and_then(|_| after.sign_pardon(me, own.clone(), me.id())));
+    if root.is_some() {
+        changes.extend(after.sign_pardon(me, own.clone(), me.id()));
+    }
+
     let must_evict_again = |evicted: &&Removal| {
         let node = evicted.node();
         // An eviction that missed because of rank is not renewed,

@@ -205,19 +205,26 @@ impl<'a> Import<'a> {
         let is_added = existing == Existing::AddType && !present.as_ref().is_some_and(has_type);
         // For `Fail`, the key is expected to be absent. The write's condition refuses the batch, and
         // describes the key.
-        let expected = present.as_ref().filter(|_| existing != Existing::Fail);
-        let compared = expected.filter(|_| !is_added);
+        let expected = if existing == Existing::Fail { None } else { present.as_ref() };
+        // A type that is added beside the key's other types replaces nothing.
+        let compared = if is_added { None } else { expected };
         let mut plan = Plan::new(&wanted, compared, clock::wall().unix_ms());
         plan.omitted.skipped.extend(skipped);
         if plan.ops.is_empty() && plan.omitted == Omitted::default() {
-            self.done.unchanged += u64::from(present.is_some());
+            if present.is_some() {
+                self.done.unchanged += 1;
+            }
             return Ok(None);
         }
         if compared.is_some() && existing != Existing::Overwrite {
             self.done.kept.push(&name);
             return Ok(None);
         }
-        plan.ops.iter_mut().for_each(|op| op.concurrent |= is_added);
+        if is_added {
+            for op in &mut plan.ops {
+                op.concurrent = true;
+            }
+        }
         if plan.ops.is_empty() {
             self.count_omitted(&name, plan.omitted);
             return Ok(None);
@@ -227,6 +234,7 @@ impl<'a> Import<'a> {
         if !self.query.dry_run {
             return Ok(Some(write));
         }
+        // A dry run writes nothing, so it must predict the failure of the write's condition.
         if existing == Existing::Fail && present.is_some() {
             return Err(write.refusal(Failure::new(Kind::ConditionFailed, "")));
         }
@@ -234,7 +242,9 @@ impl<'a> Import<'a> {
         let present = present.map(|cell| cell.content);
         let change = PlannedChange { key, present, wanted: wanted.content };
         self.changes_bytes += serde_json::to_vec(&change).map_or(0, |json| json.len());
-        self.done.changes.extend((self.changes_bytes <= IMPORT_CHANGES_BYTES_MAX).then_some(change));
+        if self.changes_bytes <= IMPORT_CHANGES_BYTES_MAX {
+            self.done.changes.push(change);
+        }
         self.count_written(write);
         Ok(None)
     }
@@ -245,22 +255,47 @@ impl<'a> Import<'a> {
         let mut batch = std::mem::take(&mut self.batch);
         if self.query.undo && batch.iter().any(|write| write.overwritten.is_some()) {
             let cells = batch.iter().filter_map(|write| write.overwritten.clone()).collect();
-            let target = self.done.undo_file.clone().map_or(UndoTarget::Restore, UndoTarget::Earlier);
+            let target = match &self.done.undo_file {
+                Some(file) => UndoTarget::Earlier(file.clone()),
+                None => UndoTarget::Restore,
+            };
             let file = undo::save(self.state.data_dir().path(), target, cells).await?;
             self.done.undo_file = Some(file.path().to_owned());
         }
+        self.write_guarded(&mut batch).await?;
+        for write in batch {
+            // A large set or map needs more operations than one write can have.
+            let mut rest = &write.plan.ops[plan::batch_len(&write.plan.ops)..];
+            while !rest.is_empty() {
+                let (ops, later) = rest.split_at(plan::batch_len(rest));
+                let partly = |failure| write.refusal(failure).because("it was written in part");
+                self.write(ops.to_vec()).await.map_err(partly)?;
+                rest = later;
+            }
+            self.count_written(write);
+        }
+        Ok(())
+    }
+
+    /// Writes the first operations of all keys at once. If another client has changed a key, its guard fails
+    /// the whole write. That key is then removed from `batch`, and the others are tried again.
+    async fn write_guarded(&mut self, batch: &mut Vec<KeyWrite>) -> Result<(), Failure> {
         while let (Some(first), Some(last)) = (batch.first(), batch.last()) {
-            let ops = batch.iter().enumerate().flat_map(|(at, write)| {
-                let ops = &write.plan.ops[..plan::batch_len(&write.plan.ops)];
-                std::iter::once(&write.guard).chain(ops).map(move |op| (at, op.clone()))
-            });
-            let (owners, ops): (Vec<usize>, _) = ops.unzip();
+            let mut ops = Vec::new();
+            // For each operation, the position of its key in `batch`.
+            let mut positions = Vec::new();
+            for (position, write) in batch.iter().enumerate() {
+                ops.push(write.guard.clone());
+                ops.extend_from_slice(&write.plan.ops[..plan::batch_len(&write.plan.ops)]);
+                positions.resize(ops.len(), position);
+            }
             let Err(failure) = self.write(ops).await else { break };
-            let at = owners[failure.op.unwrap_or(0)];
+            let at = positions[failure.op.unwrap_or(0)];
             if failure.kind != Kind::ConditionFailed || self.query.existing == Existing::Fail {
                 let mut failure = batch[at].refusal(failure);
-                let lines = format!("lines {} to {} were not written", first.line, last.line);
-                failure.because.extend((batch.len() > 1).then_some(lines));
+                if batch.len() > 1 {
+                    failure.because.push(format!("lines {} to {} were not written", first.line, last.line));
+                }
                 return Err(failure);
             }
             let name = batch.remove(at).name;
@@ -268,15 +303,6 @@ impl<'a> Import<'a> {
                 Existing::Skip => self.done.kept.push(&name),
                 _ => self.count_omitted(&name, Omitted { expired: 0, skipped: [SkipReason::Changed].into() }),
             }
-        }
-        for write in batch {
-            let mut rest = &write.plan.ops[plan::batch_len(&write.plan.ops)..];
-            while let Some((ops, later)) = rest.split_at_checked(plan::batch_len(rest)) {
-                let partly = |failure| write.refusal(failure).because("it was written in part");
-                self.write(ops.to_vec()).await.map_err(partly)?;
-                rest = later;
-            }
-            self.count_written(write);
         }
         Ok(())
     }

@@ -11,7 +11,7 @@ use crate::events::Reporter;
 use chinwag_api::{Failure, InviteReply, InviteRequest, Kind};
 use chinwag_base::auth::invite::{OverlayHint, Secret};
 use chinwag_base::limits::{INVITE_TTL_S_MAX, INVITE_USES_MAX, INVITES_MAX};
-use chinwag_base::{Address, Invite, Role};
+use chinwag_base::{Address, Invite, Moment, Role};
 use chinwag_net::transport::admission::Admission;
 use chinwag_node::Node;
 use chinwag_os::clock;
@@ -29,11 +29,6 @@ pub(crate) async fn invite(state: &State, request: InviteRequest) -> Result<Invi
     let expires = clock::wall().plus_ms(ttl.as_millis() as u64);
     let invite = create(state, uses, ttl, role).await?;
     let engine = state.engine().await?;
-    let reachable_admins = |node: &Node, reporter: &Reporter, now| {
-        let admins =
-            node.membership().members(now).filter(|m| m.state.is_online() && m.role == Some(Role::Admin));
-        admins.filter(|m| m.addresses.iter().any(Address::is_open)).map(|m| reporter.name(&m.id)).collect()
-    };
     let open_admins = engine.query(reachable_admins).await?;
     Ok(InviteReply {
         token: invite.to_string(),
@@ -46,6 +41,18 @@ pub(crate) async fn invite(state: &State, request: InviteRequest) -> Result<Invi
         host: invite.host.map(|host| host.to_string()),
         open_admins,
     })
+}
+
+/// The names of the online admins that have an address which the internet can reach.
+fn reachable_admins(node: &Node, reporter: &Reporter, now: Moment) -> Vec<String> {
+    let mut names = Vec::new();
+    for member in node.membership().members(now) {
+        let is_online_admin = member.state.is_online() && member.role == Some(Role::Admin);
+        if is_online_admin && member.addresses.iter().any(Address::is_open) {
+            names.push(reporter.name(&member.id));
+        }
+    }
+    names
 }
 
 /// Creates an invite for `uses` nodes that expires after `ttl`. It is durable when this returns.

@@ -52,19 +52,21 @@ fn start_of(query: &LogQuery, now: WallTime) -> Result<PageStart, Failure> {
     let age_ms = |unix_ms: u64| now.unix_ms().saturating_sub(unix_ms);
     let Some(cursor) = &query.cursor else {
         return Ok(PageStart::Past {
-            age_ms_max: query.since_unix_ms.filter(|since| *since > 0).map_or(u64::MAX, age_ms),
+            age_ms_max: match query.since_unix_ms {
+                None | Some(0) => u64::MAX,
+                Some(since) => age_ms(since),
+            },
             tail: query.tail.unwrap_or(u32::MAX),
             tail_age_ms: query.tail_unix_ms.map_or(0, age_ms),
         });
     };
-    let parse = |(at, rank): (&str, &str)| {
-        Some(PageStart::After(Cursor {
-            at: WallTime::from_unix_ms(at.parse().ok()?),
-            rank: rank.parse().ok()?,
-        }))
-    };
-    let start = cursor.split_once('.').and_then(parse);
-    start.ok_or_else(|| Failure::new(Kind::BadRequest, "that is not the cursor of a log"))
+    if let Some((unix_ms, rank)) = cursor.split_once('.')
+        && let Ok(unix_ms) = unix_ms.parse()
+        && let Ok(rank) = rank.parse()
+    {
+        return Ok(PageStart::After(Cursor { at: WallTime::from_unix_ms(unix_ms), rank }));
+    }
+    Err(Failure::new(Kind::BadRequest, "that is not the cursor of a log"))
 }
 
 async fn ask(engine: &Engine, member: &ReachMember, start: PageStart) -> Result<EventPage, Failure> {

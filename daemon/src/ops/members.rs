@@ -142,73 +142,81 @@ pub(super) fn describe(
     reporter: &Reporter,
     peers: &BTreeMap<NodeId, PeerView>,
     gauges: &Gauges,
-    mut m: membership::Member,
+    mut member: membership::Member,
 ) -> Member {
     let connections = &gauges.connections;
-    let is_self = m.id == node.membership().me();
+    let is_self = member.id == node.membership().me();
     // Phi and the timeout have a meaning only for an online member that this node pings.
-    let observed = !is_self && m.observed && m.state.is_online();
-    let peer = peers.get(&m.id);
+    let observed = !is_self && member.observed && member.state.is_online();
     // In a partial mesh, a member can be known to agree although it is no peer.
-    let has_our_state = is_self || node.gossip().agrees_with(m.id);
-    // Addresses on this machine's own networks come first, because they are the likeliest to work from here.
-    if !is_self {
-        address::sort(&mut m.addresses, &node.membership().record().statement().addresses);
-    }
-    if matches!(node.membership().route(&m.id), Some(Route::Relay(_))) {
-        // List public addresses first: the member is on another private network, even if both networks use
-        // the same addresses.
-        m.addresses.sort_by_key(|address| !address.is_public());
-    }
+    let has_our_state = is_self || node.gossip().agrees_with(member.id);
+    sort_addresses(node, &mut member);
     // The daemon's own tag becomes a field. That of an offline member may be long out of date.
-    let health = m.tags.remove(tag::HEALTH).filter(|_| m.state.is_online());
-    let unverified = is_unverified(node, &m);
-    let (via, relay) = match node.membership().route(&m.id) {
+    let health_tag = member.tags.remove(tag::HEALTH);
+    let health = if member.state.is_online() { health_tag } else { None };
+    let unverified = is_unverified(node, &member);
+    let (via, relay) = match node.membership().route(&member.id) {
         None => (None, None),
         Some(Route::Local | Route::Internet) => (Some(Via::Direct), None),
         Some(Route::Relay(relay)) => (Some(Via::Relay), Some(reporter.name(&relay))),
     };
-    let last_seen_unix_ms = reporter.last_seen().unix_ms(&m.id).filter(|_| !m.state.is_online());
+    let last_seen_unix_ms =
+        if member.state.is_online() { None } else { reporter.last_seen().unix_ms(&member.id) };
     // The age of an absence may come from a peer that was cut off from the member. `evict --offline-for` acts
     // on it, so it never exceeds what this daemon has seen itself.
     let unseen_ms = last_seen_unix_ms.map_or(u64::MAX, |seen| clock::wall().unix_ms().saturating_sub(seen));
+    let (behind, digest) = if has_our_state {
+        (Some(0), Some(reader::unchecked(node).digest()))
+    } else if let Some(peer) = peers.get(&member.id) {
+        (peer.behind, peer.digest)
+    } else if member.state.is_online() {
+        (None, None)
+    } else {
+        (node.gossip().unconfirmed_by(member.id), None)
+    };
     Member {
-        name: reporter.name(&m.id),
-        id: m.id,
+        name: reporter.name(&member.id),
+        id: member.id,
         is_self,
-        state: m.state,
+        state: member.state,
         unverified,
-        incompatible: version_problem(node, reporter, gauges, &m.id).is_some(),
-        release: node.membership().record_of(&m.id).map(|record| record.statement().release.to_string()),
-        offline_ms: m.offline_for.map(|time| unseen_ms.min(time.as_millis() as u64)),
+        incompatible: version_problem(node, reporter, gauges, &member.id).is_some(),
+        release: node.membership().record_of(&member.id).map(|record| record.statement().release.to_string()),
+        offline_ms: member.offline_for.map(|time| unseen_ms.min(time.as_millis() as u64)),
         health,
-        phi: observed.then_some(m.phi),
-        incarnation: m.incarnation.get(),
-        generation: m.generation,
-        rtt_ms: m.rtt.map(|rtt| rtt.as_secs_f64() * 1_000.0),
-        heard_ms: m.heard.map(|heard| heard.as_millis() as u64),
+        phi: observed.then_some(member.phi),
+        incarnation: member.incarnation.get(),
+        generation: member.generation,
+        rtt_ms: member.rtt.map(|rtt| rtt.as_secs_f64() * 1_000.0),
+        heard_ms: member.heard.map(|heard| heard.as_millis() as u64),
         last_seen_unix_ms,
-        behind: match peer {
-            _ if has_our_state => Some(0),
-            Some(peer) => peer.behind,
-            None if m.state.is_online() => None,
-            None => node.gossip().unconfirmed_by(m.id),
-        },
-        digest: if has_our_state {
-            Some(reader::unchecked(node).digest())
-        } else {
-            peer.and_then(|peer| peer.digest)
-        },
-        address: display_address(&m.addresses, connections.get(&m.id).and_then(|path| path.address)),
+        behind,
+        digest,
+        address: display_address(
+            &member.addresses,
+            connections.get(&member.id).and_then(|path| path.address),
+        ),
         via,
         relay,
-        addresses: m.addresses,
-        host: m.host.map(|host| host.to_string()),
-        tags: m.tags,
-        rto_ms: observed.then_some(m.rto.as_secs_f64() * 1_000.0),
-        stall_ms: Some(m.stall_mean.as_millis() as u64),
-        suspected_by: m.suspected_by.iter().map(|id| reporter.name(id)).collect(),
-        down_in_ms: m.down_in.map(|d| d.as_millis() as u64),
+        addresses: member.addresses,
+        host: member.host.map(|host| host.to_string()),
+        tags: member.tags,
+        rto_ms: observed.then_some(member.rto.as_secs_f64() * 1_000.0),
+        stall_ms: Some(member.stall_mean.as_millis() as u64),
+        suspected_by: member.suspected_by.iter().map(|id| reporter.name(id)).collect(),
+        down_in_ms: member.down_in.map(|d| d.as_millis() as u64),
+    }
+}
+
+fn sort_addresses(node: &Node, member: &mut membership::Member) {
+    // Addresses on this machine's own networks come first, because they are the likeliest to work from here.
+    if member.id != node.membership().me() {
+        address::sort(&mut member.addresses, &node.membership().record().statement().addresses);
+    }
+    if matches!(node.membership().route(&member.id), Some(Route::Relay(_))) {
+        // List public addresses first: the member is on another private network, even if both networks use
+        // the same addresses.
+        member.addresses.sort_by_key(|address| !address.is_public());
     }
 }
 

@@ -53,26 +53,7 @@ pub(crate) async fn status(state: &State) -> Result<Status, Failure> {
         .query(|node, reporter, now| NatReport::new(external_addresses, node, |id| reporter.name(id), now))
         .await?;
     let Health { ok: healthy, mut problems } = health(state).await;
-    // The problems from here on are shown, but leave `healthy` as it is: a daemon that has them still serves
-    // its clients.
-    problems.extend(engine.query(eviction_problems).await?);
-    let awaited = engine.query(awaited::problem).await?;
-    problems.extend(awaited.or_else(|| awaited::restore_problem(state).filter(|_| !engine.is_incomplete())));
-    match problems.iter_mut().find(|problem| problem.kind == ProblemKind::Evicted.as_str()) {
-        // The members refuse a former member, so their silence is no problem of its own.
-        Some(removal) => {
-            let by = engine.query(|node, reporter, _| {
-                let eviction = node.membership().eviction()?;
-                Some(format_eviction(eviction, &reporter.name(&eviction.signer())))
-            });
-            removal.message += &by.await?.unwrap_or_default();
-        }
-        None => {
-            problems.extend(engine.query(isolation_problem).await?);
-            problems.extend(engine.query(super::namesakes::problems).await?);
-        }
-    }
-    problems.extend(state.deferred().problems());
+    add_warnings(state, &engine, &mut problems).await?;
     Ok(Status {
         name: state.name().to_string(),
         id: engine.id(),
@@ -114,6 +95,33 @@ pub(crate) async fn status(state: &State) -> Result<Status, Failure> {
         socket: state.registration().socket(),
         data: state.data_dir().path().to_owned(),
     })
+}
+
+/// Adds the problems that are shown, but don't make the daemon unhealthy: a daemon that has them still serves
+/// its clients.
+async fn add_warnings(state: &State, engine: &Engine, problems: &mut Vec<Problem>) -> Result<(), Failure> {
+    problems.extend(engine.query(eviction_problems).await?);
+    if let Some(problem) = engine.query(awaited::problem).await? {
+        problems.push(problem);
+    } else if !engine.is_incomplete() {
+        problems.extend(awaited::restore_problem(state));
+    }
+    match problems.iter_mut().find(|problem| problem.kind == ProblemKind::Evicted.as_str()) {
+        // The members refuse a former member, so their silence is no problem of its own.
+        Some(removal) => {
+            let by = engine.query(|node, reporter, _| {
+                let eviction = node.membership().eviction()?;
+                Some(format_eviction(eviction, &reporter.name(&eviction.signer())))
+            });
+            removal.message += &by.await?.unwrap_or_default();
+        }
+        None => {
+            problems.extend(engine.query(isolation_problem).await?);
+            problems.extend(engine.query(super::namesakes::problems).await?);
+        }
+    }
+    problems.extend(state.deferred().problems());
+    Ok(())
 }
 
 /// The node's counters, all read at the same moment.

@@ -131,31 +131,10 @@ impl Connections {
                 return vec![Membership::NetworkChanged.into()];
             }
             NetEvent::Disconnected { peer, reason } => {
-                self.reroutes.remove(&peer);
-                let path = lock(&self.gauges).connections.remove(&peer);
-                reporter.emit(LogEvent::ConnectionClosed {
-                    peer: reporter.name(&peer),
-                    reason: reason.to_string(),
-                });
-                // A closed relay circuit is no evidence against the peer,
-                // because the relay may have closed it.
-                let reason = if path.is_some_and(|path| path.is_direct()) {
-                    disconnect_cause(&reason)
-                } else {
-                    DisconnectCause::Local
-                };
-                return vec![Input::Disconnected { peer, reason }];
+                return vec![self.on_disconnected(peer, reason, reporter)];
             }
             NetEvent::DialFailed { peer, why } => {
-                let mut inputs = Vec::new();
-                // All members refuse an evicted node, so it can learn of its eviction only from a refusal.
-                // Membership verifies the signature.
-                if let DialFailure::Evicted(eviction) = &why {
-                    let eviction = AccessChange::Removal((**eviction).clone());
-                    inputs.push(Membership::AccessChanges(vec![Arc::new(eviction)]).into());
-                }
-                inputs.push(Membership::DialFailed { peer, why: dial_failure(why) }.into());
-                return inputs;
+                return dial_failure_inputs(peer, why);
             }
             NetEvent::LookupDial { peer, addresses } => {
                 return vec![Membership::LookupDial { peer, addresses }.into()];
@@ -176,6 +155,20 @@ impl Connections {
             }),
         }
         Vec::new()
+    }
+
+    fn on_disconnected(&mut self, peer: NodeId, reason: DisconnectReason, reporter: &Reporter) -> Input {
+        self.reroutes.remove(&peer);
+        let path = lock(&self.gauges).connections.remove(&peer);
+        reporter.emit(LogEvent::ConnectionClosed { peer: reporter.name(&peer), reason: reason.to_string() });
+        // A closed relay circuit is no evidence against the peer,
+        // because the relay may have closed it.
+        let reason = if path.is_some_and(|path| path.is_direct()) {
+            disconnect_cause(&reason)
+        } else {
+            DisconnectCause::Local
+        };
+        Input::Disconnected { peer, reason }
     }
 
     fn on_path(&mut self, peer: NodeId, path: Path) -> Input {
@@ -312,6 +305,18 @@ impl Connections {
             mapper.stop().await;
         }
     }
+}
+
+fn dial_failure_inputs(peer: NodeId, why: DialFailure) -> Vec<Input> {
+    let mut inputs = Vec::new();
+    // All members refuse an evicted node, so it can learn of its eviction only from a refusal.
+    // Membership verifies the signature.
+    if let DialFailure::Evicted(eviction) = &why {
+        let eviction = AccessChange::Removal((**eviction).clone());
+        inputs.push(Membership::AccessChanges(vec![Arc::new(eviction)]).into());
+    }
+    inputs.push(Membership::DialFailed { peer, why: dial_failure(why) }.into());
+    inputs
 }
 
 /// Resolves a member's DNS name while its IP addresses are `dialled`, so that a slow resolver delays nothing.

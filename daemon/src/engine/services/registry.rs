@@ -143,26 +143,35 @@ impl Registry {
                 format!("a member has at most {MEMBER_SERVICES_MAX} services"),
             ));
         }
-        let others = self.0.iter().filter(|(other, _)| *other != id);
-        let mut taken: BTreeSet<&str> =
-            others.flat_map(|(_, other)| other.registration.checks.iter().map(check_id)).collect();
-        taken.extend(["", "serfHealth", "chinwagRoute"]);
+        // The catalog adds the checks `serfHealth` and `chinwagRoute` itself.
+        let mut taken = BTreeSet::from(["", "serfHealth", "chinwagRoute"]);
+        for (other_id, other) in &self.0 {
+            if other_id != id {
+                taken.extend(other.registration.checks.iter().map(check_id));
+            }
+        }
         for check in registration.checks.iter().map(check_id) {
             if !taken.insert(check) {
                 return Err(refused(Kind::BadRequest, format!("the check id `{check}` is taken")));
             }
         }
         let old = self.0.remove(id);
-        let state_of = |check: &CheckDefinition| {
+        let mut results = Vec::new();
+        for check in &registration.checks {
             let mut state = CheckState::new(now, check);
-            if let Some((_, kept)) = old.iter().flat_map(LocalService::checks).find(|old| old.0 == check) {
+            // A check that is registered again without a change keeps its result.
+            if let Some(old) = &old
+                && let Some((_, kept)) = old.checks().find(|(definition, _)| *definition == check)
+            {
                 state.set(now, check, kept.status, &kept.output);
                 // A running probe isn't started a second time.
-                state.due = state.due.filter(|_| is_ttl(check) || kept.due.is_some());
+                let is_probe_running = !is_ttl(check) && kept.due.is_none();
+                if is_probe_running {
+                    state.due = None;
+                }
             }
-            state
-        };
-        let results = registration.checks.iter().map(state_of).collect();
+            results.push(state);
+        }
         let service =
             LocalService { registration, results, maintenance: old.and_then(|old| old.maintenance) };
         Ok(self.0.entry(id.to_owned()).or_insert(service))

@@ -104,18 +104,7 @@ impl CatalogView<'_> {
         // Every daemon answers for itself, so it names itself as the leader.
         let leader = SocketAddr::new(self.me.address, self.me.port);
         Ok(match read {
-            CatalogRead::AgentSelf => json!({
-                "Config": {
-                    "Datacenter": self.catalog.overlay_name,
-                    "NodeName": self.me.name,
-                    "NodeID": node_id(self.me),
-                    "Server": false,
-                    "Version": env!("CARGO_PKG_VERSION"),
-                },
-                "Member": self.agent_member(self.me),
-                "Stats": { "consul": { "leader_addr": leader } },
-                "Meta": self.me.tags,
-            }),
+            CatalogRead::AgentSelf => self.agent_self(leader),
             CatalogRead::AgentMembers => self.members().map(|member| self.agent_member(member)).collect(),
             // As in Consul, the agent's endpoints show this member's own registrations, with their address as
             // it was given. The catalog's endpoints show the address that a client should use.
@@ -125,24 +114,16 @@ impl CatalogView<'_> {
                     .map(|service| (&service.id, self.service(service, service.registered_address))),
             ),
             CatalogRead::AgentService(id) => {
-                let service = self.local.iter().find(|service| service.id == *id);
-                let unknown = || Failure::new(Kind::NoSuchService, format!("unknown service ID: {id}"));
-                service
-                    .map(|service| self.service(service, service.registered_address))
-                    .ok_or_else(unknown)?
+                let Some(service) = self.local.iter().find(|service| service.id == *id) else {
+                    return Err(Failure::new(Kind::NoSuchService, format!("unknown service ID: {id}")));
+                };
+                self.service(service, service.registered_address)
             }
-            CatalogRead::AgentChecks => object(self.local.iter().flat_map(|service| {
-                service.checks.iter().map(move |one| (&one.id, check(self.me, Some(service), one)))
-            })),
+            CatalogRead::AgentChecks => self.agent_checks(),
             // The overlay is the only datacenter.
             CatalogRead::Datacenters => json!([self.catalog.overlay_name]),
             CatalogRead::Nodes => self.members().map(|member| self.node(member)).collect(),
-            // Consul answers an unknown node with `null`, and not with an error.
-            CatalogRead::Node(name) => self.member(name).map_or(Value::Null, |member| {
-                let services =
-                    self.instances_on(member).map(|instance| (&instance.service.id, self.instance(instance)));
-                json!({ "Node": self.node(member), "Services": object(services) })
-            }),
+            CatalogRead::Node(name) => self.node_with_services(name),
             CatalogRead::Services => self.tags_by_service(),
             CatalogRead::Service(name) => self
                 .instances(Some(name.as_str()))
@@ -167,6 +148,39 @@ impl CatalogView<'_> {
             CatalogRead::Leader => json!(leader),
             CatalogRead::Peers => json!([leader]),
         })
+    }
+
+    fn agent_self(&self, leader: SocketAddr) -> Value {
+        json!({
+            "Config": {
+                "Datacenter": self.catalog.overlay_name,
+                "NodeName": self.me.name,
+                "NodeID": node_id(self.me),
+                "Server": false,
+                "Version": env!("CARGO_PKG_VERSION"),
+            },
+            "Member": self.agent_member(self.me),
+            "Stats": { "consul": { "leader_addr": leader } },
+            "Meta": self.me.tags,
+        })
+    }
+
+    fn agent_checks(&self) -> Value {
+        let mut checks = Vec::new();
+        for service in self.local.iter() {
+            for one in &service.checks {
+                checks.push((&one.id, check(self.me, Some(service), one)));
+            }
+        }
+        object(checks.into_iter())
+    }
+
+    fn node_with_services(&self, name: &str) -> Value {
+        // Consul answers an unknown node with `null`, and not with an error.
+        let Some(member) = self.member(name) else { return Value::Null };
+        let services =
+            self.instances_on(member).map(|instance| (&instance.service.id, self.instance(instance)));
+        json!({ "Node": self.node(member), "Services": object(services) })
     }
 
     fn members(&self) -> impl Iterator<Item = &CatalogMember> {

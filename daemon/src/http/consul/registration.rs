@@ -11,6 +11,7 @@ use chinwag_api::{CheckDefinition, HealthStatus, Probe, Registration, Weights};
 use chinwag_base::limits::CONSUL_DEREGISTER_MS_MIN;
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
+use std::net::IpAddr;
 
 /// Returns the service's id and its registration. The operation validates their values.
 pub(super) fn parse(body: &[u8]) -> Result<(String, Registration), ConsulError> {
@@ -18,22 +19,35 @@ pub(super) fn parse(body: &[u8]) -> Result<(String, Registration), ConsulError> 
     let name: String =
         fields.take("Name")?.ok_or_else(|| ConsulError::invalid("the service needs a `Name`"))?;
     let id = fields.take("ID")?.unwrap_or_else(|| name.clone());
-    let address =
-        fields.take::<String>("Address")?.map(|address| address.parse::<std::net::IpAddr>()).transpose();
-    let checks = fields.take::<Map<String, Value>>("Check")?.into_iter();
-    let checks = checks.chain(fields.take::<Vec<Map<String, Value>>>("Checks")?.unwrap_or_default());
-    let checks = checks.filter(|check| !check.values().all(is_zero));
+    let address: Option<String> = fields.take("Address")?;
+    // Consul accepts one check, a list of checks, or both.
+    let mut checks: Vec<Map<String, Value>> = Vec::new();
+    if let Some(check) = fields.take("Check")? {
+        checks.push(check);
+    }
+    if let Some(mut list) = fields.take::<Vec<_>>("Checks")? {
+        checks.append(&mut list);
+    }
+    checks.retain(|check| !check.values().all(is_zero));
     let registration = Registration {
         name,
         port: fields.take("Port")?.unwrap_or_default(),
-        address: address.map_err(|_| ConsulError::invalid("`Address` must be an IP address, or absent"))?,
+        address: parse_address(address)?,
         tags: fields.take("Tags")?.unwrap_or_default(),
         meta: fields.take("Meta")?.unwrap_or_default(),
         weights: parse_weights(Fields(fields.take("Weights")?.unwrap_or_default()))?,
-        checks: checks.map(|check| parse_check(Fields(check))).collect::<Result<_, _>>()?,
+        checks: checks.into_iter().map(|check| parse_check(Fields(check))).collect::<Result<_, _>>()?,
     };
     fields.finish()?;
     Ok((id, registration))
+}
+
+fn parse_address(text: Option<String>) -> Result<Option<IpAddr>, ConsulError> {
+    let Some(text) = text else { return Ok(None) };
+    match text.parse() {
+        Ok(address) => Ok(Some(address)),
+        Err(_) => Err(ConsulError::invalid("`Address` must be an IP address, or absent")),
+    }
 }
 
 /// Returns the status and the output that a client reports for a TTL check.

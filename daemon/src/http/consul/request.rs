@@ -68,11 +68,20 @@ pub(super) struct Block {
 impl Block {
     /// Parses `index` and `wait`. Without an index, or with 0, a request doesn't block.
     fn parse(index: Option<&str>, wait: Option<&str>) -> Result<Option<Self>, ConsulError> {
-        let index = index.map_or(Ok(0), str::parse::<u64>);
-        let index = index.map_err(|_| ConsulError::invalid("`index` must be the value of X-Consul-Index"))?;
-        let wait = wait.map(|text| parse_duration("wait", text)).transpose()?.filter(|wait| !wait.is_zero());
-        let wait = wait.unwrap_or(Duration::from_millis(CONSUL_WAIT_MS_DEFAULT));
-        Ok((index != 0).then_some(Block { index, wait: wait.min(Duration::from_millis(CONSUL_WAIT_MS_MAX)) }))
+        let Ok(index) = index.unwrap_or("0").parse::<u64>() else {
+            return Err(ConsulError::invalid("`index` must be the value of X-Consul-Index"));
+        };
+        let mut wait = match wait {
+            Some(text) => parse_duration("wait", text)?,
+            None => Duration::ZERO,
+        };
+        if index == 0 {
+            return Ok(None);
+        }
+        if wait.is_zero() {
+            wait = Duration::from_millis(CONSUL_WAIT_MS_DEFAULT);
+        }
+        Ok(Some(Block { index, wait: wait.min(Duration::from_millis(CONSUL_WAIT_MS_MAX)) }))
     }
 }
 

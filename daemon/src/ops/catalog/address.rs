@@ -30,45 +30,31 @@ impl MemberAddress {
 
     /// The address of another member, given the addresses that both announce and the connection between them.
     pub(super) fn of_peer(announced: &[Address], own: &[Address], connection: Option<&Path>) -> Self {
-        let tcp_at =
-            |ip: IpAddr| tcp(announced).find(|at| at.socket.ip() == ip.to_canonical()).map(|at| at.socket);
-        let is_own = |ip: IpAddr| own.iter().any(|own| own.socket.ip() == ip);
-        let Some(mut socket) = best(announced, own) else {
+        let Some(socket) = best(announced, own) else {
             return MemberAddress {
                 socket: (Ipv4Addr::UNSPECIFIED, 0).into(),
                 location: Location::BehindNat,
             };
         };
-        let location = match connection.map(|path| path.address.filter(|_| path.is_direct())) {
-            Some(Some(peer)) if peer.is_loopback() => Location::ThisMachine,
-            Some(Some(peer)) => match ipv4_instead_of(peer, announced, own)
-                .or(tcp_at(peer.socket.ip()))
-                .or(other_address(peer, announced, own))
-            {
-                Some(at) if is_own(at.ip()) => Location::ThisMachine,
-                Some(at) => {
-                    socket = at;
-                    Location::Reachable
-                }
-                None => Location::BehindNat,
-            },
-            Some(None) => Location::BehindNat,
-            None => {
-                // Without this, a member behind a NAT would pass from the loss of its connection until it is
-                // declared down.
-                let is_foreign_router = |at: &Address| {
-                    at.is_public() && tcp_at(at.socket.ip()).is_none() && !is_own(at.socket.ip())
-                };
-                if announced.iter().any(is_foreign_router) {
-                    Location::BehindNat
-                } else if address::is_here(announced, own) {
-                    Location::ThisMachine
-                } else {
-                    Location::Reachable
-                }
-            }
+        let Some(path) = connection else {
+            return MemberAddress { socket, location: location_without_connection(announced, own) };
         };
-        MemberAddress { socket, location }
+        let peer = match path.address {
+            Some(peer) if path.is_direct() => peer,
+            // A client can't use the relay through which this daemon reaches the member.
+            _ => return MemberAddress { socket, location: Location::BehindNat },
+        };
+        if peer.is_loopback() {
+            return MemberAddress { socket, location: Location::ThisMachine };
+        }
+        let reachable = ipv4_instead_of(peer, announced, own)
+            .or(tcp_at(announced, peer.socket.ip()))
+            .or(other_address(peer, announced, own));
+        match reachable {
+            Some(at) if has_ip(own, at.ip()) => MemberAddress { socket, location: Location::ThisMachine },
+            Some(at) => MemberAddress { socket: at, location: Location::Reachable },
+            None => MemberAddress { socket, location: Location::BehindNat },
+        }
     }
 
     /// The IP address, and the daemon's port there.
@@ -87,6 +73,30 @@ impl MemberAddress {
             (None, Location::BehindNat) => Some("is behind a NAT or a firewall"),
         }
     }
+}
+
+fn location_without_connection(announced: &[Address], own: &[Address]) -> Location {
+    // Without this, a member behind a NAT would count as reachable from the loss of its connection until it
+    // is declared down.
+    let is_foreign_router = |at: &Address| {
+        let ip = at.socket.ip();
+        at.is_public() && tcp_at(announced, ip).is_none() && !has_ip(own, ip)
+    };
+    if announced.iter().any(is_foreign_router) {
+        Location::BehindNat
+    } else if address::is_here(announced, own) {
+        Location::ThisMachine
+    } else {
+        Location::Reachable
+    }
+}
+
+fn tcp_at(announced: &[Address], ip: IpAddr) -> Option<SocketAddr> {
+    tcp(announced).map(|at| at.socket).find(|socket| socket.ip() == ip.to_canonical())
+}
+
+fn has_ip(addresses: &[Address], ip: IpAddr) -> bool {
+    addresses.iter().any(|at| at.socket.ip() == ip)
 }
 
 fn tcp(addresses: &[Address]) -> impl Iterator<Item = &Address> {

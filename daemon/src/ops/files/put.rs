@@ -177,17 +177,7 @@ impl Put {
     /// # Errors
     /// As for [`write`](Self::write). After `wait_not_met` the file is stored.
     pub(crate) async fn finish(mut self) -> Result<FileStored, Failure> {
-        if let Some(chunk) = self.cutter.finish() {
-            self.add_new_chunk(chunk).await?;
-        }
-        let (manifests, Child { hash, len }) =
-            std::mem::take(&mut self.tree).finish().map_err(invalid_tree)?;
-        for manifest in manifests {
-            self.store(manifest).await?;
-        }
-        // A member that sees the name may read the file at once, so all blobs must be stored first.
-        while self.await_oldest().await? {}
-
+        let Child { hash, len } = self.store_remaining_blobs().await?;
         let engine = self.state.member_engine().await?;
         let owners = Owners::of(&engine, RecordKey::Blob(hash)).await?;
         let upload = self.pin.upload.clone();
@@ -216,14 +206,23 @@ impl Put {
         let mut written = named.map_err(explain_ended_upload)?;
         // From here on an error must not release the chunks.
         self.pin.is_named = true;
+
         let needed = owners.needed(self.query.wait);
-        if let Some(needed) = needed.filter(|needed| self.is_wait_met && written.holders < *needed) {
+        if let Some(needed) = needed
+            && self.is_wait_met
+            && written.holders < needed
+        {
+            // The chunks have met --wait, but the name hasn't. A write that changes nothing waits for all
+            // earlier writes, so it continues the wait for the name.
             let rest = timeout.map(|timeout| timeout.saturating_sub(written.after));
             written = commit(&self.state, vec![no_change()], Wait::Count(needed), rest).await?;
         }
         // A file is only as safe as its least copied part, and that includes its name.
         let copies = owners.stored_count(self.fewest_copies.min(written.holders));
-        let has_name_met_wait = needed.map_or(written.met, |needed| written.holders >= needed);
+        let has_name_met_wait = match needed {
+            Some(needed) => written.holders >= needed,
+            None => written.met,
+        };
         if self.query.wait.is_some() && !(self.is_wait_met && has_name_met_wait) {
             let message =
                 format!("{} is saved, but on {copies} of {} members", self.name, owners.full_count());
@@ -231,6 +230,7 @@ impl Put {
                 .because("--wait is not met; the file keeps replicating, so don't repeat the put")
                 .hint("chinwag members"));
         }
+
         let full_count = owners.full_count();
         let offline = owners.into_offline();
         let lacking =
@@ -257,6 +257,20 @@ impl Put {
             after_ms: self.started.elapsed().as_secs_f64() * 1_000.0,
             expires_unix_ms: expires,
         })
+    }
+
+    /// Stores the last chunk and the manifests, and returns the root of the file's tree.
+    async fn store_remaining_blobs(&mut self) -> Result<Child, Failure> {
+        if let Some(chunk) = self.cutter.finish() {
+            self.add_new_chunk(chunk).await?;
+        }
+        let (manifests, root) = std::mem::take(&mut self.tree).finish().map_err(invalid_tree)?;
+        for manifest in manifests {
+            self.store(manifest).await?;
+        }
+        // A member that sees the name may read the file at once, so all blobs must be stored first.
+        while self.await_oldest().await? {}
+        Ok(root)
     }
 }
 

@@ -98,14 +98,6 @@ pub(super) fn send_pages(
 
 /// Passes each record to `take`, until that returns false.
 fn read(mut file: &File, is_partial: bool, take: &mut dyn FnMut(Record) -> bool) -> Result<(), Failure> {
-    let refuse = |message, damage: Damage| {
-        Failure::new(Kind::CheckFailed, message).because(damage.to_string()).because("nothing was written")
-    };
-    let judge = |damage, line| match damage {
-        Damage::Checksum => Err(at_line(line, refuse("the file is damaged", damage))),
-        _ if is_partial => Ok(()),
-        _ => Err(refuse("the file is incomplete", damage)),
-    };
     file.rewind().map_err(|error| Failure::new(Kind::Storage, error.to_string()))?;
     let mut lines = Lines::new(BufReader::new(file), "the input", CELL_JSON_BYTES_MAX)?;
     let mut verifier = Verifier::default();
@@ -121,21 +113,42 @@ fn read(mut file: &File, is_partial: bool, take: &mut dyn FnMut(Record) -> bool)
             return Ok(());
         }
         is_first = false;
-        let is_intact =
-            verifier.line(&line.bytes).or_else(|damage| judge(damage, line.number).map(|()| true))?;
-        has_checksums |= is_intact;
+        let has_valid_checksum = match verifier.line(&line.bytes) {
+            Ok(has_checksum) => has_checksum,
+            Err(damage @ Damage::Checksum) => {
+                return Err(at_line(line.number, damage_failure("the file is damaged", damage)));
+            }
+            // This line is intact, but its count shows that other lines are missing or repeated.
+            Err(damage) => {
+                refuse_unless_partial(damage, is_partial)?;
+                true
+            }
+        };
+        has_checksums |= has_valid_checksum;
         let cell = match from_json(&line.bytes) {
             Ok(cell) => cell,
-            Err(why) if is_intact => {
+            Err(why) if has_valid_checksum => {
                 return Err(line.parse_failure("this line was written by a newer chinwag", why));
             }
             // A crash during an append leaves such a file.
-            Err(_) if has_checksums && line.is_last => return judge(Damage::Cut, line.number),
+            Err(_) if has_checksums && line.is_last => return refuse_unless_partial(Damage::Cut, is_partial),
             Err(why) => return Err(line.parse_failure("this is not a line of an export", why)),
         };
         if !take(Record { line: line.number, cell, skipped: None }) {
             return Ok(());
         }
     }
-    verifier.finish().or_else(|damage| judge(damage, 0))
+    match verifier.finish() {
+        Ok(()) => Ok(()),
+        Err(damage) => refuse_unless_partial(damage, is_partial),
+    }
+}
+
+/// An incomplete file is an error, unless the client has asked for a partial import.
+fn refuse_unless_partial(damage: Damage, is_partial: bool) -> Result<(), Failure> {
+    if is_partial { Ok(()) } else { Err(damage_failure("the file is incomplete", damage)) }
+}
+
+fn damage_failure(message: &str, damage: Damage) -> Failure {
+    Failure::new(Kind::CheckFailed, message).because(damage.to_string()).because("nothing was written")
 }

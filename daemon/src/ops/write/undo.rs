@@ -40,27 +40,13 @@ pub(super) async fn commit(
     let mut contended = 0;
     for _ in 0..ATTEMPTS_MAX {
         let cells = read::find_all(state, deletions.keys().cloned().map(Some).collect()).await?;
-        let mut guarded = ops.clone();
-        let mut saved = Vec::new();
-        let mut is_one_type = false;
-        let mut retried = Vec::new();
-        for (deletion, cell) in deletions.values().zip(cells) {
-            let op = &ops[deletion.first];
-            let condition =
-                cell.as_ref().and_then(|cell| cell.version).map_or(Condition::Absent, Condition::Version);
-            guarded[deletion.first] = Op::If { condition, op: Box::new(op.clone()) };
-            retried.extend(meets_own_condition(op, cell.as_ref()).then_some(deletion.first));
-            if let Some(cell) = cell {
-                let contents = cell.content.types();
-                let deleted: Vec<Content> =
-                    contents.iter().filter(|content| deletion.removes(content)).cloned().collect();
-                is_one_type |= !deleted.is_empty() && deleted.len() < contents.len();
-                saved.extend(Content::from_types(deleted).map(|content| Cell { content, ..cell }));
-            }
-        }
+        let Attempt { guarded, saved, is_one_type, retried } = plan_attempt(&ops, &deletions, cells);
         let mut file = None;
         if !saved.is_empty() {
-            let target = earlier.clone().map_or(UndoTarget::Delete { is_one_type }, UndoTarget::Earlier);
+            let target = match &earlier {
+                Some(file) => UndoTarget::Earlier(file.clone()),
+                None => UndoTarget::Delete { is_one_type },
+            };
             let saved = undo::save(state.data_dir().path(), target, saved).await;
             file = Some(saved.map_err(|failure| failure.because("nothing was deleted"))?);
         }
@@ -68,10 +54,9 @@ pub(super) async fn commit(
             Ok(written) => return Ok((written, file.map(|file| file.path().to_owned()))),
             Err(failure) => failure,
         };
-        // A daemon that stops may have applied the write.
-        if let Some(file) =
-            file.filter(|_| !matches!(failure.kind, Kind::Leaving | Kind::Timeout | Kind::Internal))
-        {
+        // A daemon that stops may have applied the write, and then the saved values are needed.
+        let may_be_applied = matches!(failure.kind, Kind::Leaving | Kind::Timeout | Kind::Internal);
+        if !may_be_applied && let Some(file) = file {
             file.roll_back();
         }
         contended = failure.op.unwrap_or(0);
@@ -82,6 +67,50 @@ pub(super) async fn commit(
     Err(Failure::new(Kind::Busy, format!("{} was not deleted", ops[contended].key()))
         .because("other clients keep writing it, so its last value can't be saved for an undo")
         .at(contended))
+}
+
+/// One attempt to delete the keys as they were just read.
+struct Attempt {
+    /// The client's operations, with the condition that each key still has the version that was read.
+    guarded: Vec<Op>,
+    /// The values for the undo file.
+    saved: Vec<Cell>,
+    /// Whether a key with several types in conflict keeps some of them.
+    is_one_type: bool,
+    /// The positions of the operations whose condition can fail only because another client writes the key.
+    /// Such a failure leads to another attempt.
+    retried: Vec<usize>,
+}
+
+/// `cells` has the present content of each key of `deletions`, in the same order.
+fn plan_attempt(ops: &[Op], deletions: &BTreeMap<Key, Deletion>, cells: Vec<Option<Cell>>) -> Attempt {
+    let mut guarded = ops.to_vec();
+    let mut saved = Vec::new();
+    let mut is_one_type = false;
+    let mut retried = Vec::new();
+    for (deletion, cell) in deletions.values().zip(cells) {
+        let op = &ops[deletion.first];
+        let condition = match cell.as_ref().and_then(|cell| cell.version) {
+            Some(version) => Condition::Version(version),
+            None => Condition::Absent,
+        };
+        guarded[deletion.first] = Op::If { condition, op: Box::new(op.clone()) };
+        if meets_own_condition(op, cell.as_ref()) {
+            retried.push(deletion.first);
+        }
+        if let Some(cell) = cell {
+            let contents = cell.content.types();
+            let deleted: Vec<Content> =
+                contents.iter().filter(|content| deletion.removes(content)).cloned().collect();
+            if !deleted.is_empty() && deleted.len() < contents.len() {
+                is_one_type = true;
+            }
+            if let Some(content) = Content::from_types(deleted) {
+                saved.push(Cell { content, ..cell });
+            }
+        }
+    }
+    Attempt { guarded, saved, is_one_type, retried }
 }
 
 impl Deletion {
