@@ -273,11 +273,14 @@ impl Catalog {
     /// stands for the only one that is online.
     pub fn member_named(&self, name: &str) -> Option<&CatalogMember> {
         let is_name = |own: &str| own.replace('~', "-").eq_ignore_ascii_case(&name.replace('~', "-"));
+        if let Some(member) = self.members.iter().find(|member| is_name(&member.name)) {
+            return Some(member);
+        }
         let is_online = |member: &&CatalogMember| member.health.status == HealthStatus::Passing;
         let shares_name = |member: &&CatalogMember| member.name.split('~').next().is_some_and(is_name);
         let mut online = self.members.iter().filter(is_online).filter(shares_name);
-        let only = online.next().filter(|_| online.next().is_none());
-        self.members.iter().find(|member| is_name(&member.name)).or(only)
+        let first = online.next()?;
+        if online.next().is_none() { Some(first) } else { None }
     }
 
     /// The member with this id.

@@ -199,21 +199,34 @@ impl<'a, F: Fn(Vec<Child>) -> S, S: Stream<Item = io::Result<Blob>> + Unpin> Upd
     /// A plain file is taken for an archive with one entry.
     async fn read_entries(&mut self, archive: &mut Archive) -> io::Result<Vec<Entry>> {
         let FileAttributes { folder, mode, modified_unix_s } = self.file.attributes;
+        // The index knows the entries in the unchanged chunks, so those chunks needn't be read. That doesn't
+        // hold if a file has become a folder, or a folder a file.
         let is_same_type = self.index.entries().next().is_some_and(|root| root.is_dir() == folder);
         let (mut known, tails) =
             self.index.entries_within(if is_same_type { &self.file.chunks } else { &[] });
         if folder {
             self.fetch_missing(archive, tails.iter().map(Tail::range).collect()).await?;
-            known.extend(tails.into_iter().filter_map(|tail| tail.verify(archive)).map(|it| (it.start, it)));
-            let gaps = once(0)
-                .chain(known.values().map(Entry::end))
-                .zip(known.keys().copied().chain([archive.len()]));
-            let gaps = Vec::from_iter(gaps.map(|(start, end)| start..end));
+            for tail in tails {
+                if let Some(entry) = tail.verify(archive) {
+                    known.insert(entry.start, entry);
+                }
+            }
+            // The new and the changed entries lie between the known ones.
+            let mut gaps = Vec::new();
+            let mut gap_start = 0;
+            for (&start, entry) in &known {
+                gaps.push(gap_start..start);
+                gap_start = entry.end();
+            }
+            gaps.push(gap_start..archive.len());
             self.fetch_missing(archive, gaps).await?;
             return read_entries(archive, known).await;
         }
         let len = archive.len();
-        let mut hash = known.get(&0).filter(|old| old.len() == len).and_then(|old| old.hash);
+        let mut hash = match known.get(&0) {
+            Some(old) if old.len() == len => old.hash,
+            _ => None,
+        };
         if hash.is_none() {
             self.fetch_missing(archive, Vec::from_iter(once(0..len))).await?;
             hash = Some(file_hash(archive)?);

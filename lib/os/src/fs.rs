@@ -131,14 +131,21 @@ pub fn starts_private(mode: u32) -> bool {
 /// without those of the umask. A file system that lacks them, such as FAT, keeps its own.
 pub fn set_attributes(file: &File, mode: Option<u32>, modified_unix_s: Option<u64>) -> io::Result<()> {
     let modified = modified_unix_s.and_then(|seconds| UNIX_EPOCH.checked_add(Duration::from_secs(seconds)));
-    let results = [
-        modified.map(|at| file.set_modified(at)),
-        mode.map(|mode| set_exact_mode(file, without_umask(mode))),
-    ];
-    let lacks = |error: &io::Error| {
-        matches!(error.kind(), io::ErrorKind::PermissionDenied | io::ErrorKind::Unsupported)
-    };
-    results.into_iter().flatten().filter(|result| !result.as_ref().is_err_and(lacks)).collect()
+    let mut results = Vec::new();
+    if let Some(modified) = modified {
+        results.push(file.set_modified(modified));
+    }
+    if let Some(mode) = mode {
+        results.push(set_exact_mode(file, without_umask(mode)));
+    }
+    for result in results {
+        if let Err(error) = result
+            && !matches!(error.kind(), io::ErrorKind::PermissionDenied | io::ErrorKind::Unsupported)
+        {
+            return Err(error);
+        }
+    }
+    Ok(())
 }
 
 /// Lets the owner change the entries of the open directory `dir`.

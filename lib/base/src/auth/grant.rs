@@ -159,14 +159,20 @@ impl Grant {
         if self.admins.iter().any(|admin| admin.terms.overlay != overlay || admin.terms.role != Role::Admin) {
             return Err(GrantError::Forged);
         }
-        let verified =
-            verified.filter(|verified| verified.root == self.root).into_iter().flat_map(Grant::chain);
-        let shared = self.chain().zip(verified).take_while(|(ours, theirs)| ours == theirs).count();
-        let signers = [self.root].into_iter().chain(self.chain().map(|link| link.terms.node));
-        for (Signed { terms, signature }, signer) in self.chain().zip(signers).skip(shared) {
-            if !signer.verify(&terms.to_signed_bytes(), signature) {
+        // Equal links have equal signers only if the root and all links before them are equal too.
+        let shared_links = match verified {
+            Some(verified) if verified.root == self.root => {
+                self.chain().zip(verified.chain()).take_while(|(ours, theirs)| ours == theirs).count()
+            }
+            _ => 0,
+        };
+        // The root signs the first link, and the node of each link signs the next one.
+        let mut signer = self.root;
+        for (position, Signed { terms, signature }) in self.chain().enumerate() {
+            if position >= shared_links && !signer.verify(&terms.to_signed_bytes(), signature) {
                 return Err(GrantError::Forged);
             }
+            signer = terms.node;
         }
         Ok(self.role())
     }

@@ -45,9 +45,11 @@ impl FromStr for RootCode {
         }
         let body: String = body.chars().map(normalize).collect();
         let (secret, sum) = body.split_at(body.len() - CHECKSUM_CHARS);
-        let secret = (checksum(PREFIX, secret) == sum).then(|| unbase32(secret)).flatten();
-        let secret =
-            secret.and_then(|bytes| <[u8; 32]>::try_from(bytes).ok()).ok_or(RootCodeError::Mistyped)?;
+        if checksum(PREFIX, secret) != sum {
+            return Err(RootCodeError::Mistyped);
+        }
+        let bytes = unbase32(secret).ok_or(RootCodeError::Mistyped)?;
+        let secret = <[u8; 32]>::try_from(bytes).map_err(|_| RootCodeError::Mistyped)?;
         Ok(RootCode(Keypair::from_secret(secret)))
     }
 }

@@ -132,21 +132,29 @@ impl HiddenFolder {
         moved_to: Option<&Path>,
     ) -> Option<DiskShortage> {
         self.copies.clean(folder_bytes, 0);
-        let missing =
-            |disk: DiskSpace| (FREE_RESERVES * disk.reserve_bytes()).saturating_sub(disk.free_bytes);
-        let missing_bytes = self.disk().map_or(0, missing);
+        let missing_bytes = match self.disk() {
+            Some(disk) => (FREE_RESERVES * disk.reserve_bytes()).saturating_sub(disk.free_bytes),
+            None => 0,
+        };
         if missing_bytes > 0 {
             self.deleted_for_room += self.copies.clean(folder_bytes, missing_bytes);
         }
-        let has_moved_files =
-            || self.path.read_dir().into_iter().flatten().flatten().any(|it| it.path().is_dir());
-        let is_short = self.deleted_for_room > 0 || missing_bytes > 0 && has_moved_files();
-        is_short.then(|| DiskShortage {
+        // A shortage concerns this folder only if it has lost copies, or has files that take room.
+        let is_short = self.deleted_for_room > 0 || (missing_bytes > 0 && self.has_moved_files());
+        if !is_short {
+            return None;
+        }
+        Some(DiskShortage {
             hidden_folder: self.path.display().to_string(),
             hidden_bytes: tree_bytes(&self.path),
             deleted_files: self.deleted_for_room,
             kept_files: moved_to.map_or(0, |dir| self.copies.in_dir(dir).len() as u64),
         })
+    }
+
+    fn has_moved_files(&self) -> bool {
+        let Ok(entries) = self.path.read_dir() else { return false };
+        entries.flatten().any(|entry| entry.path().is_dir())
     }
 
     /// Adds this folder and its size to the error of a full disk, because a file manager doesn't show it.

@@ -37,15 +37,16 @@ impl Index {
     /// `None` if the bytes are damaged.
     pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
         let (sum, body) = bytes.split_first_chunk()?;
-        let ((chunks, earlier), mut at) =
-            (*sum == blake3::derive_key(FORMAT, body)).then(|| codec::decode_prefix(body))??;
-        let next_entry = || {
-            codec::decode_prefix(&body[at..]).map(|(entry, len)| {
-                at += len;
-                entry
-            })
-        };
-        Some(Index { chunks, entries: std::iter::from_fn(next_entry).collect(), earlier })
+        if *sum != blake3::derive_key(FORMAT, body) {
+            return None;
+        }
+        let ((chunks, earlier), mut at) = codec::decode_prefix(body)?;
+        let mut entries = Vec::new();
+        while let Some((entry, len)) = codec::decode_prefix(&body[at..]) {
+            entries.push(entry);
+            at += len;
+        }
+        Some(Index { chunks, entries, earlier })
     }
 
     pub(super) fn encode(&self) -> Vec<u8> {
@@ -86,6 +87,7 @@ impl Index {
     /// there. Also returns the files that end in the chunk after such a run.
     pub(super) fn entries_within(&self, chunks: &[Child]) -> (BTreeMap<u64, Entry>, Vec<Tail>) {
         let old = with_offsets(&self.chunks);
+        // In reverse, so that a repeated chunk keeps its first position.
         let positions: BTreeMap<BlobHash, usize> =
             self.chunks.iter().enumerate().rev().map(|(at, it)| (it.hash, at)).collect();
         let mut found = BTreeMap::new();
@@ -93,24 +95,30 @@ impl Index {
         let new = with_offsets(chunks);
         let mut rest = &new[..];
         while let [(new_start, first), ..] = *rest {
-            let candidates = &old[positions.get(&first.hash).map_or(old.len(), |at| *at)..];
-            let run =
-                &candidates[..candidates.iter().zip(rest).take_while(|(old, new)| old.1 == new.1).count()];
-            rest = &rest[run.len().max(1)..];
-            let Some(((old_start, _), (last_start, last))) = run.first().zip(run.last()) else { continue };
-            let later = &self.entries[self.entries.partition_point(|(entry, _)| entry.start < *old_start)..];
+            let Some(&position) = positions.get(&first.hash) else {
+                rest = &rest[1..];
+                continue;
+            };
+            // The run lasts as long as both archives continue with the same chunks.
+            let candidates = &old[position..];
+            let run_len = candidates.iter().zip(rest).take_while(|((_, old), (_, new))| old == new).count();
+            rest = &rest[run_len.max(1)..];
+            let Some((last_start, last)) = candidates[..run_len].last() else { continue };
+            let (old_start, _) = candidates[0];
+            let later = &self.entries[self.entries.partition_point(|(entry, _)| entry.start < old_start)..];
             let run_end = last_start + last.len;
             let moved = |at| at - old_start + new_start;
             for (old, _) in later.iter().take_while(|(old, _)| old.offset <= run_end) {
                 let entry = Entry { start: moved(old.start), offset: moved(old.offset), ..old.clone() };
-                match ((old.offset + old.len()).saturating_sub(run_end), candidates.get(run.len())) {
-                    (0, _) => _ = found.insert(entry.start, entry),
-                    (rest, Some(&(_, old_chunk)))
-                        if rest <= old_chunk.len && old.len() > rest + old_chunk.len =>
-                    {
-                        tails.push(Tail { entry, start: moved(run_end), old_chunk })
+                let tail_bytes = (old.offset + old.len()).saturating_sub(run_end);
+                if tail_bytes == 0 {
+                    found.insert(entry.start, entry);
+                } else if let Some(&(_, old_chunk)) = candidates.get(run_len) {
+                    let ends_in_next_chunk = tail_bytes <= old_chunk.len;
+                    // Verifying a tail reads it and the old chunk. A smaller file is cheaper to read whole.
+                    if ends_in_next_chunk && old.len() > tail_bytes + old_chunk.len {
+                        tails.push(Tail { entry, start: moved(run_end), old_chunk });
                     }
-                    _ => {}
                 }
             }
         }

@@ -8,6 +8,7 @@ use crate::exclusion::{is_excluded, is_own_name, wanted};
 use crate::target::Target;
 use crate::unpack::entry_refusal;
 use crate::{Content, Entry};
+use cap_std::fs::Metadata;
 use chinwag_api::Pattern;
 use chinwag_os::fs::{self as os, Stamp};
 use std::collections::{BTreeMap, BTreeSet, HashSet};
@@ -56,45 +57,72 @@ impl<'a, 'b> Comparison<'a, 'b> {
         let clock = self.hidden.read_clock();
         let sets_modes = has_modes && self.hidden.keeps_modes();
         let entries = wanted(entries, self.excluded);
+        // The directories that exist already, each with the entries that belong into it.
         let mut dirs = BTreeMap::<&Path, Vec<&Entry>>::new();
         for (number, &entry) in entries.iter().enumerate() {
             let path = entry.path.as_path();
-            path.parent()
-                .and_then(|dir| dirs.get_mut(dir))
-                .into_iter()
-                .for_each(|siblings| siblings.push(entry));
+            if let Some(parent) = path.parent()
+                && let Some(siblings) = dirs.get_mut(parent)
+            {
+                siblings.push(entry);
+            }
             let Some(about) = self.target.metadata(path)? else {
                 let is_leaf = entries.get(number + 1).is_none_or(|next| !next.path.starts_with(path));
-                self.plan.added.extend(is_leaf.then(|| path.to_owned()));
+                if is_leaf {
+                    self.plan.added.push(path.to_owned());
+                }
                 self.add_changed(entry);
                 continue;
             };
             let known = known.get(path);
             let stamp = clock.and_then(|clock| clock.stamp(&about));
-            let is_equal = match (&entry.content, known) {
-                (Content::Dir, _) => about.is_dir(),
-                (_, Some((old, old_stamp @ Some(_)))) if *old_stamp == stamp => old.hash == entry.hash,
-                (Content::File { len }, _) if *len != about.len() => false,
-                _ => self.target.hash(path) == entry.hash,
+            let is_equal = if entry.is_dir() {
+                about.is_dir()
+            } else if let Some((old, Some(old_stamp))) = known
+                && stamp == Some(*old_stamp)
+            {
+                // The file is untouched since the last update, so the index has its hash.
+                old.hash == entry.hash
+            } else if let Content::File { len } = &entry.content
+                && *len != about.len()
+            {
+                false
+            } else {
+                self.target.hash(path) == entry.hash
             };
-            let has_same_type = entry.is_dir() && about.is_dir()
-                || matches!(entry.content, Content::File { .. }) && about.is_file();
-            if let Some(local) = os::changeable_mode(&about).filter(|_| sets_modes && has_same_type) {
-                let earlier =
-                    known.filter(|(old, _)| discriminant(&old.content) == discriminant(&entry.content));
-                let change = ModeChange::new(entry, earlier.map(|(old, _)| old.mode));
-                if change.applied_to(local) != local {
-                    self.plan.modes.insert(path, change);
-                }
+            if sets_modes {
+                self.compare_mode(entry, &about, known.map(|(old, _)| old));
             }
-            match (is_equal, entry.is_dir()) {
-                (true, true) => _ = dirs.insert(path, Vec::new()),
-                (true, false) => self.plan.stamps.extend(stamp.map(|stamp| (entry.start, stamp))),
-                (false, _) => self.add_replaced(entry)?,
+            if !is_equal {
+                self.add_replaced(entry)?;
+            } else if entry.is_dir() {
+                dirs.insert(path, Vec::new());
+            } else if let Some(stamp) = stamp {
+                self.plan.stamps.insert(entry.start, stamp);
             }
         }
-        dirs.iter().try_for_each(|(dir, entries)| self.compare_names(dir, entries))?;
+        for (dir, entries) in &dirs {
+            self.compare_names(dir, entries)?;
+        }
         Ok(self.plan)
+    }
+
+    /// Plans a change of the local mode, if it needs one. `old` is the path's entry in the last archive.
+    fn compare_mode(&mut self, entry: &'a Entry, about: &Metadata, old: Option<&Entry>) {
+        let are_dirs = entry.is_dir() && about.is_dir();
+        let are_files = matches!(entry.content, Content::File { .. }) && about.is_file();
+        if !are_dirs && !are_files {
+            return;
+        }
+        let Some(local) = os::changeable_mode(about) else { return };
+        let earlier_mode = match old {
+            Some(old) if discriminant(&old.content) == discriminant(&entry.content) => Some(old.mode),
+            _ => None,
+        };
+        let change = ModeChange::new(entry, earlier_mode);
+        if change.applied_to(local) != local {
+            self.plan.modes.insert(entry.path.as_path(), change);
+        }
     }
 
     fn add_changed(&mut self, entry: &'a Entry) {

@@ -32,8 +32,10 @@ pub(super) fn done(
     deleted: &[PathBuf],
     moved_to: Option<&Path>,
 ) -> io::Result<FileUpdate> {
-    let moved =
-        moved_to.filter(|dir| dir.exists()).map(|dir| Target::open(&dir.join(target.name()))).transpose()?;
+    let moved = match moved_to {
+        Some(dir) if dir.exists() => Some(Target::open(&dir.join(target.name()))?),
+        _ => None,
+    };
     let moved_leaves = |path: &Path| match &moved {
         Some(moved) if matches!(moved.metadata(path), Ok(Some(_))) => moved.leaves(path),
         _ => Vec::new(),
@@ -41,6 +43,7 @@ pub(super) fn done(
     let mut added = Vec::new();
     for tree in plan.changed.values() {
         for (number, entry) in tree.iter().enumerate() {
+            // A directory's content follows it directly, so the next entry shows whether it has any.
             let is_leaf = tree.get(number + 1).is_none_or(|next| !next.path.starts_with(&entry.path));
             if is_leaf && moved_leaves(&entry.path).is_empty() {
                 added.push(&entry.path);

@@ -89,6 +89,7 @@ fn bytes_of(packet: &Packet) -> Vec<u8> {
 /// Parses a packet. `None` if it is malformed or belongs to another service.
 pub fn read(bytes: &[u8], service: &Service) -> Option<Message> {
     use header_buffer::{additional_records, answers, name_servers, questions};
+    // The header has the numbers of records, so a packet with too many is dropped before it is parsed.
     let counts = [questions(bytes), answers(bytes), name_servers(bytes), additional_records(bytes)];
     if counts.into_iter().flatten().map(usize::from).sum::<usize>() > LAN_RECORDS_MAX {
         return None;
@@ -102,6 +103,10 @@ pub fn read(bytes: &[u8], service: &Service) -> Option<Message> {
         };
         return packet.questions.iter().any(is_ours).then_some(Message::Question);
     }
+    read_announcement(&packet, service).map(Message::Announcement)
+}
+
+fn read_announcement(packet: &Packet<'_>, service: &Service) -> Option<Announcement> {
     let mut addresses = Vec::new();
     let mut peer = None;
     for record in packet.answers.iter().chain(&packet.name_servers).chain(&packet.additional_records) {
@@ -113,21 +118,22 @@ pub fn read(bytes: &[u8], service: &Service) -> Option<Message> {
         }
         for (of, address) in texts.iter_raw().filter_map(parse_dnsaddr) {
             // Only the addresses of the first peer count.
-            if *peer.get_or_insert(of) == of
-                && addresses.len() < LAN_ADDRESSES_MAX
-                && !addresses.contains(&address)
-            {
+            let first_peer = *peer.get_or_insert(of);
+            if of == first_peer && addresses.len() < LAN_ADDRESSES_MAX && !addresses.contains(&address) {
                 addresses.push(address);
             }
         }
     }
-    Some(Message::Announcement(Announcement { peer: peer?, addresses }))
+    Some(Announcement { peer: peer?, addresses })
 }
 
 /// Parses `dnsaddr=/ip4/192.168.1.20/tcp/7171/p2p/12D3KooW…`.
 /// `None` for an address that other machines can't use.
 fn parse_dnsaddr((name, value): (&[u8], Option<&[u8]>)) -> Option<(NodeId, Address)> {
-    let text = std::str::from_utf8(value.filter(|_| name == TXT_ATTRIBUTE.as_bytes())?).ok()?;
+    if name != TXT_ATTRIBUTE.as_bytes() {
+        return None;
+    }
+    let text = std::str::from_utf8(value?).ok()?;
     let (address, peer) = text.rsplit_once("/p2p/")?;
     let address: Address = address.parse().ok()?;
     let peer: NodeId = peer.parse().ok()?;

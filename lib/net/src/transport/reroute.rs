@@ -37,17 +37,18 @@ pub(super) fn better_addresses(
         let mut lan_ips = own.iter().map(|own| own.socket.ip()).filter(|own| host.is_lan(*own));
         lan_ips.any(|own| address::is_same_subnet(own, ip))
     };
-    let is_better = |at: &Address| match used_ip == Some(at.socket.ip()) {
-        true if current.has_new_route => true,
-        true => {
-            current.prefers_quic
-                && at.transport == Transport::Quic
-                && used.is_some_and(|used| used.transport == Transport::Tcp)
+    let uses_lan = used_ip.is_some_and(is_on_lan);
+    let uses_tcp = used.is_some_and(|used| used.transport == Transport::Tcp);
+    let is_better = |at: &Address| {
+        if used_ip != Some(at.socket.ip()) {
+            return is_on_lan(at.socket.ip()) && !uses_lan;
         }
-        false => is_on_lan(at.socket.ip()) && !used_ip.is_some_and(is_on_lan),
+        let is_better_transport = current.prefers_quic && uses_tcp && at.transport == Transport::Quic;
+        current.has_new_route || is_better_transport
     };
     let mut better = dial_order(announced, own);
     better.retain(is_better);
+    // A move to the LAN comes before a new connection to the same IP address.
     better.sort_by_key(|at| used_ip == Some(at.socket.ip()));
     better
 }
