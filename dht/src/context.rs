@@ -1,11 +1,12 @@
 //! The context that every component of the DHT receives: time, settings, ids for requests,
 //! and the queue of outputs.
 
+use crate::config::Config;
 use crate::distance::Id;
 use crate::event::Event;
-use crate::io::{Config, DhtError, LoadId, Outcome, Output, Reply, RequestId};
+use crate::io::{DhtError, LoadId, Outcome, Output, Reply, RequestId};
 use crate::message::{Message, RpcId, Want};
-use crate::pins::PinnedBlob;
+use crate::pinned_blob::PinnedBlob;
 use crate::record::ValidRecord;
 use chinwag_base::limits::{BACKGROUND_READS_MAX, BLOB_READS_MAX};
 use chinwag_base::{BulkActivity, Moment, NodeId, ReplicaId, Uptime, UptimeClock, WallTime};

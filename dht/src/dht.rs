@@ -4,15 +4,17 @@
 use crate::context::{Context, LoadPurpose, PinRequest};
 use crate::coordinator::{Coordinator, LocalRequest};
 
+use crate::config::Config;
 use crate::handoff::{Comparison, Handoff};
-use crate::handoff_check::{HandoffCheck, HandoffProgress};
+use crate::handoff_check::{self, HandoffCheck};
 use crate::index_entry::IndexEntry;
-use crate::io::{Config, Input, LoadId, Member, Output};
+use crate::io::{Input, LoadId, Member, Output};
 use crate::members::Members;
-use crate::message::{GetResult, Message, PutResult, Refusal, RpcId, Want};
-use crate::owner::{Ages, Completion, Owner, PutSource, ScrubProgress, Store};
+use crate::message::{GetResult, HandoffProgress, Message, PutResult, Refusal, RpcId, Want};
+use crate::owner::{Ages, Completion, Owner, PutSource, Store};
 use crate::receptions::{Reception, Receptions};
 use crate::record::{Content, Record, RecordKey};
+use crate::scrub_progress::ScrubProgress;
 use crate::space::{BlobDisk, Space, SpaceAnnouncer};
 use chinwag_base::{Blob, Core, DiskError, Moment, NodeId, ReplicaId};
 use chinwag_crdt::Signer;
@@ -459,7 +461,8 @@ impl Dht {
             Message::HandoffQuery(query) => {
                 if self.check.on_query(cx, members, &query) {
                     let progress = handoff.check(members, owner.store(), query.since(cx.now()));
-                    cx.send(from, Message::HandoffReport(query.answer(members, progress)));
+                    let report = handoff_check::report_for(query, members, progress);
+                    cx.send(from, Message::HandoffReport(report));
                 }
             }
             Message::HandoffReport(report) => self.check.on_report(cx, members, from, report),

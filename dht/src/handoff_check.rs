@@ -17,67 +17,14 @@
 
 use crate::context::Context;
 use crate::members::Members;
-use crate::message::Message;
+use crate::message::{HandoffProgress, HandoffQuery, HandoffReport, Message};
 use chinwag_base::limits::FLOOD_HOPS_MAX;
 use chinwag_base::{Digest, Moment, NodeId, codec};
-use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// Time until an unanswered query is repeated. More queries would fill a bulk lane that is busy with chunks.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
-
-/// Asks a member for its [`HandoffProgress`].
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct HandoffQuery {
-    /// The start of the wait, on the waiting node's monotonic clock. Repeated in the report.
-    pub since_ns: u64,
-    /// How long ago that was.
-    pub age_ns: u64,
-    /// The members that a flooded query has passed, from the waiting node to the sender.
-    /// Empty if only the receiver is asked.
-    pub path: Vec<NodeId>,
-}
-
-impl HandoffQuery {
-    /// The start of the wait on this node's clock. The query's travel time makes it later than the true
-    /// start, never earlier.
-    pub(crate) fn since(&self, now: Moment) -> Moment {
-        now - Duration::from_nanos(self.age_ns)
-    }
-
-    /// The report for the query's sender.
-    pub(crate) fn answer(mut self, members: &Members, progress: HandoffProgress) -> HandoffReport {
-        self.path.pop();
-        let member = members.me();
-        let view = view_digest(members);
-        HandoffReport { member, since_ns: self.since_ns, view, progress, path: self.path }
-    }
-}
-
-/// A member's answer to a [`HandoffQuery`].
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct HandoffReport {
-    pub member: NodeId,
-    pub since_ns: u64,
-    /// A digest of the members that `member` sees online.
-    pub view: Digest,
-    pub progress: HandoffProgress,
-    /// The members after the receiver that the report must pass, the next one last.
-    pub path: Vec<NodeId>,
-}
-
-/// The progress of handoffs since the start of a wait, of one member or of all.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct HandoffProgress {
-    /// The members that are not known to have finished.
-    pub unfinished: BTreeSet<NodeId>,
-    /// Number of records that their running sessions have handed off so far.
-    pub records: u64,
-    /// The online members that may lack records, because they are full or have refused some, and those that
-    /// can't hand theirs off.
-    pub full: BTreeSet<NodeId>,
-}
 
 #[derive(Debug, Default)]
 pub(crate) struct HandoffCheck {
@@ -199,6 +146,14 @@ impl HandoffCheck {
         }
         all
     }
+}
+
+/// Builds this node's answer to `query`, for the member that has sent or forwarded it.
+pub(crate) fn report_for(query: HandoffQuery, members: &Members, progress: HandoffProgress) -> HandoffReport {
+    let HandoffQuery { since_ns, mut path, .. } = query;
+    // The path ends with the receiver of the report, which needs only the members before it.
+    path.pop();
+    HandoffReport { member: members.me(), since_ns, view: view_digest(members), progress, path }
 }
 
 /// A digest of the online members. It includes leaving members, because only their peers know that they

@@ -5,7 +5,6 @@ use crate::distance::Id;
 use crate::event::Event;
 use crate::index_entry::IndexEntry;
 use crate::message::{Message, Refusal};
-use crate::owner::{Change, StoreLimits};
 use crate::pins::{CollectionMode, PinStates};
 use crate::quorum::Quorum;
 use crate::receptions::Reception;
@@ -13,6 +12,7 @@ use crate::record::{Record, RecordError, RecordKey};
 use chinwag_base::{Blob, BlobHash, DiskError, Key, MemberState, Moment, NodeId, Role, WallTime};
 use chinwag_crdt::Dot;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 pub use chinwag_base::RequestId;
@@ -24,32 +24,6 @@ pub struct BatchId(pub u64);
 /// The id of a disk read of a blob's bytes, assigned by the DHT.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct LoadId(pub u64);
-
-#[derive(Debug, Clone, PartialEq)]
-pub struct Config {
-    /// Number of owners per record. All members of an overlay should use the same;
-    /// otherwise the largest number applies.
-    pub owners: usize,
-    pub limits: StoreLimits,
-    /// Interval at which owners compare the digest sums of their shared records.
-    pub compare_every: Duration,
-    /// Delay of the scrub's first read, and interval at which it checks whether a burst is due.
-    pub scrub_every: Duration,
-    /// Time for which an offline member still owns its blobs, so that they aren't copied to other members.
-    pub absence_grace: Duration,
-}
-
-impl Default for Config {
-    fn default() -> Self {
-        Config {
-            owners: crate::placement::OWNERS_DEFAULT,
-            limits: StoreLimits::default(),
-            compare_every: Duration::from_secs(60),
-            scrub_every: Duration::from_secs(10),
-            absence_grace: Duration::from_secs(24 * 3_600),
-        }
-    }
-}
 
 /// A member of the overlay, with the properties that the DHT uses.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -281,6 +255,19 @@ pub enum Output {
     },
     /// An event, for logs and metrics.
     Event(Event),
+}
+
+/// The change of one record in a batch.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Change {
+    /// Stores this index entry, and a blob's bytes.
+    Write {
+        entry: Arc<IndexEntry>,
+        /// The bytes of a blob that was put. They replace a copy on disk that differs.
+        blob: Option<Blob>,
+    },
+    /// Deletes the index entry and the blob's bytes.
+    Delete,
 }
 
 /// The answer to a client's request.

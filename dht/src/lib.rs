@@ -91,6 +91,7 @@
 //! - Time is an argument. There is no I/O here, and iteration order depends on the ids alone.
 
 mod cell;
+mod config;
 mod context;
 mod coordinator;
 mod dht;
@@ -103,31 +104,38 @@ mod io;
 mod members;
 mod message;
 mod owner;
+mod pinned_blob;
 mod pins;
 mod placement;
 mod quorum;
 mod receptions;
 mod record;
+mod scrub_progress;
 mod space;
 
 pub use cell::{CausalContext, Cell, CellError, Edit};
 pub use chinwag_base::{Blob, BlobHash};
+pub use config::{Config, StoreLimits};
 pub use dht::Dht;
 pub use distance::Id;
 pub use event::Event;
-pub use handoff_check::{HandoffProgress, HandoffQuery, HandoffReport};
 pub use index_entry::{IndexEntry, IndexedContent, Retention};
 pub use io::{
-    Attempt, AttemptStatus, BatchId, Config, DhtError, Input, LoadId, Member, Outcome, Output, RecordOp,
+    Attempt, AttemptStatus, BatchId, Change, DhtError, Input, LoadId, Member, Outcome, Output, RecordOp,
     Reply, RequestId,
 };
-pub use message::{GetResult, Message, OfferedRecords, PutResult, Refusal, RpcId, Text, Want};
-pub use owner::{Ages, Change, PutError, ScrubProgress, Store, StoreLimits, Usage};
-pub use pins::{CollectionMode, PinState, PinStates, PinnedBlob, Pins};
+pub use message::{
+    GetResult, HandoffProgress, HandoffQuery, HandoffReport, Message, OfferedRecords, PutResult, Refusal,
+    RpcId, Text, Want,
+};
+pub use owner::{Ages, PutError, Store, Usage};
+pub use pinned_blob::PinnedBlob;
+pub use pins::{CollectionMode, PinState, PinStates, Pins};
 pub use placement::OWNERS_DEFAULT;
 pub use quorum::Quorum;
 pub use receptions::Reception;
 pub use record::{Content, Record, RecordError, RecordKey, ValidRecord};
+pub use scrub_progress::ScrubProgress;
 pub use space::{BlobDisk, Space};
 
 #[cfg(test)]

@@ -1,8 +1,11 @@
 //! Messages of the DHT, all on the bulk lane.
 
+mod handoff_progress;
+
+pub use handoff_progress::{HandoffProgress, HandoffQuery, HandoffReport};
+
 use crate::distance::Id;
-use crate::handoff_check::{HandoffQuery, HandoffReport};
-use crate::pins::PinnedBlob;
+use crate::pinned_blob::PinnedBlob;
 use crate::receptions::Reception;
 use crate::record::{Record, RecordKey};
 use crate::space::Space;

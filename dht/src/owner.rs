@@ -13,20 +13,20 @@ mod window;
 
 pub(crate) use commit::{Completion, PutSource};
 pub use expiry::Ages;
-pub use scrub::ScrubProgress;
 pub(crate) use store::DigestChange;
-pub use store::{Change, PutError, Store, StoreLimits, Usage};
+pub use store::{PutError, Store, Usage};
 
 use crate::cell::Cell;
 use crate::context::{AttemptId, Context, LoadPurpose, PinRequest};
 use crate::distance::Id;
 use crate::event::Event;
 use crate::index_entry::IndexEntry;
-use crate::io::{BatchId, DhtError, Outcome};
+use crate::io::{BatchId, Change, DhtError, Outcome};
 use crate::members::Members;
 use crate::message::{GetResult, Message, PutResult, Refusal, RpcId, Text, Want};
 use crate::pins::{CollectionMode, PinState, PinStates};
 use crate::record::{Record, RecordError, RecordKey, ValidRecord};
+use crate::scrub_progress::ScrubProgress;
 use crate::space::BlobDisk;
 
 use chinwag_base::{Blob, BlobHash, DiskError, Moment, NodeId, Uptime};

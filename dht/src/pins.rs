@@ -9,10 +9,7 @@
 //! So a name that is merely absent deletes nothing: a newcomer, a restored backup or a member behind a
 //! partition doesn't cover the dot.
 
-use crate::index_entry::{IndexEntry, IndexedContent, Retention};
-use crate::record::{Content, Record, RecordKey};
 use chinwag_base::limits::BLOB_PINS_MAX;
-use chinwag_base::{Blob, BlobHash, NodeId, Uptime, WallTime};
 use chinwag_crdt::{Clock, Dot};
 use serde::{Deserialize, Deserializer, Serialize, de};
 use std::collections::{BTreeMap, BTreeSet};
@@ -61,29 +58,18 @@ impl<'de> Deserialize<'de> for Pins {
     }
 }
 
-/// The [`Record`] of a file's blob, without the bytes.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct PinnedBlob {
-    hash: BlobHash,
-    publisher: NodeId,
-    expires: Option<WallTime>,
-    ttl_ms: u64,
-    #[serde(with = "by_replica")]
-    pins: Pins,
-}
-
 /// Encodes pins as [`chinwag_crdt::Dots`]. The versions of a file mostly have one writer,
 /// and then cost a byte each.
-mod by_replica {
+pub(crate) mod by_replica {
     use super::{BLOB_PINS_MAX, Pins};
     use chinwag_crdt::Dots;
     use serde::{Deserialize as _, Deserializer, Serialize as _, Serializer, de};
 
-    pub(super) fn serialize<S: Serializer>(pins: &Pins, serializer: S) -> Result<S::Ok, S::Error> {
+    pub(crate) fn serialize<S: Serializer>(pins: &Pins, serializer: S) -> Result<S::Ok, S::Error> {
         Dots::from_iter(pins.iter()).serialize(serializer)
     }
 
-    pub(super) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Pins, D::Error> {
+    pub(crate) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Pins, D::Error> {
         let dots = Dots::deserialize(deserializer)?;
         if dots.len() > BLOB_PINS_MAX {
             return Err(de::Error::custom("a blob's pins are too many"));
@@ -93,52 +79,6 @@ mod by_replica {
         let mut pins = Vec::with_capacity(dots.len());
         pins.extend(dots.iter());
         Ok(Pins(pins.into()))
-    }
-}
-
-impl PinnedBlob {
-    /// `None` unless the record is a blob with a pin.
-    pub(crate) fn of_record(record: &Record) -> Option<Self> {
-        let Record { key: RecordKey::Blob(hash), publisher, expires, ttl_ms, .. } = *record else {
-            return None;
-        };
-        (!record.pins.is_empty()).then(|| PinnedBlob {
-            hash,
-            publisher,
-            expires,
-            ttl_ms,
-            pins: record.pins.clone(),
-        })
-    }
-
-    /// `None` unless the entry is a blob.
-    pub(crate) fn of_entry(entry: &IndexEntry, now: Uptime) -> Option<Self> {
-        let IndexEntry { key: RecordKey::Blob(hash), publisher, expires, retention, .. } = *entry else {
-            return None;
-        };
-        let ttl_ms = retention.left_ms(now);
-        Some(PinnedBlob { hash, publisher, expires, ttl_ms, pins: entry.pins.clone() })
-    }
-
-    pub(crate) fn key(&self) -> RecordKey {
-        RecordKey::Blob(self.hash)
-    }
-
-    /// The index entry of the blob, which has `len` bytes. `None` without a pin.
-    pub(crate) fn to_entry(&self, len: usize) -> Option<IndexEntry> {
-        (!self.pins.is_empty()).then(|| IndexEntry {
-            key: self.key(),
-            body: IndexedContent::Blob { len: len as u32 },
-            publisher: self.publisher,
-            expires: self.expires,
-            retention: Retention { since: Uptime::ZERO, ttl_ms: self.ttl_ms },
-            pins: self.pins.clone(),
-        })
-    }
-
-    pub(crate) fn into_record(self, bytes: Blob) -> Record {
-        let PinnedBlob { hash, publisher, expires, ttl_ms, pins } = self;
-        Record { key: RecordKey::Blob(hash), content: Content::Blob(bytes), publisher, expires, ttl_ms, pins }
     }
 }
 

@@ -5,7 +5,7 @@ use crate::distance::Id;
 use crate::index_entry::IndexEntry;
 use crate::io::AttemptStatus;
 use crate::message::{GetResult, Message, PutResult, Refusal, RpcId, Text, Want};
-use crate::pins::PinnedBlob;
+use crate::pinned_blob::PinnedBlob;
 use crate::record::{Content, Record, RecordError, RecordKey};
 use chinwag_base::{NodeId, WallTime};
 

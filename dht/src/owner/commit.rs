@@ -3,13 +3,13 @@
 //! One batch is written at a time; records that arrive meanwhile form the next one,
 //! so many puts share an fsync.
 
-use super::store::{Change, DigestChange, Store};
+use super::store::{DigestChange, Store};
 use super::window::DiskWindow;
 use crate::cell::Cell;
 use crate::context::{AttemptId, Context};
 use crate::distance::Id;
 use crate::event::Event;
-use crate::io::{BatchId, Output, RequestId};
+use crate::io::{BatchId, Change, Output, RequestId};
 use crate::message::{Refusal, RpcId, Text};
 use crate::record::RecordKey;
 use chinwag_base::limits::{COMMIT_ENTRIES_MAX, STAGED_RECORD_BYTES_MAX, STAGED_RECORDS_MAX};

@@ -20,15 +20,14 @@ mod reclaimable;
 mod suspects;
 
 use crate::cell::{Cell, CellError};
+use crate::config::StoreLimits;
 use crate::distance::Id;
 use crate::index_entry::{IndexEntry, Retention};
+use crate::io::Change;
 use crate::pins::PinState;
 use crate::record::{RecordKind, ValidRecord};
 use crate::space::BlobDisk;
-use chinwag_base::limits::{
-    BLOB_PINS_MAX, BLOB_STORE_BYTES_DEFAULT, PUBLISHER_RECORDS_MAX, RECORD_MEMORY_BYTES_MAX, RECORDS_MAX,
-    TOMBSTONE_TTL_MS,
-};
+use chinwag_base::limits::{BLOB_PINS_MAX, TOMBSTONE_TTL_MS};
 use chinwag_base::{Blob, Digest, NodeId, Uptime, WallTime};
 use deadlines::Deadlines;
 use pin_index::PinIndex;
@@ -36,30 +35,6 @@ use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::sync::Arc;
 use suspects::SuspectFiles;
-
-/// Limits of a store. The defaults are those in `base::limits`; a small machine uses lower ones.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct StoreLimits {
-    /// Number of records.
-    pub records_max: usize,
-    /// Size of cells and index in memory.
-    pub memory_bytes_max: usize,
-    /// Size of blobs on disk.
-    pub blob_bytes_max: usize,
-    /// Number of cells per publisher.
-    pub publisher_records_max: usize,
-}
-
-impl Default for StoreLimits {
-    fn default() -> Self {
-        StoreLimits {
-            records_max: RECORDS_MAX,
-            memory_bytes_max: RECORD_MEMORY_BYTES_MAX,
-            blob_bytes_max: BLOB_STORE_BYTES_DEFAULT,
-            publisher_records_max: PUBLISHER_RECORDS_MAX,
-        }
-    }
-}
 
 /// Why a valid record is refused. The store is unchanged.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -121,19 +96,6 @@ impl Usage {
         self.memory_bytes -= entry.memory_bytes();
         self.blob_bytes -= entry.blob_bytes();
     }
-}
-
-/// The change of one record in a batch.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Change {
-    /// Stores this index entry, and a blob's bytes.
-    Write {
-        entry: Arc<IndexEntry>,
-        /// The bytes of a blob that was put. They replace a copy on disk that differs.
-        blob: Option<Blob>,
-    },
-    /// Deletes the index entry and the blob's bytes.
-    Delete,
 }
 
 /// A change of a record as other owners see it. `None` means that they see no record.
