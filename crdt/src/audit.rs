@@ -70,6 +70,13 @@ pub enum Fault {
     },
 }
 
+impl Replica {
+    /// Compares cells, clock, pending removals, log and digests with each other. Staged entries are ignored.
+    pub fn audit(&self) -> Audit {
+        Audit::of(self)
+    }
+}
+
 impl Audit {
     /// Whether no inconsistency was found.
     pub fn is_clean(&self) -> bool {
@@ -84,7 +91,7 @@ impl Audit {
         }
     }
 
-    pub(crate) fn of(replica: &Replica) -> Self {
+    fn of(replica: &Replica) -> Self {
         let cells = replica.store();
         let mut audit = Audit {
             cells: cells.len(),

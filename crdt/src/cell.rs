@@ -9,7 +9,7 @@
 use crate::counter::{Counter, Share};
 use crate::delta::CellDelta;
 use crate::flag::Flag;
-use crate::lease::Leases;
+use crate::lease_store::Leases;
 use crate::read::{KeyContent, Sibling};
 use crate::register::Register;
 use crate::set::Set;

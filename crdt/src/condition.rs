@@ -7,9 +7,7 @@
 //! true, and both writes stand, as concurrent values. A stronger guarantee would need a quorum, and a
 //! minority couldn't write.
 
-use crate::preview::Subtree;
-use crate::{Cell, KeyContent, Kind, OpError};
-use chinwag_base::{Digest, Key, Value};
+use chinwag_base::{Digest, Value};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
@@ -44,45 +42,6 @@ pub enum ActualContent {
     Conflict,
 }
 
-impl Condition {
-    /// Checks the condition against a key's content.
-    ///
-    /// # Errors
-    /// [`OpError::Unmet`], with the actual content.
-    pub(crate) fn check(&self, key: &Key, subtree: &Subtree) -> Result<(), OpError> {
-        let holds = match self {
-            Condition::Absent => subtree.kinds().is_empty(),
-            Condition::Value(value) => {
-                let register = &subtree.cell.register;
-                let only_register = subtree.kinds() == [Kind::Register] && !register.has_siblings();
-                only_register && register.winner().is_some_and(|it| it.value == *value)
-            }
-            Condition::Version(version) => subtree.version(key) == Some(*version),
-        };
-        if holds {
-            return Ok(());
-        }
-        Err(OpError::Unmet { key: key.clone(), found: subtree.found(), version: subtree.version(key) })
-    }
-}
-
-impl ActualContent {
-    pub(crate) fn in_cell(cell: &Cell) -> Self {
-        let mut kinds = cell.kinds();
-        match (kinds.next(), kinds.next()) {
-            (None, _) => ActualContent::Nothing,
-            (Some(Kind::Set), None) => ActualContent::Set(cell.set().map_or(0, |set| set.len())),
-            (Some(_), None) => match cell.read() {
-                Some(KeyContent::Register { siblings, .. }) => ActualContent::Register(siblings.len()),
-                Some(KeyContent::Counter(_)) => ActualContent::Counter,
-                Some(KeyContent::Flag) => ActualContent::Flag,
-                _ => ActualContent::Nothing,
-            },
-            (Some(_), Some(_)) => ActualContent::Conflict,
-        }
-    }
-}
-
 impl fmt::Display for ActualContent {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -103,8 +62,8 @@ impl fmt::Display for ActualContent {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::Op;
     use crate::tests::world::{World, add, increment, key, set, value};
+    use crate::{KeyContent, Op, OpError};
 
     fn with_condition(condition: Condition, op: Op) -> Op {
         Op::If { condition, op: Box::new(op) }

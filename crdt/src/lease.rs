@@ -10,7 +10,7 @@
 //!
 //! A lease has an end, by its writer's wall clock, and a ttl. Any wall clock may be wrong by months, so the
 //! end only hides the dot, which is shown again if the clock is set back. Each replica also measures the ttl
-//! from the lease's arrival, in its [`Uptime`](chinwag_base::Uptime). Once that has passed the lease is
+//! from the lease's arrival, in its [`Uptime`]. Once that has passed the lease is
 //! *elapsed*: its dot is hidden whatever the end says, and may be deleted.
 //! [`LeaseAges`] carries the measurement over a restart.
 //!
@@ -25,14 +25,11 @@
 mod index;
 
 pub use index::LeaseAges;
-pub(crate) use index::{LeaseChange, LeaseIndex};
+pub(crate) use index::LeaseIndex;
 
-use crate::delta::{CellDelta, TermBuilder};
-use crate::{Dot, Dots, Effect};
-use chinwag_base::{Digest, Key, Value};
-use index::LeaseExpiry;
+use crate::{Dot, Dots};
+use chinwag_base::{Uptime, Value};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum LeaseDuration {
@@ -63,86 +60,27 @@ pub enum LeasedContent {
     Flag,
 }
 
-impl LeasedContent {
-    /// The content of an effect that can be leased; `None` for counter updates and removals.
-    pub(crate) fn of(effect: &Effect) -> Option<Self> {
-        match effect {
-            Effect::Set { value } => Some(LeasedContent::Value(value.clone())),
-            Effect::Add { element } => Some(LeasedContent::Element(element.clone())),
-            Effect::Enable => Some(LeasedContent::Flag),
-            _ => None,
-        }
-    }
-
-    /// The effect that writes this content without a lease.
-    pub fn effect(&self) -> Effect {
-        match self {
-            LeasedContent::Value(value) => Effect::Set { value: value.clone() },
-            LeasedContent::Element(element) => Effect::Add { element: element.clone() },
-            LeasedContent::Flag => Effect::Enable,
-        }
-    }
-
-    pub(crate) fn bytes(&self) -> usize {
-        match self {
-            LeasedContent::Value(value) | LeasedContent::Element(value) => value.as_bytes().len(),
-            LeasedContent::Flag => 0,
-        }
-    }
+/// A lease that was added to a cell or removed from it.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct LeaseChange {
+    pub(crate) dot: Dot,
+    pub(crate) lease: Lease,
+    pub(crate) is_added: bool,
 }
 
-impl Lease {
-    pub(crate) fn term(self, key: &Key, dot: Dot) -> Digest {
-        let item = TermBuilder::of_key("chinwag lease", key).dot(dot);
-        match self {
-            Lease::Until { unix_ms, ttl_ms } => item.number(1).number(unix_ms).number(ttl_ms).digest(),
-            Lease::Ephemeral => item.number(0).number(0).digest(),
-        }
-    }
+/// The two deadlines of a lease on this replica: its writer's wall-clock time,
+/// and its ttl counted from arrival.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct LeaseExpiry {
+    /// The lease's end in milliseconds since 1970, by the writer's wall clock.
+    until: u64,
+    arrived: Uptime,
+    ttl_ms: u64,
 }
 
-/// A cell's store of leases, by dot.
-#[derive(Debug, Clone, Default)]
-pub(crate) struct Leases(BTreeMap<Dot, Lease>);
-
-/// Memory of one lease, in its cell and in the [`LeaseIndex`].
-const LEASE_BYTES: usize = 4 * size_of::<Dot>()
-    + size_of::<Lease>()
-    + 2 * size_of::<u64>()
-    + size_of::<Key>()
-    + size_of::<LeaseExpiry>();
-
-impl Leases {
-    pub(crate) fn is_empty(&self) -> bool {
-        self.0.is_empty()
-    }
-
-    pub(crate) fn contains(&self, dot: Dot) -> bool {
-        self.0.contains_key(&dot)
-    }
-
-    pub(crate) fn get(&self, dot: Dot) -> Option<Lease> {
-        self.0.get(&dot).copied()
-    }
-
-    pub(crate) fn iter(&self) -> impl Iterator<Item = (Dot, Lease)> + '_ {
-        self.0.iter().map(|(dot, lease)| (*dot, *lease))
-    }
-
-    pub(crate) fn insert(&mut self, dot: Dot, lease: Lease, delta: &mut CellDelta<'_>) {
-        if self.0.contains_key(&dot) {
-            return;
-        }
-        self.0.insert(dot, lease);
-        delta.add(|key| lease.term(key, dot), LEASE_BYTES);
-        delta.leases.push(LeaseChange { dot, lease, is_added: true });
-    }
-
-    pub(crate) fn remove(&mut self, dot: Dot, delta: &mut CellDelta<'_>) {
-        if let Some(lease) = self.0.remove(&dot) {
-            delta.subtract(|key| lease.term(key, dot), LEASE_BYTES);
-            delta.leases.push(LeaseChange { dot, lease, is_added: false });
-        }
+impl LeaseExpiry {
+    fn due(&self) -> Uptime {
+        self.arrived.plus_ms(self.ttl_ms)
     }
 }
 

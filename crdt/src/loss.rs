@@ -4,10 +4,13 @@
 //! `gossip` decides, or an operator accepts the loss. Meanwhile an absent key may be a lost one, and a
 //! present one may be a fragment or an older value.
 
-use crate::{Bundle, Dot, KeyContent, Replica, Row, Staged};
-use chinwag_base::{Generation, Key, NodeId, ReplicaId, WallTime};
+mod incomplete;
+
+pub use incomplete::salvage_log;
+
+use crate::Dot;
+use chinwag_base::{Generation, NodeId};
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
 /// What a replica knows of its own losses. It is part of the [`Checkpoint`](crate::Checkpoint), which also
 /// replaces the evidence of lost rows, so no crash can separate the two.
@@ -32,39 +35,4 @@ impl Loss {
     pub fn follows(&self, dot: Dot) -> bool {
         self.noticed_by.is_some_and(|generation| dot.replica.generation < generation)
     }
-}
-
-/// Reading an incomplete replica.
-impl Replica {
-    /// Whether a loss may affect what a read of this key or field returns.
-    pub fn may_have_lost(&self, key: &Key) -> bool {
-        !self.integrity().may_read_all() && !self.is_set_since_loss(key)
-    }
-
-    /// Whether this node has made the write `dot` since it noticed its last loss.
-    pub fn is_written_since_loss(&self, dot: Dot) -> bool {
-        dot.replica.node == self.me().node && !self.loss().follows(dot)
-    }
-
-    /// Only a register counts: its value replaces the lost ones, while a set or a counter adds to them.
-    fn is_set_since_loss(&self, key: &Key) -> bool {
-        let Some(KeyContent::Register { siblings, .. }) = self.get(key) else { return false };
-        siblings.iter().any(|sibling| self.is_written_since_loss(sibling.dot))
-    }
-}
-
-/// The log of a store that replaces a lost one, from the bundles that could be read in that one's log.
-///
-/// The bundles are admitted as if a peer had sent them, so the clock covers exactly their dots. The first row
-/// is [`Row::Lost`], which makes the replica incomplete.
-pub fn salvage_log(bundles: impl IntoIterator<Item = Arc<Bundle>>, wall: WallTime) -> Vec<Row> {
-    let mut replica = Replica::new(ReplicaId::ZERO);
-    let mut rows = vec![Row::Lost];
-    for bundle in bundles {
-        if replica.stage_remote(bundle.clone(), wall) == Staged::New {
-            replica.commit();
-            rows.push(Row::Bundle(bundle));
-        }
-    }
-    rows
 }

@@ -2,6 +2,7 @@
 
 mod error;
 
+pub use crate::kind::Kind;
 pub use error::OpError;
 
 use crate::{Cell, Condition, Dot, Dots, Effect, LeaseDuration};
@@ -255,39 +256,5 @@ fn expect_kind(key: &Key, cell: &Cell, wanted: Kind) -> Result<(), OpError> {
         [is] if is == wanted => Ok(()),
         [is] => Err(OpError::WrongKind { key: key.clone(), is, wanted }),
         _ => Err(OpError::Conflict { key: key.clone(), kinds }),
-    }
-}
-
-/// The kinds of value that a key can have.
-#[derive(
-    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, derive_more::Display,
-)]
-#[serde(rename_all = "lowercase")]
-#[display("{}", self.as_str())]
-pub enum Kind {
-    /// One value; readers see the latest.
-    Register,
-    /// A number that all members can add to.
-    Counter,
-    Set,
-    /// A flag that is on; a disabled one doesn't exist.
-    Flag,
-    /// Named fields of any kind.
-    Map,
-}
-
-impl Kind {
-    /// All kinds, in the order in which a conflict lists them.
-    pub const ALL: [Kind; 5] = [Kind::Register, Kind::Counter, Kind::Set, Kind::Flag, Kind::Map];
-
-    /// The kind's name, in lower case.
-    pub const fn as_str(self) -> &'static str {
-        match self {
-            Kind::Register => "register",
-            Kind::Counter => "counter",
-            Kind::Set => "set",
-            Kind::Flag => "flag",
-            Kind::Map => "map",
-        }
     }
 }

@@ -4,42 +4,12 @@ use crate::lease::cap_lease_expired_dots;
 use crate::op::{Plan, plan_delete};
 use crate::staging::Staging;
 use crate::store::CellStore;
-use crate::{
-    ActualContent, Cell, Dot, Dots, Effect, Hlc, Kind, Lease, LeaseDuration, LeasedContent, Op, OpError,
-    Outcome,
-};
+use crate::subtree::Subtree;
+use crate::{Cell, Dot, Dots, Effect, Hlc, Kind, Lease, LeaseDuration, LeasedContent, Op, OpError, Outcome};
+use chinwag_base::Key;
 use chinwag_base::limits::{BATCH_OPS_MAX, MAP_FIELDS_MAX, SET_ELEMENTS_MAX};
-use chinwag_base::{Digest, Key};
 use std::borrow::Cow;
 use std::collections::BTreeSet;
-use std::ops::Add as _;
-
-/// The content of a key including everything staged, as readers will see it.
-pub(crate) struct Subtree {
-    pub(crate) cell: Cell,
-    /// The visible cells of the key's fields.
-    pub(crate) beneath: Vec<(Key, Cell)>,
-}
-
-impl Subtree {
-    pub(crate) fn kinds(&self) -> Vec<Kind> {
-        self.cell.kinds().chain((!self.beneath.is_empty()).then_some(Kind::Map)).collect()
-    }
-
-    pub(crate) fn version(&self, key: &Key) -> Option<Digest> {
-        let cells =
-            std::iter::once((key, &self.cell)).chain(self.beneath.iter().map(|(key, cell)| (key, cell)));
-        cells.filter(|(_, cell)| cell.is_live()).map(|(key, cell)| cell.digest(key)).reduce(Digest::add)
-    }
-
-    pub(crate) fn found(&self) -> ActualContent {
-        match self.kinds()[..] {
-            [Kind::Map] => ActualContent::Map(self.beneath.len()),
-            ref kinds if kinds.contains(&Kind::Map) => ActualContent::Conflict,
-            _ => ActualContent::in_cell(&self.cell),
-        }
-    }
-}
 
 /// The state as readers will see it once all staged entries are committed.
 /// Local operations are planned with it.
@@ -116,7 +86,7 @@ impl<'a> Preview<'a> {
                 beneath.push((key, cell));
             }
         }
-        Subtree { cell, beneath }
+        Subtree::new(cell, beneath)
     }
 
     /// The cell of a key, as readers will see it.

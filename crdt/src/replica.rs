@@ -14,7 +14,6 @@
 mod receive;
 mod recovery;
 
-use crate::audit::Audit;
 use crate::lease::{LeaseAges, cap_lease_expired_dots_including};
 use crate::log::Log;
 use crate::op::Plan;
@@ -468,11 +467,6 @@ impl Replica {
         let state = self.cells.bytes();
         let is_full = state + self.staging.bytes() + bytes > self.bytes_max.saturating_mul(2);
         if is_full { Err(Refusal::StateFull { bytes: state }) } else { Ok(()) }
-    }
-
-    /// Compares cells, clock, pending removals, log and digests with each other. Staged entries are ignored.
-    pub fn audit(&self) -> Audit {
-        Audit::of(self)
     }
 
     /// Number of keys with content, including values that are hidden because their lease is over.

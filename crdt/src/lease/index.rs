@@ -5,20 +5,12 @@ mod ages;
 
 pub use ages::LeaseAges;
 
-use super::Lease;
+use super::{Lease, LeaseChange, LeaseExpiry};
 use crate::{Cell, Dot, Dots, KeyContent};
 use chinwag_base::{Generation, Key, NodeId, ReplicaId, Uptime, WallTime};
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
-
-/// A lease that was added to a cell or removed from it.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct LeaseChange {
-    pub(super) dot: Dot,
-    pub(super) lease: Lease,
-    pub(super) is_added: bool,
-}
 
 /// All leases of a replica, with the current time and the live members,
 /// which determine whether a lease is over.
@@ -43,22 +35,6 @@ pub(crate) struct LeaseIndex {
     /// Keys whose values a lease may have hidden from readers or shown again, which no `Change` reports.
     /// Each has the cell's contents from before any entry that removed hidden values.
     hidden_or_shown: BTreeMap<Key, Vec<KeyContent>>,
-}
-
-/// The two deadlines of a lease on this replica: its writer's wall-clock time,
-/// and its ttl counted from arrival.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct LeaseExpiry {
-    /// The lease's end in milliseconds since 1970, by the writer's wall clock.
-    until: u64,
-    arrived: Uptime,
-    ttl_ms: u64,
-}
-
-impl LeaseExpiry {
-    fn due(&self) -> Uptime {
-        self.arrived.plus_ms(self.ttl_ms)
-    }
 }
 
 /// Tolerated jitter of the wall clock. A backward step up to this size is ignored,
