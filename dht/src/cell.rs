@@ -118,8 +118,10 @@ impl Cell {
     /// Returns the tombstone of an expired cell: only its removals, so that an older value on another owner
     /// can't return. `None` if the cell has no removals.
     pub fn to_tombstone(&self) -> Option<Cell> {
-        let has_replaced = !self.removals.is_empty();
-        has_replaced.then(|| Cell { items: BTreeMap::new(), removals: self.removals.clone() })
+        if self.removals.is_empty() {
+            return None;
+        }
+        Some(Cell { items: BTreeMap::new(), removals: self.removals.clone() })
     }
 
     /// Whether joining `other` would change nothing.
@@ -141,9 +143,13 @@ impl Cell {
         let Some(latest) = change.latest() else { return self.clone() };
         let seen = change.context();
         let until = Hlc::new(latest.millis().saturating_add(CONCURRENT_WINDOW_MS), u16::MAX);
-        let is_older = |dot: &Dot, item: &Item| !(latest..=until).contains(&item.hlc) || seen.contains(*dot);
-        let items = self.items.iter().filter(|(dot, item)| is_older(dot, item));
-        let items = items.map(|(dot, item)| (*dot, item.clone())).collect();
+        let mut items = BTreeMap::new();
+        for (dot, item) in &self.items {
+            let is_concurrent = (latest..=until).contains(&item.hlc) && !seen.contains(*dot);
+            if !is_concurrent {
+                items.insert(*dot, item.clone());
+            }
+        }
         Cell { items, removals: self.removals.clone() }
     }
 
@@ -169,14 +175,21 @@ impl Cell {
 
     /// When the cell's last live item expires. `None` if an item never expires, or the cell is a tombstone.
     pub fn expires(&self) -> Option<WallTime> {
-        let ends = self.items.values().map(|item| item.expires);
-        ends.reduce(|a, b| a.zip(b).map(|(a, b)| a.max(b))).flatten()
+        let mut latest = None;
+        for item in self.items.values() {
+            // One item without an expiry keeps the whole cell.
+            let expires = item.expires?;
+            latest = latest.max(Some(expires));
+        }
+        latest
     }
 
     /// The dots that the cell has seen: live and removed ones.
     pub fn context(&self) -> CausalContext {
         let mut seen = self.removals.dots();
-        self.items.keys().for_each(|dot| seen.insert_up_to(*dot));
+        for dot in self.items.keys() {
+            seen.insert_up_to(*dot);
+        }
         seen
     }
 
@@ -194,8 +207,9 @@ impl Cell {
 
     fn unsigned_weight(&self) -> usize {
         const DOT_BYTES: usize = 48;
-        let items = self.items.values().map(|item| DOT_BYTES + item.value.as_bytes().len());
-        items.chain(self.removals.iter().map(|(dots, _)| dots.weight())).sum()
+        let items: usize = self.items.values().map(|item| DOT_BYTES + item.value.as_bytes().len()).sum();
+        let removals: usize = self.removals.iter().map(|(dots, _)| dots.weight()).sum();
+        items + removals
     }
 }
 

@@ -124,10 +124,17 @@ impl Coordinator {
         store: &Store,
         pin: PinRequest,
     ) -> bool {
-        let fetches = || self.open.values().filter(|operation| operation.is_for_pin()).count();
-        // A farther holder is another laptop, whose link the blob would cross a second time.
-        let is_fit = |holder: NodeId| !members.is_farther(&holder, &pin.from) && !members.is_metered(&holder);
-        if !pin.holder.is_some_and(is_fit) || members.is_full(&cx.me()) || fetches() >= PIN_FETCHES_MAX {
+        let Some(holder) = pin.holder else { return false };
+        // A holder that is farther away than the sender is probably behind a slow link, which the blob would
+        // cross a second time. A metered holder would pay for the bytes.
+        if members.is_farther(&holder, &pin.from) || members.is_metered(&holder) {
+            return false;
+        }
+        if members.is_full(&cx.me()) {
+            return false;
+        }
+        let fetches = self.open.values().filter(|operation| operation.is_for_pin()).count();
+        if fetches >= PIN_FETCHES_MAX {
             return false;
         }
         let get = RecordOp::Get { key: pin.blob.key(), quorum: None };
@@ -144,9 +151,9 @@ impl Coordinator {
         op: RecordOp,
         until: Moment,
     ) -> Result<(), DhtError> {
-        if matches!(op, RecordOp::Put { .. } | RecordOp::PutBlob { .. } | RecordOp::PutChunk { .. })
-            && !members.has_own_role()
-        {
+        let is_put =
+            matches!(op, RecordOp::Put { .. } | RecordOp::PutBlob { .. } | RecordOp::PutChunk { .. });
+        if is_put && !members.has_own_role() {
             return Err(DhtError::NoRole);
         }
         let request = if let Origin::Client(request) = origin { Some(request) } else { None };
@@ -162,7 +169,9 @@ impl Coordinator {
         self.last_number += 1;
         let number = self.last_number;
         self.bytes += operation.bytes();
-        self.requests.extend(request.map(|request| (request, number)));
+        if let Some(request) = request {
+            self.requests.insert(request, number);
+        }
         self.timers.insert((operation.deadline(), number));
         if operation.round_kind().is_chunk_put() || operation.is_for_pin() {
             cx.begin_transfer(operation.id(), number);
@@ -179,7 +188,7 @@ impl Coordinator {
             (*node != cx.me(), members.is_metered(node), self.latencies.read_order(node))
         });
         operation.defer_far_owners(members);
-        (0..operation.fan_out()).for_each(|_| self.steps.push(Step::AskNext(number)));
+        self.steps.ask_members(number, operation.fan_out());
         self.steps.push(Step::Advance(number));
     }
 
@@ -241,15 +250,19 @@ impl Coordinator {
     fn on_reply(&mut self, cx: &Context, from: NodeId, rpc: RpcId, answer: Answer) {
         let Some(attempt) = self.rpcs.get(&rpc).copied() else { return };
         let Some(attempts) = self.open.get(&attempt.operation).map(Operation::attempts) else { return };
-        if attempts.node(attempt.index) == from {
-            let rtt = cx.now().since(attempts.sent_at(attempt.index));
-            // A pin is far quicker than the bytes, whose timeout these samples decide.
-            if !attempts.is_pin(attempt.index) {
-                self.latencies.sample(from, matches!(answer, Answer::Put(_)), rtt);
-            }
-            self.forget_rpc(rpc);
-            self.on_answer(cx, attempt, answer);
+        // Any peer can guess a request's id, so only the member that was asked may answer.
+        if attempts.node(attempt.index) != from {
+            return;
         }
+        // A pin is answered far sooner than a put of the bytes, so its time would make their timeout too
+        // short.
+        if !attempts.is_pin(attempt.index) {
+            let rtt = cx.now().since(attempts.sent_at(attempt.index));
+            let is_put = matches!(answer, Answer::Put(_));
+            self.latencies.sample(from, is_put, rtt);
+        }
+        self.forget_rpc(rpc);
+        self.on_answer(cx, attempt, answer);
     }
 
     /// Handles a peer's notice that a chunk has arrived, which makes room on its link.
@@ -270,23 +283,27 @@ impl Coordinator {
         self.bytes -= operation.bytes();
         operation.on_answer(cx, attempt.index, answer);
         self.bytes += operation.bytes();
-        if operation.attempts().is_current(attempt.index) {
-            let node = operation.attempts().node(attempt.index);
-            if is_full {
-                operation.skip_full_member(attempt.index);
-                // This node's stand-in is far too, so it waits for the first holder like the owners.
-                let is_deferred = node == cx.me() && operation.defer_stand_in();
-                if !is_deferred {
-                    self.steps.push(Step::AskNext(attempt.operation));
-                }
-            }
-            // These precede the check of the quorum, because an answered put asks no further member.
-            if is_stored && node != cx.me() {
-                (0..operation.on_stored_by(node))
-                    .for_each(|_| self.steps.push(Step::AskNext(attempt.operation)));
-            }
-            self.steps.push(Step::Advance(attempt.operation));
+        // An answer to an earlier round doesn't count towards the quorum.
+        if !operation.attempts().is_current(attempt.index) {
+            return;
         }
+        let node = operation.attempts().node(attempt.index);
+        if is_full {
+            operation.skip_full_member(attempt.index);
+            // If the owners are far, so is this node's stand-in. It then waits for the first holder like
+            // them.
+            let is_deferred = node == cx.me() && operation.defer_stand_in();
+            if !is_deferred {
+                self.steps.push(Step::AskNext(attempt.operation));
+            }
+        }
+        // The deferred owners are asked before the quorum is checked, because a put asks no further member
+        // once its client is answered.
+        if is_stored && node != cx.me() {
+            let deferred_owners = operation.on_stored_by(node);
+            self.steps.ask_members(attempt.operation, deferred_owners);
+        }
+        self.steps.push(Step::Advance(attempt.operation));
     }
 }
 
@@ -295,12 +312,19 @@ impl Coordinator {
     /// Asks the peer again in the operations that found it unreachable and still need its answer.
     pub(crate) fn on_peer_up(&mut self, cx: &mut Context, members: &Members, peer: NodeId) {
         self.latencies.add(peer, members.get(&peer).and_then(|member| member.rtt));
-        let unanswered = self.open.iter().filter(|(_, operation)| !operation.is_answered());
-        let retries = unanswered.filter_map(|(number, operation)| {
-            let (index, _) = operation.attempts().unreachable_members().find(|(_, node)| *node == peer)?;
-            Some(AttemptId { operation: *number, index })
-        });
-        retries.collect::<Vec<_>>().into_iter().for_each(|attempt| self.retry(cx, members, attempt));
+        let mut retries = Vec::new();
+        for (number, operation) in &self.open {
+            if operation.is_answered() {
+                continue;
+            }
+            let unreachable = operation.attempts().unreachable_members().find(|(_, node)| *node == peer);
+            if let Some((index, _)) = unreachable {
+                retries.push(AttemptId { operation: *number, index });
+            }
+        }
+        for attempt in retries {
+            self.retry(cx, members, attempt);
+        }
     }
 
     /// Repeats the unanswered requests to the peer. They keep their ids, so the first answer counts,
@@ -334,23 +358,38 @@ impl Coordinator {
     /// Handles a full bulk lane, if the latest request to `peer` is the coordinator's, and not the handoff's
     /// `handoff_rpc`. That request wasn't sent, and is repeated after a pause. Returns whether it was.
     pub(crate) fn on_send_refused(&mut self, cx: &Context, peer: NodeId, handoff_rpc: Option<RpcId>) -> bool {
-        let order_of = |(rpc, attempt): (&RpcId, &AttemptId)| {
-            let node = self.open.get(&attempt.operation)?.attempts().node(attempt.index);
-            let order = self.outbox.send_order(peer, *rpc).filter(|_| node == peer)?;
-            Some((order, *attempt))
-        };
-        let latest = self.rpcs.iter().filter_map(order_of).max_by_key(|(order, _)| *order);
-        let Some((_, attempt)) = latest.filter(|(order, _)| Some(*order) > handoff_rpc) else { return false };
+        let Some((order, attempt)) = self.last_sent_to(peer) else { return false };
+        if handoff_rpc.is_some_and(|handoff_rpc| handoff_rpc >= order) {
+            return false;
+        }
         self.outbox.pause(peer, cx.now() + RETRY_DELAY);
         self.steps.push(Step::Unreachable(attempt));
         self.steps.push(Step::RetryLater(attempt.operation));
         true
     }
 
+    /// The unanswered request that was sent to `peer` last, with its [`Outbox::send_order`].
+    fn last_sent_to(&self, peer: NodeId) -> Option<(RpcId, AttemptId)> {
+        let mut last = None;
+        for (rpc, attempt) in &self.rpcs {
+            let Some(operation) = self.open.get(&attempt.operation) else { continue };
+            if operation.attempts().node(attempt.index) != peer {
+                continue;
+            }
+            let Some(order) = self.outbox.send_order(peer, *rpc) else { continue };
+            if last.is_none_or(|(last_order, _)| order >= last_order) {
+                last = Some((order, *attempt));
+            }
+        }
+        last
+    }
+
     /// Counts the quorums again, because they may have waited for a member that is now offline, silent or
     /// back.
     pub(crate) fn on_members_changed(&mut self) {
-        self.open.keys().for_each(|number| self.steps.push(Step::Advance(*number)));
+        for number in self.open.keys() {
+            self.steps.push(Step::Advance(*number));
+        }
     }
 
     /// Uses a round-trip time measured elsewhere until the peer has answered a request.
@@ -382,7 +421,9 @@ impl Coordinator {
                 Step::AskNext(number) => self.ask_next(cx, members, number),
                 Step::Advance(number) => self.advance(cx, members, number),
                 Step::Unreachable(attempt) => self.on_unreachable(attempt),
-                Step::RetryLater(number) => self.timers.extend([(cx.now() + RETRY_DELAY, number)]),
+                Step::RetryLater(number) => {
+                    self.timers.insert((cx.now() + RETRY_DELAY, number));
+                }
                 Step::RunTimers => self.run_next_timer(cx, members),
                 Step::Close(number) => self.close(cx, number),
             }
@@ -503,16 +544,11 @@ impl Coordinator {
             return self.close(cx, number);
         }
         if operation.round_kind().key().kind() == RecordKind::Blob {
-            let until = |node: &NodeId, sent_at| match members.has_state(node, MemberState::Suspect) {
-                true => Moment::ZERO,
-                false => {
-                    let pause =
-                        if members.is_near(node) { NEAR_TRANSFER_PAUSE_MAX } else { TRANSFER_PAUSE_MAX };
-                    cx.activity().busy_until(node, sent_at, pause).min(cx.now() + TRANSFER_CHECK_INTERVAL)
-                }
-            };
-            let postponed = operation.attempts_mut().postpone(cx.now(), until);
-            self.timers.extend(postponed.into_iter().map(|at| (at, number)));
+            // A blob may take many round trips, so its member isn't late while bytes are crossing the link.
+            let until = |node: &NodeId, sent_at| transfer_deadline(cx, members, node, sent_at);
+            for late_at in operation.attempts_mut().postpone(cx.now(), until) {
+                self.timers.insert((late_at, number));
+            }
         }
         let newly_late = operation.attempts_mut().mark_late(cx.now());
         if operation.is_answered() {
@@ -520,10 +556,10 @@ impl Coordinator {
         }
         let unreachable: Vec<usize> =
             operation.attempts().unreachable_members().map(|(index, _)| index).collect();
-        unreachable
-            .into_iter()
-            .for_each(|index| self.retry(cx, members, AttemptId { operation: number, index }));
-        (0..newly_late).for_each(|_| self.steps.push(Step::AskNext(number)));
+        for index in unreachable {
+            self.retry(cx, members, AttemptId { operation: number, index });
+        }
+        self.steps.ask_members(number, newly_late);
         self.steps.push(Step::Advance(number));
     }
 
@@ -531,7 +567,7 @@ impl Coordinator {
         let Some(operation) = self.open.get_mut(&number) else { return };
         let returned = operation.rank_returned_members(cx, members);
         if returned > 0 {
-            (0..returned).for_each(|_| self.steps.push(Step::AskNext(number)));
+            self.steps.ask_members(number, returned);
             return self.steps.push(Step::Advance(number));
         }
         match operation.advance(cx, members, &mut self.writer) {
@@ -559,40 +595,52 @@ impl Coordinator {
             _ => cx.now() + LATE_ANSWER_TIMEOUT,
         };
         for rpc in operation.attempts().rpcs() {
-            // The repetition of a failed put would otherwise wait behind its own chunk.
-            if result.is_ok() { self.outbox.flush(cx, rpc) } else { self.outbox.remove(rpc) }
+            if result.is_ok() {
+                self.outbox.flush(cx, rpc);
+            } else {
+                // If the client repeats the failed put, its chunk would otherwise wait behind this copy.
+                self.outbox.remove(rpc);
+            }
         }
         self.bytes -= operation.bytes();
         let reply = operation.finish(members, result, close_at);
         self.bytes += operation.bytes();
         self.timers.insert((close_at, number));
-        match (operation.take_origin(), reply) {
-            (Some(Origin::Client(request)), reply) => {
+        let expects_answers = operation.attempts().expects_answers();
+        if let Some(origin) = operation.take_origin() {
+            self.deliver(cx, origin, reply);
+        }
+        if expects_answers {
+            self.lingering.push_back(number);
+        } else {
+            self.steps.push(Step::Close(number));
+        }
+    }
+
+    /// Passes the result of an operation to the client, the repair or the pin that has started it.
+    fn deliver(&mut self, cx: &mut Context, origin: Origin, reply: Reply) {
+        match origin {
+            Origin::Client(request) => {
                 self.requests.remove(&request);
                 cx.output(Output::Reply { request, reply });
             }
-            (
-                Some(Origin::BlobRepair { expires, pins, .. }),
-                Reply { result: Ok(Outcome::Found(Some(blob))), .. },
-            ) => {
-                // The copy takes the place of the damaged one, whose pins its holder may lack.
-                if let Ok(record) = (Record { expires, pins, ..blob }).validate(cx.wall()) {
+            Origin::BlobRepair { key, expires, pins } => {
+                let Ok(Outcome::Found(Some(fetched))) = reply.result else {
+                    cx.event(Event::Irreparable { key });
+                    return;
+                };
+                // The new copy gets the pins of the damaged one, because the other owner may lack some.
+                let repaired = Record { expires, pins, ..fetched };
+                if let Ok(record) = repaired.validate(cx.wall()) {
                     self.steps.push_local(LocalRequest::Put { record, source: PutSource::BlobRepair });
                 }
             }
-            (Some(Origin::BlobRepair { key, .. }), _) => cx.event(Event::Irreparable { key }),
-            (Some(Origin::Pin(pin)), reply) => match reply.result {
+            Origin::Pin(pin) => match reply.result {
                 Ok(Outcome::Found(Some(Record { content: Content::Blob(bytes), .. }))) => {
                     self.steps.push_local(LocalRequest::Pin { pin, bytes });
                 }
                 _ => cx.send(pin.from, Message::BlobMissing { rpc: pin.rpc }),
             },
-            (None, _) => {}
-        }
-        if operation.attempts().expects_answers() {
-            self.lingering.push_back(number);
-        } else {
-            self.steps.push(Step::Close(number));
         }
     }
 
@@ -640,4 +688,15 @@ fn request_timeout(
     let expects_slow_link =
         operation.round_kind().is_blob_get() && (operation.is_for_pin() || is_link_busy());
     latencies.request_timeout(node, operation.round_kind(), expects_slow_link)
+}
+
+/// The time until which traffic on the link to `node` excuses the missing answer to a request from `sent_at`.
+/// A suspect has no such excuse.
+fn transfer_deadline(cx: &Context, members: &Members, node: &NodeId, sent_at: Moment) -> Moment {
+    if members.has_state(node, MemberState::Suspect) {
+        return Moment::ZERO;
+    }
+    let pause_max = if members.is_near(node) { NEAR_TRANSFER_PAUSE_MAX } else { TRANSFER_PAUSE_MAX };
+    let busy_until = cx.activity().busy_until(node, sent_at, pause_max);
+    busy_until.min(cx.now() + TRANSFER_CHECK_INTERVAL)
 }

@@ -250,7 +250,8 @@ impl Core for Dht {
             Input::CheckHandoffs { since } => {
                 // A handoff from before the last change of the owners shows nothing about the new ones.
                 let since = handoff.valid_since(since);
-                self.check.ask(cx, members, since, handoff.check(members, owner.store(), since));
+                let own_progress = handoff.check(members, owner.store(), since);
+                self.check.ask(cx, members, since, own_progress);
             }
             Input::RoundTrip { peer, shortest } => {
                 members.set_shortest_rtt(peer, shortest);
@@ -285,7 +286,9 @@ impl Core for Dht {
             }
             Input::Receiving(reception) => {
                 self.receptions.set(now, cx.me(), reception);
-                members.peers().for_each(|peer| cx.send(peer, Message::Receiving(reception)));
+                for peer in members.peers() {
+                    cx.send(peer, Message::Receiving(reception));
+                }
             }
             Input::Wall(wall) => cx.set_wall(wall),
             Input::Request { request, op, until } => {
@@ -297,7 +300,9 @@ impl Core for Dht {
                 // A read of a blob that this batch has deleted finds no file, which must not count as damage.
                 cx.outdate_loads(|id| owner.store().row(id).is_none());
                 // Peers compare the sums of durable records, so the sums change only now.
-                changes.into_iter().for_each(|change| handoff.on_digest_changed(members, change));
+                for change in changes {
+                    handoff.on_digest_changed(members, change);
+                }
                 handoff.on_persisted(cx, members, owner.store());
                 self.acknowledge(completions);
             }
@@ -337,6 +342,8 @@ impl Dht {
         let Dht { cx, members, coordinator, owner, .. } = self;
         while let Some(request) = coordinator.poll(cx, members) {
             match request {
+                // If this node has the chunk already, it only checks that the file is there, and adds the
+                // pin.
                 LocalRequest::Put { record, source: PutSource::Local(attempt) }
                     if !record.pins.is_empty()
                         && cx.can_load()
@@ -396,7 +403,9 @@ impl Dht {
         let strays = handoff.deletable_strays(cx, members);
         owner.delete_strays(cx, strays);
         let changes = owner.on_tick(cx);
-        changes.into_iter().for_each(|change| handoff.on_digest_changed(members, change));
+        for change in changes {
+            handoff.on_digest_changed(members, change);
+        }
     }
 
     fn on_message(&mut self, from: NodeId, message: Message) {
@@ -409,12 +418,7 @@ impl Dht {
                 owner.on_put(cx, members, from, rpc, record, forwarded)
             }
             Message::Pin { rpc, blob, forwarded, holder } => {
-                let id = blob.key().id();
-                let pin = PinRequest { from, rpc, blob, forwarded, holder };
-                match owner.store().pinnable_len(&id).filter(|_| cx.can_load()) {
-                    Some(_) => cx.measure(id, LoadPurpose::PeerPin(pin)),
-                    None => self.pin_with_bytes(pin),
-                }
+                self.on_pin(PinRequest { from, rpc, blob, forwarded, holder });
             }
             Message::BlobMissing { rpc } => {
                 if !handoff.on_blob_missing(cx, members, owner.store(), from, rpc) {
@@ -469,36 +473,45 @@ impl Dht {
         }
     }
 
+    /// Handles a peer's request to keep a blob that this node may have already. The cheapest way is tried
+    /// first:
+    ///
+    /// 1. If the blob's file has the right length, only the index changes ([`Dht::on_measured`]).
+    /// 2. Otherwise this node reads its copy, if any, and checks the hash ([`Dht::pin_with_bytes`]).
+    /// 3. Without an intact copy, it fetches the bytes or asks the peer for them ([`Dht::on_pin_verified`]).
+    fn on_pin(&mut self, pin: PinRequest) {
+        let id = pin.blob.key().id();
+        if self.owner.store().pinnable_len(&id).is_some() && self.cx.can_load() {
+            self.cx.measure(id, LoadPurpose::PeerPin(pin));
+        } else {
+            self.pin_with_bytes(pin);
+        }
+    }
+
     /// Adds a pin to the row of a chunk whose file is there. Any other pin is handled as a put of the bytes.
     fn on_measured(&mut self, load: LoadId, len: Option<usize>) {
         let Dht { cx, members, coordinator, owner, .. } = self;
         let Some((id, purpose)) = cx.finish_load(load) else { return };
-        let is_present = !cx.take_outdated(load) && len.is_some() && len == owner.store().pinnable_len(&id);
+        let is_outdated = cx.take_outdated(load);
+        let is_present = !is_outdated && len.is_some() && len == owner.store().pinnable_len(&id);
         match purpose {
-            LoadPurpose::PeerPin(pin @ PinRequest { from, rpc, forwarded, .. }) => {
-                let is_allowed = |entry: &IndexEntry| forwarded || entry.publisher == from;
-                match len.filter(|_| is_present).and_then(|len| pin.blob.to_entry(len)).filter(is_allowed) {
-                    Some(entry) => {
-                        _ = owner.put_entry(
-                            cx,
-                            members,
-                            entry,
-                            None,
-                            PutSource::Peer { from, rpc, forwarded },
-                        )
-                    }
-                    None => self.pin_with_bytes(pin),
+            LoadPurpose::PeerPin(pin) => {
+                let PinRequest { from, rpc, forwarded, .. } = pin;
+                if is_present
+                    && let Some(len) = len
+                    && let Some(entry) = pin.blob.to_entry(len)
+                    && (forwarded || entry.publisher == from)
+                {
+                    owner.put_entry(cx, members, entry, None, PutSource::Peer { from, rpc, forwarded });
+                } else {
+                    self.pin_with_bytes(pin);
                 }
             }
             LoadPurpose::LocalPin(attempt, record) => {
                 let (entry, blob) = IndexEntry::of(record);
-                if let Some((_, result)) = owner.put_entry(
-                    cx,
-                    members,
-                    entry,
-                    blob.filter(|_| !is_present),
-                    PutSource::Local(attempt),
-                ) {
+                let bytes_to_write = if is_present { None } else { blob };
+                let source = PutSource::Local(attempt);
+                if let Some((_, result)) = owner.put_entry(cx, members, entry, bytes_to_write, source) {
                     coordinator.on_local_put(cx, attempt, result);
                 }
             }
@@ -635,6 +648,8 @@ impl Dht {
 
 fn send_space(cx: &mut Context, members: &Members, peers: impl IntoIterator<Item = NodeId>) {
     if let Some(space) = members.space(&members.me()) {
-        peers.into_iter().for_each(|peer| cx.send(peer, Message::Space(space)));
+        for peer in peers {
+            cx.send(peer, Message::Space(space));
+        }
     }
 }

@@ -42,7 +42,8 @@ impl Id {
     /// The bit at `depth`, counted from the highest; zero beyond the last bit.
     pub(crate) fn bit(&self, depth: u32) -> bool {
         let byte = self.0.get(depth as usize / 8).copied().unwrap_or(0);
-        byte >> (7 - depth % 8) & 1 == 1
+        let shift = 7 - depth % 8;
+        (byte >> shift) & 1 == 1
     }
 }
 

@@ -113,13 +113,25 @@ impl Handoff {
         if self.sums.is_ready() && has_work {
             return Some(Moment::ZERO);
         }
-        // A recount pauses the sessions.
-        let wakeups = self.sessions.values().filter_map(Session::retry_at).filter(|_| self.sums.is_ready());
-        let timeouts = self.sessions.values().map(|session| session.times_out_at(cx)).chain(wakeups);
-        let backoffs = self.backoff_until.iter().filter(|(peer, _)| self.queued.contains(peer));
-        let retries = self.recheck_at.values().chain(backoffs.map(|(_, until)| until)).copied();
-        let others = [self.sums.next_deadline(), self.offers.next_deadline(), Some(self.compare_at)];
-        timeouts.chain(retries).chain(others.into_iter().flatten()).min()
+        let mut earliest = self.compare_at;
+        for session in self.sessions.values() {
+            earliest = earliest.min(session.times_out_at(cx));
+            // The sessions pause while the sums are recomputed.
+            if self.sums.is_ready()
+                && let Some(retry_at) = session.retry_at()
+            {
+                earliest = earliest.min(retry_at);
+            }
+        }
+        for recheck_at in self.recheck_at.values() {
+            earliest = earliest.min(*recheck_at);
+        }
+        for (peer, until) in &self.backoff_until {
+            if self.queued.contains(peer) {
+                earliest = earliest.min(*until);
+            }
+        }
+        [Some(earliest), self.sums.next_deadline(), self.offers.next_deadline()].into_iter().flatten().min()
     }
 
     /// See [`Dht::pending_handoffs`](crate::Dht::pending_handoffs).
@@ -150,15 +162,27 @@ impl Handoff {
         }
         let mut refusal = None;
         for owner in self.owners.iter().filter(|owner| members.can_own(owner)) {
-            let session = self.finished.get(owner).filter(|session| session.began >= self.changed_at)?;
-            let read_error = session.read_error.clone().map(|error| (members.me(), error));
-            refusal = refusal.or(read_error).or(session.refusal.clone().map(|refusal| (*owner, refusal)));
+            // An owner that has had no session since the last change may still take the records.
+            let session = self.finished.get(owner)?;
+            if session.began < self.changed_at {
+                return None;
+            }
+            if refusal.is_some() {
+                continue;
+            }
+            if let Some(error) = &session.read_error {
+                refusal = Some((members.me(), error.clone()));
+            } else if let Some(why) = &session.refusal {
+                refusal = Some((*owner, why.clone()));
+            }
         }
+        // If no online member stores blobs, they were offered to none, so no session has a refusal.
         let lacks_storage = store.usage().blobs > 0 && members.online_owner_count(RecordKind::Blob) == 0;
-        refusal.or(members
-            .peers()
-            .find(|peer| lacks_storage && members.can_own(peer))
-            .map(|peer| (peer, Refusal::Full)))
+        if refusal.is_none() && lacks_storage {
+            let peer = members.peers().find(|peer| members.can_own(peer))?;
+            return Some((peer, Refusal::Full));
+        }
+        refusal
     }
 
     /// The start of a wait, or the last change of the owners if that is later.
@@ -180,28 +204,29 @@ impl Handoff {
         // The room that a collection frees starts the check again, so this node doesn't count as full before.
         let mut is_finished = self.sums.is_ready() && !store.is_collecting();
         for owner in self.owners.iter().filter(|owner| **owner != me && members.can_own(owner)) {
-            let finished = self.finished.get(owner).filter(|it| it.began > since);
-            is_finished &= finished.is_some();
-            match (finished, self.sessions.get(owner)) {
-                (Some(session), _) => {
-                    if session.refusal.as_ref().is_some_and(|why| *why != Refusal::Unneeded) {
-                        progress.full.insert(*owner);
-                    }
-                    // The disk may stay unreadable for weeks, so the client is told, and doesn't wait.
-                    if session.read_error.is_some() {
-                        progress.full.insert(me);
-                    }
+            if let Some(session) = self.finished.get(owner)
+                && session.began > since
+            {
+                if session.refusal.as_ref().is_some_and(|why| *why != Refusal::Unneeded) {
+                    progress.full.insert(*owner);
                 }
-                (None, Some(_)) => {
-                    progress.records += self.transferred.get(owner).map_or(0, |it| it.records as u64)
+                // The disk may stay unreadable for weeks, so the client is told, and doesn't wait.
+                if session.read_error.is_some() {
+                    progress.full.insert(me);
                 }
-                (None, None) => {
-                    self.backoff_until.remove(owner);
-                    self.queued.insert(*owner);
-                }
+                continue;
+            }
+            is_finished = false;
+            if !self.sessions.contains_key(owner) {
+                self.backoff_until.remove(owner);
+                self.queued.insert(*owner);
+            } else if let Some(transferred) = self.transferred.get(owner) {
+                progress.records += transferred.records as u64;
             }
         }
-        progress.unfinished.extend((!is_finished).then_some(me));
+        if !is_finished {
+            progress.unfinished.insert(me);
+        }
         progress
     }
 
@@ -301,7 +326,9 @@ impl Handoff {
         let owners = members.owners(&change.id, change.kind);
         self.owners.extend(&owners);
         if owners.contains(&me) {
-            owners.into_iter().filter(|owner| *owner != me).for_each(|owner| self.sums.update(owner, change));
+            for owner in owners.into_iter().filter(|owner| *owner != me) {
+                self.sums.update(owner, change);
+            }
         } else if change.after.is_none() {
             self.strays.remove(&change.id);
         } else if change.after != change.before {
@@ -322,7 +349,9 @@ impl Handoff {
             self.owners.clear();
         }
         if let Some(slice) = self.sums.next_slice(store) {
-            slice.into_iter().for_each(|change| self.apply_to_sums_and_strays(members, change));
+            for change in slice {
+                self.apply_to_sums_and_strays(members, change);
+            }
             if self.sums.is_ready() {
                 self.send_all_sums(cx, members, true);
                 // The running commit, and the next one with the records that wait for it.
@@ -345,8 +374,14 @@ impl Handoff {
     pub(crate) fn on_persisted(&mut self, cx: &mut Context, members: &Members, store: &Store) {
         self.offers.on_persisted(cx, store);
         self.offers.answer(cx, members, store);
-        let Some(left) = self.commits_until_compare.checked_sub(1) else { return };
-        self.commits_until_compare = if store.staged_records() > 0 { left } else { 0 };
+        if self.commits_until_compare == 0 {
+            return;
+        }
+        if store.staged_records() > 0 {
+            self.commits_until_compare -= 1;
+        } else {
+            self.commits_until_compare = 0;
+        }
         if self.commits_until_compare == 0 && self.sums.is_ready() {
             self.send_all_sums(cx, members, true);
         }
@@ -393,6 +428,7 @@ impl Handoff {
             if is_equal {
                 self.recheck_at.remove(&from);
             } else if theirs.urgent || theirs.answer || self.recheck_at.remove(&from).is_some() {
+                // The members have changed, or the difference was seen before, so it is taken as real.
                 if !theirs.answer {
                     self.send_sum(cx, members, from, theirs.urgent, true);
                 }
@@ -432,10 +468,12 @@ impl Handoff {
     /// Returns the next queued member for which a session can start. A member with a running session stays
     /// queued until that session ends.
     fn next_in_queue(&self, members: &Members) -> Option<NodeId> {
+        if self.sessions.len() >= SESSIONS_MAX || members.is_metered(&members.me()) {
+            return None;
+        }
         let is_ready =
-            |peer: &&NodeId| !self.sessions.contains_key(peer) && !self.backoff_until.contains_key(peer);
-        let may_start = self.sessions.len() < SESSIONS_MAX && !members.is_metered(&members.me());
-        if may_start { self.queued.iter().find(is_ready).copied() } else { None }
+            |peer: &NodeId| !self.sessions.contains_key(peer) && !self.backoff_until.contains_key(peer);
+        self.queued.iter().copied().find(is_ready)
     }
 
     /// Starts sessions for queued members, and advances all running sessions.
@@ -457,7 +495,9 @@ impl Handoff {
         let receivers: Vec<NodeId> = self.sessions.keys().copied().collect();
         self.sessions.retain(|peer, session| {
             let is_running = session.advance(cx, members, store, &receivers);
-            self.finished.extend((!is_running).then(|| (*peer, session.finish())));
+            if !is_running {
+                self.finished.insert(*peer, session.finish());
+            }
             is_running
         });
     }
@@ -533,7 +573,9 @@ impl Handoff {
     ) {
         let Some(session) = self.sessions.get_mut(&from) else { return };
         let Some(present) = session.on_missing(cx.now(), rpc, positions) else { return };
-        present.into_iter().for_each(|copy| self.count_copy(cx, members, store, from, copy));
+        for copy in present {
+            self.count_copy(cx, members, store, from, copy);
+        }
         self.run_sessions(cx, members, store);
     }
 
@@ -546,12 +588,12 @@ impl Handoff {
         from: NodeId,
         rpc: RpcId,
     ) -> bool {
-        let is_known =
-            self.sessions.get_mut(&from).is_some_and(|session| session.on_blob_missing(cx.now(), rpc));
-        if is_known {
-            self.run_sessions(cx, members, store);
+        let Some(session) = self.sessions.get_mut(&from) else { return false };
+        if !session.on_blob_missing(cx.now(), rpc) {
+            return false;
         }
-        is_known
+        self.run_sessions(cx, members, store);
+        true
     }
 
     /// Counts `peer` as a holder of a stray, or asks it to verify its copy first.
@@ -564,7 +606,9 @@ impl Handoff {
         (id, digest): PeerCopy,
     ) {
         if self.strays.needs_verification(members, &id, peer) {
-            self.sessions.entry(peer).and_modify(|session| session.verify((id, digest)));
+            if let Some(session) = self.sessions.get_mut(&peer) {
+                session.verify((id, digest));
+            }
         } else {
             self.strays.confirm(cx.now(), members, store, id, digest, peer);
         }
@@ -584,8 +628,8 @@ impl Handoff {
         rpc: RpcId,
         result: GetResult,
     ) {
-        if let Some((id, digest)) =
-            self.sessions.get_mut(&from).and_then(|it| it.on_verified(cx.now(), rpc, result))
+        if let Some(session) = self.sessions.get_mut(&from)
+            && let Some((id, digest)) = session.on_verified(cx.now(), rpc, result)
         {
             self.strays.confirm(cx.now(), members, store, id, digest, from);
         }

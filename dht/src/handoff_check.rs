@@ -106,9 +106,16 @@ impl HandoffCheck {
 
     /// Passes a flooded query on. Returns whether this node must answer the query.
     pub(crate) fn on_query(&mut self, cx: &mut Context, members: &Members, query: &HandoffQuery) -> bool {
-        // Half the delay, because the next flood may travel faster than this one.
-        query.path.is_empty()
-            || query.path.len() <= FLOOD_HOPS_MAX && self.flood(cx, members, query, RETRY_DELAY / 2)
+        let is_flooded = !query.path.is_empty();
+        if !is_flooded {
+            return true;
+        }
+        if query.path.len() > FLOOD_HOPS_MAX {
+            return false;
+        }
+        // Duplicates are dropped for only half the delay, because the next flood may travel faster than this
+        // one.
+        self.flood(cx, members, query, RETRY_DELAY / 2)
     }
 
     /// Records a report for a wait of this node, or passes it on towards the waiting node.
@@ -123,25 +130,33 @@ impl HandoffCheck {
             if members.is_connected(&next) && report.path.len() < FLOOD_HOPS_MAX {
                 cx.send(next, Message::HandoffReport(report));
             }
-        } else if let Some(answers) = self.members.get_mut(&report.member)
-            // A peer's word counts only for members that this node can't ask itself.
-            && (report.member == from || report.member != members.me() && !members.is_connected(&report.member))
-        {
-            let has_same_view = report.view == view_digest(members);
-            answers.record(members, Moment::from_nanos(report.since_ns), report.progress, has_same_view);
+            return;
         }
+        // A peer may report for another member only if this node can't ask that member itself.
+        let can_ask_directly = report.member == members.me() || members.is_connected(&report.member);
+        if report.member != from && can_ask_directly {
+            return;
+        }
+        let Some(answers) = self.members.get_mut(&report.member) else { return };
+        let has_same_view = report.view == view_digest(members);
+        answers.record(members, Moment::from_nanos(report.since_ns), report.progress, has_same_view);
     }
 
     pub(crate) fn progress(&self, members: &Members, since: Moment) -> HandoffProgress {
         let mut all = HandoffProgress::default();
         for member in online(members) {
-            all.full.extend(Some(member).filter(|id| members.can_own(id) && members.is_full(id)));
-            match self.members.get(&member) {
-                Some(answers) if answers.finished >= Some(since) => all.full.extend(&answers.refusing),
-                answers => {
-                    all.unfinished.insert(member);
-                    all.records = all.records.saturating_add(answers.map_or(0, |answers| answers.records));
-                }
+            if members.can_own(&member) && members.is_full(&member) {
+                all.full.insert(member);
+            }
+            let Some(answers) = self.members.get(&member) else {
+                all.unfinished.insert(member);
+                continue;
+            };
+            if answers.finished.is_some_and(|finished| finished >= since) {
+                all.full.extend(&answers.refusing);
+            } else {
+                all.unfinished.insert(member);
+                all.records = all.records.saturating_add(answers.records);
             }
         }
         all

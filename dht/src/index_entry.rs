@@ -63,17 +63,9 @@ impl IndexEntry {
             Content::Cell(cell) => (IndexedContent::Cell(cell), None),
             Content::Blob(bytes) => (IndexedContent::Blob { len: bytes.len() as u32 }, Some(bytes)),
         };
-        (
-            IndexEntry {
-                key,
-                body,
-                publisher,
-                expires,
-                retention: Retention { since: Uptime::ZERO, ttl_ms },
-                pins,
-            },
-            blob,
-        )
+        // The store sets `since` when it accepts the entry.
+        let retention = Retention { since: Uptime::ZERO, ttl_ms };
+        (IndexEntry { key, body, publisher, expires, retention, pins }, blob)
     }
 
     /// Rebuilds the record from this entry and `blob`; `None` if the entry is a blob and `blob` is `None`.
@@ -94,6 +86,10 @@ impl IndexEntry {
             IndexedContent::Cell(cell) => Some(cell),
             IndexedContent::Blob { .. } => None,
         }
+    }
+
+    pub(crate) fn is_blob(&self) -> bool {
+        matches!(self.body, IndexedContent::Blob { .. })
     }
 
     pub fn is_tombstone(&self) -> bool {
@@ -132,7 +128,10 @@ impl IndexEntry {
                 if self.expires.is_some() && self.expires != other.expires {
                     self.retention = longer;
                 }
-                self.expires = self.expires.zip(other.expires).map(|(mine, theirs)| mine.max(theirs));
+                self.expires = match (self.expires, other.expires) {
+                    (Some(mine), Some(theirs)) => Some(mine.max(theirs)),
+                    _ => None,
+                };
                 self.publisher = self.publisher.max(other.publisher);
             }
         }
@@ -160,7 +159,7 @@ impl IndexEntry {
 
     /// See [`Record::expiry`].
     pub fn expiry(&self) -> Option<WallTime> {
-        self.expires.filter(|_| self.pins.is_empty())
+        if self.pins.is_empty() { self.expires } else { None }
     }
 
     /// Whether the entry is a blob that was put only as a part of files.
@@ -174,7 +173,10 @@ impl IndexEntry {
 
     /// The tombstone of an expired cell, if the cell has removals. All owners compute the same cell.
     pub(crate) fn to_tombstone(&self, since: Uptime) -> Option<IndexEntry> {
-        let cell = self.cell().filter(|cell| !cell.is_deleted())?.to_tombstone()?;
+        if self.is_tombstone() {
+            return None;
+        }
+        let cell = self.cell()?.to_tombstone()?;
         let publisher = cell.publisher();
         let retention = Retention { since, ttl_ms: TOMBSTONE_TTL_MS_MAX };
         Some(IndexEntry {

@@ -31,10 +31,11 @@
 //!   SOSP 2007, section 4.5). A put is sent to all owners at once and succeeds when w of them hold it
 //!   durably; a read succeeds when r of them have answered, and returns the join of their values.
 //!   With w + r > k, a read sees every put that the owners alone have acknowledged.
-//! - **Stand-ins** (Dynamo, section 4.6: sloppy quorum and hinted handoff). When an owner exceeds its RTO,
-//!   the next member in the ranking is asked as well. It counts towards the quorum of a put, and towards that
-//!   of a read if it holds the record. It hands its records off when the owners are back. Until then, a read
-//!   answered by owners only may miss that put. A read that finds nothing waits for the late owners.
+//! - **Stand-ins** (Dynamo, section 4.6: sloppy quorum and hinted handoff). When an owner doesn't answer
+//!   within its usual round-trip time (its *RTO*), the next member by distance is asked as well. That member
+//!   counts towards the quorum of a put, and towards that of a read if it holds the record. It hands its
+//!   records off when the owners are back. Until then, a read answered by owners only may miss that put. A
+//!   read that finds nothing waits for the late owners.
 //! - **Read repair** (Dynamo, section 5). Owners that answer a read with an outdated record are sent the
 //!   join.
 //! - **Handoff**. Each pair of owners compares one sum of digests after a change of the membership, and
@@ -46,9 +47,10 @@
 //! - **A chosen quorum** ([`Quorum`]) counts offline and silent members, and can wait for their return.
 //! - **Full members** keep their blobs, and the next members store new ones in their place (`space.rs`).
 //!   The blobs of an offline member are copied only after a day (`members/owners.rs`).
-//! - **Slow links**. A chunk crosses one once: far owners fetch it from each other (`members/distances.rs`),
-//!   and an owner requests it from one sender (`handoff/offers.rs`). No peer is late while its bytes arrive.
-//! - **Metered members** count as full, and start no handoff.
+//! - **Slow links**. A *chunk*, which is a blob of a file, should cross a slow link only once. So the owners
+//!   on the far side fetch it from each other (`members/distances.rs`), and an owner requests it from only
+//!   one sender (`handoff/offers.rs`). A peer doesn't count as late while its bytes are arriving.
+//! - **Metered members** pay for their traffic. So they count as full, and start no handoff.
 //! - **Leaving**. A node hands off all its records before it leaves permanently (`handoff.rs`).
 //!
 //! # Components

@@ -51,7 +51,9 @@ pub(crate) struct Owner {
 impl Owner {
     pub(crate) fn new(cx: &Context, recovered: Vec<IndexEntry>, scrub_at: Moment) -> Self {
         let mut store = Store::new(cx.config().limits);
-        recovered.into_iter().for_each(|entry| store.recover(entry));
+        for entry in recovered {
+            store.recover(entry);
+        }
         Owner {
             store,
             commits: Commits::default(),
@@ -109,8 +111,9 @@ impl Owner {
     }
 
     pub(crate) fn next_deadline(&self, cx: &Context) -> Option<Moment> {
-        let scrub = (self.store.usage().blob_bytes > 0).then_some(self.scrub.due());
-        scrub.into_iter().chain(self.expiry.next_deadline(cx, &self.store)).min()
+        let has_blobs = self.store.usage().blob_bytes > 0;
+        let scrub = has_blobs.then_some(self.scrub.due());
+        [scrub, self.expiry.next_deadline(cx, &self.store)].into_iter().flatten().min()
     }
 
     /// Checks the next blob's hash and expires records. Returns the digest changes of the records that have
@@ -118,7 +121,9 @@ impl Owner {
     pub(crate) fn on_tick(&mut self, cx: &mut Context) -> Vec<DigestChange> {
         self.scrub.on_tick(cx, &self.store);
         let expired = self.expiry.on_tick(cx, &mut self.store);
-        expired.staged.into_iter().for_each(|id| self.commits.enqueue(id));
+        for id in expired.staged {
+            self.commits.enqueue(id);
+        }
         expired.toggled
     }
 }
@@ -202,35 +207,46 @@ impl Owner {
         // Only chunks and handoffs queue for the link. Nothing waits behind a client's cell or pin, so a
         // `Staged` for it would be wasted.
         let is_transfer = blob.is_some() || source.is_forwarded();
-        // A leaving node accepts only blob repairs, which restore a copy that it must still hand off.
-        let result = if members.is_leaving() && !matches!(source, PutSource::BlobRepair) {
-            Err(Refusal::Leaving)
-        } else if delta.is_none() && self.store.is_blob_disk_absent() {
-            Err(absent_disk_refusal())
-        } else if delta.is_none() && self.store.blob_disk() == BlobDisk::Failing {
-            Err(Refusal::Disk(Text::new("the disk of its chunks refuses writes")))
-        } else if self.commits.is_full() {
-            Err(Refusal::Busy)
-        } else {
-            self.make_room_for(cx, &entry);
-            match self.store.stage_entry(entry, blob, source.is_forwarded(), cx.wall()) {
-                Ok(Some(_)) => {
-                    self.commits.add_waiter(&self.store, id, source, delta, bytes);
-                    if let PutSource::Peer { from, rpc, .. } = source
-                        && is_transfer
-                        && self.commits.invites_more()
-                    {
-                        cx.send(from, Message::Staged { rpc });
-                    }
-                    return None;
+        if let Some(why) = self.refusal_of_put(members, &entry, source) {
+            return self.acknowledge(cx, Completion { source, delta, result: Err(why) });
+        }
+        self.make_room_for(cx, &entry);
+        let result = match self.store.stage_entry(entry, blob, source.is_forwarded(), cx.wall()) {
+            Ok(Some(_)) => {
+                self.commits.add_waiter(&self.store, id, source, delta, bytes);
+                if let PutSource::Peer { from, rpc, .. } = source
+                    && is_transfer
+                    && self.commits.invites_more()
+                {
+                    cx.send(from, Message::Staged { rpc });
                 }
-                Ok(None) => Ok(id),
-                Err(PutError::Full) if self.store.may_reclaim_soon() => Err(Refusal::Busy),
-                Err(PutError::Full) => Err(Refusal::Full),
-                Err(why) => Err(Refusal::Record(Text::new(why.to_string()))),
+                return None;
             }
+            // Everything in the put is durable already.
+            Ok(None) => Ok(id),
+            Err(PutError::Full) if self.store.may_reclaim_soon() => Err(Refusal::Busy),
+            Err(PutError::Full) => Err(Refusal::Full),
+            Err(why) => Err(Refusal::Record(Text::new(why.to_string()))),
         };
         self.acknowledge(cx, Completion { source, delta, result })
+    }
+
+    /// The reason for which this node can't take the put now, however much room it has.
+    fn refusal_of_put(&self, members: &Members, entry: &IndexEntry, source: PutSource) -> Option<Refusal> {
+        // A leaving node accepts only blob repairs, which restore a copy that it must still hand off.
+        if members.is_leaving() && !matches!(source, PutSource::BlobRepair) {
+            return Some(Refusal::Leaving);
+        }
+        if entry.is_blob() && self.store.is_blob_disk_absent() {
+            return Some(absent_disk_refusal());
+        }
+        if entry.is_blob() && self.store.blob_disk() == BlobDisk::Failing {
+            return Some(Refusal::Disk(Text::new("the disk of its chunks refuses writes")));
+        }
+        if self.commits.is_full() {
+            return Some(Refusal::Busy);
+        }
+        None
     }
 
     /// Deletes blobs of removed files if `entry` needs their space.
@@ -240,20 +256,20 @@ impl Owner {
         if !deleted.is_empty() {
             cx.event(Event::Collected { blobs: deleted.clone() });
         }
-        deleted.into_iter().for_each(|id| self.commits.enqueue(id));
+        for id in deleted {
+            self.commits.enqueue(id);
+        }
     }
 
     /// Replies to a finished put. Returns the result instead if this node coordinates the put.
     pub(crate) fn acknowledge(&self, cx: &mut Context, put: Completion) -> Option<(AttemptId, PutResult)> {
         let stored = put.result.map(|id| self.store.get(&id, cx.wall()));
-        let result = |stored: Result<Option<&Arc<IndexEntry>>, Refusal>| {
-            stored.map_or_else(PutResult::Refused, |entry| put_result(entry, put.delta.as_ref()))
-        };
         match put.source {
             PutSource::Peer { from, rpc, .. } => {
-                cx.send(from, Message::PutReply { rpc, result: result(stored) })
+                let result = put_result(stored, put.delta.as_ref());
+                cx.send(from, Message::PutReply { rpc, result });
             }
-            PutSource::Local(attempt) => return Some((attempt, result(stored))),
+            PutSource::Local(attempt) => return Some((attempt, put_result(stored, put.delta.as_ref()))),
             PutSource::BlobRepair => {
                 if let Ok(Some(entry)) = stored {
                     cx.event(Event::Repaired { key: entry.key.clone() });
@@ -261,10 +277,11 @@ impl Owner {
             }
             PutSource::ReadRepair => {}
             PutSource::Adoption(request) => {
-                cx.reply(
-                    request,
-                    stored.map(|_| Outcome::Found(None)).map_err(|why| DhtError::Refused { why }),
-                );
+                let result = match stored {
+                    Ok(_) => Ok(Outcome::Found(None)),
+                    Err(why) => Err(DhtError::Refused { why }),
+                };
+                cx.reply(request, result);
             }
         }
         None
@@ -277,7 +294,9 @@ impl Owner {
         if !strays.is_empty() {
             cx.event(Event::Dropped { records: strays.len() });
         }
-        strays.into_iter().for_each(|id| self.commits.enqueue(id));
+        for id in strays {
+            self.commits.enqueue(id);
+        }
     }
 
     /// Writes the next batch, unless a batch is being written.
@@ -299,7 +318,9 @@ impl Owner {
         batch: BatchId,
     ) -> (Vec<DigestChange>, Vec<Completion>) {
         let (changes, completions) = self.commits.on_persisted(cx, &mut self.store, batch);
-        changes.iter().for_each(|change| self.lost.remove(&change.id));
+        for change in &changes {
+            self.lost.remove(&change.id);
+        }
         (changes, completions)
     }
 
@@ -315,13 +336,20 @@ fn absent_disk_refusal() -> Refusal {
 
 /// The reply to a durable put: it includes the stored cell if that has values that the put's `delta` hadn't
 /// seen.
-fn put_result(stored: Option<&Arc<IndexEntry>>, delta: Option<&Cell>) -> PutResult {
-    match (stored, delta) {
-        (Some(entry), Some(delta)) if entry.cell().is_some_and(|cell| cell.has_items_unseen_by(delta)) => {
-            entry.to_record(None).map_or(PutResult::Durable, PutResult::Merged)
-        }
-        _ => PutResult::Durable,
+fn put_result(stored: Result<Option<&Arc<IndexEntry>>, Refusal>, delta: Option<&Cell>) -> PutResult {
+    let entry = match stored {
+        Ok(Some(entry)) => entry,
+        Ok(None) => return PutResult::Durable,
+        Err(why) => return PutResult::Refused(why),
+    };
+    if let Some(delta) = delta
+        && let Some(cell) = entry.cell()
+        && cell.has_items_unseen_by(delta)
+        && let Some(record) = entry.to_record(None)
+    {
+        return PutResult::Merged(record);
     }
+    PutResult::Durable
 }
 
 /// Gets, and blobs from disk.
@@ -337,7 +365,7 @@ impl Owner {
         let entry =
             if want == Want::Verified { self.store.held(&id) } else { self.store.get(&id, cx.wall()) };
         let Some(entry) = entry else { return Some(GetResult::Absent) };
-        if entry.cell().is_none() && self.store.is_blob_disk_absent() {
+        if entry.is_blob() && self.store.is_blob_disk_absent() {
             return Some(GetResult::Refused(absent_disk_refusal()));
         }
         // A tombstone is sent whole: it is small, and a find must be able to report the record as deleted.
@@ -363,34 +391,42 @@ impl Owner {
     ) -> (GetResult, Option<DigestChange>) {
         // The record may have been deleted meanwhile, or another read found it damaged.
         let Some(entry) = self.store.row(&id).cloned() else { return (GetResult::Absent, None) };
-        // The disk removes a blob's bytes before it reports the batch. A staged write with bytes may follow
-        // such a deletion.
-        let is_being_replaced =
-            matches!(self.store.staged(&id), Some(Change::Delete | Change::Write { blob: Some(_), .. }));
-        let has_file = matches!(blob, Ok(Some(_)));
-        match blob.map(|blob| verify_blob(&entry, blob)) {
+        let blob = match blob {
+            Ok(blob) => blob,
             // A read error says nothing about the bytes: the next read may succeed.
-            Err(why) => (GetResult::Refused(Refusal::Disk(Text::new(why.to_string()))), None),
-            Ok(Ok(record)) => {
+            Err(why) => return (GetResult::Refused(Refusal::Disk(Text::new(why.to_string()))), None),
+        };
+        let has_file = blob.is_some();
+        match verify_blob(&entry, blob) {
+            Ok(record) => {
                 self.store.mark_verified(id);
                 (GetResult::Record(record), None)
             }
-            Ok(Err(_)) if is_being_replaced => (GetResult::Absent, None),
-            // The staged row would return to the index, and hide the damage from the repair.
-            Ok(Err(_)) if self.store.staged(&id).is_some() => {
-                self.unchecked.insert(id);
-                (GetResult::Absent, None)
-            }
-            Ok(Err(why)) => {
-                let change = self.store.remove_damaged(id);
-                self.store.suspect_files_of(&entry);
-                self.scrub.on_damage(cx.now(), self.store.usage().blobs);
-                cx.event(Event::Damaged { key: entry.key.clone(), why });
-                self.lost.insert(id, LostBlob { entry, has_file });
-                self.lost.fetch(id);
-                (GetResult::Absent, Some(change))
-            }
+            Err(why) => (GetResult::Absent, self.on_bad_blob(cx, id, LostBlob { entry, has_file }, why)),
         }
+    }
+
+    /// Handles a blob whose file is missing or has the wrong hash. Returns a change if it leaves the index.
+    fn on_bad_blob(&mut self, cx: &mut Context, id: Id, blob: LostBlob, why: String) -> Option<DigestChange> {
+        match self.store.staged(&id) {
+            // This is no damage, because the disk removes a blob's bytes before it reports the batch. A
+            // staged write with bytes may follow such a deletion.
+            Some(Change::Delete | Change::Write { blob: Some(_), .. }) => return None,
+            // The staged row would return to the index, and hide the damage from the repair. So the blob is
+            // read again after that.
+            Some(Change::Write { blob: None, .. }) => {
+                self.unchecked.insert(id);
+                return None;
+            }
+            None => {}
+        }
+        let change = self.store.remove_damaged(id);
+        self.store.suspect_files_of(&blob.entry);
+        self.scrub.on_damage(cx.now(), self.store.usage().blobs);
+        cx.event(Event::Damaged { key: blob.entry.key.clone(), why });
+        self.lost.insert(id, blob);
+        self.lost.fetch(id);
+        Some(change)
     }
 
     /// See [`Input::Scrub`](crate::Input::Scrub).
@@ -435,17 +471,16 @@ impl Owner {
     fn probe_lost(&mut self, now: Moment) {
         for (id, LostBlob { entry, has_file }) in self.lost.probe(now) {
             let is_released = self.store.final_state(&entry) == Some(PinState::Released);
-            match (is_released, has_file) {
-                (false, false) => self.lost.read(id),
-                // Hashing the file again and again would keep the disk from sleeping.
-                (false, true) => {}
-                // The row stays on the disk, so that a later start collects the file if it returns.
-                (true, false) => self.lost.remove(&id),
-                (true, true) => {
-                    if self.store.stage_delete_lost(id) {
-                        self.commits.enqueue(id);
-                    }
+            if has_file {
+                // A damaged file isn't read again, because that would keep the disk from sleeping.
+                if is_released && self.store.stage_delete_lost(id) {
+                    self.commits.enqueue(id);
                 }
+            } else if is_released {
+                // The row stays on the disk, so that a later start collects the file if it returns.
+                self.lost.remove(&id);
+            } else {
+                self.lost.read(id);
             }
         }
     }
@@ -459,7 +494,10 @@ impl Owner {
     ) -> Option<DigestChange> {
         self.lost.on_read_ended();
         // A staged change writes or deletes the file, and ends the loss when it is durable.
-        let entry = self.lost.get(&id).filter(|_| self.store.staged(&id).is_none())?.entry.clone();
+        if self.store.staged(&id).is_some() {
+            return None;
+        }
+        let entry = self.lost.get(&id)?.entry.clone();
         let blob = blob.ok()?;
         let has_file = blob.is_some();
         if verify_blob(&entry, blob).is_err() {

@@ -28,13 +28,10 @@ impl PinnedBlob {
         let Record { key: RecordKey::Blob(hash), publisher, expires, ttl_ms, .. } = *record else {
             return None;
         };
-        (!record.pins.is_empty()).then(|| PinnedBlob {
-            hash,
-            publisher,
-            expires,
-            ttl_ms,
-            pins: record.pins.clone(),
-        })
+        if record.pins.is_empty() {
+            return None;
+        }
+        Some(PinnedBlob { hash, publisher, expires, ttl_ms, pins: record.pins.clone() })
     }
 
     /// `None` unless the entry is a blob.
@@ -52,7 +49,10 @@ impl PinnedBlob {
 
     /// The index entry of the blob, which has `len` bytes. `None` without a pin.
     pub(crate) fn to_entry(&self, len: usize) -> Option<IndexEntry> {
-        (!self.pins.is_empty()).then(|| IndexEntry {
+        if self.pins.is_empty() {
+            return None;
+        }
+        Some(IndexEntry {
             key: self.key(),
             body: IndexedContent::Blob { len: len as u32 },
             publisher: self.publisher,

@@ -118,8 +118,11 @@ pub enum CollectionMode {
 
 impl CollectionMode {
     pub(crate) fn replaced(&self) -> impl Iterator<Item = Dot> + '_ {
-        let replaced = if let CollectionMode::ForRoom { replaced } = self { Some(replaced) } else { None };
-        replaced.into_iter().flat_map(Pins::iter)
+        let pins: &[Dot] = match self {
+            CollectionMode::ForRoom { replaced } => &replaced.0,
+            CollectionMode::Paused | CollectionMode::All => &[],
+        };
+        pins.iter().copied()
     }
 }
 

@@ -170,7 +170,7 @@ impl Record {
 
     /// When the record expires; `None` if it doesn't, or if it has pins.
     pub fn expiry(&self) -> Option<WallTime> {
-        self.expires.filter(|_| self.pins.is_empty())
+        if self.pins.is_empty() { self.expires } else { None }
     }
 
     /// A record for a cell or a change of one.

@@ -49,12 +49,13 @@ impl ScrubProgress {
     /// Begins a burst if the last one began a day ago or earlier. `blobs` is the number of all stored blobs.
     pub(crate) fn begin_burst_if_due(&mut self, now: WallTime, blobs: u64) {
         // A clock that was set back begins the day again.
-        let last = *self.burst_at.insert(self.burst_at.map_or(now, |at| at.min(now)));
+        let last = self.burst_at.unwrap_or(now).min(now);
+        self.burst_at = Some(last);
         let elapsed_ms = now.unix_ms() - last.unix_ms();
         if elapsed_ms >= DAY_MS {
             self.burst_at = Some(now);
-            self.blobs_left =
-                blobs.min(self.blobs_left + (blobs * elapsed_ms.min(ABSENCE_MS_MAX)).div_ceil(CYCLE_MS));
+            let due_blobs = (blobs * elapsed_ms.min(ABSENCE_MS_MAX)).div_ceil(CYCLE_MS);
+            self.blobs_left = blobs.min(self.blobs_left + due_blobs);
         }
     }
 }

@@ -69,15 +69,22 @@ impl SpaceAnnouncer {
     /// Returns whether peers need to learn `space` now, and if so records it as announced.
     /// Outdated news of too little room makes peers refuse files, so more room is announced at once.
     pub(crate) fn announce_if_due(&mut self, space: Space, now: Moment) -> bool {
-        let is_due = self.last.is_none_or(|(last, at)| {
-            let differs = space.free_bytes.abs_diff(last.free_bytes) >= BLOB_BYTES_MAX as u64
-                || space.is_full() && space != last;
-            (space.is_full(), space.stores_blobs) != (last.is_full(), last.stores_blobs)
-                || differs && (space.free_bytes > last.free_bytes || now >= at + ANNOUNCE_INTERVAL)
-        });
+        let is_due = self.is_due(space, now);
         if is_due {
             self.last = Some((space, now));
         }
         is_due
+    }
+
+    fn is_due(&self, space: Space, now: Moment) -> bool {
+        let Some((last, announced_at)) = self.last else { return true };
+        if space.is_full() != last.is_full() || space.stores_blobs != last.stores_blobs {
+            return true;
+        }
+        // A small change matters only on a full member, where it decides whether a small blob still fits.
+        let is_large_change = space.free_bytes.abs_diff(last.free_bytes) >= BLOB_BYTES_MAX as u64;
+        let matters = is_large_change || (space.is_full() && space != last);
+        let has_grown = space.free_bytes > last.free_bytes;
+        matters && (has_grown || now >= announced_at + ANNOUNCE_INTERVAL)
     }
 }

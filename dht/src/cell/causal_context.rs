@@ -47,7 +47,9 @@ impl CausalContext {
 
     /// Adds all dots of another context.
     pub fn join(&mut self, other: &CausalContext) {
-        other.last_dots().for_each(|dot| self.insert_up_to(dot));
+        for dot in other.last_dots() {
+            self.insert_up_to(dot);
+        }
     }
 
     /// Approximate size in memory, in bytes.

@@ -46,12 +46,16 @@ impl Removals {
     }
 
     pub(super) fn join(&mut self, other: &Removals) {
-        other.0.iter().for_each(|(dots, proof)| self.insert(dots, *proof));
+        for (dots, proof) in &other.0 {
+            self.insert(dots, *proof);
+        }
     }
 
     pub(super) fn dots(&self) -> CausalContext {
         let mut all = CausalContext::new();
-        self.0.keys().for_each(|dots| all.join(dots));
+        for dots in self.0.keys() {
+            all.join(dots);
+        }
         all
     }
 

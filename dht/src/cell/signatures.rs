@@ -31,20 +31,28 @@ impl Cell {
 
     /// Whether each item and removal has a valid signature of its author, for this key and overlay.
     pub fn verify(&self, key: &Key, verifier: &Verifier, overlay: OverlayId) -> bool {
-        self.items.iter().all(|(dot, item)| {
+        for (dot, item) in &self.items {
             let content = SignedContent::Item(key, dot, item.hlc, &item.value, item.expires);
-            verifier.verify_content(dot.replica.node, (DOMAIN, &content), &item.signature, overlay)
-        }) && self.removals.iter().all(|(dots, proof)| {
+            if !verifier.verify_content(dot.replica.node, (DOMAIN, &content), &item.signature, overlay) {
+                return false;
+            }
+        }
+        for (dots, proof) in self.removals.iter() {
             let content = SignedContent::Removal(key, dots);
-            verifier.verify_content(proof.signer, (DOMAIN, &content), &proof.signature, overlay)
-        })
+            if !verifier.verify_content(proof.signer, (DOMAIN, &content), &proof.signature, overlay) {
+                return false;
+            }
+        }
+        true
     }
 
     /// The member whose quota the cell uses: the greatest id that signed a live item, or a removal if no item
     /// is live. All zeros for an empty cell, which no owner accepts.
     pub fn publisher(&self) -> NodeId {
-        let items = self.items.keys().map(|dot| dot.replica.node).max();
-        let removals = || self.removals.iter().map(|(_, proof)| proof.signer).max();
-        items.or_else(removals).unwrap_or(ReplicaId::ZERO.node)
+        if let Some(writer) = self.items.keys().map(|dot| dot.replica.node).max() {
+            return writer;
+        }
+        let remover = self.removals.iter().map(|(_, proof)| proof.signer).max();
+        remover.unwrap_or(ReplicaId::ZERO.node)
     }
 }

@@ -136,9 +136,8 @@ impl Attempts {
     /// Marks the owners whose answer differs from the merged record.
     pub(super) fn mark_stale_owners(&mut self, merged: &ReportedCopy) {
         for entry in &mut self.entries {
-            if entry.trace.rank < self.owners
-                && entry.reported_copy.as_ref().is_some_and(|reported_copy| reported_copy != merged)
-            {
+            let is_owner = entry.trace.rank < self.owners;
+            if is_owner && entry.reported_copy.as_ref().is_some_and(|copy| copy != merged) {
                 entry.trace.status = AttemptStatus::Stale;
             }
         }
@@ -225,7 +224,9 @@ impl Attempts {
     /// whose copies are outdated.
     pub(super) fn votes(&self) -> usize {
         let owners = || self.round().iter().filter(|entry| entry.trace.rank < self.owners);
-        if owners().all(|owner| owner.reported_copy.is_none()) && owners().any(|owner| owner.rpc.is_some()) {
+        let has_owner_answered = owners().any(|owner| owner.reported_copy.is_some());
+        let may_owner_answer = owners().any(|owner| owner.rpc.is_some());
+        if !has_owner_answered && may_owner_answer {
             return 0;
         }
         let counts = |entry: &&AttemptState| match &entry.reported_copy {
@@ -247,10 +248,7 @@ impl Attempts {
     }
 
     pub(super) fn first_refusal(&self) -> Option<Refusal> {
-        self.round().iter().find_map(|entry| match &entry.trace.status {
-            AttemptStatus::Refused(why) => Some(why.clone()),
-            _ => None,
-        })
+        self.refusals().next().cloned()
     }
 
     /// The unreachable members, each with the index of its attempt.

@@ -57,8 +57,11 @@ impl Latencies {
     /// Uses a round-trip time measured by membership as the peer's first sample.
     pub(super) fn hint(&mut self, peer: NodeId, rtt: Duration) {
         if let Some(PeerLatency { puts, gets }) = self.peers.get_mut(&peer) {
-            let unsampled = [puts, gets].into_iter().filter(|estimator| estimator.smoothed().is_none());
-            unsampled.for_each(|estimator| estimator.sample(rtt));
+            for estimator in [puts, gets] {
+                if estimator.smoothed().is_none() {
+                    estimator.sample(rtt);
+                }
+            }
         }
     }
 
@@ -77,10 +80,12 @@ impl Latencies {
         expects_slow_link: bool,
     ) -> Option<Duration> {
         let transfer_time = |bytes: usize| Duration::from_millis((bytes / BLOB_BYTES_PER_MS) as u64);
-        let allowance = match request.is_blob_get() {
-            true if expects_slow_link => transfer_time(BLOB_BYTES_MAX),
-            true => BLOB_READ_TIME,
-            false => transfer_time(request.put_blob_len().unwrap_or(0)),
+        let allowance = if !request.is_blob_get() {
+            transfer_time(request.put_blob_len().unwrap_or(0))
+        } else if expects_slow_link {
+            transfer_time(BLOB_BYTES_MAX)
+        } else {
+            BLOB_READ_TIME
         };
         Some(self.timeout(peer, request.is_put())? + allowance)
     }
@@ -94,8 +99,10 @@ impl Latencies {
 
     /// A sort key for reads: connected peers first, the fastest of them first.
     pub(super) fn read_order(&self, peer: &NodeId) -> (bool, Duration) {
-        let latency = self.peers.get(peer);
-        (latency.is_none(), latency.and_then(|latency| latency.gets.smoothed()).unwrap_or(Duration::MAX))
+        match self.peers.get(peer) {
+            Some(latency) => (false, latency.gets.smoothed().unwrap_or(Duration::MAX)),
+            None => (true, Duration::MAX),
+        }
     }
 }
 

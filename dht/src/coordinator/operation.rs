@@ -98,15 +98,16 @@ impl Operation {
         if work.is_put() && ranking.is_empty() && members.placement().len() > 0 && !awaits_owner {
             return Err(DhtError::Refused { why: Refusal::Full });
         }
-        let full = ranking
-            .iter()
-            .copied()
-            .filter(|node| kind == RecordKind::Blob && members.is_full(node))
-            .collect();
+        let full = match kind {
+            RecordKind::Blob => ranking.iter().copied().filter(|node| members.is_full(node)).collect(),
+            RecordKind::Cell => BTreeSet::new(),
+        };
         let owners = cx.config().owners.clamp(1, ranking.len().max(1));
         if let Some(quorum) = quorum {
             let owners = members.full_owner_count(kind).max(1);
-            if let Some(asked) = quorum.fixed_size(owners).filter(|asked| *asked > owners || *asked == 0) {
+            if let Some(asked) = quorum.fixed_size(owners)
+                && (asked > owners || asked == 0)
+            {
                 return Err(DhtError::Quorum { asked, owners });
             }
         }
@@ -214,9 +215,10 @@ impl Operation {
 
     /// Defers all owners of a chunk but this node and the first holder, if there is one.
     pub(super) fn defer_far_owners(&mut self, members: &Members) {
-        let Some(owners) = self.ranking.get_mut(..self.owners).filter(|_| self.work.is_chunk_put()) else {
+        if !self.work.is_chunk_put() {
             return;
-        };
+        }
+        let Some(owners) = self.ranking.get_mut(..self.owners) else { return };
         let Some(first) = members.first_holder(owners) else { return };
         let is_deferred = |node: &NodeId| *node != first && *node != members.me();
         // The first holder precedes this node, whose refusal would otherwise leave no request to wait for.
@@ -226,9 +228,11 @@ impl Operation {
 
     /// Defers one more member, if any are deferred. Returns whether it did.
     pub(super) fn defer_stand_in(&mut self) -> bool {
-        let has_deferred = self.deferred_owners > 0;
-        self.deferred_owners += usize::from(has_deferred);
-        has_deferred
+        if self.deferred_owners == 0 {
+            return false;
+        }
+        self.deferred_owners += 1;
+        true
     }
 
     /// Records that another member has stored the chunk. Returns the number of members to ask now.
@@ -329,8 +333,11 @@ impl Operation {
         let unanswered = self.attempts.unanswered_members();
         let mut awaited: BTreeSet<NodeId> = unanswered.filter(|node| members.can_own(node)).collect();
         if self.awaits_offline() && self.confirmations() + awaited.len() < self.quorum(members) {
-            let has_answered = |node: &NodeId| self.attempts.has_answered(node);
-            awaited.extend(members.unavailable_owners(self.work.key().kind()).filter(|it| !has_answered(it)));
+            for node in members.unavailable_owners(self.work.key().kind()) {
+                if !self.attempts.has_answered(&node) {
+                    awaited.insert(node);
+                }
+            }
         }
         awaited
     }
@@ -390,7 +397,9 @@ impl Operation {
         writer.observe(cx, &siblings);
         // The owners had a value that this put hadn't seen. Repeat the put as a new write with a higher
         // timestamp, which replaces the older values.
-        if let (Some(edit), RecordKey::Cell(name), Some(delta)) = (retry.take(), &key, record.content.cell())
+        if let Some(edit) = retry.take()
+            && let RecordKey::Cell(name) = &key
+            && let Some(delta) = record.content.cell()
             && siblings.has_items_unseen_by(delta)
             && let Ok(record) = writer.write(cx, name, &siblings.without_concurrent_values(delta), &edit)
         {
@@ -407,55 +416,78 @@ impl Operation {
             return self.next_without_quorum(members);
         }
         let has_quorum = self.attempts.votes() >= self.quorum(members);
-        if !has_quorum && matches!(self.work, RoundKind::Get { then: None, .. }) {
+        // The get of a delete goes on with the shrunk quorum, because its put still has to meet the full one.
+        let is_plain_get = matches!(self.work, RoundKind::Get { then: None, .. });
+        if !has_quorum && is_plain_get {
             return self.next_without_absent_members(members);
         }
-        // "Not found" is final only once all members that are on time or connecting have answered.
-        // A minority doesn't report it before the verdict about the others.
+        // "Not found" is final only once all members that are on time or connecting have answered. If only a
+        // minority has answered, a plain get also waits until the others answer or are declared down.
         let is_minority = self.chosen_quorum.is_none() && self.attempts.votes() < self.majority(members);
         let may_be_found = self.attempts.is_waiting() || self.has_unreached(members, MemberState::Connecting);
         let RoundKind::Get { key: RecordKey::Cell(key), then, found } = &mut self.work else {
             return NextAction::Wait;
         };
-        if found.is_none() && (may_be_found || is_minority && then.is_none()) {
+        if found.is_none() && (may_be_found || (is_minority && is_plain_get)) {
             return NextAction::Wait;
         }
         let cell = found.as_ref().and_then(|record| record.content.cell()).cloned().unwrap_or_default();
         writer.remember(self.id, &cell);
-        let result = match then.as_ref().map(|edit| writer.write(cx, key, &cell, edit)) {
-            Some(Ok(record)) => return self.start_put_round(record),
-            Some(Err(why)) => Err(why),
+        let result = match then {
             None => Ok(Outcome::Found(found.clone().filter(|record| !record.is_tombstone()))),
+            Some(delete) => match writer.write(cx, key, &cell, delete) {
+                Ok(record) => return self.start_put_round(record),
+                Err(why) => Err(why),
+            },
         };
-        // An RTO is a few milliseconds on a LAN, so healthy owners are often late.
-        // Without their answers a miss is inconclusive.
-        let may_answer = |node: &NodeId| self.attempts.unanswered_requests_to(*node).next().is_some();
         let unasked = self.unasked(members, &result);
-        let is_late = unasked.iter().any(|node| members.is_awaited(node) && may_answer(node));
-        // A delete has found nothing, and an absent member of its quorum may have the record.
-        let must_wait = is_late || !unasked.is_empty() && !has_quorum && self.awaits_offline();
-        if must_wait && cx.now() < self.deadline { NextAction::Wait } else { NextAction::Finish(result) }
+        if cx.now() < self.deadline && self.must_wait_for(members, &unasked, has_quorum) {
+            return NextAction::Wait;
+        }
+        NextAction::Finish(result)
+    }
+
+    /// Whether a get that has found nothing waits for the `unasked` members, which may have the record.
+    fn must_wait_for(&self, members: &Members, unasked: &[NodeId], has_quorum: bool) -> bool {
+        // A timeout is a few milliseconds on a LAN, so healthy owners are often late.
+        for node in unasked {
+            let may_answer = self.attempts.unanswered_requests_to(*node).next().is_some();
+            if may_answer && members.is_awaited(node) {
+                return true;
+            }
+        }
+        // Only a delete gets here without its quorum. Its client may have asked to wait for offline members.
+        !unasked.is_empty() && !has_quorum && self.awaits_offline()
     }
 
     fn advance_blob_get(&self, members: &Members, found: Option<Record>) -> NextAction {
-        let answers = self.attempts.answers();
-        let has_unreached = |state| self.has_unreached(members, state);
+        // A blob never changes, and its hash has been checked, so one copy is enough.
         if found.is_some() {
-            NextAction::Finish(Ok(Outcome::Found(found)))
-        } else if self.attempts.is_waiting() {
-            NextAction::Wait
-        } else if self.is_for_pin() {
-            // The pin's sender has the bytes, so a late holder isn't awaited.
-            NextAction::Finish(Ok(Outcome::Found(None)))
-        } else if self.next_member().is_some() {
-            NextAction::AskAnother
-        } else if has_unreached(MemberState::Connecting) || has_unreached(MemberState::Suspect) {
-            NextAction::Wait
-        } else if answers == self.attempts.asked_count() || answers > 0 && !self.attempts.expects_answers() {
-            NextAction::Finish(Ok(Outcome::Found(None)))
-        } else {
-            self.next_without_quorum(members)
+            return NextAction::Finish(Ok(Outcome::Found(found)));
         }
+        if self.attempts.is_waiting() {
+            return NextAction::Wait;
+        }
+        // The pin's sender has the bytes, so a late holder isn't awaited.
+        if self.is_for_pin() {
+            return NextAction::Finish(Ok(Outcome::Found(None)));
+        }
+        if self.next_member().is_some() {
+            return NextAction::AskAnother;
+        }
+        // Such a member may have the blob, and will soon be either connected or down.
+        if self.has_unreached(members, MemberState::Connecting)
+            || self.has_unreached(members, MemberState::Suspect)
+        {
+            return NextAction::Wait;
+        }
+        let answers = self.attempts.answers();
+        let have_all_answered = answers == self.attempts.asked_count();
+        let have_others_failed = answers > 0 && !self.attempts.expects_answers();
+        if have_all_answered || have_others_failed {
+            return NextAction::Finish(Ok(Outcome::Found(None)));
+        }
+        self.next_without_quorum(members)
     }
 
     fn start_put_round(&mut self, record: Record) -> NextAction {
@@ -554,9 +586,15 @@ impl Operation {
     pub(super) fn into_read_repair(mut self) -> Option<(Record, Vec<NodeId>)> {
         self.mark_stale_owners();
         let RoundKind::Get { found: Some(record), .. } = self.work else { return None };
-        let stale = self.attempts.trace().filter(|attempt| attempt.status == AttemptStatus::Stale);
-        let stale: Vec<NodeId> =
-            stale.map(|attempt| attempt.node).filter(|node| !self.full.contains(node)).collect();
-        (self.may_repair && !stale.is_empty()).then_some((record, stale))
+        let mut stale = Vec::new();
+        for attempt in self.attempts.trace() {
+            if attempt.status == AttemptStatus::Stale && !self.full.contains(&attempt.node) {
+                stale.push(attempt.node);
+            }
+        }
+        if !self.may_repair || stale.is_empty() {
+            return None;
+        }
+        Some((record, stale))
     }
 }

@@ -56,6 +56,13 @@ impl Steps {
         self.new.push(step);
     }
 
+    /// Makes an operation ask its next `count` members.
+    pub(super) fn ask_members(&mut self, operation: u64, count: usize) {
+        for _ in 0..count {
+            self.push(Step::AskNext(operation));
+        }
+    }
+
     pub(super) fn push_local(&mut self, request: LocalRequest) {
         self.push(Step::Local(Box::new(request)));
     }

@@ -56,7 +56,10 @@ pub(super) enum ReportedCopy {
 
 impl ReportedCopy {
     pub(super) fn of(record: &Record) -> Self {
-        record.content.cell().cloned().map_or(ReportedCopy::Blob, ReportedCopy::Cell)
+        match &record.content {
+            Content::Cell(cell) => ReportedCopy::Cell(cell.clone()),
+            Content::Blob(_) => ReportedCopy::Blob,
+        }
     }
 }
 
@@ -149,41 +152,61 @@ impl RoundKind {
             Answer::Put(PutResult::Refused(why)) | Answer::Get(GetResult::Refused(why)) => {
                 (AttemptStatus::Refused(why), None)
             }
-            Answer::Put(result) => {
-                if let (PutResult::Merged(record), RoundKind::Put { siblings, .. }) = (result, self)
-                    && record.key.id() == id
-                    && let Ok(record) = record.validate(wall)
-                    && let Content::Cell(cell) = &record.content
-                {
-                    // If the owner's cell is too large to join,
-                    // its values aren't replaced and stay beside the new value.
-                    let _full = siblings.join(cell);
-                }
+            Answer::Put(PutResult::Durable) => (AttemptStatus::Stored, None),
+            Answer::Put(PutResult::Merged(record)) => {
+                self.merge_siblings(id, record, wall);
                 (AttemptStatus::Stored, None)
             }
             Answer::Get(GetResult::Digest(_)) => (AttemptStatus::HasRecord, Some(ReportedCopy::Blob)),
             Answer::Get(GetResult::Absent) => (AttemptStatus::Absent, Some(ReportedCopy::Nothing)),
-            Answer::Get(GetResult::Record(record)) => match (record.validate(wall), self) {
-                (Ok(record), RoundKind::Get { found, .. }) if record.key.id() == id => {
-                    let reported_copy = ReportedCopy::of(&record);
-                    let record = record.into_record();
-                    let status =
-                        if record.is_tombstone() { AttemptStatus::Deleted } else { AttemptStatus::HasRecord };
-                    *found = Some(match found.take() {
-                        Some(before) => join(before.clone(), record, wall).unwrap_or(before),
-                        None => record,
-                    });
-                    (status, Some(reported_copy))
-                }
-                (Ok(record), RoundKind::Find { .. }) if record.key.id() == id && record.is_tombstone() => {
-                    (AttemptStatus::Deleted, Some(ReportedCopy::Nothing))
-                }
-                // The record has just expired by this node's clock, though not yet by the owner's.
-                (Err(RecordError::Expired { .. }), _) => (AttemptStatus::Absent, Some(ReportedCopy::Nothing)),
-                (Err(why), _) => (AttemptStatus::Refused(Refusal::Record(Text::new(why.to_string()))), None),
-                // The member returned a different record than the requested one.
-                (Ok(_), _) => (AttemptStatus::Absent, None),
-            },
+            Answer::Get(GetResult::Record(record)) => self.merge_found(id, record, wall),
+        }
+    }
+
+    /// Notes the values that an owner has beside the one of this put, so that a second put can replace them.
+    fn merge_siblings(&mut self, id: Id, record: Record, wall: WallTime) {
+        let RoundKind::Put { siblings, .. } = self else { return };
+        if record.key.id() == id
+            && let Ok(record) = record.validate(wall)
+            && let Content::Cell(cell) = &record.content
+        {
+            // If the owner's cell is too large to join, its values aren't replaced and stay beside the new
+            // value.
+            let _full = siblings.join(cell);
+        }
+    }
+
+    /// Like [`RoundKind::merge`], for a member that has returned a record.
+    fn merge_found(
+        &mut self,
+        id: Id,
+        record: Record,
+        wall: WallTime,
+    ) -> (AttemptStatus, Option<ReportedCopy>) {
+        let record = match record.validate(wall) {
+            Ok(record) => record.into_record(),
+            // The record has just expired by this node's clock, though not yet by the owner's.
+            Err(RecordError::Expired { .. }) => return (AttemptStatus::Absent, Some(ReportedCopy::Nothing)),
+            Err(why) => return (AttemptStatus::Refused(Refusal::Record(Text::new(why.to_string()))), None),
+        };
+        match self {
+            RoundKind::Get { found, .. } if record.key.id() == id => {
+                let reported_copy = ReportedCopy::of(&record);
+                let status =
+                    if record.is_tombstone() { AttemptStatus::Deleted } else { AttemptStatus::HasRecord };
+                let merged = match found.take() {
+                    Some(before) => join(before.clone(), record, wall).unwrap_or(before),
+                    None => record,
+                };
+                *found = Some(merged);
+                (status, Some(reported_copy))
+            }
+            // A find asks only for digests, but an owner sends a tombstone whole.
+            RoundKind::Find { .. } if record.key.id() == id && record.is_tombstone() => {
+                (AttemptStatus::Deleted, Some(ReportedCopy::Nothing))
+            }
+            // This round hasn't asked for the record, so the answer doesn't count.
+            _ => (AttemptStatus::Absent, None),
         }
     }
 }
@@ -191,6 +214,7 @@ impl RoundKind {
 /// The join of two records of one key; `None` if one has expired or the result is too large.
 fn join(ours: Record, theirs: Record, wall: WallTime) -> Option<Record> {
     let (mut ours, blob) = IndexEntry::of(ours.validate(wall).ok()?);
-    ours.join(&IndexEntry::of(theirs.validate(wall).ok()?).0).ok()?;
+    let (theirs, _) = IndexEntry::of(theirs.validate(wall).ok()?);
+    ours.join(&theirs).ok()?;
     ours.to_record(blob)
 }

@@ -50,9 +50,10 @@ impl CellWriter {
             RecordOp::PutChunk { bytes, pin, may_be_stored, quorum } => {
                 let record =
                     Record::blob(bytes, cx.me(), cx.wall()).pinned(pin).validate(cx.wall())?.into_record();
-                match may_be_stored || store.held(&record.key.id()).is_some() {
-                    true => (RoundKind::pin(record), quorum),
-                    false => (RoundKind::put(record, None), quorum),
+                if may_be_stored || store.held(&record.key.id()).is_some() {
+                    (RoundKind::pin(record), quorum)
+                } else {
+                    (RoundKind::put(record, None), quorum)
                 }
             }
             RecordOp::Get { key, quorum } => (RoundKind::Get { key, then: None, found: None }, quorum),

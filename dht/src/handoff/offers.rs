@@ -123,23 +123,34 @@ impl Offers {
         from: NodeId,
         offer: &Offer,
     ) -> bool {
-        // A near sender is done long before one on a slow link, and its copy costs little.
-        let may_overtake = |peer: &NodeId| members.is_near(&from) && members.is_far(peer);
-        // A put announces no chunks, and up to a whole bulk queue of them may be waiting for a slow link.
-        let is_sending = |(peer, at): (&NodeId, &Moment)| {
-            *peer != from && !may_overtake(peer) && cx.now() < *at + QUIET_TIME
-        };
-        let is_far_peer_sending = self.far_senders.iter().any(is_sending)
-            && cx.now() < offer.received_at + Duration::from_millis(SLOW_REQUEST_MS_MAX);
-        let is_requested = |id: &Id| {
-            self.requests
-                .iter()
-                .filter(|(peer, request)| !(may_overtake(peer) && request.is_slow(cx.now())))
-                .any(|(peer, request)| request.records.contains_key(id) && request.is_running(cx, peer))
-        };
-        let mut lacking = offer.records.iter().map(|(id, _)| id).filter(|id| store.row(id).is_none());
-        lacking.any(|id| {
-            is_far_peer_sending || store.staged(id).is_some() || cx.is_in_transfer(*id) || is_requested(id)
+        // A put doesn't announce its chunks, and a whole queue of them may be waiting for a slow link. So
+        // while a far peer is sending, any record may be among them.
+        let may_wait_longer = cx.now() < offer.received_at + Duration::from_millis(SLOW_REQUEST_MS_MAX);
+        let awaits_far_peer = may_wait_longer && self.is_other_far_peer_sending(cx.now(), members, from);
+        for (id, _) in &offer.records {
+            if store.row(id).is_some() {
+                continue;
+            }
+            let is_arriving = awaits_far_peer || store.staged(id).is_some() || cx.is_in_transfer(*id);
+            if is_arriving || self.is_requested(cx, members, from, id) {
+                return true;
+            }
+        }
+        false
+    }
+
+    /// Whether bytes are arriving from a far peer for which the offer of `from` must wait.
+    fn is_other_far_peer_sending(&self, now: Moment, members: &Members, from: NodeId) -> bool {
+        self.far_senders.iter().any(|(peer, last_bytes_at)| {
+            *peer != from && !may_overtake(members, &from, peer) && now < *last_bytes_at + QUIET_TIME
+        })
+    }
+
+    /// Whether the record is part of a running request for which the offer of `from` must wait.
+    fn is_requested(&self, cx: &Context, members: &Members, from: NodeId, id: &Id) -> bool {
+        self.requests.iter().any(|(peer, request)| {
+            let is_overtaken = may_overtake(members, &from, peer) && request.is_slow(cx.now());
+            !is_overtaken && request.records.contains_key(id) && request.is_running(cx, peer)
         })
     }
 
@@ -147,10 +158,15 @@ impl Offers {
         let mut positions = Vec::new();
         let mut records = BTreeMap::new();
         for (position, (id, digest)) in offer.records.iter().enumerate() {
-            // A record that is about to be deleted counts as missing.
-            // A leaving peer offers hidden records too.
             let ours = store.digest(id);
-            if store.held(id).is_none_or(|entry| ours != Some(*digest) && entry.digest() != *digest) {
+            let has_same_version = match store.held(id) {
+                // A leaving peer offers its records as they are stored, even expired ones, so that digest
+                // counts too.
+                Some(entry) => ours == Some(*digest) || entry.digest() == *digest,
+                // This includes a record that is about to be deleted.
+                None => false,
+            };
+            if !has_same_version {
                 positions.push(position as u16);
                 records.insert(*id, ours);
             }
@@ -170,4 +186,10 @@ impl Request {
     fn is_running(&self, cx: &Context, peer: &NodeId) -> bool {
         cx.now() < cx.activity().deadline(peer, self.last_progress, REQUEST_TIMEOUT)
     }
+}
+
+/// Whether `sender` may be asked for records that `other` is already sending. A near sender is done
+/// long before one on a slow link, and its copy costs little.
+fn may_overtake(members: &Members, sender: &NodeId, other: &NodeId) -> bool {
+    members.is_near(sender) && members.is_far(other)
 }

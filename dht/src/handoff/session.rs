@@ -150,13 +150,9 @@ impl Session {
     }
 
     pub(super) fn last_rpc(&self) -> Option<RpcId> {
-        self.sent
-            .keys()
-            .chain(self.pinning.keys())
-            .chain(self.verifying.keys())
-            .chain(self.offer.as_ref().map(|(rpc, _)| rpc))
-            .max()
-            .copied()
+        let offer = self.offer.as_ref().map(|(rpc, _)| rpc);
+        let others = self.sent.keys().chain(self.pinning.keys()).chain(self.verifying.keys());
+        others.chain(offer).max().copied()
     }
 
     fn in_flight(&self) -> usize {
@@ -215,9 +211,11 @@ impl Session {
 
     /// Whether the peer has room for a record, as far as this node knows.
     fn fits(&self, members: &Members, id: &Id, entry: &IndexEntry) -> bool {
-        entry.cell().is_some()
-            || self.differing_blobs.contains(id)
-            || !self.is_peer_full && members.has_room(&self.peer, entry.blob_bytes())
+        // Only new blobs take room on the disk of the blobs.
+        if entry.cell().is_some() || self.differing_blobs.contains(id) {
+            return true;
+        }
+        !self.is_peer_full && members.has_room(&self.peer, entry.blob_bytes())
     }
 
     pub(super) fn on_offer_deferred(&mut self, now: Moment, rpc: RpcId) {
@@ -232,12 +230,16 @@ impl Session {
         let (_, offered) = self.offer.take_if(|(offer, _)| *offer == rpc)?;
         self.last_progress = now;
         let positions: BTreeSet<u16> = positions.iter().copied().collect();
-        let (missing, present): (Vec<_>, Vec<_>) = offered
-            .into_iter()
-            .enumerate()
-            .partition(|(position, _)| positions.contains(&(*position as u16)));
-        self.requested = missing.into_iter().map(|(_, (id, _))| id).collect();
-        Some(present.into_iter().map(|(_, record)| record).collect())
+        self.requested.clear();
+        let mut present = Vec::new();
+        for (position, (id, digest)) in offered.into_iter().enumerate() {
+            if positions.contains(&(position as u16)) {
+                self.requested.push_back(id);
+            } else {
+                present.push((id, digest));
+            }
+        }
+        Some(present)
     }
 
     /// Sends the pins of the requested blobs. They run ahead of the bytes, so they cost no round trips, and a
@@ -252,22 +254,25 @@ impl Session {
             // whose member then counts as full.
             let may_be_stored =
                 !entry.pins.is_empty() || self.differing_blobs.contains(&id) || members.is_full(&cx.me());
-            match PinnedBlob::of_entry(entry, cx.uptime()) {
-                Some(blob) if may_be_stored && self.fits(members, &id, entry) => {
-                    let holder = self.holder(members, &id);
-                    // The peer would ask for bytes that are about to reach it or the holder.
-                    if cx.is_in_transfer(id) || holder.is_some_and(|holder| receivers.contains(&holder)) {
-                        self.requested.push_front(id);
-                        self.retry_at = Some(cx.now() + RETRY_INTERVAL);
-                        self.last_progress = cx.now();
-                        return;
-                    }
-                    let rpc = cx.next_rpc();
-                    self.pinning.insert(rpc, (id, digest));
-                    cx.send(self.peer, Message::Pin { rpc, blob, forwarded: true, holder });
+            let blob = match PinnedBlob::of_entry(entry, cx.uptime()) {
+                Some(blob) if may_be_stored && self.fits(members, &id, entry) => blob,
+                _ => {
+                    self.missing.push_back(id);
+                    continue;
                 }
-                _ => self.missing.push_back(id),
+            };
+            let holder = self.holder(members, &id);
+            let is_holder_receiving = holder.is_some_and(|holder| receivers.contains(&holder));
+            // After a pin now, the peer would ask for bytes that are about to reach it or the holder.
+            if cx.is_in_transfer(id) || is_holder_receiving {
+                self.requested.push_front(id);
+                self.retry_at = Some(cx.now() + RETRY_INTERVAL);
+                self.last_progress = cx.now();
+                return;
             }
+            let rpc = cx.next_rpc();
+            self.pinning.insert(rpc, (id, digest));
+            cx.send(self.peer, Message::Pin { rpc, blob, forwarded: true, holder });
         }
     }
 
@@ -316,8 +321,11 @@ impl Session {
     }
 
     pub(super) fn on_loaded(&mut self, cx: &mut Context, store: &Store, id: Id, blob: GetResult) {
+        // An earlier session may have started the read.
+        if !self.loading.remove(&id) {
+            return;
+        }
         match blob {
-            _ if !self.loading.remove(&id) => {}
             GetResult::Record(record) => self.send_record(cx, store, id, record),
             GetResult::Refused(error) => self.read_error = Some(error),
             GetResult::Digest(_) | GetResult::Absent => {}
@@ -340,10 +348,17 @@ impl Session {
     /// Takes a pin or a record off the link, so that the next one may be sent. The peer decides how many wait
     /// for its disk, and one offer has few enough for this node's memory.
     pub(super) fn on_staged(&mut self, now: Moment, rpc: RpcId) {
-        let pinned = self.pinning.remove(&rpc).map(|(id, digest)| (id, digest, 0));
-        if let Some(record) = pinned.or_else(|| self.sent.remove(&rpc)) {
+        if let Some(record) = self.take_from_link(rpc) {
             self.staged.insert(rpc, record);
             self.last_progress = now;
+        }
+    }
+
+    /// Removes a request from `pinning` or `sent`. Returns its record's id and digest, and the bytes sent.
+    fn take_from_link(&mut self, rpc: RpcId) -> Option<(Id, Digest, usize)> {
+        match self.pinning.remove(&rpc) {
+            Some((id, digest)) => Some((id, digest, 0)),
+            None => self.sent.remove(&rpc),
         }
     }
 
@@ -355,49 +370,66 @@ impl Session {
         rpc: RpcId,
         result: &PutResult,
     ) -> Option<PutOutcome> {
-        let pinned = self.pinning.remove(&rpc).map(|(id, digest)| (id, digest, 0));
-        // Other senders' pins fill the peer's queue only for a moment. If that lasts, the session times out.
-        if let (Some((id, ..)), PutResult::Refused(Refusal::Busy)) = (pinned, result) {
+        // Other senders' pins fill the peer's queue only for a moment, so the pin is repeated. That is no
+        // progress, so the session times out if it lasts.
+        if *result == PutResult::Refused(Refusal::Busy)
+            && let Some((id, _)) = self.pinning.remove(&rpc)
+        {
             self.requested.push_back(id);
             return Some(PutOutcome::RecordRefused);
         }
-        let (id, digest, bytes) =
-            pinned.or_else(|| self.sent.remove(&rpc)).or_else(|| self.staged.remove(&rpc))?;
+        let (id, digest, bytes) = self.take_from_link(rpc).or_else(|| self.staged.remove(&rpc))?;
         self.last_progress = cx.now();
-        if *result == PutResult::Refused(Refusal::Unneeded) {
-            if store.row(&id).is_none_or(|entry| store.final_state(entry) == Some(PinState::Released)) {
-                return Some(PutOutcome::Unneeded(id, digest));
+        match result {
+            PutResult::Refused(refusal) => Some(self.on_refused(cx, store, (id, digest), refusal)),
+            PutResult::Durable | PutResult::Merged(_) => {
+                self.refusals = 0;
+                Some(PutOutcome::Stored { copy: (id, digest), bytes })
+            }
+        }
+    }
+
+    fn on_refused(
+        &mut self,
+        cx: &mut Context,
+        store: &Store,
+        (id, digest): PeerCopy,
+        refusal: &Refusal,
+    ) -> PutOutcome {
+        let ours = store.row(&id);
+        // The peer's keys or its clock may be wrong. So a record needs no copy only if this node agrees that
+        // it is unneeded or has expired.
+        if *refusal == Refusal::Unneeded {
+            if ours.is_none_or(|entry| store.final_state(entry) == Some(PinState::Released)) {
+                return PutOutcome::Unneeded(id, digest);
             }
             self.refusal.get_or_insert(Refusal::Unneeded);
-            return Some(PutOutcome::RecordRefused);
+            return PutOutcome::RecordRefused;
         }
-        if let PutResult::Refused(refusal) = result {
-            if *refusal == Refusal::Expired && store.row(&id).is_none_or(|entry| entry.has_expired(cx.wall()))
+        if *refusal == Refusal::Expired && ours.is_none_or(|entry| entry.has_expired(cx.wall())) {
+            // The peer may still hold values that the expired record has replaced.
+            if let Some(entry) = ours
+                && let Some(tombstone) = entry.to_tombstone(cx.uptime())
+                && let Some(record) = tombstone.to_record(None)
             {
-                // The peer may still hold values that the expired record has replaced.
-                let tombstone =
-                    store.row(&id).and_then(|entry| entry.to_tombstone(cx.uptime())?.to_record(None));
-                let Some(tombstone) = tombstone else { return Some(PutOutcome::Unneeded(id, digest)) };
-                self.send_put(cx, (id, digest), tombstone);
-                return Some(PutOutcome::RecordRefused);
+                self.send_put(cx, (id, digest), record);
+                return PutOutcome::RecordRefused;
             }
-            self.refusal = Some(refusal.clone());
+            return PutOutcome::Unneeded(id, digest);
         }
-        Some(match result {
-            PutResult::Refused(Refusal::Record(_) | Refusal::Expired) if self.refusals + 1 < REFUSALS_MAX => {
+        self.refusal = Some(refusal.clone());
+        match refusal {
+            Refusal::Record(_) | Refusal::Expired if self.refusals + 1 < REFUSALS_MAX => {
                 self.refusals += 1;
                 PutOutcome::RecordRefused
             }
-            PutResult::Refused(Refusal::Full) => {
+            // The session goes on, because a full peer still accepts cells.
+            Refusal::Full => {
                 self.is_peer_full = true;
                 PutOutcome::RecordRefused
             }
-            PutResult::Refused(_) => PutOutcome::OwnerUnavailable,
-            PutResult::Durable | PutResult::Merged(_) => {
-                self.refusals = 0;
-                PutOutcome::Stored { copy: (id, digest), bytes }
-            }
-        })
+            _ => PutOutcome::OwnerUnavailable,
+        }
     }
 
     /// Queues a request that the peer read its copy of a blob back from disk.
@@ -426,9 +458,13 @@ impl Session {
         self.last_progress = now;
         match result {
             GetResult::Digest(_) | GetResult::Record(_) => return Some(copy),
-            GetResult::Absent if self.damaged.insert(id) => self.missing.push_back(id),
             GetResult::Absent => {
-                self.refusal = Some(Refusal::Disk(Text::new("a chunk was lost after it was stored")))
+                let is_first_failure = self.damaged.insert(id);
+                if is_first_failure {
+                    self.missing.push_back(id);
+                } else {
+                    self.refusal = Some(Refusal::Disk(Text::new("a chunk was lost after it was stored")));
+                }
             }
             GetResult::Refused(Refusal::Busy) => self.unverified.push_back(copy),
             GetResult::Refused(refusal) => self.refusal = Some(refusal),

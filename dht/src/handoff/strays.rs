@@ -87,12 +87,11 @@ impl Strays {
     /// one, and is about to be deleted. Blobs that wait for an offline owner aren't read, because each change
     /// of the members would repeat that.
     pub(super) fn needs_verification(&self, members: &Members, id: &Id, holder: NodeId) -> bool {
-        self.strays.get(id).is_some_and(|stray| {
-            stray.kind == RecordKind::Blob
-                && !stray.confirmed_by.contains(&holder)
-                && (members.is_leaving()
-                    || members.owners(id, stray.kind).iter().all(|it| members.can_own(it)))
-        })
+        let Some(stray) = self.strays.get(id) else { return false };
+        if stray.kind != RecordKind::Blob || stray.confirmed_by.contains(&holder) {
+            return false;
+        }
+        members.is_leaving() || members.owners(id, stray.kind).iter().all(|owner| members.can_own(owner))
     }
 
     /// Records that `holder` has the version of a record with this digest.
@@ -105,11 +104,11 @@ impl Strays {
         digest: Digest,
         holder: NodeId,
     ) {
-        // Ignore the confirmation if the record has changed since,
-        // because the holder then has the old version.
-        let Some(stray) = self.strays.get_mut(&id).filter(|_| store.digest(&id) == Some(digest)) else {
+        let Some(stray) = self.strays.get_mut(&id) else { return };
+        // If the record has changed since it was offered, the holder has the old version.
+        if store.digest(&id) != Some(digest) {
             return;
-        };
+        }
         let owners = members.owners(&id, stray.kind);
         if owners.contains(&holder) {
             stray.confirmed_by.insert(holder);

@@ -33,13 +33,18 @@ impl Members {
 
     /// Whether both peers are measured, and `node` is clearly farther than `other`.
     pub(crate) fn is_farther(&self, node: &NodeId, other: &NodeId) -> bool {
-        self.distance_class(node).zip(self.distance_class(other)).is_some_and(|(node, other)| node > other)
+        match (self.distance_class(node), self.distance_class(other)) {
+            (Some(class), Some(other_class)) => class > other_class,
+            _ => false,
+        }
     }
 
     /// The shortest round trip in steps of a factor of √2, so that noise doesn't reorder the machines of one
     /// home. A new first holder would get the chunks that the last one has.
     fn distance_class(&self, node: &NodeId) -> Option<u32> {
-        Some(self.shortest_rtt(node)?.max(NEAR_ROUND_TRIP_MAX).as_millis().pow(2).ilog2())
+        let rtt_ms = self.shortest_rtt(node)?.max(NEAR_ROUND_TRIP_MAX).as_millis();
+        // The square doubles whenever the time grows by a factor of √2.
+        Some(rtt_ms.pow(2).ilog2())
     }
 
     /// The one of a chunk's `owners` that gets its bytes from this node; `None` if all of them do.

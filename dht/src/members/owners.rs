@@ -17,10 +17,11 @@ impl Members {
     pub(crate) fn owners(&self, id: &Id, kind: RecordKind) -> Vec<NodeId> {
         let k = self.owners_per_record;
         let online = self.ranking(id, kind, k);
-        let mut owners = match kind {
-            RecordKind::Cell => return online,
-            RecordKind::Blob => self.absences.nearest(id, k, &|node| self.stores(node, kind)),
-        };
+        if kind == RecordKind::Cell {
+            return online;
+        }
+        // The members that went offline recently compete with the online ones for the `k` places.
+        let mut owners = self.absences.nearest(id, k, &|node| self.stores(node, kind));
         if owners.is_empty() {
             return online;
         }
@@ -28,7 +29,9 @@ impl Members {
         owners.sort_by_cached_key(|node| id.distance(&Id::of_node(node)));
         owners.dedup(); // A connecting member may be absent too.
         owners.truncate(k);
-        for node in online.into_iter().take((k / 2).max(1)) {
+        // For example, if four of five owners are offline, a second online member becomes a sixth owner.
+        let online_owners_min = (k / 2).max(1);
+        for node in online.into_iter().take(online_owners_min) {
             if !owners.contains(&node) {
                 owners.push(node);
             }

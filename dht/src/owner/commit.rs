@@ -166,9 +166,14 @@ impl Commits {
         let Some(batch) = self.finish(batch) else { return (Vec::new(), Vec::new()) };
         self.window.on_batch_written(batch.bytes, cx.now().since(batch.began));
         store.set_last_commit_failed(false);
-        batch.waiters.iter().for_each(|(id, puts)| report(cx, store, &batch.changes[id], puts));
-        let apply = |(id, change): (&Id, &Change)| store.track_digest(*id, |store| store.apply(*id, change));
-        (batch.changes.iter().map(apply).collect(), complete(batch.waiters, Ok))
+        for (id, puts) in &batch.waiters {
+            report(cx, store, &batch.changes[id], puts);
+        }
+        let mut changes = Vec::with_capacity(batch.changes.len());
+        for (id, change) in &batch.changes {
+            changes.push(store.track_digest(*id, |store| store.apply(*id, change)));
+        }
+        (changes, complete(batch.waiters, Ok))
     }
 
     pub(super) fn on_persist_failed(
@@ -203,7 +208,8 @@ impl Commits {
 /// Emits the events for a durable `change` that `store` doesn't show yet.
 /// The first of the `puts` has caused it.
 fn report(cx: &mut Context, store: &Store, change: &Change, puts: &[Waiter]) {
-    let (Change::Write { entry, .. }, [put, ..]) = (change, puts) else { return };
+    let Change::Write { entry, .. } = change else { return };
+    let Some(put) = puts.first() else { return };
     let from = match put.source {
         PutSource::Peer { from, .. } => Some(from),
         PutSource::ReadRepair => Some(entry.publisher),
@@ -213,13 +219,21 @@ fn report(cx: &mut Context, store: &Store, change: &Change, puts: &[Waiter]) {
         cx.event(Event::Stored { key: key.clone(), is_deleted: entry.is_tombstone(), from });
     } else if from.is_some() {
         let old = store.get(&entry.key.id(), cx.wall());
-        let new = entry.pins.iter().filter(|pin| old.is_none_or(|old| !old.pins.contains(*pin)));
-        new.for_each(|pin| cx.event(Event::ChunkReceived { pin, bytes: entry.blob_bytes() }));
+        for pin in entry.pins.iter() {
+            let had_pin = old.is_some_and(|old| old.pins.contains(pin));
+            if !had_pin {
+                cx.event(Event::ChunkReceived { pin, bytes: entry.blob_bytes() });
+            }
+        }
     }
 }
 
 fn complete(waiters: Waiters, result: impl Fn(Id) -> Result<Id, Refusal>) -> Vec<Completion> {
-    let puts =
-        waiters.into_iter().flat_map(|(id, waiters)| waiters.into_iter().map(move |waiter| (id, waiter)));
-    puts.map(|(id, Waiter { source, delta, .. })| Completion { source, delta, result: result(id) }).collect()
+    let mut completions = Vec::new();
+    for (id, puts) in waiters {
+        for Waiter { source, delta, .. } in puts {
+            completions.push(Completion { source, delta, result: result(id) });
+        }
+    }
+    completions
 }

@@ -93,15 +93,15 @@ impl Expiry {
         let others = || members.ids().filter(|member| *member != me);
         let synced = |member: NodeId| self.synced.get(&member).copied().unwrap_or_default();
         // In a large overlay, members that share no records aren't connected.
-        let oldest = store.deadlines().unsynced().next().map(|(since, _)| since);
-        let overdue = oldest.filter(|since| since.plus_ms(TOMBSTONE_TTL_MS) <= uptime);
-        let is_awaited = |member: &NodeId| {
-            overdue.is_some_and(|since| synced(*member) <= since)
-                && members.can_own(member)
-                && !members.is_connected(member)
-        };
-        for member in others().filter(is_awaited).take(DIALS_MAX) {
-            members.request_connection(cx, member);
+        if let Some((arrived, _)) = store.deadlines().unsynced().next()
+            && arrived.plus_ms(TOMBSTONE_TTL_MS) <= uptime
+        {
+            let needs_dial = |member: &NodeId| {
+                synced(*member) <= arrived && members.can_own(member) && !members.is_connected(member)
+            };
+            for member in others().filter(needs_dial).take(DIALS_MAX) {
+                members.request_connection(cx, member);
+            }
         }
         self.all_synced = others().map(synced).min().unwrap_or(uptime);
     }
@@ -109,7 +109,8 @@ impl Expiry {
     pub(super) fn next_deadline(&self, cx: &Context, store: &Store) -> Option<Moment> {
         let deadlines = store.deadlines();
         let has_work = store.has_blobs_to_collect()
-            || deadlines.to_toggle(cx.wall()).chain(self.tombstones_synced_by_all(store)).next().is_some();
+            || deadlines.to_toggle(cx.wall()).next().is_some()
+            || self.tombstones_synced_by_all(store).next().is_some();
         let hide = deadlines.next_expiry().map(|expires| cx.moment_of(expires));
         let delete = unstaged_by_retention_end(store).next().map(|(end, _)| cx.uptime_clock().moment_of(end));
         let earliest = [has_work.then_some(cx.now()), hide, delete].into_iter().flatten().min()?;
@@ -140,7 +141,11 @@ impl Expiry {
             return step;
         }
         let synced: Vec<Id> = self.tombstones_synced_by_all(store).take(RECORDS_PER_STEP).collect();
-        step.staged.extend(synced.into_iter().filter(|id| store.stage_short_retention(*id)));
+        for id in synced {
+            if store.stage_short_retention(id) {
+                step.staged.push(id);
+            }
+        }
         let due = unstaged_by_retention_end(store).take_while(|(end, _)| *end <= uptime).map(|(_, id)| id);
         let mut due: Vec<Id> = due.take(RECORDS_PER_STEP).collect();
         due.retain(|id| store.stage_expiry(*id));

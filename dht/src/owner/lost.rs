@@ -93,8 +93,9 @@ impl LostBlobs {
             return Vec::new();
         }
         self.next_probe = now + PROBE_INTERVAL;
-        let after =
-            self.blobs.range((self.cursor.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded));
+        let start = self.cursor.map_or(Bound::Unbounded, Bound::Excluded);
+        let after = self.blobs.range((start, Bound::Unbounded));
+        // After the last blob, the probe continues with the first.
         let next = after.chain(&self.blobs).take(SCAN_RECORDS_MAX.min(self.blobs.len()));
         let next: Vec<(Id, LostBlob)> = next.map(|(id, blob)| (*id, blob.clone())).collect();
         self.cursor = next.last().map(|(id, _)| *id);

@@ -62,7 +62,7 @@ impl Scrub {
         let rows = store.rows_after(self.progress.cursor()).chain(store.rows_after(None));
         for (id, entry) in rows.take(SCAN_RECORDS_MAX) {
             self.progress.move_cursor_to(*id);
-            if entry.cell().is_none() {
+            if entry.is_blob() {
                 self.progress.count_blob();
                 // The chunks of removed files count too, because an undo reads them.
                 if !entry.has_expired(cx.wall()) {

@@ -85,14 +85,14 @@ pub struct Usage {
 impl Usage {
     fn add(&mut self, entry: &IndexEntry) {
         self.records += 1;
-        self.blobs += usize::from(entry.cell().is_none());
+        self.blobs += usize::from(entry.is_blob());
         self.memory_bytes += entry.memory_bytes();
         self.blob_bytes += entry.blob_bytes();
     }
 
     fn subtract(&mut self, entry: &IndexEntry) {
         self.records -= 1;
-        self.blobs -= usize::from(entry.cell().is_none());
+        self.blobs -= usize::from(entry.is_blob());
         self.memory_bytes -= entry.memory_bytes();
         self.blob_bytes -= entry.blob_bytes();
     }
@@ -118,10 +118,11 @@ struct Row {
 
 impl Row {
     fn shown(&self, is_leaving: bool) -> Option<(&Arc<IndexEntry>, Digest)> {
-        match is_leaving {
-            true => Some((&self.entry, self.entry.digest())),
-            false => self.shown.as_ref().map(|(entry, digest)| (entry, *digest)),
+        if is_leaving {
+            return Some((&self.entry, self.entry.digest()));
         }
+        let (entry, digest) = self.shown.as_ref()?;
+        Some((entry, *digest))
     }
 }
 
@@ -166,8 +167,12 @@ impl Store {
     /// its tombstone, if any.
     pub fn get(&self, id: &Id, now: WallTime) -> Option<&Arc<IndexEntry>> {
         let row = self.rows.get(id)?;
-        let shown = row.shown.as_ref().map(|(entry, _)| entry);
-        [&row.entry].into_iter().chain(shown).find(|entry| !entry.has_expired(now))
+        if !row.entry.has_expired(now) {
+            return Some(&row.entry);
+        }
+        // This is the tombstone once the row has been hidden, and until then the expired entry itself.
+        let (shown, _) = row.shown.as_ref()?;
+        if shown.has_expired(now) { None } else { Some(shown) }
     }
 
     /// The digest of the durable row, as other owners see it.
@@ -187,7 +192,10 @@ impl Store {
 
     /// Like [`Store::row`], unless the row is being deleted.
     pub(crate) fn held(&self, id: &Id) -> Option<&Arc<IndexEntry>> {
-        self.row(id).filter(|_| self.staged.get(id) != Some(&Change::Delete))
+        if self.staged.get(id) == Some(&Change::Delete) {
+            return None;
+        }
+        self.row(id)
     }
 
     pub(super) fn is_leaving(&self) -> bool {
@@ -218,8 +226,10 @@ impl Store {
     /// Whether this node may delete or rewrite a record of its own accord: no change of it is staged, and it
     /// is no blob on an absent or failing disk.
     pub(super) fn can_change(&self, id: &Id) -> bool {
-        let is_blob = || self.row(id).is_none_or(|entry| entry.cell().is_none());
-        !(self.staged.contains_key(id) || !self.blob_disk.allows_changes() && is_blob())
+        if self.staged.contains_key(id) {
+            return false;
+        }
+        self.blob_disk.allows_changes() || self.row(id).is_some_and(|entry| entry.cell().is_some())
     }
 
     /// All durable rows, hidden or not.
@@ -239,7 +249,8 @@ impl Store {
     /// Like [`Store::get`], but includes a staged change that isn't durable yet.
     pub fn newest(&self, id: &Id, now: WallTime) -> Option<&Arc<IndexEntry>> {
         match self.staged.get(id) {
-            Some(Change::Write { entry, .. }) => Some(entry).filter(|entry| !entry.has_expired(now)),
+            Some(Change::Write { entry, .. }) if entry.has_expired(now) => None,
+            Some(Change::Write { entry, .. }) => Some(entry),
             Some(Change::Delete) => None,
             None => self.get(id, now),
         }
@@ -265,11 +276,11 @@ impl Store {
     /// being neither deleted nor written, and no damage nearby calls for a check of its hash.
     pub(crate) fn pinnable_len(&self, id: &Id) -> Option<usize> {
         let keeps_file = matches!(self.staged.get(id), None | Some(Change::Write { blob: None, .. }));
-        self.row(id)
-            .filter(|entry| {
-                keeps_file && self.blob_disk.allows_changes() && !self.suspects.is_suspect(id, entry)
-            })
-            .map(|entry| entry.blob_bytes())
+        let entry = self.row(id)?;
+        if !keeps_file || !self.blob_disk.allows_changes() || self.suspects.is_suspect(id, entry) {
+            return None;
+        }
+        Some(entry.blob_bytes())
     }
 
     /// Like [`Store::stage`]. A blob needs its bytes unless it has a [`Store::pinnable_len`].
@@ -295,7 +306,11 @@ impl Store {
             if joined == **before {
                 return Ok(self.staged.contains_key(&id).then_some(id));
             }
-            if !before.has_expired(now) || joined.has_expired(now) || entry.cell().is_none() {
+            // A cell lasts as long as its longest value, so a join with a new value would make the expired
+            // ones visible again. Only the removals of the expired cell are kept then.
+            let would_revive_values =
+                entry.cell().is_some() && before.has_expired(now) && !joined.has_expired(now);
+            if !would_revive_values {
                 entry = joined;
             } else if let Some(mut tombstone) = before.to_tombstone(self.uptime) {
                 tombstone.join(&entry)?;
@@ -308,19 +323,23 @@ impl Store {
         self.check_capacity(&id, &entry)?;
         self.unstage(&id);
         self.all_staged.add(&entry);
-        self.new_blobs
-            .extend(blob.as_ref().filter(|_| !self.rows.contains_key(&id)).map(|it| (id, it.len())));
+        if let Some(blob) = &blob
+            && !self.rows.contains_key(&id)
+        {
+            self.new_blobs.insert(id, blob.len());
+        }
         self.staged.insert(id, Change::Write { entry: Arc::new(entry), blob });
         Ok(Some(id))
     }
 
     /// Stages the removal of a record, unless another change is staged for it or its disk is absent.
     pub fn stage_delete(&mut self, id: Id) -> bool {
-        let drops = (self.rows.contains_key(&id) || self.unindexed.contains_key(&id)) && self.can_change(&id);
-        if drops {
-            self.staged.insert(id, Change::Delete);
+        let exists = self.rows.contains_key(&id) || self.unindexed.contains_key(&id);
+        if !exists || !self.can_change(&id) {
+            return false;
         }
-        drops
+        self.staged.insert(id, Change::Delete);
+        true
     }
 
     /// Stages the replacement of a row whose retention has ended by its tombstone, or its deletion.
@@ -337,13 +356,8 @@ impl Store {
     pub(super) fn stage_short_retention(&mut self, id: Id) -> bool {
         let Some(row) = self.rows.get(&id) else { return false };
         let ttl_ms = row.entry.retention.left_ms(self.uptime).min(TOMBSTONE_TTL_MS);
-        self.stage_row(
-            id,
-            IndexEntry {
-                retention: Retention { since: self.uptime, ttl_ms },
-                ..IndexEntry::clone(&row.entry)
-            },
-        )
+        let retention = Retention { since: self.uptime, ttl_ms };
+        self.stage_row(id, IndexEntry { retention, ..IndexEntry::clone(&row.entry) })
     }
 
     fn stage_row(&mut self, id: Id, entry: IndexEntry) -> bool {
@@ -513,7 +527,9 @@ impl Store {
         self.all.subtract(&entry);
         self.deadlines.remove(*id, &entry, is_hidden);
         self.pin_index.remove(*id, &entry);
-        if let Some(cells) = self.publishers.get_mut(&entry.publisher).filter(|_| entry.cell().is_some()) {
+        if entry.cell().is_some()
+            && let Some(cells) = self.publishers.get_mut(&entry.publisher)
+        {
             *cells -= 1;
             if *cells == 0 {
                 self.publishers.remove(&entry.publisher);

@@ -48,7 +48,7 @@ impl Store {
 
     /// Whether `entry` fits if it replaces the current row. Staged changes count too.
     pub(super) fn check_capacity(&self, id: &Id, entry: &IndexEntry) -> Result<(), PutError> {
-        let is_new_blob = entry.cell().is_none() && self.latest_row(id).is_none();
+        let is_new_blob = entry.is_blob() && self.latest_row(id).is_none();
         let is_full = self.blob_disk == BlobDisk::Full || self.lacks_room(entry.blob_bytes());
         let lacks_room = is_full && !self.unindexed.contains_key(id);
         if is_new_blob && (lacks_room || !self.can_index_blob()) {
@@ -59,8 +59,8 @@ impl Store {
         if before.is_none() && self.all.records + self.staged.len() >= limits.records_max {
             return Err(PutError::Records { records_max: limits.records_max });
         }
-        let bytes = self.all.memory_bytes + self.all_staged.memory_bytes
-            - before.map_or(0, |before| before.memory_bytes());
+        let replaced_bytes = before.map_or(0, |before| before.memory_bytes());
+        let bytes = self.all.memory_bytes + self.all_staged.memory_bytes - replaced_bytes;
         if bytes + entry.memory_bytes() > limits.memory_bytes_max {
             return Err(PutError::Memory { bytes_max: limits.memory_bytes_max, bytes });
         }

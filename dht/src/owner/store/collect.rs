@@ -83,14 +83,14 @@ impl Store {
 
     /// The released blobs that are kept until the manifests are read.
     pub fn deferred(&self) -> impl Iterator<Item = &IndexEntry> {
-        let ids = self.pin_index.deferred();
-        ids.filter_map(|id| Some(&**self.row(&id)?)).filter(|entry| self.pin_index.is_reclaimable(entry))
+        let entries = self.pin_index.deferred().filter_map(|id| self.row(&id));
+        entries.map(|entry| entry.as_ref()).filter(|entry| self.pin_index.is_reclaimable(entry))
     }
 
     /// The blobs that only an operator deletes: the unindexed and the deferred ones.
     pub fn unnamed(&self) -> impl Iterator<Item = Id> {
-        let deferred =
-            self.deferred().filter(|_| matches!(self.collection_mode(), CollectionMode::ForRoom { .. }));
+        let is_manifest_unreachable = matches!(self.collection_mode(), CollectionMode::ForRoom { .. });
+        let deferred = self.deferred().filter(move |_| is_manifest_unreachable);
         self.unindexed.keys().copied().chain(deferred.map(|entry| entry.key.id()))
     }
 
@@ -118,8 +118,11 @@ impl Store {
 
     /// Whether [`Store::collect`] would change anything.
     pub(in crate::owner) fn has_blobs_to_collect(&self) -> bool {
-        self.pin_index.outdated().chain(self.due_rows()).next().is_some()
-            || self.lacks_room(0) && self.reclaimable_rows().next().is_some()
+        if self.pin_index.outdated().next().is_some() || self.due_rows().next().is_some() {
+            return true;
+        }
+        let is_over_limit = self.lacks_room(0);
+        is_over_limit && self.reclaimable_rows().next().is_some()
     }
 
     /// Applies the pins' states to some of the rows that they affect.
@@ -132,11 +135,11 @@ impl Store {
             let Some(entry) = self.rows.get(&id).map(|row| row.entry.clone()) else { continue };
             let pins = self.pin_index.kept_pins(&entry);
             let is_deferred = pins.is_empty() && *self.collection_mode() != CollectionMode::All;
-            if pins == entry.pins || is_deferred {
+            if is_deferred {
                 step.changed.push(self.reinsert(id));
-                if is_deferred {
-                    self.pin_index.defer(id);
-                }
+                self.pin_index.defer(id);
+            } else if pins == entry.pins {
+                step.changed.push(self.reinsert(id));
             } else if pins.is_empty() && entry.is_kept_by_pins_only() {
                 self.stage_delete(id);
                 step.deleted.push(id);
@@ -154,7 +157,7 @@ impl Store {
     pub(in crate::owner) fn make_room_for(&mut self, entry: &IndexEntry) -> Vec<Id> {
         let id = entry.key.id();
         let needs_room =
-            entry.cell().is_none() && self.latest_row(&id).is_none() && !self.unindexed.contains_key(&id);
+            entry.is_blob() && self.latest_row(&id).is_none() && !self.unindexed.contains_key(&id);
         // A leaving member hands over removed files too. They displace no others.
         if needs_room && self.blob_disk == BlobDisk::Working && !self.pin_index.is_removed(entry) {
             self.reclaim(entry.blob_bytes())

@@ -30,13 +30,14 @@ impl Deadlines {
     fn update(&mut self, id: Id, entry: &IndexEntry, is_hidden: bool, is_present: bool) {
         fn set<T: Ord>(index: &mut BTreeSet<T>, entry: T, is_present: bool) {
             if is_present {
-                index.insert(entry)
+                index.insert(entry);
             } else {
-                index.remove(&entry)
-            };
+                index.remove(&entry);
+            }
         }
         if let Some(expires) = entry.expiry() {
-            set(if is_hidden { &mut self.hidden } else { &mut self.visible }, (expires, id), is_present);
+            let by_expiry = if is_hidden { &mut self.hidden } else { &mut self.visible };
+            set(by_expiry, (expires, id), is_present);
         }
         if is_hidden || entry.is_tombstone() {
             set(&mut self.retained, (entry.retention.end(), id), is_present);

@@ -36,8 +36,11 @@ impl ReclaimableBlobs {
     }
 
     pub(super) fn remove(&mut self, id: Id, bytes: usize) {
-        if self.by_cause.iter_mut().any(|ids| ids.remove(&id)) {
-            self.bytes -= bytes;
+        for ids in &mut self.by_cause {
+            if ids.remove(&id) {
+                self.bytes -= bytes;
+                return;
+            }
         }
     }
 
@@ -45,14 +48,20 @@ impl ReclaimableBlobs {
     pub(super) fn set_replaced(&mut self, replaced: impl Iterator<Item = Id>) {
         let [_, removed_ids, replaced_ids] = &mut self.by_cause;
         removed_ids.append(replaced_ids);
-        replaced_ids.extend(replaced.filter(|id| removed_ids.remove(id)));
+        for id in replaced {
+            if removed_ids.remove(&id) {
+                replaced_ids.insert(id);
+            }
+        }
     }
 
     /// The blobs in the order of their deletion.
     pub(super) fn in_order(&self, are_manifests_read: bool) -> impl Iterator<Item = Id> + '_ {
-        let order = match are_manifests_read {
-            true => [Cause::Released, Cause::Removed, Cause::Replaced],
-            false => [Cause::Removed, Cause::Released, Cause::Replaced],
+        let order = if are_manifests_read {
+            [Cause::Released, Cause::Removed, Cause::Replaced]
+        } else {
+            // A released blob may belong to the file whose manifest is unread.
+            [Cause::Removed, Cause::Released, Cause::Replaced]
         };
         order.into_iter().flat_map(|cause| &self.by_cause[cause as usize]).copied()
     }
