@@ -57,10 +57,10 @@ impl Replica {
         if seen > 0 && seen > self.clock().last(self.me()) {
             return Err(Refusal::FromOurFuture { counter: seen });
         }
-        if let Some((_, counter)) =
-            entry.seen().find(|(replica, counter)| self.is_too_far_ahead(*replica, *counter))
-        {
-            return Err(Refusal::TooFarAhead { counter });
+        for (replica, counter) in entry.seen() {
+            if self.is_too_far_ahead(replica, counter) {
+                return Err(Refusal::TooFarAhead { counter });
+            }
         }
         if !self.can_add_generation(entry.dot.replica) {
             return Err(Refusal::TooManyGenerations);
@@ -114,22 +114,22 @@ impl Replica {
         is_current: impl Fn(ReplicaId) -> bool,
     ) -> Result<(), Refusal> {
         let ours = self.clock().last(self.me());
-        let own = context
-            .pending_removals
-            .iter()
-            .filter(|(dot, _)| dot.replica == self.me())
-            .map(|(dot, _)| dot.counter);
-        if let Some(counter) = own.chain([context.clock.last(self.me())]).find(|counter| *counter > ours) {
-            return Err(Refusal::FromOurFuture { counter });
+        for (dot, _) in &context.pending_removals {
+            if dot.replica == self.me() && dot.counter > ours {
+                return Err(Refusal::FromOurFuture { counter: dot.counter });
+            }
+        }
+        let theirs = context.clock.last(self.me());
+        if theirs > ours {
+            return Err(Refusal::FromOurFuture { counter: theirs });
         }
         let pending_removals = context.pending_removals.iter().map(|(dot, _)| (dot.replica, dot.counter));
         let baselines = context.baselines.iter().map(|(_, replica, run)| (*replica, run.last));
         let covered = context.clock.replicas().map(|replica| (replica, context.clock.last(replica)));
-        let mut seen = covered.chain(pending_removals).chain(baselines);
-        if let Some((_, counter)) =
-            seen.find(|(replica, counter)| self.is_too_far_ahead(*replica, *counter) && is_current(*replica))
-        {
-            return Err(Refusal::TooFarAhead { counter });
+        for (replica, counter) in covered.chain(pending_removals).chain(baselines) {
+            if self.is_too_far_ahead(replica, counter) && is_current(replica) {
+                return Err(Refusal::TooFarAhead { counter });
+            }
         }
         if context.pending_removals.iter().any(|(dot, _)| dot.counter == 0) {
             return Err(Refusal::CounterZero);
@@ -154,8 +154,10 @@ impl Replica {
         slice.check()?;
         let ours = self.clock().last(self.me());
         let dots = slice.cells.iter().flat_map(|(_, parts)| parts).map(Part::newest);
-        if let Some(dot) = dots.filter(|dot| dot.replica == self.me()).find(|dot| dot.counter > ours) {
-            return Err(Refusal::FromOurFuture { counter: dot.counter });
+        for dot in dots {
+            if dot.replica == self.me() && dot.counter > ours {
+                return Err(Refusal::FromOurFuture { counter: dot.counter });
+            }
         }
         self.check_memory(slice.weight())
     }

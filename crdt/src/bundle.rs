@@ -68,7 +68,9 @@ impl Bundle {
             return Err("the entries of a bundle are not consecutive");
         }
         let weight: usize = entries.iter().map(|entry| entry.weight()).sum();
-        if entries.is_empty() || entries.len() > 1 && !fits_one_bundle(entries.len(), weight) {
+        // A single entry may be larger than the limit of a bundle, because it can't be split.
+        let is_too_large = entries.len() > 1 && !fits_one_bundle(entries.len(), weight);
+        if entries.is_empty() || is_too_large {
             return Err("a bundle has no entries or too many");
         }
         Ok(Bundle { entries, signature })
@@ -231,7 +233,9 @@ impl Verifier {
         }
         if unchecked.len() > 1 && SignedMessage::are_all_valid(&unchecked) {
             let mut cache = self.cache();
-            hashes.into_iter().for_each(|hash| cache.insert(hash));
+            for hash in hashes {
+                cache.insert(hash);
+            }
             return true;
         }
         // A failed batch doesn't show which signatures are valid. Single checks do, and fill the cache, so

@@ -56,10 +56,9 @@ impl Cell {
     /// The value that readers see; `None` if nothing is live.
     pub fn read(&self) -> Option<KeyContent> {
         let mut reads = Kind::ALL.into_iter().filter_map(|kind| self.read_kind(kind));
-        match (reads.next()?, reads.next()) {
-            (only, None) => Some(only),
-            (one, Some(other)) => Some(KeyContent::Conflict([one, other].into_iter().chain(reads).collect())),
-        }
+        let first = reads.next()?;
+        let Some(second) = reads.next() else { return Some(first) };
+        Some(KeyContent::Conflict([first, second].into_iter().chain(reads).collect()))
     }
 
     /// The kinds that are live: one, or several in conflict, or none.
@@ -70,16 +69,17 @@ impl Cell {
     /// Whether the cell has a live value of any kind.
     pub fn is_live(&self) -> bool {
         // Equals `kinds().next().is_some()`, but faster.
-        self.register.is_live()
-            || self
-                .rest
-                .as_ref()
-                .is_some_and(|rest| !rest.set.is_empty() || rest.flag.is_live() || rest.counter.is_live())
+        if self.register.is_live() {
+            return true;
+        }
+        let Some(rest) = &self.rest else { return false };
+        !rest.set.is_empty() || rest.flag.is_live() || rest.counter.is_live()
     }
 
     /// Whether concurrent writes have left several values or several kinds.
     pub(crate) fn has_conflict(&self) -> bool {
-        self.register.has_siblings() || self.rest.is_some() && self.kinds().nth(1).is_some()
+        let has_several_kinds = self.rest.is_some() && self.kinds().count() > 1;
+        self.register.has_siblings() || has_several_kinds
     }
 
     /// The dot of the value if the cell is a register with one value and without a lease.
@@ -101,6 +101,12 @@ impl Cell {
 
     pub(crate) fn counter(&self) -> Option<&Counter> {
         self.rest.as_ref().map(|rest| &rest.counter).filter(|counter| !counter.is_empty())
+    }
+
+    /// The counter's value; `None` if the cell has no counter, or all its increments were reset.
+    pub(crate) fn counter_total(&self) -> Option<i128> {
+        let counter = self.counter()?;
+        if counter.is_live() { Some(counter.total()) } else { None }
     }
 
     /// Whether some replica's share of the counter has a reset baseline but no increments above it.
@@ -212,8 +218,9 @@ impl Cell {
                 }
             }
             Effect::Add { element } if !is_removed => {
-                let is_new = self.other_kinds_mut().set.insert(entry.dot, element.clone(), delta)
-                    && !removed.elements.contains(element);
+                let was_absent = self.other_kinds_mut().set.insert(entry.dot, element.clone(), delta);
+                // Adding an element again replaces its dots, so this entry may just have removed it.
+                let is_new = was_absent && !removed.elements.contains(element);
                 if is_new { ChangeKind::Added { element: element.clone() } } else { ChangeKind::NoEffect }
             }
             Effect::Enable if !is_removed => {
@@ -265,9 +272,9 @@ impl Cell {
                 false
             }
             Effect::Reset { baselines } => {
-                baselines
-                    .iter()
-                    .for_each(|(&replica, &baseline)| counter.join_reset_baseline(replica, baseline, delta));
+                for (&replica, &baseline) in baselines {
+                    counter.join_reset_baseline(replica, baseline, delta);
+                }
                 true
             }
             _ => false,
@@ -275,7 +282,7 @@ impl Cell {
         let is_live = counter.is_live();
         let total = counter.total();
         self.shrink();
-        if (was_live, before) == (is_live, total) {
+        if was_live == is_live && before == total {
             ChangeKind::NoEffect
         } else if is_reset {
             ChangeKind::Reset { taken: before.saturating_sub(total), total }
@@ -301,13 +308,12 @@ impl Cell {
         was.retain(|element| !still_here(element));
         was.sort();
         was.dedup();
-        match was.pop() {
-            None => ChangeKind::NoEffect,
-            Some(element) if one_element && was.is_empty() => ChangeKind::Removed { element },
-            Some(last) => {
-                was.push(last);
-                ChangeKind::Deleted { kind: Kind::Set, was, survives: self.set().is_some() }
-            }
+        if was.is_empty() {
+            ChangeKind::NoEffect
+        } else if one_element && was.len() == 1 {
+            ChangeKind::Removed { element: was.remove(0) }
+        } else {
+            ChangeKind::Deleted { kind: Kind::Set, was, survives: self.set().is_some() }
         }
     }
 
@@ -340,22 +346,21 @@ impl Cell {
     /// Seeks into a set instead of scanning it from the start.
     pub(crate) fn parts_after(&self, after: Option<PartId>) -> impl Iterator<Item = Part> + '_ {
         let is_after = move |part: &Part| after.is_none_or(|after| part.id() > after);
-        let (has_set, from) = match after {
-            None | Some(PartId::Sibling(_)) => (true, None),
-            Some(PartId::Element(dot)) => (true, Some(dot)),
-            Some(_) => (false, None),
+        // Parts sort by kind: the register's values, then the set's elements, then all others.
+        let (remaining_set, from) = match after {
+            None | Some(PartId::Sibling(_)) => (self.set(), None),
+            Some(PartId::Element(dot)) => (self.set(), Some(dot)),
+            Some(_) => (None, None),
         };
         let siblings = self.register.stored().iter().map(|stored| Part::from(stored.sibling()));
-        let elements = self.set().filter(|_| has_set).into_iter().flat_map(move |set| set.iter_after(from));
+        let elements = remaining_set.into_iter().flat_map(move |set| set.iter_after(from));
+        let elements = elements.map(|(dot, element)| Part::Element { dot, element: element.clone() });
         let shares = self.counter().into_iter().flat_map(|counter| counter.shares());
-        let others = shares
-            .map(|(replica, Share { run, baseline })| Part::Share { replica, run, baseline })
-            .chain(self.flag_dots().map(|dot| Part::Flag { dot }))
-            .chain(self.leases().map(|(dot, lease)| Part::Lease { dot, lease }));
-        siblings
-            .filter(is_after)
-            .chain(elements.map(|(dot, element)| Part::Element { dot, element: element.clone() }))
-            .chain(others.filter(is_after))
+        let shares = shares.map(|(replica, Share { run, baseline })| Part::Share { replica, run, baseline });
+        let flags = self.flag_dots().map(|dot| Part::Flag { dot });
+        let leases = self.leases().map(|(dot, lease)| Part::Lease { dot, lease });
+        let others = shares.chain(flags).chain(leases);
+        siblings.filter(is_after).chain(elements).chain(others.filter(is_after))
     }
 
     /// Adds a transferred or recovered part (a value, an element, a counter share,
@@ -393,7 +398,9 @@ impl Cell {
             sum += rest.set.digest(key);
             sum += rest.counter.digest(key);
             sum += rest.flag.digest(key);
-            sum += rest.leases.iter().fold(Digest::EMPTY, |sum, (dot, lease)| sum + lease.term(key, dot));
+            for (dot, lease) in rest.leases.iter() {
+                sum += lease.term(key, dot);
+            }
         }
         sum
     }

@@ -9,14 +9,17 @@
 //!
 //! # Finished generations
 //!
-//! A writer is one generation of a node, so a clock grows by an item of 24 bytes whenever a process starts
-//! and writes. Items are never dropped, even if every member covers them: a member whose disk was rolled
-//! back, or that was away for long, may send writes of a generation without an item here. Because items are
-//! kept, that generation is certainly unknown, and its writes are accepted. Otherwise it could also be one
-//! that all members had covered and dropped, and accepting its writes would restore deleted values. No
-//! summary can distinguish the two cases: a highest finished generation, for example, would reject the writes
-//! of a generation that only the returning member has seen. Instead, old items are cheap: clocks share the
-//! items of a node where they are equal, and connected members exchange only changes.
+//! A writer is one *generation* of a node, which is one run of its daemon. So a clock grows by a track of 24
+//! bytes whenever a process starts and writes. Tracks are never dropped, even if every member covers them.
+//!
+//! To see why, suppose that bob returns after a year, with writes of a generation that has no track here.
+//! Because tracks are kept, these writes are certainly new, and are accepted. Otherwise they could also be
+//! writes that all members have applied and forgotten, and accepting them would restore deleted values. No
+//! summary can tell the two cases apart: a highest finished generation, for example, would reject a
+//! generation that only bob has seen.
+//!
+//! Instead, old tracks are cheap. Clocks share the memory for a node where they are equal, and connected
+//! members exchange only changes.
 
 pub mod compact;
 mod track;
@@ -87,7 +90,7 @@ fn merge_generations(ours: &mut Generations, theirs: &Generations) {
             merged.push(before.clone());
         }
         if let Some((_, same)) = theirs.next_if(|(other, _)| *other == generation) {
-            same.ranges().for_each(|(start, end)| track.insert(start, end));
+            track.merge(same);
         }
         merged.push((generation, track));
     }
@@ -151,8 +154,11 @@ impl Clock {
     }
 
     fn track(&self, replica: ReplicaId) -> Option<&Track> {
-        let generations = &self.nodes[search_node(&self.nodes, replica.node).ok()?].1;
-        search_generation(generations, replica.generation).ok().map(|at| &generations[at].1)
+        let node_at = search_node(&self.nodes, replica.node).ok()?;
+        let (_, generations) = &self.nodes[node_at];
+        let generation_at = search_generation(generations, replica.generation).ok()?;
+        let (_, track) = &generations[generation_at];
+        Some(track)
     }
 
     fn tracks(&self) -> impl Iterator<Item = (ReplicaId, &Track)> {
@@ -272,7 +278,11 @@ impl Clock {
 
     /// Number of dots covered here but not by `other`.
     pub fn count_minus(&self, other: &Clock) -> u64 {
-        self.minus(other).fold(0, |n: u64, (_, range)| n.saturating_add(range.end() - range.start() + 1))
+        let mut count = 0_u64;
+        for (_, range) in self.minus(other) {
+            count = count.saturating_add(range.end() - range.start() + 1);
+        }
+        count
     }
 
     /// Whether everything that `other` covers is covered here too.
@@ -292,8 +302,12 @@ impl Clock {
 
     /// This clock restricted to some replicas.
     pub fn only(&self, replicas: impl IntoIterator<Item = ReplicaId>) -> Clock {
-        let kept = replicas.into_iter().filter_map(|r| self.track(r).map(|track| (r, track.clone())));
-        let mut tracks: Vec<(ReplicaId, Track)> = kept.collect();
+        let mut tracks = Vec::new();
+        for replica in replicas {
+            if let Some(track) = self.track(replica) {
+                tracks.push((replica, track.clone()));
+            }
+        }
         tracks.sort_unstable_by_key(|(replica, _)| *replica);
         tracks.dedup_by_key(|(replica, _)| *replica);
         Clock { nodes: group_tracks_by_node(tracks) }
@@ -350,15 +364,17 @@ impl Clock {
 
     /// Drops replicas without covered dots.
     pub fn drop_empty(&mut self) {
-        if self.tracks().any(|(_, track)| track.last() == 0) {
-            let nodes = Arc::make_mut(&mut self.nodes);
-            for (_, generations) in
-                nodes.iter_mut().filter(|(_, generations)| generations.iter().any(|(_, t)| t.last() == 0))
-            {
+        // `make_mut` copies shared memory, so each level is checked before it is changed.
+        if self.tracks().all(|(_, track)| track.last() > 0) {
+            return;
+        }
+        let nodes = Arc::make_mut(&mut self.nodes);
+        for (_, generations) in nodes.iter_mut() {
+            if generations.iter().any(|(_, track)| track.last() == 0) {
                 Arc::make_mut(generations).retain(|(_, track)| track.last() > 0);
             }
-            nodes.retain(|(_, generations)| !generations.is_empty());
         }
+        nodes.retain(|(_, generations)| !generations.is_empty());
     }
 
     /// Adds the dots of `replica` that `other` covers, omitting those above the first `gaps_max` gaps;
@@ -373,7 +389,7 @@ impl Clock {
             return true;
         }
         let track = track_mut(Arc::make_mut(&mut self.nodes), replica);
-        theirs.ranges().for_each(|(start, end)| track.insert(start, end));
+        track.merge(theirs);
         track.round_down(gaps_max)
     }
 
@@ -424,7 +440,7 @@ fn sorted(mut tracks: Vec<(ReplicaId, Track)>) -> Vec<(ReplicaId, Track)> {
         tracks.dedup_by(|(next, more), (replica, track)| {
             let is_same = next == replica;
             if is_same {
-                more.ranges().for_each(|(start, end)| track.insert(start, end));
+                track.merge(more);
             }
             is_same
         });

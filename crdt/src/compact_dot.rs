@@ -120,7 +120,6 @@ impl Writers {
     }
 }
 
-/// Creates an unshared writer, for a temporary copy of a cell.
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -25,19 +25,33 @@ impl Replica {
         if indexed.is_empty() {
             return None;
         }
-        let mut keys = std::iter::once(key.clone()).chain(key.parents()).filter(|key| indexed.contains(key));
-        keys.find_map(|key| self.visible_conflict(&key).map(|conflict| (key, conflict)))
+        for key in std::iter::once(key.clone()).chain(key.parents()) {
+            if indexed.contains(&key)
+                && let Some(conflict) = self.visible_conflict(&key)
+            {
+                return Some((key, conflict));
+            }
+        }
+        None
     }
 
     /// The root keys after `after` that have a conflict, on the key itself or on a field, sorted.
     /// `after` needn't be a valid key.
     pub fn conflicts_after<'a>(&'a self, after: &'a str) -> impl Iterator<Item = Key> + 'a {
         let indexed = self.store().conflicts();
-        let keys =
-            after.parse::<Key>().map_or_else(|_| indexed.range::<Key, _>(..), |key| indexed.range(key..));
+        let keys = match after.parse::<Key>() {
+            Ok(key) => indexed.range(key..),
+            Err(_) => indexed.range::<Key, _>(..),
+        };
         let keys = keys.filter(move |key| key.root_str() > after && self.visible_conflict(key).is_some());
-        let mut last = None;
-        keys.filter(move |key| last.replace(key.root_str()) != Some(key.root_str())).map(Key::root)
+        // The fields of one map are adjacent, so comparing with the previous root lists each root once.
+        let mut previous_root = None;
+        let first_of_each_root = keys.filter(move |key| {
+            let is_new_root = previous_root != Some(key.root_str());
+            previous_root = Some(key.root_str());
+            is_new_root
+        });
+        first_of_each_root.map(Key::root)
     }
 
     fn visible_conflict(&self, key: &Key) -> Option<Conflict> {

@@ -64,11 +64,9 @@ impl Dots {
             counters.push(dot.counter);
             return true;
         }
-        let at = counters.binary_search(&dot.counter);
-        if let Err(at) = at {
-            counters.insert(at, dot.counter);
-        }
-        at.is_err()
+        let Err(at) = counters.binary_search(&dot.counter) else { return false };
+        counters.insert(at, dot.counter);
+        true
     }
 
     /// The replicas, ascending, each with its counters.
@@ -189,9 +187,9 @@ impl Serialize for DeltaEncodedCounters<'_> {
 impl Serialize for Dots {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let mut groups = serializer.serialize_seq(Some(self.groups().count()))?;
-        self.groups().try_for_each(|(replica, counters)| {
-            groups.serialize_element(&(replica, DeltaEncodedCounters(counters)))
-        })?;
+        for (replica, counters) in self.groups() {
+            groups.serialize_element(&(replica, DeltaEncodedCounters(counters)))?;
+        }
         groups.end()
     }
 }

@@ -84,12 +84,16 @@ pub(crate) fn of_cell(key: &Key, cell: &Cell, lease_index: &LeaseIndex) -> Vec<E
     let mut longest: BTreeMap<(Kind, Option<&Value>), Option<Lease>> = BTreeMap::new();
     for (part, dot) in value.into_iter().chain(elements).chain(flags) {
         let lease = leases.get(&dot).copied();
-        longest.entry(part).and_modify(|other| *other = longer_lease(*other, lease)).or_insert(lease);
+        let so_far = longest.entry(part).or_insert(lease);
+        *so_far = longer_lease(*so_far, lease);
     }
-    let expiry = |((kind, element), lease): ((Kind, Option<&Value>), Option<Lease>)| {
-        Some(Expiry { key: key.clone(), kind, element: element.cloned(), lease: lease? })
-    };
-    longest.into_iter().filter_map(expiry).collect()
+    let mut expiries = Vec::new();
+    for ((kind, element), lease) in longest {
+        if let Some(lease) = lease {
+            expiries.push(Expiry { key: key.clone(), kind, element: element.cloned(), lease });
+        }
+    }
+    expiries
 }
 
 /// The longer of two leases. `None` is a write without a lease.

@@ -48,7 +48,8 @@ impl Hlc {
 
     /// How many milliseconds the timestamp is ahead of `wall`, if that is more than [`CLOCK_AHEAD_MS_MAX`].
     pub fn ahead_ms(self, wall: WallTime) -> Option<u64> {
-        Some(self.millis().saturating_sub(wall.unix_ms())).filter(|&ahead| ahead > CLOCK_AHEAD_MS_MAX)
+        let ahead_ms = self.millis().saturating_sub(wall.unix_ms());
+        if ahead_ms > CLOCK_AHEAD_MS_MAX { Some(ahead_ms) } else { None }
     }
 
     pub(crate) const fn bits(self) -> u64 {

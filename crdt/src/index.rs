@@ -50,14 +50,18 @@ impl CellIndex {
         if self.sketch.get().is_none() {
             return;
         }
-        match &mut self.pending {
-            Some((same, _, last)) if same == key => *last = after,
-            _ if before == after => {}
-            _ => {
-                if let Some((key, before, after)) = self.pending.replace((key.clone(), before, after)) {
-                    self.record_change(key, before, after);
-                }
-            }
+        if let Some((pending_key, _, pending_after)) = &mut self.pending
+            && pending_key == key
+        {
+            *pending_after = after;
+            return;
+        }
+        if before == after {
+            return;
+        }
+        let previous = self.pending.replace((key.clone(), before, after));
+        if let Some((key, before, after)) = previous {
+            self.record_change(key, before, after);
         }
     }
 
@@ -107,7 +111,9 @@ impl CellIndex {
         self.sketch.get_or_init(|| {
             let mut sketch = Sketch::new(SKETCH_KEY, CELL_SYMBOLS_MAX);
             let ids: Vec<_> = sums.filter_map(id_of).map(|id| (id, 1)).collect();
-            ids.chunks(QUEUED_IDS_MAX).for_each(|ids| sketch.update(ids.to_vec()));
+            for ids in ids.chunks(QUEUED_IDS_MAX) {
+                sketch.update(ids.to_vec());
+            }
             sketch
         })
     }

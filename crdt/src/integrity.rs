@@ -177,15 +177,22 @@ impl Integrity {
         if !self.may_read_all() {
             return;
         }
-        self.loss.synced.take_if(|synced| {
-            synced.extend(others.iter().filter(|(_, is_in_sync)| *is_in_sync).map(|(member, _)| *member));
-            others.iter().all(|(member, _)| synced.contains(member))
-        });
+        let Some(synced) = &mut self.loss.synced else { return };
+        for (member, is_in_sync) in others {
+            if *is_in_sync {
+                synced.insert(*member);
+            }
+        }
+        if others.iter().all(|(member, _)| synced.contains(member)) {
+            self.loss.synced = None;
+        }
     }
 
     /// A former member may have passed its writes to one that was in sync before.
     pub fn on_member_removed(&mut self) {
-        self.loss.synced.iter_mut().for_each(BTreeSet::clear);
+        if let Some(synced) = &mut self.loss.synced {
+            synced.clear();
+        }
     }
 
     /// Forgets the last loss, so that the chunks of files without a name can be collected. Does nothing while

@@ -219,8 +219,10 @@ impl<T> DotCounterMap<T> {
         if let Some((_, item)) = self.in_order.get(index).filter(|(at, _)| *at == counter) {
             return Some(item);
         }
-        let at = self.in_order.binary_search_by_key(&counter, |(at, _)| *at);
-        at.ok().map(|at| &self.in_order[at].1).or_else(|| self.late.get(&counter))
+        match self.in_order.binary_search_by_key(&counter, |(at, _)| *at) {
+            Ok(index) => Some(&self.in_order[index].1),
+            Err(_) => self.late.get(&counter),
+        }
     }
 
     /// The first of these counters that has no item.

@@ -37,7 +37,9 @@ impl Replica {
         while let Some(&(next, cell)) = rest.peek()
             && let Some(name) = next.next_field_below(key)
         {
-            let read = if next.as_str().len() == key.as_str().len() + 1 + name.len() {
+            // The 1 is the separator before the field's name.
+            let is_direct_field = next.as_str().len() == key.as_str().len() + 1 + name.len();
+            let read = if is_direct_field {
                 rest.next();
                 self.read(next, cell, rest)
             } else {
@@ -45,17 +47,22 @@ impl Replica {
                 let field = key.field(name).expect("a valid key, because a longer one begins with it");
                 self.read(&field, &Cell::EMPTY, rest)
             };
-            fields.extend(read.map(|read| (name.to_owned(), read)));
+            if let Some(read) = read {
+                fields.push((name.to_owned(), read));
+            }
         }
         if fields.is_empty() {
             return own;
         }
-        let mut reads = match own {
-            Some(KeyContent::Conflict(reads)) => reads,
-            read => read.into_iter().collect(),
-        };
-        reads.push(KeyContent::Map(fields.into_iter().collect()));
-        if reads.len() > 1 { Some(KeyContent::Conflict(reads)) } else { reads.pop() }
+        let map = KeyContent::Map(fields.into_iter().collect());
+        match own {
+            None => Some(map),
+            Some(KeyContent::Conflict(mut reads)) => {
+                reads.push(map);
+                Some(KeyContent::Conflict(reads))
+            }
+            Some(read) => Some(KeyContent::Conflict(vec![read, map])),
+        }
     }
 
     /// The visible kinds of a key: one, several in conflict, or none.
@@ -103,10 +110,12 @@ impl Replica {
     /// The keys that start with `prefix` and sort after `after`, which needn't be a valid key.
     pub fn keys_after<'a>(&'a self, prefix: &'a str, after: &'a str) -> impl Iterator<Item = Key> + 'a {
         // The scan starts at `after` where possible, so later pages cost no more than the first.
-        let from = after.parse::<Key>().ok().filter(|after| after.as_str() >= prefix);
-        let all = from.is_none().then(|| self.keys_with_prefix(prefix));
-        let rest = from.map(|from| self.roots(Bound::Included(from.bound_after_root_fields()), prefix));
-        rest.into_iter().flatten().chain(all.into_iter().flatten()).filter(move |key| key.as_str() > after)
+        let from = match after.parse::<Key>() {
+            Ok(after) if after.as_str() >= prefix => Some(Bound::Included(after.bound_after_root_fields())),
+            _ => start_of_prefix(prefix),
+        };
+        let keys = from.into_iter().flat_map(move |from| self.roots(from, prefix));
+        keys.filter(move |key| key.as_str() > after)
     }
 
     /// The keys with visible content that sort before the root of `key`, the nearest first, without fields.
@@ -121,13 +130,7 @@ impl Replica {
 
     /// The keys with visible content that start with `prefix`, sorted, without fields.
     pub fn keys_with_prefix<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = Key> + 'a {
-        // An empty prefix matches all keys. Any other prefix that isn't a valid key matches no key.
-        let from = match prefix.parse::<Key>() {
-            Ok(key) => Bound::Included(key),
-            Err(_) => Bound::Unbounded,
-        };
-        let is_possible = prefix.is_empty() || matches!(from, Bound::Included(_));
-        is_possible.then(|| self.roots(from, prefix)).into_iter().flatten()
+        start_of_prefix(prefix).into_iter().flat_map(move |from| self.roots(from, prefix))
     }
 
     /// Like [`Replica::len`], without the keys that have a [`ReservedPrefix`].
@@ -155,7 +158,8 @@ impl Replica {
         let mut cells = self.store().range((from, Bound::Unbounded)).peekable();
         std::iter::from_fn(move || {
             let mut matching = cells.by_ref().take_while(|(key, _)| key.as_str().starts_with(prefix));
-            let root = matching.find(|(key, cell)| self.shows(key, cell))?.0.root();
+            let (key, _) = matching.find(|(key, cell)| self.shows(key, cell))?;
+            let root = key.root();
             // One search skips the other fields of a map.
             if cells.peek().is_some_and(|(next, _)| next.is_beneath(&root)) {
                 cells = self.store().range(root.bound_after_root_fields()..).peekable();
@@ -167,4 +171,12 @@ impl Replica {
     fn shows(&self, key: &Key, cell: &Cell) -> bool {
         self.store().lease_index().shown(key, cell).is_live()
     }
+}
+
+/// Where a scan for the keys with this prefix begins; `None` if no key can have the prefix.
+fn start_of_prefix(prefix: &str) -> Option<Bound<Key>> {
+    if prefix.is_empty() {
+        return Some(Bound::Unbounded);
+    }
+    prefix.parse().ok().map(Bound::Included)
 }

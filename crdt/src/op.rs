@@ -78,11 +78,13 @@ impl Op {
 
     /// The operation without conditions and lease.
     pub fn bare(&self) -> &Op {
-        self.split_conditions_and_lease().2
+        let (_, _, bare) = self.split_conditions_and_lease();
+        bare
     }
 
     pub fn has_condition(&self) -> bool {
-        !self.split_conditions_and_lease().0.is_empty()
+        let (conditions, _, _) = self.split_conditions_and_lease();
+        !conditions.is_empty()
     }
 
     /// Whether an absent target is not an error.
@@ -141,7 +143,7 @@ impl Op {
     pub(crate) fn plan(&self, cell: &Cell, dot: Dot) -> Result<Plan, OpError> {
         let op = self.bare();
         let is_concurrent = self.is_concurrent();
-        if let Some(wanted) = op.kind().filter(|_| !is_concurrent) {
+        if !is_concurrent && let Some(wanted) = op.kind() {
             expect_kind(op.key(), cell, wanted)?;
         }
         match op {

@@ -84,8 +84,11 @@ impl ReplicaTable {
         for (node, steps) in wire {
             let mut generation = 0_u64;
             for (n, step) in steps.into_iter().enumerate() {
-                let next = generation.checked_add(step).filter(|_| n == 0 || step > 0);
-                generation = next.ok_or("the generations of a node are not ascending")?;
+                let is_repeated = n > 0 && step == 0;
+                generation = match generation.checked_add(step) {
+                    Some(next) if !is_repeated => next,
+                    _ => return Err("the generations of a node are not ascending"),
+                };
                 table.push(ReplicaId { node, generation: Generation::new(generation) });
             }
         }
@@ -209,10 +212,20 @@ impl Decoder {
 
 /// Reads a message: the replica table, a header, and a list whose elements are passed to a callback one by
 /// one.
-struct MessageVisitor<'a, X, T, F>(&'a mut F, PhantomData<(X, T)>);
+///
+/// `X` is the header, `T` an element, and `F` the callback. A derived decoder would read the whole list into
+/// memory before its size could be checked.
+struct MessageVisitor<'a, X, T, F> {
+    on_element: &'a mut F,
+    types: PhantomData<(X, T)>,
+}
 
 /// Reads the list of a [`MessageVisitor`], and passes each element to the callback.
-struct List<'a, T, F>(Decoder, &'a mut F, PhantomData<T>);
+struct List<'a, T, F> {
+    decoder: Decoder,
+    on_element: &'a mut F,
+    element_type: PhantomData<T>,
+}
 
 /// Reads a message: the output of [`ReplicaTable::to_wire`], a header, and a list.
 /// Passes each element to `f`, and returns the header.
@@ -225,7 +238,7 @@ where
     X: Deserialize<'de>,
     T: Deserialize<'de>,
 {
-    deserializer.deserialize_tuple(3, MessageVisitor(&mut f, PhantomData))
+    deserializer.deserialize_tuple(3, MessageVisitor { on_element: &mut f, types: PhantomData })
 }
 
 impl<'de, X, T, F> Visitor<'de> for MessageVisitor<'_, X, T, F>
@@ -242,10 +255,12 @@ where
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut seq: A) -> Result<X, A::Error> {
         let is_short = || A::Error::custom("it ends too soon");
-        let table =
-            ReplicaTable::from_wire(seq.next_element()?.ok_or_else(is_short)?).map_err(A::Error::custom)?;
+        let wire_table = seq.next_element()?.ok_or_else(is_short)?;
+        let table = ReplicaTable::from_wire(wire_table).map_err(A::Error::custom)?;
         let header = seq.next_element()?.ok_or_else(is_short)?;
-        seq.next_element_seed(List(Decoder::new(table), self.0, PhantomData))?.ok_or_else(is_short)?;
+        let list =
+            List { decoder: Decoder::new(table), on_element: self.on_element, element_type: PhantomData };
+        seq.next_element_seed(list)?.ok_or_else(is_short)?;
         Ok(header)
     }
 }
@@ -275,7 +290,7 @@ where
 
     fn visit_seq<A: SeqAccess<'de>>(mut self, mut seq: A) -> Result<(), A::Error> {
         while let Some(next) = seq.next_element()? {
-            (self.1)(&mut self.0, next).map_err(A::Error::custom)?;
+            (self.on_element)(&mut self.decoder, next).map_err(A::Error::custom)?;
         }
         Ok(())
     }

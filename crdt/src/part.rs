@@ -84,7 +84,8 @@ impl Part {
             | Part::Flag { dot }
             | Part::Lease { dot, .. } => *dot,
             Part::Share { replica, run, baseline } => {
-                Dot::new(*replica, (*run).max(*baseline).map_or(0, |run| run.last))
+                let latest = Option::max(*run, *baseline);
+                Dot::new(*replica, latest.map_or(0, |run| run.last))
             }
         }
     }

@@ -34,7 +34,9 @@ impl PendingRemovals {
     pub(crate) fn take(&mut self, dot: Dot) -> BTreeSet<Key> {
         let keys = self.dots.remove(&dot).unwrap_or_default();
         self.count -= keys.len();
-        keys.iter().for_each(|key| self.digest -= term(key, dot));
+        for key in &keys {
+            self.digest -= term(key, dot);
+        }
         keys
     }
 

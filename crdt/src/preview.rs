@@ -51,28 +51,28 @@ impl<'a> Preview<'a> {
         for condition in conditions {
             condition.check(key, &self.subtree(key))?;
         }
-        let mut outcome = Outcome::Done;
-        let plans = match (bare, bare.kind()) {
-            (Op::Delete { kind, .. }, _) if term.is_none() => self.plan_delete(key, *kind)?,
-            (_, Some(wanted)) => {
-                let beneath = self.keys_beneath(key);
-                if !op.is_concurrent() {
-                    self.check_kind(key, &beneath, wanted)?;
-                }
-                self.check_room_in_map(key)?;
-                let shown = self.shown(key);
-                let (mut effect, mut removed) = op.plan(&shown, dot)?;
-                outcome = bare.outcome(&shown);
-                if let Some(term) = term {
-                    effect = with_lease(key, &effect, term, now)?;
-                }
-                removed.extend(self.conflicting_lease_expired_dots(bare).iter());
-                let mut plans = vec![(key.clone(), (effect, removed))];
-                plans.extend(self.plan_lease_expired_removals(key, beneath));
-                plans
-            }
-            _ => return Err(OpError::NotLeasable { key: key.clone() }),
-        };
+        if let Op::Delete { kind, .. } = bare
+            && term.is_none()
+        {
+            return Ok((self.plan_delete(key, *kind)?, Outcome::Done));
+        }
+        // Only a delete has no kind, and it gets here only with a lease.
+        let Some(wanted) = bare.kind() else { return Err(OpError::NotLeasable { key: key.clone() }) };
+        let beneath = self.keys_beneath(key);
+        if !op.is_concurrent() {
+            self.check_kind(key, &beneath, wanted)?;
+        }
+        self.check_room_in_map(key)?;
+
+        let shown = self.shown(key);
+        let (mut effect, mut removed) = op.plan(&shown, dot)?;
+        let outcome = bare.outcome(&shown);
+        if let Some(term) = term {
+            effect = with_lease(key, &effect, term, now)?;
+        }
+        removed.extend(self.conflicting_lease_expired_dots(bare).iter());
+        let mut plans = vec![(key.clone(), (effect, removed))];
+        plans.extend(self.plan_lease_expired_removals(key, beneath));
         Ok((plans, outcome))
     }
 
@@ -134,15 +134,19 @@ impl<'a> Preview<'a> {
 
     /// Checks that `key` is not a new field of a full map.
     fn check_room_in_map(&mut self, key: &Key) -> Result<(), OpError> {
-        if key.has_fields() && !self.shown(key).is_live() {
-            let root = key.root();
-            if self.staging.may_be_full(&root, self.cells) {
-                let fields = self.keys_beneath(&root);
-                let live = fields.iter().filter(|key| self.shown(key).is_live()).count();
-                if live >= MAP_FIELDS_MAX {
-                    return Err(OpError::MapFull { key: root });
-                }
-            }
+        let is_new_field = key.has_fields() && !self.shown(key).is_live();
+        if !is_new_field {
+            return Ok(());
+        }
+        let root = key.root();
+        // The exact count visits every field, so a cheap upper bound comes first.
+        if !self.staging.may_be_full(&root, self.cells) {
+            return Ok(());
+        }
+        let fields = self.keys_beneath(&root);
+        let live = fields.iter().filter(|key| self.shown(key).is_live()).count();
+        if live >= MAP_FIELDS_MAX {
+            return Err(OpError::MapFull { key: root });
         }
         Ok(())
     }
@@ -151,7 +155,10 @@ impl<'a> Preview<'a> {
     fn plan_delete(&mut self, key: &Key, kind: Option<Kind>) -> Result<Vec<(Key, Plan)>, OpError> {
         let beneath = self.keys_beneath(key);
         let is_map = beneath.iter().any(|key| self.shown(key).is_live());
-        let kinds: Vec<Kind> = self.shown(key).kinds().chain(is_map.then_some(Kind::Map)).collect();
+        let mut kinds: Vec<Kind> = self.shown(key).kinds().collect();
+        if is_map {
+            kinds.push(Kind::Map);
+        }
         let kind = match (kind, kinds.as_slice()) {
             (_, []) => return Err(OpError::NoSuchKey { key: key.clone() }),
             (Some(kind), kinds) if kinds.contains(&kind) => kind,
@@ -160,7 +167,8 @@ impl<'a> Preview<'a> {
             (None, _) => return Err(OpError::Conflict { key: key.clone(), kinds }),
         };
         let mut plans = Vec::new();
-        for target in if kind == Kind::Map { beneath } else { BTreeSet::from([key.clone()]) } {
+        let targets = if kind == Kind::Map { beneath } else { BTreeSet::from([key.clone()]) };
+        for target in targets {
             let cell = self.staging.view(&target, self.cells);
             let lease_index = self.cells.lease_index();
             let shown = lease_index.shown(&target, cell);
@@ -199,11 +207,14 @@ impl<'a> Preview<'a> {
     fn plan_lease_expired_removals(&mut self, key: &Key, beneath: BTreeSet<Key>) -> Vec<(Key, Plan)> {
         let mut keys = beneath;
         keys.extend(key.parents());
-        let plan = |key: Key| {
+        let mut plans = Vec::new();
+        for key in keys {
             let hidden = cap_lease_expired_dots(self.lease_expired_dots(&key));
-            (!hidden.is_empty()).then_some((key, (Effect::Delete, hidden)))
-        };
-        keys.into_iter().filter_map(plan).collect()
+            if !hidden.is_empty() {
+                plans.push((key, (Effect::Delete, hidden)));
+            }
+        }
+        plans
     }
 }
 

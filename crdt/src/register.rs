@@ -109,9 +109,11 @@ impl Register {
                 removed
             }
         };
-        match is_alone && !self.is_live() {
-            true => delta.subtract_all(removed.bytes()),
-            false => delta.subtract(|key| removed.term(key), removed.bytes()),
+        if is_alone && !self.is_live() {
+            // The cell's digest is that of this one value, so the value needn't be hashed again.
+            delta.subtract_all(removed.bytes());
+        } else {
+            delta.subtract(|key| removed.term(key), removed.bytes());
         }
         Some(removed.value)
     }

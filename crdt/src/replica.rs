@@ -320,7 +320,9 @@ impl Replica {
             self.record_removal_of_other_kinds(&entry);
             changes.push(self.apply(&entry));
         }
-        bundles.into_iter().for_each(|bundle| self.log.push(bundle));
+        for bundle in bundles {
+            self.log.push(bundle);
+        }
         self.cells.settle();
         if let Some(rest) = before {
             self.clock_digest = OnceLock::from(rest + terms(&self.clock));
@@ -422,7 +424,9 @@ impl Replica {
     /// and the stored cell including hidden values.
     pub fn take_keys_hidden_or_shown_by_leases(&mut self) -> Vec<(Key, Vec<KeyContent>)> {
         let mut hidden_or_shown = self.cells.lease_index_mut().take_keys_hidden_or_shown_by_leases();
-        hidden_or_shown.iter_mut().for_each(|(key, contents)| contents.extend(self.cells.cell(key).read()));
+        for (key, contents) in &mut hidden_or_shown {
+            contents.extend(self.cells.cell(key).read());
+        }
         hidden_or_shown.into_iter().collect()
     }
 

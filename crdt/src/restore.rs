@@ -205,24 +205,33 @@ impl<'a> SavedCell<'a> {
     /// Adds the difference that a merge of the lost increments would make.
     fn counter_ops(&self) -> Vec<Op> {
         let present = self.present.store().cell(self.key);
-        let mut shares = self.lost.iter().filter(|part| matches!(part, Part::Share { .. })).peekable();
-        if shares.peek().is_none() {
+        let is_share = |part: &Part| matches!(part, Part::Share { .. });
+        if !self.lost.iter().any(is_share) {
             return Vec::new();
         }
         let mut merged = present.clone();
         let mut delta = CellDelta::of_copy(self.key);
-        shares.for_each(|share| merged.insert(share.clone(), &mut delta));
-        let total = |cell: &Cell| cell.counter().filter(|it| it.is_live()).map(|counter| counter.total());
-        let Some(wanted) = total(&merged).filter(|wanted| Some(*wanted) != total(present)) else {
+        for part in &self.lost {
+            if is_share(part) {
+                merged.insert(part.clone(), &mut delta);
+            }
+        }
+        let Some(wanted) = merged.counter_total() else { return Vec::new() };
+        if present.counter_total() == Some(wanted) {
             return Vec::new();
-        };
-        // One replica adds less than 2^64 to a counter, so a third step is refused as an overflow.
-        let mut rest = wanted - total(present).unwrap_or(0);
+        }
+        let mut rest = wanted - present.counter_total().unwrap_or(0);
         let mut ops = Vec::new();
-        while ops.is_empty() || rest != 0 && ops.len() < 3 {
+        // An increment has 64 bits with a sign, so a large difference takes several. One replica adds less
+        // than 2^64 to a counter, so more than three can't succeed. An increment of 0 restores a counter
+        // whose total is 0.
+        for _ in 0..3 {
             let by = rest.clamp(i64::MIN.into(), i64::MAX.into());
             rest -= by;
             ops.push(Op::Increment { key: self.key.clone(), by: by as i64 });
+            if rest == 0 {
+                break;
+            }
         }
         ops
     }

@@ -45,10 +45,13 @@ impl ElementDots {
 
     /// Removes a dot. Returns whether it was the element's last dot.
     fn remove(&mut self, dot: Dot) -> bool {
-        if let ElementDots::Many(many) = self {
-            many.retain(|compact| compact.dot() != dot);
+        match self {
+            ElementDots::One(only) => only.dot() == dot,
+            ElementDots::Many(many) => {
+                many.retain(|compact| compact.dot() != dot);
+                many.is_empty()
+            }
         }
-        self.as_slice().iter().all(|compact| compact.dot() == dot)
     }
 }
 
@@ -94,8 +97,10 @@ impl Set {
             after.map_or(0, |after| self.dots.partition_point(|(writer, _)| writer.id() < after.replica));
         self.dots[from..].iter().flat_map(move |(writer, counters)| {
             let replica = writer.id();
-            let from = after.filter(|after| after.replica == replica).map(|after| after.counter);
-            let from = from.map_or(Bound::Unbounded, Bound::Excluded);
+            let from = match after {
+                Some(after) if after.replica == replica => Bound::Excluded(after.counter),
+                _ => Bound::Unbounded,
+            };
             let dots = counters.range((from, Bound::Unbounded));
             dots.map(move |(counter, element)| (Dot::new(replica, *counter), element))
         })

@@ -150,7 +150,9 @@ impl Sketch {
     /// Adds all items of another sketch with the same key and length.
     pub(crate) fn append(&mut self, other: &Sketch) {
         debug_assert!(self.keyed == other.keyed && self.symbols.len() == other.symbols.len());
-        self.symbols.iter_mut().zip(&other.symbols).for_each(|(ours, theirs)| *ours += *theirs);
+        for (ours, theirs) in self.symbols.iter_mut().zip(&other.symbols) {
+            *ours += *theirs;
+        }
     }
 
     fn add(&mut self, term: Symbol, hash: u64) {

@@ -154,7 +154,9 @@ impl Staging {
         let Some(KeyEntries { entries, view }) = self.by_key.get_mut(key) else { return cells.cell(key) };
         let view = view.get_or_insert_with(|| {
             let mut view = StagedCell { cell: cells.cell(key).clone(), removed: BTreeSet::new() };
-            entries.iter().for_each(|entry| view.apply(entry, cells.pending_removals()));
+            for entry in entries.iter() {
+                view.apply(entry, cells.pending_removals());
+            }
             view
         });
         &view.cell

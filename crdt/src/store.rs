@@ -162,12 +162,13 @@ impl CellStore {
 
     /// The counters' reset baselines without increments above them, each with its key and replica.
     pub(crate) fn baselines_without_run(&self) -> impl Iterator<Item = (&Key, ReplicaId, IncrementRun)> {
-        let shares = |key| self.cell(key).counter().into_iter().flat_map(|counter| counter.shares());
-        let shares =
-            self.derived.baselines.iter().flat_map(move |key| shares(key).map(move |share| (key, share)));
-        shares
-            .filter(|(_, (_, share))| share.run.is_none())
-            .filter_map(|(key, (replica, share))| Some((key, replica, share.baseline?)))
+        self.derived.baselines.iter().flat_map(move |key| {
+            let shares = self.cell(key).counter().into_iter().flat_map(|counter| counter.shares());
+            shares.filter_map(move |(replica, share)| match (share.run, share.baseline) {
+                (None, Some(baseline)) => Some((key, replica, baseline)),
+                _ => None,
+            })
+        })
     }
 
     pub(crate) fn lease_index(&self) -> &LeaseIndex {
@@ -196,8 +197,7 @@ impl CellStore {
     }
 
     fn has_conflict(&self, key: &Key, cell: &Cell) -> bool {
-        let has_fields = || self.derived.fields > 0 && self.beneath(key).any(|(_, field)| field.is_live());
-        cell.has_conflict() || cell.is_live() && has_fields()
+        cell.has_conflict() || (cell.is_live() && self.has_live_field(key))
     }
 
     /// Number of keys changed since the last checkpoint.
@@ -229,7 +229,8 @@ impl CellStore {
         let is_live = cell.is_live();
         let is_empty = cell.is_empty();
         let has_conflict = cell.has_conflict();
-        self.dirty.mark_changed(key, std::mem::replace(&mut cell.is_dirty, true));
+        self.dirty.mark_changed(key, cell.is_dirty);
+        cell.is_dirty = true;
         match slot {
             Entry::Vacant(vacant) if !is_empty => {
                 vacant.insert(fresh);
@@ -245,8 +246,12 @@ impl CellStore {
             self.live = self.live + usize::from(is_live) - usize::from(was_live);
         }
         let may_be_in_map = self.derived.fields > 0 || !self.conflicts.is_empty();
-        if had_conflict != has_conflict || was_live != is_live && may_be_in_map {
-            std::iter::once(key.clone()).chain(key.parents()).for_each(|key| self.index_conflict(key));
+        // A key with both a value and live fields is a conflict. So a cell that appears or disappears can
+        // begin or end one, on its own key or on a map above it.
+        if had_conflict != has_conflict || (was_live != is_live && may_be_in_map) {
+            for key in std::iter::once(key.clone()).chain(key.parents()) {
+                self.index_conflict(key);
+            }
         }
         result
     }
@@ -291,7 +296,9 @@ impl CellStore {
     /// Drops the pending removals of a dot. Returns the keys that the dot was removed from.
     pub(crate) fn take_pending_removals(&mut self, dot: Dot) -> BTreeSet<Key> {
         let keys = self.pending_removals.take(dot);
-        keys.iter().for_each(|key| self.make_dirty(key));
+        for key in &keys {
+            self.make_dirty(key);
+        }
         keys
     }
 
@@ -306,14 +313,20 @@ impl CellStore {
 
     /// Takes all changed keys, sorted, each with the parts of its cell.
     pub(crate) fn take_changes(&mut self) -> Vec<(Key, Vec<Part>)> {
-        let parts_of = |key: Key| {
-            let cell = self.cells.get_mut(&key).map(|cell| {
-                cell.is_dirty = false;
-                cell.parts().collect()
-            });
-            (key, cell.unwrap_or_default())
-        };
-        std::mem::take(&mut self.dirty).into_keys().into_iter().map(parts_of).collect()
+        let keys = std::mem::take(&mut self.dirty).into_keys();
+        let mut changes = Vec::with_capacity(keys.len());
+        for key in keys {
+            let parts = match self.cells.get_mut(&key) {
+                Some(cell) => {
+                    cell.is_dirty = false;
+                    cell.parts().collect()
+                }
+                // A key without parts makes the checkpoint delete the cell.
+                None => Vec::new(),
+            };
+            changes.push((key, parts));
+        }
+        changes
     }
 
     /// Takes over the content of a checkpoint; the store must be empty.
@@ -329,7 +342,9 @@ impl CellStore {
         self.derived.append(derived);
         self.live = if self.derived.fields == 0 { live } else { self.count_live_root_keys() };
         self.conflicts = self.find_conflicts();
-        pending_removals.iter().for_each(|(dot, key)| self.pending_removals.insert(*dot, key));
+        for (dot, key) in pending_removals {
+            self.pending_removals.insert(*dot, key);
+        }
         self.settle();
         newest
     }
@@ -351,9 +366,19 @@ impl CellStore {
 
     /// Counts the live root keys. Fields directly follow their root.
     fn count_live_root_keys(&self) -> usize {
-        let live = self.cells.iter().filter(|(_, cell)| cell.is_live());
-        let mut last = None;
-        live.filter(|(key, _)| last.replace(key.root_str()) != Some(key.root_str())).count()
+        let mut count = 0;
+        let mut previous_root = None;
+        for (key, cell) in &self.cells {
+            if !cell.is_live() {
+                continue;
+            }
+            let root = Some(key.root_str());
+            if root != previous_root {
+                count += 1;
+                previous_root = root;
+            }
+        }
+        count
     }
 }
 

@@ -20,7 +20,11 @@ impl Subtree {
     }
 
     fn kinds(&self) -> Vec<Kind> {
-        self.cell.kinds().chain((!self.beneath.is_empty()).then_some(Kind::Map)).collect()
+        let mut kinds: Vec<Kind> = self.cell.kinds().collect();
+        if !self.beneath.is_empty() {
+            kinds.push(Kind::Map);
+        }
+        kinds
     }
 
     fn version(&self, key: &Key) -> Option<Digest> {
@@ -30,10 +34,12 @@ impl Subtree {
     }
 
     fn found(&self) -> ActualContent {
-        match self.kinds()[..] {
-            [Kind::Map] => ActualContent::Map(self.beneath.len()),
-            ref kinds if kinds.contains(&Kind::Map) => ActualContent::Conflict,
-            _ => ActualContent::in_cell(&self.cell),
+        if self.beneath.is_empty() {
+            ActualContent::in_cell(&self.cell)
+        } else if self.cell.is_live() {
+            ActualContent::Conflict
+        } else {
+            ActualContent::Map(self.beneath.len())
         }
     }
 }

@@ -79,13 +79,23 @@ impl Cursor {
 
     /// Whether this position is after `other`.
     pub fn is_beyond(&self, other: &Cursor) -> bool {
-        let end = |cursor: &Cursor| cursor.part.map_or((true, PartId::FIRST), |part| (false, part));
-        (&self.key, end(self)) > (&other.key, end(other))
+        if self.key != other.key {
+            return self.key > other.key;
+        }
+        match (self.part, other.part) {
+            (Some(part), Some(other_part)) => part > other_part,
+            // `None` is the end of the key, which is after all its parts.
+            (None, Some(_)) => true,
+            (_, None) => false,
+        }
     }
 
     /// Whether this position is after the part `id` of `key`.
     fn is_after(&self, key: &Key, id: PartId) -> bool {
-        *key < self.key || *key == self.key && self.part.is_none_or(|part| id <= part)
+        if *key != self.key {
+            return *key < self.key;
+        }
+        self.part.is_none_or(|part| id <= part)
     }
 }
 
@@ -103,13 +113,9 @@ impl Extent {
     /// Whether the slice's range includes the part `id` of `key`.
     /// [`Extent::Keys`] includes all parts of the listed keys.
     pub(crate) fn has(&self, key: &Key, id: PartId) -> bool {
-        match self {
-            Extent::Keys => true,
-            Extent::Range { after, until } => {
-                !after.as_ref().is_some_and(|cursor| cursor.is_after(key, id))
-                    && until.as_ref().is_none_or(|cursor| cursor.is_after(key, id))
-            }
-        }
+        let Extent::Range { after, until } = self else { return true };
+        let is_before_start = after.as_ref().is_some_and(|start| start.is_after(key, id));
+        !is_before_start && until.as_ref().is_none_or(|end| end.is_after(key, id))
     }
 
     /// The parts of a key's cell within this range.
@@ -126,15 +132,13 @@ impl Extent {
 
     /// Whether any part of `key` can lie within the slice's range.
     fn has_key(&self, key: &Key) -> bool {
-        match self {
-            Extent::Keys => true,
-            Extent::Range { after, until } => {
-                after.as_ref().is_none_or(|cursor| match cursor.part {
-                    None => *key > cursor.key,
-                    Some(_) => *key >= cursor.key,
-                }) && until.as_ref().is_none_or(|cursor| *key <= cursor.key)
-            }
-        }
+        let Extent::Range { after, until } = self else { return true };
+        let is_after_start = match after {
+            None => true,
+            Some(Cursor { key: start, part: None }) => key > start,
+            Some(Cursor { key: start, part: Some(_) }) => key >= start,
+        };
+        is_after_start && until.as_ref().is_none_or(|end| *key <= end.key)
     }
 }
 

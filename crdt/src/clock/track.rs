@@ -67,17 +67,11 @@ impl Track {
     /// Covers `start..=end`, where 1 <= start <= end, and merges adjacent ranges.
     pub(super) fn insert(&mut self, mut start: u64, mut end: u64) {
         if start <= self.base.saturating_add(1) {
-            self.base = self.base.max(end);
-            if let Some(islands) = &mut self.islands {
-                while let Some(island) = islands.first_entry() {
-                    if *island.key() > self.base.saturating_add(1) {
-                        break;
-                    }
-                    self.base = self.base.max(island.remove());
-                }
-            }
-            return self.shrink();
+            self.extend_base(end);
+            return;
         }
+        // The new island absorbs one that touches it from below, and then all that begin in it or right after
+        // it.
         if let Some((before, its_end)) = self.island_before(start)
             && its_end >= start - 1
         {
@@ -90,6 +84,26 @@ impl Track {
             islands.remove(&next);
         }
         islands.insert(start, end);
+    }
+
+    /// Covers all counters up to `end`. The islands that the base then touches become part of it.
+    fn extend_base(&mut self, end: u64) {
+        self.base = self.base.max(end);
+        let Some(islands) = &mut self.islands else { return };
+        while let Some(island) = islands.first_entry()
+            && *island.key() <= self.base.saturating_add(1)
+        {
+            let island_end = island.remove();
+            self.base = self.base.max(island_end);
+        }
+        self.shrink();
+    }
+
+    /// Covers everything that `other` covers.
+    pub(super) fn merge(&mut self, other: &Track) {
+        for (start, end) in other.ranges() {
+            self.insert(start, end);
+        }
     }
 
     /// Omits everything above the first `gaps_max` gaps. Returns whether nothing was omitted.
@@ -128,11 +142,12 @@ impl Track {
                     from = None;
                 } else {
                     theirs.next();
-                    from =
-                        Some(first.max(their_end.saturating_add(1))).filter(|&f| f <= end && their_end < end);
+                    from = if their_end < end { Some(first.max(their_end + 1)) } else { None };
                 }
             }
-            missing.extend(from.map(|first| first..=end));
+            if let Some(first) = from {
+                missing.push(first..=end);
+            }
         }
         missing
     }
@@ -140,12 +155,14 @@ impl Track {
     /// The first `max` ranges above gaps, each as (counters skipped before it, counters in it).
     pub(super) fn encoded_islands(&self, max: usize) -> Vec<(u64, u64)> {
         let mut last = self.base;
-        let skip = |(start, end)| {
-            let skip = (start - last - 1, end - start + 1);
+        let mut encoded = Vec::with_capacity(self.gaps().min(max));
+        for (start, end) in self.islands().take(max) {
+            let skipped = start - last - 1;
+            let length = end - start + 1;
+            encoded.push((skipped, length));
             last = end;
-            skip
-        };
-        self.islands().take(max).map(skip).collect()
+        }
+        encoded
     }
 
     /// Builds a track from its highest counter without a gap and its ranges above gaps, each as (counters

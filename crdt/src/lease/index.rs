@@ -91,16 +91,22 @@ impl LeaseIndex {
     /// Sets the wall-clock time to `now`, and records the keys whose leases thereby end or become valid
     /// again.
     pub(crate) fn pass_time(&mut self, now: u64) {
-        if now > self.now || self.now - now > CLOCK_JITTER_MS {
-            let from = (self.now.min(now).saturating_add(1), LOWEST_DOT);
-            let to = (self.now.max(now).saturating_add(1), LOWEST_DOT);
-            for (_, dot) in self.until.range(from..to) {
-                if let Some(key) = self.ends.get(dot).and_then(|end| self.due.get(&(end.due(), *dot))) {
-                    self.hidden_or_shown.entry(key.clone()).or_default();
-                }
-            }
-            self.now = now;
+        let is_jitter = now <= self.now && self.now - now <= CLOCK_JITTER_MS;
+        if is_jitter {
+            return;
         }
+        // The leases that end between the old and the new time change, in whichever direction the clock has
+        // moved.
+        let from = (self.now.min(now).saturating_add(1), LOWEST_DOT);
+        let to = (self.now.max(now).saturating_add(1), LOWEST_DOT);
+        for (_, dot) in self.until.range(from..to) {
+            if let Some(end) = self.ends.get(dot)
+                && let Some(key) = self.due.get(&(end.due(), *dot))
+            {
+                self.hidden_or_shown.entry(key.clone()).or_default();
+            }
+        }
+        self.now = now;
     }
 
     pub(crate) fn pass_uptime(&mut self, uptime: Uptime) {
@@ -121,7 +127,11 @@ impl LeaseIndex {
             Some(generation) => self.present.insert(node, generation),
             None => self.present.remove(&node),
         };
-        for generation in before.into_iter().chain(current).filter(|_| before != current) {
+        if before == current {
+            return;
+        }
+        // The values of the old generation are now hidden, and those of the new one are shown.
+        for generation in [before, current].into_iter().flatten() {
             let writer = ReplicaId { node, generation };
             for (_, key) in self.ephemeral.range(Dot::new(writer, 0)..=Dot::new(writer, u64::MAX)) {
                 self.hidden_or_shown.entry(key.clone()).or_default();
@@ -160,14 +170,10 @@ impl LeaseIndex {
     /// These are all dots with an elapsed ttl and, if `dot` is ephemeral and its writer is gone, that
     /// writer's other ephemeral dots.
     pub(crate) fn deletable_leased_dots(&self, cell: &Cell, dot: Dot) -> Dots {
-        let writer = self
-            .ephemeral
-            .contains_key(&dot)
-            .then_some(dot.replica)
-            .filter(|writer| !self.is_present(*writer));
+        let is_writer_gone = self.ephemeral.contains_key(&dot) && !self.is_present(dot.replica);
         let is_deletable = |(other, lease): &(Dot, Lease)| match lease {
             Lease::Until { .. } => self.elapsed.contains(other),
-            Lease::Ephemeral => writer == Some(other.replica),
+            Lease::Ephemeral => is_writer_gone && other.replica == dot.replica,
         };
         cell.leases().filter(is_deletable).map(|(dot, _)| dot).collect()
     }
@@ -175,9 +181,12 @@ impl LeaseIndex {
     /// When the value of `dot` will be hidden, by this replica's wall clock: at `until`, or earlier if its
     /// ttl elapses first.
     fn local_expiry_ms(&self, dot: Dot, until: u64) -> u64 {
-        let left = self.ends.get(&dot).filter(|_| self.now > 0).map(|end| end.due().since(self.uptime));
-        let due = left.map(|left| self.now.saturating_add(left.as_millis() as u64));
-        due.filter(|due| due.saturating_add(CLOCK_JITTER_MS) < until).unwrap_or(until)
+        let Some(end) = self.ends.get(&dot) else { return until };
+        let is_time_known = self.now > 0;
+        let left = end.due().since(self.uptime);
+        let elapses_at = self.now.saturating_add(left.as_millis() as u64);
+        let is_clearly_earlier = elapses_at.saturating_add(CLOCK_JITTER_MS) < until;
+        if is_time_known && is_clearly_earlier { elapses_at } else { until }
     }
 
     /// A cell as readers see it: without the dots whose lease is over.

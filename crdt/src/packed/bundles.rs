@@ -51,7 +51,7 @@ pub fn serialize<S: Serializer>(bundles: &[Arc<Bundle>], serializer: S) -> Resul
     let table = ReplicaTable::of(entries.iter().flat_map(|entry| replicas(entry)));
     let head = |bundle: &Arc<Bundle>| (bundle.entries().len() as u8, *bundle.signature());
     let heads: Vec<WireHeader> = bundles.iter().map(head).collect();
-    (table.to_wire(), heads, List(&entries, &table)).serialize(serializer)
+    (table.to_wire(), heads, List { entries: &entries, table: &table }).serialize(serializer)
 }
 
 /// Reads bundles. Their signatures aren't checked.
@@ -91,13 +91,19 @@ fn replicas(entry: &Entry) -> impl Iterator<Item = ReplicaId> {
     std::iter::once(entry.dot.replica).chain(removed).chain(baselines.into_iter().flatten())
 }
 
-struct List<'a>(&'a [&'a Entry], &'a ReplicaTable);
+/// Encodes the entries one by one while they are serialized.
+struct List<'a> {
+    entries: &'a [&'a Entry],
+    table: &'a ReplicaTable,
+}
 
 impl Serialize for List<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let mut encoder = Encoder::new(self.1);
-        let mut list = serializer.serialize_seq(Some(self.0.len()))?;
-        self.0.iter().try_for_each(|entry| list.serialize_element(&encoder.entry(entry)))?;
+        let mut encoder = Encoder::new(self.table);
+        let mut list = serializer.serialize_seq(Some(self.entries.len()))?;
+        for entry in self.entries {
+            list.serialize_element(&encoder.entry(entry))?;
+        }
         list.end()
     }
 }
@@ -198,6 +204,7 @@ fn split_first_group(wire: &[i64]) -> Result<Option<((u32, &[i64]), &[i64])>, &'
         return if wire.is_empty() { Ok(None) } else { Err(TRUNCATED_DOTS_ERROR) };
     };
     let index = u32::try_from(*index).map_err(|_| "a replica that was not named")?;
-    let steps = usize::try_from(*count).ok().and_then(|count| rest.split_at_checked(count));
-    steps.map(|(steps, after)| Some(((index, steps), after))).ok_or(TRUNCATED_DOTS_ERROR)
+    let count = usize::try_from(*count).map_err(|_| TRUNCATED_DOTS_ERROR)?;
+    let (steps, after) = rest.split_at_checked(count).ok_or(TRUNCATED_DOTS_ERROR)?;
+    Ok(Some(((index, steps), after)))
 }

@@ -30,7 +30,7 @@ pub fn weight(slice: &Slice) -> usize {
 /// Errors of the serializer.
 pub fn serialize<S: Serializer>(slice: &Slice, serializer: S) -> Result<S::Ok, S::Error> {
     let table = ReplicaTable::of(slice.cells.iter().flat_map(|(_, parts)| parts).map(replica_of));
-    (table.to_wire(), &slice.extent, List(&slice.cells, &table)).serialize(serializer)
+    (table.to_wire(), &slice.extent, List { cells: &slice.cells, table: &table }).serialize(serializer)
 }
 
 /// Reads a slice.
@@ -78,16 +78,22 @@ fn replica_of(part: &Part) -> ReplicaId {
     }
 }
 
-struct List<'a>(&'a [(Key, Vec<Part>)], &'a ReplicaTable);
+/// Encodes the keys and parts one by one while they are serialized.
+struct List<'a> {
+    cells: &'a [(Key, Vec<Part>)],
+    table: &'a ReplicaTable,
+}
 
 impl Serialize for List<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let mut encoder = Encoder::new(self.1);
-        let len = self.0.iter().map(|(_, parts)| 1 + parts.len()).sum();
+        let mut encoder = Encoder::new(self.table);
+        let len = self.cells.iter().map(|(_, parts)| 1 + parts.len()).sum();
         let mut list = serializer.serialize_seq(Some(len))?;
-        for (key, parts) in self.0 {
+        for (key, parts) in self.cells {
             list.serialize_element(&WirePart::Cell { key: encoder.key(key) })?;
-            parts.iter().try_for_each(|part| list.serialize_element(&encoder.part(part)))?;
+            for part in parts {
+                list.serialize_element(&encoder.part(part))?;
+            }
         }
         list.end()
     }

@@ -71,9 +71,13 @@ impl Replica {
         self.log.advance();
         let Some(session) = &mut self.session else { return Vec::new() };
         let parts = slice.cells.iter().flat_map(|(_, parts)| parts);
-        self.protocol_min = parts.map(|part| part.protocol()).fold(self.protocol_min, u16::max);
+        for part in parts {
+            self.protocol_min = self.protocol_min.max(part.protocol());
+        }
         let changes = self.cells.join(slice, &self.clock, &session.clock);
-        changes.iter().filter_map(|change| change.hlc).for_each(|hlc| self.hlc.recover(hlc));
+        for hlc in changes.iter().filter_map(|change| change.hlc) {
+            self.hlc.recover(hlc);
+        }
         self.integrity.on_cells_received();
         if let Extent::Range { until, .. } = &slice.extent {
             session.done = until.clone();
@@ -98,7 +102,9 @@ impl Replica {
             let is_first = self.clock.last(replica) == 0;
             let before = self.clock.term(replica);
             self.clock.merge_replica(&clock, replica, CLOCK_GAPS_MAX);
-            self.generations += usize::from(is_first && self.clock.last(replica) > 0);
+            if is_first && self.clock.last(replica) > 0 {
+                self.generations += 1;
+            }
             if replica == self.me {
                 self.next = self.next.max(self.clock.last(replica).saturating_add(1));
             }

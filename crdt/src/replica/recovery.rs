@@ -41,7 +41,9 @@ impl Replica {
 
     /// Marks the cells of a failed checkpoint as changed, so that the next one includes them.
     pub fn checkpoint_failed(&mut self, keys: impl IntoIterator<Item = Key>) {
-        keys.into_iter().for_each(|key| self.cells.make_dirty(&key));
+        for key in keys {
+            self.cells.make_dirty(&key);
+        }
     }
 
     /// Recovers a replica from a complete checkpoint and the rows of the log, in order of position.

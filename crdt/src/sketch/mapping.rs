@@ -23,11 +23,15 @@ impl KeyedHasher {
         ];
         for block in [item, LENGTH_BLOCK] {
             v[3] ^= block;
-            (0..2).for_each(|_| sip_round(&mut v));
+            for _ in 0..2 {
+                sip_round(&mut v);
+            }
             v[0] ^= block;
         }
         v[2] ^= 0xff;
-        (0..4).for_each(|_| sip_round(&mut v));
+        for _ in 0..4 {
+            sip_round(&mut v);
+        }
         v[0] ^ v[1] ^ v[2] ^ v[3]
     }
 }
@@ -63,10 +67,11 @@ pub(super) fn indices(hash: u64, len: usize) -> impl Iterator<Item = usize> {
     let mut next = 0;
     std::iter::from_fn(move || {
         let index = next;
-        (index < len as u64).then(|| {
-            next = next_index(index, random());
-            index as usize
-        })
+        if index >= len as u64 {
+            return None;
+        }
+        next = next_index(index, random());
+        Some(index as usize)
     })
 }
 
@@ -86,7 +91,7 @@ const FRACTION_BITS: u32 = 31;
 #[inline]
 fn next_index(index: u64, random: u64) -> u64 {
     // An odd multiple of 2^-31: the middle of one of 2^30 equal parts of (0, 1), and never 0.
-    let fraction = random >> (u64::BITS - FRACTION_BITS) | 1;
+    let fraction = (random >> (u64::BITS - FRACTION_BITS)) | 1;
     let passed = (index + 1) * (index + 2);
     // `passed` is below 2^33, and the products near x are slightly above it, so all of them fit.
     let enough = passed << FRACTION_BITS;

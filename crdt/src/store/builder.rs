@@ -44,8 +44,10 @@ impl CellStoreBuilder {
                 cell.insert(part, delta);
             }
         });
+        if cell.is_empty() {
+            return;
+        }
         match self.runs.last_mut() {
-            _ if cell.is_empty() => {}
             Some(run) if run.last().is_some_and(|(last, _)| *last < key) => run.push((key, cell)),
             _ => self.runs.push(vec![(key, cell)]),
         }
@@ -83,7 +85,9 @@ impl Checkpoint<CellStoreBuilder> {
 impl From<Vec<(Key, Vec<Part>)>> for CellStoreBuilder {
     fn from(cells: Vec<(Key, Vec<Part>)>) -> Self {
         let mut builder = CellStoreBuilder::default();
-        cells.into_iter().for_each(|(key, parts)| builder.put(key, parts));
+        for (key, parts) in cells {
+            builder.put(key, parts);
+        }
         builder
     }
 }

@@ -19,10 +19,14 @@ pub(crate) struct CellBeforeMerge {
 impl CellBeforeMerge {
     pub(crate) fn of(cell: &Cell, removed: &[Part], new: &[&Part]) -> Self {
         let total = cell.counter().map_or(0, |counter| counter.total());
-        let elements = removed.iter().chain(new.iter().copied()).filter_map(|part| match part {
-            Part::Element { element, .. } if cell.set()?.contains(element) => Some(element.clone()),
-            _ => None,
-        });
+        let mut elements = BTreeSet::new();
+        for part in removed.iter().chain(new.iter().copied()) {
+            if let Part::Element { element, .. } = part
+                && cell.set().is_some_and(|set| set.contains(element))
+            {
+                elements.insert(element.clone());
+            }
+        }
         let had_counter = cell.counter().is_some_and(|counter| counter.is_live());
         // A repair may remove a damaged part and add it again.
         let is_replaced = |dot| {
@@ -30,7 +34,7 @@ impl CellBeforeMerge {
             removed.iter().any(is_it) && !new.iter().copied().any(is_it)
         };
         let replaced = cell.unleased_siblings(is_replaced);
-        CellBeforeMerge { had_counter, was_on: cell.is_on(), elements: elements.collect(), total, replaced }
+        CellBeforeMerge { had_counter, was_on: cell.is_on(), elements, total, replaced }
     }
 
     /// Appends to `changes` the differences that readers see between this snapshot and the cell `after`.

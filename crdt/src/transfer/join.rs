@@ -17,7 +17,7 @@ use super::changes::CellBeforeMerge;
 use crate::counter::Share;
 use crate::store::CellStore;
 use crate::transfer::{Extent, Slice, TransferContext, keys_after};
-use crate::{Change, Clock, Dot, Part, PartId};
+use crate::{Cell, Change, Clock, Dot, Part, PartId};
 use chinwag_base::limits::PENDING_REMOVALS_MAX;
 use chinwag_base::{Key, ReplicaId};
 use std::collections::{BTreeMap, BTreeSet};
@@ -100,34 +100,41 @@ impl CellStore {
                 !runs.contains(replica) && theirs.covers(Dot::new(*replica, run.last))
             }
             part => {
-                part.dot().is_some_and(|dot| ids.binary_search(&part.id()).is_err() && theirs.covers(dot))
+                let peer_has_it = ids.binary_search(&part.id()).is_ok();
+                !peer_has_it && part.dot().is_some_and(|dot| theirs.covers(dot))
             }
         };
         let our_parts: Vec<Part> = extent.parts_of(key, cell).collect();
         let removed: Vec<Part> = our_parts.iter().filter(|part| is_removed_there(part)).cloned().collect();
-        // A peer's part is new if this replica neither has it nor has removed it.
         let our_ids = ids_of(&our_parts);
-        let is_new = |part: &&Part| match part {
-            // If this replica covers the peer's run of increments but doesn't have it, the run was reset
-            // here, even if its reset baseline has been dropped. A baseline can only have been dropped if the
-            // local clock covers everything that it resets.
-            Part::Share { replica, run, baseline } => {
-                match (cell.counter().and_then(|counter| counter.share(*replica)), run, baseline) {
-                    (Some(share), ..) if share.run.is_some() => {
-                        share != Share { run: *run, baseline: *baseline }
-                    }
-                    (_, None, Some(baseline)) => !ours.covers_increment_run(*replica, *baseline),
-                    _ => !ours.covers(part.newest()),
-                }
-            }
-            part => part.dot().is_some_and(|dot| {
-                our_ids.binary_search(&part.id()).is_err()
-                    && !ours.covers(dot)
-                    && !self.pending_removals().contains(dot, key)
-            }),
-        };
-        let new = parts.iter().filter(is_new).collect();
+        let new = parts.iter().filter(|part| self.is_new_part(key, cell, &our_ids, part, ours)).collect();
         (removed, new)
+    }
+
+    /// Whether this replica neither has a peer's `part` nor has removed it. `our_ids` are the sorted ids of
+    /// the parts of the local `cell`.
+    fn is_new_part(&self, key: &Key, cell: &Cell, our_ids: &[PartId], part: &Part, ours: &Clock) -> bool {
+        let Part::Share { replica, run, baseline } = *part else {
+            if our_ids.binary_search(&part.id()).is_ok() {
+                return false;
+            }
+            let dot = part.newest();
+            return !ours.covers(dot) && !self.pending_removals().contains(dot, key);
+        };
+        // Two shares of a counter merge by taking the later sums, so any share that differs may be added.
+        if let Some(counter) = cell.counter()
+            && let Some(our_share) = counter.share(replica)
+            && our_share.run.is_some()
+        {
+            return our_share != Share { run, baseline };
+        }
+        match (run, baseline) {
+            // A reset is needed only while some of the increments that it removes may still arrive.
+            (None, Some(baseline)) => !ours.covers_increment_run(replica, baseline),
+            // Increments that this replica covers and doesn't have were reset here, even if it has dropped
+            // the baseline of that reset since.
+            _ => !ours.covers(part.newest()),
+        }
     }
 
     /// Removes the parts `removed` from a cell, adds the parts `new`,
@@ -138,8 +145,12 @@ impl CellStore {
         }
         let before = CellBeforeMerge::of(self.cell(key), removed, new);
         self.alter(key, |cell, delta| {
-            removed.iter().for_each(|part| cell.take(part, delta));
-            new.iter().for_each(|part| cell.insert(Part::clone(part), delta));
+            for part in removed {
+                cell.take(part, delta);
+            }
+            for part in new {
+                cell.insert(Part::clone(part), delta);
+            }
         });
         before.changes(key, removed, new, self.cell(key), self.has_live_field(key), changes);
         // An element or a flag may have one dot whose lease is over and another that readers see.

@@ -5,7 +5,7 @@
 //! remove are known before it takes effect ([`Replica::replaced_by`](crate::Replica::replaced_by)), and the
 //! caller can save them first.
 
-use crate::counter::{Counter, Share};
+use crate::counter::Share;
 use crate::delta::CellDelta;
 use crate::store::CellStore;
 use crate::transfer::{Extent, Session, Slice, keys_after};
@@ -40,11 +40,13 @@ impl CellStore {
                 let mut cells: BTreeMap<&Key, (Vec<Part>, Vec<Part>)> = BTreeMap::new();
                 for (dot, key) in &context.pending_removals {
                     let parts = self.parts_of(key).filter(|part| part.dot() == Some(*dot));
-                    cells.entry(key).or_default().0.extend(parts);
+                    let (removed, _) = cells.entry(key).or_default();
+                    removed.extend(parts);
                 }
                 for (key, replica, baseline) in &context.baselines {
                     let baseline = Part::Share { replica: *replica, run: None, baseline: Some(*baseline) };
-                    cells.entry(key).or_default().1.push(baseline);
+                    let (_, new) = cells.entry(key).or_default();
+                    new.push(baseline);
                 }
                 for (key, (removed, new)) in cells {
                     let new: Vec<&Part> = new.iter().collect();
@@ -59,10 +61,11 @@ impl CellStore {
     fn replaced_by_slice(&self, slice: &Slice, ours: &Clock, theirs: &Clock, replaced: &mut Vec<Replaced>) {
         let mut compare = |key: &Key, cell: &Cell, parts: &[Part]| {
             // Fast path: nearly all cells are new, or are registers whose value both sides have.
-            if !cell.is_live()
-                || cell
-                    .sole_register_dot()
-                    .is_some_and(|dot| parts.iter().any(|part| part.id() == PartId::Sibling(dot)))
+            if !cell.is_live() {
+                return;
+            }
+            if let Some(dot) = cell.sole_register_dot()
+                && parts.iter().any(|part| part.id() == PartId::Sibling(dot))
             {
                 return;
             }
@@ -71,7 +74,9 @@ impl CellStore {
         };
         match &slice.extent {
             Extent::Keys => {
-                slice.cells.iter().for_each(|(key, parts)| compare(key, self.cell(key), parts));
+                for (key, parts) in &slice.cells {
+                    compare(key, self.cell(key), parts);
+                }
             }
             Extent::Range { after, until } => {
                 let is_within = |key: &Key| until.as_ref().is_none_or(|until| *key <= until.key);
@@ -80,9 +85,10 @@ impl CellStore {
                 let mut theirs_by_key = slice.cells.iter().peekable();
                 for (key, cell) in cells.take_while(|(key, _)| is_within(key)) {
                     while theirs_by_key.next_if(|(other, _)| other < key).is_some() {}
-                    let parts =
-                        theirs_by_key.next_if(|(other, _)| other == key).map_or(&[][..], |(_, parts)| parts);
-                    compare(key, cell, parts);
+                    match theirs_by_key.next_if(|(other, _)| other == key) {
+                        Some((_, parts)) => compare(key, cell, parts),
+                        None => compare(key, cell, &[]),
+                    }
                 }
             }
         }
@@ -106,21 +112,26 @@ impl CellStore {
         }
         let mut after = before.clone().into_owned();
         let mut delta = CellDelta::of_copy(key);
-        removed.iter().for_each(|part| after.take(part, &mut delta));
-        new.iter().for_each(|part| after.insert(Part::clone(part), &mut delta));
+        for part in removed {
+            after.take(part, &mut delta);
+        }
+        for part in new {
+            after.insert(Part::clone(part), &mut delta);
+        }
         let is_deleted = before.is_deleted_in(&after);
-        if is_deleted || before.is_overwritten_in(&after) {
-            let reads = match before.read() {
-                Some(KeyContent::Conflict(reads)) => reads,
-                read => read.into_iter().collect(),
-            };
-            let expiries = expiry::of_cell(key, &before, self.lease_index());
-            let replaced_as = |was: KeyContent| {
-                let expiries =
-                    expiries.iter().filter(|expiry| was.kind() == Some(expiry.kind)).cloned().collect();
-                Replaced { key: key.clone(), was, expiries, is_overwritten: !is_deleted }
-            };
-            replaced.extend(reads.into_iter().map(replaced_as));
+        if !is_deleted && !before.is_overwritten_in(&after) {
+            return;
+        }
+        let reads = match before.read() {
+            Some(KeyContent::Conflict(reads)) => reads,
+            Some(read) => vec![read],
+            None => Vec::new(),
+        };
+        let all_expiries = expiry::of_cell(key, &before, self.lease_index());
+        for was in reads {
+            let expiries =
+                all_expiries.iter().filter(|expiry| was.kind() == Some(expiry.kind)).cloned().collect();
+            replaced.push(Replaced { key: key.clone(), was, expiries, is_overwritten: !is_deleted });
         }
     }
 }
@@ -128,28 +139,38 @@ impl CellStore {
 impl Cell {
     /// Whether `after` lacks a visible value of this cell, and has no later write that replaces it.
     fn is_deleted_in(&self, after: &Cell) -> bool {
+        let loses_flag = self.is_on() && !after.is_on();
+        loses_flag || self.loses_value_in(after) || self.loses_element_in(after) || self.is_reset_in(after)
+    }
+
+    fn loses_value_in(&self, after: &Cell) -> bool {
         let newest = after.register.stored().iter().map(|stored| stored.sibling().hlc).max();
-        let is_lost = |dot, hlc| {
-            !after.register.dots().any(|other| other == dot) && newest.is_none_or(|newest| newest <= hlc)
-        };
-        let loses_value =
-            self.register.stored().iter().any(|stored| is_lost(stored.dot(), stored.sibling().hlc));
-        let loses_element = self.set().is_some_and(|set| {
-            set.iter().any(|(_, element)| !after.set().is_some_and(|after| after.contains(element)))
-        });
-        // A replica's share of a counter may only grow: a later run of increments or a higher reset baseline
-        // means that it was reset.
-        let share_after = |replica| after.counter().and_then(|counter| counter.share(replica));
-        let is_reset = |(replica, share): (_, Share)| {
-            share.run.is_some_and(|run| {
-                !share_after(replica).is_some_and(|after| {
-                    after.run.is_some_and(|after| after.start == run.start)
-                        && after.baseline <= share.baseline
-                })
-            })
-        };
-        let loses_share = self.counter().is_some_and(|counter| counter.shares().any(is_reset));
-        loses_value || loses_element || loses_share || self.is_on() && !after.is_on()
+        self.register.stored().iter().any(|stored| {
+            let is_kept = after.register.dots().any(|dot| dot == stored.dot());
+            let has_later_value = newest.is_some_and(|newest| newest > stored.sibling().hlc);
+            !is_kept && !has_later_value
+        })
+    }
+
+    fn loses_element_in(&self, after: &Cell) -> bool {
+        let Some(set) = self.set() else { return false };
+        let Some(set_after) = after.set() else { return true };
+        set.iter().any(|(_, element)| !set_after.contains(element))
+    }
+
+    /// Whether a reset has removed some of the counter's increments in `after`.
+    fn is_reset_in(&self, after: &Cell) -> bool {
+        let Some(counter) = self.counter() else { return false };
+        for (replica, share) in counter.shares() {
+            let Some(run) = share.run else { continue };
+            let share_after = after.counter().and_then(|counter| counter.share(replica));
+            let Some(Share { run: Some(run_after), baseline }) = share_after else { return true };
+            // Increments only extend a run. A new run or a higher baseline needs a reset (`counter.rs`).
+            if run_after.start != run.start || baseline > share.baseline {
+                return true;
+            }
+        }
+        false
     }
 
     /// Whether, in `after`, another write has replaced a value of this cell or changed its counter's total.
@@ -158,7 +179,10 @@ impl Cell {
             let after = after.dots(kind);
             self.dots(kind).iter().any(|dot| !after.contains(dot))
         };
-        let total = |cell: &Cell| cell.counter().filter(|counter| counter.is_live()).map(Counter::total);
-        Kind::ALL.into_iter().any(is_gone) || total(self).is_some_and(|before| total(after) != Some(before))
+        if Kind::ALL.into_iter().any(is_gone) {
+            return true;
+        }
+        let total = self.counter_total();
+        total.is_some() && after.counter_total() != total
     }
 }

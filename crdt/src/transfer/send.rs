@@ -7,7 +7,7 @@
 use crate::index::{CellId, id_of};
 use crate::sketch::Sketch;
 use crate::transfer::{CELL_HEAD_BYTES, Cursor, Extent, Slice, TransferContext, keys_after};
-use crate::{Cell, Part, Replica};
+use crate::{Part, Replica};
 use chinwag_base::Key;
 use chinwag_base::limits::SLICE_CELLS_MAX;
 use std::collections::{BTreeMap, BTreeSet};
@@ -48,16 +48,22 @@ impl Replica {
         let mut is_all = true;
         for (key, cell) in self.store().range(keys_after(after)) {
             let head = CELL_HEAD_BYTES + key.as_str().len();
-            if cells.len() >= SLICE_CELLS_MAX || !cells.is_empty() && head > remaining {
+            if cells.len() >= SLICE_CELLS_MAX || (!cells.is_empty() && head > remaining) {
                 is_all = false;
                 break;
             }
             remaining = remaining.saturating_sub(head);
             let mut parts = Vec::new();
-            let begin = after.filter(|after| after.key == *key).and_then(|after| after.part);
+            let begin = match after {
+                Some(cursor) if cursor.key == *key => cursor.part,
+                _ => None,
+            };
             for part in cell.parts_after(begin) {
                 let weight = part.weight();
-                if weight > remaining && !(cells.is_empty() && parts.is_empty()) {
+                // The first part is sent even if it is too large, because the transfer would otherwise never
+                // advance.
+                let is_first_part = cells.is_empty() && parts.is_empty();
+                if weight > remaining && !is_first_part {
                     // The part that didn't fit starts the next slice.
                     let until = match parts.last().map(Part::id) {
                         Some(id) => Some(Cursor { key: key.clone(), part: Some(id) }),
@@ -75,8 +81,7 @@ impl Replica {
                 cells.push((key.clone(), parts));
             }
         }
-        let last_sent = cells.last().filter(|_| !is_all);
-        let until = last_sent.map(|(key, _)| Cursor::end_of(key.clone()));
+        let until = if is_all { None } else { cells.last().map(|(key, _)| Cursor::end_of(key.clone())) };
         Slice { extent: extent(until), cells }
     }
 
@@ -111,12 +116,21 @@ impl Replica {
     /// The keys of the cells that have or recently had these ids, and whether every id was found.
     /// Scans all cells.
     pub fn keys_of(&self, ids: &BTreeSet<CellId>) -> (BTreeSet<Key>, bool) {
-        let id = |cell: &Cell| id_of(cell.sum).filter(|id| ids.contains(id));
-        let mut found: BTreeMap<CellId, &Key> =
-            self.store().index().former_ids().filter(|(id, _)| ids.contains(id)).collect();
-        found.extend(self.store().range(..).filter_map(|(key, cell)| Some((id(cell)?, key))));
-        let keys: Vec<Option<&Key>> = ids.iter().map(|id| found.get(id).copied()).collect();
-        let all_found = keys.iter().all(Option::is_some);
-        (keys.into_iter().flatten().cloned().collect(), all_found)
+        let mut found: BTreeMap<CellId, &Key> = BTreeMap::new();
+        // A cell may have changed since the peer learned its id.
+        for (id, key) in self.store().index().former_ids() {
+            if ids.contains(&id) {
+                found.insert(id, key);
+            }
+        }
+        for (key, cell) in self.store().range(..) {
+            if let Some(id) = id_of(cell.sum)
+                && ids.contains(&id)
+            {
+                found.insert(id, key);
+            }
+        }
+        let all_found = found.len() == ids.len();
+        (found.into_values().cloned().collect(), all_found)
     }
 }

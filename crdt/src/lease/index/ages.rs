@@ -29,8 +29,10 @@ impl LeaseAges {
     }
 
     fn arrival(&self, dot: Dot) -> Uptime {
-        let next = self.written_by.range(dot..).next().filter(|(next, _)| next.replica == dot.replica);
-        next.map_or(self.uptime, |(_, by)| *by)
+        match self.written_by.range(dot..).next() {
+            Some((next, written_by)) if next.replica == dot.replica => *written_by,
+            _ => self.uptime,
+        }
     }
 }
 
@@ -59,6 +61,8 @@ impl LeaseIndex {
 /// Rounds an arrival time up to a multiple of a power of two, by at most an eighth of its age.
 /// Coarser steps are multiples of finer steps, so rounding again at each restart adds no further error.
 fn round_up_arrival(arrived: Uptime, now: Uptime) -> Uptime {
-    let step = 1_u128 << (now.since(arrived).as_nanos() / 8).max(1).ilog2();
-    Uptime::ZERO + Duration::from_nanos(arrived.since(Uptime::ZERO).as_nanos().next_multiple_of(step) as u64)
+    let error_ns_max = (now.since(arrived).as_nanos() / 8).max(1);
+    let step_ns = 1_u128 << error_ns_max.ilog2();
+    let rounded_ns = arrived.since(Uptime::ZERO).as_nanos().next_multiple_of(step_ns);
+    Uptime::ZERO + Duration::from_nanos(rounded_ns as u64)
 }
