@@ -1,5 +1,9 @@
 //! A DHT cell: a register that keeps all concurrent puts, with the signatures of the members that wrote it.
 //!
+//! Each put has a unique id, its [`Dot`]. For example, ada puts "red" and bob puts "blue" at the same time.
+//! Neither has seen the other's dot, so the cell keeps both values. cleo reads them and puts "green", with a
+//! removal of both dots. If "red" reaches an owner after that, the removal shows that it is outdated.
+//!
 //! # Merging
 //! A cell is a causal CRDT (Almeida, Shoker, Baquero, "Delta State Replicated Data Types", 2018, section 7):
 //! live *items* by dot, and *removals*, which are sets of dots that were replaced or deleted. Joining two

@@ -1,5 +1,10 @@
 //! The context that every component of the DHT receives: time, settings, ids for requests,
 //! and the queue of outputs.
+//!
+//! The DHT performs no I/O, so the context also remembers the open reads of the disk. For example, when a
+//! peer asks for a blob, [`Context::load`] queues an [`Output::Load`], and notes the [`LoadPurpose`]. When
+//! the bytes arrive as a later input, [`Context::finish_load`] returns that purpose, which says where to send
+//! them.
 
 use crate::config::Config;
 use crate::distance::Id;
@@ -27,9 +32,9 @@ pub(crate) struct AttemptId {
 pub(crate) enum LoadPurpose {
     /// To answer a peer's get.
     PeerGet { from: NodeId, rpc: RpcId, want: Want },
-    /// To complete a peer's [`Message::Pin`] to a put.
+    /// To check that this node has the blob that a peer's [`Message::Pin`] asks it to keep.
     PeerPin(PinRequest),
-    /// To put a chunk that this node has already. Its file is only measured.
+    /// To check that a chunk which this node puts is already on its disk. Only the file's length is read.
     LocalPin(AttemptId, ValidRecord),
     /// To answer a get that this node coordinates.
     LocalGet(AttemptId),
@@ -65,6 +70,7 @@ pub(crate) struct Context {
     loads: BTreeMap<LoadId, (Id, LoadPurpose)>,
     /// The reads of blobs that were deleted while the read was open.
     outdated_loads: BTreeSet<LoadId>,
+    /// When a part of a large frame last crossed the connection to each peer.
     activity: BulkActivity,
     /// The chunks that the coordinator is putting, or fetching for a pin,
     /// each with the number of its operation.

@@ -1,15 +1,24 @@
-//! The coordinator's side of the DHT: runs each put, get and find from the first request to the last answer.
+//! Runs each put, get and find of this node, from the first request to the last answer.
 //!
-//! An operation asks the owners, all at once or, for a blob, one after the other. For each one that exceeds
-//! its RTO, is suspected or can't be reached, the next member by XOR distance (a *stand-in*) is asked as
-//! well. The client is answered as soon as there is a quorum. The operation stays open a little longer, so
-//! that a read can repair owners with outdated records.
+//! The node at which a client makes a request is its *coordinator*, and the members that must store the
+//! record are its *owners*. For example, a put with five owners takes these steps:
 //!
-//! A chunk for far owners is sent to one of them first (`members/distances.rs`).
+//! 1. [`Coordinator::on_request`] opens an [`Operation`], which sends the record to all five.
+//! 2. The owner bob doesn't answer within his usual round-trip time, so he is *late*. The record also goes to
+//!    the next member by XOR distance, a *stand-in*. The same happens for an owner that is suspected or can't
+//!    be reached.
+//! 3. Three members have confirmed, which is a quorum. The operation *finishes*: the client is answered.
+//! 4. The operation waits a little for the other answers, and then *closes*. A get now sends its result to
+//!    the owners that have answered with an outdated record (read repair).
+//!
+//! Blobs are large, so they have rules that save traffic. A get asks one owner after the other. A *chunk*,
+//! which is a blob of a file, may be on the owners already, and then they are only sent a *pin*
+//! ([`Message::Pin`]), which asks them to keep it. If the owners are far away, only one of them gets the
+//! bytes, and the others fetch them from this *first holder* (`members/distances.rs`).
 //!
 //! This node may be an owner itself, and then often answers at once. So inputs only schedule [`Step`]s, and
-//! [`Coordinator::poll`] runs them until one needs the local store.
-//! The caller serves that request and polls again.
+//! [`Coordinator::poll`] runs them until one needs the local store. The caller serves that request and polls
+//! again.
 
 mod attempts;
 mod cell_cache;
@@ -173,6 +182,7 @@ impl Coordinator {
             self.requests.insert(request, number);
         }
         self.timers.insert((operation.deadline(), number));
+        // The handoff must know that the chunk is on its way, or it would transfer it a second time.
         if operation.round_kind().is_chunk_put() || operation.is_for_pin() {
             cx.begin_transfer(operation.id(), number);
         }
@@ -355,8 +365,10 @@ impl Coordinator {
         }
     }
 
-    /// Handles a full bulk lane, if the latest request to `peer` is the coordinator's, and not the handoff's
-    /// `handoff_rpc`. That request wasn't sent, and is repeated after a pause. Returns whether it was.
+    /// Handles the news that the last message to `peer` wasn't sent, because the connection's queue was full.
+    ///
+    /// If the coordinator has sent that message, it repeats it after a pause, and returns true. It returns
+    /// false if it has no open request to `peer`, or if the handoff's last request, `handoff_rpc`, is later.
     pub(crate) fn on_send_refused(&mut self, cx: &Context, peer: NodeId, handoff_rpc: Option<RpcId>) -> bool {
         let Some((order, attempt)) = self.last_sent_to(peer) else { return false };
         if handoff_rpc.is_some_and(|handoff_rpc| handoff_rpc >= order) {
@@ -442,6 +454,7 @@ impl Coordinator {
         let is_pin = operation.round_kind().begins_with_pin() && members.is_connected(&node);
         let lacks_room =
             operation.round_kind().put_blob_len().is_some_and(|len| !members.has_room(&node, len));
+        // The member has announced that it is full, so its refusal is recorded without sending the bytes.
         if lacks_room && !is_local && !is_pin {
             let index = operation.add_attempt(cx, members, node, cx.now(), true);
             let full = Answer::Put(PutResult::Refused(Refusal::Full));
@@ -460,6 +473,7 @@ impl Coordinator {
         } else {
             members.request_connection(cx, node);
         }
+        // A find needs no stand-in, because it asks all its members from the start.
         if !is_find && (!is_reachable || members.has_state(&node, MemberState::Suspect)) {
             self.steps.push(Step::AskNext(number));
         }
@@ -589,7 +603,8 @@ impl Coordinator {
         result: Result<Outcome, DhtError>,
     ) {
         let Some(operation) = self.open.get_mut(&number) else { return };
-        // The owners that fetch a chunk report no progress here, and a handoff would send it a second time.
+        // Owners that fetch a chunk from the first holder report no progress to this node. The operation
+        // stays open for them, because a handoff would send the chunk a second time once it is closed.
         let close_at = match operation.round_kind() {
             RoundKind::Put { holder: Some(_), .. } => cx.now() + Duration::from_millis(SLOW_REQUEST_MS_MAX),
             _ => cx.now() + LATE_ANSWER_TIMEOUT,
@@ -680,11 +695,12 @@ fn request_timeout(
     node: &NodeId,
     operation: &Operation,
 ) -> Option<Duration> {
-    // The first bytes of a blob then wait behind other transfers, in the queue of this machine's link.
+    // While this machine's link is busy, the first bytes of a blob wait in its queue behind other transfers.
     let is_link_busy = || {
         members.is_far(node) && cx.activity().latest().is_some_and(|at| cx.now() < at + TRANSFER_PAUSE_MAX)
     };
-    // If the holder of a pin is given up, the blob crosses the slow link of the pin's sender again.
+    // A fetch for a pin gets more time too. If it is given up, the pin's sender must send the blob over its
+    // slow link again.
     let expects_slow_link =
         operation.round_kind().is_blob_get() && (operation.is_for_pin() || is_link_busy());
     latencies.request_timeout(node, operation.round_kind(), expects_slow_link)

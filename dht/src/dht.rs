@@ -1,5 +1,13 @@
 //! The top-level [`Dht`]: routes each input to the coordinator, the owner or the handoff,
 //! and passes results between them.
+//!
+//! - The [`Coordinator`] runs the puts and gets of this node's clients.
+//! - The [`Owner`] stores records on this node, and answers requests for them.
+//! - The [`Handoff`] copies records to other members that should have them.
+//!
+//! For example, a peer's [`Message::Put`] goes to the owner, which asks the disk to write the record. When
+//! [`Input::Persisted`] arrives, the handoff learns that the record has changed, and the peer gets its
+//! answer. Begin to read at `handle`. The [crate's documentation](crate) explains the terms.
 
 use crate::context::{Context, LoadPurpose, PinRequest};
 use crate::coordinator::{Coordinator, LocalRequest};
@@ -420,6 +428,8 @@ impl Dht {
             Message::Pin { rpc, blob, forwarded, holder } => {
                 self.on_pin(PinRequest { from, rpc, blob, forwarded, holder });
             }
+            // The handoff and the coordinator both send pins and puts. The request's id shows whose answer
+            // this is.
             Message::BlobMissing { rpc } => {
                 if !handoff.on_blob_missing(cx, members, owner.store(), from, rpc) {
                     coordinator.on_blob_missing(cx, members, from, rpc);
@@ -488,7 +498,8 @@ impl Dht {
         }
     }
 
-    /// Adds a pin to the row of a chunk whose file is there. Any other pin is handled as a put of the bytes.
+    /// Continues a pin once the disk has reported the length of the chunk's file. If that is as expected, the
+    /// pin is added to the index. Otherwise it is handled as a put of the bytes.
     fn on_measured(&mut self, load: LoadId, len: Option<usize>) {
         let Dht { cx, members, coordinator, owner, .. } = self;
         let Some((id, purpose)) = cx.finish_load(load) else { return };
@@ -519,6 +530,8 @@ impl Dht {
         }
     }
 
+    /// Continues a peer's pin by reading this node's copy of the blob, unless it would refuse the bytes
+    /// anyway.
     fn pin_with_bytes(&mut self, pin: PinRequest) {
         if let Some(why) = self.owner.refusal_of_bytes(&self.members, &pin) {
             let result = PutResult::Refused(why);

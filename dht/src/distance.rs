@@ -1,6 +1,9 @@
 //! Kademlia's id space: 256-bit ids (section 2 of Maymounkov and Mazières, 2002). Their distance is the XOR
 //! of two ids, read as a number (section 2.1). [`Placement`](crate::placement::Placement) doesn't compute it,
 //! but compares ids bit by bit.
+//!
+//! For example, with ids of four bits, 0110 has the distance 1 from 0111, and 8 from 1110. So the longer the
+//! common prefix of two ids is, the nearer they are.
 
 use chinwag_base::{NodeId, hex};
 use serde::{Deserialize, Serialize};

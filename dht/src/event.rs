@@ -1,4 +1,8 @@
-//! DHT events, for logs and metrics.
+//! The events of the DHT, from which the daemon derives its log and metrics.
+//!
+//! For example, a node that finds a changed blob on its disk reports [`Event::Damaged`], and
+//! [`Event::Repaired`] once it has stored a good copy from another owner. The [crate's documentation](crate)
+//! explains the terms.
 
 use crate::record::RecordKey;
 use chinwag_base::{Key, NodeId};

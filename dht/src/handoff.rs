@@ -1,34 +1,37 @@
-//! Synchronising owners: comparisons, offers and handoff.
+//! The handoff copies records to the members that should store them, their *owners*, and don't have them.
 //!
-//! Two members *share* the records that both own. For each other member, a node maintains the sum of the
-//! digests of the shared records, so that one small message shows whether both hold the same. Sums are
-//! updated with every change. When members join or leave, ownership moves,
-//! and the sums are recomputed in slices.
+//! For example, bob was offline during some puts, and returns:
 //!
-//! After a change of the set of members has settled, and regularly, a node sends its sums
-//! ([`Message::Compare`]). A receiver with a different sum offers its shared records by id and digest
-//! ([`Message::Offer`]); the other side lists the missing ones ([`Message::Missing`]) and receives them. Both
-//! sides do this, so both end with the join. No iterative lookup and no publisher is needed: one exchange per
-//! pair of owners synchronises all records between them. An owner may lack only a pin, so it is sent the pins
-//! of a blob first ([`Message::Pin`]), and the bytes on request. It requests each record from one sender only
-//! (`offers.rs`). A node whose network is metered starts no handoff, but answers those of its peers.
+//! 1. ada sends him one sum of the digests of the records that both own ([`Message::Compare`]). She does so
+//!    when a peer connects, after the members have changed, and regularly (`handoff/sums.rs`).
+//! 2. His sum differs, so he answers with it, and each of them starts a *session* for the other
+//!    (`handoff/session.rs`).
+//! 3. ada's session lists her records by id and digest ([`Message::Offer`]).
+//! 4. bob names those that he lacks ([`Message::Missing`]). He requests each from only one of the members
+//!    that offer it (`handoff/offers.rs`).
+//! 5. ada sends them. Of a file's blob he may lack only a *pin*, the mark of a file that needs it
+//!    (`pins.rs`). So she sends the pins first ([`Message::Pin`]), and the bytes on request.
 //!
-//! The receiver decides which bytes it needs. For example, a member with a full disk can't store a purge, and
-//! keeps offering the file's chunks. The receiver refuses their pins ([`Refusal::Unneeded`]). That confirms
-//! no copy, unless the sender would delete the chunk too.
+//! This file decides when to compare, and which sessions run. A node whose network is metered starts no
+//! session, but answers those of its peers.
 //!
+//! The receiver decides which bytes it needs. For example, a member with a full disk can't record that a file
+//! was deleted, and keeps offering its chunks. The receiver refuses them ([`Refusal::Unneeded`]). The sender
+//! doesn't count that as a copy, unless it would delete the chunk too.
+//!
+//! # Strays
 //! A record on a node that isn't one of its owners is a *stray*: its owners were late when it was put, or the
-//! set of members has changed. Strays are offered to every owner, and deleted once all owners have them. An
-//! owner has a blob only if it has just read it from disk and checked its hash
+//! set of members has changed. Strays are offered to every owner, and deleted once all owners have them
+//! (`handoff/strays.rs`). For a blob, each owner must first read its copy from disk and check the hash
 //! ([`Want::Verified`](crate::Want::Verified)).
 //!
 //! # Leaving
-//! A leaving node removes itself from its placement, so all its records, hidden ones too, become strays and
-//! are offered to their next owners. Its comparisons and offers announce the departure. Their receivers
-//! remove it from their placements too, and so keep the records as owners instead of handing them back.
+//! A leaving node stops counting itself as an owner. So all its records, expired ones too, become strays and
+//! are offered to their next owners. Its comparisons and offers announce the departure, so their receivers
+//! keep the records as owners instead of handing them back.
 //!
-//! A leaving node neither accepts nor confirms records.
-//! Otherwise two nodes that leave together could rely on each other.
+//! A leaving node neither accepts nor confirms records. Otherwise two nodes that leave together could rely on
+//! each other.
 
 mod offers;
 mod session;
@@ -155,8 +158,8 @@ impl Handoff {
         if !members.is_leaving() || !is_idle || self.strays.count_confirmed_by_no_owner() == 0 {
             return None;
         }
-        // No refusal means "metered", because their format is frozen.
-        // The caller sees that in the member's tag.
+        // A metered node sends no records. `Refusal` has no variant for that, so the caller tells it from a
+        // full disk by the member's tag.
         if members.is_metered(&members.me()) {
             return Some((members.me(), Refusal::Full));
         }
@@ -196,12 +199,14 @@ impl Handoff {
         let me = members.me();
         let since = self.valid_since(since);
         let mut progress = HandoffProgress::default();
-        // The client would wait forever. It is told that copies may be missing.
+        // A metered node starts no session, so the client would wait forever. It is told that copies may be
+        // missing.
         if members.is_metered(&me) {
             progress.full.insert(me);
             return progress;
         }
-        // The room that a collection frees starts the check again, so this node doesn't count as full before.
+        // Deleting the blobs of removed files may free room, which starts the check again. So this node isn't
+        // finished before that, or the client could be told that it is full.
         let mut is_finished = self.sums.is_ready() && !store.is_collecting();
         for owner in self.owners.iter().filter(|owner| **owner != me && members.can_own(owner)) {
             if let Some(session) = self.finished.get(owner)
@@ -354,7 +359,8 @@ impl Handoff {
             }
             if self.sums.is_ready() {
                 self.send_all_sums(cx, members, true);
-                // The running commit, and the next one with the records that wait for it.
+                // The sums lack the records that wait for the disk. So they are sent again after two commits:
+                // the running one, and the next one with the records that wait behind it.
                 self.commits_until_compare = if store.staged_records() > 0 { 2 } else { 0 };
             }
         }
@@ -403,6 +409,7 @@ impl Handoff {
         }
     }
 
+    /// Sends a [`Message::Compare`], which explains `urgent` and `answer`.
     fn send_sum(&self, cx: &mut Context, members: &Members, to: NodeId, urgent: bool, answer: bool) {
         let (records, digest) = self.sums.shared_with(&to);
         let strays = !self.sums.is_ready() || !self.strays.is_empty();
@@ -434,6 +441,7 @@ impl Handoff {
                 }
                 self.queued.insert(from);
             } else {
+                // The cause may be a put that has reached only one of the two so far.
                 self.recheck_at.insert(from, cx.now() + RECHECK_DELAY);
             }
         }
@@ -481,6 +489,7 @@ impl Handoff {
         if !self.sums.is_ready() {
             return;
         }
+        // The sessions of a node that has become metered wait in the queue until that ends.
         if members.is_metered(&cx.me()) {
             self.queued.extend(std::mem::take(&mut self.sessions).into_keys());
         }
@@ -523,9 +532,13 @@ impl Handoff {
         rpc: RpcId,
         offered: Vec<(Id, Digest)>,
     ) {
+        // An answer would confirm records. The sender gets a comparison instead, which says that this node
+        // leaves.
         if members.is_leaving() {
             return self.send_sum(cx, members, from, false, false);
         }
+        // A full peer is normally offered no blobs. But for those that it has, it may need this node's pins
+        // or expiry, which take no room.
         if members.is_full(&from) {
             let differs = |(id, digest): &&(Id, Digest)| store.digest(id).is_some_and(|ours| ours != *digest);
             let ids = self.differing_blobs.entry(from).or_default();
@@ -680,7 +693,8 @@ impl Handoff {
             // Keep the owner queued, so that the handoff resumes after the back-off and doesn't depend on a
             // later comparison.
             Some(PutOutcome::OwnerUnavailable) => {
-                // The other refusals last, so a client doesn't wait for their end.
+                // A busy or leaving owner is soon ready or replaced. Any other refusal may last, so the
+                // session counts as finished, and a client doesn't wait for it.
                 if !matches!(result, PutResult::Refused(Refusal::Busy | Refusal::Leaving)) {
                     self.finished.insert(from, session.finish());
                 }

@@ -1,19 +1,21 @@
-//! Checks, for a client that waits, that all online members have handed off their records.
+//! Checks, for a client that waits, that all online members have copied their records to the owners.
 //!
-//! The last comparison of two owners proves nothing: it may predate a put or a partition, it doesn't cover
-//! strays, and the sums of a full owner always differ. So the waiting node asks each online member, and each
-//! runs a session with every online owner of its records. A member is *finished* once all these sessions
-//! began after the start of the wait and have ended. When all are, every record that an online member held at
-//! the start is on all its online owners, except for those that refuse it, or unless its holder can't read
-//! it.
+//! For example, ada puts a file and runs `chinwag wait`, because she wants to switch her laptop off. The
+//! owners compare their records regularly ([`crate::handoff`]), but their last comparison may be older than
+//! the put. It also leaves out records on members that don't own them, and never shows a full owner as equal.
+//!
+//! So ada sends each online member a [`HandoffQuery`]. That member offers its records to each of their online
+//! owners, in one *session* each. It has *finished* once all these sessions began after the start of the wait
+//! and have ended. When all members have finished, each record that they held at the start is on all its
+//! online owners, unless an owner has refused it or its holder can't read it.
 //!
 //! - Later puts don't delay the result.
-//! - A change of the owners starts the check again.
-//!   A report counts only if its sender sees the same members online.
-//! - An asked member keeps no state for a wait: the query says how long ago the wait began.
+//! - A change of the owners starts the check again. So a report counts only if its sender sees the same
+//!   members online.
+//! - An asked member keeps no state for a wait, because the query says how long ago the wait began.
 //! - Nothing is sent unless a client waits.
-//! - In a partial mesh, the query is flooded over the existing connections,
-//!   and each report returns along its query's path.
+//! - In a large overlay, ada isn't connected to every member. The query is then *flooded*: each member passes
+//!   it to its peers, and each report returns along its query's path.
 
 use crate::context::Context;
 use crate::members::Members;

@@ -1,4 +1,10 @@
-//! An owner's index entry, and the join of two entries of one key.
+//! What a node keeps in memory for each [`Record`] that it stores, and how two versions of it are merged
+//! (*joined*).
+//!
+//! An entry has two times, because a wall clock may be wrong. For example, a value is put with a ttl of one
+//! hour. It *expires* when the wall clock shows that time, and readers no longer see it. But it is deleted
+//! only once its *retention* has ended too, which is when this node has run for an hour since the value
+//! arrived.
 
 use crate::cell::{Cell, CellError};
 use crate::distance::Id;
@@ -111,10 +117,13 @@ impl IndexEntry {
                     return Ok(());
                 }
                 self.retention = if mine.is_deleted() {
+                    // The tombstone is new or has changed, so its time begins now.
                     Retention { since: other.retention.since, ttl_ms: TOMBSTONE_TTL_MS_MAX }
                 } else if theirs.is_deleted() {
+                    // The other entry has only removed values, so all remaining ones are ours.
                     self.retention
                 } else if mine.has_items_unseen_by(theirs) {
+                    // Some of our values remain beside the other entry's.
                     longer
                 } else {
                     other.retention

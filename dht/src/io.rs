@@ -1,4 +1,13 @@
 //! Inputs and outputs of a [`Dht`](crate::Dht).
+//!
+//! The DHT performs no I/O. Its caller, the *driver*, passes it each [`Input`], and carries out each
+//! [`Output`]. For example, a client's put is an [`Input::Request`]. It causes an [`Output::Send`] to each
+//! other owner of the record, and an [`Output::Persist`] if this node is one too. The answers return as
+//! [`Input::Message`] and [`Input::Persisted`], and once there are enough, the client gets an
+//! [`Output::Reply`].
+//!
+//! The [crate's documentation](crate) explains records, blobs, cells and pins. The *bulk lane* is the stream
+//! of a connection that carries large messages.
 
 use crate::cell::{CellError, Edit};
 use crate::distance::Id;
@@ -102,8 +111,8 @@ pub enum Input {
     /// The states of the pins, from a replica whose cells agree with its clock.
     /// Until the first such input, all pins are held.
     Pins(PinStates),
-    /// These blobs belong to the named or removed file with this pin. A row that has only weaker pins gets
-    /// it, also later.
+    /// The manifest of the file with this pin lists these blobs. A blob gets the pin if its own pins are all
+    /// in a weaker [`PinState`](crate::PinState), even if it arrives later.
     Listed {
         pin: Dot,
         blobs: Vec<BlobHash>,
@@ -117,7 +126,7 @@ pub enum Input {
     },
     /// The disk of the blobs works until this input says otherwise.
     BlobDisk(crate::BlobDisk),
-    /// Continues the scrub of an earlier process.
+    /// Continues the scrub, the regular check of all blobs' hashes, where an earlier process has stopped.
     ResumeScrub(crate::ScrubProgress),
     /// Checks these blobs now, and repairs those that are damaged or lost.
     Scrub(Vec<Id>),

@@ -1,5 +1,10 @@
 //! The distributed hash table: large records on a few owners each, chosen by XOR distance. Pure.
 //!
+//! For example, ada puts the record `motto` in an overlay of twenty members. She computes from her member
+//! list which five of them must store it, sends it to all five, and answers her client once three have it on
+//! disk. A later read asks the same five. If one of them leaves, the others copy the record to the member
+//! that takes its place.
+//!
 //! Every daemon holds the replicated state. A *record* is held only by its *owners*: the k members whose ids
 //! are nearest to the record's. The distance is that of Kademlia (Maymounkov and Mazières, "Kademlia: A
 //! Peer-to-peer Information System Based on the XOR Metric", IPTPS 2002):

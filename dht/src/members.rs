@@ -1,5 +1,10 @@
 //! The members and connected peers, and the resulting placement of records on owners.
 //! The other components of the DHT only read this state.
+//!
+//! A *member* belongs to the overlay, whether it runs or not, and a *peer* is connected to this node. The
+//! [`Placement`] has the members that can own records now. For example, when bob is declared down, he stays a
+//! member but leaves the placement, so the next member takes over his cells. His blobs move only after a
+//! *grace period* (`members/owners.rs`).
 
 mod absences;
 mod distances;
@@ -87,7 +92,8 @@ impl Members {
         grace_ends: Moment,
     ) -> bool {
         let mut has_changed = false;
-        // This node's own sleep doesn't restart a grace period.
+        // After this node has slept, the other members are `Connecting`. That says nothing about them, so it
+        // must not restart their grace periods.
         for member in members.iter().filter(|member| member.state != MemberState::Connecting) {
             has_changed |= if member.state.is_online() || member.node == self.me {
                 self.absences.remove(&member.node)

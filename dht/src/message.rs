@@ -1,4 +1,16 @@
-//! Messages of the DHT, all on the bulk lane.
+//! The messages that the DHTs of two members exchange. All use the *bulk lane*, the stream of a connection
+//! that carries large messages.
+//!
+//! | purpose | request | answer |
+//! |---|---|---|
+//! | store a record | `Put` | `PutReply`, perhaps after `Staged` |
+//! | keep a blob that the receiver may have | `Pin` | as for `Put`, or `BlobMissing` |
+//! | read a record | `Get` | `GetReply` |
+//! | find out whether two owners differ | `Compare` | `Compare`, if they do |
+//! | find the records that an owner lacks | `Offer` | `Missing`, perhaps after `OfferDeferred` |
+//! | wait until all records are on their owners | `HandoffQuery` | `HandoffReport` |
+//!
+//! `Space`, `Receiving` and `Progress` have no answer. The [crate's documentation](crate) explains the terms.
 
 mod handoff_progress;
 

@@ -1,5 +1,13 @@
 //! The owner's side of the DHT: stores records durably, serves gets, and deletes expired records.
 //!
+//! For example, a peer's put takes these steps:
+//!
+//! 1. [`Owner::on_put`] validates the record, and *stages* it in the [`Store`], where readers don't see it
+//!    yet.
+//! 2. [`Owner::commit`] sends the staged records to the disk as one batch.
+//! 3. [`Owner::on_persisted`] makes the record a *row* of the store's index, which readers see.
+//! 4. [`Owner::acknowledge`] answers the peer.
+//!
 //! Every blob that is read from disk is checked against its hash. A blob whose bytes have changed or are
 //! missing is *damaged*: it is removed from the index, so that this node doesn't claim to hold it, fetched
 //! from the other owners, and written again (`owner/lost.rs`).
@@ -154,8 +162,10 @@ impl Owner {
         cx.send(from, Message::PutReply { rpc, result: PutResult::Refused(refusal) });
     }
 
-    /// Why this node doesn't want the bytes of a pinned blob, if it doesn't. A sender whose disk fails may
-    /// offer the blob at each comparison, and so may any sender while this node's disk fails.
+    /// The reason for which this node would refuse the bytes of a pinned blob, if there is one.
+    ///
+    /// It is checked before the bytes are requested. While the disk of either member fails, the same blob may
+    /// be offered at each comparison, and would otherwise cross the link each time.
     pub(crate) fn refusal_of_bytes(&self, members: &Members, pin: &PinRequest) -> Option<Refusal> {
         match pin.blob.to_entry(0).and_then(|entry| self.store.final_state(&entry)) {
             Some(PinState::Released) => return Some(Refusal::Unneeded),
@@ -299,7 +309,8 @@ impl Owner {
         }
     }
 
-    /// Writes the next batch, unless a batch is being written.
+    /// Writes the next batch, unless a batch is being written. Also starts the waiting reads of blobs that
+    /// may be damaged or are lost.
     pub(crate) fn commit(&mut self, cx: &mut Context) {
         self.commits.write_batch(cx, &self.store);
         while cx.can_load_in_background()
@@ -334,8 +345,7 @@ fn absent_disk_refusal() -> Refusal {
     Refusal::Disk(Text::new("the disk of its chunks is absent"))
 }
 
-/// The reply to a durable put: it includes the stored cell if that has values that the put's `delta` hadn't
-/// seen.
+/// The reply to a put. It includes the stored cell if that has values that the put's `delta` hadn't seen.
 fn put_result(stored: Result<Option<&Arc<IndexEntry>>, Refusal>, delta: Option<&Cell>) -> PutResult {
     let entry = match stored {
         Ok(Some(entry)) => entry,

@@ -1,13 +1,18 @@
-//! Pins: the reasons for which owners keep the blobs of files.
+//! Pins: the marks that make owners keep the blobs of files.
 //!
-//! A *pin* is the dot of the write that begins an upload in the replicated state. Each blob of the file
-//! carries it, and a blob that several files share carries the union of their pins. A pin is *released* once
-//! a replica covers its dot and no longer has a value for it. That is the rule by which an observed-remove
-//! set tells a removed element from one that hasn't arrived (Almeida, Shoker, Baquero: *Delta state
-//! replicated data types*, 2018, section 7). Owners drop released pins, and delete a blob with its last pin.
+//! A file's name is a key of the replicated state, and its content is blobs in the DHT. Before ada uploads a
+//! file, she writes a key for it. The id of that write, its [`Dot`], is the file's *pin*, and each of the
+//! blobs carries it. A blob that several files share has the pins of all of them. The owner bob looks a pin
+//! up in his own replica of the state:
 //!
-//! So a name that is merely absent deletes nothing: a newcomer, a restored backup or a member behind a
-//! partition doesn't cover the dot.
+//! - If he hasn't applied that write, he doesn't know of the file yet, and keeps the blob.
+//! - If he has applied it and has a value for it, the value says whether the file exists or is removed.
+//! - If he has applied it and the value is gone, the file was deleted for good, and the pin is *released*. He
+//!   drops that pin, and deletes a blob with its last pin.
+//!
+//! So a name that is merely absent deletes nothing, for example on a newcomer or after a backup was restored.
+//! By the same rule, an observed-remove set tells a removed element from one that hasn't arrived (Almeida,
+//! Shoker, Baquero: *Delta state replicated data types*, 2018, section 7).
 
 use chinwag_base::limits::BLOB_PINS_MAX;
 use chinwag_crdt::{Clock, Dot};
@@ -100,8 +105,9 @@ pub enum PinState {
 
 /// Which blobs an owner may delete for lack of a held pin.
 ///
-/// A release arrives with the keys, and the pin that replaces it only with a handoff. So the owner first
-/// needs the [list](crate::Input::Listed) of the blobs of each named or removed file.
+/// When a new version replaces a file, an owner may learn that the old pin is released before the shared
+/// blobs get the new pin. So it first reads the *manifest* of each named or removed file, which
+/// [lists](crate::Input::Listed) the file's blobs.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub enum CollectionMode {
     /// None, because manifests are yet to be read.
@@ -112,6 +118,7 @@ pub enum CollectionMode {
         /// their blobs, so these go last.
         replaced: Pins,
     },
+    /// All of them, because the owner waits for no manifest.
     #[default]
     All,
 }

@@ -1,6 +1,9 @@
 //! Placement: the owners of a record are its k nearest members (Kademlia, section 2.3),
 //! found without a lookup.
 //!
+//! For example, the members 001, 100 and 110 have the distances 6, 3 and 1 from the target 111. The two that
+//! share its first bit are nearer than the third, and of those, 110 also shares the second bit.
+//!
 //! The sorted ids form a binary tree: ids that share their first bits with a target are consecutive. Members
 //! in order of XOR distance result from descending first into the half with the target's next bit, then into
 //! the other one. This finds the k nearest of n members in O(k + log n) steps on average; sorting by distance

@@ -1,8 +1,9 @@
-//! The quorums that a client can choose.
+//! The quorums that a client can choose: how many owners of a record must answer a put or a get.
 //!
-//! They mean what a wait for a replicated key means: offline and silent members count, so a machine that is
-//! cut off from the others meets neither [`Quorum::ALL`] nor [`Quorum::MAJORITY`]. Only [`Quorum::ONLINE`]
-//! and the default, a majority of the online owners, shrink to the members that answer.
+//! For example, a record has three owners, and ada is cut off from the other two. She meets neither
+//! [`Quorum::ALL`] nor [`Quorum::MAJORITY`], because offline and silent members count, as they do when a
+//! client waits for a replicated key. Only [`Quorum::ONLINE`] and the default, a majority of the online
+//! owners, shrink to the members that answer, so with those she can work alone.
 
 /// The owners that must answer an operation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -1,5 +1,8 @@
 //! The files that this node and its peers are receiving. They are only shown to people.
 //!
+//! For example, bob announces every few seconds that he has 30 of the 80 MiB that he must store of a file, so
+//! that a command on ada's machine can show his progress.
+//!
 //! The DHT doesn't know which blobs make a file, so the driver measures this node's reception.
 
 use chinwag_base::{Moment, NodeId};

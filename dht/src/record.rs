@@ -1,4 +1,7 @@
-//! Records: a key, a value, the publisher, and the expiry.
+//! Records, the items that the DHT stores. Each has a key, a content, a publisher and an expiry.
+//!
+//! A *cell* is a value under a chosen name, such as `motto`, and can be replaced. A *blob* is immutable bytes
+//! under their hash, such as a piece of a file. A blob has a *pin* for each file that needs it (`pins.rs`).
 //!
 //! # Joining two records
 //! Owners receive records in different orders, so two records of one key are *joined*.
@@ -230,6 +233,7 @@ impl Record {
         if len > len_max {
             return Err(RecordError::TooLarge { len });
         }
+        // These two fields aren't signed, so they are derived from the cell's content, which is.
         if let Content::Cell(cell) = &self.content {
             self.publisher = cell.publisher();
             self.expires = cell.expires();
@@ -276,6 +280,7 @@ impl Content {
     }
 }
 
+/// A record that has passed [`Record::validate`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ValidRecord(Record);
 

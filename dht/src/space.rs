@@ -1,5 +1,8 @@
 //! The members' room for blobs, and when this node announces its own.
 //!
+//! Each member sends its [`Space`] to its peers. For example, once bob has announced that he has no room,
+//! ada's puts don't send him bytes that he would refuse.
+//!
 //! A *full* member keeps the blobs that it has, and stays their owner. If it left the placement instead, it
 //! would hand all of them off, have room again, and receive them back. So only new blobs skip it: the
 //! coordinator asks the next member in its place, which keeps the blob as a stray until the owner has room.

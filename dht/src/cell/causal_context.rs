@@ -1,4 +1,5 @@
-//! Version vectors: the causal context of a cell, and its removals.
+//! A version vector: the set of puts that a cell has seen, or that a removal removes. A put is named by its
+//! [`Dot`], which is the writing process (a *replica*) and a counter.
 //!
 //! A put replaces all earlier puts of its writer to the same key, even those that it has overtaken. So a cell
 //! that has seen a writer's put 40 needs none of the puts 1 to 39, and one counter per writer is enough.

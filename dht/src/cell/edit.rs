@@ -1,4 +1,5 @@
-//! The changes that clients request.
+//! The changes of a [`Cell`](crate::Cell) that a client can request, and the reasons for refusing one. For
+//! example, `chinwag dht put motto hello` is an [`Edit::Set`].
 
 use chinwag_base::Value;
 use chinwag_base::limits::RECORD_BYTES_MAX;

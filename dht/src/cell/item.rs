@@ -1,4 +1,7 @@
 //! Items: the live values of a cell, each signed by the member that has written it.
+//!
+//! Each put creates one item, which the [`Cell`](crate::Cell) stores under the put's id, its *dot*. The item
+//! is *live* until a later put or a delete removes it.
 
 use chinwag_base::{Signature, Value, WallTime};
 use chinwag_crdt::{Hlc, UNSIGNED};

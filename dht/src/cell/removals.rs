@@ -1,5 +1,8 @@
 //! The removals of a cell: signed sets of dots whose values were replaced or deleted.
 //!
+//! A *dot* is the id of one put. For example, ada's second put removes the dot of her first one, and her
+//! third put removes both. The cell then keeps only the larger removal.
+//!
 //! A removal includes everything that its writer knew to be removed. So it replaces the removals that its
 //! writer has seen, and a cell has several only after concurrent writes.
 

@@ -1,4 +1,8 @@
 //! Signing and verifying the items and removals of a cell.
+//!
+//! Owners merge the puts of many members, and pass the result on. Without signatures, one owner could add a
+//! value (an *item*) in ada's name, or claim that she has deleted one (a *removal*). [`crate::cell`] explains
+//! why the two are signed separately.
 
 use super::Cell;
 use crate::cell::CausalContext;

@@ -1,4 +1,9 @@
 //! The members that one operation has asked, and the state of each request.
+//!
+//! An *attempt* is the request to one member. For example, a get begins with five attempts, one for each
+//! owner of the record. If bob doesn't answer within his timeout (his *RTO*, see `latency.rs`), his attempt
+//! becomes *late*, and a sixth one goes to the next member, a *stand-in*. bob's answer still counts if it
+//! comes. This file only records and counts; `operation.rs` decides.
 
 use super::work::ReportedCopy;
 use crate::io::{Attempt, AttemptStatus};
@@ -107,8 +112,8 @@ impl Attempts {
         Some((rpc, before == AttemptStatus::Waiting))
     }
 
-    /// Gives each request that has exceeded its RTO the time that `until` returns for its member and its
-    /// start, unless that has passed too. Returns the new timeouts.
+    /// Gives the overdue requests more time, and returns their new timeouts. `until` computes the timeout
+    /// from the member and the time of sending. A request stays overdue if that time has passed too.
     pub(super) fn postpone(&mut self, now: Moment, until: impl Fn(&NodeId, Moment) -> Moment) -> Vec<Moment> {
         let mut postponed = Vec::new();
         for entry in self.entries[self.round_start..].iter_mut().filter(|entry| entry.is_overdue(now)) {

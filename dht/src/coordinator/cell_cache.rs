@@ -1,5 +1,12 @@
 //! The coordinator's cache of recently written or read cells, which allows it to replace a value without
 //! reading it again.
+//!
+//! A put must name the values that it replaces (`writer.rs`). For example, if ada has just read `motto`, her
+//! put finds its values here, and takes one round trip instead of two.
+//!
+//! The cache also numbers this node's puts. The number is part of the put's id, its *dot*, so it must never
+//! repeat for a key, even after the cell has left the cache. To bound their memory, keys share a fixed number
+//! of counters.
 
 use crate::cell::Cell;
 use crate::distance::Id;
@@ -12,8 +19,10 @@ const CELL_BYTES_MAX: usize = 8 * 1024;
 /// Cells by id, and the counters of this node's own dots.
 #[derive(Debug, Clone, Default)]
 pub(super) struct CellCache {
+    /// Each cell with the value that `age` had when it was inserted.
     cells: BTreeMap<Id, (u64, Cell)>,
     by_age: BTreeMap<u64, Id>,
+    /// Counts the insertions, so the cell with the lowest number is the oldest.
     age: u64,
     /// The last used dot counter per slot (the first two bytes of a record id).
     /// Several keys may share a slot, but each of its counters is used once.

@@ -1,8 +1,11 @@
-//! Timeouts of peers, from their round-trip times (RFC 6298).
+//! How long a request waits for a peer before it asks another member too.
 //!
-//! An owner that hasn't answered within its RTO is *late*: the next member by distance from the key is asked
-//! as well, and the late one may still answer. So a hung owner costs an RTO instead of a time-out, and a
-//! wrong guess costs little.
+//! The time is computed like TCP's retransmission timeout (*RTO*, RFC 6298): the smoothed round-trip time,
+//! plus an allowance for its variance. An owner that hasn't answered by then is *late*. The next member by
+//! distance from the key, a *stand-in*, is asked as well, and the late one may still answer.
+//!
+//! For example, if bob usually answers a get in 2 ms and now hangs, the get turns to a stand-in after 10 ms,
+//! long before the client's timeout. If bob was only slow, this wrong guess has cost one message.
 
 use super::work::RoundKind;
 use chinwag_base::limits::BLOB_BYTES_MAX;

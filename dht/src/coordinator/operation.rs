@@ -1,5 +1,20 @@
-//! One operation: its members ranked by distance from the key, its quorum,
-//! and the decision after each answer.
+//! One put, get or find: which members it asks, how many answers it needs, and what it does after each
+//! answer.
+//!
+//! An operation *ranks* the online members by their distance from the key. The first five are usually the
+//! record's *owners*, and the next ones are *stand-ins*, which are asked when an owner doesn't answer. After
+//! each answer or timeout, the [coordinator](super) calls [`Operation::advance`], and carries out the
+//! [`NextAction`].
+//!
+//! An operation may have two *rounds* of requests. A delete first reads the cell, and then puts the removal.
+//! A put is repeated if the owners have an older value that it hadn't seen.
+//!
+//! # Two sizes of a quorum
+//!
+//! Suppose that a client waits for all three owners, and one of them is offline. The *fixed* quorum is three,
+//! and the client gets no success with fewer. The *shrunk* quorum is two, because it leaves out the members
+//! that can't answer. It is enough to begin the second round, so the write takes effect on those two in any
+//! case. If the client has chosen no quorum, only the shrunk one applies.
 
 use super::attempts::Attempts;
 use super::work::{Answer, ReportedCopy, RoundKind};
@@ -213,7 +228,8 @@ impl Operation {
         }
     }
 
-    /// Defers all owners of a chunk but this node and the first holder, if there is one.
+    /// If a chunk's owners are far away, lets the put begin with only this node and one of them, the *first
+    /// holder*. The others are *deferred* until they can fetch the chunk there (`members/distances.rs`).
     pub(super) fn defer_far_owners(&mut self, members: &Members) {
         if !self.work.is_chunk_put() {
             return;
@@ -354,12 +370,14 @@ impl Operation {
         self.attempts.unreachable_members().any(|(_, node)| members.has_state(&node, state))
     }
 
-    /// A member learns that its disk fails only from a put, and then announces that it has no room.
+    /// Whether a refusal means that the member can't store blobs now. An error of the disk counts too,
+    /// because a member learns that its disk fails only from a put, and only then announces that it has no
+    /// room.
     pub(super) fn is_lack_of_room(&self, why: &Refusal) -> bool {
         self.work.key().kind() == RecordKind::Blob && matches!(why, Refusal::Full | Refusal::Disk(_))
     }
 
-    /// Handles a member without room for the put: it doesn't count as a stand-in.
+    /// Records that a member has no room for the put, which allows the operation to ask one more stand-in.
     pub(super) fn skip_full_member(&mut self, index: usize) {
         self.full.insert(self.attempts.node(index));
     }

@@ -1,8 +1,10 @@
-//! The chunks of puts that wait for room on the link to their owner.
+//! The chunks of a file that wait for room on the link to their owner.
 //!
-//! A put keeps enough chunks open to fill an owner's disk window (`owner/window.rs`). The queue of a
-//! connection takes only a part of that, and has its own copy of each chunk. So only a few chunks are sent
-//! to each peer, and the others wait here, where all owners share one copy.
+//! For example, ada puts a large file, and has 64 chunks open so that bob's disk always has work
+//! (`owner/window.rs`). The queue of her connection to bob takes only a part of them, and each connection
+//! would hold its own copy. So she sends him at most [`SENT_CHUNKS_MAX`], and the others wait here, where all
+//! owners share one copy. She sends the next chunk when bob answers one, or reports that it has arrived
+//! ([`Message::Staged`]).
 
 use crate::context::Context;
 use crate::message::{Message, RpcId};
@@ -38,9 +40,10 @@ impl Outbox {
         link.waiting.insert(rpc, request);
     }
 
-    /// An id that orders the request among all others by the time at which it was sent; `None` while it
-    /// waits.
-    /// Its own id does that only if it never waited.
+    /// A number that orders all requests by the time at which they were sent; `None` while this one waits.
+    ///
+    /// Request ids ascend, so a request that didn't pass the outbox is ordered by its own id. The others draw
+    /// a second id when they leave.
     pub(super) fn send_order(&self, to: NodeId, rpc: RpcId) -> Option<RpcId> {
         let Some(link) = self.links.get(&to) else { return Some(rpc) };
         if link.waiting.contains_key(&rpc) {

@@ -1,4 +1,9 @@
-//! The coordinator's pending steps.
+//! The queue of the steps that the [coordinator](super) has yet to take for its puts and gets.
+//!
+//! For example, a put queues five [`Step::AskNext`], one for each owner of the record, and then a
+//! [`Step::Advance`]. If this node is the first owner, the first step queues a [`Step::Local`], which runs
+//! before the other four. The queue takes the place of nested calls, because the coordinator must return to
+//! its caller to reach this node's store.
 
 use crate::context::{AttemptId, PinRequest};
 use crate::distance::Id;

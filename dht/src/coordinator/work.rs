@@ -1,4 +1,9 @@
-//! The kinds of operation, and the merging of the owners' answers into each.
+//! What an operation asks the owners of a record, and how it merges their answers.
+//!
+//! A *round* sends the same request to each member. [`RoundKind::request`] builds it, and
+//! [`RoundKind::merge`] takes each answer. For example, if one owner answers a get with "red", and another
+//! with "green", which has replaced "red", the merged record has only "green". What each member has answered
+//! is kept as a [`ReportedCopy`], so that the first owner can be repaired afterwards.
 
 use crate::cell::{Cell, Edit};
 use crate::distance::Id;
@@ -74,7 +79,8 @@ impl RoundKind {
         RoundKind::Put { record, retry: None, siblings: Cell::new(), pin, holder: None }
     }
 
-    /// Makes the further requests of a file's blob pins that name `node`, which has stored it.
+    /// Records that `node` has stored the chunk. The further members get a [`Message::Pin`] instead of the
+    /// bytes, which tells them to fetch the chunk there.
     pub(super) fn set_holder(&mut self, node: NodeId) {
         if let RoundKind::Put { record, pin, holder, .. } = self {
             *pin = PinnedBlob::of_record(record);

@@ -1,5 +1,8 @@
 //! Turning the edits of clients into signed changes of cells.
 //!
+//! For example, ada puts "green" under a key that has the value "red". The change has the new value under a
+//! new id (a *dot*), and a removal of the dot of "red" (`cell.rs`).
+//!
 //! # Putting a cell in one round trip
 //! A put names the values that it replaces, so it must have seen them. It uses the state that this node holds
 //! as an owner or saw last. If owners report an older value that the put hadn't seen, it is repeated as a
@@ -93,6 +96,7 @@ impl CellWriter {
         let mut delta = known.plan(edit, dot, self.hlc.tick(wall), *expires)?;
         delta.sign(key, cx.signer());
         let record = Record::cell(key.clone(), delta.clone(), wall).validate(wall)?.into_record();
+        // A delete adds no value, so it hasn't used its dot.
         if !delta.is_deleted() {
             self.cache.consume_counter(&id);
         }

@@ -1,10 +1,12 @@
-//! The offers that this node receives: each missing record is requested from one sender.
+//! Answers the offers of records that this node receives, so that it gets each missing record only once.
 //!
-//! A member that returns is offered the same chunks by all their other owners. Its answer must list each
-//! record that it lacks, because a sender takes the others for copies, and may delete its own. So an answer
-//! isn't shortened but *deferred*, while one of the records is on its way from another member. Afterwards it
-//! lists what is still missing, which is usually nothing. If the other member disconnects or stalls, the
-//! nearest sender of a deferred offer is next.
+//! For example, bob returns after a day, and ada and cleo both offer him the same chunks of a file. He
+//! requests them from ada. He can't leave them out of his answer to cleo, because she would conclude that he
+//! has them, and might delete her own copies. So he *defers* that answer while one of its records is on its
+//! way. Afterwards he lists what is still missing, which is usually nothing.
+//!
+//! If ada disconnects or stalls, bob turns to the deferred offer with the shortest round trip. That time also
+//! makes a peer *near* or *far* (`members/distances.rs`).
 
 use crate::context::Context;
 use crate::distance::Id;
@@ -49,7 +51,8 @@ struct Offer {
 
 #[derive(Debug)]
 struct Request {
-    /// Each record with the digest that this node had for it.
+    /// Each record with the digest that this node had for it. Another digest shows that the record has
+    /// arrived.
     records: BTreeMap<Id, Option<Digest>>,
     last_progress: Moment,
 }
@@ -61,7 +64,7 @@ impl Offers {
 
     /// Adds an offer, which ends the sender's last one. Call [`Offers::answer`] next.
     pub(super) fn insert(&mut self, now: Moment, from: NodeId, rpc: RpcId, records: Vec<(Id, Digest)>) {
-        // Its last bytes were this offer.
+        // This also forgets that the peer was sending, because its last bytes were this offer, and no chunk.
         self.remove(&from);
         self.deferred
             .insert(from, Offer { rpc, records, received_at: now, notice_at: now + NOTICE_INTERVAL });

@@ -1,8 +1,19 @@
-//! The handoff to one owner: offers its records page by page, and sends the ones that it reports missing.
-//! The owner then verifies the blobs that this node is about to delete, and receives the damaged ones again.
+//! A session sends one peer the records that it should store and doesn't have. [`crate::handoff`] starts it.
 //!
-//! A chunk for far owners leaves this node once (`members/distances.rs`). So a session waits for the one with
-//! the first holder, and then names that member in its pins.
+//! The session offers this node's records page by page. A record that the peer asks for passes these fields
+//! of [`Session`], and the next page is offered once all of them are empty:
+//!
+//! 1. `requested`: the peer lacks the record, or has another version.
+//! 2. `pinning`: for a blob that the peer may have, only a description was sent ([`Message::Pin`]). If the
+//!    peer has the bytes, that is enough.
+//! 3. `missing`, then `loading`: the peer needs the whole record, so a blob is read from disk.
+//! 4. `sent`, then `staged`: the record is on the link, and then waits for the peer's disk.
+//! 5. `unverified`, then `verifying`: if this node is about to delete its own copy of a blob, the peer must
+//!    read the blob back from its disk. A damaged one returns to step 3.
+//!
+//! A blob should cross a slow link only once. For example, ada is travelling, and bob and cleo are at home.
+//! bob is the *first holder* (`members/distances.rs`), and gets the bytes. The session with cleo waits until
+//! his has ended, and then tells her to fetch the blobs from him.
 
 use crate::context::{Context, LoadPurpose};
 use crate::distance::Id;
@@ -189,8 +200,9 @@ impl Session {
             scanned += 1;
             self.cursor = Some(*id);
             let owners = members.owners(id, entry.key.kind());
-            // A stray is offered to a full peer too, which may confirm that it holds it.
-            // A metered peer would pay for that list again and again, so it gets it only for a leave.
+            // A record that this node doesn't own, a stray, is offered even to a full peer, which may confirm
+            // that it has a copy. A metered peer would pay for that list again and again, so it gets it only
+            // for a leave.
             let is_stray = !owners.contains(&cx.me());
             let asks_for_copy = is_stray && (members.is_leaving() || !members.is_metered(&self.peer));
             if owners.contains(&self.peer) && (self.fits(members, id, entry) || asks_for_copy) {
@@ -242,16 +254,18 @@ impl Session {
         Some(present)
     }
 
-    /// Sends the pins of the requested blobs. They run ahead of the bytes, so they cost no round trips, and a
-    /// peer keeps the chunks that a new version shares with a replaced one when it needs room.
+    /// Sends the pins of the requested blobs, and passes the other records on to `missing`.
+    ///
+    /// The pins run ahead of the bytes, so they cost no extra round trips. They also show the peer early
+    /// which chunks of an old version the new one shares, so that it doesn't delete those to make room.
     fn send_pins(&mut self, cx: &mut Context, members: &Members, store: &Store, receivers: &[NodeId]) {
         self.retry_at = None;
         while self.pinning.len() < HANDOFF_PINS_MAX
             && let Some(id) = self.requested.pop_front()
         {
             let Some((entry, digest)) = store.shown(&id) else { continue };
-            // Copies without a pin can differ in their expiry. That lasts if one of the two disks fails,
-            // whose member then counts as full.
+            // The peer may also have a blob that belongs to no file, with another expiry. Such a difference
+            // lasts if one of the two disks fails, whose member then counts as full.
             let may_be_stored =
                 !entry.pins.is_empty() || self.differing_blobs.contains(&id) || members.is_full(&cx.me());
             let blob = match PinnedBlob::of_entry(entry, cx.uptime()) {
@@ -334,6 +348,7 @@ impl Session {
 
     fn send_record(&mut self, cx: &mut Context, store: &Store, id: Id, mut record: Record) {
         let Some((entry, digest)) = store.shown(&id) else { return };
+        // The peer counts the ttl from the record's arrival, so it gets only the time that is left.
         record.ttl_ms = entry.retention.left_ms(cx.uptime());
         record.pins.clone_from(&entry.pins);
         self.send_put(cx, (id, digest), record);

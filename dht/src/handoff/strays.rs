@@ -1,4 +1,8 @@
 //! Strays: records that this node holds but doesn't own, kept until every owner has them.
+//!
+//! The *owners* of a record are the members whose ids are nearest to it. For example, a new member is nearer
+//! than ada, and takes her place. Her copy is now a stray. The [handoff](super) offers it to all owners, and
+//! this file counts their confirmations. ada deletes it [`GRACE_PERIOD`] after the last one.
 
 use crate::distance::Id;
 use crate::members::Members;

@@ -1,4 +1,11 @@
 //! Per member, the number of records that it shares with this node, and the sum of their digests.
+//!
+//! Two members *share* the records that both must store. If ada and bob have the same sum, they have the same
+//! versions of these records, so one small message compares them all. When a record changes, its old digest
+//! is subtracted and the new one is added.
+//!
+//! When members join or leave, other records are shared, and all sums are computed again. This *recount*
+//! takes a slice of the records at a time, so that it doesn't block the node.
 
 use crate::distance::Id;
 use crate::owner::{DigestChange, Store};

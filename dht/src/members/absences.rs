@@ -1,4 +1,8 @@
 //! The members that went offline recently, and still own their blobs.
+//!
+//! For example, bob closes his laptop for the night. Copying all his blobs to other members would be wasted,
+//! so he stays their owner for a *grace period*, which is a day by default (`owners.rs`). He stays listed
+//! here after it has ended, so that further news of his absence doesn't start another one.
 
 use crate::distance::Id;
 use crate::placement::Placement;

@@ -1,9 +1,14 @@
-//! The network's distance to peers, and the owner through which a chunk reaches the others.
+//! Which peers are near in the network, and through which owner a chunk of a file reaches the others.
 //!
-//! If all other owners of a chunk are far, this node is probably behind a slow link that each copy would
-//! cross. So it sends the bytes to one of them, the *first holder*, and names that member in a pin to the
-//! others, which fetch the chunk there. With a near owner, this node is rather at home, and the far ones are
-//! the laptops: a copy through one of those would cross its link twice.
+//! A peer is *near* if its shortest round trip is at most [`NEAR_ROUND_TRIP_MAX`], and otherwise *far*. This
+//! has nothing to do with the XOR distance of ids.
+//!
+//! For example, ada puts a file from a hotel, and the other owners are at home. All of them are far, so each
+//! copy would cross the hotel's slow link. She therefore sends the bytes to only one of them, the *first
+//! holder*, and tells the others to fetch the chunk there.
+//!
+//! If any owner is near, ada is probably at home herself, and the far owners are travelling. A copy through
+//! one of those would cross its slow link twice, so she sends the bytes to each owner.
 
 use super::Members;
 use chinwag_base::rtt::NEAR_ROUND_TRIP_MAX;
@@ -39,8 +44,8 @@ impl Members {
         }
     }
 
-    /// The shortest round trip in steps of a factor of √2, so that noise doesn't reorder the machines of one
-    /// home. A new first holder would get the chunks that the last one has.
+    /// The shortest round trip, rounded to steps of a factor of √2. Without rounding, noise would change the
+    /// first holder among the machines of one home, and the new one would be sent the same chunks again.
     fn distance_class(&self, node: &NodeId) -> Option<u32> {
         let rtt_ms = self.shortest_rtt(node)?.max(NEAR_ROUND_TRIP_MAX).as_millis();
         // The square doubles whenever the time grows by a factor of √2.

@@ -1,4 +1,5 @@
-//! The owners of a record.
+//! Chooses the *owners* of a record: the members that must store it, five by default. "Nearest" means the XOR
+//! distance between the ids of a member and the record, and a *stray* is a copy on a member that is no owner.
 //!
 //! A cell is small, and belongs to the nearest members that are online. Copying all blobs of a member that is
 //! off for a night would cost far more, so an offline member still owns its blobs for

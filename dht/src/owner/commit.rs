@@ -1,7 +1,9 @@
-//! Group commit of an owner's records: staged, made durable, then visible and acknowledged.
+//! Writes records to the disk in batches, and remembers which puts wait for each batch.
 //!
-//! One batch is written at a time; records that arrive meanwhile form the next one,
-//! so many puts share an fsync.
+//! A record is first *staged* in the [`Store`], where readers don't see it. Only one batch is written at a
+//! time. For example, the first of ten puts is written alone, and the nine that arrive meanwhile form the
+//! second batch, and share its fsync. When a batch is durable, its records become visible, and each of its
+//! puts is returned as a [`Completion`], which the caller acknowledges.
 
 use super::store::{DigestChange, Store};
 use super::window::DiskWindow;

@@ -1,5 +1,8 @@
 //! Hiding and deleting expired records, and deleting tombstones.
 //!
+//! A *tombstone* is what remains of a deleted cell. For example, ada deletes `motto` while bob's laptop is
+//! off. Without her tombstone, his old copy would bring the value back when he returns.
+//!
 //! A wall clock may be wrong, so it only *hides* an expired record, which is shown again if the clock is set
 //! back. The record is deleted once it is hidden and its ttl has passed in this node's [`Uptime`].
 //! A handoff passes on the remaining ttl.
@@ -92,7 +95,8 @@ impl Expiry {
         let uptime = cx.uptime();
         let others = || members.ids().filter(|member| *member != me);
         let synced = |member: NodeId| self.synced.get(&member).copied().unwrap_or_default();
-        // In a large overlay, members that share no records aren't connected.
+        // In a large overlay, members that share no records aren't connected, so they would never compare.
+        // They are dialled once the oldest tombstone has waited for long.
         if let Some((arrived, _)) = store.deadlines().unsynced().next()
             && arrived.plus_ms(TOMBSTONE_TTL_MS) <= uptime
         {

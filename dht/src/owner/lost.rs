@@ -87,7 +87,8 @@ impl LostBlobs {
         self.next_probe = Moment::ZERO;
     }
 
-    /// Returns the next blobs in turn, or none if the last probe was recent.
+    /// Returns the blobs to look for on the disk now, which is called a *probe*. Each probe continues where
+    /// the last one has ended. Returns none if the last probe was recent.
     pub(super) fn probe(&mut self, now: Moment) -> Vec<(Id, LostBlob)> {
         if now < self.next_probe {
             return Vec::new();

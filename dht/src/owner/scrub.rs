@@ -59,6 +59,7 @@ impl Scrub {
     }
 
     fn read_next(&mut self, cx: &mut Context, store: &Store) {
+        // After the last row, the scrub begins again with the first.
         let rows = store.rows_after(self.progress.cursor()).chain(store.rows_after(None));
         for (id, entry) in rows.take(SCAN_RECORDS_MAX) {
             self.progress.move_cursor_to(*id);

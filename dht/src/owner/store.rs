@@ -1,5 +1,17 @@
 //! The records of one owner: an index in memory, staged changes, and the limits of both.
 //!
+//! A *row* is the durable [`IndexEntry`] of one record. For example, a put calls [`Store::stage`], which
+//! merges the record with its row. When the disk has written the result, [`Store::apply`] makes that the new
+//! row. Callers need different views of a record:
+//!
+//! | method | returns |
+//! |---|---|
+//! | [`Store::get`] | the row as a reader sees it |
+//! | [`Store::newest`] | the same, but with a staged change |
+//! | [`Store::shown`] | the row as other owners see it when they compare their records |
+//! | [`Store::row`] | the row as it is on disk |
+//! | [`Store::held`] | the same, unless its deletion is staged |
+//!
 //! The store performs no I/O and reads no clock. Cells are kept in memory, because every put joins them.
 //! A blob's bytes are on disk only; the index has their length and hash.
 //!
@@ -296,7 +308,8 @@ impl Store {
         let adds = entry.cell().is_some_and(|cell| !cell.is_deleted());
         entry.retention.since = self.uptime;
         if let Some(before) = self.latest_row(&id) {
-            // A sender that can't store the release offers the pin at each comparison.
+            // Released pins are ignored. A sender whose disk fails can't drop them, and would bring them back
+            // at each comparison.
             if !before.pins.is_empty() {
                 entry.pins = self.pin_index.at_least(PinState::Removed, &entry);
             }
@@ -304,6 +317,7 @@ impl Store {
             joined.join(&entry)?;
             self.limit_pins(&mut joined)?;
             if joined == **before {
+                // The put adds nothing, but must still wait for the disk if the same content is only staged.
                 return Ok(self.staged.contains_key(&id).then_some(id));
             }
             // A cell lasts as long as its longest value, so a join with a new value would make the expired

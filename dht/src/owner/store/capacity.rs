@@ -1,4 +1,11 @@
 //! Whether a store has room for a record.
+//!
+//! Blobs are limited by the settings and by the disk. For example, a store has 3 GiB of blobs, and a
+//! measurement finds that they may take 2 GiB more. The limit is then 5 GiB until the next measurement,
+//! unless the settings allow less. The index in memory has limits of its own.
+//!
+//! Records that wait for the disk (*staged* ones) count as stored, and so do *unindexed* blobs, which are
+//! files on the disk that the index doesn't list.
 
 use super::{PutError, Store};
 use crate::distance::Id;
@@ -50,6 +57,7 @@ impl Store {
     pub(super) fn check_capacity(&self, id: &Id, entry: &IndexEntry) -> Result<(), PutError> {
         let is_new_blob = entry.is_blob() && self.latest_row(id).is_none();
         let is_full = self.blob_disk == BlobDisk::Full || self.lacks_room(entry.blob_bytes());
+        // An unindexed blob is on the disk already, so it needs no more room there.
         let lacks_room = is_full && !self.unindexed.contains_key(id);
         if is_new_blob && (lacks_room || !self.can_index_blob()) {
             return Err(PutError::Full);

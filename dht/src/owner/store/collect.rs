@@ -1,9 +1,18 @@
-//! Collection: a store drops released pins, deletes a blob with its last pin, and deletes the blobs of
-//! removed files when it needs their space. `pins.rs` has the rule.
+//! Collection deletes the blobs that no file needs any more.
+//!
+//! A blob has one *pin* for each file that contains it, and each pin has a [`PinState`] (`pins.rs`). For
+//! example, two files share a blob. When the first is deleted for good, its pin is *released*, and the blob's
+//! row in the index is written without it. When the second is deleted too, so is the blob. A file that is
+//! only *removed* can still be restored, so its blobs are deleted only when their space is needed, which is
+//! called *reclaiming* them.
+//!
+//! A blob may belong to a file whose pin hasn't reached this node. So its deletion is *deferred* until the
+//! node has read each file's *manifest*, the list of its blobs ([`CollectionMode`]).
 //!
 //! A row changes in two steps. First other owners see it as collection will leave it, which needs no disk. So
-//! a member with a read-only disk offers no purged chunk, although it can't delete it. Then the row is
-//! written or deleted, unless a change of it is staged, because that change may add a pin.
+//! a member with a read-only disk offers no chunk of a deleted file, although it can't delete it. Then the
+//! row is written or deleted, unless another change of it waits for the disk, because that change may add a
+//! pin.
 
 use super::{DigestChange, PutError, Store};
 use crate::distance::Id;
@@ -87,7 +96,8 @@ impl Store {
         entries.map(|entry| entry.as_ref()).filter(|entry| self.pin_index.is_reclaimable(entry))
     }
 
-    /// The blobs that only an operator deletes: the unindexed and the deferred ones.
+    /// The blobs that only an operator deletes: those without an index entry, and the deferred ones while a
+    /// manifest can't be reached.
     pub fn unnamed(&self) -> impl Iterator<Item = Id> {
         let is_manifest_unreachable = matches!(self.collection_mode(), CollectionMode::ForRoom { .. });
         let deferred = self.deferred().filter(move |_| is_manifest_unreachable);
@@ -192,6 +202,8 @@ impl Store {
         })
     }
 
+    /// Stages the deletion of removed files' blobs until `bytes` more fit, or none is left. Returns their
+    /// ids.
     fn reclaim(&mut self, bytes: usize) -> Vec<Id> {
         let mut deleted = Vec::new();
         while self.lacks_room(bytes) {

@@ -1,4 +1,8 @@
 //! The rows of a store, indexed by the times at which they are hidden (as expired) or deleted.
+//!
+//! For example, a record with a ttl is first in `visible`. When the wall clock passes its expiry, it moves to
+//! `hidden` and `retained`. It is deleted at the end of its *retention*, which is the same ttl measured in
+//! this node's uptime. `owner/expiry.rs` has the rules, also for *tombstones*, the remains of deleted cells.
 
 use crate::distance::Id;
 use crate::index_entry::IndexEntry;
@@ -42,6 +46,8 @@ impl Deadlines {
         if is_hidden || entry.is_tombstone() {
             set(&mut self.retained, (entry.retention.end(), id), is_present);
         }
+        // A tombstone's ttl is shortened once all members have been in sync, so a long one shows that it
+        // still waits.
         if entry.is_tombstone() && entry.retention.ttl_ms > TOMBSTONE_TTL_MS {
             set(&mut self.unsynced, (entry.retention.since, id), is_present);
         }

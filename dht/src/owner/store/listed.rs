@@ -1,5 +1,10 @@
-//! The blobs that named and removed files list, whether this owner has them or not: one may arrive later
-//! without that pin.
+//! Which files contain each blob, according to the files' manifests. A file is identified by its *pin*
+//! (`pins.rs`).
+//!
+//! For example, a new version of a file shares a blob with the old one, but this node was offline during the
+//! put, so its copy has only the old pin. The new manifest lists the blob, which keeps it from being deleted
+//! with the old version. Blobs that this node doesn't have are recorded too, because one may arrive later
+//! with only the old pin.
 
 use crate::distance::Id;
 use chinwag_base::limits::LISTED_BLOBS_MAX;
@@ -51,8 +56,9 @@ impl ListedBlobs {
 #[derive(Debug, Clone, Default)]
 struct Listings {
     pins: BTreeSet<Arc<Dot>>,
-    /// The start of each blob's id with a shared pin, which takes a fifth of the memory of both in full. A
-    /// collision only keeps a blob. `None` is just the lower bound of a search.
+    /// Pairs of a blob and the pin of a file that lists it. The first eight bytes of the id and a pointer
+    /// into `pins` take a fifth of the memory of both in full. If two ids begin alike, a blob is only kept
+    /// for too long. The pin is never `None`, which serves as the lower bound of a search.
     blobs: BTreeSet<(u64, Option<Arc<Dot>>)>,
 }
 

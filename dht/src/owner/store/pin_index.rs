@@ -1,4 +1,15 @@
-//! The rows of a store by their pins, and the rows that a change of the pins' states affects.
+//! Finds the stored blobs that are affected when a file is removed or deleted.
+//!
+//! Each blob's *row* in the index has one *pin* for each file that contains it (`pins.rs`). For example, a
+//! file is deleted for good, so its pin is released:
+//!
+//! 1. [`PinIndex::set_states`] marks all rows with that pin as `outdated`.
+//! 2. The store removes each of them and inserts it again (`collect.rs`). [`PinIndex::insert`] finds that the
+//!    row has a pin that it shouldn't keep, and marks it as `due`.
+//! 3. The store writes a due row with its [`PinIndex::kept_pins`], or deletes it if none is left. While it
+//!    hasn't read all manifests, the lists of the files' blobs, such a deletion is `deferred`.
+//!
+//! One pin is *stronger* than another if its [`PinState`] is greater.
 
 use super::listed::ListedBlobs;
 use super::reclaimable::{Cause, ReclaimableBlobs};
@@ -36,7 +47,8 @@ impl PinIndex {
                 self.outdated.extend(ids);
             }
         }
-        // A row is indexed by a listed pin only once that pin is on the disk.
+        // A due row may be about to get a pin from a manifest. `rows` has that pin only once it is on the
+        // disk, so the loop above has missed the row.
         if self.listed.pins().any(|pin| states.of(pin) != self.states.of(pin)) {
             self.outdated.extend(&self.due);
         }

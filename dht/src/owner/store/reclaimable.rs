@@ -1,8 +1,10 @@
-//! The blobs that an owner may delete to make room, and their order.
+//! The blobs that an owner may delete to make room, and the order in which it deletes them.
 //!
-//! A put changes one file of a folder while an owner sleeps. That owner then has the folder's chunks only
-//! with the pin of the replaced version, and until it reaches the new manifest, it can't tell which of them
-//! the named version needs. So these go last, after the chunks of a file that was simply removed.
+//! These are the blobs whose *pins* all belong to removed or deleted files (`pins.rs`). Some of them may be
+//! needed all the same. For example, ada changes one file of a folder and puts the folder again, while bob
+//! sleeps. He then has its chunks only with the pin of the replaced version. Until he can fetch the new
+//! version's *manifest*, the list of its chunks, he can't tell which of them it shares. So he deletes these
+//! last, after the chunks of a file that was simply removed.
 
 use crate::distance::Id;
 use std::collections::BTreeSet;

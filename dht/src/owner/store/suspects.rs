@@ -1,8 +1,9 @@
-//! The files in which this owner has found damage.
+//! The files in which this node has found a damaged chunk. A file is identified by its *pin* (`pins.rs`).
 //!
-//! A get stops at the first chunk that is damaged on all owners, and advises to put the file again. Such a
-//! put normally reads no chunk that an owner has, so it would repair that one chunk, and the next get would
-//! stop at the next. Therefore the other chunks of the file take a pin only after their hash was checked.
+//! Suppose that three chunks of a file are damaged on all owners. A get stops at the first one, and advises
+//! to put the file again. An owner normally doesn't read a chunk that it has already, and only adds the new
+//! pin. So the put would repair one chunk, and the next get would stop at the second. Therefore all chunks of
+//! such a file are *suspect*, and take a new pin only after their hash was checked.
 
 use crate::distance::Id;
 use crate::index_entry::IndexEntry;
