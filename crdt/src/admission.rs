@@ -1,24 +1,23 @@
-//! Admission: which received entries are accepted.
+//! Decides which received writes (*entries*) a replica accepts.
 //!
-//! Bundles of entries are signed (`bundle`), so each entry is its author's own. But the author may be
-//! malicious. Entries that are provably invalid are refused permanently. Everything else is bounded, so that
-//! no malicious writer makes the *metadata* grow without end: generations and the gaps of a replica stay in
-//! every clock, and removed dots that haven't arrived stay in memory. The bounds are chosen so that a refusal
-//! never prevents two correct replicas from converging:
+//! Entries are signed (`bundle.rs`), so each is its author's own. But the author may be malicious. An entry
+//! that is provably invalid is refused for good. Valid entries can do harm too: for example, a writer that
+//! sends only its writes 2, 4, 6 and so on adds a gap to every member's [`Clock`](crate::Clock) with each. So
+//! three things are limited, each in a way that never keeps two correct replicas from converging:
 //!
-//! - Generations are bounded in total and not per node: a malicious member could use up another node's quota
-//!   with invented generations. Beyond the total, the generation in a present member's signed record is still
-//!   accepted, so that members can keep writing.
-//! - Gaps are closed from below, and an entry next to covered ones opens no gap: fetched in ascending order,
-//!   a writer's entries are accepted regardless of its number of gaps.
-//! - A removal follows the writes that it removes. So among the missing entries there is always one that
-//!   removes nothing missing, and it is accepted however many removed dots are stored.
-//!   After it there is a next one.
+//! - **Generations.** Each run of a daemon that writes stays in every clock. The limit is on the total,
+//!   because with one for each node, a malicious member could use up another node's quota. Beyond it, the
+//!   current generation of a member is still accepted, so that members can keep writing.
+//! - **Gaps.** An entry next to an applied one opens no gap, and is accepted even at the limit. So a writer's
+//!   entries can always be fetched in ascending order.
+//! - **Pending removals.** If an entry removes a write that hasn't arrived, the replica must remember that.
+//!   But the oldest missing entry removes nothing that is missing, so it is accepted even at the limit, and
+//!   then the next one is.
 //!
-//! A malicious member can still remove dots that correct writers haven't used
-//! yet, up to the bound, which destroys those writes on arrival (a removal that arrives before the removed
-//! write looks the same). Only the writer itself can detect this. It refuses the entry at first, skips these
-//! dots ([`Replica::skip_to`]), and accepts it then.
+//! A malicious member can still remove the ids (*dots*) of writes that ada hasn't made yet, which would
+//! destroy those writes on arrival. To other members that looks like a removal that has overtaken its write,
+//! so only ada can detect it. She refuses the entry at first, skips these dots ([`Replica::skip_to`]), and
+//! accepts it then.
 
 use crate::transfer::{Slice, TransferContext};
 use crate::{Bundle, Dot, Entry, Part, Refusal, Replica};

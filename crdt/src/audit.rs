@@ -1,6 +1,10 @@
 //! An audit recomputes and compares all derived state of a replica: cells, clock, pending removals,
 //! log and digests.
 //!
+//! For example, if a bit of a value has flipped in memory, the value no longer matches the digest that was
+//! computed when it was written, and the audit reports [`Fault::Cell`]. The [crate's documentation](crate)
+//! explains the terms.
+//!
 //! All of these are updated incrementally, and peers rely on them: the clock determines what an absent value
 //! means, the digests which replicas are equal. If a disk, the memory or this program is suspected, an audit
 //! checks everything once. An audit takes as long as loading the replica at start-up.

@@ -1,5 +1,9 @@
 //! Bundles: entries of one commit under one signature of their author.
 //!
+//! An [`Entry`] is one write, and a *commit* is the writes that go to the disk together. For example, ada's
+//! writes 7 to 9 share a commit, so her [`Signer`] makes one [`Bundle`] of them. bob checks it with his
+//! [`Verifier`], and can later pass it to cleo, who checks the same signature.
+//!
 //! Entries are sent, forwarded and logged in the bundles in which their author signed them. So a member that
 //! passes an entry on can't change it, and can't write in another member's name. The signature covers the
 //! whole content of the entries, including the dots that they remove, and the id of the overlay.

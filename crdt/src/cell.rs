@@ -1,4 +1,9 @@
-//! A cell: the content of one key, with one dot store per kind.
+//! A cell: the content of one key.
+//!
+//! Each value is stored with its *dot*, the id of the write that has added it, and is *live* until another
+//! write removes that dot. A cell has one store for each [`Kind`], although it normally uses only one. For
+//! example, if ada sets a new key while bob increments it, the cell holds both a register and a counter. Each
+//! change is also reported to a [`CellDelta`], which keeps the digest and the size up to date.
 //!
 //! [`Cell::apply`] is the merge (Almeida, Shoker, Baquero, "Delta state replicated data types", 2018). A
 //! write names the dots of the values that its writer has seen, and removes only those. So of two concurrent
@@ -184,9 +189,11 @@ impl Cell {
         }
     }
 
-    /// Merges a write: removes the dots that its entry names, then adds its content. If an earlier entry
-    /// already removed this entry's dot (`is_removed`), nothing is added, except to counters, which have
-    /// per-replica sums instead of dots. Returns what readers see, which is then only a removal.
+    /// Merges a write: removes the dots that its entry names, then adds its content. Returns the change that
+    /// readers see.
+    ///
+    /// `is_removed` means that a write which removes this one has arrived first. The entry then only removes,
+    /// and adds nothing. That doesn't apply to counters, which have sums instead of dots.
     pub(crate) fn apply(&mut self, entry: &Entry, is_removed: bool, delta: &mut CellDelta<'_>) -> ChangeKind {
         let removed = self.remove(&entry.removed, delta);
         if let Effect::Leased { content, lease } = &entry.effect {

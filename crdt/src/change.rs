@@ -1,5 +1,9 @@
 //! The visible changes of a commit or a received cell: the source of `watch` and of the event for each
 //! applied write.
+//!
+//! The same write can change different things on different members. For example, ada adds "milk" to a set.
+//! That is [`ChangeKind::Added`] for her, but [`ChangeKind::NoEffect`] for bob, who has just added "milk"
+//! himself.
 
 use crate::{Dot, Effect, Hlc, Kind, Sibling};
 use chinwag_base::{Key, Value};

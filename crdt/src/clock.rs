@@ -1,5 +1,9 @@
-//! The causal context: which entries a replica has applied, stored per writer as the highest counter without
-//! a gap (the *base*) and the ranges of counters above gaps (the *islands*).
+//! The clock of a replica: the set of the writes that it has applied, or *covers*. Papers call it the causal
+//! context.
+//!
+//! Each writer numbers its writes, and a [`Dot`] is a writer with such a number. For example, a replica has
+//! ada's writes 1 to 40, 43 and 44. Her *track* in the clock then has the *base* 40, which is the highest
+//! counter without a gap, and the *island* 43 to 44.
 //!
 //! Server-wide clocks (Gonçalves, Almeida, Baquero, Fonte: *DottedDB*, 2017, section IV): one clock for the
 //! whole database instead of one per key. A plain version vector, with one number per writer, claims
@@ -129,6 +133,7 @@ fn generations_minus(
     let mut theirs = theirs.map_or(&[][..], |generations| generations).iter().peekable();
     for &(generation, ref track) in ours {
         let replica = ReplicaId { node, generation };
+        // Both lists are sorted, so this skips the generations that only `theirs` has.
         while theirs.next_if(|(other, _)| *other < generation).is_some() {}
         match theirs.next_if(|(other, _)| *other == generation) {
             Some((_, same)) if track == same => {}
@@ -219,6 +224,7 @@ impl Clock {
                 continue;
             };
             let ours = &self.nodes[at].1;
+            // `make_mut` copies shared memory, so it is called only if there is something to add.
             if !Arc::ptr_eq(ours, theirs) && !generations_minus(*node, theirs, Some(ours)).is_empty() {
                 let nodes = Arc::make_mut(&mut self.nodes);
                 merge_generations(Arc::make_mut(&mut nodes[at].1), theirs);
@@ -247,7 +253,8 @@ impl Clock {
         &'a self,
         other: &'a Clock,
     ) -> impl Iterator<Item = (ReplicaId, RangeInclusive<u64>)> + 'a {
-        // Merge join: in overlays with many writers, clocks are compared constantly.
+        // Clocks are compared constantly. So shared memory is skipped as equal, and the two sorted lists of
+        // nodes are walked side by side, without a search.
         let is_same = Arc::ptr_eq(&self.nodes, &other.nodes);
         let nodes: &GenerationsByNode = if is_same { const { &Vec::new() } } else { &self.nodes };
         let mut others = other.nodes.iter().peekable();
@@ -437,6 +444,7 @@ impl<'de> Deserialize<'de> for Clock {
 fn sorted(mut tracks: Vec<(ReplicaId, Track)>) -> Vec<(ReplicaId, Track)> {
     if !tracks.is_sorted_by(|(one, _), (next, _)| one < next) {
         tracks.sort_by_key(|(replica, _)| *replica);
+        // `dedup_by` passes the later element first, and drops it if the closure returns true.
         tracks.dedup_by(|(next, more), (replica, track)| {
             let is_same = next == replica;
             if is_same {

@@ -1,4 +1,4 @@
-//! The representation of dots in memory.
+//! The form in which cells store a [`Dot`], the id of a write.
 //!
 //! A replica id has 40 bytes, and there are few replicas but many dots. So the id of each *writer* is stored
 //! once, and dots point to it: a [`CompactDot`] has 16 bytes. Compact dots compare like their dots and not by
@@ -95,6 +95,7 @@ impl Writers {
         }
         let mut at = self.find(id);
         if at.is_err() && self.known.len() >= self.sweep_at {
+            // A count of one means that only this list refers to the writer.
             self.known.retain(|writer| Arc::strong_count(&writer.0) > 1);
             self.sweep_at = (2 * self.known.len()).max(SWEEP_LEN_MIN);
             at = self.find(id);

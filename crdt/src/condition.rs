@@ -1,5 +1,9 @@
 //! Conditional writes: compare and set.
 //!
+//! For example, two clients of one daemon both set `owner` with [`Condition::Absent`]. The second is refused,
+//! and learns the [`ActualContent`]. A write is *staged* while it waits for the disk, and `subtree.rs` has
+//! the check.
+//!
 //! A condition is evaluated when its write is staged, against the cell including everything staged before.
 //! So of two writes with the same condition in one commit, one succeeds and the other is refused.
 //!

@@ -1,5 +1,8 @@
 //! Conflicts: keys on which concurrent writes have left more than a plain read shows.
 //!
+//! For example, ada sets `colour` to "green" while bob sets it to "blue". A read shows only the later value,
+//! and [`Replica::conflict`] returns both.
+//!
 //! A register may hold several values, and a key may hold several kinds, a map among them. Both last until
 //! the next write or delete of the key. The store indexes the keys that hold either, so that finding them
 //! doesn't cost a scan. The index ignores leases; this module checks what readers see.

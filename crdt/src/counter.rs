@@ -1,5 +1,8 @@
 //! The counter CRDT: per replica the running sum of its increments, and how much of that sum has been reset.
 //!
+//! For example, ada adds 5, and bob resets the counter. Before she learns of that, she adds 2. Her sum is now
+//! 7, and his reset has recorded 5 of it, so the counter is 2 on both.
+//!
 //! A positive-negative counter whose resets remove only the increments that they have seen. One dot per
 //! increment would grow without bound. A single sum per replica couldn't be reset, because a concurrent
 //! increment and the reset would compete for one number. So each replica has a *run* of increments, a running

@@ -1,5 +1,8 @@
 //! Incremental bookkeeping: how a change to a cell affects the digest and the memory in use.
 //!
+//! For example, a write replaces "red" by "green". The register subtracts the hash and the size of "red" from
+//! a [`CellDelta`], and adds those of "green". The store then applies that delta to its totals.
+//!
 //! The digest of the state is the sum of one hash (a *term*) per live dot, per replica's share of a counter,
 //! and per pending removal. A change adds and subtracts terms,
 //! so its cost does not depend on how large the state is.

@@ -1,7 +1,9 @@
-//! The cells changed since the last checkpoint.
+//! The keys whose cells have changed since the last *checkpoint*, the copy of the cells on disk. The next
+//! checkpoint writes only these.
 //!
-//! Each cell has a dirty flag, so that a frequently changed cell isn't looked up each time.
-//! Keys of deleted cells are kept until a checkpoint has recorded the deletion.
+//! Each key must be listed once. For example, a counter may change a thousand times between two checkpoints.
+//! To save a search each time, its cell has a *dirty* flag, which says that the key is listed already. A
+//! deleted cell can't carry that flag, so its key is kept in a set instead.
 
 use chinwag_base::Key;
 use std::collections::BTreeSet;

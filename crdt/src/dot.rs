@@ -1,4 +1,7 @@
 //! A dot: the identifier of one write.
+//!
+//! For example, the third write since ada's daemon has started has the dot (ada, this run, 3). A value is
+//! stored with its dot, and a later write replaces the value by naming that dot.
 
 use chinwag_base::ReplicaId;
 use serde::{Deserialize, Serialize};

@@ -1,4 +1,7 @@
 //! A set of dots, grouped by replica so that each 40-byte replica id is stored and sent once.
+//!
+//! A [`Dot`] is the id of a write, and each write has such a set for the values that it removes. For example,
+//! ada's writes 7, 8 and 12 are one group, which is encoded as her replica id and the differences 7, 1 and 4.
 
 use crate::Dot;
 use chinwag_base::ReplicaId;
@@ -48,6 +51,8 @@ impl Dots {
             }
             DotsStorage::Groups(groups) => groups,
         };
+        // Dots usually come in ascending order, so the end is tried before a search, here and for the
+        // counter.
         let at = match groups.last() {
             Some((last, _)) if *last == dot.replica => Ok(groups.len() - 1),
             Some((last, _)) if *last < dot.replica => Err(groups.len()),

@@ -1,4 +1,8 @@
 //! The durable form of a replica: a checkpoint, and the log rows after it.
+//!
+//! Each change is appended to the log as a [`Row`], whose number is its *position*. From time to time the
+//! cells themselves are stored, as a [`Checkpoint`]. For example, with a checkpoint at position 100 and a log
+//! up to 120, a start loads the cells and applies the rows 101 to 120 again.
 
 use crate::{Bundle, Clock, Dot, Loss, Part, Session, Slice, TransferContext};
 use chinwag_base::{Digest, Key};

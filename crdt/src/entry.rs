@@ -1,4 +1,9 @@
-//! An entry: one row of the log, as sent between replicas and stored on disk.
+//! An entry: one write, as it is sent between replicas and stored in the log.
+//!
+//! For example, ada sets `colour` from "red" to "green". The entry has a new id (its [`Dot`]), the [`Effect`]
+//! that adds "green", and the dot of "red" as removed. So each replica removes exactly the value that ada has
+//! seen, and keeps one that bob has written meanwhile. This file also has the reasons for which a replica
+//! refuses an entry.
 
 use crate::dots::{NUMBER_BYTES, REPLICA_ID_BYTES};
 use crate::{Dot, Dots, Hlc, Kind, Lease, LeasedContent};

@@ -1,4 +1,8 @@
 //! Queries about leases: the visible values that expire, and their deadlines.
+//!
+//! For example, a value that was set with a ttl of a minute has a [lease](crate::lease), and
+//! [`Replica::expiries`] tells a reader when it ends. After that the value is hidden. [`Replica::expired`]
+//! lists it once it may be deleted.
 
 use crate::lease::LeaseIndex;
 use crate::{Cell, Dot, KeyContent, Kind, Lease, LeaseAges, Replica};
@@ -41,6 +45,7 @@ impl Replica {
     /// whose lease is over.
     pub fn visible_cell(&self, key: &Key) -> (Option<KeyContent>, bool) {
         let shown = self.store().shown(key);
+        // The cell is copied only if values had to be hidden.
         (shown.read(), matches!(shown, Cow::Owned(_)))
     }
 
@@ -81,6 +86,8 @@ pub(crate) fn of_cell(key: &Key, cell: &Cell, lease_index: &LeaseIndex) -> Vec<E
     let elements = cell.set().into_iter().flat_map(|set| set.iter());
     let elements = elements.map(|(dot, element)| ((Kind::Set, Some(element)), dot));
     let flags = cell.flag_dots().map(|dot| ((Kind::Flag, None), dot));
+    // After concurrent writes an element or a flag has several dots, and is visible until the last of them
+    // ends.
     let mut longest: BTreeMap<(Kind, Option<&Value>), Option<Lease>> = BTreeMap::new();
     for (part, dot) in value.into_iter().chain(elements).chain(flags) {
         let lease = leases.get(&dot).copied();
@@ -96,7 +103,8 @@ pub(crate) fn of_cell(key: &Key, cell: &Cell, lease_index: &LeaseIndex) -> Vec<E
     expiries
 }
 
-/// The longer of two leases. `None` is a write without a lease.
+/// The longer of two leases. `None` is a write without a lease, which outlasts any lease. An ephemeral lease
+/// counts as the shortest.
 fn longer_lease(one: Option<Lease>, other: Option<Lease>) -> Option<Lease> {
     let end = |lease: &Lease| match lease {
         Lease::Until { unix_ms, .. } => Some(*unix_ms),

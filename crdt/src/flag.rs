@@ -1,4 +1,4 @@
-//! The flag's dot store: the live dots that enabled it.
+//! The flag CRDT. It stores the ids (*dots*) of the writes that have enabled it, until a write removes them.
 //!
 //! An enable-wins flag (Almeida et al. 2018, section 7.2): it is on while any dot is live. Disabling it
 //! removes the dots that were seen, so an unseen enable survives. Enabling it again replaces them by a new
@@ -25,6 +25,7 @@ impl Flag {
     pub(crate) fn insert(&mut self, dot: Dot, delta: &mut CellDelta<'_>) {
         if let Err(at) = self.find(dot) {
             delta.add(|key| term(key, dot), size_of::<CompactDot>());
+            // A vector would allocate room for four dots, and most flags only ever have one.
             if self.0.is_empty() {
                 self.0.reserve_exact(1);
             }

@@ -1,5 +1,8 @@
 //! Hybrid logical clocks: timestamps close to wall-clock time that always increase.
 //!
+//! For example, ada's wall clock shows 1000 ms when she receives a write with the timestamp 1005+0. Her next
+//! writes get 1005+1 and 1005+2, until her own clock has passed 1005.
+//!
 //! Kulkarni, Demirbas, Madappa, Avva, Leone: *Logical physical clocks*, 2014. A timestamp is the highest
 //! wall-clock time seen, plus a logical counter. It determines which of several concurrent register values
 //! readers see (the later one); nothing else depends on it.

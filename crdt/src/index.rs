@@ -1,6 +1,9 @@
 //! An index of the cells by content, so that two replicas find their differing cells without listing the
 //! equal ones.
 //!
+//! For example, two replicas have a million keys, and differ in ten. They find those ten by exchanging a few
+//! dozen small sums of ids, the beginning of their *sketches*.
+//!
 //! A cell's id is eight bytes of its digest, which covers its key and all live content. Two sets of ids are
 //! compared with a rateless IBLT ([`crate::sketch`]), whose size is proportional to the difference. The
 //! sketch is built when it is first needed, or the state is large or read from disk, and from then on updated
@@ -28,7 +31,8 @@ pub(crate) struct CellIndex {
     /// The previous ids of recently changed cells with their keys, oldest first.
     /// A peer that requests an old id gets the current cell.
     former_ids: VecDeque<(CellId, Key)>,
-    /// The last change, not yet in the sketch: a large set often changes many times in one commit.
+    /// The last changed key, with its digests before and after. It isn't in the sketch yet, because a large
+    /// set often changes many times in one commit.
     pending: Option<(Key, Digest, Digest)>,
     /// Added (1) and removed (-1) ids, not yet in the sketch: updating many at once is faster.
     changed: Vec<(CellId, i64)>,

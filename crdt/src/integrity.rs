@@ -1,5 +1,9 @@
 //! Integrity: how far a replica can be trusted after a state transfer or damage to its disk.
 //!
+//! A replica's *clock* is the set of writes that it has applied, and its *cells* are the resulting values.
+//! Suppose that ada's clock includes the write of `motto`, but she has lost its cell. A peer that copies her
+//! cells (a [state transfer](crate::transfer)) would conclude that `motto` was deleted, and delete it too.
+//!
 //! Peers and clients take an absent value for a removed one, which is true only while the cells are exactly
 //! what the clock describes. Each of these three states can break that, independently of the others:
 //!
@@ -62,17 +66,20 @@ impl Integrity {
         !self.loss.is_incomplete
     }
 
-    /// Whether a covered pin without a value is evidence that its file was removed.
+    /// Whether the chunks of a file may be deleted because this replica has applied the write of the file's
+    /// key, and no longer has that key.
     pub fn may_collect_chunks(&self) -> bool {
         self.may_complete_peer()
     }
 
-    /// Whether an incomplete peer with this state is complete. That doesn't wait for offline members.
+    /// Whether a peer that has lost data may count as complete again once it has this replica's state. That
+    /// doesn't wait for offline members.
     pub fn may_complete_peer(&self) -> bool {
         self.may_read_all() && self.transfer == Transfer::Idle && self.settlement != Settlement::Unsettled
     }
 
-    /// Whether a peer with this state is settled, and one with this clock and another state is corrupt.
+    /// Whether this replica's cells are exactly what its clock describes. Then the same holds for a peer with
+    /// the same state, and a peer with the same clock but other cells is corrupt.
     pub fn may_settle_peer(&self) -> bool {
         self.may_read_all() && self.is_settled()
     }
@@ -188,7 +195,8 @@ impl Integrity {
         }
     }
 
-    /// A former member may have passed its writes to one that was in sync before.
+    /// Forgets which members have been in sync since the loss, because the removed member may have passed its
+    /// writes to one of them afterwards.
     pub fn on_member_removed(&mut self) {
         if let Some(synced) = &mut self.loss.synced {
             synced.clear();

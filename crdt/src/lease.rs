@@ -1,5 +1,9 @@
 //! Leases: register values, set elements and flags that expire.
 //!
+//! For example, ada sets a key with a ttl of a minute, and all members stop showing it a minute later. An
+//! *ephemeral* value has no ttl, and is shown for as long as the process that wrote it is a live member.
+//! Below, a value is named by its *dot*, the id of its write.
+//!
 //! A *lease* belongs to a dot, and is replicated and removed with it. It doesn't affect merging: it only
 //! limits how long readers see the dot's value. Once a lease is over by a replica's own clock, the dot is
 //! *hidden* on that replica. One member then deletes the dot with an ordinary write (`gossip` chooses the

@@ -2,6 +2,11 @@
 //! ([`Clock`]), and the [`Replica`] that holds all keys. Sans-I/O: this crate reads no system time, touches
 //! no disk and starts no threads.
 //!
+//! For example, `colour` is "red" on all members. While they are disconnected, ada sets it to "green" and bob
+//! to "blue". Each write says that it replaces "red", and neither names the other. So once they have
+//! exchanged their writes, both hold "green" and "blue", and show the later one. The next write replaces
+//! both.
+//!
 //! # Principle
 //!
 //! Every write gets a [`Dot`]: the replica that made it and a counter that this replica never reuses. A write

@@ -1,6 +1,10 @@
 //! The log in memory: the bundles that peers may still request,
 //! in the order in which this replica applied them.
 //!
+//! A [`Bundle`] is some writes (*entries*) under their author's signature. For example, a peer that was away
+//! for a minute lacks ada's writes 5 to 9. The log finds their bundles by the writer and these numbers, the
+//! *counters*.
+//!
 //! Every durable row has a *position*, starting at 1. Bundles are kept until no member needs them
 //! ([`Log::cut`]); a peer that requests an entry of a dropped one needs a state transfer.
 
@@ -80,8 +84,7 @@ impl Log {
         self.floor
     }
 
-    /// At start-up, lowers the position up to which the log counts as truncated to below `position`, because
-    /// that row is still on disk.
+    /// Lowers [`Log::floor`] to below `position`, because a start has found that row still on disk.
     pub(crate) fn begin_before(&mut self, position: u64) {
         self.floor = self.floor.min(position.saturating_sub(1));
     }
@@ -243,8 +246,10 @@ impl<T> DotCounterMap<T> {
         let from = self.in_order.partition_point(|(at, _)| *at < start);
         let in_order = self.in_order.range(from..).map(|(at, item)| (*at, item));
         let mut in_order = in_order.take_while(move |(at, _)| *at <= end).peekable();
+        // `BTreeMap::range` panics if the start is after the end.
         let late = (start <= end).then(|| self.late.range(start..=end).map(|(at, item)| (*at, item)));
         let mut late = late.into_iter().flatten().peekable();
+        // Both sequences ascend, so taking the lower head each time merges them.
         std::iter::from_fn(move || match (in_order.peek(), late.peek()) {
             (Some((one, _)), Some((other, _))) if other < one => late.next(),
             (None, _) => late.next(),

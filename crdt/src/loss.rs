@@ -1,5 +1,8 @@
 //! Known losses: which reads a replica can't answer after damage to its disk.
 //!
+//! For example, ada's daemon starts and can't read one row of its log. It doesn't know which key that row has
+//! changed, so it can't trust any key until her peers have sent her what she lacks.
+//!
 //! A replica is *incomplete* from the start that notices a loss until it has caught up with its peers, which
 //! `gossip` decides, or an operator accepts the loss. Meanwhile an absent key may be a lost one, and a
 //! present one may be a fragment or an older value.

@@ -1,5 +1,9 @@
 //! Maps: the cells beneath a key.
 //!
+//! For example, the map `user` with the fields `name` and `age` is two cells. Their keys sort directly after
+//! `user`, which is their *root*, so one scan reads the whole map. This file has the reads of all keys,
+//! because any key may be a map.
+//!
 //! A map has no store of its own. Each field is a cell under a [`Key`] that contains the names of its fields,
 //! and the map is a view of all cells beneath one key. So a map merges field by field, and two members that
 //! differ in one field exchange only that field.
@@ -80,6 +84,7 @@ impl Replica {
         let cells = std::iter::once((key, self.store().cell(key))).chain(self.store().beneath(key));
         let version = |(key, cell)| match self.store().lease_index().shown(key, cell) {
             Cow::Borrowed(stored) => stored.is_live().then_some(stored.sum),
+            // The stored digest includes the values that a lease hides, so it is computed again without them.
             Cow::Owned(copy) => copy.is_live().then(|| copy.digest(key)),
         };
         cells.filter_map(version).reduce(Digest::add)

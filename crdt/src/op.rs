@@ -1,4 +1,9 @@
 //! Client operations, and how they become entries.
+//!
+//! An [`Op`] says what a client wants, such as "remove milk from the set". Other replicas may hold other
+//! values, so the operation itself isn't sent. It is *planned* against this replica's cell, which gives an
+//! [`Effect`] and the ids (*dots*) of the writes to remove: here, those that have added "milk". These two
+//! become the [`Entry`](crate::Entry) that all replicas apply.
 
 mod error;
 

@@ -1,6 +1,9 @@
 //! Compact encoding of bundles, cells and sketch symbols in messages.
 //! It is used on the wire only, never on disk.
 //!
+//! For example, after ada's write 41 to `user/anna`, her write 42 to `user/anton` is encoded as "writer 0,
+//! counter + 1, the first 7 bytes of the last key, and `ton`".
+//!
 //! Items that travel together usually share writers, times and key prefixes. A message therefore starts with
 //! a table of the replicas that it names (`ReplicaTable`), 41 bytes each, and later items refer to them in a
 //! byte or two. Counters, times and keys are encoded as differences to the previous ones (`Encoder` writes,
@@ -157,16 +160,19 @@ impl<'a> Encoder<'a> {
         let text = key.as_str();
         let pairs = text.bytes().zip(self.last.key.bytes()).take(SHARED_PREFIX_BYTES_MAX);
         let same = pairs.take_while(|(one, other)| one == other).count();
+        // The rest is sent as a string, so it must not begin inside a character.
         let shared = (0..=same).rev().find(|at| text.is_char_boundary(*at)).unwrap_or(0);
         self.last.key = text;
         (shared as u8, Cow::Borrowed(&text[shared..]))
     }
 }
 
+/// Reverses the [`Encoder`]. It must be given the items in the order in which they were encoded.
 #[derive(Debug)]
 struct Decoder {
     table: ReplicaTable,
     last: DeltaEncodingBase<Option<Key>>,
+    /// The bytes that further decoded items may take.
     remaining: usize,
 }
 
@@ -197,6 +203,7 @@ impl Decoder {
         let millis = self.last.millis.wrapping_add_signed(step);
         self.last.millis = millis;
         let hlc = Hlc::new(millis, logical);
+        // `Hlc::new` clamps a time that is too large.
         if hlc.millis() == millis { Ok(hlc) } else { Err("a time beyond the last that there is") }
     }
 

@@ -1,4 +1,8 @@
 //! Parts: the items of a cell, as sent in a state transfer and stored in a checkpoint.
+//!
+//! A [`Cell`](crate::Cell) is the content of one key. For example, a set with two elements, of which one has
+//! a ttl, has three parts: two [`Part::Element`]s and a [`Part::Lease`]. Parts have a fixed order, so a large
+//! cell can be split over several messages.
 
 use crate::{Dot, Hlc, IncrementRun, Lease, Refusal, Sibling};
 use chinwag_base::limits::ELEMENT_BYTES_MAX;

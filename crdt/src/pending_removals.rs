@@ -1,5 +1,9 @@
-//! Pending removals: dots that were removed before they arrived.
-//! (The crate documentation explains why they are kept.)
+//! Pending removals: the ids (*dots*) of writes that were removed before they arrived.
+//!
+//! For example, a key is set to red, then green, then blue, and cleo receives blue before green. Blue removes
+//! the dot of green, so she notes that dot here. When green arrives, she applies its removal of red, doesn't
+//! show its value, and drops the note. She can't simply treat green as applied, because only green says that
+//! red is replaced.
 
 use crate::Dot;
 use crate::delta::TermBuilder;

@@ -1,4 +1,12 @@
-//! Planning local operations against the committed cells and the staged entries.
+//! Turns a client's operation into the writes that carry it out, which is called *planning* it.
+//!
+//! An operation must see the earlier writes that still wait for the disk, the *staged* ones. For example, a
+//! batch sets a key twice. The second write must name the first one's id (its *dot*) as removed, although no
+//! reader sees that value yet. So a [`Preview`] shows the cells with all staged writes applied.
+//!
+//! Most operations need one write. The delete of a map needs one for each field, because each is a cell of
+//! its own *beneath* the map's key. A write also removes the values whose [lease](crate::lease) is over,
+//! which could otherwise reappear beside it.
 
 use crate::lease::cap_lease_expired_dots;
 use crate::op::{Plan, plan_delete};

@@ -1,4 +1,7 @@
 //! What a reader gets for a key.
+//!
+//! For example, if ada and bob have set a key at the same time, a read returns a [`KeyContent::Register`]
+//! with the later value, and with both values as its *siblings*.
 
 use crate::{Dot, Hlc, Kind};
 use chinwag_base::Value;

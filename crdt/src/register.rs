@@ -1,4 +1,7 @@
-//! The register's dot store: each live dot with its value and timestamp.
+//! The register CRDT. It stores each value with its timestamp and its *dot*, the id of its write.
+//!
+//! For example, ada and bob both replace "red" at the same time, with "green" and "blue". The register then
+//! has these two *siblings*, and readers see the one with the later timestamp, the *winner*.
 //!
 //! A multi-value register (Almeida et al. 2018, section 7.3). A write removes the dots that it has seen, so
 //! there is one dot unless writes were concurrent.

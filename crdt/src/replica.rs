@@ -1,5 +1,10 @@
 //! The replica: all keys, the clock, the log, and staged entries.
 //!
+//! An [`Entry`] is one write, and its [`Dot`] is its id. The [`Clock`] is the set of the applied dots, a
+//! *cell* is the content of one key, and the log keeps recent entries for peers that lack them. For example,
+//! a client's `set` passes [`Replica::stage_local`] and [`Replica::sign`], is written to disk by the caller,
+//! and becomes visible with [`Replica::commit`].
+//!
 //! Writes take two steps. *Staging* gives an entry its dot and checks it against everything staged before;
 //! readers don't see it. When the caller knows that the entries are durable, *commit* makes them visible and
 //! extends the clock. Reads, digests and the clock refer to committed state only.
@@ -204,6 +209,8 @@ impl Replica {
         Preview::new(&self.cells, &mut self.staging)
     }
 
+    /// Stages one planned write, and returns its dot. `bytes_before` is the size of what was staged before
+    /// the write's batch.
     fn stage_plan(
         &mut self,
         key: Key,
@@ -221,9 +228,11 @@ impl Replica {
             return Err(OpError::EntryTooLarge { key: entry.key, bytes: weight });
         }
         if self.staging.bytes() + weight > STAGED_BYTES_MAX {
+            // A batch that exceeds the limit alone will never fit. Any other may fit after the next commit.
             return Err(if bytes_before == 0 { OpError::BatchTooLarge } else { OpError::Busy });
         }
         let bytes = self.cells.bytes() + self.staging.bytes() + weight;
+        // A full replica must still accept deletes, because only they can make room.
         let max = if entry.only_removes() { self.bytes_max.saturating_mul(2) } else { self.bytes_max };
         if bytes > max {
             return Err(OpError::StateFull { bytes: self.cells.bytes(), max: self.bytes_max });
@@ -245,6 +254,8 @@ impl Replica {
         if self.staging.entries().len() >= STAGED_ENTRIES_MAX {
             return Err(OpError::Busy);
         }
+        // This write belongs to no batch. With a `bytes_before` above 0, a lack of room is reported as
+        // `Busy`.
         self.stage_plan(key.clone(), (Effect::Delete, over), 1, wall).map(Some)
     }
 
@@ -313,6 +324,8 @@ impl Replica {
     pub fn commit(&mut self) -> Vec<Change> {
         let touched: Vec<ReplicaId> = self.staging.writers().collect();
         let (entries, bundles) = std::mem::take(&mut self.staging).into_parts();
+        // The clock's digest is a sum with one term for each writer. So the terms of this commit's writers
+        // are subtracted now, and added again once their entries are applied.
         let terms = |clock: &Clock| touched.iter().fold(Digest::EMPTY, |sum, &r| sum + clock.term(r));
         let before = self.clock_digest.get().map(|&digest| digest - terms(&self.clock));
         let mut changes = Vec::with_capacity(entries.len());
@@ -353,6 +366,8 @@ impl Replica {
         if entry.dot.replica == self.me {
             self.next = self.next.max(entry.dot.counter.saturating_add(1));
         }
+        // Entries may arrive in any order. One that removes this entry may have come first, and this one may
+        // remove entries that are yet to come (`pending_removals.rs`).
         let is_removed = self.cells.take_pending_removals(entry.dot).contains(&entry.key);
         for dot in entry.removed.iter() {
             self.cells.add_pending_removal(&self.clock, &entry.key, dot);

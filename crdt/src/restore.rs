@@ -116,7 +116,9 @@ impl Restore {
         KeyRestore::Write(if_unchanged(present, ops))
     }
 
-    /// A key that was a register may have become a counter, and the register must then make room.
+    /// The deletes of the kinds that the key has now, but no longer had in the saved state. For example, lost
+    /// writes have turned a register into a counter, so the register must make room. Sets and maps stay, by
+    /// rule 3.
     fn deletes_of_replaced_kinds(&self, present: &Replica, key: &Key) -> Vec<Op> {
         let saved_kinds = self.saved.kinds(key);
         let mut kinds = present.kinds(key);
@@ -181,7 +183,8 @@ impl<'a> SavedCell<'a> {
         ops
     }
 
-    /// The first write replaces the present values. The others restore a conflict, and the last one wins it.
+    /// The writes that restore a register. The first replaces the present values. Any further ones are
+    /// concurrent with it, and the saved winner is written last, so that it wins again.
     fn register_ops(&self) -> Vec<Op> {
         let Some(KeyContent::Register { siblings, .. }) = self.cell.register.read() else {
             return Vec::new();

@@ -1,4 +1,7 @@
-//! The set's dot store: each element with the live dots that added it.
+//! The set CRDT. It stores each element with the ids (*dots*) of the writes that have added it.
+//!
+//! For example, ada removes "milk" while bob adds it again. Her write removes only the old dot, so "milk"
+//! stays in the set with bob's new one.
 //!
 //! An add-wins observed-remove set without tombstones (Almeida et al. 2018, section 7.4): a remove names the
 //! dots that it has seen, so an unseen add has another dot and survives. Adding an element again replaces its
@@ -43,7 +46,7 @@ impl ElementDots {
         }
     }
 
-    /// Removes a dot. Returns whether it was the element's last dot.
+    /// Removes a dot. Returns true if it was the last one, and the caller must then drop the element.
     fn remove(&mut self, dot: Dot) -> bool {
         match self {
             ElementDots::One(only) => only.dot() == dot,

@@ -1,6 +1,10 @@
 //! Finding the difference of two large sets with a message as large as the difference: rateless invertible
 //! Bloom lookup tables.
 //!
+//! For example, ada has the items 3, 5 and 9, and bob has 3 and 5. She sends only their sum 17 and their
+//! number 3. He subtracts his own 8 and 2, and learns that he lacks one item, the 9. With more differences,
+//! he needs further sums, each over another subset of the items.
+//!
 //! Yang, Gilad, Alizadeh: *Practical Rateless Set Reconciliation*, SIGCOMM 2024 (arXiv 2402.02668); sections
 //! below refer to this paper. A set is encoded as an endless stream of *symbols*. Each item is part of the
 //! first symbol, and of symbol i with probability 1 / (1 + i / 2), decided by its keyed hash (section 4, in
@@ -135,6 +139,7 @@ impl Sketch {
         // Advance all items one index at a time, in turn. Each step depends on the same item's previous step,
         // so interleaving items lets the processor overlap them.
         while !cursors.is_empty() {
+            // The loop runs backwards, so that `swap_remove` only moves an item that has had its turn.
             for at in (0..cursors.len()).rev() {
                 let (term, indices) = &mut cursors[at];
                 match indices.next() {

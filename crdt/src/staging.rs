@@ -1,5 +1,8 @@
-//! Staged entries, which readers don't see until the commit,
-//! and a preview of the cells that they will produce.
+//! The writes (*entries*) that wait for the disk. They are *staged*: readers don't see them until the commit.
+//!
+//! Later writes must see them, though. For example, if two increments of a counter share a commit, the second
+//! continues from the sum of the first. So [`Staging::view`] returns a copy of a key's cell with its staged
+//! entries applied.
 
 use crate::delta::CellDelta;
 use crate::log::DotCounterMap;
@@ -172,6 +175,7 @@ impl Staging {
                 self.sorted = self.entries.len();
                 if let Some(staged) = self.by_key.get_mut(&entry.key) {
                     staged.entries.pop();
+                    // An entry can't be undone in the view, so the view is built again when it is needed.
                     staged.view = None;
                     if staged.entries.is_empty() {
                         self.by_key.remove(&entry.key);

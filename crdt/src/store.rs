@@ -1,5 +1,10 @@
 //! The committed cells, with everything that is derived from them: digests, indexes and sums.
 //!
+//! A [`Cell`] is the content of one key, or of one field of a map. The fields sort directly after their map's
+//! key, their *root*, and are said to be *beneath* it. For example, a write to a field calls
+//! [`CellStore::alter`], which changes the cell, adjusts the digest of the state, and notes the key for the
+//! next checkpoint on disk.
+//!
 //! Derived data is updated with each change, so its cost doesn't depend on the size of the state.
 //! `DerivedCellData::alter` is the only function that changes a cell, so none of it can be forgotten.
 
@@ -214,6 +219,8 @@ impl CellStore {
         key: &Key,
         change: impl FnOnce(&mut Cell, &mut CellDelta<'_>) -> T,
     ) -> T {
+        // The map holds no empty cells. So a new cell is changed outside of it, and inserted only if it has
+        // content.
         let mut slot = self.cells.entry(key.clone());
         let mut fresh = Cell::EMPTY;
         let cell = match &mut slot {
@@ -242,6 +249,7 @@ impl CellStore {
             Entry::Vacant(_) => drop(self.dirty.deleted(key)),
             Entry::Occupied(_) => {}
         }
+        // A map counts as one key, so only its first and its last live cell change the count.
         if was_live != is_live && !self.is_live_except(&key.root(), key) {
             self.live = self.live + usize::from(is_live) - usize::from(was_live);
         }

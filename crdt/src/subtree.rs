@@ -27,6 +27,7 @@ impl Subtree {
         kinds
     }
 
+    /// The sum of the digests of the live cells, as in [`Replica::version`](crate::Replica::version).
     fn version(&self, key: &Key) -> Option<Digest> {
         let cells =
             std::iter::once((key, &self.cell)).chain(self.beneath.iter().map(|(key, cell)| (key, cell)));

@@ -1,6 +1,10 @@
 //! State transfer: cells without their history, for replicas that are too far behind for the log.
 //! `send` builds the messages, `join` merges them, and `replaced` reports the values that they remove.
 //!
+//! For example, bob returns after a month with the keys `old` and `new`, and ada has neither. Her [`Clock`],
+//! the set of the writes that she has applied, *covers* the id (the *dot*) of the write of `old`. So that key
+//! was deleted, and bob deletes it too. Her clock doesn't cover the write of `new`, so he keeps that.
+//!
 //! An entry describes the effect of one write and is merged under its own dot. A transferred cell describes a
 //! *state*, so absence is information too: a dot that one side lacks but its clock covers has been removed.
 //! Merging two cells using the sender's and the receiver's clock therefore needs no tombstones (Almeida,

@@ -1,5 +1,8 @@
 //! Wire encoding of clocks, for `serde(with)`: each node once, with generations as differences, so that a
 //! generation takes about 13 bytes instead of 45.
+//!
+//! A [`Clock`] has one item for each *generation*, which is one run of a node's daemon. For example, ada's
+//! generations 1000 and 1007 are written as her id, followed by 1000 and 7, each with its counters.
 
 use super::track::Track;
 use super::{Clock, group_tracks_by_node, sorted};

@@ -1,4 +1,8 @@
-//! The covered writes of one generation in a clock.
+//! The part of a [`Clock`](super::Clock) for one writer: the numbers (*counters*) of its writes that have
+//! been applied, or are *covered*.
+//!
+//! For example, the counters 1, 2, 3, 6 and 7 are stored as the base 3 and the island 6 to 7. Once 4 and 5
+//! are inserted, the base is 7, and there is no island.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;

@@ -1,5 +1,12 @@
 //! The index of all leases of a replica, by wall-clock deadline, by ttl and by writer.
 //! It decides which dots are hidden from readers.
+//!
+//! A *dot* is the id of the write that has added a value. For example, a value arrives at 12:00 with a ttl of
+//! a minute. Its lease is *over*, and the value hidden, when the wall clock shows 12:01
+//! ([`LeaseIndex::pass_time`]). The lease has *elapsed* when this node has run for a minute
+//! ([`LeaseIndex::pass_uptime`]), which hides the value too. Only then may it be deleted, because the wall
+//! clock may be wrong. An ephemeral lease is over while its writer is no live member
+//! ([`LeaseIndex::set_present`]).
 
 mod ages;
 

@@ -1,4 +1,6 @@
-//! The reasons for refusing an operation.
+//! The reasons for which a replica refuses a client's [`Op`](crate::Op). For example, an increment of a key
+//! that holds a set is [`OpError::WrongKind`]. A write that comes from a peer is refused with a
+//! [`Refusal`](crate::Refusal) instead.
 
 use crate::{ActualContent, Kind};
 use chinwag_base::limits::{

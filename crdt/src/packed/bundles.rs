@@ -1,5 +1,9 @@
 //! Wire encoding of bundles: their lengths and signatures, then all entries, each encoded as the difference
 //! to the previous one.
+//!
+//! For example, two [`Bundle`]s with three writes and one write become the table of their writers, the
+//! headers (3, signature) and (1, signature), and one list of four entries. [`crate::packed`] explains the
+//! table and the differences.
 
 use super::{Decoder, Encoder, ReplicaTable, WireDot, WireHlc, WireKey};
 use crate::{Bundle, Dot, Dots, Effect, Entry, IncrementRun, Lease, LeasedContent};
@@ -137,6 +141,7 @@ impl<'a> Encoder<'a> {
     }
 
     fn removed(&mut self, dots: &Dots) -> Vec<i64> {
+        // Most writes remove one dot, which takes three numbers.
         let mut removed = Vec::with_capacity(3);
         for (replica, counters) in dots.groups() {
             removed.extend([self.replica(replica).into(), counters.len() as i64]);

@@ -1,5 +1,7 @@
-//! Cell ids as fixed eight bytes, which is shorter than a variable-length encoding of uniformly distributed
-//! numbers.
+//! Wire encoding of a set of [`CellId`]s, by which a replica requests the cells that differ from its own.
+//!
+//! Each id takes exactly eight bytes. Ids are hashes, so nearly all are large numbers, for which the usual
+//! variable-length encoding would take nine.
 
 use crate::CellId;
 use serde::{Deserialize, Deserializer, Serializer, de};

@@ -1,4 +1,7 @@
 //! Wire encoding of a state transfer's slices: a list of keys, each followed by the parts of its cell.
+//!
+//! For example, a [`Slice`] with a register and a set of two elements is the flat list `Cell`, `Sibling`,
+//! `Cell`, `Element`, `Element`. [`crate::packed`] explains how keys, times and writers are shortened.
 
 use super::{Decoder, Encoder, ReplicaTable, WireDot, WireHlc, WireKey};
 use crate::transfer::CELL_HEAD_BYTES;

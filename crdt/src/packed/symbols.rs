@@ -1,5 +1,8 @@
-//! Sketch symbols: 17 bytes each, regardless of their number of items. Only the part of the count that
-//! [`Symbol::truncated`] keeps is written.
+//! Wire encoding of the symbols of a [sketch](crate::sketch), by which two replicas find their differing
+//! cells.
+//!
+//! A symbol takes 17 bytes, however many items it sums up: eight for each of its two sums, and one for the
+//! part of the count that [`Symbol::truncated`] keeps.
 
 use crate::Symbol;
 use serde::{Deserialize, Deserializer, Serializer};

@@ -1,4 +1,13 @@
-//! Receives a state transfer. The module `transfer::join` explains it.
+//! Receives a [state transfer](crate::transfer): a copy of a peer's cells, for a replica that has missed more
+//! writes than the peer's log still has.
+//!
+//! 1. [`Replica::begin_transfer`] opens a *session* with the sender's clock, the set of writes that it has
+//!    applied.
+//! 2. [`Replica::join`] merges each *slice* of the sender's cells (`transfer/join.rs`).
+//! 3. [`Replica::complete_transfer`] adds the session's clock to our own, because the cells now have the
+//!    effects of all those writes.
+//!
+//! Each step is one [`Row`] of the log on disk, so each advances the log's position.
 
 use super::Replica;
 use crate::transfer::{Extent, Session, Slice, TransferContext};

@@ -1,5 +1,8 @@
-//! Checkpoints: the state as of a log position, so that earlier rows needn't be replayed.
-//! Later rows are replayed on top of it in order, so a checkpoint may be of any age.
+//! Makes checkpoints, and rebuilds a replica from its disk at a start.
+//!
+//! Each change is a numbered [`Row`] of the log, and a [`Checkpoint`] is the state as of one such *position*.
+//! For example, with a checkpoint at 100 and a log up to 120, a start loads the checkpoint and *replays* the
+//! rows 101 to 120. If row 110 is missing, the replica knows that it has [lost](crate::loss) something.
 
 use super::Replica;
 use crate::store::CellStoreBuilder;

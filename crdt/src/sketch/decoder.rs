@@ -1,5 +1,10 @@
 //! Peeling: decoding the difference of two sets from a peer's symbols and our own (Yang et al. 2024,
 //! section 4).
+//!
+//! A [`Symbol`] is the sum of some items of a set ([`crate::sketch`]). Subtracting ours from the peer's
+//! leaves only the items that differ. For example, symbol 0 then contains a and b, and symbol 1 only b. So b
+//! is known, and subtracting it from symbol 0 reveals a. All symbols are now empty, which shows that the
+//! difference is complete.
 
 use super::mapping::{KeyedHasher, indices};
 use super::{Sketch, Symbol};

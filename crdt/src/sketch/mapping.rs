@@ -1,4 +1,8 @@
-//! The symbols of an item: determined by its keyed hash, identically on every machine.
+//! Decides to which symbols of a [sketch](crate::sketch) an item is added.
+//!
+//! Each item is in symbol 0, and in ever fewer of the later ones: for example in 0, 1, 4, 11 and 60. So
+//! however many items differ, some symbol is likely to contain just one of them. The indices are drawn from a
+//! generator whose seed is the item's keyed hash, so every machine computes the same ones.
 
 /// The keyed hash of an item: SipHash-2-4 (Aumasson, Bernstein: *SipHash: a fast short-input PRF*, 2012),
 /// designed for short inputs and 128-bit keys, and used by Yang et al. 2024 too (section 4.3).

@@ -14,7 +14,7 @@ use std::fmt;
 /// Cells that are built independently of a replica, with everything that is derived from them.
 #[derive(Clone, Default)]
 pub struct CellStoreBuilder {
-    /// Non-empty lists of cells, ascending by key within and across the lists.
+    /// Non-empty lists of cells, each ascending by key. A key that is out of order begins a new list.
     runs: Vec<Vec<(Key, Cell)>>,
     derived: DerivedCellData,
     /// The latest timestamp of a register's value.
@@ -53,7 +53,9 @@ impl CellStoreBuilder {
         }
     }
 
+    /// Adds the cells of another builder, which must have other keys.
     pub fn append(&mut self, mut further: CellStoreBuilder) {
+        // Two indexes can be added only once both have built their sketch.
         for CellStoreBuilder { runs, derived, .. } in [&mut *self, &mut further] {
             derived.index.settle();
             derived.index.sketch(runs.iter().flatten().map(|(_, cell)| cell.sum));

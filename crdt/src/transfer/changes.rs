@@ -1,4 +1,8 @@
 //! Computes the changes that readers see when a state transfer replaces parts of a cell.
+//!
+//! A [state transfer](crate::transfer) brings a peer's values, and not the writes that led to them. So the
+//! changes are found by comparing the cell before and after. For example, if a counter was 3 and is now 10,
+//! watchers get one increment of 7, however many there were.
 
 use crate::Part;
 use crate::cell::Cell;

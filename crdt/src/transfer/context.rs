@@ -1,11 +1,15 @@
-//! The causal context of a state transfer, and how a large one is split into pieces that each fit a frame and
-//! a log row.
+//! The first message of a [state transfer](crate::transfer), which says what the sender has applied and
+//! removed.
 //!
-//! A context has a clock, pending removals and counter reset baselines. A replica accepts more removals and
-//! baselines than fit a frame or a row of the log, and a newcomer needs all of them. So a large
-//! [`TransferContext`] is sent and stored in pieces. Removals and baselines may be applied before the session
-//! opens, as after an abandoned session. The clock counts only as a whole: a part of it could cover a removal
-//! but not the removed write, for which the context has no pending removal.
+//! The receiver needs it to tell a deleted value from one that the sender has never seen. A
+//! [`TransferContext`] has the sender's clock, which is the set of its applied writes. It also has the
+//! removals of writes that the sender hasn't received yet: *pending removals* for values, and *reset
+//! baselines* for the increments of counters.
+//!
+//! A context can be larger than a frame or a row of the log, so it is sent and stored in *pieces*. Removals
+//! and baselines may be applied piece by piece, before the transfer begins. But the clock counts only as a
+//! whole. For example, one piece could include bob's delete, and not ada's write that it has removed. The
+//! receiver would then accept her write later, and never get the delete.
 
 use crate::{Clock, Dot, IncrementRun};
 use chinwag_base::limits::TRANSFER_CONTEXT_PIECE_BYTES_MAX;

@@ -1,17 +1,24 @@
-//! Joining transferred cells: how a [`Replica`](crate::Replica) receives state without its history.
+//! Merges the cells of a [state transfer](crate::transfer) into the local ones.
 //!
-//! `Replica::begin_transfer` opens a session with a clock that all senders cover, `Replica::join` merges
-//! slices of the state, and `Replica::complete_transfer` ends the session once the whole state has been
-//! compared. Until then our own clock doesn't change: an abandoned session leaves cells that contain more
-//! than the clock covers, and the entries that arrive later find their effects already applied.
+//! A cell is a list of [`Part`]s, such as the elements of a set, and each has the id (*dot*) of its write. A
+//! clock *covers* the dots that its replica has applied. If only one side has a part, the other side's clock
+//! decides ([`CellStore::compare`]):
 //!
-//! A sender may cover more than the session's clock when it sends a cell. The cell then contains more here
-//! than our clock covers: a value added since is already present when its entry arrives, and one removed
-//! since is absent before its removal arrives. This is harmless if the session's clock comes with the dots
-//! that its entries have removed but that it doesn't cover, because a sender that has received those
-//! meanwhile no longer mentions them. (If the entries never arrive, because the only disk with them is lost,
-//! replicas with equal clocks differ while one of them has cells ahead of its clock; they too converge
-//! through a state transfer.)
+//! | the part is | the other side covers its dot | the other side doesn't |
+//! |---|---|---|
+//! | only here | the peer has removed it, so we remove it | we keep it |
+//! | only on the peer | we have removed it, so we ignore it | we add it |
+//!
+//! Our own clock changes only when the whole transfer, the *session*, is complete. So an abandoned session
+//! leaves cells that contain more than the clock covers, and the writes that arrive later find their effects
+//! already applied.
+//!
+//! The same happens if the sender applies further writes during the session. That is harmless, provided that
+//! the session began with the sender's *pending removals*, the dots that it had removed before their writes
+//! arrived. Once those writes reach the sender, nothing in its cells mentions them.
+//!
+//! If the further writes never arrive here, because the only disk with them is lost, two replicas may have
+//! equal clocks and different cells. Another state transfer makes them equal.
 
 use super::changes::CellBeforeMerge;
 use crate::counter::Share;
@@ -36,6 +43,7 @@ impl CellStore {
         for &(ref key, replica, baseline) in &context.baselines {
             let share = self.cell(key).counter().and_then(|counter| counter.share(replica));
             let is_live = share.is_some_and(|share| share.run.is_some());
+            // A reset matters only if the increments that it removes are here, or may still arrive.
             if is_live || !ours.covers_increment_run(replica, baseline) {
                 let part = Part::Share { replica, run: None, baseline: Some(baseline) };
                 self.replace_parts(key, &[], &[&part], &mut changes);
@@ -50,6 +58,7 @@ impl CellStore {
     pub(crate) fn join(&mut self, slice: &Slice, ours: &Clock, theirs: &Clock) -> Vec<Change> {
         let mut cells: BTreeMap<&Key, &[Part]> =
             slice.cells.iter().map(|(key, parts)| (key, parts.as_slice())).collect();
+        // A local key that the slice's range includes and the slice doesn't list is empty on the peer.
         let keys = self.keys_within(&slice.extent);
         for key in &keys {
             cells.entry(key).or_default();
@@ -57,8 +66,8 @@ impl CellStore {
         let mut changes = Vec::new();
         for (key, parts) in cells {
             let (removed, new) = self.compare(key, parts, &slice.extent, ours, theirs);
-            // A part from an abandoned session is not covered by our clock,
-            // so a peer that is behind could bring it back.
+            // A part from an abandoned session is not covered by our clock, so a peer that is behind could
+            // bring it back. A pending removal prevents that.
             let room = PENDING_REMOVALS_MAX.saturating_sub(self.pending_removals().count());
             for dot in removed.iter().filter_map(Part::dot).take(room) {
                 self.add_pending_removal(ours, key, dot);
@@ -175,6 +184,7 @@ impl CellStore {
         let over = self.baselines_without_run().filter(|(_, replica, _)| is_over(*replica));
         let over: Vec<(Key, ReplicaId)> = over.map(|(key, replica, _)| (key.clone(), replica)).collect();
         for &(ref key, replica) in &over {
+            // `take` identifies a share by its replica alone.
             let share = Part::Share { replica, run: None, baseline: None };
             self.alter(key, |cell, delta| cell.take(&share, delta));
         }

@@ -1,5 +1,8 @@
 //! The values that a state transfer deletes or overwrites.
 //!
+//! For example, bob has `motto`, and receives a range of ada's cells without it. This file merges her cells
+//! into a copy of his, finds that the value would be gone, and returns it as [`Replaced`].
+//!
 //! An entry that deletes something names its writer. A state transfer comes from one peer, and absent values
 //! count as removed, so a peer that omits cells deletes them here. Therefore the values that a [`Row`] would
 //! remove are known before it takes effect ([`Replica::replaced_by`](crate::Replica::replaced_by)), and the
@@ -102,6 +105,7 @@ impl CellStore {
         new: &[&Part],
         replaced: &mut Vec<Replaced>,
     ) {
+        // A new part takes nothing away, unless it is a counter's share, which can change or reset the total.
         let is_share = |part: &&Part| matches!(part, Part::Share { .. });
         if removed.is_empty() && !new.iter().any(is_share) {
             return;

@@ -1,5 +1,9 @@
 //! Sending a state transfer to a replica that is too far behind for the log.
 //!
+//! For example, a new member gets all cells, in *slices* that each fit a message ([`Replica::slice_after`]).
+//! A member that differs in only ten keys gets just those ([`Replica::slice_for_keys`]). [`crate::transfer`]
+//! explains how they are merged.
+//!
 //! Cells are sent by range, in key order and split wherever a slice is full, or by key, once two replicas
 //! have determined the differing ones ([`CellId`], [`crate::sketch`]). Either starts with a context: the
 //! clock, pending removals and counter reset baselines that belong to the cells.

@@ -1,5 +1,10 @@
 //! The arrival times of leases, in a form that is small enough to store regularly.
 //!
+//! A value may be deleted once this node has run for its ttl since the value arrived ([`crate::lease`]).
+//! Without stored arrivals, each restart would begin that time again. For example, if ada's writes 1 to 500
+//! arrived at about the same time, one item says "her write 500 had arrived by then", and stands for all of
+//! them.
+//!
 //! A generation numbers its writes in order, so the arrival of one dot proves that all lower ones had been
 //! written by then. Arrivals are rounded up, by at most an eighth of their age, and only the highest dot of
 //! each rounded time is kept. A million leases of one writer take a few hundred entries, and no lease seems
@@ -28,6 +33,7 @@ impl LeaseAges {
         self.uptime
     }
 
+    /// The uptime by which `dot` had certainly been written: that of its writer's next recorded dot, if any.
     fn arrival(&self, dot: Dot) -> Uptime {
         match self.written_by.range(dot..).next() {
             Some((next, written_by)) if next.replica == dot.replica => *written_by,
@@ -39,6 +45,8 @@ impl LeaseAges {
 impl LeaseIndex {
     pub(crate) fn ages(&self) -> LeaseAges {
         let mut ages = LeaseAges { uptime: self.uptime, written_by: BTreeMap::new() };
+        // The highest dots come first, so a lower one needs an item only if it has arrived earlier than they
+        // imply.
         for (dot, end) in self.ends.iter().rev() {
             let arrived = round_up_arrival(end.arrived, self.uptime);
             if arrived < ages.arrival(*dot) && ages.written_by.len() < LEASE_ARRIVALS_MAX {
