@@ -31,6 +31,9 @@
 //! | share files; store records on a few members | [`Node::files`]; [`Node::dht`] |
 //! | end | [`Node::stop`], [`Node::leave`] |
 //!
+//! Depend on this crate with `default-features = false`. Its default feature `cli` adds nothing to the
+//! library: it builds the program `chinwag`, with its commands and its allocator.
+//!
 //! Every failure is an [`Error`]; match on its `kind`.
 //! The repository's `examples/` has five complete programs.
 //!

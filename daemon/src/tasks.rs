@@ -5,6 +5,7 @@ mod discovery;
 mod engine_exit;
 mod health;
 mod hook;
+#[cfg(feature = "mimalloc")]
 pub(crate) mod memory;
 mod pending_join;
 mod reception;
@@ -36,6 +37,7 @@ pub(crate) fn spawn_all(
     tasks.spawn("mdns", discovery::run(state.clone()));
     tasks.spawn("health", health::check(state.clone()));
     tasks.spawn("health-tag", health::update_tag(state.clone()));
+    #[cfg(feature = "mimalloc")]
     tasks.spawn("memory", memory::release());
     tasks.spawn("services", services::run(state.clone()));
     tasks.spawn("history", state.history().clone().persist());

@@ -8,7 +8,6 @@ use crate::config::{Config, DaemonArgs, InviteSource};
 use crate::engine::StopMode;
 use crate::events::{LogEvent, log};
 use crate::handle::Handle;
-use crate::tasks::memory;
 use chinwag_api::{Failure, Kind};
 use chinwag_os::service::{Notification, notify};
 use chinwag_os::signal::{ProcessSignal, Signals};
@@ -30,8 +29,11 @@ pub(super) async fn serve(
     // On a terminal, a hangup means that it was closed. Elsewhere it asks for a reload, by convention.
     let is_on_terminal = io::stdin().is_terminal();
     notify(Notification::Starting(&startup_status(&config)));
+    let start = Handle::start(config);
+    #[cfg(feature = "mimalloc")]
+    let start = crate::tasks::memory::release_at_once_during(start);
     let daemon = tokio::select! {
-        daemon = memory::release_at_once_during(Handle::start(config)) => daemon?,
+        daemon = start => daemon?,
         // A signal must be able to interrupt the start, because the wait for an invite file has no timeout.
         _ = stop.recv() => return Ok(StopMode::Stop),
         () = hangup.recv(), if is_on_terminal => return Ok(StopMode::Stop),

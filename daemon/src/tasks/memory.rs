@@ -1,4 +1,4 @@
-//! Returns freed memory to the system.
+//! Makes mimalloc, the allocator of the program `chinwag`, return freed memory to the system.
 
 use chinwag_os::clock;
 use mimalloc::sys::mi_option_purge_delay;
