@@ -45,6 +45,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
                 node.sadd(ROOM, message).await?;
             }
             item = room.next() => {
+                let Some(item) = item else { break };
                 // A message that arrives during the start may be both in the history and in a change.
                 messages(item?).into_iter().filter(|message| shown.insert(message.clone())).for_each(print);
             }

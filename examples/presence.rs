@@ -35,7 +35,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
 
     println!("ada finds:");
     let mut services = ada.watch("services/*").current().await?;
-    while let WatchItem::Cell(service) = services.next().await? {
+    while let WatchItem::Cell(service) = services.next().await.expect("only an error ends a watch")? {
         println!("  {} at {}", service.key, service.content.text().unwrap_or_default());
     }
 
@@ -58,7 +58,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
 /// Waits until a watched key is deleted, and returns that key.
 async fn next_deleted(watch: &mut Watch) -> chinwag::Result<String> {
     loop {
-        if let WatchItem::Change(change) = watch.next().await?
+        if let WatchItem::Change(change) = watch.next().await.expect("only an error ends a watch")?
             && change.what == (AppliedOp::Del {})
         {
             return Ok(change.key);

@@ -13,8 +13,10 @@
 //! node.set("greeting", "hello").wait(Wait::All).await?;
 //!
 //! let mut changes = node.watch("app/*").await?;
-//! if let WatchItem::Change(change) = changes.next().await? {
-//!     println!("{} has changed {}", change.origin, change.key);
+//! while let Some(item) = changes.next().await {
+//!     if let WatchItem::Change(change) = item? {
+//!         println!("{} has changed {}", change.origin, change.key);
+//!     }
 //! }
 //! node.stop().await;
 //! # Ok(())

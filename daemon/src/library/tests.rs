@@ -10,6 +10,7 @@ use crate::handle::Handle;
 use chinwag_api::{Index, paths};
 use chinwag_base::limits::{TTL_MS_MAX, WATCH_KEPT_MAX};
 use chinwag_os::socket::LocalStream;
+use futures::{FutureExt as _, StreamExt as _};
 use std::time::Duration;
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -97,7 +98,7 @@ async fn a_node_joins_with_the_inviters_keys_and_reports_an_unmet_wait_as_an_err
     let bob = builder(&dir, "bob").join(&invite).tag("zone", "a").start().await.unwrap();
     bob.wait_for_write(&token, MINUTE).await.unwrap();
     assert_eq!(text(&bob, "early").await.as_deref(), Some("1"));
-    while events.next().await.unwrap().fields.get("name").is_none_or(|name| name != "bob") {}
+    while events.next().await.unwrap().unwrap().fields.get("name").is_none_or(|name| name != "bob") {}
     wait_until(async || ada.members().await.unwrap().iter().any(|member| member.tags.contains_key("zone")))
         .await;
     ada.wait_until_in_sync(MINUTE).await.unwrap();
@@ -165,7 +166,7 @@ async fn keys_cells_and_watches_select_the_same_keys() {
         assert_eq!(cells.iter().map(|cell| cell.key.as_str()).collect::<Vec<_>>(), expected);
         let mut watch = node.watch(pattern).current().await.unwrap();
         let mut watched = Vec::new();
-        while let WatchItem::Cell(cell) = watch.next().await.unwrap() {
+        while let WatchItem::Cell(cell) = watch.next().await.unwrap().unwrap() {
             watched.push(cell);
         }
         assert_eq!(watched, cells);
@@ -179,18 +180,42 @@ async fn a_watch_with_the_current_values_misses_no_change_and_ends_with_its_node
     let node = builder(&dir, "ada").create("home").start().await.unwrap();
     node.set("a", "old").await.unwrap();
     let mut watch = node.watch("*").current().await.unwrap();
-    assert!(matches!(watch.next().await, Ok(WatchItem::Cell(cell)) if cell.content.text() == Some("old")));
+    assert!(
+        matches!(watch.next().await.unwrap(), Ok(WatchItem::Cell(cell)) if cell.content.text() == Some("old"))
+    );
     node.set("a", "new").await.unwrap();
-    assert!(matches!(watch.next().await, Ok(WatchItem::Ready(_))));
-    let Ok(WatchItem::Change(change)) = watch.next().await else { panic!("the change is missing") };
+    assert!(matches!(watch.next().await.unwrap(), Ok(WatchItem::Ready(_))));
+    let Ok(WatchItem::Change(change)) = watch.next().await.unwrap() else { panic!("the change is missing") };
     assert_eq!(change.what, AppliedOp::Set { value: "new".into() });
 
     for _ in 0..=WATCH_KEPT_MAX / 512 {
         node.batch((0..512).map(|_| node.incr("n", 1))).await.unwrap();
     }
-    assert!(matches!(watch.next().await, Ok(WatchItem::Reset(_))));
+    // The watch has read one change ahead before it fell behind.
+    assert!(matches!(watch.next().await.unwrap(), Ok(WatchItem::Change(_))));
+    assert!(matches!(watch.next().await.unwrap(), Ok(WatchItem::Reset(_))));
+    while !matches!(watch.next().await.unwrap().unwrap(), WatchItem::Ready(_)) {}
     node.stop().await;
-    assert_eq!(watch.next().await.unwrap_err().kind, ErrorKind::Leaving);
+    assert_eq!(watch.next().await.unwrap().unwrap_err().kind, ErrorKind::Leaving);
+    assert!(watch.next().await.is_none());
+}
+
+#[tokio::test]
+async fn streams_that_are_no_longer_polled_lose_no_item_and_release_their_node() {
+    let dir = tempfile::tempdir().unwrap();
+    let node = builder(&dir, "ada").create("home").start().await.unwrap();
+    node.set("a", "v").await.unwrap();
+    let events = node.events();
+    let mut watch = node.watch("*").current().await.unwrap();
+    assert!(watch.next().now_or_never().is_none());
+    // The watch's task runs while this waits for the disk.
+    node.set("a", "w").await.unwrap();
+    node.stop().await;
+    // The events end when the daemon's state is dropped, so the watch must not hold it.
+    timeout(MINUTE, events.count()).await.expect("the events end with their node");
+
+    let items: Vec<_> = timeout(MINUTE, watch.collect()).await.unwrap();
+    assert!(matches!(items[..], [Ok(WatchItem::Cell(_)), .., Err(_)]), "{items:?}");
 }
 
 #[tokio::test]
@@ -309,7 +334,7 @@ async fn the_library_and_http_share_files_of_any_length() {
 fn futures_are_send(builder: Builder) -> impl Future<Output = Result<()>> + Send {
     async move {
         let node = builder.start().await?;
-        node.watch("*").await?.next().await?;
+        node.watch("*").await?.next().await.transpose()?;
         node.cells("*").await?;
         node.files().put("f", &b""[..]).await?;
         node.files().get("f", Vec::new()).await?;
