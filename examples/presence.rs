@@ -1,67 +1,111 @@
-//! Service discovery: each member offers a service in an *ephemeral* key,
-//! which disappears with the member's process.
+//! Presence: each running copy of this program announces its address, and keeps a list of all running copies.
 //!
-//! A member that stops or crashes needs no clean-up.
-//! The others notice it, and their watches report the key as deleted.
+//! Each copy writes its address to an *ephemeral* key, which exists only while its writer runs. So a copy
+//! that stops or crashes needs no clean-up: the other members notice it, and their watches report the key as
+//! deleted. If it was only asleep or cut off, the key returns by itself.
+//!
+//! Run it in two terminals, or on two machines. Then end one copy with Ctrl-C or `kill -9`.
 //!
 //! ```console
-//! $ cargo run --example presence
+//! $ cargo run --example presence -- ./ada ada:8080           creates the overlay, and prints an invite
+//! $ cargo run --example presence -- ./bob bob:8080 INVITE    joins it; later starts need no invite
 //! ```
+//!
+//! To use it in your program, copy `announce` and `follow`, and replace `show`.
 
 #![allow(clippy::print_stdout, reason = "an example shows what it does")]
 
-use chinwag::{AppliedOp, Node, Watch, WatchItem};
-use std::time::{Duration, Instant};
-use tokio::runtime::Runtime;
+use chinwag::{AppliedOp, Bytes, Node, WatchItem};
+use std::collections::BTreeMap;
+use std::path::PathBuf;
 
-const TIMEOUT: Duration = Duration::from_secs(30);
+const USAGE: &str = "usage: presence DIRECTORY ADDRESS [INVITE]";
+
+/// The beginning of each copy's key. As a pattern, it matches all those keys.
+const PREFIX: &str = "online/";
+
+/// The address of each running copy, by its key.
+type Online = BTreeMap<String, Bytes>;
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    let dir = std::env::temp_dir().join(format!("chinwag-presence-{}", std::process::id()));
-    let member = |name: &str| Node::builder(dir.join(name)).name(name).listen("127.0.0.1:0");
-
-    let ada = member("ada").create("demo").start().await?;
-    let invite = ada.invite().uses(2).await?;
-    // Bob has his own runtime, so that he can end like a killed process: with all his tasks and sockets.
-    let bobs_runtime = Runtime::new()?;
-    let bob = bobs_runtime.spawn(member("bob").join(&invite).start()).await??;
-    let cleo = member("cleo").join(&invite).start().await?;
-
-    ada.set("services/web", "ada:8080").ephemeral().await?;
-    bob.set("services/db", "bob:5432").ephemeral().await?;
-    cleo.set("services/mail", "cleo:25").ephemeral().await?;
-    cleo.wait_until_in_sync(TIMEOUT).await?;
-
-    println!("ada finds:");
-    let mut services = ada.watch("services/*").current().await?;
-    while let WatchItem::Cell(service) = services.next().await.expect("only an error ends a watch")? {
-        println!("  {} at {}", service.key, service.content.text().unwrap_or_default());
+    let mut args = std::env::args().skip(1);
+    let data = PathBuf::from(args.next().ok_or(USAGE)?);
+    let address = args.next().ok_or(USAGE)?;
+    let name = data.file_name().ok_or("the directory's name is the member's name")?.to_string_lossy();
+    let builder = Node::builder(&data).name(name);
+    let node = match args.next() {
+        Some(invite) => builder.join(invite).start().await?,
+        None => builder.create("presence").start().await?,
+    };
+    // Only the overlay's creator is an admin, and may invite.
+    if let Ok(invite) = node.invite().uses(10).await {
+        println!("(others join with {invite})");
     }
 
-    println!("bob crashes");
-    let crashed = Instant::now();
-    tokio::task::spawn_blocking(move || bobs_runtime.shutdown_timeout(TIMEOUT)).await?;
-    // Dropping the node before its runtime would notify the other members.
-    drop(bob);
-    println!("  {} is gone", next_deleted(&mut services).await?);
-    println!("(after {} ms)", crashed.elapsed().as_millis());
-
-    println!("cleo stops");
-    cleo.stop().await;
-    println!("  {} is gone", next_deleted(&mut services).await?);
-
-    ada.stop().await;
-    Ok(std::fs::remove_dir_all(dir)?)
+    announce(&node, &address).await?;
+    tokio::select! {
+        result = follow(&node, show) => result?,
+        result = tokio::signal::ctrl_c() => result?,
+    }
+    // This notifies the other members, so they needn't wait for their failure detectors.
+    node.stop().await;
+    Ok(())
 }
 
-/// Waits until a watched key is deleted, and returns that key.
-async fn next_deleted(watch: &mut Watch) -> chinwag::Result<String> {
-    loop {
-        if let WatchItem::Change(change) = watch.next().await.expect("only an error ends a watch")?
-            && change.what == (AppliedOp::Del {})
-        {
-            return Ok(change.key);
+/// Publishes `address` for as long as `node` runs. Call it after each start.
+///
+/// The key ends with the member's name, so give each copy a name of its own.
+async fn announce(node: &Node, address: &str) -> chinwag::Result<()> {
+    node.set(format!("{PREFIX}{}", node.name()), address).ephemeral().await?;
+    Ok(())
+}
+
+/// Calls `on_change` with the running copies: once at the start, and then after each change.
+async fn follow(node: &Node, mut on_change: impl FnMut(&Online)) -> chinwag::Result<()> {
+    let mut online = Online::new();
+    let mut is_complete = false;
+    // With `current`, the watch begins with a `Cell` for each key that exists, and then `Ready`.
+    let mut watch = node.watch(PREFIX).current().await?;
+    while let Some(item) = watch.next().await {
+        match item? {
+            WatchItem::Cell(current) => {
+                if let Some(address) = current.content.value() {
+                    online.insert(current.key, address.clone());
+                }
+            }
+            WatchItem::Ready(_) => is_complete = true,
+            WatchItem::Change(change) => match change.what {
+                AppliedOp::Set { value } | AppliedOp::Merge { value } => {
+                    online.insert(change.key, value);
+                }
+                // The key was deleted, or has become another type, such as a counter.
+                _ => {
+                    online.remove(&change.key);
+                }
+            },
+            // This loop was too slow and has missed changes, so the watch begins again.
+            WatchItem::Reset(_) => {
+                online.clear();
+                is_complete = false;
+            }
+            // A later release may add other items.
+            _ => continue,
+        }
+        if is_complete {
+            on_change(&online);
         }
     }
+    Ok(())
+}
+
+fn show(online: &Online) {
+    let mut copies = Vec::new();
+    for (key, address) in online {
+        let name = key.trim_start_matches(PREFIX);
+        // Any member can write a value, so its control characters must not reach the terminal.
+        let address = address.as_text().unwrap_or_default().escape_debug();
+        copies.push(format!("{name} at {address}"));
+    }
+    println!("online: {}", copies.join(", "));
 }

@@ -45,23 +45,33 @@ async fn embed_example_runs_two_members_in_one_program() {
     );
 }
 
-struct Chat {
+/// An example that runs one member until the test ends it.
+struct Running {
     child: Child,
     lines: Lines<BufReader<ChildStdout>>,
 }
 
-impl Chat {
-    fn start(data: &Path, invite: Option<&str>) -> Option<Chat> {
+impl Running {
+    fn start(name: &str, data: &Path, args: &[&str]) -> Option<Running> {
         std::fs::create_dir(data).unwrap();
         std::fs::write(data.join("config.toml"), "listen = [\"127.0.0.1:0\"]\n").unwrap();
-        let mut chat = command("chat")?;
+        let mut example = command(name)?;
         let mut child =
-            chat.arg(data).args(invite).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
-        Some(Chat { lines: BufReader::new(child.stdout.take().unwrap()).lines(), child })
+            example.arg(data).args(args).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
+        Some(Running { lines: BufReader::new(child.stdout.take().unwrap()).lines(), child })
     }
 
     async fn send(&mut self, line: &str) {
         self.child.stdin.as_mut().unwrap().write_all(format!("{line}\n").as_bytes()).await.unwrap();
+    }
+
+    /// The invite in the first line of an overlay's creator.
+    async fn invite(&mut self) -> String {
+        self.line().await.trim_end_matches(')').rsplit(' ').next().unwrap().to_owned()
+    }
+
+    async fn wait_for_line(&mut self, expected: &str) {
+        while self.line().await != expected {}
     }
 
     async fn line(&mut self) -> String {
@@ -72,13 +82,12 @@ impl Chat {
 #[tokio::test]
 async fn chat_example_shows_the_history_and_keeps_concurrent_messages() {
     let dir = tempfile::tempdir().unwrap();
-    let Some(mut ada) = Chat::start(&dir.path().join("ada"), None) else { return };
-    let greeting = ada.line().await;
-    let invite = greeting.trim_end_matches(')').rsplit(' ').next();
+    let Some(mut ada) = Running::start("chat", &dir.path().join("ada"), &[]) else { return };
+    let invite = ada.invite().await;
     ada.send("is anybody here?").await;
     assert_eq!(ada.line().await, "ada: is anybody here?");
 
-    let mut bob = Chat::start(&dir.path().join("bob"), invite).unwrap();
+    let mut bob = Running::start("chat", &dir.path().join("bob"), &[&invite]).unwrap();
     assert_eq!(bob.line().await, "ada: is anybody here?");
     tokio::join!(ada.send("lunch?"), bob.send("lunch?"));
     for chat in [&mut ada, &mut bob] {
@@ -94,21 +103,28 @@ async fn chat_example_shows_the_history_and_keeps_concurrent_messages() {
 
 #[tokio::test]
 async fn presence_entry_disappears_with_its_process() {
-    let Some(mut lines) = run("presence").await else { return };
-    lines.retain(|line| !line.starts_with("(after "));
-    assert_eq!(
-        lines,
-        [
-            "ada finds:",
-            "  services/db at bob:5432",
-            "  services/mail at cleo:25",
-            "  services/web at ada:8080",
-            "bob crashes",
-            "  services/db is gone",
-            "cleo stops",
-            "  services/mail is gone"
-        ]
-    );
+    let dir = tempfile::tempdir().unwrap();
+    let start = |name: &str, args: &[&str]| Running::start("presence", &dir.path().join(name), args);
+    let Some(mut ada) = start("ada", &["a:1"]) else { return };
+    let invite = ada.invite().await;
+    assert_eq!(ada.line().await, "online: ada at a:1");
+    let mut bob = start("bob", &["b:2", &invite]).unwrap();
+    let mut cleo = start("cleo", &["c:3", &invite]).unwrap();
+    for member in [&mut ada, &mut bob, &mut cleo] {
+        member.wait_for_line("online: ada at a:1, bob at b:2, cleo at c:3").await;
+    }
+
+    bob.child.kill().await.unwrap();
+    ada.wait_for_line("online: ada at a:1, cleo at c:3").await;
+
+    #[cfg(unix)]
+    {
+        use rustix::process::{Pid, Signal, kill_process};
+        let pid = Pid::from_raw(cleo.child.id().unwrap().cast_signed()).unwrap();
+        kill_process(pid, Signal::INT).unwrap();
+        ada.wait_for_line("online: ada at a:1").await;
+        assert!(tokio::time::timeout(EXAMPLE_TIMEOUT, cleo.child.wait()).await.unwrap().unwrap().success());
+    }
 }
 
 #[tokio::test]
