@@ -14,6 +14,7 @@ mod connections;
 mod consul;
 mod extract;
 mod files;
+mod keys;
 mod metrics;
 mod response;
 mod router;

@@ -98,7 +98,7 @@ VALUE    ORIGIN         WRITTEN  DOT
 ";
     let hint = "To replace them with one value: chinwag set k VALUE\n";
     assert_eq!(env.chinwag(&["get", "k", "--siblings"]).await, output(0, out, hint));
-    assert_eq!(env.fakes[0].requests().last().unwrap().path, "/v1/cells/k?siblings");
+    assert_eq!(env.fakes[0].requests().last().unwrap().path, "/v1/keys/k?json&siblings");
     let json = env.chinwag(&["get", "k", "--json"]).await;
     assert!(
         json.out.contains(r#""origin":"alpha","at_unix_ms":18446744073709551615,"dot":"12D3…q7Vf.2:31"}"#),

@@ -24,7 +24,7 @@ const FORWARDED_READ_PATHS: [&str; 10] = [
     paths::MEMBERS,
     paths::HISTORY,
     paths::WRITES,
-    paths::CELLS,
+    paths::KEYS,
     paths::REACH,
     paths::SERVICES,
     paths::FILES,

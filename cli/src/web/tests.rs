@@ -181,7 +181,7 @@ async fn the_proxy_forwards_only_allowed_read_endpoints() {
         "/v1/writes",
         "/v1/explain/NAME",
         "/v1/reach",
-        "/v1/cells",
+        "/v1/keys",
         "/v1/services",
         "/v1/files",
         "/v1/dht/positions",
@@ -190,9 +190,7 @@ async fn the_proxy_forwards_only_allowed_read_endpoints() {
         "/v1/dht/find/blob/HASH",
         "/v1/diff/NAME",
         "/v1/trace/KEY",
-        "/v1/trace/KEY/FIELD",
         "/v1/past/KEY",
-        "/v1/past/KEY/FIELD",
     ];
     for endpoint in chinwag_api::Index::all().endpoints {
         let path = endpoint.path.split('?').next().unwrap();

@@ -8,9 +8,12 @@ use axum::extract::{FromRequest, FromRequestParts, Request};
 use axum::http::Uri;
 use axum::http::request::Parts;
 use chinwag_api::json::plain;
-use chinwag_api::{Failure, Kind};
+use chinwag_api::{Failure, Kind, paths};
 use serde::de::DeserializeOwned;
 use std::sync::Arc;
+
+const ESCAPE_RULE: &str =
+    "`%` begins an escape of two hexadecimal digits, and the decoded bytes must be UTF-8";
 
 pub(super) type Daemon = axum::extract::State<Arc<State>>;
 
@@ -27,6 +30,57 @@ impl<T: DeserializeOwned> FromRequestParts<Api> for Query<T> {
 pub(crate) fn parse_query<T: DeserializeOwned>(uri: &Uri) -> Result<T, Failure> {
     let query = axum::extract::Query::try_from_uri(uri);
     query.map(|query| query.0).map_err(|rejection| invalid_query(&rejection.body_text()))
+}
+
+/// Parses a query in steps, where one type can't describe it: a parameter may be repeated, or a flag decides
+/// which other parameters are valid. A route takes those out, and then parses the rest like a [`Query`].
+pub(super) struct QueryParser<'a> {
+    /// Each remaining `name` or `name=value`, still percent-encoded.
+    rest: Vec<&'a str>,
+    /// The names that the route has asked for.
+    taken: Vec<&'static str>,
+}
+
+impl<'a> QueryParser<'a> {
+    pub(super) fn new(uri: &'a Uri) -> Self {
+        QueryParser { rest: uri.query().unwrap_or_default().split('&').collect(), taken: Vec::new() }
+    }
+
+    /// Removes each parameter with this name, and returns their values in order.
+    pub(super) fn take_all(&mut self, name: &'static str) -> Result<Vec<String>, Failure> {
+        self.taken.push(name);
+        let mut values = Vec::new();
+        for parameter in std::mem::take(&mut self.rest) {
+            let (given, value) = parameter.split_once('=').unwrap_or((parameter, ""));
+            if given != name {
+                self.rest.push(parameter);
+                continue;
+            }
+            // In a query, unlike in a path, `+` stands for a space.
+            let value = value.replace('+', " ");
+            let Some(value) = paths::unescape(&value) else {
+                return Err(invalid_query(&format!("{name}: {ESCAPE_RULE}")));
+            };
+            values.push(value.into_owned());
+        }
+        Ok(values)
+    }
+
+    /// Removes a flag, and returns whether it is on.
+    pub(super) fn take_flag(&mut self, name: &'static str) -> Result<bool, Failure> {
+        let Some(value) = self.take_all(name)?.pop() else { return Ok(false) };
+        paths::parse_flag(&value).map_err(|why| invalid_query(&format!("{name}: {why}")))
+    }
+
+    /// Parses the remaining parameters.
+    pub(super) fn finish<T: DeserializeOwned>(self) -> Result<T, Failure> {
+        let uri = Uri::try_from(format!("/?{}", self.rest.join("&")));
+        let uri = uri.map_err(|error| invalid_query(&error.to_string()))?;
+        // The error for an unknown parameter lists only those of `T`.
+        parse_query(&uri).map_err(|failure| {
+            failure.because(format!("this path also takes `{}`", self.taken.join("` and `")))
+        })
+    }
 }
 
 /// Rewrites axum's message without the names of Rust types.
@@ -56,8 +110,7 @@ impl FromRequestParts<Api> for Segment {
 
 /// The error for a path with invalid percent-encoding.
 pub(super) fn invalid_path() -> Failure {
-    Failure::new(Kind::BadRequest, "the path is not valid")
-        .because("`%` begins an escape of two hexadecimal digits, and the decoded bytes must be UTF-8")
+    Failure::new(Kind::BadRequest, "the path is not valid").because(ESCAPE_RULE)
 }
 
 impl FromRequest<Api> for Body {

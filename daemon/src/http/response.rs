@@ -42,6 +42,11 @@ pub(super) fn json<T: Schema>(result: Result<T, Failure>) -> ApiResult {
     Ok(Json(result?).into_response())
 }
 
+/// The status of a write that has taken effect, by whether it did all that was asked, including its wait.
+pub(super) fn write_status(is_complete: bool) -> StatusCode {
+    if is_complete { StatusCode::OK } else { StatusCode::ACCEPTED }
+}
+
 /// Runs `work` on a blocking thread if it `is_large`, because work on the runtime's thread delays the sockets
 /// of clients and peers.
 ///

@@ -1,38 +1,34 @@
 //! Maps each path of the API to its operation.
 
 use super::budget::{self, Body};
-use super::extract::{Daemon, Query, Segment, invalid_path};
-use super::response::{ApiError, ApiResult, Json, LARGE_JSON_BYTES, json, offload};
+use super::extract::{Daemon, Query, Segment};
+use super::response::{ApiError, ApiResult, Json, json, offload, write_status};
 use super::{Api, metrics, sse};
 use crate::doctor;
 use crate::events::LogEvent;
-use crate::ops::read::CellRequest;
-use crate::ops::write::Batch;
 use crate::ops::{
     self, convergence, dht, diff, evict, explain, grants, history, invite, join, lab, leave, members,
-    overlay, reach, read, snapshots, status, store,
+    overlay, reach, snapshots, status, store,
 };
 use axum::Router;
 use axum::extract::{Request, State};
-use axum::http::{HeaderMap, StatusCode, Uri, header};
+use axum::http::{StatusCode, Uri, header};
 use axum::middleware::{self, Next};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use chinwag_api::event::Level;
 use chinwag_api::json::parse;
 use chinwag_api::{
-    Catalog, CellQuery, CellsQuery, Deregistered, DhtBlobQuery, DhtCellQuery, DhtTimeQuery, DhtWrite,
-    Failure, ImportQuery, Index, KeyQuery, KeyWriteQuery, Kind, LeaveRequest, WriteOp, WriteRequest, paths,
-    precondition,
+    Catalog, Deregistered, DhtBlobQuery, DhtCellQuery, DhtTimeQuery, DhtWrite, Failure, Index, Kind,
+    LeaveRequest, paths, precondition,
 };
 use chinwag_base::key::printable;
-use futures::TryStreamExt as _;
 
 pub(super) fn router(api: Api) -> Router {
     Router::new()
         .merge(daemon_routes())
         .merge(member_routes())
-        .merge(key_routes())
+        .merge(super::keys::routes())
         .merge(service_routes())
         .merge(super::files::routes())
         .merge(dht_routes())
@@ -91,21 +87,6 @@ fn member_routes() -> Router<Api> {
         .route(&diff, get(async |d: Daemon, Segment(name)| json(diff::diff(&d, name).await)))
 }
 
-fn key_routes() -> Router<Api> {
-    Router::new()
-        .route(paths::WRITE, post(write))
-        .route(paths::IMPORT, post(import))
-        .route(paths::CELLS, get(cells))
-        .route(&format!("{}/{{*key}}", paths::CELLS), get(cell))
-        .route(paths::KEYS, get(async |d: Daemon, Query(q)| json(read::keys(&d, q).await)))
-        .route(&format!("{}/{{*key}}", paths::KEYS), get(get_key).put(put_key).delete(delete_key))
-        .route(paths::WATCH, get(sse::watch))
-        .route(paths::WRITES, get(async |d: Daemon, Query(q)| json(history::latest_writes(&d, q).await)))
-        .route(&format!("{}/{{*key}}", paths::TRACE), get(trace))
-        .route(&format!("{}/{{*key}}", paths::PAST), get(past).delete(clear_past))
-        .route(paths::PAST, get(key_changes))
-}
-
 fn service_routes() -> Router<Api> {
     Router::new().route(paths::SERVICES, get(list_services)).route(
         &format!("{}/{{*id}}", paths::SERVICES),
@@ -138,87 +119,6 @@ pub(super) async fn health(daemon: Daemon) -> Response {
 async fn leave(daemon: Daemon, body: Body) -> ApiResult {
     let LeaveRequest { force } = parse(&body)?;
     json(leave::leave(&daemon, force, None).await)
-}
-
-async fn write(daemon: Daemon, body: Body) -> ApiResult {
-    let is_large = body.len() > LARGE_JSON_BYTES;
-    // The closure returns the body, so that the body counts against the budget until the write has finished.
-    let (batch, _body) =
-        offload(is_large, || (WriteRequest::from_json(&body).and_then(Batch::new), body)).await?;
-    commit(&daemon, batch?).await
-}
-
-/// The body is a stream without a time limit, because it may come from a slow pipe.
-async fn import(daemon: Daemon, Query(query): Query<ImportQuery>, body: axum::body::Body) -> ApiResult {
-    let mut body = body.into_data_stream();
-    let imported = ops::import::import(&daemon, query, (&mut body).map_err(budget::incomplete_body)).await;
-    let imported = imported.inspect_err(|_| budget::discard(body))?;
-    Ok(offload(true, || (write_status(imported.is_complete()), Json(imported)).into_response()).await?)
-}
-
-async fn get_key(daemon: Daemon, Segment(key): Segment, Query(query): Query<KeyQuery>) -> ApiResult {
-    let (value, losers) = read::plain_value(&daemon, key, query).await?;
-    let content_type =
-        if value.as_text().is_some() { "text/plain; charset=utf-8" } else { "application/octet-stream" };
-    let conflict = (losers > 0).then(|| [("chinwag-conflict", losers + 1)]);
-    Ok(([(header::CONTENT_TYPE, content_type)], conflict, value.as_bytes().to_vec()).into_response())
-}
-
-async fn put_key(
-    daemon: Daemon,
-    Segment(key): Segment,
-    Query(query): Query<KeyWriteQuery>,
-    body: Body,
-) -> ApiResult {
-    commit(&daemon, Batch::new(query.into_request(WriteOp::Set { key, value: body.to_vec().into() }))?).await
-}
-
-async fn delete_key(daemon: Daemon, Segment(key): Segment, Query(query): Query<KeyWriteQuery>) -> ApiResult {
-    commit(&daemon, Batch::new(query.into_request(WriteOp::Del { key, kind: None }))?).await
-}
-
-async fn commit(daemon: &Daemon, batch: Batch) -> ApiResult {
-    let reply = ops::write::write(daemon, batch).await?;
-    Ok((write_status(reply.met), Json(reply)).into_response())
-}
-
-/// The status of a write that has taken effect, by whether it did all that was asked, including its wait.
-fn write_status(is_complete: bool) -> StatusCode {
-    if is_complete { StatusCode::OK } else { StatusCode::ACCEPTED }
-}
-
-async fn cell(daemon: Daemon, headers: HeaderMap, uri: Uri, Query(query): Query<CellQuery>) -> ApiResult {
-    let (key, field) = paths::parse_cell_path(uri.path()).ok_or_else(invalid_path)?;
-    // chinwag's own client always escapes slashes in keys, so it needs no hint about unescaped slashes.
-    let is_own_client =
-        headers.get(header::USER_AGENT).is_some_and(|agent| agent.as_bytes().starts_with(b"chinwag/"));
-    let cell =
-        read::cell(&daemon, CellRequest { key, field, query, may_be_unescaped: !is_own_client }).await?;
-    Ok(offload(cell.content.bytes() > LARGE_JSON_BYTES, || Json(cell).into_response()).await?)
-}
-
-async fn cells(daemon: Daemon, Query(query): Query<CellsQuery>) -> ApiResult {
-    let page = read::cells(&daemon, query).await?;
-    Ok(offload(true, || Json(page).into_response()).await?)
-}
-
-async fn trace(daemon: Daemon, uri: Uri) -> ApiResult {
-    let (key, field) = paths::parse_trace_path(uri.path()).ok_or_else(invalid_path)?;
-    json(ops::trace::trace(&daemon, &key, &field).await)
-}
-
-async fn past(daemon: Daemon, uri: Uri) -> ApiResult {
-    let (key, field) = paths::parse_past_path(uri.path()).ok_or_else(invalid_path)?;
-    json(ops::past::list(&daemon, &key, &field).await)
-}
-
-async fn key_changes(daemon: Daemon, Query(query): Query<chinwag_api::KeyChangesQuery>) -> ApiResult {
-    json(ops::key_changes::list(&daemon, query).await)
-}
-
-async fn clear_past(daemon: Daemon, uri: Uri) -> ApiResult {
-    let (key, field) = paths::parse_past_path(uri.path()).ok_or_else(invalid_path)?;
-    json(ops::past::clear(&daemon, &key, &field).await)
 }
 
 async fn list_services(daemon: Daemon) -> ApiResult {

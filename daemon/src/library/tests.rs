@@ -2,6 +2,7 @@
 
 mod eviction;
 mod import;
+mod routes;
 mod services;
 
 use super::*;
@@ -219,27 +220,6 @@ async fn streams_that_are_no_longer_polled_lose_no_item_and_release_their_node()
 }
 
 #[tokio::test]
-async fn http_reads_writes_and_deletes_a_plain_value() {
-    let dir = tempfile::tempdir().unwrap();
-    let ada = start(&dir, "ada", None).await;
-    assert_eq!(http(&ada, "PUT", "/v1/keys/app/motto?wait=1&ttl_ms=3600000", "a=b c").await.0, 200);
-    assert!(ada.cell("app/motto").await.unwrap().unwrap().expires_unix_ms.is_some());
-    assert_eq!(http(&ada, "GET", "/v1/keys/app%2Fmotto", "").await, (200, "a=b c".into()));
-    for changed in [true, false] {
-        let (status, body) = http(&ada, "DELETE", "/v1/keys/app/motto", "").await;
-        assert!(status == 200 && body.contains(&format!(r#""changed":{changed}"#)), "{body}");
-    }
-    assert_eq!(http(&ada, "GET", "/v1/keys/app/motto", "").await.0, 404);
-
-    ada.batch([ada.incr("n", -7), ada.sadd("s", "a")]).await.unwrap();
-    assert_eq!(http(&ada, "GET", "/v1/keys/n", "").await, (200, "-7".into()));
-    assert_eq!(http_error(&ada, "GET", "/v1/keys/s", "").await.unwrap().tries, ["GET /v1/cells/s"]);
-    assert_eq!(http(&ada, "DELETE", "/v1/keys/*", "").await.0, 200);
-    assert_eq!(ada.keys("*").await.unwrap(), ["n", "s"], "a key in a path is never a pattern");
-    ada.stop().await;
-}
-
-#[tokio::test]
 async fn the_library_and_http_enforce_the_same_limits() {
     let dir = tempfile::tempdir().unwrap();
     let ada = start(&dir, "ada", None).await;
@@ -346,7 +326,7 @@ fn futures_are_send(builder: Builder) -> impl Future<Output = Result<()>> + Send
 
 /// The endpoints that a former member still serves.
 /// A new endpoint must fail on a former member, or be added here.
-const OPEN_TO_FORMER_MEMBERS: [(&str, &str); 24] = [
+const OPEN_TO_FORMER_MEMBERS: [(&str, &str); 22] = [
     ("GET", paths::ROOT),
     ("GET", paths::V1),
     ("GET", paths::VERSION),
@@ -359,11 +339,9 @@ const OPEN_TO_FORMER_MEMBERS: [(&str, &str); 24] = [
     ("GET", paths::READYZ),
     ("GET", paths::METRICS),
     ("GET", paths::CHECK),
-    ("GET", paths::CELLS),
     ("GET", paths::GRANTS),
     ("GET", paths::LEAVE),
     ("DELETE", "/v1/past/KEY"),
-    ("DELETE", "/v1/past/KEY/FIELD"),
     ("POST", paths::COMPACT),
     ("POST", paths::ACCEPT_LOSS),
     ("POST", paths::SNAPSHOT),
@@ -417,7 +395,9 @@ async fn the_library_and_http_refuse_an_evicted_node() {
         let error = http_error(&bob, method, &path.replace("HASH", &hash.to_string()), body).await;
         assert_eq!(error.map(|failure| failure.kind), Some(ErrorKind::NotMember), "{method} {path}");
     }
-    for path in [paths::STATUS, paths::CELLS, paths::GRANTS, paths::LEAVE, paths::CHECK, paths::METRICS] {
+    // A former member can still export its keys.
+    let export = "/v1/keys?values";
+    for path in [paths::STATUS, export, paths::GRANTS, paths::LEAVE, paths::CHECK, paths::METRICS] {
         assert_eq!(http_error(&bob, "GET", path, "").await, None, "{path}");
     }
     assert!(!bob.problems().await.is_empty());

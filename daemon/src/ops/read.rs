@@ -19,15 +19,6 @@ use chinwag_os::hints::quote;
 use chinwag_store::convert::{cell_kind, content, to_api_cell};
 use tokio::task::yield_now;
 
-/// A request for one key, or for one field of a map.
-pub(crate) struct CellRequest {
-    pub(crate) key: String,
-    pub(crate) field: Vec<String>,
-    pub(crate) query: CellQuery,
-    /// Whether the client may have left a slash in the key unescaped, so that the rest was parsed as a field.
-    pub(crate) may_be_unescaped: bool,
-}
-
 /// Returns the cell of `key`; `None` if the key doesn't exist.
 pub(crate) async fn find(state: &State, key: &str) -> Result<Option<Cell>, Failure> {
     let engine = state.member_engine().await?;
@@ -85,32 +76,40 @@ pub(crate) async fn check_no_transfer(state: &State) -> Result<(), Failure> {
 /// have lost against it.
 pub(crate) async fn plain_value(
     state: &State,
-    key: String,
+    key: &str,
+    field: &[String],
     query: KeyQuery,
 ) -> Result<(Bytes, usize), Failure> {
     let query = CellQuery { siblings: false, token: query.token, timeout_ms: query.timeout_ms };
-    let cell = cell(state, CellRequest { key, field: Vec::new(), query, may_be_unescaped: false }).await?;
+    let cell = cell(state, key, field, query).await?;
     match cell.content {
         Content::Register { value, siblings } => Ok((value, siblings.len().saturating_sub(1))),
         Content::Counter { count } => Ok((count.to_string().into(), 0)),
-        other => Err(Failure::new(Kind::WrongKind, format!("`{}` is a {}", cell.key, other.kind()))
-            .because("only a register or a counter has a plain value")
-            .hint(format!("GET {}", paths::cell(&cell.key, &[])))),
+        other => Err(Failure::new(
+            Kind::WrongKind,
+            format!("`{}` is a {}", parse_field(key, field)?, other.kind()),
+        )
+        .because("only a register or a counter has a plain value")
+        .hint(format!("GET {}", paths::cell(key, field, &CellQuery::default())))),
     }
 }
 
 /// Returns a key or field in the API's types. A missing key is an error, which suggests a similar one.
-pub(crate) async fn cell(state: &State, request: CellRequest) -> Result<Cell, Failure> {
-    let CellRequest { key, field, query, may_be_unescaped } = request;
+pub(crate) async fn cell(
+    state: &State,
+    key: &str,
+    field: &[String],
+    query: CellQuery,
+) -> Result<Cell, Failure> {
     let engine = state.member_engine().await?;
-    let key = parse_field(&key, &field)?;
+    let key = parse_field(key, field)?;
     wait_until_visible(&engine, query.token.as_ref(), query.timeout_ms).await?;
     let read = move |node: &Node, reporter: &Reporter, _| {
         let replica = reader::read(node, reporter, Scope::Key(&key))?;
         if let Some(read) = replica.get(&key) {
             return Ok(to_cell(replica, reporter, &key, &read, query.siblings));
         }
-        let failure = no_such_key(replica, &key, may_be_unescaped);
+        let failure = no_such_key(replica, &key);
         match is_file(replica, &key) {
             true => Err(failure.hint("chinwag file --help    a shared file has this name")),
             false => Err(failure),
@@ -126,20 +125,16 @@ fn is_file(replica: &Replica, key: &Key) -> bool {
 
 /// The error for a missing key. A miss is an ordinary answer, so its cost must not grow with the number of
 /// keys.
-fn no_such_key(replica: &Replica, key: &Key, may_be_unescaped: bool) -> Failure {
+fn no_such_key(replica: &Replica, key: &Key) -> Failure {
     let is_suggested = |key: &str| ReservedPrefix::of(key).is_none();
     let exists =
         |key: &str| is_suggested(key) && key.parse().is_ok_and(|key| !replica.kinds(&key).is_empty());
     let get = |key: &str| format!("chinwag get {}", quote(key));
     let root = key.root_str();
-    let mut failure = Failure::new(Kind::NoSuchKey, format!("no such key: {key}"));
+    let failure = Failure::new(Kind::NoSuchKey, format!("no such key: {key}"));
     if key.has_fields() {
         // The client may have meant a key that contains a slash.
         let joined = std::iter::once(root).chain(key.fields()).collect::<Vec<_>>().join("/");
-        if exists(&joined) || may_be_unescaped {
-            let path = paths::cell(&joined, &[]);
-            failure = failure.because(format!("a slash within a key is %2F in a path: {path}"));
-        }
         if let Some(found) = [&joined, root].into_iter().find(|key| exists(key)) {
             return failure.hint(get(found));
         }

@@ -6,7 +6,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::collections::BTreeMap;
 use std::fmt;
 
-/// The query of `GET /v1/cells/KEY`, or `/v1/cells/KEY/FIELD/FIELD` for a field.
+/// The query of `GET /v1/keys/KEY?json`, apart from `field`.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct CellQuery {
@@ -23,7 +23,7 @@ pub struct CellQuery {
     pub timeout_ms: Option<u64>,
 }
 
-/// The reply to `GET /v1/cells/KEY`: the content of a key, or of one of its fields.
+/// The reply to `GET /v1/keys/KEY?json`: the content of a key, or of one of its fields.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Cell {
     /// The key.
@@ -273,7 +273,7 @@ impl<'de> Deserialize<'de> for Count {
     }
 }
 
-/// The query of `GET /v1/keys/KEY`.
+/// The query of `GET /v1/keys/KEY`, apart from `field`.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct KeyQuery {
@@ -323,7 +323,7 @@ pub struct Keys {
     pub next: Option<String>,
 }
 
-/// The query of `GET /v1/cells`.
+/// The query of `GET /v1/keys?values`.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct CellsQuery {
@@ -358,7 +358,7 @@ pub const CELLS_PAGE_MAX: u32 = 256;
 /// The last cell can take the page over the limit.
 pub const CELLS_PAGE_BYTES_MAX: usize = 256 * 1024;
 
-/// `GET /v1/cells`: one page, sorted by key.
+/// `GET /v1/keys?values`: one page, sorted by key.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Cells {
     /// The cells.

@@ -165,7 +165,7 @@ impl Client {
     /// # Errors
     /// As for [`Client::cell`].
     pub async fn field(&self, key: &str, field: &[String], query: &CellQuery) -> Result<Cell, Failure> {
-        let path = paths::cell(key, field) + &paths::query(query);
+        let path = paths::cell(key, field, query);
         self.get_cells(&path, self.timeout_for(query.timeout_ms)).await
     }
 
@@ -174,7 +174,7 @@ impl Client {
     /// # Errors
     /// `timeout` if `token` does not become visible in time, or a transport error.
     pub async fn cells(&self, query: &CellsQuery) -> Result<Cells, Failure> {
-        let path = paths::CELLS.to_owned() + &paths::query(query);
+        let path = paths::cells(query);
         self.get_cells(&path, self.timeout_for(query.token.as_ref().and(query.timeout_ms))).await
     }
 

@@ -15,7 +15,8 @@ pub struct Index {
 pub struct Endpoint {
     /// `GET`, `POST`, `PUT` or `DELETE`.
     pub method: String,
-    /// The path. A word in capitals is a placeholder for a percent-encoded name, in which a slash is `%2F`.
+    /// The path. A word in capitals is a placeholder for a percent-encoded name.
+    /// The slashes of a `KEY` need no escape.
     pub path: String,
     /// A short description.
     pub what: String,
@@ -32,22 +33,16 @@ const ENDPOINTS: &[(&str, &str, &str, &str)] = &[
     ("GET", paths::REACH, "", "which members answer, and which of them reach each other"),
     ("GET", paths::HISTORY, "", "the state of each member, by second and by minute"),
     ("GET", paths::WRITES, "", "the latest writes, and which members have them"),
-    ("GET", paths::KEYS, "", "the keys, in pages"),
-    ("GET", paths::KEYS, "/KEY", "the plain value of a key"),
+    ("GET", paths::KEYS, "", "the keys, in pages; with ?values also their values"),
+    ("GET", paths::KEYS, "/KEY", "the value of a key; with ?json also its type and version"),
     ("PUT", paths::KEYS, "/KEY", "sets a key to the request's body"),
     ("DELETE", paths::KEYS, "/KEY", "deletes a key"),
-    ("GET", paths::CELLS, "", "the keys with their values, in pages"),
-    ("GET", paths::CELLS, "/KEY", "the value of a key"),
-    ("GET", paths::CELLS, "/KEY/FIELD", "the value of a field"),
     ("POST", paths::WRITE, "", "writes, all of them or none"),
     ("POST", paths::IMPORT, "", "writes the keys of an export or of a snapshot"),
     ("GET", paths::TRACE, "/KEY", "how the last write to a key reached each member"),
-    ("GET", paths::TRACE, "/KEY/FIELD", "how the last write to a field reached each member"),
     ("GET", paths::PAST, "", "the latest writes to many keys"),
     ("GET", paths::PAST, "/KEY", "the earlier values of a key"),
-    ("GET", paths::PAST, "/KEY/FIELD", "the earlier values of a field"),
     ("DELETE", paths::PAST, "/KEY", "erases the earlier values of a key on this daemon"),
-    ("DELETE", paths::PAST, "/KEY/FIELD", "erases the earlier values of a field on this daemon"),
     ("GET", paths::WATCH, "", "changes as they become visible: server-sent events"),
     ("GET", paths::EVENTS, "", "the daemon's events: server-sent events"),
     ("GET", paths::LOGS, "/NAME", "the events that a member shares, in pages"),

@@ -23,11 +23,11 @@
 //! | `GET /v1/reach` | [`Reach`] |
 //! | `GET /v1/history?since_unix_s=&rows=REV` | [`History`] |
 //! | `GET /v1/writes?limit=` | [`Writes`] |
-//! | `GET /v1/cells/KEY?siblings&token=` | [`Cell`] |
-//! | `GET /v1/cells?pattern=&conflicts&siblings&limit=&cursor=&token=` | [`Cells`] |
+//! | `GET /v1/keys/KEY?json&field=&siblings&token=` | [`Cell`] |
+//! | `GET /v1/keys?values&pattern=&conflicts&siblings&limit=&cursor=&token=` | [`Cells`] |
 //! | `GET /v1/keys?pattern=&conflicts&limit=&cursor=&token=` | [`Keys`] |
-//! | `GET /v1/keys/KEY?token=` | the plain value |
-//! | `PUT /v1/keys/KEY?wait=&ttl_ms=`, the value as its body; `DELETE /v1/keys/KEY?wait=&undo` | [`WriteReply`] |
+//! | `GET /v1/keys/KEY?field=&token=` | the plain value |
+//! | `PUT /v1/keys/KEY?field=&wait=&ttl_ms=&ephemeral`, the value as its body; `DELETE /v1/keys/KEY?field=&wait=&undo` | [`WriteReply`] |
 //! | `POST /v1/write` [`WriteRequest`] | [`WriteReply`] |
 //! | `POST /v1/import?` [`ImportQuery`], an export as its body | [`Imported`] |
 //! | `GET /v1/watch?pattern=&current&position=` | server-sent [`WatchItem`] |
@@ -53,10 +53,10 @@
 //! | `POST /v1/evict` [`EvictRequest`] | [`Evicted`] |
 //! | `GET /v1/convergence?online&keys&began=&timeout_ms=` | [`Convergence`] |
 //! | `GET /v1/diff/NAME`, with a member's name, id, or a unique prefix | [`Diff`] |
-//! | `GET /v1/trace/KEY`, `GET /v1/trace/KEY/FIELD` | [`Trace`] |
+//! | `GET /v1/trace/KEY?field=` | [`Trace`] |
 //! | `GET /v1/past` | [`KeyChanges`] |
-//! | `GET /v1/past/KEY`, `GET /v1/past/KEY/FIELD` | [`Past`] |
-//! | `DELETE /v1/past/KEY`, `DELETE /v1/past/KEY/FIELD` | [`PastCleared`] |
+//! | `GET /v1/past/KEY?field=` | [`Past`] |
+//! | `DELETE /v1/past/KEY?field=` | [`PastCleared`] |
 //! | `GET /v1/files?pattern=&removed&copies`, `GET /v1/files/NAME/versions` | [`Files`] |
 //! | `PUT /v1/files/NAME?ttl_ms=&wait=&timeout_ms=`, the file as its body; `POST /v1/files/NAME/restore` | [`FileStored`] |
 //! | `GET /v1/files/NAME?offset=&timeout_ms=`, with a name or a hash | the file, as `application/octet-stream` |

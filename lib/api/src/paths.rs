@@ -1,4 +1,7 @@
 //! The API's paths, and percent-encoding for their segments and queries.
+//!
+//! All that follows [`KEYS`], [`TRACE`] or [`PAST`] in a path is the key, with its slashes. A field of a map
+//! is in the query, with one `field` for each level: `/v1/keys/user/7?field=address&field=city`.
 
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use serde::{Deserialize, Deserializer, Serialize};
@@ -25,10 +28,10 @@ pub const REACH: &str = "/v1/reach";
 pub const HISTORY: &str = "/v1/history";
 /// `GET`: [`Writes`](crate::Writes).
 pub const WRITES: &str = "/v1/writes";
-/// `GET`: [`Cells`](crate::Cells). Followed by a slash and the escaped key: [`Cell`](crate::Cell).
-pub const CELLS: &str = "/v1/cells";
-/// `GET`: [`Keys`](crate::Keys). Followed by a slash and the key: the plain value for `GET`, and
-/// [`WriteReply`](crate::WriteReply) for `PUT` and `DELETE`.
+/// `GET`: [`Keys`](crate::Keys), or with `?values` [`Cells`](crate::Cells).
+///
+/// Followed by a slash and the key: for `GET` the plain value, or with `?json` a [`Cell`](crate::Cell);
+/// for `PUT` and `DELETE` a [`WriteReply`](crate::WriteReply).
 pub const KEYS: &str = "/v1/keys";
 /// `POST`: [`WriteReply`](crate::WriteReply).
 pub const WRITE: &str = "/v1/write";
@@ -67,9 +70,9 @@ pub const GRANTS: &str = "/v1/grants";
 pub const EVICT: &str = "/v1/evict";
 /// `GET`, followed by a slash and the escaped name or id of a member: [`Diff`](crate::Diff).
 pub const DIFF: &str = "/v1/diff";
-/// `GET`, followed by the escaped key and each escaped field name as path segments: [`Trace`](crate::Trace).
+/// `GET`, followed by a slash and the key: [`Trace`](crate::Trace).
 pub const TRACE: &str = "/v1/trace";
-/// Followed by the escaped key and each escaped field name as path segments: [`Past`](crate::Past) for `GET`,
+/// Followed by a slash and the key: [`Past`](crate::Past) for `GET`,
 /// and [`PastCleared`](crate::PastCleared) for `DELETE`.
 pub const PAST: &str = "/v1/past";
 /// `POST`: [`LossAccepted`](crate::LossAccepted).
@@ -107,53 +110,39 @@ pub const READYZ: &str = "/readyz";
 /// `GET`: OpenMetrics text.
 pub const METRICS: &str = "/metrics";
 
-/// The URL path of a key's cell, or of one of its fields.
-/// Slashes in names are escaped too, so that each name is one segment.
-pub fn cell(key: &str, field: &[String]) -> String {
-    key_path(CELLS, key, field)
+/// The path and query that read a key, or one of its fields, as JSON.
+/// `options` is a [`CellQuery`](crate::CellQuery).
+pub fn cell(key: &str, field: &[String], options: &impl Serialize) -> String {
+    let mut all = vec!["json".to_owned()];
+    all.extend(field_parameters(field));
+    all.extend(parameters(options));
+    format!("{KEYS}/{}{}", escape(key), join(&all))
+}
+
+/// The path and query of a page of keys with their values. `options` is a [`CellsQuery`](crate::CellsQuery).
+pub fn cells(options: &impl Serialize) -> String {
+    let mut all = vec!["values".to_owned()];
+    all.extend(parameters(options));
+    format!("{KEYS}{}", join(&all))
 }
 
 /// The URL path of a file.
 pub fn file(name: &str) -> String {
-    key_path(FILES, name, &[])
+    format!("{FILES}/{}", escape(name))
 }
 
-/// The URL path of the trace of a key, or of one of its fields.
+/// The path and query of the trace of a key, or of one of its fields.
 pub fn trace(key: &str, field: &[String]) -> String {
-    key_path(TRACE, key, field)
+    format!("{TRACE}/{}{}", escape(key), join(&field_parameters(field)))
 }
 
-/// The URL path of the past of a key, or of one of its fields.
+/// The path and query of the past of a key, or of one of its fields.
 pub fn past(key: &str, field: &[String]) -> String {
-    key_path(PAST, key, field)
+    format!("{PAST}/{}{}", escape(key), join(&field_parameters(field)))
 }
 
-fn key_path(base: &str, key: &str, field: &[String]) -> String {
-    let fields: String = field.iter().map(|name| format!("/{}", escape(name))).collect();
-    format!("{base}/{}{fields}", escape(key))
-}
-
-/// Parses the key and the field path from a cell's path; `None` if there is no key,
-/// or an escape is malformed.
-pub fn parse_cell_path(path: &str) -> Option<(String, Vec<String>)> {
-    parse_key_path(CELLS, path)
-}
-
-/// Like [`parse_cell_path`], for a trace's path.
-pub fn parse_trace_path(path: &str) -> Option<(String, Vec<String>)> {
-    parse_key_path(TRACE, path)
-}
-
-/// Like [`parse_cell_path`], for the path of a key's past.
-pub fn parse_past_path(path: &str) -> Option<(String, Vec<String>)> {
-    parse_key_path(PAST, path)
-}
-
-fn parse_key_path(base: &str, path: &str) -> Option<(String, Vec<String>)> {
-    let mut names = path.strip_prefix(base)?.strip_prefix('/')?.split('/').map(unescape);
-    let key = names.next()??.into_owned();
-    let field = names.map(|name| name.map(Cow::into_owned)).collect::<Option<_>>()?;
-    Some((key, field))
+fn field_parameters(field: &[String]) -> Vec<String> {
+    field.iter().map(|name| format!("field={}", escape(name))).collect()
 }
 
 /// Percent-encodes all but RFC 3986's unreserved characters.
@@ -175,27 +164,42 @@ pub fn unescape(text: &str) -> Option<Cow<'_, str>> {
 /// Encodes the fields as a query string with its `?`; empty if no field has a value.
 /// A true flag is encoded as its bare name.
 pub fn query(fields: &impl Serialize) -> String {
-    let fields = serde_json::to_value(fields).expect("a query encodes, because its fields are plain values");
-    let mut text = String::new();
-    for (name, value) in fields.as_object().into_iter().flatten() {
-        let value = match value {
-            Value::Null | Value::Bool(false) => continue,
-            Value::Bool(true) => String::new(),
-            Value::String(value) => format!("={}", escape(value)),
-            value => format!("={value}"),
-        };
-        text += &format!("{}{name}{value}", if text.is_empty() { '?' } else { '&' });
-    }
-    text
+    join(&parameters(fields))
 }
 
-/// Parses a query flag. A bare name means true.
-pub(crate) fn flag<'de, D: Deserializer<'de>>(d: D) -> Result<bool, D::Error> {
-    match String::deserialize(d)?.as_str() {
+fn parameters(fields: &impl Serialize) -> Vec<String> {
+    let fields = serde_json::to_value(fields).expect("a query encodes, because its fields are plain values");
+    let mut parameters = Vec::new();
+    for (name, value) in fields.as_object().into_iter().flatten() {
+        match value {
+            Value::Null | Value::Bool(false) => {}
+            Value::Bool(true) => parameters.push(name.clone()),
+            Value::String(value) => parameters.push(format!("{name}={}", escape(value))),
+            value => parameters.push(format!("{name}={value}")),
+        }
+    }
+    parameters
+}
+
+fn join(parameters: &[String]) -> String {
+    if parameters.is_empty() { String::new() } else { format!("?{}", parameters.join("&")) }
+}
+
+/// Parses the value of a query flag. A bare name has an empty value, which means true.
+///
+/// # Errors
+/// A description of the valid values.
+pub fn parse_flag(value: &str) -> Result<bool, &'static str> {
+    match value {
         "" | "1" | "true" | "yes" => Ok(true),
         "0" | "false" | "no" => Ok(false),
-        _ => Err(serde::de::Error::custom("expected a flag: nothing, true or false")),
+        _ => Err("expected a flag: nothing, true or false"),
     }
+}
+
+/// [`parse_flag`] for serde's `deserialize_with`.
+pub(crate) fn flag<'de, D: Deserializer<'de>>(d: D) -> Result<bool, D::Error> {
+    parse_flag(&String::deserialize(d)?).map_err(serde::de::Error::custom)
 }
 
 #[cfg(test)]
@@ -206,14 +210,12 @@ mod tests {
 
     #[test]
     fn an_escaped_key_is_one_path_segment() {
-        assert_eq!(cell("app/größe ?", &[]), "/v1/cells/app%2Fgr%C3%B6%C3%9Fe%20%3F");
-        let field = ["a/b".to_owned(), "c".to_owned()];
-        assert_eq!(cell("k", &field), "/v1/cells/k/a%2Fb/c");
-        assert_eq!(parse_cell_path("/v1/cells/k/a%2Fb/c"), Some(("k".into(), field.clone().into())));
-        assert_eq!(parse_trace_path(&trace("k", &field)), Some(("k".into(), field.into())));
-        for bad in ["/v1/cells", "/v1/cells/%", "/v1/cells/k/%f"] {
-            assert_eq!(parse_cell_path(bad), None, "{bad}");
-        }
+        let options = CellQuery::default();
+        assert_eq!(cell("app/größe ?", &[], &options), "/v1/keys/app%2Fgr%C3%B6%C3%9Fe%20%3F?json");
+        let field = ["a&b".to_owned(), "c".to_owned()];
+        assert_eq!(cell("k", &field, &options), "/v1/keys/k?json&field=a%26b&field=c");
+        assert_eq!(trace("k", &field), "/v1/trace/k?field=a%26b&field=c");
+        assert_eq!(past("k", &[]), "/v1/past/k");
         assert_eq!(unescape("app%2fa").as_deref(), Some("app/a"));
         for bad in ["%", "%2", "%zz", "%ff"] {
             assert_eq!(unescape(bad), None, "{bad}");

@@ -52,7 +52,7 @@ impl WriteRequest {
     }
 }
 
-/// The query of `PUT /v1/keys/KEY` and `DELETE /v1/keys/KEY`.
+/// The query of `PUT /v1/keys/KEY` and `DELETE /v1/keys/KEY`, apart from `field`.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct KeyWriteQuery {
@@ -65,15 +65,18 @@ pub struct KeyWriteQuery {
     /// For `PUT`: the ttl of the value.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ttl_ms: Option<u64>,
+    /// For `PUT`: the value expires when the daemon that accepted the write stops.
+    #[serde(default, deserialize_with = "crate::paths::flag", skip_serializing_if = "std::ops::Not::not")]
+    pub ephemeral: bool,
     /// For `DELETE`: as in [`WriteRequest`].
     #[serde(default, deserialize_with = "crate::paths::flag", skip_serializing_if = "std::ops::Not::not")]
     pub undo: bool,
 }
 
 impl KeyWriteQuery {
-    /// The request that applies `op` with these options.
-    pub fn into_request(self, op: WriteOp) -> WriteRequest {
-        let operation = Operation { ttl_ms: self.ttl_ms, ..op.into() };
+    /// The request that applies `op` with these options to `field`, or to the key itself if that is empty.
+    pub fn into_request(self, op: WriteOp, field: Vec<String>) -> WriteRequest {
+        let operation = Operation { field, ttl_ms: self.ttl_ms, ephemeral: self.ephemeral, ..op.into() };
         let KeyWriteQuery { wait, timeout_ms, undo, .. } = self;
         WriteRequest { ops: vec![operation], wait, timeout_ms, undo, undo_file: None }
     }

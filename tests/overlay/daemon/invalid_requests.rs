@@ -272,7 +272,7 @@ async fn clients_that_do_not_read_cost_little_memory() {
     let unread: Vec<UnixStream> = (0..300)
         .map(|n| {
             let mut stream = UnixStream::connect(socket).unwrap();
-            stream.write_all(&get(["/v1/watch", "/v1/events", "/v1/cells"][n % 3])).unwrap();
+            stream.write_all(&get(["/v1/watch", "/v1/events", "/v1/keys?values"][n % 3])).unwrap();
             stream
         })
         .collect();
@@ -344,13 +344,13 @@ async fn api_answers_malformed_requests_with_structured_errors() {
         (post("/v1/status", "{}"), 405, "wrong_method"),
         (get("/v1/write"), 405, "wrong_method"),
         (get("/v1/member"), 404, "not_found"),
-        (get("/v1/cells/%ff"), 400, "bad_request"),
-        (get("/v1/cells/k?siblings=perhaps"), 400, "bad_request"),
-        (get("/v1/cells/k?flux=1"), 400, "bad_request"),
+        (get("/v1/keys/%ff"), 400, "bad_request"),
+        (get("/v1/keys/k?json&siblings=perhaps"), 400, "bad_request"),
+        (get("/v1/keys/k?json&flux=1"), 400, "bad_request"),
         (get("/v1/keys?limit=-1"), 400, "bad_request"),
         (get("/v2/status"), 404, "not_found"),
-        (get("/v1/cells/../../etc/passwd"), 404, "no_such_key"),
-        (get("/v1/cells/nothing"), 404, "no_such_key"),
+        (get("/v1/keys/../../etc/passwd"), 404, "no_such_key"),
+        (get("/v1/keys/nothing"), 404, "no_such_key"),
     ] {
         let reply = send_request(socket, &request);
         let request_head = String::from_utf8_lossy(&request[..request.len().min(200)]).into_owned();
@@ -366,11 +366,10 @@ async fn api_answers_malformed_requests_with_structured_errors() {
     let digest = alpha.status().await.digest;
     for (request, words) in [
         (get("/"), r#""schema":"chinwag.index/1""#),
-        (get("/v1"), r#"{"method":"GET","path":"/v1/cells/KEY","#),
+        (get("/v1"), r#"{"method":"GET","path":"/v1/keys/KEY","#),
         (get("/v1/member"), r#""try":["GET /v1/members","#),
         (get("/v1/write"), "\r\nallow: POST\r\n"),
-        (get("/v1/cells/a/b"), "a slash within a key is %2F in a path: /v1/cells/a%2Fb"),
-        (get("/v1/cells/no/such"), "/v1/cells/no%2Fsuch"),
+        (get("/v1/keys/a/b?json"), r#""key":"a/b","kind":"register""#),
         (get("/v1/keys?patern=x"), "there is no parameter `patern`; there is `pattern`"),
         (post("/v1/write", r#"{"ops":[{"op":"set","key":"k","value":5}]}"#), "`incr`"),
         (post("/v1/write", r#"{"value":5}"#), r#"{\"ops\":[{\"op\":\"set\""#),

@@ -140,7 +140,7 @@ async fn keys_need_a_token_and_no_token_can_invite_evict_or_run_a_command() {
         "//v1/kv/password",
         "/v1/agent/../kv/password",
         "/v1/keys/password",
-        "/v1/cells",
+        "/v1/keys?values",
     ] {
         assert_eq!(stranger.get(target).await.status, 501, "{target}");
     }

@@ -45,9 +45,9 @@ function shell(key) {
 function cellsPath(page) {
   // A part of a key is searched for in the page, as far as it has all keys; the daemon searches for the beginning.
   const prefix = page.isPartial ? page.filter : "";
-  return `/v1/cells?siblings&pattern=${literal(prefix)}*`;
+  return `/v1/keys?values&siblings&pattern=${literal(prefix)}*`;
 }
-const cellPath = (key) => `/v1/cells?siblings&limit=1&pattern=${literal(key)}`;
+const cellPath = (key) => `/v1/keys?values&siblings&limit=1&pattern=${literal(key)}`;
 
 /** The chosen key, or the one that needs attention, or the first. On a small screen the list has the page to itself. */
 function choose(page, cells) {

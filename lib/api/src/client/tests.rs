@@ -43,7 +43,7 @@ async fn a_read_escapes_the_key_in_its_path() {
     let fake = Fake::listen(&socket, move |_| FakeResponse::ok(&reply));
     let query = CellQuery { siblings: true, token: Some(Token("t+1".into())), timeout_ms: Some(50) };
     assert_eq!(Client::new(&socket).cell("a/b c", &query).await, Ok(cell));
-    assert_eq!(fake.requests()[0].path, "/v1/cells/a%2Fb%20c?siblings&token=t%2B1&timeout_ms=50");
+    assert_eq!(fake.requests()[0].path, "/v1/keys/a%2Fb%20c?json&siblings&token=t%2B1&timeout_ms=50");
 }
 
 #[tokio::test]
@@ -178,6 +178,6 @@ async fn a_cells_request_encodes_its_paging_query() {
     assert_eq!(Client::new(&socket).cells(&query).await, Ok(page));
     assert_eq!(
         fake.requests()[0].path,
-        "/v1/cells?pattern=a%2F&siblings&limit=1&cursor=a%2Fb&token=t%2Cu&timeout_ms=9"
+        "/v1/keys?values&pattern=a%2F&siblings&limit=1&cursor=a%2Fb&token=t%2Cu&timeout_ms=9"
     );
 }

@@ -1,0 +1,121 @@
+//! The routes that read and write the replicated keys.
+//!
+//! All of them address a key in the same way. The rest of the path is the key, with its slashes, and the
+//! query names a field of a map. So `/v1/keys/user/7?field=address&field=city` is the field `city` within the
+//! field `address` of the key `user/7`.
+//!
+//! A *cell* is the content of a key or field, with its type and version. `?json` returns one instead of the
+//! plain value, and `?values` lists them instead of the keys alone.
+
+use super::budget::{self, Body};
+use super::extract::{Daemon, Query, QueryParser, Segment};
+use super::response::{ApiResult, Json, LARGE_JSON_BYTES, json, offload, write_status};
+use super::{Api, sse};
+use crate::ops::write::Batch;
+use crate::ops::{self, history, key_changes, read};
+use axum::Router;
+use axum::http::{Uri, header};
+use axum::response::IntoResponse as _;
+use axum::routing::{get, post};
+use chinwag_api::{Failure, ImportQuery, KeyWriteQuery, WriteOp, WriteRequest, paths};
+use futures::TryStreamExt as _;
+
+pub(super) fn routes() -> Router<Api> {
+    Router::new()
+        .route(paths::KEYS, get(list_keys))
+        .route(&format!("{}/{{*key}}", paths::KEYS), get(get_key).put(put_key).delete(delete_key))
+        .route(paths::WRITE, post(write))
+        .route(paths::IMPORT, post(import))
+        .route(paths::WATCH, get(sse::watch))
+        .route(paths::WRITES, get(async |d: Daemon, Query(q)| json(history::latest_writes(&d, q).await)))
+        .route(&format!("{}/{{*key}}", paths::TRACE), get(trace))
+        .route(&format!("{}/{{*key}}", paths::PAST), get(past).delete(clear_past))
+        .route(paths::PAST, get(async |d: Daemon, Query(q)| json(key_changes::list(&d, q).await)))
+}
+
+async fn list_keys(daemon: Daemon, uri: Uri) -> ApiResult {
+    let mut query = QueryParser::new(&uri);
+    if query.take_flag("values")? {
+        let page = read::cells(&daemon, query.finish()?).await?;
+        return Ok(offload(true, || Json(page).into_response()).await?);
+    }
+    json(read::keys(&daemon, query.finish()?).await)
+}
+
+async fn get_key(daemon: Daemon, Segment(key): Segment, uri: Uri) -> ApiResult {
+    let mut query = QueryParser::new(&uri);
+    let field = query.take_all("field")?;
+    if query.take_flag("json")? {
+        let cell = read::cell(&daemon, &key, &field, query.finish()?).await?;
+        let is_large = cell.content.bytes() > LARGE_JSON_BYTES;
+        return Ok(offload(is_large, || Json(cell).into_response()).await?);
+    }
+    let (value, losers) = read::plain_value(&daemon, &key, &field, query.finish()?).await?;
+    let content_type =
+        if value.as_text().is_some() { "text/plain; charset=utf-8" } else { "application/octet-stream" };
+    // Of concurrent values the body has only the winner, so a header shows how many there are.
+    let conflict = (losers > 0).then(|| [("chinwag-conflict", losers + 1)]);
+    Ok(([(header::CONTENT_TYPE, content_type)], conflict, value.as_bytes().to_vec()).into_response())
+}
+
+async fn put_key(daemon: Daemon, Segment(key): Segment, uri: Uri, body: Body) -> ApiResult {
+    write_one(&daemon, WriteOp::Set { key, value: body.to_vec().into() }, &uri).await
+}
+
+async fn delete_key(daemon: Daemon, Segment(key): Segment, uri: Uri) -> ApiResult {
+    write_one(&daemon, WriteOp::Del { key, kind: None }, &uri).await
+}
+
+/// Applies `op` with the field and the options in the query of `uri`.
+async fn write_one(daemon: &Daemon, op: WriteOp, uri: &Uri) -> ApiResult {
+    let mut query = QueryParser::new(uri);
+    let field = query.take_all("field")?;
+    let options: KeyWriteQuery = query.finish()?;
+    commit(daemon, Batch::new(options.into_request(op, field))?).await
+}
+
+async fn commit(daemon: &Daemon, batch: Batch) -> ApiResult {
+    let reply = ops::write::write(daemon, batch).await?;
+    Ok((write_status(reply.met), Json(reply)).into_response())
+}
+
+async fn write(daemon: Daemon, body: Body) -> ApiResult {
+    let is_large = body.len() > LARGE_JSON_BYTES;
+    // The closure returns the body, so that the body counts against the budget until the write has finished.
+    let (batch, _body) =
+        offload(is_large, || (WriteRequest::from_json(&body).and_then(Batch::new), body)).await?;
+    commit(&daemon, batch?).await
+}
+
+/// The body is a stream without a time limit, because it may come from a slow pipe.
+async fn import(daemon: Daemon, Query(query): Query<ImportQuery>, body: axum::body::Body) -> ApiResult {
+    let mut body = body.into_data_stream();
+    let imported = ops::import::import(&daemon, query, (&mut body).map_err(budget::incomplete_body)).await;
+    let imported = imported.inspect_err(|_| budget::discard(body))?;
+    Ok(offload(true, || (write_status(imported.is_complete()), Json(imported)).into_response()).await?)
+}
+
+async fn trace(daemon: Daemon, Segment(key): Segment, uri: Uri) -> ApiResult {
+    json(ops::trace::trace(&daemon, &key, &only_field(&uri)?).await)
+}
+
+async fn past(daemon: Daemon, Segment(key): Segment, uri: Uri) -> ApiResult {
+    json(ops::past::list(&daemon, &key, &only_field(&uri)?).await)
+}
+
+async fn clear_past(daemon: Daemon, Segment(key): Segment, uri: Uri) -> ApiResult {
+    json(ops::past::clear(&daemon, &key, &only_field(&uri)?).await)
+}
+
+/// Returns the field that a query names, and refuses all other parameters. If they were ignored, a request
+/// with a mistyped `field` would apply to the whole key.
+fn only_field(uri: &Uri) -> Result<Vec<String>, Failure> {
+    #[derive(serde::Deserialize)]
+    #[serde(deny_unknown_fields)]
+    struct NoOptions {}
+
+    let mut query = QueryParser::new(uri);
+    let field = query.take_all("field")?;
+    query.finish::<NoOptions>()?;
+    Ok(field)
+}
