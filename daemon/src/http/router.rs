@@ -209,9 +209,9 @@ async fn unknown_path(uri: Uri) -> ApiError {
 async fn wrong_method(request: Request) -> ApiError {
     let method = request.method();
     let path = request.uri().path();
-    let failure = Failure::new(Kind::WrongMethod, format!("{} does not take {method}", printable(path)));
-    match Index::at(path).first() {
-        Some(endpoint) => failure.hint(format!("{} {}", endpoint.method, endpoint.path)).into(),
-        None => failure.into(),
+    let mut failure = Failure::new(Kind::WrongMethod, format!("{} does not take {method}", printable(path)));
+    for endpoint in Index::at(path) {
+        failure = failure.hint(format!("{} {}    {}", endpoint.method, endpoint.path, endpoint.what));
     }
+    failure.into()
 }

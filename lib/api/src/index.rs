@@ -101,10 +101,22 @@ impl Index {
 
     /// The endpoints that answer at this path, whatever the method.
     pub fn at(path: &str) -> Vec<Endpoint> {
-        let matches = |endpoint: &Endpoint| match endpoint.path.split_once(|c: char| c.is_ascii_uppercase()) {
-            None => endpoint.path == path,
-            Some((base, _)) => path.len() > base.len() && path.starts_with(base),
+        let mut found = Index::all().endpoints;
+        found.retain(|endpoint| endpoint.matches(path));
+        // `/v1/files/a/restore` also matches `/v1/files/NAME`, but belongs to the longer path.
+        let longest = found.iter().map(|endpoint| endpoint.path.len()).max();
+        found.retain(|endpoint| Some(endpoint.path.len()) == longest);
+        found
+    }
+}
+
+impl Endpoint {
+    /// Whether `path` is this endpoint's path, with any text for its placeholder.
+    fn matches(&self, path: &str) -> bool {
+        let Some((before, rest)) = self.path.split_once(char::is_uppercase) else {
+            return self.path == path;
         };
-        Index::all().endpoints.into_iter().filter(matches).collect()
+        let after = rest.trim_start_matches(char::is_uppercase);
+        path.len() > before.len() + after.len() && path.starts_with(before) && path.ends_with(after)
     }
 }

@@ -54,3 +54,22 @@ async fn in_every_route_a_slash_belongs_to_the_key_and_the_query_names_the_field
     assert!(ada.cell("here").await.unwrap().unwrap().ephemeral);
     ada.stop().await;
 }
+
+#[tokio::test]
+async fn a_wrong_method_is_answered_with_all_methods_of_its_path() {
+    let dir = tempfile::tempdir().unwrap();
+    let ada = start(&dir, "ada", None).await;
+    for (path, methods) in [
+        ("/v1/keys/a/b", &["GET", "PUT", "DELETE"][..]),
+        ("/v1/keys", &["GET"]),
+        ("/v1/grants", &["GET", "POST"]),
+        ("/v1/files/restore", &["GET", "PUT", "DELETE"]),
+        ("/v1/files/a/restore", &["POST"]),
+    ] {
+        let error = http_error(&ada, "PATCH", path, "").await.unwrap();
+        assert_eq!(error.kind, ErrorKind::WrongMethod);
+        let hinted: Vec<_> = error.tries.iter().map(|hint| hint.split(' ').next().unwrap()).collect();
+        assert_eq!(hinted, methods, "{path}");
+    }
+    ada.stop().await;
+}
