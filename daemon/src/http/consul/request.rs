@@ -212,6 +212,7 @@ fn unknown_endpoint(method: &str, path: &str) -> ConsulError {
         ["connect", ..] | [_, "connect" | "ingress", ..] => (error::NO_MESH, 3),
         // A key or a token may follow, and the subject is logged.
         ["kv" | "acl", ..] => (error::NOT_IMPLEMENTED, 2),
+        ["keys" | "write" | "watch" | "past" | "trace", ..] => (error::KEYS_ELSEWHERE, 2),
         _ => (error::NOT_IMPLEMENTED, 3),
     };
     ConsulError::refused(reason, &format!("{method} /{}", parts[..shown.min(parts.len())].join("/")))
@@ -269,6 +270,12 @@ mod tests {
                 "{line}: {result:?}"
             );
         }
+    }
+
+    #[test]
+    fn a_path_of_the_sockets_api_is_refused_with_the_place_of_the_keys() {
+        let message = parse("GET keys/secret").unwrap_err().to_string();
+        assert_eq!(message, format!("GET /v1/keys: {}", error::KEYS_ELSEWHERE));
     }
 
     #[test]
