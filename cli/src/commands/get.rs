@@ -146,12 +146,7 @@ pub(crate) fn print(
     }
     match content {
         Content::Register { siblings, .. } if with_siblings && !siblings.is_empty() => {
-            let columns = [
-                ("VALUE", Align::Left),
-                ("ORIGIN", Align::Left),
-                ("WRITTEN", Align::Left),
-                ("DOT", Align::Left),
-            ];
+            let columns = [("VALUE", Align::Left), ("ORIGIN", Align::Left), ("WRITTEN", Align::Left)];
             context.out.table(&columns, &siblings.iter().map(sibling_row).collect::<Vec<_>>(), |_| None)?;
             if siblings.len() > 1 {
                 context.out.note(&replace_hint)?;
@@ -241,6 +236,5 @@ fn sibling_row(sibling: &Sibling) -> Vec<String> {
         quoted_value(&sibling.value),
         printable(&sibling.origin).into_owned(),
         time::timestamp_ms(sibling.at_unix_ms),
-        printable(&sibling.dot).into_owned(),
     ]
 }

@@ -92,9 +92,9 @@ async fn siblings_are_shown_with_their_writers() {
     let hint = "2 values are in conflict: chinwag get k --siblings\nTo replace them with one value: chinwag set k VALUE\n";
     assert_eq!(env.chinwag(&["get", "k"]).await, output(0, "hi\n", hint));
     let out = "\
-VALUE    ORIGIN         WRITTEN  DOT
-\"hi\"     be\\u{1b}[2Jta  –        12D3…m2Xk.19a0:7
-\"hello\"  alpha          –        12D3…q7Vf.2:31
+VALUE    ORIGIN         WRITTEN
+\"hi\"     be\\u{1b}[2Jta  –
+\"hello\"  alpha          –
 ";
     let hint = "To replace them with one value: chinwag set k VALUE\n";
     assert_eq!(env.chinwag(&["get", "k", "--siblings"]).await, output(0, out, hint));
