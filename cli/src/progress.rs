@@ -8,7 +8,7 @@ use std::io::IsTerminal as _;
 const BYTES_TEMPLATE: &str = "{bar:30} {binary_bytes}/{binary_total_bytes} {binary_bytes_per_sec} {eta} left";
 const BYTE_COUNTER_TEMPLATE: &str = "{spinner} {binary_bytes} {binary_bytes_per_sec}";
 const MESSAGE_TEMPLATE: &str = "{spinner} {msg}";
-const CELLS_TEMPLATE: &str = "{bar:30} {human_pos}/{human_len} cells from {msg}";
+const CELLS_TEMPLATE: &str = "{bar:30} {human_pos}/{human_len} values from {msg}";
 
 /// Creates a progress bar for `bytes` bytes, or a counter if the total is unknown.
 /// It is hidden without a terminal.

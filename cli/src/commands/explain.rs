@@ -11,7 +11,7 @@ use chinwag_base::key::printable;
 use clap::builder::NonEmptyStringValueParser;
 use serde::Serialize;
 
-/// Show why and since when a member is down, and what it lacks
+/// Show why and since when a member is down, and what it missed
 ///
 /// The first line is the conclusion. The evidence of the latest incident follows, oldest first: which members
 /// could not reach the member, which were asked to check, and what they found.

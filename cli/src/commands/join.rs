@@ -26,7 +26,7 @@ const CATCH_UP_IDLE_TIMEOUT: Duration = Duration::from_secs(3);
 /// A member can also use an invite to find the others again after all their addresses have changed.
 ///
 /// A machine that was evicted, or has lost its credentials, takes the overlay's keys.
-/// Its own keys that the overlay lacks are saved to a file for `chinwag data import`.
+/// Its own keys that the overlay doesn't have are saved to a file for `chinwag data import`.
 ///
 /// Also takes the settings of `chinwag daemon --help`, such as --listen, and saves them for later starts.
 #[derive(Debug, clap::Args)]
@@ -55,7 +55,7 @@ pub(super) fn print_unsent(context: &mut Context, files: &[Unsent]) -> std::io::
     for unsent in files {
         let import = context.out.localize_hint(&printable(&unsent.command()));
         context.out.note(&format!(
-            "This machine had {} with writes that the overlay lacks. Review the file, then import or delete it:\n  {import}",
+            "This machine had {} with writes that the overlay doesn't have. Review the file, then import or delete it:\n  {import}",
             text::count(unsent.keys, "key")
         ))?;
     }
@@ -89,7 +89,7 @@ impl JoinArgs {
             for (name, hash) in &reply.unsent_files {
                 let get = context.out.localize_hint(&format!("chinwag file get {hash}"));
                 context.out.note(&format!(
-                    "The overlay lacks the file {}. To read it here:\n  {get}",
+                    "The overlay doesn't have the file {}. To read it here:\n  {get}",
                     printable(name)
                 ))?;
             }

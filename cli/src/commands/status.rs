@@ -128,7 +128,7 @@ fn state_lines(status: &Status, out: &Output) -> Vec<String> {
         let of = transfer.of.map(|of| format!(" of {}", text::thousands(of))).unwrap_or_default();
         let cells = text::thousands(transfer.cells);
         let from = printable(&transfer.from);
-        lines.push(format!("         received {cells}{of} cells from {from}"));
+        lines.push(format!("         received {cells}{of} values from {from}"));
     }
     for (reason, hint) in status.no_room.explain(&status.name) {
         lines.push(format!("room     {}: {}", printable(&reason), printable(&out.localize_hint(&hint))));

@@ -314,7 +314,7 @@ impl Check<'_> {
         let cell = self.lab.children[victim].client()?.cell("check/counter", &CellQuery::default()).await?;
         if cell.content != (Content::Counter { count: *expected }) {
             let why = format!("it reads {:?}", cell.content);
-            return Err(check_failure(format!("{label} lacks what it missed"), why).into());
+            return Err(check_failure(format!("{label} has not caught up"), why).into());
         }
         self.record_passed_step(format!("{label} restarted, {members} members agree again"), took, None)
     }

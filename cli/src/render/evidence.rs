@@ -22,7 +22,7 @@ pub(crate) fn conclusion(explained: &Explanation) -> String {
             format!("{name} has stopped{heard}: its daemon was ended with `chinwag down`, Ctrl-C or SIGTERM.")
         }
         _ if is_offline => {
-            let last = last_seen(member).map(|when| format!("; it was last heard {when}"));
+            let last = last_seen(member).map(|when| format!("; it was last seen {when}"));
             let last = last.unwrap_or_default();
             let place = if cause == SilenceCause::Rejected {
                 "behind a captive portal or a firewall"
@@ -194,9 +194,9 @@ pub(crate) fn describe_dated_evidence(member: &Member, entry: &EvidenceEntry) ->
 
 fn format_last_heard(member: &Member) -> String {
     match last_seen(member) {
-        Some(when) => format!(", heard {when}"),
+        Some(when) => format!(", last seen {when}"),
         // A member that is known only from the disk is down without any other member having said so.
-        None if member.state == MemberState::Down => ", and this daemon has never heard it".into(),
+        None if member.state == MemberState::Down => ", and this daemon has never seen it".into(),
         None => ", according to other members".into(),
     }
 }

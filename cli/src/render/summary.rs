@@ -318,7 +318,7 @@ impl<'a> MembersByHealth<'a> {
 
     fn format_silent_members(&self) -> String {
         let cannot = self.tense("can't", "couldn't");
-        format!("{} {cannot} hear {}.", self.view.name, self.names(&self.silent))
+        format!("{} {cannot} reach {}.", self.view.name, self.names(&self.silent))
     }
 
     /// Returns a sentence for each member that is behind or about to be declared down,

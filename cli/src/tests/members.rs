@@ -272,31 +272,31 @@ async fn an_explanation_begins_with_its_conclusion() {
             down.clone(),
             vec![],
             "refused",
-            "cy is down, heard 2.1 s ago: its machine answers, but no daemon runs there (stopped or crashed).",
+            "cy is down, last seen 2.1 s ago: its machine answers, but no daemon runs there (stopped or crashed).",
         ),
         (
             down.clone(),
             vec![],
             "rejected",
-            "cy is down, heard 2.1 s ago: connections to it are refused. Its daemon is not running, or a captive portal or a firewall is in the way.",
+            "cy is down, last seen 2.1 s ago: connections to it are refused. Its daemon is not running, or a captive portal or a firewall is in the way.",
         ),
         (
             down.clone(),
             vec![offline.clone()],
             "rejected",
-            "This machine seems to be behind a captive portal or a firewall, so it is not known whether cy runs; it was last heard 2.1 s ago.",
+            "This machine seems to be behind a captive portal or a firewall, so it is not known whether cy runs; it was last seen 2.1 s ago.",
         ),
         (
             down,
             vec![],
             "timed_out",
-            "cy is down, heard 2.1 s ago: nothing answers at its address (switched off, asleep, without network, or its daemon hangs).",
+            "cy is down, last seen 2.1 s ago: nothing answers at its address (switched off, asleep, without network, or its daemon hangs).",
         ),
         (
             silent,
             vec![offline],
             "timed_out",
-            "This machine seems to be offline, so it is not known whether cy runs; it was last heard 15.1 s ago.",
+            "This machine seems to be offline, so it is not known whether cy runs; it was last seen 15.1 s ago.",
         ),
         (
             member("cy", MemberState::Stopped),
@@ -397,10 +397,10 @@ async fn reach_lists_the_pairs_that_cannot_connect() {
     let out = "\
 3 of 13 members answered within 4.0 s. 9 members are offline and were not asked: eta-0 to eta-8.
 MEMBER  WHAT
-delta   no answer, suspect; 2 members did not hear it
+delta   no answer, suspect; 2 members do not reach it
 FROM   TO          WHAT
 gamma  be\\u{1b}ta  be\\u{1b}ta has declared gamma down
-…      be\\u{1b}ta  1,200 more members that it did not hear
+…      be\\u{1b}ta  1,200 more members that it does not reach
 alpha  gamma       connected, but gamma received nothing during the test
 gamma  beta        no connection opened during the test
 ";

@@ -247,16 +247,15 @@ fn cells_finding(examined: &ExaminedStore) -> Finding {
     let audit = &examined.audit;
     let faults: Vec<String> = audit.faults.iter().map(ToString::to_string).collect();
     if !faults.is_empty() {
-        return Finding::bad("cells", list_first(&faults, audit.more), REPORT_HINT).hint(RESYNC_HINT);
+        return Finding::bad("keys", list_first(&faults, audit.more), REPORT_HINT).hint(RESYNC_HINT);
     }
     if examined.checkpoint_agrees == Some(false) {
-        let message = "the cells do not match the digest in the checkpoint";
-        return Finding::bad("cells", message, RESYNC_HINT).hint(REPORT_HINT);
+        let message = "the keys do not match the digest in the checkpoint";
+        return Finding::bad("keys", message, RESYNC_HINT).hint(REPORT_HINT);
     }
-    let CheckedStore { cells, keys, notes, .. } = examined.counts;
-    let counts =
-        format!("{} with {} and {}", plural(cells, "cell"), plural(keys, "key"), plural(notes, "note"));
-    Finding::good("cells", format!("{counts} match the clock, the log and the digests"))
+    let CheckedStore { keys, notes, .. } = examined.counts;
+    let counts = format!("{} and {}", plural(keys, "key"), plural(notes, "pending removal"));
+    Finding::good("keys", format!("{counts} match the clock, the log and the digests"))
 }
 
 pub(super) fn plural(n: u64, noun: &str) -> String {
@@ -321,7 +320,7 @@ mod tests {
 
     #[test]
     fn a_store_that_matches_the_replica_in_memory_is_healthy() {
-        let good = ["rows", "log", "cells", "live", "records"].map(|check| finding(check, CheckStatus::Good));
+        let good = ["rows", "log", "keys", "live", "records"].map(|check| finding(check, CheckStatus::Good));
         assert_eq!(check(healthy_store(), live_summary()), (true, good.to_vec()));
     }
 
@@ -344,10 +343,10 @@ mod tests {
         bad(
             ExaminedStore { checkpoint_agrees: Some(false), ..healthy_store() },
             live_summary(),
-            finding("cells", CheckStatus::Bad),
+            finding("keys", CheckStatus::Bad),
         );
         let audit = Audit { faults: vec![Fault::Clock], ..healthy_store().audit };
-        bad(ExaminedStore { audit, ..healthy_store() }, live_summary(), finding("cells", CheckStatus::Bad));
+        bad(ExaminedStore { audit, ..healthy_store() }, live_summary(), finding("keys", CheckStatus::Bad));
         bad(
             healthy_store(),
             ReplicaSummary { position: 4, ..live_summary() },

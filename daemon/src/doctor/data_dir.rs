@@ -109,7 +109,7 @@ fn overlay_findings(data_dir: &DataDir, id: Option<NodeId>) -> Vec<Finding> {
         // Only a member has the members file.
         Ok(None) if data_dir.members_path().exists() => findings.push(
             Finding::bad("grant", "this machine was a member, but overlay.toml is missing", "restore it from a backup")
-                .hint("chinwag join TOKEN    with an admin's invite; keys that the overlay lacks are saved to a file"),
+                .hint("chinwag join TOKEN    with an admin's invite; keys that the overlay doesn't have are saved to a file"),
         ),
         Ok(None) => findings.push(
             Finding::unknown("grant", "this daemon belongs to no overlay yet")
@@ -127,7 +127,7 @@ fn unsent_finding(unsent: &Unsent) -> Finding {
     let command = unsent.command();
     let (message, hint) = match unsent.origin {
         UnsentOrigin::Pending => (
-            format!("{file} has {keys} from a damaged store, which the overlay may lack"),
+            format!("{file} has {keys} from a damaged store, which the overlay may not have"),
             format!("start all members, then: {command}"),
         ),
         UnsentOrigin::Salvaged => (

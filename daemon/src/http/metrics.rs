@@ -133,7 +133,7 @@ fn register_members(registry: &mut Registry, node: &Node, reporter: &Reporter, n
     registry.register("members", "Members by state", states);
     let help = "1 for each other member that is alive or suspect, 0 if it is down or stopped";
     registry.register("member_up", help, up);
-    let help = "Time since each other member was last heard";
+    let help = "Time since each other member was last seen";
     registry.register_with_unit("member_silence", help, Unit::Seconds, silence);
     let help = format!("Suspicion level (phi) of each monitored member; down at {}", membership.phi_down());
     registry.register("member_phi", help, phi);
@@ -144,7 +144,7 @@ fn register_members(registry: &mut Registry, node: &Node, reporter: &Reporter, n
     registry.register_with_unit("member_timeout", help, seconds.clone(), rto);
     let help = "Mean stall that each monitored member reports";
     registry.register_with_unit("member_stall", help, seconds.clone(), stall);
-    registry.register("member_behind_entries", "Entries that each connected member lacks", behind);
+    registry.register("member_behind_entries", "Entries that each connected member is missing", behind);
     let loss = ConstGauge::new(membership.loss());
     registry.register_with_unit(
         "probe_loss",
@@ -178,7 +178,11 @@ fn register_state(registry: &mut Registry, node: &Node, reporter: &Reporter, now
         stats.dht.pending_handoffs,
     );
     let gossip = node.gossip();
-    gauge("log_rows", "Log entries kept for members that lack them", gossip.replica().log_len() as u64);
+    gauge(
+        "log_rows",
+        "Log entries kept for members that are missing them",
+        gossip.replica().log_len() as u64,
+    );
     gauge(
         "waits",
         "Durable writes that wait for acknowledgements from other members",

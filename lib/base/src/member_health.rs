@@ -105,7 +105,7 @@ impl HealthKind {
             HealthKind::Indirect => "alive, as others say",
             HealthKind::InSync => "in sync",
             HealthKind::Behind => "behind",
-            HealthKind::Silent => "not heard",
+            HealthKind::Silent => "silent",
             HealthKind::Suspect => "suspected",
             HealthKind::Down => "down",
         }

@@ -495,7 +495,10 @@ async fn a_machine_that_joins_again_brings_its_chunks_and_names_what_it_leaves_b
     let hash = put["hash"].as_str().unwrap();
     let joined = env.run(&format!("-n bob join {}", ada.invite().await)).await.exits(0);
     assert!(!joined.err.contains("thesis"), "{joined:?}");
-    joined.assert_stderr("lacks the file draft").assert_stderr(hash).assert_stderr("left behind: private\n");
+    joined
+        .assert_stderr("doesn't have the file draft")
+        .assert_stderr(hash)
+        .assert_stderr("left behind: private\n");
     wait_until_readable(&env, "ada", "thesis", &thesis).await;
     assert_gets(&env, "bob", hash, &draft).await;
 

@@ -68,7 +68,7 @@ async fn killed_member_is_declared_down_and_restarts_with_acknowledged_writes() 
             Ok(output)
         })
         .await;
-        assert!(output.out.starts_with("gamma is down, heard "), "{output:?}");
+        assert!(output.out.starts_with("gamma is down, last seen "), "{output:?}");
         let doctor = env.run(&format!("-n {name} doctor")).await.exits(0);
         assert!(
             doctor.out.contains("gamma is down\n")

@@ -84,7 +84,7 @@ async fn a_join_after_lost_credentials_saves_the_keys_that_the_overlay_lacks_unt
     env.run(&format!("-n beta join {token}"))
         .await
         .exits(0)
-        .assert_stderr("2 keys with writes that the overlay lacks");
+        .assert_stderr("2 keys with writes that the overlay doesn't have");
     let status = beta.status().await;
     assert!(status.healthy && status.id == id, "it is the same member: {status:?}");
     assert_eq!(beta.get("old").await.unwrap_err().kind, Kind::NoSuchKey);
@@ -186,7 +186,10 @@ async fn init_on_an_evicted_machine_saves_all_keys_and_keeps_its_services() {
     let [alpha, mut beta] = overlay_with_unsent_keys(&env).await;
     evict_and_stop(&alpha, &mut beta).await;
     beta.restart().await;
-    env.run("-n beta init other").await.exits(0).assert_stderr("4 keys with writes that the overlay lacks");
+    env.run("-n beta init other")
+        .await
+        .exits(0)
+        .assert_stderr("4 keys with writes that the overlay doesn't have");
     assert_eq!(beta.status().await.keys, 0);
     assert!(beta.events("store.missing").is_empty());
     let (file, _) = unsent(&beta);
@@ -199,7 +202,7 @@ async fn init_on_an_evicted_machine_saves_all_keys_and_keeps_its_services() {
     env.run("init third --no-start --data beta")
         .await
         .exits(0)
-        .assert_stderr("4 keys with writes that the overlay lacks");
+        .assert_stderr("4 keys with writes that the overlay doesn't have");
     env.run("init again --no-start --data beta")
         .await
         .exits(4)

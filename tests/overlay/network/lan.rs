@@ -150,7 +150,7 @@ async fn mdns_finds_moved_members_and_ignores_other_overlays() {
             let report = daemon.client.doctor().await.unwrap();
             let multicast: Vec<_> = report.findings.iter().filter(|f| f.check == "multicast").collect();
             assert!(multicast.iter().all(|f| f.status == CheckStatus::Good), "{multicast:?}");
-            let is_heard = multicast.iter().any(|f| f.message.contains("other members were heard"));
+            let is_heard = multicast.iter().any(|f| f.message.contains("other members were received"));
             ensure(is_heard, || format!("{multicast:?}"))
         })
         .await;

@@ -136,7 +136,7 @@ async fn services_survive_a_join_and_end_with_a_leave() {
     std::fs::remove_file(beta.data.join("overlay.toml")).unwrap();
     beta.restart().await;
     let joined = env.cli(["-n", "beta", "join", &alpha.invite().await]).await.exits(0);
-    joined.assert_stderr("had 1 key with writes that the overlay lacks");
+    joined.assert_stderr("had 1 key with writes that the overlay doesn't have");
     wait_for_catalog(&alpha, &["beta/web: passing"]).await;
 
     env.run("-n beta leave").await.exits(0);

@@ -17,7 +17,7 @@ async fn the_check_compact_trace_and_diff_commands_match_their_transcript() {
         $ chinwag doctor --store
         ✓ rows [..] readable, with the right checksums
         ✓ log no rows are missing: 1 up to position 1
-        ✓ cells 1 cell with 1 key and 0 notes match the clock, the log and the digests
+        ✓ keys 1 key and 0 pending removals match the clock, the log and the digests
         ✓ live the daemon has the same state: digest [..]
         ✓ records 0 records of the DHT, including 0 blobs
         ! No problems found.

@@ -78,10 +78,10 @@ fn silent_member_rows(reach: &Reach) -> Vec<Vec<String>> {
         let state = if member.state == MemberState::Suspect { ", suspect" } else { "" };
         // In a large overlay only some members are connected to the silent member.
         let heard = match failing {
-            n if n == all => "; no member heard it".to_owned(),
+            n if n == all => "; no member reaches it".to_owned(),
             0 => "; no other member reports it as unreachable".to_owned(),
-            1 => "; 1 member did not hear it".to_owned(),
-            n => format!("; {n} members did not hear it"),
+            1 => "; 1 member does not reach it".to_owned(),
+            n => format!("; {n} members do not reach it"),
         };
         vec![printable(&member.name).into_owned(), format!("no answer{state}{heard}")]
     };
@@ -110,7 +110,7 @@ fn unreachable_pair_rows(reach: &Reach) -> Vec<Vec<String>> {
             });
         }
         if answer.more > 0 {
-            let more = format!("{} more members that it did not hear", text::thousands(answer.more.into()));
+            let more = format!("{} more members that it does not reach", text::thousands(answer.more.into()));
             rows.push(vec!["…".to_owned(), by, more]);
         }
     }

@@ -168,8 +168,8 @@ fn describe_incident(model: &Model, incident: &Incident) -> String {
         (true, _) => "were",
     };
     match (incident.kind, incident.until.is_some()) {
-        (HealthKind::Silent, false) => format!("{} can't hear {who}", short(&model.status.name)),
-        (HealthKind::Silent, true) => format!("{} couldn't hear {who}", short(&model.status.name)),
+        (HealthKind::Silent, false) => format!("{} can't reach {who}", short(&model.status.name)),
+        (HealthKind::Silent, true) => format!("{} couldn't reach {who}", short(&model.status.name)),
         (HealthKind::Stopped, true) => format!("{who} had stopped"),
         (HealthKind::Stopped, false) => {
             format!("{who} {} stopped", if names.len() == 1 { "has" } else { "have" })

@@ -176,7 +176,7 @@ fn draw_table_heading(
         return y + 1;
     }
     if columns.heard > 0 {
-        canvas.put_right(columns.last_heard_x(), y, columns.heard, Span::styled("HEARD", FAINT));
+        canvas.put_right(columns.last_heard_x(), y, columns.heard, Span::styled("SEEN", FAINT));
     }
     if columns.more > 0 {
         let x = columns.last_heard_x() + columns.heard;

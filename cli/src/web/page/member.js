@@ -147,7 +147,7 @@ function conclusion(page, member, health) {
     blank: page.at == null ? `${name} is new here.` : `There is no record of ${name}.`,
     stopped: `${name} ${page.at == null ? "has" : "had"} stopped.`,
     behind: `${name} ${is} behind${page.at == null && member.behind ? ` by ${count(member.behind, "write")}` : ""}.`,
-    silent: `${page.history.name} ${page.at == null ? "can't" : "couldn't"} hear ${name}.`,
+    silent: `${page.history.name} ${page.at == null ? "can't" : "couldn't"} reach ${name}.`,
   };
   const heading = headings[kind] ?? `${name} ${is} ${words}.`;
   return page.at == null ? heading : `At ${clock(page.at * 1000)} ${heading}`;
@@ -155,8 +155,8 @@ function conclusion(page, member, health) {
 
 function detail({ self, heard_ms, last_seen_unix_ms, down_in_ms }) {
   if (self) return "It is the daemon that this page asks.";
-  if (last_seen_unix_ms != null) return `Last heard ${duration(Math.max(0, Date.now() - last_seen_unix_ms))} ago.`;
-  const heard = heard_ms == null ? "This daemon is not connected to it." : `Last heard ${duration(heard_ms)} ago.`;
+  if (last_seen_unix_ms != null) return `Last seen ${duration(Math.max(0, Date.now() - last_seen_unix_ms))} ago.`;
+  const heard = heard_ms == null ? "This daemon is not connected to it." : `Last seen ${duration(heard_ms)} ago.`;
   const down =
     down_in_ms == null ? "" : ` It will be declared down in ${Math.ceil(down_in_ms / 1000)} s unless it answers.`;
   return heard + down;

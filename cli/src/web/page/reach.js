@@ -27,7 +27,7 @@ function conclusion(reach, broken) {
     const pairs = broken.filter((pair) => !isMutual(pair) || pair[0] < pair[1]);
     if (pairs.length > 1) return `${pairs.length} pairs of members can't reach each other.`;
     const [[a, b]] = pairs;
-    return isMutual(pairs[0]) ? `${a} and ${b} can't reach each other.` : `${a} can't hear ${b}.`;
+    return isMutual(pairs[0]) ? `${a} and ${b} can't reach each other.` : `${a} receives nothing from ${b}.`;
   }
   if (missing.length > 3) return `${missing.length} of ${all} members don't answer.`;
   if (missing.length) return `${list(missing)} ${missing.length === 1 ? "doesn't" : "don't"} answer.`;
@@ -46,7 +46,7 @@ function details(reach, broken) {
   const answers = `${reach.answers.length} of ${count(all, "member")} answered`;
   const isAlone = reach.answers.length + reach.missing.length === 1;
   const line = isAlone ? [] : [`${answers} within ${duration(reach.after_ms)}.`];
-  if (broken.length && reach.answers.length > 2) line.push("Other members hear them, so they are not down.");
+  if (broken.length && reach.answers.length > 2) line.push("Other members reach them, so they are not down.");
   if (down.length > 3) line.push(`${down.length} members are offline, and were not asked.`);
   else if (down.length)
     line.push(`${list(down)} ${are(down)} offline, and ${down.length === 1 ? "was" : "were"} not asked.`);
@@ -69,7 +69,7 @@ function matrix(reach, broken) {
       if (silent.has(name)) return ["none", "–", `${name} did not answer`];
       if (slow.has(name)) return ["none", "–", `${name} is too slow for this test`];
     }
-    return unheard.has(`${a} ${b}`) ? ["deaf", "no", `${a} doesn't hear ${b}`] : ["hears", "yes", `${a} hears ${b}`];
+    return unheard.has(`${a} ${b}`) ? ["deaf", "no", `${a} receives nothing from ${b}`] : ["hears", "yes", `${a} receives from ${b}`];
   };
   const row = (a) => {
     const cells = names.map((b) => {
@@ -107,7 +107,7 @@ export const reach = {
       { disabled: page.isCalling("reach"), onclick: () => page.call("reach", "/v1/reach") },
       "Ask again",
     );
-    if (!known) return screenHead(page, "Asking all members…", "Each reports the members that it hears.");
+    if (!known) return screenHead(page, "Asking all members…", "Each reports the members that it reaches.");
     if (known.reply.kind) return [screenHead(page, "There is no answer.", known.reply.message), h("div.row.tools", again)];
     const broken = unreachablePairs(known.reply);
     const asked = `Asked at ${clock(known.at)}. Each row receives from each column.`;

@@ -141,7 +141,7 @@ function choose(page, rows, { series, from, until }) {
 /** The columns after a member's state, unless the screen has its own. */
 const MEASUREMENTS = {
   headings: [
-    ["th.n", "Heard"],
+    ["th.n", "Seen"],
     ["th.n.rtt", "Round trip"],
   ],
   cells: (member) => [

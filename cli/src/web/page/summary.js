@@ -171,7 +171,7 @@ class MembersByHealth {
   }
 
   cannotHear() {
-    return `${this.view.name} ${this.tense.cannot} hear ${this.names(this.silent)}.`;
+    return `${this.view.name} ${this.tense.cannot} reach ${this.names(this.silent)}.`;
   }
 
   /** A sentence for each member that is behind or will be declared down, or one for many. */

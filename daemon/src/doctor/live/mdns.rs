@@ -94,11 +94,11 @@ fn examine_interface(link: &LinkStatus) -> Finding {
         0 if *sent == 0 => Finding::unknown("multicast", format!("nothing has been sent on {ip} yet")),
         0 => Finding::good(
             "multicast",
-            format!("this machine hears itself on {ip}; no other member has been heard there"),
+            format!("this machine receives its own announcements on {ip}, but none of another member yet"),
         ),
         _ => Finding::good(
             "multicast",
-            format!("works on {ip}; {others} announcements of other members were heard"),
+            format!("works on {ip}; {others} announcements of other members were received"),
         ),
     }
 }

@@ -81,7 +81,7 @@ pub(super) fn connections_finding(peers: &[Peer], gauges: &Gauges) -> Finding {
     let connections = &gauges.connections;
     if connections.is_empty() && peers.iter().all(|peer| peer.state == MemberState::Stopped) {
         let message =
-            "all other members were shut down when last heard of, so new writes are only on this machine";
+            "all other members were shut down when last seen, so new writes are only on this machine";
         return Finding::info("members", message, on_member("one of them", "chinwag up"));
     }
     if connections.is_empty() {

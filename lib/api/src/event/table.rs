@@ -283,7 +283,7 @@ events! {
     /// Values of a key may have been hidden or shown again, because of a lease.
     LeaseToggled = "lease.toggled", Trace, Private { private key: String [Subject, Keys] };
     /// All members are known to hold the same state; `took` is the time since all were reachable, and in JSON
-    /// `after_ms` that since the first write that one of them lacked.
+    /// `after_ms` that since the first write that one of them was missing.
     Converged = "converged", Info, Shared {
         shared members: usize,
         shared of: usize,
@@ -314,7 +314,7 @@ events! {
     };
     /// The live members no longer hold the same state.
     Diverged = "diverged", Debug, Private { private digest: Digest [State] };
-    /// A peer lacks writes, and how many.
+    /// A peer is missing writes, and how many.
     SyncBehind = "sync.behind", Debug, Private { private peer: String, private ops: u64 };
     /// An exchange with a peer has ended: entries sent and received.
     SyncRound = "sync.round", Debug | Trace, Private {
@@ -445,7 +445,7 @@ events! {
         shared key: String [Subject, Keys],
         shared field: Vec<String> [KeyPath, IfSet],
     };
-    /// An owner has stored the records and chunks that it lacked: the owner (`to`), their number and `size`,
+    /// An owner has stored the records and chunks that it needed: the owner (`to`), their number and `size`,
     /// and the time.
     HandoffDone = "handoff.done", Info, Shared {
         shared to: String [Peer],
@@ -661,9 +661,9 @@ events! {
     /// This member cannot use the invite that it was started with, and why.
     InviteIgnored = "invite.ignored", Warn, Redacted { private invite: String, private why: String };
     /// At a start, a join or the end of a repair: this file has keys from before `init` or `join`, or from a
-    /// damaged store, that the overlay may lack.
+    /// damaged store, that the overlay may not have.
     KeysUnsent = "keys.unsent", Warn, Redacted { private keys: u64, private file: String };
-    /// At a join or a restore: this machine had this file, and the overlay lacks it.
+    /// At a join or a restore: this machine had this file, and the overlay doesn't have it.
     FileUnsent = "file.unsent", Warn, Redacted [Unlimited] {
         private name: String [Subject, Keys],
         private hash: String,

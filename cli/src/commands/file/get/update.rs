@@ -21,13 +21,13 @@ const CONCURRENT_CHUNKS: usize = 4;
 pub(super) struct UpdateArgs {
     /// Change a copy that exists, and fetch only what differs
     ///
-    /// Files that the folder lacks stay. Each replaced file is moved to the hidden folder .NAME.replaced.
+    /// Files that are only local stay. Each replaced file is moved to the hidden folder .NAME.replaced.
     /// Unless it may be a local edit, it is deleted within a week, or at once if the disk is short of room.
     /// With this flag, --output is a directory that gets NAME, or a path that ends with NAME. Existing files
     /// get only those changes of permissions that the sender has made.
     #[arg(long, conflicts_with = "raw")]
     update: bool,
-    /// With --update, move the files that the folder lacks to the hidden folder too
+    /// With --update, move the files that are only local to the hidden folder too
     #[arg(long, requires = "update")]
     delete: bool,
     /// With --update, list the changes without making them
