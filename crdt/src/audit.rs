@@ -39,10 +39,10 @@ pub enum Fault {
     #[error("the digest of {key} does not match its content")]
     Cell { key: Key },
     /// The state digest doesn't match the cells and pending removals.
-    #[error("the digest of the state does not match its cells and pending removals")]
+    #[error("the digest of the state does not match its keys and pending removals")]
     State,
     /// The sketch used to find differing cells doesn't match the cells.
-    #[error("the sketch does not match the cells")]
+    #[error("the sketch does not match the keys")]
     Sketch,
     /// The clock digest doesn't match the clock.
     #[error("the clock's digest does not match the clock")]

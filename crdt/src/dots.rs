@@ -87,14 +87,14 @@ impl Dots {
     /// Builds a set from ascending replicas with ascending counters.
     pub(crate) fn from_replica_groups(groups: Vec<(ReplicaId, Vec<u64>)>) -> Result<Self, &'static str> {
         if !groups.is_sorted_by(|(one, _), (next, _)| one < next) {
-            return Err("the replicas in a set of dots are not ascending");
+            return Err("the replicas in a set of write ids are not ascending");
         }
         for (_, counters) in &groups {
             if counters.is_empty() || counters.len() > REMOVED_DOTS_MAX {
-                return Err("a replica in a set of dots has none or too many");
+                return Err("a replica in a set of write ids has none or too many");
             }
             if counters[0] == 0 || !counters.is_sorted_by(|one, next| one < next) {
-                return Err("the counters in a set of dots are not ascending");
+                return Err("the counters in a set of write ids are not ascending");
             }
         }
         Ok(match groups.as_slice() {
@@ -204,7 +204,7 @@ impl<'de> Deserialize<'de> for Dots {
         let mut groups = Vec::<(ReplicaId, Vec<u64>)>::deserialize(deserializer)?;
         // Each group encodes at least a node id, so a valid entry can't contain more groups than this.
         if groups.len() > ENTRY_BYTES_MAX / (REPLICA_ID_BYTES - NUMBER_BYTES) {
-            return Err(de::Error::custom("too many replicas in a set of dots"));
+            return Err(de::Error::custom("too many replicas in a set of write ids"));
         }
         for (_, steps) in &mut groups {
             let mut counter = 0_u64;

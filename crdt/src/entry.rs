@@ -143,7 +143,7 @@ impl IncrementRun {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
     /// The entry's dot, or a dot that it removes, has counter 0, which names no write.
-    #[error("a dot has counter 0")]
+    #[error("it refers to write 0, but writes are numbered from 1")]
     CounterZero,
     /// The entry removes its own dot.
     #[error("it removes itself")]
@@ -159,7 +159,7 @@ pub enum Refusal {
         len: usize,
     },
     /// The entry removes more dots of one replica than any correct write does.
-    #[error("it removes {count} dots of one replica, at most {REMOVED_DOTS_MAX} are allowed")]
+    #[error("it removes {count} writes of one replica, at most {REMOVED_DOTS_MAX} are allowed")]
     RemovesTooMany { count: usize },
     /// The entry exceeds [`ENTRY_BYTES_MAX`].
     #[error("it has up to {bytes} bytes, at most {ENTRY_BYTES_MAX} are allowed")]
@@ -168,7 +168,7 @@ pub enum Refusal {
         bytes: usize,
     },
     /// The cells of a state transfer's slice are out of order, or outside the slice's key range.
-    #[error("its cells are not in order")]
+    #[error("its keys are not in order")]
     SliceMalformed,
     /// The entry has this replica's id, but this replica did not write it: two processes run with the same
     /// key and generation.
@@ -189,7 +189,7 @@ pub enum Refusal {
     },
     /// The clock has too many generations, and the entry's generation is neither in the clock nor a current
     /// member's.
-    #[error("its generation is unknown, and there are {GENERATIONS_MAX} already")]
+    #[error("it is from an unknown run of a daemon, and {GENERATIONS_MAX} runs are known already")]
     TooManyGenerations,
     /// The entry would open too many gaps in the clock. It is accepted once other gaps have closed.
     #[error("it leaves a gap, and its writer has {CLOCK_GAPS_MAX} already")]

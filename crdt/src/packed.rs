@@ -90,7 +90,7 @@ impl ReplicaTable {
                 let is_repeated = n > 0 && step == 0;
                 generation = match generation.checked_add(step) {
                     Some(next) if !is_repeated => next,
-                    _ => return Err("the generations of a node are not ascending"),
+                    _ => return Err("the runs of a daemon are not ascending"),
                 };
                 table.push(ReplicaId { node, generation: Generation::new(generation) });
             }

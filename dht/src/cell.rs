@@ -227,7 +227,7 @@ impl<'de> Deserialize<'de> for Cell {
         let UncheckedCell { items, removals } = UncheckedCell::deserialize(deserializer)?;
         // No removal can name a dot with counter zero, so the key could never be written again.
         if items.keys().any(|dot| dot.counter == 0) {
-            return Err(serde::de::Error::custom("a dot has the counter 0"));
+            return Err(serde::de::Error::custom("a write has the number 0"));
         }
         let mut cell = Cell { items, removals };
         cell.drop_removed();

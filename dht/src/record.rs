@@ -141,7 +141,7 @@ pub enum RecordError {
         len: usize,
     },
     /// The cell contains nothing.
-    #[error("the cell is empty")]
+    #[error("the record is empty")]
     Empty,
     #[error("the record has expired {since_ms} ms ago")]
     Expired {

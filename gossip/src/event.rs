@@ -271,9 +271,9 @@ pub enum Refusal {
     #[error("its clock covers writes that this node never made")]
     BogusClock,
     /// Pushed entries of an earlier generation than the peer's previous pushes.
-    #[error("it pushed entries of an earlier generation")]
+    #[error("it pushed entries from before its restart")]
     StaleGeneration,
     /// The message requests too many cells.
-    #[error("it asked for too many cells at once")]
+    #[error("it asked for too many keys at once")]
     TooManyCells,
 }

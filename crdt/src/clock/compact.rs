@@ -38,7 +38,7 @@ pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Clock, 
         for (more, base, encoded_islands) in generations.into_iter().take(CLOCK_REPLICAS_MAX - tracks.len()) {
             let track = Track::from_encoded_islands(base, encoded_islands.into_iter().take(CLOCK_GAPS_MAX));
             let (Some(track), Some(generation)) = (track, before.checked_add(more)) else {
-                return Err(de::Error::custom("an island or a generation of a clock is out of range"));
+                return Err(de::Error::custom("a number in a clock is out of range"));
             };
             before = generation;
             if track.last() > 0 {

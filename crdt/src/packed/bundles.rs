@@ -204,7 +204,7 @@ impl Decoder {
 /// differences, and the rest of the list.
 #[expect(clippy::type_complexity, reason = "it is taken apart at once")]
 fn split_first_group(wire: &[i64]) -> Result<Option<((u32, &[i64]), &[i64])>, &'static str> {
-    const TRUNCATED_DOTS_ERROR: &str = "a set of dots ends too soon";
+    const TRUNCATED_DOTS_ERROR: &str = "a set of write ids ends too soon";
     let [index, count, rest @ ..] = wire else {
         return if wire.is_empty() { Ok(None) } else { Err(TRUNCATED_DOTS_ERROR) };
     };

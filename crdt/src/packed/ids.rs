@@ -23,7 +23,7 @@ pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<BTreeSe
     let ids: Vec<CellId> =
         Vec::<[u8; 8]>::deserialize(deserializer)?.into_iter().map(u64::from_le_bytes).collect();
     if !ids.is_sorted_by(|one, next| one < next) {
-        return Err(de::Error::custom("the ids of cells are not ascending"));
+        return Err(de::Error::custom("the ids of keys are not ascending"));
     }
     Ok(ids.into_iter().collect())
 }

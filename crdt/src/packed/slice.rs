@@ -55,7 +55,7 @@ pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Slice, 
                 let part = decoder.part(part)?;
                 decoder.charge_decoded_bytes(part.weight())?;
                 if cells.is_empty() {
-                    return Err("a part of no cell");
+                    return Err("a part of no key");
                 }
                 parts.push(part);
             }

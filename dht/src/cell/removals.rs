@@ -83,7 +83,7 @@ impl<'de> Deserialize<'de> for Removals {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let raw = Removals(BTreeMap::deserialize(deserializer)?);
         if raw.len() > CELL_REMOVALS_MAX {
-            return Err(de::Error::custom("a cell has too many removals"));
+            return Err(de::Error::custom("a record has too many removals"));
         }
         let mut removals = Removals::new();
         removals.join(&raw);
