@@ -84,7 +84,7 @@ impl Source<'_> {
             }
             batch.push(raw_key, index, row.value());
         }
-        if self.unread == 0 { Ok(()) } else { Err(corrupted("cells are missing")) }
+        if self.unread == 0 { Ok(()) } else { Err(corrupted("keys are missing")) }
     }
 }
 
@@ -124,7 +124,7 @@ impl Batch {
             let (key, own_index, parts) =
                 <(Key, u32, Vec<Part>)>::from_row(row).map_err(ReadError::Damaged)?;
             if key.as_str() != raw_key || own_index != index {
-                return Err(corrupted("a row of a cell is stored under the wrong key").into());
+                return Err(corrupted("a value is stored under the wrong key").into());
             }
             // The rows of a cell are adjacent, so another key ends the last cell.
             if let Some((last_key, last_parts)) = &mut last

@@ -143,7 +143,7 @@ pub(super) fn read_verified(
 ) -> Result<Recovered, ReadError> {
     let state = read(txn, journal)?;
     if state.checkpoint.digest.is_some_and(|stored| stored != state.checkpoint.content_digest()) {
-        return Err(corrupted("the cells do not match the digest in the checkpoint").into());
+        return Err(corrupted("the keys do not match the digest in the checkpoint").into());
     }
     Ok(state)
 }
