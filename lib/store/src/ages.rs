@@ -65,8 +65,11 @@ impl AgesFile {
     /// Starts a write, after the previous one has finished. Nothing is written until the node is ready.
     pub async fn save(&mut self, now: Moment, node: &mut Node) {
         let Some(ages) = node.ages(now) else { return };
-        let progress = Some(node.dht().scrub_progress()).filter(|_| node.dht().store().usage().blobs > 0);
-        let changed = progress.filter(|progress| self.scrub.replace(*progress) != Some(*progress));
+        let progress = node.dht().scrub_progress();
+        let has_scrubbed = node.dht().store().usage().blobs > 0 && self.scrub != Some(progress);
+        if has_scrubbed {
+            self.scrub = Some(progress);
+        }
         self.interval = (2 * self.interval).min(SAVE_EVERY_MAX);
         let mut files = self.finish().await;
         let path = self.path.clone();
@@ -75,7 +78,7 @@ impl AgesFile {
             files.remove_old(path.parent().unwrap_or(Path::new(".")), elapsed);
             // A disk that refuses writes is reported by the store, and the next interval tries again.
             let _ = replace(&path, &to_row(&(ages, &files)));
-            if let Some(progress) = changed {
+            if has_scrubbed {
                 let _ = replace(&scrub_path(&path), &to_row(&progress));
             }
             files

@@ -193,18 +193,15 @@ fn load_index(
         let mut lost = txn.open_table(LOST)?;
         loaded.lost = read_lost_rows(&mut lost, &index)?;
         let mut without_file = Vec::new();
-        for row in index.iter()? {
-            let (id, bytes) = row?;
-            let entry = read_row(id.value(), bytes.value()).map_err(|why| corrupted(&why))?;
+        for entry in read_index_rows(&index)? {
+            // A record that is no blob is whole in its row, and needs no file.
             if entry.cell().is_some() || files.remove(&entry.key.id()) {
                 loaded.records.push(entry);
             } else {
                 without_file.push(entry);
             }
         }
-        if (loaded.records.len() + without_file.len()) as u64 != index.len()? {
-            return Err(corrupted("rows of the index are missing"));
-        }
+        // If no blob at all has its file, the disk is probably not mounted, so the rows stay in the index.
         let sees_blobs = loaded.records.iter().any(|entry| entry.cell().is_none())
             || loaded.lost.iter().any(|entry| files.contains(&entry.key.id()));
         if !sees_blobs && !is_disk_given_up {
@@ -220,6 +217,18 @@ fn load_index(
     }
     txn.commit()?;
     Ok(loaded)
+}
+
+fn read_index_rows(index: &Table<'_, &'static [u8], &'static [u8]>) -> Result<Vec<IndexEntry>, redb::Error> {
+    let mut entries = Vec::new();
+    for row in index.iter()? {
+        let (id, bytes) = row?;
+        entries.push(read_row(id.value(), bytes.value()).map_err(|why| corrupted(&why))?);
+    }
+    if entries.len() as u64 != index.len()? {
+        return Err(corrupted("rows of the index are missing"));
+    }
+    Ok(entries)
 }
 
 /// Reads the rows of `lost`, and drops those that `index` has again or that are damaged.

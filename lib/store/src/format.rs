@@ -166,10 +166,18 @@ fn outdated_files(dir: &Path, ours: u64) -> Result<Vec<(PathBuf, u64)>, Failure>
             None => {}
         }
     }
+    if !outdated.is_empty() {
+        check_room(dir, bytes)?;
+    }
+    Ok(outdated)
+}
+
+/// Checks that the disk of `dir` has room to convert files of so many `bytes`.
+fn check_room(dir: &Path, bytes: u64) -> Result<(), Failure> {
     // A database that a step rewrites has its old and its new pages for a moment.
     let needed = 2 * bytes;
     let free = free_bytes(dir).unwrap_or(u64::MAX);
-    if !outdated.is_empty() && free < needed {
+    if free < needed {
         return Err(Failure::new(
             Kind::Storage,
             format!("the disk has no room to convert {}", dir.display()),
@@ -181,7 +189,7 @@ fn outdated_files(dir: &Path, ours: u64) -> Result<Vec<(PathBuf, u64)>, Failure>
         ))
         .hint("free some space, or keep the previous chinwag"));
     }
-    Ok(outdated)
+    Ok(())
 }
 
 fn paths_in(dir: &Path) -> impl Iterator<Item = PathBuf> + use<> {

@@ -59,23 +59,12 @@ impl DataDir {
     ) -> Result<(), Failure> {
         let old = read_replica(&self.store_path())?;
         let is_same_key = self.identity()?.is_some_and(|old| old.id() == key.id());
-        // The credentials are written last. Otherwise a crash would leave a member that replicates the old
-        // store.
-        if *old.clock() != Clock::default() || !old.integrity().may_read_all() || self.members_path().exists()
-        {
+        let was_member = *old.clock() != Clock::default()
+            || !old.integrity().may_read_all()
+            || self.members_path().exists();
+        if was_member {
             unsent::save(self.path(), &old, UnsentOrigin::Join)?;
-            // A start that finds a saved port reports missing databases as lost.
-            if self.last_port().is_some() {
-                self.remove("port")?;
-            }
-            let is_same_member = is_same_key
-                && matches!(members::read(&self.members_path(), credentials.overlay()), Ok(Some(_)));
-            if !is_same_member && self.records_path().exists() {
-                self.rename(&self.records_path(), &self.unused_path(OLD_RECORDS))?;
-            }
-            if self.store_path().exists() {
-                self.rename_store(&self.store_path(), &self.unused_path(OLD_STORE))?;
-            }
+            self.set_databases_aside(is_same_key, credentials)?;
         }
         self.set_salvaged_aside()?;
         if self.path().join(confirmed::FILE_NAME).exists() {
@@ -89,7 +78,25 @@ impl DataDir {
         }
         self.write("name", name.as_str().as_bytes())?;
         self.write(JOINED, clock::wall().unix_ms().to_string().as_bytes())?;
+        // The credentials are written last. Otherwise a crash would leave a member that replicates the old
+        // store.
         self.save_credentials(credentials)
+    }
+
+    fn set_databases_aside(&self, is_same_key: bool, credentials: &Credentials) -> Result<(), Failure> {
+        // A start that finds a saved port reports missing databases as lost.
+        if self.last_port().is_some() {
+            self.remove("port")?;
+        }
+        let is_same_member =
+            is_same_key && matches!(members::read(&self.members_path(), credentials.overlay()), Ok(Some(_)));
+        if !is_same_member && self.records_path().exists() {
+            self.rename(&self.records_path(), &self.unused_path(OLD_RECORDS))?;
+        }
+        if self.store_path().exists() {
+            self.rename_store(&self.store_path(), &self.unused_path(OLD_STORE))?;
+        }
+        Ok(())
     }
 
     /// When the membership began, by this machine's clock. It is 1970 if the file is lost.

@@ -74,29 +74,35 @@ impl RecordReader {
             ));
         }
         for hash in hashes {
-            let id = RecordKey::Blob(hash).id();
-            let is_intact = match blobs || self.files.is_marked_as_damaged(&id) {
-                true => self.blob(&id).map(|bytes| bytes.map(|bytes| bytes.hash() == hash)),
-                false => self
-                    .files
-                    .path(&id)
-                    .try_exists()
-                    .map(|exists| exists.then_some(true))
-                    .map_err(DiskError::from),
-            };
-            let why = match is_intact {
-                Ok(Some(true)) => continue,
-                Ok(Some(false)) => "its bytes do not match its hash".to_owned(),
-                // The record was deleted after the index was read.
-                Ok(None) if !self.has_row(&id)? => continue,
-                Ok(None) => "its bytes are missing".to_owned(),
-                Err(why) => why.to_string(),
-            };
-            examined.bad.push(format!("the blob {hash}: {why}"));
-            examined.bad_blobs.push(hash);
+            if let Some(why) = self.find_damage(hash, blobs)? {
+                examined.bad.push(format!("the blob {hash}: {why}"));
+                examined.bad_blobs.push(hash);
+            }
         }
         examined.counts.damaged = examined.bad.len() as u64;
         Ok(examined)
+    }
+
+    /// Describes the damage of a blob; `None` if it is intact.
+    fn find_damage(&self, hash: BlobHash, reads_bytes: bool) -> Result<Option<String>, DiskError> {
+        let id = RecordKey::Blob(hash).id();
+        let exists = if reads_bytes || self.files.is_marked_as_damaged(&id) {
+            match self.blob(&id) {
+                Ok(Some(blob)) if blob.hash() != hash => {
+                    return Ok(Some("its bytes do not match its hash".to_owned()));
+                }
+                read => read.map(|blob| blob.is_some()),
+            }
+        } else {
+            self.files.path(&id).try_exists().map_err(DiskError::from)
+        };
+        match exists {
+            Ok(true) => Ok(None),
+            // The record was deleted after the index was read.
+            Ok(false) if !self.has_row(&id)? => Ok(None),
+            Ok(false) => Ok(Some("its bytes are missing".to_owned())),
+            Err(why) => Ok(Some(why.to_string())),
+        }
     }
 
     pub(super) fn has_row(&self, id: &Id) -> Result<bool, DiskError> {

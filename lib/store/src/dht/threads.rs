@@ -80,33 +80,18 @@ impl RecordStorage {
         events: mpsc::UnboundedSender<RecordStorageEvent>,
     ) -> std::io::Result<(Self, [JoinHandle<()>; 2])> {
         let reader = store.reader();
-        let (loads, queue) = channel();
-        let blobs = reader.clone();
-        let report = events.clone();
-        let writes = Progress::default();
         let reads = Progress::default();
-        let progress = reads.clone();
-        let reading = Builder::new().name("records-reader".into());
-        let reading = reading.spawn(move || {
-            for job in queue {
-                progress.begin(COMMIT_STUCK_MS);
-                let event = match job {
-                    Load::Blob(load, id) => RecordStorageEvent::Loaded(load, blobs.blob(&id)),
-                    Load::Length(load, id) => RecordStorageEvent::Measured(load, blobs.files.len(&id)),
-                    Load::Close => return progress.end(),
-                };
-                progress.end();
-                let _ = report.send(event);
-            }
-        })?;
+        let (loads, queue) = channel();
+        let reading = spawn_reader(reader.clone(), queue, reads.clone(), events.clone())?;
+
+        let writes = Progress::default();
         let (batches, queue) = channel();
-        let writing = Builder::new().name("records".into());
         let mut writer =
             Writer { store, me, events, progress: writes.clone(), write_fault: None, reported: None };
         // Reported before the node starts, so that its first put already keeps the reserve.
         writer.report_space();
         writer.report_damage();
-        let writing = writing.spawn(move || writer.run(&queue))?;
+        let writing = Builder::new().name("records".into()).spawn(move || writer.run(&queue))?;
         let storage = RecordStorage { batches, loads, reader, writing: writes, reading: reads };
         Ok((storage, [writing, reading]))
     }
@@ -142,6 +127,26 @@ impl RecordStorage {
         let _ = self.batches.send(Batch::Close);
         let _ = self.loads.send(Load::Close);
     }
+}
+
+fn spawn_reader(
+    reader: RecordReader,
+    queue: Receiver<Load>,
+    progress: Progress,
+    events: mpsc::UnboundedSender<RecordStorageEvent>,
+) -> std::io::Result<JoinHandle<()>> {
+    Builder::new().name("records-reader".into()).spawn(move || {
+        for job in queue {
+            progress.begin(COMMIT_STUCK_MS);
+            let event = match job {
+                Load::Blob(load, id) => RecordStorageEvent::Loaded(load, reader.blob(&id)),
+                Load::Length(load, id) => RecordStorageEvent::Measured(load, reader.files.len(&id)),
+                Load::Close => return progress.end(),
+            };
+            progress.end();
+            let _ = events.send(event);
+        }
+    })
 }
 
 struct Writer {
@@ -238,7 +243,9 @@ impl Writer {
         let mut deleted = Vec::new();
         self.progress.begin(COMMIT_STUCK_MS);
         for (id, change) in changes {
-            deleted.extend((*change == Change::Delete && self.store.files.path(id).exists()).then_some(*id));
+            if *change == Change::Delete && self.store.files.path(id).exists() {
+                deleted.push(*id);
+            }
         }
         let marked = self.store.files.mark_for_removal(&deleted);
         let cannot_delete = marked.is_err();
@@ -261,11 +268,14 @@ impl Writer {
             }
             Some(_) => {}
         }
-        for id in if failure.is_some() { &created } else { &deleted } {
+        let without_row = if failure.is_some() { &created } else { &deleted };
+        for id in without_row {
             self.progress.begin(COMMIT_STUCK_MS);
             self.store.files.remove(id);
         }
-        created.iter().chain(&deleted).for_each(|id| self.store.files.unmark(id));
+        for id in created.iter().chain(&deleted) {
+            self.store.files.unmark(id);
+        }
         Ok(failure)
     }
 

@@ -49,13 +49,7 @@ fn save_within(
     let failed = |error: io::Error| {
         DiskError::from(error).context(format!("cannot save deleted values in {}", path.display()))
     };
-    let is_undo = |path: &PathBuf| {
-        path.file_name().is_some_and(|name| name.to_string_lossy().starts_with(undo::PREFIX))
-    };
-    let used_bytes: u64 = files(dir)
-        .filter(|path| !is_undo(path))
-        .filter_map(|path| Some(fs::metadata(path).ok()?.len()))
-        .sum();
+    let used_bytes = used_bytes(dir);
     let mut file = ExportFile::open(&path).map_err(failed)?;
     let deleted_max = file.bytes() + bytes_max.saturating_sub(used_bytes);
     let overwritten_max = file.bytes() + (bytes_max / 2).saturating_sub(used_bytes);
@@ -63,7 +57,8 @@ fn save_within(
         for replaced in replaced {
             // Each line is an export of its own, so the file is valid wherever a crash ends it.
             let file_max = if replaced.is_overwritten { overwritten_max } else { deleted_max };
-            if !file.append([&cell(replaced)], true, file_max).map_err(failed)? && !replaced.is_overwritten {
+            let is_saved = file.append([&cell(replaced)], true, file_max).map_err(failed)?;
+            if !is_saved && !replaced.is_overwritten {
                 return Err(DiskError::new(
                     DiskErrorKind::Full,
                     format!(
@@ -84,6 +79,20 @@ fn save_within(
             Err(why)
         }
     }
+}
+
+/// The size of the backup files in `dir`, without the undo files.
+fn used_bytes(dir: &Path) -> u64 {
+    let mut bytes = 0;
+    for path in files(dir) {
+        let name = path.file_name().unwrap_or_default().to_string_lossy();
+        if !name.starts_with(undo::PREFIX)
+            && let Ok(metadata) = fs::metadata(&path)
+        {
+            bytes += metadata.len();
+        }
+    }
+    bytes
 }
 
 fn cell(Replaced { key, was, expiries, .. }: &Replaced) -> Cell {

@@ -55,6 +55,13 @@ pub(super) fn append<'a>(
 
 /// Replaces the checkpoint, and deletes the rows of the log that it covers, up to log position `cut`.
 pub(super) fn write(txn: &WriteTransaction, checkpoint: &Checkpoint, cut: u64) -> Result<(), redb::Error> {
+    write_cells(txn, checkpoint)?;
+    write_metadata(txn, checkpoint)?;
+    txn.open_table(ROWS)?.retain_in(..=cut.min(checkpoint.position), |_, _| false)?;
+    Ok(())
+}
+
+fn write_cells(txn: &WriteTransaction, checkpoint: &Checkpoint) -> Result<(), redb::Error> {
     let mut cells = txn.open_table(CELLS)?;
     for (key, parts) in &checkpoint.cells {
         let text = key.as_str();
@@ -64,12 +71,16 @@ pub(super) fn write(txn: &WriteTransaction, checkpoint: &Checkpoint, cut: u64) -
         for (index, piece) in (0_u32..).zip(pieces) {
             may_have_shrunk = cells.insert((text, index), to_row(&(key, index, piece)).as_slice())?.is_some();
         }
+        // If the last piece has replaced no row, the old cell was shorter, and has left no rows behind.
         if may_have_shrunk {
             cells.retain_in((text, count)..=(text, u32::MAX), |_, _| false)?;
         }
     }
-    drop(cells);
+    Ok(())
+}
 
+/// The rows of the checkpoint's metadata, by their name in the table.
+fn encode_metadata(checkpoint: &Checkpoint) -> Vec<(&'static str, Vec<Vec<u8>>)> {
     let Checkpoint { position, clock, session, digest, pending_removals, .. } = checkpoint;
     let without_clock =
         session.as_ref().map(|session| Session { clock: Clock::new(), done: session.done.clone() });
@@ -87,6 +98,11 @@ pub(super) fn write(txn: &WriteTransaction, checkpoint: &Checkpoint, cut: u64) -
     let Loss { is_incomplete, noticed_by, synced } = &checkpoint.loss;
     lists.push((LOSS, vec![to_row(&(is_incomplete, noticed_by))]));
     lists.push((SYNCED, synced.iter().map(to_row).collect()));
+    lists
+}
+
+fn write_metadata(txn: &WriteTransaction, checkpoint: &Checkpoint) -> Result<(), redb::Error> {
+    let lists = encode_metadata(checkpoint);
     let mut table = txn.open_table(CHECKPOINT)?;
     table.retain(|_, _| false)?;
     for copy in COPIES {
@@ -97,10 +113,6 @@ pub(super) fn write(txn: &WriteTransaction, checkpoint: &Checkpoint, cut: u64) -
             }
         }
     }
-    drop(table);
-
-    let mut rows = txn.open_table(ROWS)?;
-    rows.retain_in(..=cut.min(*position), |_, _| false)?;
     Ok(())
 }
 

@@ -61,7 +61,7 @@ impl Writer {
         self.progress.end();
         match result {
             Ok(()) => self.wait_for_readers(),
-            Err(why) => drop(self.events.send(StorageEvent::Fatal(why))),
+            Err(why) => self.report(StorageEvent::Fatal(why)),
         }
         self.store.close();
     }
@@ -110,7 +110,7 @@ impl Writer {
                         all_saved.push(saved);
                         return Some(job);
                     }
-                    Err(why) => drop(self.events.send(StorageEvent::NotSaved(batch, why))),
+                    Err(why) => self.report(StorageEvent::NotSaved(batch, why)),
                 }
             }
             Job::Confirmed(clock) => {
@@ -148,38 +148,16 @@ impl Writer {
         }
         let mut checkpoints = Vec::new();
         for job in jobs {
-            let result = result.clone();
-            let event = match job {
-                Job::Commit { batch, .. } => result
-                    .map_or_else(|why| StorageEvent::Failed(batch, why), |()| StorageEvent::Persisted(batch)),
-                Job::Checkpoint { checkpoint, cut } => {
-                    let Err(why) = result else {
-                        checkpoints.push((checkpoint, cut));
-                        continue;
-                    };
-                    StorageEvent::CheckpointFailed(why)
-                }
-                Job::Probe => StorageEvent::Probed(result),
-                Job::AddInvite { added, reply, .. } => {
-                    let _ = reply.send(result.map(|()| added));
-                    continue;
-                }
-                Job::Redeem { redeemed, reply, .. } => {
-                    let _ = reply.send(result.map(|()| redeemed));
-                    continue;
-                }
-                Job::Acknowledged(_)
-                | Job::Confirmed(_)
-                | Job::Close
-                | Job::Snapshot
-                | Job::Compact { .. } => continue,
-            };
-            let _ = self.events.send(event);
+            match job {
+                Job::Checkpoint { checkpoint, cut } if result.is_ok() => checkpoints.push((checkpoint, cut)),
+                job => self.report_result(job, result.clone()),
+            }
         }
         for (checkpoint, cut) in checkpoints {
-            let result = self.checkpoint(&checkpoint, cut, queue)?;
-            let event = result.map_or_else(StorageEvent::CheckpointFailed, |()| StorageEvent::Checkpointed);
-            let _ = self.events.send(event);
+            match self.checkpoint(&checkpoint, cut, queue)? {
+                Ok(()) => self.report(StorageEvent::Checkpointed),
+                Err(why) => self.report(StorageEvent::CheckpointFailed(why)),
+            }
         }
         for job in maintenance {
             self.progress.begin(COMPACTION_STUCK_MS);
@@ -189,6 +167,34 @@ impl Writer {
             }
         }
         Ok(())
+    }
+
+    /// Passes the `result` of the commit that included `job` to the sender of that job.
+    fn report_result(&self, job: Job, result: Result<(), DiskError>) {
+        match job {
+            Job::Commit { batch, .. } => match result {
+                Ok(()) => self.report(StorageEvent::Persisted(batch)),
+                Err(why) => self.report(StorageEvent::Failed(batch, why)),
+            },
+            Job::Checkpoint { .. } => {
+                if let Err(why) = result {
+                    self.report(StorageEvent::CheckpointFailed(why));
+                }
+            }
+            Job::Probe => self.report(StorageEvent::Probed(result)),
+            Job::AddInvite { added, reply, .. } => {
+                let _ = reply.send(result.map(|()| added));
+            }
+            Job::Redeem { redeemed, reply, .. } => {
+                let _ = reply.send(result.map(|()| redeemed));
+            }
+            Job::Acknowledged(_) | Job::Confirmed(_) | Job::Close | Job::Snapshot | Job::Compact { .. } => {}
+        }
+    }
+
+    fn report(&self, event: StorageEvent) {
+        // A driver that has stopped reads no more events.
+        let _ = self.events.send(event);
     }
 
     /// Makes `jobs` durable: a single batch in the journal if it fits, anything else in one transaction. The
@@ -331,7 +337,7 @@ impl Writer {
         self.wait_for_readers();
         self.store.close();
         let snapshot = self.verify_and_take_snapshot();
-        let _ = self.events.send(StorageEvent::Snapshot(snapshot));
+        self.report(StorageEvent::Snapshot(snapshot));
     }
 
     fn verify_and_take_snapshot(&mut self) -> Result<Snapshot, DiskError> {
