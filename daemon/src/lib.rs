@@ -50,10 +50,10 @@ mod process;
 mod tasks;
 
 // For the commands of `chinwag` that start a daemon or read its data directory.
+pub use chinwag_store::data_dir;
 pub use chinwag_store::format::check_released;
-pub use chinwag_store::{data_dir, undo};
 pub use config::{Config, DaemonArgs};
 pub use events::log;
 pub use ops::overlay::init_overlay;
-pub use ops::snapshots;
+pub use ops::{snapshots, undo};
 pub use process::{Background, failure_in_log, last_failure, log_file, program, run};

@@ -50,5 +50,6 @@ pub(crate) mod status;
 pub(crate) mod store;
 pub(crate) mod token;
 pub(crate) mod trace;
+pub mod undo;
 pub(crate) mod watch;
 pub(crate) mod write;

@@ -17,7 +17,7 @@ const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 17] = [
     ("sim", &["base", "membership", "crdt", "gossip", "dht", "node", "world"]),
     ("model", &["base", "membership", "crdt"]),
     ("os", &["base"]),
-    ("api", &["base", "os", "fake"]),
+    ("api", &["base", "crdt", "os", "fake"]),
     ("store", &["base", "membership", "crdt", "gossip", "dht", "node", "os", "api", "world"]),
     ("net", &["dht", "api", "base", "crdt", "membership", "node", "os", "world"]),
     (

@@ -4,11 +4,11 @@
 //! the end of their ids, in every table, log and event. Commands accept that label, and any unambiguous part
 //! of a name or id.
 
+use chinwag_api::convert::{ID_SUFFIX_CHARS, id_suffix};
 use chinwag_api::event::MemberNames;
 use chinwag_api::{Failure, Kind};
 use chinwag_base::{Key, Name, NodeId, OverlayId, Pattern};
 use chinwag_os::hints::quote;
-use chinwag_store::convert::{ID_SUFFIX_CHARS, id_suffix};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The minimum length of a prefix or suffix by which a user can select a node id.

@@ -10,6 +10,7 @@ pub(crate) use records::records;
 
 use super::key::{most_similar, parse_key};
 use crate::engine::{Engine, State};
+use chinwag_api::convert::content;
 use chinwag_api::{
     BlobHash, DhtBlob, DhtBlobQuery, DhtCell, DhtCellQuery, DhtFound, DhtOp, DhtTimeQuery, DhtWrite,
     DhtWritten, Failure, Kind,
@@ -21,7 +22,6 @@ use chinwag_crdt::Dot;
 use chinwag_dht::{Content, DhtError, Edit, Outcome, Quorum, Record, RecordKey, RecordOp};
 use chinwag_os::clock;
 use chinwag_os::hints::quote;
-use chinwag_store::convert::content;
 use lookup::Routing;
 use owners::Owners;
 use request::{ask_routed, no_such_record};

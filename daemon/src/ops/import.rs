@@ -15,6 +15,7 @@ use super::key::{parse_field, parse_pattern};
 use super::write::{self, Batch};
 use super::{read, reader, snapshots};
 use crate::engine::{State, awaited};
+use crate::ops::undo::{self, UndoTarget};
 use bytes::Bytes;
 use chinwag_api::lines::at_line;
 use chinwag_api::{
@@ -24,7 +25,6 @@ use chinwag_api::{
 use chinwag_base::ReservedPrefix;
 use chinwag_base::limits::{IMPORT_CHANGES_BYTES_MAX, IMPORTS_MAX, KEY_BYTES_MAX};
 use chinwag_os::clock;
-use chinwag_store::undo::{self, UndoTarget};
 use chinwag_store::unsent;
 use futures::{Stream, TryStreamExt as _};
 use plan::{Omitted, Plan};

@@ -6,6 +6,7 @@ use super::token::wait_until_visible;
 use crate::engine::{Engine, State};
 use crate::events::Reporter;
 use chinwag_api::cell::{CELLS_PAGE_BYTES_MAX, CELLS_PAGE_MAX, KEYS_PAGE_MAX};
+use chinwag_api::convert::{cell_kind, content, to_api_cell};
 use chinwag_api::file::normalize_name;
 use chinwag_api::{
     Bytes, Cell, CellKind, CellQuery, Cells, CellsQuery, Content, Failure, KeyQuery, KeyRow, Keys, KeysQuery,
@@ -16,7 +17,6 @@ use chinwag_base::{Key, ReservedPrefix};
 use chinwag_crdt::{KeyContent, Replica};
 use chinwag_node::{Node, files};
 use chinwag_os::hints::quote;
-use chinwag_store::convert::{cell_kind, content, to_api_cell};
 use tokio::task::yield_now;
 
 /// Returns the cell of `key`; `None` if the key doesn't exist.

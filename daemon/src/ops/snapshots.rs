@@ -14,6 +14,7 @@
 use crate::engine::State;
 use crate::events::LogEvent;
 use crate::ops::read;
+use chinwag_api::export::ExportFile;
 use chinwag_api::export::{Damage, Verifier};
 use chinwag_api::{Cell, CellsQuery, Failure, Kind, SnapshotTaken};
 use chinwag_base::WallTime;
@@ -21,7 +22,6 @@ use chinwag_base::key::printable;
 use chinwag_base::limits::{SNAPSHOT_FREE_BYTES_MIN, SNAPSHOTS_BYTES_MAX};
 use chinwag_os::clock;
 use chinwag_os::fs::{create_private_dir_all, free_bytes, sync_dir};
-use chinwag_store::ExportFile;
 use jiff::tz::TimeZone;
 use jiff::{Timestamp, Zoned};
 use serde::Serialize;

@@ -6,11 +6,11 @@ use crate::engine::State;
 use crate::events::Reporter;
 
 use crate::events::reporter::arrival_path;
+use chinwag_api::convert::dot_text;
 use chinwag_api::{Failure, Kind, Trace, TraceMember, TracePath};
 use chinwag_base::NodeId;
 use chinwag_gossip::{TraceError, TraceStatus};
 use chinwag_node::{Node, Reply};
-use chinwag_store::convert::dot_text;
 
 /// Asks all connected members how the latest write to a key or field reached them.
 pub(crate) async fn trace(state: &State, key: &str, field: &[String]) -> Result<Trace, Failure> {

@@ -13,6 +13,10 @@
 //! Several concatenated exports are a valid file.
 //! A line without a checksum, such as a hand-written line, isn't verified.
 
+mod file;
+
+pub use file::{ExportFile, UNDO_PREFIX};
+
 use crate::Cell;
 use crate::schema::to_printable_json;
 use chinwag_base::Digest;

@@ -83,6 +83,7 @@ pub mod client;
 pub mod compact;
 pub mod config;
 pub mod convergence;
+pub mod convert;
 pub mod dht;
 pub mod diff;
 pub mod doctor;

@@ -8,7 +8,7 @@
 //! | [`dht`] | the DHT's records in a second database, and a file for each blob |
 //! | [`AgesFile`] | the uptime for which each expiring value has been stored |
 //! | [`Past`] | the values that were replaced or deleted |
-//! | [`ExportFile`], [`undo`], [`unsent`] | keys as JSON lines, for a later import |
+//! | [`unsent`] | keys as JSON lines, for a later import |
 //!
 //! # Writes
 //!
@@ -23,11 +23,9 @@
 //! restored. [`disk`] gives each error its kind and its hint.
 
 mod ages;
-pub mod convert;
 pub mod data_dir;
 pub mod dht;
 pub mod disk;
-mod export;
 pub mod format;
 pub mod members;
 pub mod missing;
@@ -35,11 +33,9 @@ mod past;
 pub mod repair;
 pub mod salvaged;
 pub mod state;
-pub mod undo;
 pub mod unsent;
 
 pub use ages::AgesFile;
-pub use export::ExportFile;
 pub use past::{Arrivals, Past, PastValue, TimedWrite};
 
 use std::path::{Path, PathBuf};

@@ -11,8 +11,8 @@
 //! The keys of a damaged store wait for their restore in `unsent-DIGEST.pending.jsonl` ([`crate::salvaged`]).
 //! Those that the restore leaves out move to `unsent-DIGEST.salvaged.jsonl`.
 
-use crate::convert::{content, to_api_cell};
-use crate::{disk, export, matching_paths};
+use crate::{disk, matching_paths};
+use chinwag_api::convert::exported_cell;
 use chinwag_api::export::encode;
 use chinwag_api::{Cell, Failure, Kind, Unsent, UnsentOrigin};
 use chinwag_base::{Key, ReservedPrefix};
@@ -87,7 +87,7 @@ pub(super) fn pending_keys(dir: &Path, old: &Replica) -> Result<Vec<Key>, Failur
 pub(super) fn end_pending(dir: &Path, old: &Replica, left: &[Key]) -> Result<Option<PathBuf>, Failure> {
     let file = (!left.is_empty()).then(|| path(dir, old, UnsentOrigin::Salvaged));
     if let Some(file) = &file {
-        write(file, &Vec::from_iter(left.iter().filter_map(|key| cell(old, key))))?;
+        write(file, &Vec::from_iter(left.iter().filter_map(|key| exported_cell(old, key))))?;
     }
     write(&path(dir, old, UnsentOrigin::Pending), &[])?;
     Ok(file)
@@ -113,13 +113,7 @@ fn cells(old: &Replica, known: &Clock) -> Vec<Cell> {
     let is_unsent = |key: &Key| {
         ReservedPrefix::of(key.as_str()).is_none() && old.writes_in(key).any(|dot| !known.covers(dot))
     };
-    old.keys().filter(is_unsent).filter_map(|key| cell(old, &key)).collect()
-}
-
-/// The line of an export that has the content of `key` in `replica`; `None` if the key is absent.
-pub fn cell(replica: &Replica, key: &Key) -> Option<Cell> {
-    let content = content(&replica.get(key)?, false, &|dot| dot.replica.node.short());
-    Some(to_api_cell(key, content, &replica.expiries(key)))
+    old.keys().filter(is_unsent).filter_map(|key| exported_cell(old, &key)).collect()
 }
 
 /// Replaces the file, or removes it if there are no cells.
@@ -127,12 +121,20 @@ fn write(path: &Path, cells: &[Cell]) -> Result<(), Failure> {
     let written = match cells {
         [] if !path.exists() => Ok(()),
         [] => fs::remove_file(path),
-        _ => export::replace(path, cells),
+        _ => replace(path, cells),
     };
     written.map_err(|error| {
         Failure::new(Kind::Storage, format!("cannot save this machine's keys to {}", path.display()))
             .because(error.to_string())
     })
+}
+
+/// Replaces the `.jsonl` file at `path` by an export of `cells`, atomically and durably.
+fn replace(path: &Path, cells: &[Cell]) -> io::Result<()> {
+    // A full disk leaves the temporary file behind.
+    chinwag_os::fs::replace(path, encode(cells).as_bytes())
+        .inspect_err(|_| drop(fs::remove_file(path.with_extension("jsonl.new"))))?;
+    path.parent().map_or(Ok(()), sync_dir)
 }
 
 /// The files of unsent keys in the data directory `dir` that have not been imported.

@@ -2,12 +2,12 @@
 
 use super::hidden::HiddenCells;
 use crate::events::names::Names;
+use chinwag_api::convert::cell_kind;
 use chinwag_api::{AppliedOp, Bytes, CellKind, Change, Count};
 use chinwag_base::limits::CHANGE_OLD_VALUES_BYTES_MAX;
 use chinwag_base::{Key, Value, WallTime};
 use chinwag_crdt::{ChangeKind, KeyContent, Kind, Replica};
 use chinwag_gossip::Path;
-use chinwag_store::convert::cell_kind;
 
 #[derive(Debug, Default)]
 pub(super) struct ChangeFeed {

@@ -4,6 +4,7 @@ use super::effect::{effect, op};
 use crate::events::names::Names;
 use crate::events::{LogEvent, LogLine};
 use chinwag_api::TracePath;
+use chinwag_api::convert::dot_text;
 use chinwag_api::event::Level;
 use chinwag_base::{NodeId, WallTime};
 use chinwag_crdt::ChangeKind;
@@ -11,7 +12,6 @@ use chinwag_dht::Event as Record;
 use chinwag_gossip::{Event as Gossip, Path};
 use chinwag_membership::{Event as Membership, SilenceOwner};
 use chinwag_node::{Event, Node};
-use chinwag_store::convert::dot_text;
 use chinwag_store::state::replaced::file_name;
 
 pub(super) struct Describer<'a> {

@@ -49,7 +49,7 @@ fn read_export(path: &Path) -> Vec<Cell> {
 }
 
 fn undo_files(node: &Node) -> usize {
-    chinwag_store::undo::list(node.state().data_dir().path(), "replaced-by-").len()
+    crate::ops::undo::list(node.state().data_dir().path(), "replaced-by-").len()
 }
 
 fn skipped(done: &Imported) -> Vec<(SkipReason, String)> {

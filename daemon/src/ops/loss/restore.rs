@@ -7,8 +7,10 @@
 
 use crate::engine::State;
 use crate::events::LogEvent;
+use crate::ops::undo::{self, UndoTarget};
 use crate::ops::write::commit;
 use crate::ops::{self, reader};
+use chinwag_api::convert::exported_cell;
 use chinwag_api::{Cell, Failure, FilePutQuery, Kind, Restored, SavedFile};
 use chinwag_base::limits::{BATCH_OPS_MAX, QUERY_STEP_VALUES_MAX, TTL_MS_MAX};
 use chinwag_base::{Key, ReservedPrefix};
@@ -18,8 +20,6 @@ use chinwag_gossip::Wait;
 use chinwag_node::files::{self, FileVersion};
 use chinwag_os::clock;
 use chinwag_store::salvaged::{SalvagedStore, Unreadable};
-use chinwag_store::undo::{self, UndoTarget};
-use chinwag_store::unsent;
 use std::sync::Arc;
 
 /// The operations of one batch. With values of the largest size they take half of what a node stages.
@@ -132,7 +132,7 @@ impl RunningRestore<'_> {
     async fn plan(&mut self, page: Vec<Key>) -> Result<Vec<KeyWrite>, Failure> {
         let wall = clock::wall();
         let planned = self.query(move |restore, present| {
-            let plan = |key: Key| (restore.plan(present, &key, wall), unsent::cell(present, &key), key);
+            let plan = |key: Key| (restore.plan(present, &key, wall), exported_cell(present, &key), key);
             page.into_iter().map(plan).collect::<Vec<_>>()
         });
         let mut writes = Vec::new();

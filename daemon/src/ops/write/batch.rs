@@ -1,6 +1,7 @@
 //! Converts a write request to CRDT operations, and their outcomes to the reply.
 
 use crate::ops::key::parse_field;
+use chinwag_api::convert::cell_kind;
 use chinwag_api::{
     Bytes, CellKind, Condition, Count, Failure, Kind, Operation, Outcome as OperationResult, WriteOp,
     WriteRequest,
@@ -8,7 +9,6 @@ use chinwag_api::{
 use chinwag_base::{Key, Value};
 use chinwag_crdt::{LeaseDuration, Op, Outcome};
 use chinwag_gossip::Wait;
-use chinwag_store::convert::cell_kind;
 use std::path::PathBuf;
 use std::time::Duration;
 

@@ -5,12 +5,12 @@
 
 use crate::engine::State;
 use crate::ops::read;
+use crate::ops::undo::{self, UndoTarget};
+use chinwag_api::convert::cell_kind;
 use chinwag_api::{Cell, Content, Failure, Kind};
 use chinwag_base::{Key, ReservedPrefix};
 use chinwag_crdt::{Condition, Op};
 use chinwag_gossip::{Wait, Written};
-use chinwag_store::convert::cell_kind;
-use chinwag_store::undo::{self, UndoTarget};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;

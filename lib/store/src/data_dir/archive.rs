@@ -215,7 +215,7 @@ impl DataDir {
 
     /// The directory to which [`DataDir::archive`] moves the data of the member `id`.
     pub fn archive_path(&self, id: NodeId) -> PathBuf {
-        self.path().join(format!("{ARCHIVE_PREFIX}{}", crate::convert::id_suffix(&id)))
+        self.path().join(format!("{ARCHIVE_PREFIX}{}", chinwag_api::convert::id_suffix(&id)))
     }
 
     /// A directory that [`DataDir::archive`] has made, if there is one.

@@ -4,12 +4,12 @@
 //! `chinwag data import` writes them again. A file is kept for 30 days of uptime after its last append, and
 //! the files total at most 2 GiB. A batch whose deleted values cannot be saved is not committed. Values that
 //! are only overwritten, as many are after each long absence, are saved while the files total less than
-//! 1 GiB. The [undo files](crate::undo) don't count towards these sizes.
+//! 1 GiB. The undo files don't count towards these sizes.
 
-use crate::convert::{content, to_api_cell};
-use crate::export::ExportFile;
-use crate::{matching_paths, undo};
+use crate::matching_paths;
 use chinwag_api::Cell;
+use chinwag_api::convert::{content, to_api_cell};
+use chinwag_api::export::{ExportFile, UNDO_PREFIX};
 use chinwag_base::WallTime;
 use chinwag_base::limits::{REPLACED_BYTES_MAX, REPLACED_KEPT_MS};
 use chinwag_base::{DiskError, DiskErrorKind};
@@ -86,7 +86,7 @@ fn used_bytes(dir: &Path) -> u64 {
     let mut bytes = 0;
     for path in files(dir) {
         let name = path.file_name().unwrap_or_default().to_string_lossy();
-        if !name.starts_with(undo::PREFIX)
+        if !name.starts_with(UNDO_PREFIX)
             && let Ok(metadata) = fs::metadata(&path)
         {
             bytes += metadata.len();

@@ -12,8 +12,8 @@ use super::{
     tables,
 };
 use crate::disk;
-use crate::export::ExportFile;
 use crate::missing::is_missing_or_empty;
+use chinwag_api::export::ExportFile;
 use chinwag_base::limits::{COMMIT_ENTRIES_MAX, COMMIT_STUCK_MS, COMPACTION_STUCK_MS};
 use chinwag_base::{DiskError, DiskErrorKind};
 use chinwag_crdt::{Checkpoint, Row};

@@ -1,12 +1,15 @@
-//! Writes the data directory's files in the format of [`chinwag_api::export`]: snapshots, undo files, and the
+//! Writes the data directory's files in the format of an export: snapshots, undo files, and the
 //! values that a state transfer replaces or a join leaves behind.
 
-use chinwag_api::Cell;
-use chinwag_api::export::{Encoder, encode};
+use super::Encoder;
+use crate::Cell;
 use chinwag_os::fs::{open_private, sync_dir};
 use std::fs::{self, File};
 use std::io::{self, Read as _, Seek as _, SeekFrom, Write as _};
 use std::path::{Path, PathBuf};
+
+/// The start of the name of every undo file: an export of the values that a request deletes or overwrites.
+pub const UNDO_PREFIX: &str = "replaced-by-";
 
 /// A private file to which exports are appended.
 #[derive(Debug)]
@@ -21,7 +24,7 @@ pub struct ExportFile {
 
 impl ExportFile {
     /// Opens the file, or creates it.
-    pub(crate) fn open(path: &Path) -> io::Result<Self> {
+    pub fn open(path: &Path) -> io::Result<Self> {
         Self::from_file(path, open_private(path)?)
     }
 
@@ -33,10 +36,12 @@ impl ExportFile {
         Ok(ExportFile { path: path.to_owned(), file, encoder: Encoder::default(), start, bytes: start })
     }
 
+    /// The path with which the file was opened.
     pub fn path(&self) -> &Path {
         &self.path
     }
 
+    /// The file's length, with all that was appended.
     pub fn bytes(&self) -> u64 {
         self.bytes
     }
@@ -75,14 +80,6 @@ impl ExportFile {
             let _ = fs::remove_file(&self.path);
         }
     }
-}
-
-/// Replaces the `.jsonl` file at `path` by an export of `cells`, atomically and durably.
-pub(crate) fn replace<'a>(path: &Path, cells: impl IntoIterator<Item = &'a Cell>) -> io::Result<()> {
-    // A full disk leaves the temporary file behind.
-    chinwag_os::fs::replace(path, encode(cells).as_bytes())
-        .inspect_err(|_| drop(fs::remove_file(path.with_extension("jsonl.new"))))?;
-    path.parent().map_or(Ok(()), sync_dir)
 }
 
 fn end_of_last_complete_line(file: &mut File) -> io::Result<u64> {

@@ -1,10 +1,11 @@
 //! Conversions from the types of the protocol crates to those of the API,
 //! for all layers that show stored values.
 
-use chinwag_api::{Bytes, Cell, CellKind, Content, Count, Expiry, Sibling};
+use crate::{Bytes, Cell, CellKind, Content, Count, Expiry, Sibling};
 use chinwag_base::{Key, NodeId};
-use chinwag_crdt::{Dot, KeyContent, Kind, Lease};
+use chinwag_crdt::{Dot, KeyContent, Kind, Lease, Replica};
 
+/// The length of an [`id_suffix`].
 pub const ID_SUFFIX_CHARS: usize = 4;
 
 /// The API cell of a key or field, without a version.
@@ -71,4 +72,10 @@ pub fn dot_text(dot: &chinwag_crdt::Dot) -> String {
 pub fn id_suffix(id: &NodeId) -> String {
     let text = id.to_string();
     text[text.len() - ID_SUFFIX_CHARS..].to_owned()
+}
+
+/// The line of an export that has the content of `key` in `replica`; `None` if the key is absent.
+pub fn exported_cell(replica: &Replica, key: &Key) -> Option<Cell> {
+    let content = content(&replica.get(key)?, false, &|dot| dot.replica.node.short());
+    Some(to_api_cell(key, content, &replica.expiries(key)))
 }

@@ -4,7 +4,7 @@
 //! files, but have limits of their own, so that they never keep a state transfer from saving its values.
 //! The oldest files make room for a new one.
 
-use super::export::ExportFile;
+use chinwag_api::export::{ExportFile, UNDO_PREFIX};
 use chinwag_api::{Cell, Failure, Kind, human};
 use chinwag_base::limits::{UNDO_BYTES_MAX, UNDO_FILES_MAX};
 use chinwag_os::fs::{open_private, try_lock};
@@ -13,8 +13,6 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
-/// The start of the name of every undo file.
-pub(crate) const PREFIX: &str = "replaced-by-";
 /// The start of the name of a delete's undo file.
 pub const DELETE_PREFIX: &str = "replaced-by-del-";
 const RESTORE_PREFIX: &str = "replaced-by-restore-";
@@ -23,7 +21,7 @@ const ONE_TYPE_SUFFIX: &str = "-type.jsonl";
 
 /// The file in which values are saved.
 #[derive(Debug, Clone)]
-pub enum UndoTarget {
+pub(crate) enum UndoTarget {
     /// A new file. `is_one_type`: a key keeps other types.
     Delete { is_one_type: bool },
     /// A new file.
@@ -67,7 +65,7 @@ pub fn is_one_type(path: &Path) -> bool {
 /// # Errors
 /// `storage` if the disk or [`UNDO_BYTES_MAX`] has no room; `bad_request` if an earlier file is not an undo
 /// file in `dir`. The file is unchanged then.
-pub async fn save(dir: &Path, target: UndoTarget, cells: Vec<Cell>) -> Result<ExportFile, Failure> {
+pub(crate) async fn save(dir: &Path, target: UndoTarget, cells: Vec<Cell>) -> Result<ExportFile, Failure> {
     let dir = dir.to_owned();
     let saved = tokio::task::spawn_blocking(move || save_within(&dir, target, &cells, UNDO_BYTES_MAX));
     saved.await.map_err(|error| Failure::new(Kind::Internal, error.to_string()))?
@@ -87,7 +85,7 @@ fn save_within(
             new(DELETE_PREFIX, if is_one_type { ONE_TYPE_SUFFIX } else { SUFFIX })
         }
         UndoTarget::Restore => new(RESTORE_PREFIX, SUFFIX),
-        UndoTarget::Earlier(path) if list(dir, PREFIX).iter().any(|file| file.path == path) => path,
+        UndoTarget::Earlier(path) if list(dir, UNDO_PREFIX).iter().any(|file| file.path == path) => path,
         UndoTarget::Earlier(path) => {
             return Err(Failure::new(Kind::BadRequest, format!("there is no undo file {}", path.display())));
         }
@@ -118,7 +116,7 @@ fn remove_oldest(dir: &Path, newest: &ExportFile, bytes_max: u64) {
         |path: &Path| path.file_name().is_some_and(|name| name.to_string_lossy().starts_with(DELETE_PREFIX));
     let mut bytes = newest.bytes();
     let mut count = 1;
-    for old in list(dir, PREFIX).iter().filter(|old| old.path != newest.path()) {
+    for old in list(dir, UNDO_PREFIX).iter().filter(|old| old.path != newest.path()) {
         let is_counted = is_delete(&old.path) == is_delete(newest.path());
         if bytes + old.bytes <= bytes_max && !(is_counted && count == UNDO_FILES_MAX) {
             bytes += old.bytes;
@@ -168,7 +166,8 @@ mod tests {
         for target in [UndoTarget::Earlier(second.clone()), DELETE] {
             assert_eq!(save(target, 20).unwrap_err().kind, Kind::Storage);
         }
-        let left: Vec<_> = list(dir.path(), PREFIX).into_iter().map(|file| (file.path, file.bytes)).collect();
+        let left: Vec<_> =
+            list(dir.path(), UNDO_PREFIX).into_iter().map(|file| (file.path, file.bytes)).collect();
         assert_eq!(left, [(second, bytes)]);
     }
 }
