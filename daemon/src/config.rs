@@ -26,11 +26,11 @@ pub use edit::{Edit, edit};
 pub use origin::{Origin, file_path};
 pub use server_address::ServerAddress;
 
+use crate::data_dir;
 use chinwag_api::runtime::Runtime;
 use chinwag_api::{Failure, Kind, SettingSource};
 use chinwag_base::tag::{self, TagError};
 use chinwag_base::{HostAddress, Name, OverlayName, Tag, Tags};
-use chinwag_store::data_dir;
 use clap::{Args, ValueEnum};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;

@@ -16,7 +16,6 @@ mod listen;
 pub(crate) mod problem;
 mod recovery;
 mod registration;
-mod repair;
 pub(crate) mod services;
 mod slots;
 mod start;
@@ -31,6 +30,7 @@ pub(crate) use state::State;
 pub(crate) use supervisor::Supervisor;
 
 use crate::config::Listen;
+use crate::data_dir::disk;
 use crate::events::{EventSink, Reporter};
 use authorizer::Authorizer;
 use chinwag_api::{Failure, Kind};
@@ -44,16 +44,11 @@ use chinwag_net::nat::ExternalAddresses;
 use chinwag_net::transport::{Network, PeerClocks};
 use chinwag_node::{Input, Node, Reply};
 use chinwag_os::{Progress, clock, lock};
-use chinwag_store::Past;
-use chinwag_store::data_dir::Credentials;
-use chinwag_store::dht::RecordStorage;
-use chinwag_store::disk;
-use chinwag_store::state::{OpenInvite, StateStorage};
+use chinwag_store::{Credentials, Past, Storage};
 pub(crate) use gauges::Gauges;
 use health::{RESTART_HINT, check_disk_hint};
 use problem::{Problem, ProblemKind};
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 use std::time::Duration;
@@ -81,8 +76,8 @@ pub(crate) struct Engine {
     network: Option<Network>,
     udp_fault: Option<String>,
     clocks: PeerClocks,
-    storage: StateStorage,
-    records: RecordStorage,
+    storage: Storage,
+    storage_progress: [Progress; 3],
     past: Past,
     adopted_pins: Option<tokio::sync::Mutex<BTreeSet<Dot>>>,
     commands: mpsc::Sender<Command>,
@@ -100,7 +95,6 @@ pub(crate) struct Engine {
 struct Shutdown {
     /// Receives the node when the driver ends, unless its state was never loaded.
     node: oneshot::Receiver<Box<Node>>,
-    dir: PathBuf,
     events: EventSink,
     has_rewritten: bool,
 }
@@ -167,12 +161,8 @@ impl Engine {
         &self.clocks
     }
 
-    pub(crate) fn storage(&self) -> &StateStorage {
+    pub(crate) fn storage(&self) -> &Storage {
         &self.storage
-    }
-
-    pub(crate) fn records(&self) -> &RecordStorage {
-        &self.records
     }
 
     pub(crate) fn past(&self) -> &Past {
@@ -229,10 +219,7 @@ impl Engine {
         uses: u32,
         not_after: WallTime,
     ) -> Result<bool, DiskError> {
-        let evictions = self.authorizer.evictions();
-        let invite =
-            OpenInvite { role, created: clock::wall(), not_after, uses, bound: Vec::new(), evictions };
-        self.storage.add_invite(secret, invite, clock::wall()).await
+        self.storage.add_invite(secret, role, uses, not_after, self.authorizer.evictions()).await
     }
 
     /// Waits until the members and the access list are durable.
@@ -331,9 +318,9 @@ impl Engine {
             let hint = why.tries.last().map_or("", String::as_str);
             problems.push(Problem::new(Evicted, why.message, hint));
         }
-        let [writing, reading] = self.records.progress();
+        let [committing, writing, reading] = &self.storage_progress;
         for (kind, progress, message) in [
-            (Storage, self.storage.progress(), "the disk has not finished a write"),
+            (Storage, committing, "the disk has not finished a write"),
             (Records, writing, "the disk has not finished a write of DHT records"),
             (Records, reading, "the disk has not finished a read of DHT records"),
         ] {
@@ -386,24 +373,13 @@ impl Engine {
         let _ = self.commands.send(Command::Stop(mode)).await;
         let reason = self.stopped().await;
         self.tasks.shutdown().await;
-        // The driver has already closed the stores, unless it panicked.
-        self.storage.close();
-        self.records.close();
         let threads = std::mem::take(&mut *lock(&self.threads));
-        let past = self.past.clone();
-        let join_all = move || {
-            past.close();
-            for thread in threads {
-                let _ = thread.join();
-            }
-        };
-        let _ = tokio::task::spawn_blocking(join_all).await;
-        if let Ok(node) = shutdown.node.try_recv() {
-            let dir = shutdown.dir.clone();
-            let events = shutdown.events.clone();
-            let rewrite = move || repair::rewrite_damaged(&dir, &node, &events);
-            shutdown.has_rewritten = tokio::task::spawn_blocking(rewrite).await.unwrap_or_default();
-        }
+        let storage = self.storage.clone();
+        let node = shutdown.node.try_recv().ok();
+        let events = shutdown.events.clone();
+        let report = move |notice| events.emit(recovery::notice_event(notice));
+        let close = move || storage.close(threads, node.as_deref(), report);
+        shutdown.has_rewritten |= tokio::task::spawn_blocking(close).await.unwrap_or_default();
         reason
     }
 

@@ -7,16 +7,14 @@ use crate::dns::Transport;
 use chinwag_api::{Catalog, Failure, Token};
 use chinwag_base::{Address, NodeId, OverlayId};
 use chinwag_net::mdns::packet::{self, Announcement, Message, Service};
-use chinwag_store::members;
-use chinwag_store::state::OpenInvite;
-use chinwag_store::state::rows::Checksummed as _;
+use chinwag_store::fuzzing::{RowKind, reencode};
 use std::path::Path;
 
 pub use crate::dns::sample::{catalog as dns_catalog, query as dns_query};
 pub use crate::doctor::quic::is_version_negotiation as quic_answer;
 pub use chinwag_net::transport::exchange::reread as admission;
 pub use chinwag_net::transport::frame::frames as lane;
-pub use chinwag_store::data_dir::Credentials;
+pub use chinwag_store::Credentials;
 
 /// The DNS server's reply to a datagram; `None` if it sends none.
 pub fn dns(bytes: &[u8], catalog: Option<&Catalog>) -> Option<Vec<u8>> {
@@ -44,33 +42,32 @@ pub fn mdns_question(overlay: OverlayId) -> Vec<u8> {
 
 /// Decodes a row of the store's log of writes, and encodes it again.
 pub fn log_row(row: &[u8]) -> Option<Vec<u8>> {
-    <(u64, chinwag_crdt::Row)>::from_row(row).ok().map(|row| row.to_row())
+    reencode(RowKind::Log, row)
 }
 
 /// Decodes a store row that holds a chunk of an encoded cell, and encodes it again.
 pub fn cell_row(row: &[u8]) -> Option<Vec<u8>> {
-    <(chinwag_base::Key, u32, Vec<chinwag_crdt::Part>)>::from_row(row).ok().map(|piece| piece.to_row())
+    reencode(RowKind::Cell, row)
 }
 
 /// Decodes the file `members`, given without its first line, and encodes it again.
 pub fn members_file(bytes: &[u8]) -> Option<Vec<u8>> {
-    // After its first line, the file has the format of a row.
-    members::decode(&[&members::header()[..], bytes].concat()).ok().map(|contents| contents.to_row())
+    reencode(RowKind::Members, bytes)
 }
 
 /// Decodes the row of an open invite, and encodes it again.
 pub fn invite_row(row: &[u8]) -> Option<Vec<u8>> {
-    OpenInvite::from_row(row).ok().map(|invite| invite.to_row())
+    reencode(RowKind::Invite, row)
 }
 
 /// Decodes a row of the file `past`, and encodes it again.
 pub fn past_row(row: &[u8]) -> Option<Vec<u8>> {
-    chinwag_store::state::rows::row_at::<chinwag_store::PastValue>(row).map(|(value, _)| value.to_row())
+    reencode(RowKind::Past, row)
 }
 
 /// Decodes a row of the DHT's index that is stored under `id`, and encodes it again.
 pub fn record_row(id: &[u8], row: &[u8]) -> Option<Vec<u8>> {
-    chinwag_store::dht::read_row(id, row).ok().map(|entry| entry.to_row())
+    reencode(RowKind::Record { id }, row)
 }
 
 /// The lines that `chinwag logs --all` prints for the events in a member's page.
@@ -83,12 +80,12 @@ pub fn log_page(events: &str, ahead_ms: i64) -> Vec<String> {
 
 /// Parses `overlay.toml`.
 pub fn credentials(text: &str) -> Result<Credentials, String> {
-    Credentials::parse(text)
+    text.parse()
 }
 
 /// Formats `overlay.toml`.
 pub fn credentials_text(credentials: &Credentials) -> String {
-    credentials.to_text()
+    credentials.to_string()
 }
 
 /// Parses `config.toml`, and returns the error that the user would see.

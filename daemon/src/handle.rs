@@ -1,6 +1,7 @@
 //! Starts and stops a daemon, for `chinwag daemon` and for the library.
 
 use crate::config::{Config, Listen, ServerAddress};
+use crate::data_dir::{self, check_not_superseded, store_failure, superseded_failure};
 use crate::dns::DnsServer;
 use crate::engine::{DeferredAddresses, State, StopMode, StopReason, Supervisor, check_files};
 use crate::events::bus::EventBus;
@@ -13,7 +14,7 @@ use chinwag_api::runtime::{Claim, Runtime};
 use chinwag_api::{Counts, Failure, Kind};
 use chinwag_base::Name;
 use chinwag_os::clock;
-use chinwag_store::data_dir::{Credentials, DataDir, restrict_to_owner};
+use chinwag_store::{Credentials, DataDir, DataFile, restrict_to_owner};
 use futures::{FutureExt as _, TryFutureExt as _};
 use std::sync::Arc;
 use std::time::Duration;
@@ -38,7 +39,7 @@ impl Handle {
     /// directory.
     pub(crate) fn check(config: &Config) -> Result<(), Failure> {
         check_files(config)?;
-        unattended::check(&DataDir::read_only(&config.data), config)
+        unattended::check(&DataDir::unlocked(&config.data), config)
     }
 
     /// Starts a daemon: locks its data directory, claims a name, founds or joins the configured overlay,
@@ -49,12 +50,12 @@ impl Handle {
     pub(crate) async fn start(config: Config) -> Result<Handle, Failure> {
         let was_shared = restrict_to_owner(&config.data);
         // No later start finds that access again, so it is reported even if this start fails.
-        let data_dir = DataDir::open(&config.data).map_err(|failure| match was_shared {
+        let data_dir = data_dir::open(&config.data).map_err(|failure| match was_shared {
             true => failure.because("a group also had access to the keys, which this start has taken away"),
             false => failure,
         })?;
         // The random number tells a watch's position in this process from a position in an earlier one.
-        let events = EventSink::open(EventBus::new(rand::random()), data_dir.events_path());
+        let events = EventSink::open(EventBus::new(rand::random()), data_dir.file(DataFile::Events));
         if was_shared {
             events.emit(LogEvent::DataRestricted {
                 path: data_dir.path().to_owned(),
@@ -63,7 +64,7 @@ impl Handle {
             events.save();
         }
         // The checks come first, so that a start that they refuse has claimed no name and used no invite.
-        data_dir.check_not_superseded()?;
+        check_not_superseded(&data_dir)?;
         unattended::check(&data_dir, &config)?;
         let claim =
             config.runtime_dir.as_ref().map(|dir| Runtime::at(dir).claim(&config.name)).transpose()?;
@@ -196,8 +197,8 @@ impl Handle {
                     .hint("chinwag doctor    examines its store"))
             }
             StopReason::Superseded | StopReason::Outdated(_) => {
-                let failure = self.state.data_dir().superseded_failure();
-                Err(match self.state.data_dir().check_not_superseded() {
+                let failure = superseded_failure(self.state.data_dir().path());
+                Err(match check_not_superseded(self.state.data_dir()) {
                     Ok(()) => failure
                         .because("that could not be recorded on the disk: a start here stops the other copy"),
                     Err(_) => failure,
@@ -238,7 +239,7 @@ impl Handle {
         self.state.events().flush();
         self.state.events().emit(LogEvent::DaemonStopped);
         self.state.events().save();
-        let archived = left.map_or(Ok(()), |id| self.state.data_dir().archive(id));
+        let archived = left.map_or(Ok(()), |id| self.state.data_dir().archive(id).map_err(store_failure));
         // An open API connection may keep `state` alive, so the name and the data directory are released
         // explicitly.
         self.state.registration().release();

@@ -10,6 +10,7 @@
 //!
 //! | module | contents |
 //! |---|---|
+//! | `data_dir` | the default data directory, and the hints for the errors of `chinwag-store` |
 //! | `config` | settings from flags, environment variables and `config.toml` |
 //! | `events` | the path of every event to the log and to subscribers; the members' history |
 //! | `engine` | the driver task that owns the node, and the `State` that outlives it |
@@ -36,6 +37,7 @@
 //! | a metric | `events::sink` counts events by name, and `http::metrics` reads the cores' getters |
 
 pub mod config;
+pub mod data_dir;
 mod dns;
 pub mod doctor;
 mod engine;
@@ -50,9 +52,8 @@ mod process;
 mod tasks;
 
 // For the commands of `chinwag` that start a daemon or read its data directory.
-pub use chinwag_store::data_dir;
-pub use chinwag_store::format::check_released;
 pub use config::{Config, DaemonArgs};
+pub use data_dir::check_released;
 pub use events::log;
 pub use ops::overlay::init_overlay;
 pub use ops::{snapshots, undo};

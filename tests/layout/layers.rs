@@ -1,4 +1,4 @@
-//! The modules of `daemon` and `cli` are layers: each imports only lower layers.
+//! The modules of `store`, `daemon` and `cli` are layers: each imports only lower layers.
 //! HTTP code and OS-specific code are each confined to their own modules.
 
 use crate::scan::{Aliases, Source};
@@ -6,12 +6,33 @@ use crate::{repo_relative_path, repo_root, tree};
 use std::path::Path;
 
 /// The top-level modules of a crate, lowest first.
-const LAYERS: [(&str, &[&str]); 2] = [
+const LAYERS: [(&str, &[&str]); 3] = [
+    (
+        "lib/store",
+        &[
+            "layout",
+            "error",
+            "disk",
+            "plain_file",
+            "rows",
+            "database",
+            "format",
+            "repair",
+            "members",
+            "unsent",
+            "past",
+            "dht",
+            "state",
+            "data_dir",
+            "storage",
+            "fuzzing",
+        ],
+    ),
     (
         "daemon",
         &[
-            "config", "events", "engine", "ops", "doctor", "tasks", "dns", "http", "handle", "library",
-            "process", "fuzzing",
+            "data_dir", "config", "events", "engine", "ops", "doctor", "tasks", "dns", "http", "handle",
+            "library", "process", "fuzzing",
         ],
     ),
     (

@@ -12,6 +12,7 @@ mod layers;
 mod library;
 mod purity;
 mod scan;
+mod store;
 mod style;
 mod tracked;
 mod tree;

@@ -5,10 +5,10 @@
 //! but not an environment.
 
 use super::DaemonArgs;
+use crate::data_dir;
 use chinwag_api::runtime::RUNTIME_DIR_ENV;
 use chinwag_api::{Failure, Kind};
 use chinwag_os::fs::real_path;
-use chinwag_store::data_dir;
 use std::env;
 use std::ffi::{OsStr, OsString};
 use std::io;

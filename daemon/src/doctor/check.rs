@@ -1,12 +1,11 @@
 //! `chinwag doctor --store`: verifies the store of the replicated state, and the records of the DHT.
 
+use crate::data_dir::{check_utf8, store_failure};
 use crate::engine::{Command, ReplicaSummary, State};
 use crate::ops::{self, snapshots};
 use chinwag_api::{BlobHash, Check, CheckQuery, CheckedRecords, CheckedStore, Failure, Finding, Kind};
 use chinwag_base::{DiskError, DiskErrorKind};
-use chinwag_store::data_dir::DataDir;
-use chinwag_store::dht::{self, ExaminedRecords};
-use chinwag_store::state::{self, ExaminedStore};
+use chinwag_store::{DataDir, DataFile, ExaminedRecords, ExaminedStore, StoreError};
 use std::path::Path;
 use std::sync::Arc;
 
@@ -23,30 +22,26 @@ const RESYNC_HINT: &str = "if chinwag members shows that the others have all wri
 /// # Errors
 /// If there is no such directory, or its store cannot be opened, for example because a daemon uses it.
 pub fn check_data_dir(dir: &Path, blobs: bool) -> Result<Check, Failure> {
-    chinwag_store::data_dir::check_utf8(dir)?;
+    check_utf8(dir)?;
     if !dir.is_dir() {
         return Err(Failure::new(Kind::BadRequest, format!("there is no data directory {}", dir.display()))
             .hint("use another one: --data DIR"));
     }
-    let data_dir = DataDir::read_only(dir);
-    chinwag_store::format::check(dir)?;
-    let dht = match dht::examine(&data_dir.records_path(), blobs) {
-        Err(damage) if damage.kind == Kind::Damaged => {
-            Some(Err(DiskError::new(DiskErrorKind::Damaged, damage.because.join("; "))))
-        }
-        examined => examined?.map(Ok),
-    };
+    let data_dir = DataDir::unlocked(dir);
+    let (store, dht) = data_dir.examine(blobs).map_err(store_failure)?;
+    let as_disk_error =
+        |damage: StoreError| DiskError::new(DiskErrorKind::Damaged, damage.because.join("; "));
+    let dht = dht.map(|examined| examined.map_err(as_disk_error));
     let live =
         Finding::unknown("live", "no daemon is running on it, so it was not compared with a daemon's memory");
-    let path = data_dir.store_path();
-    let mut findings = match state::examine(&path) {
-        Ok(Some(examined)) => return Ok(build_report(None, dir, examined, dht, vec![live])),
-        Ok(None) => vec![super::databases::missing_finding("store", &path)],
-        Err(damage) if damage.kind == Kind::Damaged => {
+    let path = data_dir.file(DataFile::Store);
+    let mut findings = match store {
+        Some(Ok(examined)) => return Ok(build_report(None, dir, examined, dht, vec![live])),
+        None => vec![super::databases::missing_finding("store", &path)],
+        Some(Err(damage)) => {
             let message = format!("{}: {}", damage.message, damage.because.join("; "));
             vec![Finding::bad("rows", message, RESTART_HINT)]
         }
-        Err(failure) => return Err(failure),
     };
     findings.extend(dht.as_ref().map(records_finding));
     let records = dht.and_then(Result::ok).map(|examined| examined.counts);
@@ -112,16 +107,11 @@ async fn examine_running(
     let engine = state.engine().await?;
     let (snapshot, live) =
         engine.request(Command::Snapshot).await?.map_err(|why| damaged("store.redb", why.to_string()))?;
-    let records = engine.records().reader();
-    let store_path = state.data_dir().store_path();
-    let records_path = state.data_dir().records_path();
+    let storage = engine.storage().clone();
     let task = tokio::task::spawn_blocking(move || {
-        let examined = snapshot.examine(&store_path)?;
-        if !examined.bad.is_empty() {
-            return Err(damaged("the store", list_first(&examined.bad, 0)));
-        }
-        records.verify(&records_path).map_err(|why| damaged("records.redb", why.because.join("; ")))?;
-        Ok((examined, records.examine(query.blobs), live))
+        let (examined, records) = storage.examine(snapshot, query.blobs).map_err(store_failure)?;
+        let Some(records) = records else { return Err(damaged("the store", list_first(&examined.bad, 0))) };
+        Ok((examined, records, live))
     });
     task.await.map_err(panic_failure)?
 }

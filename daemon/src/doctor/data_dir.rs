@@ -3,6 +3,7 @@
 use super::check::plural;
 use super::databases;
 use crate::config::{Config, DaemonArgs};
+use crate::data_dir::{UNREADABLE_HINT, check_not_superseded, store_failure};
 use crate::events::log::stored_events;
 use chinwag_api::event::EventKind;
 use chinwag_api::{Failure, Finding, NodeEvent, Unsent, UnsentOrigin, human};
@@ -10,8 +11,7 @@ use chinwag_base::{NodeId, OverlayId, WallTime};
 use chinwag_os::fs::{Access, free_bytes, private_options};
 use chinwag_os::hints::quote;
 use chinwag_os::{User, clock};
-use chinwag_store::data_dir::{Credentials, DataDir, UNREADABLE_HINT};
-use chinwag_store::{repair, unsent};
+use chinwag_store::{Credentials, DataDir, DataFile, FileGroup, unsent};
 use std::fs;
 use std::io::Write as _;
 use std::path::Path;
@@ -32,7 +32,10 @@ const DAMAGE_AGE_MAX: Duration = Duration::from_secs(30 * 24 * 3_600);
 
 /// Reports a data directory that this build can't read. It opens the databases, so no daemon should use them.
 pub fn examine_formats(dir: &Path) -> Option<Finding> {
-    chinwag_store::format::check(dir).err().map(|failure| failure_finding("data", &failure))
+    chinwag_store::format::check(dir)
+        .map_err(store_failure)
+        .err()
+        .map(|failure| failure_finding("data", &failure))
 }
 
 /// Checks the data directory `dir`, with or without a running daemon.
@@ -55,12 +58,12 @@ pub fn examine_data_dir(dir: &Path) -> Vec<Finding> {
         }
     };
     // A running daemon has the lock of the directory, so the checks must work without it.
-    let data_dir = DataDir::read_only(dir);
+    let data_dir = DataDir::unlocked(dir);
     let mut findings = vec![directory_finding(dir, &access)];
     findings.extend(disk_findings(dir));
     findings.extend(databases::examine(dir));
     findings.extend(settings_finding(dir));
-    let id = match data_dir.identity() {
+    let id = match data_dir.read_key(DataFile::IdentityKey).map_err(store_failure) {
         Ok(Some(key)) => {
             findings.push(Finding::good(
                 "key",
@@ -79,16 +82,16 @@ pub fn examine_data_dir(dir: &Path) -> Vec<Finding> {
     };
     // This check reads the key too, and would report an unreadable one a second time.
     if id.is_some()
-        && let Err(failure) = data_dir.check_not_superseded()
+        && let Err(failure) = check_not_superseded(&data_dir)
     {
         findings.push(failure_finding("key", &failure));
     }
-    if let Err(failure) = data_dir.gateway_identity() {
+    if let Err(failure) = data_dir.read_key(DataFile::GatewayKey).map_err(store_failure) {
         findings.push(failure_finding("gateway", &failure));
     }
     findings.extend(overlay_findings(&data_dir, id));
     findings.extend(unsent::list(dir).iter().map(unsent_finding));
-    findings.extend(repair::damaged_files(dir).iter().map(|path| damaged_file_finding(path)));
+    findings.extend(data_dir.list(FileGroup::Damaged).iter().map(|path| damaged_file_finding(path)));
     findings.extend(past_damage_findings(&stored_events(dir).unwrap_or_default(), clock::wall()));
     findings
 }
@@ -96,18 +99,18 @@ pub fn examine_data_dir(dir: &Path) -> Vec<Finding> {
 /// Checks the files that make the node `id` a member. `id` is `None` if its key is missing or unreadable.
 fn overlay_findings(data_dir: &DataDir, id: Option<NodeId>) -> Vec<Finding> {
     let mut findings = Vec::new();
-    match data_dir.credentials() {
+    match data_dir.credentials().map_err(store_failure) {
         Ok(Some(credentials)) => {
             // A former member's grant still has a valid signature. Only the members file shows the removal.
             let excluded = crate::engine::authorizer::stored_exclusion(data_dir)
                 .map(|why| failure_finding("grant", &why));
             findings.extend(excluded.or_else(|| id.map(|id| examine_grant(&credentials, id))));
             findings.push(root_key_finding(data_dir, credentials.overlay()));
-            let members = chinwag_store::members::read(&data_dir.members_path(), credentials.overlay());
+            let members = data_dir.members(credentials.overlay()).map_err(store_failure);
             findings.extend(members.err().map(|failure| failure_finding("members", &failure)));
         }
         // Only a member has the members file.
-        Ok(None) if data_dir.members_path().exists() => findings.push(
+        Ok(None) if data_dir.file(DataFile::Members).exists() => findings.push(
             Finding::bad("grant", "this machine was a member, but overlay.toml is missing", "restore it from a backup")
                 .hint("chinwag join TOKEN    with an admin's invite; keys that the overlay doesn't have are saved to a file"),
         ),
@@ -297,7 +300,7 @@ fn settings_finding(dir: &Path) -> Option<Finding> {
 
 /// Reports whether the overlay's root key is on this disk.
 fn root_key_finding(data_dir: &DataDir, overlay: OverlayId) -> Finding {
-    match data_dir.root() {
+    match data_dir.read_key(DataFile::RootKey).map_err(store_failure) {
         Ok(Some(root)) if OverlayId::of_root(&root.id()) == overlay => Finding::good(
             "root",
             "the overlay's root key is on this disk, and a thief would have it too; keep its code elsewhere: chinwag config root-code",

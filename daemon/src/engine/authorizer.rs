@@ -10,9 +10,7 @@ use chinwag_base::{
 use chinwag_net::transport::admission::{Admission, AdmissionProof, Admitted, Issued, RefusalReason};
 use chinwag_os::clock;
 use chinwag_os::lock;
-use chinwag_store::data_dir::{Credentials, DataDir};
-use chinwag_store::members;
-use chinwag_store::state::{JoinerProof, RedeemOutcome, StateStorage};
+use chinwag_store::{Credentials, DataDir, RedeemOutcome, Storage};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use std::sync::{Arc, Mutex};
@@ -28,7 +26,7 @@ pub(crate) struct Authorizer {
     grant: Grant,
     access_list: Arc<Mutex<AccessList>>,
     protocol_min: Arc<Mutex<u16>>,
-    storage: StateStorage,
+    storage: Storage,
     events: EventSink,
 }
 
@@ -37,7 +35,7 @@ impl Authorizer {
         keypair: Keypair,
         grant: Grant,
         access_changes: &[Arc<AccessChange>],
-        storage: StateStorage,
+        storage: Storage,
         events: EventSink,
     ) -> Self {
         let access_list = Arc::new(Mutex::new(AccessList::recovered(grant.overlay(), access_changes)));
@@ -110,7 +108,7 @@ pub(crate) fn format_eviction(removal: &Removal, signer: &str) -> String {
 /// report.
 pub(crate) fn stored_exclusion(data_dir: &DataDir) -> Option<Failure> {
     let credentials = data_dir.credentials().ok()??;
-    let stored = members::read(&data_dir.members_path(), credentials.overlay()).ok()??;
+    let stored = data_dir.members(credentials.overlay()).ok()??;
     let access_list = AccessList::recovered(credentials.overlay(), &stored.access_changes);
     let mut failure = check_member(&access_list, &credentials).err()?;
     let removal = access_list.grant(&credentials.grant).err()?;
@@ -159,18 +157,18 @@ impl Admission for Authorizer {
             AdmissionProof::Invite(proof) => proof,
         };
         let authorizer = self.clone();
-        let presented =
-            JoinerProof { proof, joiner: peer, inviter: self.keypair.id(), evictions: self.evictions() };
+        let evictions = self.evictions();
         async move {
             if lock(&authorizer.access_list).eviction(&peer).is_some() {
                 return Err(RefusalReason::Revoked);
             }
             // The invite is durably bound to the joiner's key before the grant is sent, so a crash in between
             // doesn't let a second key use it.
-            let redeemed = authorizer.storage.redeem(presented, authorizer.now()).await.map_err(|why| {
-                authorizer.events.emit(LogEvent::StorageFailed { entries: None, why: why.to_string() });
-                RefusalReason::Busy
-            })?;
+            let redeemed =
+                authorizer.storage.redeem(peer, proof, evictions, authorizer.now()).await.map_err(|why| {
+                    authorizer.events.emit(LogEvent::StorageFailed { entries: None, why: why.to_string() });
+                    RefusalReason::Busy
+                })?;
             match redeemed {
                 RedeemOutcome::Admitted(role, proof) => {
                     let grant = authorizer.issue(peer, role).map_err(|_| RefusalReason::NotGranted)?;

@@ -6,7 +6,7 @@ use chinwag_api::status::AWAITED_PROBLEM;
 use chinwag_api::{Problem, on_member};
 use chinwag_base::{Moment, NodeId};
 use chinwag_node::Node;
-use chinwag_store::salvaged;
+use chinwag_store::FileGroup;
 
 /// The hint for a member that has lost keys, or its list of members.
 pub(crate) const ACCEPT_LOSS_HINT: &str =
@@ -53,7 +53,7 @@ pub(crate) fn problem(node: &Node, reporter: &Reporter, _: Moment) -> Option<Pro
 
 /// The reminder of a member whose saved keys or files wait for their restore.
 pub(crate) fn restore_problem(state: &State) -> Option<Problem> {
-    salvaged::list(state.data_dir().path()).first()?;
+    state.data_dir().list(FileGroup::Salvaged).first()?;
     let message =
         "keys or files may be missing: those that were saved from a damaged store are not restored yet";
     Some(Problem {

@@ -8,12 +8,14 @@
 use crate::engine::Command;
 use chinwag_base::limits::{KAD_FETCHED_BLOBS_MAX, KAD_FETCHES_MAX, KAD_READS_PER_SECOND_MAX};
 use chinwag_base::{DiskError, WallTime};
-use chinwag_dht::{BlobHash, Content, Id, Outcome, Record, RecordKey, RecordOp, ValidRecord};
+use chinwag_dht::{
+    Blob, BlobHash, Content, Id, IndexEntry, Outcome, Record, RecordKey, RecordOp, ValidRecord,
+};
 use chinwag_net::kad::BlobStore;
 use chinwag_node::Reply;
 use chinwag_os::clock;
 use chinwag_os::lock;
-use chinwag_store::dht::{RecordReader, StoredRecord};
+use chinwag_store::Storage;
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
@@ -23,21 +25,23 @@ use tokio::sync::{mpsc, oneshot};
 /// Timeout for fetching a blob from its owners.
 const FETCH_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The reads of a [`RecordReader`], which tests replace.
+/// The reads of a [`Storage`], which tests replace.
 pub(crate) trait ReadRecords: Send + Sync {
     fn get(&self, id: &Id) -> RecordRead;
     fn try_get(&self, id: &Id) -> Option<RecordRead>;
 }
 
+/// A record's index entry, and the bytes if it is a blob.
+type StoredRecord = (IndexEntry, Option<Blob>);
 type RecordRead = Result<Option<StoredRecord>, DiskError>;
 
-impl ReadRecords for RecordReader {
+impl ReadRecords for Storage {
     fn get(&self, id: &Id) -> RecordRead {
-        RecordReader::get(self, id)
+        self.record(id)
     }
 
     fn try_get(&self, id: &Id) -> Option<RecordRead> {
-        RecordReader::try_get(self, id)
+        self.try_record(id)
     }
 }
 

@@ -5,7 +5,7 @@ use chinwag_api::{Failure, Kind};
 use chinwag_base::DiskError;
 use chinwag_base::{Digest, Generation, Moment, RequestId};
 use chinwag_node::{Input, Node, Reply};
-use chinwag_store::state::{Compacted, Snapshot};
+use chinwag_store::{Compacted, Snapshot};
 use tokio::sync::oneshot;
 
 #[expect(clippy::large_enum_variant, reason = "a box would cost each input an allocation")]

@@ -28,8 +28,7 @@ use chinwag_net::transport::NetEvent;
 use chinwag_node::{Input, Node, Output, Reply};
 use chinwag_os::clock::{self, Timer};
 use chinwag_os::{Progress, lock};
-use chinwag_store::Past;
-use chinwag_store::members::MembersWriter;
+use chinwag_store::{Past, Request};
 use disks::DiskEvent;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -58,8 +57,8 @@ pub(super) struct DriverResources {
     pub(super) node: Node,
     pub(super) connections: Connections,
     pub(super) disks: Disks,
-    /// The writer of the members file; `None` outside an overlay.
-    pub(super) members: Option<MembersWriter>,
+    /// The results of writing the members file; `None` outside an overlay.
+    pub(super) member_results: Option<mpsc::UnboundedReceiver<Result<u64, DiskError>>>,
     pub(super) authorizer: Authorizer,
     pub(super) commands: mpsc::Receiver<Command>,
     pub(super) reporter: Reporter,
@@ -78,7 +77,7 @@ pub(super) async fn run(parts: DriverResources) -> (StopReason, Option<Node>) {
         node: parts.node,
         connections: parts.connections,
         disks: parts.disks,
-        members: parts.members,
+        member_results: parts.member_results,
         authorizer: parts.authorizer,
         commands: parts.commands,
         reporter: parts.reporter,
@@ -101,7 +100,7 @@ struct Driver {
     node: Node,
     connections: Connections,
     disks: Disks,
-    members: Option<MembersWriter>,
+    member_results: Option<mpsc::UnboundedReceiver<Result<u64, DiskError>>>,
     authorizer: Authorizer,
     commands: mpsc::Receiver<Command>,
     reporter: Reporter,
@@ -296,8 +295,8 @@ impl Driver {
 
     async fn wait(&mut self, deadline: impl Future<Output = ()>) -> Wakeup {
         let members = async {
-            match &mut self.members {
-                Some(writer) => writer.next_result().await,
+            match &mut self.member_results {
+                Some(results) => results.recv().await,
                 None => std::future::pending().await,
             }
         };
@@ -449,9 +448,6 @@ impl Driver {
         self.reporter.close(clock::now(), clock::wall(), &self.node);
         self.connections.close().await;
         self.reporter.last_seen_mut().close().await;
-        if let Some(members) = self.members {
-            members.close().await;
-        }
         self.disks.close(self.node).await
     }
 
@@ -496,18 +492,20 @@ impl Driver {
                 }
             }
             Output::Persist { batch, first, rows, replaced } => {
-                self.disks.state().commit(batch, first, rows, replaced);
+                self.disks.submit(Request::Commit { batch, first, rows, replaced });
             }
-            Output::Checkpoint { checkpoint, cut } => self.disks.state().checkpoint(checkpoint, cut),
+            Output::Checkpoint { checkpoint, cut } => {
+                self.disks.submit(Request::Checkpoint { checkpoint, cut });
+            }
             Output::Store { serial, members } => {
                 self.reporter.learn_names(self.node.membership());
                 // No event reports that a member has other addresses.
                 self.services.invalidate_catalog();
-                match &self.members {
-                    Some(writer) => writer.store(serial, members),
-                    // Without an overlay there is no members file, and the node must not wait for one.
-                    None => return Some(Membership::Stored { serial }.into()),
+                // Without an overlay there is no members file, and the node must not wait for one.
+                if self.member_results.is_none() {
+                    return Some(Membership::Stored { serial }.into());
                 }
+                self.disks.submit(Request::StoreMembers { serial, members });
             }
             Output::AccessChanged => {
                 let evictions = self.authorizer.evictions();
@@ -519,9 +517,11 @@ impl Driver {
                     self.connections.renew_invite_file();
                 }
             }
-            Output::PersistRecords { batch, changes } => self.disks.records().commit(batch, changes),
-            Output::MeasureBlob { load, id } => self.disks.records().measure(load, id),
-            Output::LoadBlob { load, id } => self.disks.records().load(load, id),
+            Output::PersistRecords { batch, changes } => {
+                self.disks.submit(Request::CommitRecords { batch, changes });
+            }
+            Output::MeasureBlob { load, id } => self.disks.submit(Request::MeasureBlob { load, id }),
+            Output::LoadBlob { load, id } => self.disks.submit(Request::LoadBlob { load, id }),
             Output::ReadLog { peer, number, start } => {
                 return Some(Input::LogRead { peer, number, page: self.events.page(start) });
             }

@@ -3,6 +3,7 @@
 use super::authorizer::Authorizer;
 use super::{State, Supervisor};
 use crate::config::{Announce, Config, Listen, PORT};
+use crate::data_dir::store_failure;
 use crate::events::notifier;
 use crate::events::{EventSink, LogEvent, Reporter};
 use chinwag_api::{Failure, Kind, LabCut};
@@ -14,6 +15,7 @@ use chinwag_net::nat::{ExternalAddresses, Mapper, track_announced_host};
 use chinwag_net::transport::{self, Network, NetworkConfig, NetworkError};
 use chinwag_os::clock;
 use chinwag_os::net::is_port_taken;
+use chinwag_store::DataFile;
 use std::collections::VecDeque;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::{Arc, Mutex};
@@ -67,7 +69,7 @@ pub(super) async fn start_gateway(
     if state.config().open.is_empty() {
         return Ok(None);
     }
-    let keypair = state.data_dir().gateway_keypair(clock::entropy)?;
+    let keypair = state.data_dir().keypair(DataFile::GatewayKey, clock::entropy).map_err(store_failure)?;
     let listen: Vec<Address> = usable(state, "open")?.into_iter().flat_map(addresses_to_bind).collect();
     let (gateway, task) = kad::KadGateway::open(&keypair, &listen, blobs, notifier(state.events())).await?;
     tasks.spawn("kad-gateway", task);

@@ -2,93 +2,63 @@
 
 use super::services::Services;
 use crate::config::{Config, ProfileName};
-use crate::events::{LogEvent, Reporter};
+use crate::data_dir::{check_not_superseded, store_failure};
+use crate::events::LogEvent;
 use chinwag_api::file::manifest::Manifest;
 use chinwag_api::{Failure, Kind};
-use chinwag_base::{Generation, Grant, Keypair, Name, NodeId, Role};
+use chinwag_base::{Grant, Keypair, NodeId, Role};
 use chinwag_crdt::Verifier;
 use chinwag_gossip::Gossip;
-use chinwag_membership::StoredMembers;
 use chinwag_node::Node;
 use chinwag_node::files::Children;
 use chinwag_os::clock;
-use chinwag_store::data_dir::{Credentials, DataDir};
-use chinwag_store::dht::{self, default_storage_max};
-use chinwag_store::state::LostRow;
-use chinwag_store::{format, members};
-use std::path::PathBuf;
+use chinwag_store::{Credentials, DataDir, DataFile, Notice, format};
+
+/// The number of unreadable keys that the log names.
+const LOGGED_KEYS_MAX: usize = 10;
+const MEMBERS_MISSING: &str = "the list of members is gone; until another member sends it, \
+    --wait cannot be met and evicted machines can connect";
 
 /// Reads the files whose damage would stop a start, while another daemon may be using the directory. Nothing
 /// is written. Of the databases, and of files that a start would convert first, only the format is checked.
 pub(crate) fn check_files(config: &Config) -> Result<(), Failure> {
-    format::check(&config.data)?;
-    let data_dir = DataDir::read_only(&config.data);
-    data_dir.check_not_superseded()?;
-    if !format::is_outdated(&data_dir.services_path()) {
-        Services::open(data_dir.services_path())?;
+    let outdated = format::check(&config.data).map_err(store_failure)?;
+    let data_dir = DataDir::unlocked(&config.data);
+    check_not_superseded(&data_dir)?;
+    if !outdated.contains(&data_dir.file(DataFile::Services)) {
+        Services::open(data_dir.path())?;
     }
-    let Some(credentials) = data_dir.credentials()? else { return Ok(()) };
-    check_grant(&credentials, data_dir.member_keypair(credentials.grant.node())?.id())?;
-    if !format::is_outdated(&data_dir.members_path()) {
-        members::read(&data_dir.members_path(), credentials.overlay())?;
+    let Some(credentials) = data_dir.credentials().map_err(store_failure)? else { return Ok(()) };
+    check_grant(
+        &credentials,
+        data_dir.member_keypair(credentials.grant.node()).map_err(store_failure)?.id(),
+    )?;
+    if !outdated.contains(&data_dir.file(DataFile::Members)) {
+        data_dir.members(credentials.overlay()).map_err(store_failure)?;
     }
     if !config.open.is_empty() {
-        data_dir.gateway_identity()?;
+        data_dir.read_key(DataFile::GatewayKey).map_err(store_failure)?;
     }
     Ok(())
 }
 
-/// Reads the members file, or creates it at the first start in an overlay.
-pub(super) fn stored_members(
-    data_dir: &DataDir,
-    credentials: &Credentials,
-    reporter: &Reporter,
-) -> Result<StoredMembers, Failure> {
-    let path = data_dir.members_path();
-    if let Some(members) = members::read(&path, credentials.overlay())? {
-        return Ok(members);
+/// The event for a loss or a repair in the data directory.
+pub(super) fn notice_event(notice: Notice) -> LogEvent {
+    match notice {
+        Notice::Missing { path, why } => LogEvent::StoreMissing { path, why },
+        Notice::MembersMissing { path } => LogEvent::MembersMissing { path, why: MEMBERS_MISSING },
+        Notice::RowsLost { rows, why } => LogEvent::StoreRowsLost { rows, why },
+        Notice::Replaced { path, why, kept, unreadable } => {
+            let first: Vec<String> =
+                unreadable.iter().take(LOGGED_KEYS_MAX).map(ToString::to_string).collect();
+            let unreadable = (!first.is_empty()).then(|| first.join(","));
+            LogEvent::StoreReplaced { path, why, kept, unreadable }
+        }
+        Notice::Rewritten { path, why, kept } => LogEvent::StoreRewritten { path, why, kept },
+        Notice::NotRewritten(error) => {
+            LogEvent::StorageFailed { entries: None, why: store_failure(error).to_string() }
+        }
     }
-    let is_lost = !path.exists() && data_dir.last_port().is_some();
-    if is_lost {
-        let why = "the list of members is gone; until another member sends it, --wait cannot be met and evicted machines can connect";
-        reporter.emit(LogEvent::MembersMissing { path: path.to_owned(), why });
-    }
-    let members = StoredMembers { is_partial: is_lost, ..StoredMembers::default() };
-    members::write(&path, credentials.overlay(), &members).map_err(|e| {
-        Failure::new(Kind::Storage, format!("cannot write {}", path.display())).because(e.to_string())
-    })?;
-    Ok(members)
-}
-
-/// Logs the `missing` files, and the blobs that the store of records has lost.
-pub(super) fn log_losses(
-    data_dir: &DataDir,
-    missing: Vec<(PathBuf, &str)>,
-    records: &dht::Opened,
-    reporter: &Reporter,
-) {
-    let log_missing = |path: PathBuf, why: &str| {
-        reporter.emit(LogEvent::StoreMissing { path, why: why.to_owned() });
-    };
-    for (path, why) in missing {
-        log_missing(path, why);
-    }
-    if records.lost_blobs > 0 {
-        let why =
-            format!("the files of {} blobs are gone; their other owners send them again", records.lost_blobs);
-        log_missing(data_dir.path().join("blobs"), &why);
-    }
-}
-
-pub(super) fn thread_start_failure(error: std::io::Error) -> Failure {
-    Failure::new(Kind::Storage, "cannot start the storage thread").because(error.to_string())
-}
-
-/// Returns one log event for each run of rows with the same damage, because a lost journal has thousands.
-pub(super) fn lost_row_events(lost_rows: &[LostRow]) -> impl Iterator<Item = LogEvent> {
-    lost_rows
-        .chunk_by(|one, next| one.why == next.why)
-        .map(|same| LogEvent::StoreRowsLost { rows: same.len(), why: same[0].why })
 }
 
 /// The grant with which the node runs.
@@ -113,14 +83,13 @@ pub(crate) fn check_grant(credentials: &Credentials, id: NodeId) -> Result<(), F
 
 pub(super) fn build_node(
     config: &Config,
-    keypair: &Keypair,
-    (grant, has_overlay): (Grant, bool),
-    name: &Name,
-    generation: Generation,
+    me: chinwag_node::Identity,
+    has_overlay: bool,
+    blob_bytes_default: usize,
     recovered: chinwag_node::Recovered,
     verifier: Verifier,
 ) -> (Node, impl FnOnce(chinwag_gossip::Recovered) -> Gossip + use<>) {
-    let mut membership = chinwag_membership::Config::new(grant.overlay());
+    let mut membership = chinwag_membership::Config::new(me.grant.overlay());
     // A node without a role doesn't even delete expired values. If its credentials are restored, the members
     // would refuse entries that are signed for no overlay.
     membership.has_overlay = has_overlay;
@@ -130,23 +99,12 @@ pub(super) fn build_node(
         ProfileName::Wan => chinwag_membership::Profile::Wan,
     };
     let mut dht = chinwag_dht::Config::default();
-    dht.limits.blob_bytes_max = config
-        .storage_max
-        .unwrap_or_else(|| default_storage_max(&DataDir::read_only(&config.data).records_path()));
+    dht.limits.blob_bytes_max = config.storage_max.unwrap_or(blob_bytes_default);
     if let Some(rings) = config.sparse_rings {
         membership.mesh_max = 0;
         membership.rings = rings.get();
     }
     membership.ignores_unknown_members = config.ignore_unknown_members;
-    let me = chinwag_node::Identity {
-        keypair: keypair.clone(),
-        grant,
-        name: name.clone(),
-        generation,
-        addresses: Vec::new(),
-        host: config.host().cloned(),
-        tags: config.tags.clone(),
-    };
     Node::without_state(
         chinwag_node::Config {
             membership,

@@ -6,14 +6,13 @@ mod validate;
 pub(crate) use registry::{Clocks, DueProbe, Registry, StatusChange};
 pub(crate) use validate::{check_service, complete_registration};
 
+use crate::data_dir::disk;
 use chinwag_api::{Catalog, Failure, Kind, json};
 use chinwag_base::ReservedPrefix;
-use chinwag_os::fs::{replace, sync_dir};
 use chinwag_os::hints::quote;
-use chinwag_store::disk;
-use chinwag_store::format::FORMAT;
-use serde::{Deserialize, Serialize};
-use std::path::PathBuf;
+use chinwag_store::{DataDir, DataFile};
+use serde::Deserialize;
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use tokio::sync::{Mutex, Notify, OwnedMutexGuard, watch};
@@ -22,7 +21,7 @@ pub(crate) type RegistryGuard = OwnedMutexGuard<Registry>;
 
 /// The registry with its file, and the catalog with the signal that invalidates it.
 pub(crate) struct Services {
-    path: PathBuf,
+    data_dir: DataDir,
     registry: Arc<Mutex<Registry>>,
     /// Wakes the task that runs the checks and keeps this member's keys equal to the registry.
     wakeup: Notify,
@@ -35,27 +34,31 @@ pub(crate) struct Services {
     catalog: Mutex<Option<(u64, Arc<Catalog>)>>,
 }
 
-/// The content of `services.json`.
-#[derive(Serialize, Deserialize)]
-struct RegistryFile<R> {
-    format: u64,
-    services: R,
+/// The content of `services.json`, as [`DataDir::save_services`] writes it.
+#[derive(Deserialize)]
+struct RegistryFile {
+    /// It must be present. The opening of the data directory has checked its value.
+    #[serde(rename = "format")]
+    _format: u64,
+    services: Registry,
 }
 
 /// Keeps this member's services unpublished until it is dropped.
 pub(crate) struct Withdrawal(Arc<Services>);
 
 impl Services {
-    /// Reads the registrations from `path`, if it exists.
+    /// Reads the registrations in the data directory `dir`, if it has any.
     ///
     /// # Errors
     /// If the file is unreadable or invalid.
     /// Starting without it would delete this member's services on all members.
-    pub(super) fn open(path: PathBuf) -> Result<Self, Failure> {
+    pub(super) fn open(dir: &Path) -> Result<Self, Failure> {
+        let data_dir = DataDir::unlocked(dir);
+        let path = data_dir.file(DataFile::Services);
         let registry = match std::fs::read(&path) {
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(Registry::default()),
             Err(error) => Err(error.to_string()),
-            Ok(bytes) => serde_json::from_slice::<RegistryFile<Registry>>(&bytes)
+            Ok(bytes) => serde_json::from_slice::<RegistryFile>(&bytes)
                 .map_err(|error| json::explain(&error))
                 .and_then(|stored| {
                     stored.services.resume(Clocks::now()).map_err(|failure| failure.to_string())
@@ -68,7 +71,7 @@ impl Services {
             ))
         })?;
         Ok(Services {
-            path,
+            data_dir,
             registry: Arc::new(Mutex::new(registry)),
             wakeup: Notify::new(),
             withdrawals: AtomicUsize::new(0),
@@ -110,14 +113,11 @@ impl Services {
     }
 
     fn write_file(&self, registry: &Registry) -> Result<(), Failure> {
-        let file = RegistryFile { format: FORMAT, services: registry };
-        let json = serde_json::to_vec_pretty(&file).expect("JSON, because its maps have text for keys");
-        replace(&self.path, &json).and_then(|()| self.path.parent().map_or(Ok(()), sync_dir)).map_err(
-            |error| {
-                disk::failure(format!("cannot write {}", self.path.display()), error)
-                    .because("repeat the command once the disk works")
-            },
-        )
+        self.data_dir.save_services(registry).map_err(|error| {
+            let path = self.data_dir.file(DataFile::Services);
+            disk::failure(format!("cannot write {}", path.display()), error)
+                .because("repeat the command once the disk works")
+        })
     }
 
     /// Waits until the registry, a key of a service, or this member's right to write may have changed.

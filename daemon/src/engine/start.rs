@@ -1,67 +1,73 @@
-//! The start of an [`Engine`]: identity, stores, writers, sockets, driver, and last the replicated state.
+//! The start of an [`Engine`]: identity, storage, sockets, driver, and last the replicated state.
 
 use super::authorizer::Authorizer;
 use super::awaited::ACCEPT_LOSS_HINT;
 use super::blob_store::OverlayBlobStore;
 use super::driver::{self, Connections, Disks, DriverResources};
-use super::recovery::{self, lost_row_events, thread_start_failure};
+use super::recovery::{self, notice_event};
 use super::{
-    Command, Engine, Gauges, Seed, Shutdown, State, StopMode, StopReason, Supervisor, health, listen, repair,
+    Command, Engine, Gauges, Seed, Shutdown, State, StopMode, StopReason, Supervisor, health, listen,
 };
 use crate::config::Config;
+use crate::data_dir::store_failure;
 use crate::events::history::Recorder;
 use crate::events::join_time::JoinTime;
 use crate::events::last_seen::LastSeen;
 use crate::events::{LogEvent, Reporter};
 use chinwag_api::{Failure, Kind};
 use chinwag_base::limits::API_QUEUE_MAX;
-use chinwag_base::{Address, Generation, Grant, Keypair};
+use chinwag_base::{Address, DiskError, Generation, Grant, Keypair};
 use chinwag_crdt::Verifier;
 use chinwag_gossip::Gossip;
 use chinwag_membership::StoredMembers;
 use chinwag_net::kad::KadGateway;
 use chinwag_net::transport::{Inbox, Network};
-use chinwag_node::{Node, Recovered};
+use chinwag_node::{Identity, Node, Recovered};
 use chinwag_os::{Progress, clock, lock};
-use chinwag_store::AgesFile;
-use chinwag_store::Past;
-use chinwag_store::data_dir::Credentials;
-use chinwag_store::dht::{self, RecordStorage};
-use chinwag_store::members::MembersWriter;
-use chinwag_store::state::{self as storage, PendingWriter, StateFiles, StateStorage};
+use chinwag_store::{Credentials, DataFile, Loader, Past, Storage};
 use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 use tokio::sync::{mpsc, oneshot, watch};
+use tokio::task::spawn_blocking;
 
 impl Engine {
     /// Opens the stores, binds the sockets and starts the driver, from which point the node takes part in
     /// membership. Returns once the replicated state is loaded, so that no client sees an empty state.
+    ///
+    /// `damage` describes the damage in the keys that has ended the previous attempt.
     pub(super) async fn start(
         state: &State,
         config: &Config,
         seed: Option<Seed>,
         addresses: watch::Sender<Vec<Address>>,
+        damage: Option<String>,
     ) -> Result<Self, Failure> {
         let (commands, queue) = mpsc::channel(API_QUEUE_MAX);
         let startup = Startup::read_identity(state, config, commands, seed.is_some())?;
-        let (opened, records, members) = startup.open_stores().await?;
-        let (writers, jobs, recovered) = startup.start_writers(records, members)?;
-        let sockets = startup.bind_sockets(&writers, &recovered.members).await?;
+        let (stores, loader, recovered) = startup.open_storage(damage).await?;
+        let sockets = match startup.bind_sockets(&stores.storage, &recovered.members).await {
+            Ok(sockets) => sockets,
+            Err(failure) => {
+                // A task of the gateway may still have a handle, which would keep the files open.
+                let Stores { storage, threads, .. } = stores;
+                let _ = spawn_blocking(move || storage.close(threads, None, drop)).await;
+                return Err(failure);
+            }
+        };
         let (node, build) = recovery::build_node(
             config,
-            &startup.keypair,
-            (startup.grant.clone(), startup.credentials.is_some()),
-            state.name(),
-            opened.generation,
+            startup.identity(stores.generation),
+            startup.credentials.is_some(),
+            stores.blob_bytes_default,
             recovered,
             startup.verifier.clone(),
         );
-        let engine = startup.start_driver(node, opened.generation, writers, sockets, queue, addresses);
+        let engine = startup.start_driver(node, stores, sockets, queue, addresses);
         // The seed is dialled before the load, so that both proceed at the same time.
         if let Some((peer, addresses)) = seed {
             engine.seed(peer, addresses);
         }
-        if let Err(failure) = engine.recover(opened.store, jobs, build).await {
+        if let Err(failure) = engine.recover(loader, build).await {
             // Dropping the engine would stop the driver too, but would not wait until the stores are closed.
             engine.stop(StopMode::Stop).await;
             return Err(failure);
@@ -72,18 +78,21 @@ impl Engine {
     /// Reads the replicated state, passes it to the running node, and starts the writer thread.
     async fn recover(
         &self,
-        mut store: StateFiles,
-        jobs: PendingWriter,
+        loader: Loader,
         build: impl FnOnce(chinwag_gossip::Recovered) -> Gossip + Send + 'static,
     ) -> Result<(), Failure> {
-        let load = move || store.load().map(|(state, lost_rows)| (store, Box::new(build(state)), lost_rows));
-        let (store, gossip, lost_rows) = tokio::task::spawn_blocking(load).await.map_err(|e| {
+        let load = move || {
+            let mut damage = Vec::new();
+            let loaded = loader.load(|notice| damage.push(notice_event(notice)));
+            loaded.map(|(state, writer)| (Box::new(build(state)), writer, damage))
+        };
+        let loaded = spawn_blocking(load).await.map_err(|e| {
             Failure::new(Kind::Internal, "the recovery of the state panicked").because(e.to_string())
-        })??;
-        lock(&self.threads).push(jobs.start(store).map_err(thread_start_failure)?);
+        })?;
+        let (gossip, writer, damage) = loaded.map_err(store_failure)?;
+        lock(&self.threads).push(writer);
         lock(&self.gauges).loss =
             health::loss_problem(gossip.replica().loss(), || ACCEPT_LOSS_HINT.to_owned());
-        let damage = lost_row_events(&lost_rows).collect();
         // If the driver has stopped meanwhile, `stopped` reports the reason, so the send error is ignored.
         let _ = self.commands.send(Command::Recover(gossip, damage)).await;
         Ok(())
@@ -106,9 +115,14 @@ struct Startup<'a> {
     tasks: Supervisor,
 }
 
-struct Writers {
-    storage: StateStorage,
-    records: RecordStorage,
+/// The parts of the open storage that go to the node, the driver and the engine.
+struct Stores {
+    storage: Storage,
+    past: Past,
+    generation: Generation,
+    blob_bytes_default: usize,
+    member_results: Option<mpsc::UnboundedReceiver<Result<u64, DiskError>>>,
+    progress: [Progress; 3],
     disks: Disks,
     threads: Vec<JoinHandle<()>>,
     /// Blobs without an index entry may be the only copy of a file's chunks, so a task adopts them later.
@@ -131,13 +145,13 @@ impl<'a> Startup<'a> {
     ) -> Result<Self, Failure> {
         let data_dir = state.data_dir();
         let events = state.events();
-        let keypair = data_dir.keypair(clock::entropy)?;
-        let credentials = data_dir.credentials()?;
+        let keypair = data_dir.keypair(DataFile::IdentityKey, clock::entropy).map_err(store_failure)?;
+        let credentials = data_dir.credentials().map_err(store_failure)?;
         let grant = recovery::own_grant(credentials.as_ref(), &keypair)?;
         events.set_membership(credentials.as_ref().map(|credentials| (credentials.overlay(), keypair.id())));
         let mut reporter =
             Reporter::new(keypair.id(), state.name().clone(), events.clone(), config.log_private);
-        *reporter.last_seen_mut() = LastSeen::open(data_dir.last_seen_path());
+        *reporter.last_seen_mut() = LastSeen::open(data_dir.file(DataFile::LastSeen));
         reporter.set_join_time(JoinTime::new(data_dir.joined_at(), is_joining));
         Ok(Startup {
             state,
@@ -153,68 +167,58 @@ impl<'a> Startup<'a> {
         })
     }
 
-    /// Opens both databases and the members file, and logs what they have lost.
-    async fn open_stores(&self) -> Result<(storage::Opened, dht::Opened, StoredMembers), Failure> {
+    /// The recovered state has no keys yet, so that the node answers pings while the loader reads them.
+    async fn open_storage(&self, damage: Option<String>) -> Result<(Stores, Loader, Recovered), Failure> {
         let data_dir = self.state.data_dir();
-        let is_member = self.credentials.is_some();
-        // Opening a store creates its missing files, so they are listed first.
-        let missing = chinwag_store::missing::lost_files_at_start(data_dir, is_member);
-        // A link that leads nowhere may be to a disk that isn't mounted, and fails below.
-        let store_path = data_dir.store_path();
-        if is_member && missing.iter().any(|(path, _)| *path == store_path && !path.is_symlink()) {
-            repair::salvage_store(self.state, None).await?;
-        }
-        let opened = storage::open(&store_path, clock::wall(), rand::random())?;
-        let records = repair::open_records(self.state)?;
-        let members = match &self.credentials {
-            Some(credentials) => recovery::stored_members(data_dir, credentials, &self.reporter)?,
-            None => StoredMembers::default(),
-        };
-        recovery::log_losses(data_dir, missing, &records, &self.reporter);
-        Ok((opened, records, members))
-    }
-
-    /// Starts the threads for the records. That for the state is pending, because the load needs its store.
-    fn start_writers(
-        &self,
-        opened: dht::Opened,
-        members: StoredMembers,
-    ) -> Result<(Writers, PendingWriter, Recovered), Failure> {
-        let (state_sender, state_results) = mpsc::unbounded_channel();
-        let (storage, jobs) = StateStorage::new(state_sender);
-        let (record_sender, record_results) = mpsc::unbounded_channel();
-        let (records, threads) = RecordStorage::start(opened.store, self.keypair.id(), record_sender)
-            .map_err(thread_start_failure)?;
-        let (ages_file, ages) = AgesFile::open(self.state.data_dir().ages_path(), clock::now());
-
-        let has_unindexed_blobs = !opened.unindexed.is_empty();
-        let scrub = ages_file.scrub().map(chinwag_dht::Input::ResumeScrub);
-        let found = [chinwag_dht::Input::Unindexed(opened.unindexed), chinwag_dht::Input::Lost(opened.lost)];
-        for input in found.into_iter().chain(scrub) {
+        let overlay = self.credentials.as_ref().map(Credentials::overlay);
+        let report = |notice| self.state.events().emit(notice_event(notice));
+        let opened = Storage::open(data_dir, self.keypair.id(), overlay, self.config.past, damage, report)
+            .await
+            .map_err(store_failure)?;
+        for input in opened.dht_inputs {
             // The queue is new, so this can't fail, and precedes any client's request.
             let _ = self.commands.try_send(Command::Input(input.into()));
         }
-
         let disks = Disks::new(
-            (storage.clone(), state_results),
-            (records.clone(), record_results),
-            ages_file,
+            opened.storage.clone(),
+            opened.saver,
+            opened.state_results,
+            opened.record_results,
             self.gauges.clone(),
         );
-        let writers =
-            Writers { storage, records, disks, threads: Vec::from_iter(threads), has_unindexed_blobs };
-        // The node begins without its keys, so that it answers pings while a large state is read.
-        let recovered = Recovered { state: Default::default(), members, records: opened.records, ages };
-        Ok((writers, jobs, recovered))
+        let stores = Stores {
+            storage: opened.storage,
+            past: opened.past,
+            generation: opened.generation,
+            blob_bytes_default: opened.blob_bytes_default,
+            member_results: opened.member_results,
+            progress: opened.progress,
+            threads: opened.threads,
+            has_unindexed_blobs: opened.has_unindexed_blobs,
+            disks,
+        };
+        Ok((stores, opened.loader, opened.recovered))
     }
 
-    async fn bind_sockets(&self, writers: &Writers, members: &StoredMembers) -> Result<Sockets, Failure> {
+    fn identity(&self, generation: Generation) -> Identity {
+        Identity {
+            keypair: self.keypair.clone(),
+            grant: self.grant.clone(),
+            name: self.state.name().clone(),
+            generation,
+            addresses: Vec::new(),
+            host: self.config.host().cloned(),
+            tags: self.config.tags.clone(),
+        }
+    }
+
+    async fn bind_sockets(&self, storage: &Storage, members: &StoredMembers) -> Result<Sockets, Failure> {
         // The stored evictions must apply from the first connection on, before the node has any output.
         let authorizer = Authorizer::new(
             self.keypair.clone(),
             self.grant.clone(),
             &members.access_changes,
-            writers.storage.clone(),
+            storage.clone(),
             self.state.events().clone(),
         );
         // Without an overlay there are no members that could connect.
@@ -222,7 +226,7 @@ impl<'a> Startup<'a> {
             listen::log_deferred_gateway(self.config, &self.reporter);
             return Ok(Sockets { authorizer, transport: None, udp_fault: None, gateway: None });
         }
-        let blobs = Arc::new(OverlayBlobStore::new(writers.records.reader(), &self.commands));
+        let blobs = Arc::new(OverlayBlobStore::new(storage.clone(), &self.commands));
         let gateway = listen::start_gateway(self.state, blobs, &self.tasks).await?;
         let started = listen::start_transport(self.state, &self.keypair, &authorizer, &self.verifier).await?;
         if let Some(why) = &started.udp_fault {
@@ -235,8 +239,7 @@ impl<'a> Startup<'a> {
     fn start_driver(
         self,
         node: Node,
-        generation: Generation,
-        writers: Writers,
+        stores: Stores,
         sockets: Sockets,
         queue: mpsc::Receiver<Command>,
         addresses: watch::Sender<Vec<Address>>,
@@ -249,7 +252,7 @@ impl<'a> Startup<'a> {
         let mapper = network
             .as_ref()
             .and_then(|_| listen::start_address_tasks(config, &external, state.events(), &tasks));
-        let past = Past::open(data_dir.past_path(), config.past);
+        let past = stores.past;
         tasks.spawn("past", past.clone().persist());
         let driver_progress = Progress::default();
         let resources = DriverResources {
@@ -261,10 +264,8 @@ impl<'a> Startup<'a> {
                 external.clone(),
                 gauges.clone(),
             ),
-            disks: writers.disks,
-            members: credentials
-                .as_ref()
-                .map(|credentials| MembersWriter::start(data_dir.members_path(), credentials.overlay())),
+            disks: stores.disks,
+            member_results: stores.member_results,
             authorizer: sockets.authorizer.clone(),
             commands: queue,
             reporter,
@@ -279,24 +280,24 @@ impl<'a> Startup<'a> {
         Engine {
             keypair: self.keypair,
             // Only a member has the members file.
-            has_lost_credentials: credentials.is_none() && data_dir.members_path().exists(),
+            has_lost_credentials: credentials.is_none() && data_dir.file(DataFile::Members).exists(),
             credentials,
             authorizer: sockets.authorizer,
-            generation,
+            generation: stores.generation,
             gauges,
             external_addresses: external,
             driver_progress,
             clocks: network.as_ref().map(Network::clocks).unwrap_or_default(),
             network,
             udp_fault: sockets.udp_fault,
-            storage: writers.storage,
-            records: writers.records,
+            storage: stores.storage,
+            storage_progress: stores.progress,
             past,
-            adopted_pins: writers.has_unindexed_blobs.then(tokio::sync::Mutex::default),
+            adopted_pins: stores.has_unindexed_blobs.then(tokio::sync::Mutex::default),
             commands: self.commands,
             stopped,
             tasks,
-            threads: Mutex::new(writers.threads),
+            threads: Mutex::new(stores.threads),
             kad_gateway: sockets.gateway,
             shutdown: shutdown.into(),
         }
@@ -317,6 +318,5 @@ fn spawn_driver(
         }
         let _ = report_stop.send(Some(reason));
     });
-    let dir = state.data_dir().path().to_owned();
-    (stopped, Shutdown { node, dir, events: state.events().clone(), has_rewritten: false })
+    (stopped, Shutdown { node, events: state.events().clone(), has_rewritten: false })
 }

@@ -7,6 +7,7 @@ use super::services::Services;
 use super::slots::Slots;
 use super::{Command, DeferredAddresses, Engine, Seed, StopMode, StopReason, Supervisor, stopping};
 use crate::config::Config;
+use crate::data_dir::store_failure;
 use crate::events::bus::EventBus;
 use crate::events::history::History;
 use crate::events::{EventSink, LogEvent};
@@ -16,8 +17,7 @@ use chinwag_base::limits::{FILE_CHUNKS_MAX, FILE_TRANSFERS_MAX, IMPORTS_MAX, QUI
 use chinwag_base::{Address, Generation, Moment, Name, Tags, tag};
 use chinwag_net::mdns::MdnsStatus;
 use chinwag_os::{clock, lock};
-use chinwag_store::data_dir::DataDir;
-use chinwag_store::state::raise_generation;
+use chinwag_store::{DataDir, DataFile};
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
@@ -98,11 +98,11 @@ impl State {
         deferred: DeferredAddresses,
         seed: Option<Seed>,
     ) -> Result<Arc<Self>, Failure> {
-        let me = data_dir.keypair(clock::entropy)?.id();
+        let me = data_dir.keypair(DataFile::IdentityKey, clock::entropy).map_err(store_failure)?.id();
         let mut state = State {
             name: claim.as_ref().map_or(&config.name, Claim::name).clone(),
-            history: History::open(data_dir.history_path(), me, clock::wall(), events.clone()),
-            services: Arc::new(Services::open(data_dir.services_path())?),
+            history: History::open(data_dir.file(DataFile::History), me, clock::wall(), events.clone()),
+            services: Arc::new(Services::open(data_dir.path())?),
             tags: Mutex::new(config.tags.clone()),
             health_tag: Mutex::default(),
             is_metered: config.metered.into(),
@@ -296,7 +296,7 @@ impl State {
 
     /// Replaces the engine by a new engine whose generation is higher than `floor`.
     pub(crate) async fn restart_above(self: &Arc<Self>, floor: Generation) -> Result<(), Failure> {
-        self.restart(None, move |data_dir| raise_generation(&data_dir.store_path(), floor)).await
+        self.restart(None, move |data_dir| data_dir.raise_generation(floor).map_err(store_failure)).await
     }
 
     /// Runs `work` on a thread that may block.
@@ -340,14 +340,14 @@ impl State {
     async fn start_engine(&self, seed: Option<Seed>) -> Result<Arc<Engine>, Failure> {
         let config = Config { tags: self.all_tags(), ..self.config.clone() };
         self.services().set_newcomer(seed.is_some());
-        let mut is_replaced = false;
+        let mut damage = None;
         loop {
-            match Engine::start(self, &config, seed.clone(), self.addresses.clone()).await {
-                // Damage may show only while the keys are read, when the node already runs.
-                Err(damage) if damage.kind == Kind::Damaged && !is_replaced => {
+            match Engine::start(self, &config, seed.clone(), self.addresses.clone(), damage.clone()).await {
+                // Some damage shows only while the keys are read, when the node already runs. The second
+                // start replaces the store.
+                Err(failure) if failure.kind == Kind::Damaged && damage.is_none() => {
                     self.addresses.send_replace(Vec::new());
-                    super::repair::salvage_store(self, Some(damage)).await?;
-                    is_replaced = true;
+                    damage = Some(failure.because.join("; "));
                 }
                 started => return started.map(Arc::new),
             }

@@ -22,11 +22,10 @@ use chinwag_base::limits::{
     BACKLOG_BYTES_MAX, BACKLOG_DEBUG_BYTES_MAX, BACKLOG_WARNING_BYTES_MAX, LOG_PAGE_BYTES_MAX,
 };
 use chinwag_node::logs::{Cursor, EventPage, PageStart};
-use chinwag_os::fs::private_options;
+use chinwag_store::plain_file;
 use order::{in_order, moved_to};
 use std::collections::VecDeque;
-use std::fs::{self, File};
-use std::io::{self, Read as _, Write as _};
+use std::io;
 use std::path::{Path, PathBuf};
 
 /// The size at which the file is rewritten from the events in memory.
@@ -243,7 +242,7 @@ pub(super) struct BacklogFile {
 impl BacklogFile {
     /// Opens the file at `path`, and loads its events.
     pub(super) fn open(path: PathBuf) -> (Self, Backlog) {
-        let text = read_bytes(&path).unwrap_or_default();
+        let text = plain_file::read(&path, READ_BYTES_MAX).unwrap_or_default();
         let mut backlog = Backlog::default();
         for (event, membership) in parse(&text) {
             backlog.set_membership(membership);
@@ -263,27 +262,17 @@ impl BacklogFile {
         }
         let text = to_json_lines(&new);
         let grown = self.bytes.map(|bytes| bytes + text.len()).filter(|bytes| *bytes <= FILE_BYTES_MAX);
-        let append = || private_options().append(true).open(&self.path)?.write_all(text.as_bytes());
+        let append = || plain_file::append(&self.path, text.as_bytes());
         let (written, bytes) = match grown {
             Some(bytes) if append().is_ok() => (new, Some(bytes)),
             _ => {
                 let all = events_from(0);
                 let text = to_json_lines(&all);
-                (all, self.replace(&text).ok().map(|()| text.len()))
+                (all, plain_file::replace(&self.path, &[text.as_bytes()]).ok().map(|()| text.len()))
             }
         };
         self.bytes = bytes;
         self.next = written.last().map_or(self.next, |last| last.serial + 1);
-    }
-
-    fn replace(&self, text: &str) -> io::Result<()> {
-        let new = self.path.with_extension("new");
-        let file = private_options().write(true).create(true).truncate(true).open(&new);
-        let written = file.and_then(|mut file| file.write_all(text.as_bytes()));
-        // After a failure the partial file is removed: on a full disk the store needs the space.
-        written
-            .and_then(|()| chinwag_os::fs::rename(&new, &self.path))
-            .inspect_err(|_| drop(fs::remove_file(&new)))
     }
 }
 
@@ -293,12 +282,6 @@ fn to_json_lines(events: &[Entry]) -> String {
         None => format!("{}\n", entry.encoded.json()),
     };
     events.iter().map(line).collect()
-}
-
-fn read_bytes(path: &Path) -> io::Result<Vec<u8>> {
-    let mut bytes = Vec::new();
-    File::open(path)?.take(READ_BYTES_MAX as u64).read_to_end(&mut bytes)?;
-    Ok(bytes)
 }
 
 /// Parses one event per line, with its membership, and skips damaged lines.
@@ -313,5 +296,5 @@ fn parse(text: &[u8]) -> impl Iterator<Item = (NodeEvent, Option<u32>)> {
 
 /// The events in a backlog's file, oldest first.
 pub(crate) fn read(path: &Path) -> io::Result<Vec<NodeEvent>> {
-    Ok(parse(&read_bytes(path)?).map(|(event, _)| event).collect())
+    Ok(parse(&plain_file::read(path, READ_BYTES_MAX)?).map(|(event, _)| event).collect())
 }

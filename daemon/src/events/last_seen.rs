@@ -7,11 +7,10 @@
 
 use chinwag_base::{MemberState, Moment, NodeId, WallTime};
 use chinwag_membership::Membership;
-use chinwag_os::fs::{private_options, rename};
+use chinwag_store::plain_file;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fs;
-use std::io::Write as _;
 use std::path::PathBuf;
 use std::time::Duration;
 use tokio::task::{JoinHandle, spawn_blocking};
@@ -111,11 +110,8 @@ impl LastSeen {
         let path = self.path.clone().filter(|_| !self.times.last_seen.is_empty())?;
         let json = serde_json::to_vec(&self.times).ok()?;
         Some(spawn_blocking(move || {
-            let new = path.with_extension("new");
-            let file = private_options().write(true).create(true).truncate(true).open(&new);
-            if file.and_then(|mut file| file.write_all(&json)).and_then(|()| rename(&new, &path)).is_err() {
-                let _absent = fs::remove_file(new);
-            }
+            // After a failure the file keeps its older times, and the next save tries again.
+            let _ = plain_file::replace(&path, &[&json]);
         }))
     }
 }

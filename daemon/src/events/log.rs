@@ -15,7 +15,7 @@ use chinwag_api::event::Level;
 use chinwag_api::{Failure, Kind, NodeEvent};
 use chinwag_os::clock;
 use chinwag_os::fs::private_options;
-use chinwag_store::data_dir::DataDir;
+use chinwag_store::{DataDir, DataFile};
 use serde_json::{Map, Value, json};
 use std::fmt;
 use std::fs::{self, File};
@@ -46,7 +46,7 @@ const OLD_FILES_MAX: u32 = 3;
 /// # Errors
 /// If the file `events.jsonl` can't be read.
 pub fn stored_events(data: &Path) -> io::Result<Vec<NodeEvent>> {
-    backlog::read(&DataDir::read_only(data).events_path())
+    backlog::read(&DataDir::unlocked(data).file(DataFile::Events))
 }
 
 /// Flushes the log when it is dropped.

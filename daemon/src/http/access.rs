@@ -12,12 +12,12 @@
 
 use super::consul::KV_PATH;
 use super::extract::{Daemon, parse_query};
+use crate::data_dir::{HttpTokens, TokenScope};
 use crate::engine::State;
 use axum::extract::Request;
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
-use chinwag_store::data_dir::{HttpTokens, TokenScope};
 use std::net::{Ipv4Addr, Ipv6Addr};
 
 /// Middleware that answers 403 unless the request has the token that it needs.

@@ -41,7 +41,7 @@ pub(super) async fn metrics(axum::extract::State(api): axum::extract::State<Api>
 async fn collect(state: &State) -> Result<Registry, Failure> {
     let engine = state.engine().await?;
     let gauges = engine.gauges();
-    let meter = engine.storage().metrics().clone();
+    let storage = engine.storage().clone();
     let problems: Vec<ProblemKind> = state.problems().await.iter().map(Problem::kind).collect();
     let uptime = state.uptime();
     let kad = engine.network().map(|network| network.kad_stats()).unwrap_or_default();
@@ -52,7 +52,7 @@ async fn collect(state: &State) -> Result<Registry, Failure> {
         register_members(&mut registry, node, reporter, now);
         register_state(&mut registry, node, reporter, now, &gauges);
         register_kad(&mut registry, &kad);
-        meter.register(&mut registry);
+        storage.register_metrics(&mut registry);
         register_events(&mut registry, reporter);
         registry
     };

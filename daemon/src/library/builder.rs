@@ -2,9 +2,9 @@
 
 use super::{Error, ErrorKind, Node, Result};
 use crate::config::{Config, DaemonArgs, InviteSource, parse_invite};
+use crate::data_dir::overlay_of;
 use crate::handle::Handle;
 use chinwag_base::key::printable;
-use chinwag_store::data_dir::overlay_of;
 use std::fmt::Display;
 use std::path::PathBuf;
 use std::str::FromStr;

@@ -16,7 +16,7 @@ use chinwag_base::{
 use chinwag_membership::{Input, Membership};
 use chinwag_net::transport::admission::Admission;
 use chinwag_os::clock;
-use chinwag_store::data_dir::Credentials;
+use chinwag_store::Credentials;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;

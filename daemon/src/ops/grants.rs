@@ -9,7 +9,7 @@ use chinwag_base::{AccessChange, AccessList, Grant, GrantError, Moment, Name, No
 use chinwag_membership::Input;
 use chinwag_net::transport::admission::Admission;
 use chinwag_node::Node;
-use chinwag_store::data_dir::Credentials;
+use chinwag_store::Credentials;
 use std::sync::Arc;
 
 /// Returns the name and the announced grant of each member and former member.

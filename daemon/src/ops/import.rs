@@ -6,6 +6,7 @@
 //! Planning again after an interruption continues the import.
 
 mod consul;
+mod pending;
 mod plan;
 mod source;
 
@@ -99,7 +100,7 @@ async fn check_not_awaited(state: &State, is_snapshot: bool, file: Arc<File>) ->
     let has_unsynced = engine.query(|node, _, _| reader::unchecked(node).loss().synced.is_some()).await?;
     let dir = state.data_dir().path().to_owned();
     let is_pending =
-        spawn_blocking(move || unsent::is_pending(&dir, &file)).await.map_err(io::Error::from).flatten();
+        spawn_blocking(move || pending::is_pending(&dir, &file)).await.map_err(io::Error::from).flatten();
     let is_pending = is_pending.map_err(|error| Failure::new(Kind::Storage, error.to_string()))?;
     if !(is_pending || is_snapshot && (has_unsynced || awaited.is_some())) {
         return Ok(());

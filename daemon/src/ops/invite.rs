@@ -5,6 +5,7 @@ mod addresses;
 use super::admins::{AdminTask, with_admins};
 use super::overlay;
 use super::reader;
+use crate::data_dir::disk;
 use crate::engine::awaited::ACCEPT_LOSS_HINT;
 use crate::engine::{Engine, State};
 use crate::events::Reporter;
@@ -15,8 +16,7 @@ use chinwag_base::{Address, Invite, Moment, Role};
 use chinwag_net::transport::admission::Admission;
 use chinwag_node::Node;
 use chinwag_os::clock;
-use chinwag_store::data_dir::Credentials;
-use chinwag_store::disk;
+use chinwag_store::Credentials;
 use std::time::Duration;
 
 const DEFAULT_TTL: Duration = Duration::from_secs(10 * 60);

@@ -14,6 +14,7 @@ use super::overlay;
 use super::reader;
 use super::status::NodeStats;
 use crate::config::{InviteSource, parse_invite};
+use crate::data_dir::store_failure;
 use crate::engine::State;
 use crate::engine::authorizer::stored_exclusion;
 use crate::events::{EventSink, LogEvent, Reporter};
@@ -23,8 +24,7 @@ use chinwag_base::{Address, Invite, Moment, Name, NodeId};
 use chinwag_crdt::Clock;
 use chinwag_node::Node;
 use chinwag_os::hints::quote;
-use chinwag_store::data_dir::{Credentials, DataDir};
-use chinwag_store::{salvaged, unsent};
+use chinwag_store::{Credentials, DataDir, FileGroup, unsent};
 use redeem::{RedeemedInvite, identify_inviter, redeem};
 use std::path::Path;
 use std::sync::Arc;
@@ -83,7 +83,9 @@ impl Join<'_> {
         let seed = (inviter, self.invite.addresses_with(address));
         let joined = joined_event(&credentials);
         let name = self.state.name().clone();
-        let begin = move |data_dir: &DataDir| data_dir.begin_membership(&name, &key, &credentials);
+        let begin = move |data_dir: &DataDir| {
+            data_dir.begin_membership(&name, &key, &credentials).map_err(store_failure)
+        };
         self.state.restart(Some(seed), begin).await?;
         self.state.events().emit(joined);
         self.finish(inviter, address).await
@@ -99,7 +101,7 @@ impl Join<'_> {
         }
         // The file may have been deleted while the daemon runs.
         if let Ok(None) = self.state.data_dir().credentials() {
-            self.state.data_dir().save_credentials(engine.require_overlay()?)?;
+            self.state.data_dir().save_credentials(engine.require_overlay()?).map_err(store_failure)?;
         }
         engine.seed(inviter, self.invite.addresses_with(address));
         self.finish(inviter, address).await
@@ -160,14 +162,14 @@ pub(crate) async fn wait_for_sync(state: &State, peer: Option<NodeId>) -> Result
 /// and logs and returns the files that remain.
 pub(crate) async fn review_unsent(state: &Arc<State>) -> Result<Vec<Unsent>, Failure> {
     let dir = state.data_dir().path();
-    if unsent::list(dir).is_empty() && salvaged::list(dir).is_empty() {
+    if unsent::list(dir).is_empty() && state.data_dir().list(FileGroup::Salvaged).is_empty() {
         return Ok(Vec::new());
     }
     let _guard = state.locks().unsent.lock().await;
     let clock = state.engine().await?.query(overlay_clock).await?;
     // A file that can't be reduced keeps all keys, which is no reason to fail the join.
-    for failure in state.with_data_dir(move |data_dir| Ok(data_dir.reduce_unsent(&clock))).await? {
-        state.events().emit(LogEvent::StorageFailed { entries: None, why: failure.to_string() });
+    for error in state.with_data_dir(move |data_dir| Ok(data_dir.reduce_unsent(&clock))).await? {
+        state.events().emit(LogEvent::StorageFailed { entries: None, why: store_failure(error).to_string() });
     }
     let files = unsent::list(dir);
     for Unsent { keys, file, .. } in &files {
@@ -220,7 +222,7 @@ pub(crate) async fn join_at_startup(
     join: &InviteSource,
     events: &EventSink,
 ) -> Result<StartupJoin, Failure> {
-    let credentials = data_dir.credentials()?;
+    let credentials = data_dir.credentials().map_err(store_failure)?;
     let invite = match (join, &credentials) {
         (InviteSource::File(path), None) => wait_for_invite(path, events).await?,
         (InviteSource::File(_), Some(_)) => return Ok(StartupJoin::WasMember),
@@ -234,7 +236,7 @@ pub(crate) async fn join_at_startup(
     };
     match redeem(data_dir, &invite, REDEEM_TIMEOUT).await {
         Ok(RedeemedInvite { key, credentials, inviter, address }) => {
-            data_dir.begin_membership(name, &key, &credentials)?;
+            data_dir.begin_membership(name, &key, &credentials).map_err(store_failure)?;
             events.emit(joined_event(&credentials));
             Ok(StartupJoin::Joined(Box::new(invite), inviter, address))
         }

@@ -18,7 +18,7 @@ use chinwag_crdt::{Hlc, KeyContent};
 use chinwag_node::Node;
 use chinwag_node::files::{self, FileWrite};
 use chinwag_os::clock;
-use chinwag_store::{Arrivals, TimedWrite};
+use chinwag_store::TimedWrite;
 use std::collections::BTreeMap;
 use std::ops::Bound;
 use tokio::task::yield_now;
@@ -26,10 +26,11 @@ use tokio::task::yield_now;
 pub(crate) async fn list(state: &State, query: KeyChangesQuery) -> Result<KeyChanges, Failure> {
     let engine = state.member_engine().await?;
     let pattern = parse_pattern(query.pattern.as_deref())?;
+    let arrivals = engine.past().arrivals_since(WallTime::from_unix_ms(query.since_unix_ms.unwrap_or(0)));
     let mut selection = Selection {
         since_unix_ms: query.since_unix_ms.unwrap_or(0),
         limit: query.limit.unwrap_or(CHANGES_MAX).min(CHANGES_MAX) as usize,
-        arrivals: engine.past().arrivals_since(WallTime::from_unix_ms(query.since_unix_ms.unwrap_or(0))),
+        arrivals: Some(Box::new(arrivals)),
         ..Selection::default()
     };
     if let Some(member) = query.member {
@@ -55,7 +56,7 @@ pub(crate) async fn list(state: &State, query: KeyChangesQuery) -> Result<KeyCha
         files,
         more,
         without_history: selection.without_history,
-        recording: engine.past().is_recording(),
+        recording: state.config().past,
         cut: selection.is_cut || engine.past().may_be_cut(since, clock::wall()),
     })
 }
@@ -149,11 +150,14 @@ async fn scan_files(
     engine.query(scan).await?
 }
 
+/// Returns the arrival of a late write, given its writer and its time.
+type Arrivals = Box<dyn Fn(&NodeId, WallTime) -> Option<WallTime> + Send + Sync>;
+
 /// The newest of the writes that a query asks for.
 #[derive(Default)]
 struct Selection {
     since_unix_ms: u64,
-    arrivals: Arrivals,
+    arrivals: Option<Arrivals>,
     writer: Option<NodeId>,
     limit: usize,
     /// Equally recent writes are in the order of the scan, which has the older writes of a key first.
@@ -258,7 +262,8 @@ impl Selection {
         if hlc.millis() >= self.since_unix_ms {
             return None;
         }
-        self.arrivals.get(&writer?, hlc.wall()).map(WallTime::unix_ms)
+        let arrival_of = self.arrivals.as_ref()?;
+        arrival_of(&writer?, hlc.wall()).map(WallTime::unix_ms)
     }
 
     fn insert(&mut self, recency: Recency, change: Listed) {

@@ -6,20 +6,22 @@ mod turn;
 
 use super::files::check_blob_disk;
 use super::reader;
+use crate::data_dir::{disk, store_failure};
 use crate::engine::{Command, Engine, State, awaited};
 use crate::events::LogEvent;
 use chinwag_api::{AcceptLossQuery, Failure, Kind, LossAccepted};
 use chinwag_node::files::{self, FileVersion};
 use chinwag_node::{Input, Node};
-use chinwag_store::salvaged::{self, SalvagedStore};
-use chinwag_store::{dht, disk};
+use chinwag_store::{FileGroup, salvaged};
+use std::path::PathBuf;
 use std::sync::Arc;
 
 /// The files that a damaged store had named, and that wait for a restore.
 pub(crate) async fn list_lost_files(state: &State) -> Result<Vec<FileVersion>, Failure> {
     let mut lost = Vec::new();
-    for store in salvaged::list(state.data_dir().path()) {
-        let saved = Arc::new(restore::blocking(move || store.read_state()).await?);
+    for store in state.data_dir().list(FileGroup::Salvaged) {
+        let saved =
+            Arc::new(restore::blocking(move || salvaged::read_state(&store).map_err(store_failure)).await?);
         // The query gets a clone, so that the driver's task doesn't spend its time on dropping the state.
         let shared = saved.clone();
         let list = move |node: &Node, _: &_, _| files::list_lost(&shared, reader::unchecked(node));
@@ -48,7 +50,7 @@ async fn accept_and_restore(state: Arc<State>, query: AcceptLossQuery) -> Result
     let knew_members = engine.query(|node, _, _| node.membership().knows_all_members()).await?;
     let mut reply =
         LossAccepted { accepted: accept_lost_keys(&engine, knew_members).await?, ..LossAccepted::default() };
-    let stores = salvaged::list(state.data_dir().path());
+    let stores = state.data_dir().list(FileGroup::Salvaged);
     if stores.is_empty() {
         reply.awaited = engine.query(awaited::problem).await?;
         return Ok(reply);
@@ -70,7 +72,7 @@ async fn accept_and_restore(state: Arc<State>, query: AcceptLossQuery) -> Result
 
 async fn restore_in_turn(
     state: &Arc<State>,
-    stores: Vec<SalvagedStore>,
+    stores: Vec<PathBuf>,
     reply: &mut LossAccepted,
 ) -> Result<(), Failure> {
     reply.awaited = turn::wait_for_turn(state).await?;
@@ -99,7 +101,7 @@ async fn give_up_disk(state: &Arc<State>) -> Result<bool, Failure> {
         return Ok(false);
     }
     // The chunks leave the index, and their other owners send them again.
-    state.restart(None, |data_dir| dht::give_up_disk(&data_dir.records_path())).await?;
+    state.restart(None, |data_dir| data_dir.give_up_blob_disk().map_err(store_failure)).await?;
     state.events().emit(LogEvent::BlobsGivenUp);
     Ok(true)
 }

@@ -1,12 +1,12 @@
 //! Creates an overlay, and stops the daemon.
 
+use crate::data_dir::{self, store_failure};
 use crate::engine::authorizer::stored_exclusion;
 use crate::engine::{State, StopMode, StopReason};
 use chinwag_api::{Failure, InitReply, InitRequest, Kind, Overlay, StopReply, StopRequest};
 use chinwag_base::Name;
 use chinwag_os::clock;
-use chinwag_store::data_dir::{Credentials, DataDir};
-use chinwag_store::unsent;
+use chinwag_store::{Credentials, DataDir, unsent};
 use std::path::Path;
 use std::sync::Arc;
 
@@ -25,15 +25,17 @@ pub(crate) async fn init(state: &Arc<State>, request: InitRequest) -> Result<Ini
 /// # Errors
 /// If the node is a member of an overlay, the directory is in use, or a file can't be read or written.
 pub fn init_overlay(data: &Path, name: &Name, request: InitRequest) -> Result<InitReply, Failure> {
-    let data_dir = DataDir::open(data)?;
-    match data_dir.credentials()? {
+    let data_dir = data_dir::open(data)?;
+    match data_dir.credentials().map_err(store_failure)? {
         Some(credentials) if stored_exclusion(&data_dir).is_none() => Err(has_overlay_failure(&credentials)),
         _ => create(&data_dir, name, request),
     }
 }
 
 fn create(data_dir: &DataDir, name: &Name, request: InitRequest) -> Result<InitReply, Failure> {
-    let (credentials, root) = data_dir.init_overlay(name, request.name, request.keep_root, clock::entropy)?;
+    let (credentials, root) = data_dir
+        .init_overlay(name, request.name, request.keep_root, clock::entropy)
+        .map_err(store_failure)?;
     Ok(InitReply {
         overlay: describe(&credentials),
         name: name.to_string(),

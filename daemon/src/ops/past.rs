@@ -10,6 +10,8 @@ use chinwag_base::Key;
 use chinwag_crdt::{KeyContent, Sibling};
 use chinwag_node::Node;
 use chinwag_os::clock;
+use chinwag_store::DataFile;
+use std::ops::Bound;
 
 /// The fields that the error for a map suggests.
 const SUGGESTED_FIELDS_MAX: usize = 5;
@@ -22,27 +24,27 @@ pub(crate) async fn list(state: &State, key: &str, field: &[String]) -> Result<P
     let engine = state.member_engine().await?;
     let key = parse_field(key, field)?;
     let past = engine.past().clone();
+    let recording = state.config().past;
     // The driver records the earlier values, so in its task a value is either current or earlier.
     let list = move |node: &Node, reporter: &Reporter, _| {
         let replica = reader::read(node, reporter, Scope::Key(&key))?;
         let content = replica.get(&key);
         let current = content.as_ref().map_or(&[][..], siblings);
         let mut writes = current_writes(current, reporter);
-        writes.extend(past.writes(&key, clock::wall(), |id| reporter.name(id)));
+        let earlier = past.timed_writes(&key, clock::wall(), |id| reporter.name(id));
+        writes.extend(earlier.into_iter().map(|timed| timed.write));
         if writes.is_empty() {
-            return Err(no_values_failure(
-                &key,
-                content.as_ref(),
-                &past.fields(&key, SUGGESTED_FIELDS_MAX),
-                past.is_recording(),
-            ));
+            // The fields of a key sort directly after it.
+            let mut fields = past.keys(Bound::Excluded(&key), SUGGESTED_FIELDS_MAX);
+            fields.retain(|field| field.is_beneath(&key));
+            return Err(no_values_failure(&key, content.as_ref(), &fields, recording));
         }
         let values = writes.iter_mut().filter(|write| write.what.value().is_some());
         for (write, back) in values.zip(u32::from(current.is_empty())..) {
             write.back = Some(back);
         }
         let field = key.fields().map(str::to_owned).collect();
-        Ok(Past { key: key.root_str().to_owned(), field, writes, recording: past.is_recording() })
+        Ok(Past { key: key.root_str().to_owned(), field, writes, recording })
     };
     engine.query(list).await?
 }
@@ -95,6 +97,6 @@ pub(crate) async fn clear(state: &State, key: &str, field: &[String]) -> Result<
     match cleared.map_err(|panic| Failure::new(Kind::Internal, panic.to_string()))? {
         Ok(values) => Ok(PastCleared { values }),
         Err(error) => Err(Failure::new(Kind::Storage, "the earlier values may still be on the disk")
-            .because(format!("{}: {error}", state.data_dir().past_path().display()))),
+            .because(format!("{}: {error}", state.data_dir().file(DataFile::Past).display()))),
     }
 }

@@ -7,7 +7,7 @@ use crate::engine::State;
 use chinwag_api::file::cut::BLOCK_BYTES;
 use chinwag_api::{Failure, Kind};
 use chinwag_base::{Keypair, NodeId, OverlayId, hex};
-use chinwag_store::matching_paths;
+use chinwag_store::{DataDir, FileGroup};
 use std::path::Path;
 
 const DIGITS: usize = 64;
@@ -72,7 +72,8 @@ async fn find<T: Send + 'static>(
 }
 
 fn own_secrets(dir: &Path) -> Vec<[u8; 32]> {
-    matching_paths(dir, "", ".key").into_iter().filter_map(|path| parse(&std::fs::read(path).ok()?)).collect()
+    let files = DataDir::unlocked(dir).list(FileGroup::Keys);
+    files.into_iter().filter_map(|path| parse(&std::fs::read(path).ok()?)).collect()
 }
 
 fn failure(subject: &str) -> Failure {

@@ -19,6 +19,7 @@ use chinwag_dht::Reception;
 use chinwag_net::nat::NatReport;
 use chinwag_net::transport::admission::Admission;
 use chinwag_node::{Node, files};
+use chinwag_store::Request;
 use std::cell::LazyCell;
 
 /// Returns the versions of the program and of its wire protocol.
@@ -36,7 +37,7 @@ pub(crate) async fn health(state: &State) -> Health {
     // Start a probe write, because only a write shows that an idle disk has failed or recovered.
     // The next call sees the result.
     if let Some(engine) = state.try_engine() {
-        engine.storage().probe();
+        engine.storage().submit(Request::Probe);
     }
     Health { ok: problems.is_empty(), problems }
 }

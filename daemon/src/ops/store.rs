@@ -1,11 +1,11 @@
 //! Compaction of the store, and the replacement of damaged databases.
 
 use super::reader;
+use crate::data_dir::disk;
 use crate::engine::{Command, State};
 use chinwag_api::{CompactQuery, Compacted, Failure, Kind, human};
 use chinwag_base::limits::FREE_BYTES_MIN;
-use chinwag_store::disk;
-use chinwag_store::missing::is_missing_or_empty;
+use chinwag_store::DataFile;
 use std::sync::Arc;
 
 /// Writes a checkpoint and shrinks the store's file.
@@ -29,9 +29,8 @@ pub(crate) async fn compact(state: &State, query: CompactQuery) -> Result<Compac
 
 /// Whether a database of the running engine was deleted or emptied. Between two engines, a join moves them.
 pub(crate) fn is_database_missing(state: &State) -> bool {
-    let data_dir = state.data_dir();
-    let paths = [data_dir.store_path(), data_dir.records_path()];
-    state.try_engine().is_some() && paths.iter().any(|path| is_missing_or_empty(path))
+    let is_database = |file: &DataFile| matches!(file, DataFile::Store | DataFile::Records);
+    state.try_engine().is_some() && state.data_dir().lost_files(false).iter().any(is_database)
 }
 
 /// Writes the damaged databases anew from memory, by a restart of the engine.
@@ -56,7 +55,9 @@ pub(super) async fn check_room_to_rewrite(state: &State) -> Result<(), Failure> 
     let needed = 2 * in_memory as u64 + FREE_BYTES_MIN;
     let dir = state.data_dir().path();
     let why = match chinwag_os::fs::free_bytes(dir) {
-        _ if !dir.join("identity.key").exists() => "its data directory or its key was deleted".to_owned(),
+        _ if !state.data_dir().file(DataFile::IdentityKey).exists() => {
+            "its data directory or its key was deleted".to_owned()
+        }
         Ok(free) if free < needed => {
             format!("that needs {}, and {} are free", human::size(needed), human::size(free))
         }

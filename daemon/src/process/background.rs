@@ -3,13 +3,14 @@
 use super::os_failure;
 use crate::config::launch::Launch;
 use crate::config::{Config, DaemonArgs, InviteSource};
+use crate::data_dir::{check_utf8, store_failure};
 use crate::engine::authorizer::stored_exclusion;
 use crate::ops::overlay::has_overlay_failure;
 use chinwag_api::runtime::{Entry, Runtime};
 use chinwag_api::{Failure, Kind};
 use chinwag_base::Name;
 use chinwag_os::fs::{private_options, real_path};
-use chinwag_store::data_dir::DataDir;
+use chinwag_store::DataDir;
 use std::fs::File;
 use std::io::{Read as _, Seek as _, SeekFrom};
 use std::path::{Path, PathBuf};
@@ -105,7 +106,7 @@ impl Background {
 
     /// Why the node is no longer a member of its overlay, according to its data directory.
     pub fn exclusion(&self) -> Option<Failure> {
-        stored_exclusion(&DataDir::read_only(&self.config.data))
+        stored_exclusion(&DataDir::unlocked(&self.config.data))
     }
 }
 
@@ -119,8 +120,9 @@ fn find_running(runtime: &Runtime, data: &Path) -> Result<Option<Entry>, Failure
         {
             return Ok(Some(entry));
         }
+        check_utf8(data)?;
         // `open` waits a moment for the lock, so the loop doesn't spin.
-        match DataDir::open_unconverted(data) {
+        match DataDir::open_unconverted(data).map_err(store_failure) {
             Ok(_) => return Ok(None),
             Err(failure) if failure.kind == Kind::Taken && Instant::now() < deadline => {}
             Err(failure) => return Err(failure),
@@ -141,7 +143,8 @@ fn check_compatible(args: &DaemonArgs, config: &Config, entry: &Entry) -> Result
         let reason = format!("a daemon named {name} needs a data directory of its own");
         return Err(conflict(reason).hint(format!("chinwag -n {name} up --data DIR")));
     }
-    match (&config.init, &config.join, &DataDir::read_only(&config.data).credentials()?) {
+    match (&config.init, &config.join, &DataDir::unlocked(&config.data).credentials().map_err(store_failure)?)
+    {
         (Some(overlay), _, None) => {
             Err(conflict(format!("it does not belong to {overlay} yet"))
                 .hint(format!("chinwag init {overlay}")))

@@ -1,5 +1,6 @@
 //! Periodic health checks, and the tag `health` that shows their result to other members.
 
+use crate::data_dir::disk;
 use crate::doctor::clocks;
 use crate::engine::problem::{Problem, ProblemKind, health_tag};
 use crate::engine::{Engine, State};
@@ -7,7 +8,7 @@ use chinwag_api::human;
 use chinwag_base::DiskErrorKind;
 use chinwag_base::limits::{DISK_QUERY_STUCK_MS, FREE_BYTES_MIN, SYNC_STUCK_MS};
 use chinwag_os::clock;
-use chinwag_store::{disk, missing};
+use chinwag_store::{DataDir, DataFile};
 use std::path::PathBuf;
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
@@ -111,9 +112,31 @@ async fn check_free_space(state: &State, disk: &FreeSpaceThread) {
 }
 
 fn check_files(state: &State, is_member: bool) {
-    let deleted = missing::lost_file_while_running(state.data_dir(), is_member);
-    let problem = deleted.map(|(message, hint)| Problem::new(ProblemKind::Deleted, message, hint));
+    let lost = state.data_dir().lost_files(is_member);
+    let problem = lost.first().map(|file| lost_file_problem(state.data_dir(), *file));
     state.reported_problems().set(ProblemKind::Deleted, problem);
+}
+
+fn lost_file_problem(data_dir: &DataDir, file: DataFile) -> Problem {
+    const EXPORT: &str = "chinwag data export > FILE    saves the keys";
+    const FREE_SPACE: &str =
+        "if this lasts, free space on the disk, so that the daemon can write the file anew";
+    const RESTORE: &str = "restore the file from a backup";
+    let (consequence, hint) = match file {
+        DataFile::Lock => ("the keys and the membership are lost", EXPORT),
+        // The daemon writes these two anew within seconds, if the disk has room.
+        DataFile::Store => ("the keys are lost here", FREE_SPACE),
+        DataFile::Records => ("the DHT records are lost here", FREE_SPACE),
+        DataFile::IdentityKey => ("this member's identity is lost", RESTORE),
+        DataFile::Credentials => ("the membership is lost", RESTORE),
+        DataFile::Members => ("the members and evictions are lost here", RESTORE),
+        _ => ("its content is lost", RESTORE),
+    };
+    let loss = match file {
+        DataFile::Lock => "the data directory was deleted".to_owned(),
+        _ => format!("{} was deleted or emptied", data_dir.file(file).display()),
+    };
+    Problem::new(ProblemKind::Deleted, format!("{loss}: {consequence} when this daemon ends"), hint)
 }
 
 fn disk_full_problem(free_bytes: u64) -> Option<Problem> {

@@ -5,7 +5,7 @@ use crate::engine::{Command, State};
 use crate::ops::join::{review_unsent, wait_for_sync};
 use crate::ops::store::{is_database_missing, rewrite_databases};
 use chinwag_os::clock;
-use chinwag_store::repair;
+use chinwag_store::FileGroup;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -34,7 +34,7 @@ pub(super) async fn watch_databases(state: Arc<State>) {
 /// Ends the repairs that the start of each engine has begun.
 pub(super) async fn finish(state: Arc<State>) {
     while let Ok(stopped) = state.engine().await.map(|engine| engine.stopped()) {
-        if !repair::unfinished(state.data_dir().path()).is_empty() {
+        if !state.data_dir().list(FileGroup::Repairs).is_empty() {
             finish_repairs(&state).await;
         }
         stopped.await;
@@ -60,8 +60,7 @@ async fn finish_repairs(state: &Arc<State>) {
     }
     // A daemon that stops has not finished.
     if state.engine().await.is_ok_and(|engine| !engine.is_incomplete()) {
-        for marker in repair::unfinished(state.data_dir().path()) {
-            let _ = tokio::fs::remove_file(marker).await;
-        }
+        let state = state.clone();
+        let _ = tokio::task::spawn_blocking(move || state.data_dir().end_repairs()).await;
     }
 }

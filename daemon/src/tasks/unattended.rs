@@ -5,6 +5,7 @@
 //! current addresses. If all members restart with new addresses, they find each other only through the file.
 
 use crate::config::{Config, InviteSource, parse_invite};
+use crate::data_dir::store_failure;
 use crate::engine::Engine;
 use crate::engine::State;
 use crate::engine::health::Problems;
@@ -21,7 +22,7 @@ use chinwag_net::transport::identify;
 use chinwag_os::clock;
 use chinwag_os::fs::replace;
 use chinwag_os::hints::quote;
-use chinwag_store::data_dir::{Credentials, DataDir};
+use chinwag_store::{Credentials, DataDir, FileGroup};
 use std::fs;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -71,7 +72,10 @@ fn check_not_left(data_dir: &DataDir, config: &Config) -> Result<(), Failure> {
         }
         _ => return Ok(()),
     };
-    let (None, Some(archive)) = (data_dir.credentials()?, data_dir.find_archive()) else { return Ok(()) };
+    if data_dir.credentials().map_err(store_failure)?.is_some() {
+        return Ok(());
+    }
+    let Some(archive) = data_dir.list(FileGroup::Archives).pop() else { return Ok(()) };
     Err(Failure::new(Kind::BadRequest, "this daemon has left its overlay")
         .because(why)
         .hint(format!("if you intend that, move {} out of the data directory", quote(&archive))))
@@ -83,14 +87,14 @@ fn check_not_left(data_dir: &DataDir, config: &Config) -> Result<(), Failure> {
 /// If the node belongs to another overlay, or a write fails.
 pub(crate) fn init_overlay(data_dir: &DataDir, member: &Name, name: &OverlayName) -> Result<(), Failure> {
     if !is_member_of(data_dir, name)? {
-        data_dir.init_overlay(member, name.clone(), true, clock::entropy)?;
+        data_dir.init_overlay(member, name.clone(), true, clock::entropy).map_err(store_failure)?;
     }
     Ok(())
 }
 
 /// Whether the node belongs to the overlay `name`; an error if it belongs to another.
 fn is_member_of(data_dir: &DataDir, name: &OverlayName) -> Result<bool, Failure> {
-    match data_dir.credentials()? {
+    match data_dir.credentials().map_err(store_failure)? {
         Some(credentials) if credentials.name != *name => Err(has_overlay_failure(&credentials)),
         credentials => Ok(credentials.is_some()),
     }
@@ -271,6 +275,7 @@ fn parse_usable(text: &str, credentials: &Credentials) -> Result<Invite, Failure
 #[cfg(test)]
 mod tests {
     use super::*;
+    use chinwag_store::DataFile;
 
     #[test]
     #[cfg(unix)]
@@ -310,7 +315,7 @@ mod tests {
         assert_eq!(starts(), [true; 4]);
 
         init_overlay(&data_dir, &"ada".parse().unwrap(), &name).unwrap();
-        data_dir.archive(data_dir.identity().unwrap().unwrap().id()).unwrap();
+        data_dir.archive(data_dir.read_key(DataFile::IdentityKey).unwrap().unwrap().id()).unwrap();
         assert_eq!(starts(), [true, false, false, true]);
         init_overlay(&data_dir, &"ada".parse().unwrap(), &name).unwrap();
         assert_eq!(starts(), [true; 4], "it is a member again");

@@ -22,7 +22,7 @@
 //! | `ages` | how long the values that expire have been here | 0600 |
 //! | `scrub` | how far the check of the blobs has come | 0600 |
 //! | `*-damaged-*`, `*.repairing` | damaged databases, and the files of their repair: see `repair.rs` | 0600 |
-//! | `store-salvaged-*` | the state of a damaged store, until it is restored: see `salvaged.rs` | 0600 |
+//! | `store-salvaged-*` | the state of a damaged store, until it is restored: see `state/salvaged.rs` | 0600 |
 //! | `snapshots` | all keys as they were, a file a day | 0600 |
 //! | `replaced-*.jsonl` | values that a state transfer replaced; undo files | 0600 |
 //! | `left-*` | the data of a member that has left its overlay | 0700 |
@@ -36,29 +36,31 @@
 //! | `lock` | locked by the process that uses the directory | 0600 |
 //!
 //! Each file is written under a temporary name, synced and renamed, so a crash leaves either the old or the
-//! new content. `history`, `past`, `events.jsonl` and `store.end` are written in place and never synced:
-//! damaged parts are ignored, and the daemon does without them.
+//! new content. `store.end` and the files that [`crate::plain_file`] writes are never synced: damaged parts
+//! are ignored, and the daemon does without them.
 
 mod archive;
 mod credentials;
-mod defaults;
+mod examine;
 mod group_access;
-mod http_tokens;
+mod http_secret;
 mod keys;
+pub(crate) mod missing;
 
-pub use credentials::{Credentials, overlay_of};
-pub use defaults::default_dir;
-pub use defaults::default_name;
+pub use credentials::Credentials;
 pub use group_access::restrict_to_owner;
-pub use http_tokens::{HttpTokens, TokenScope};
-pub use keys::{remove_root, root_of};
 
-use super::format;
-use chinwag_api::{Failure, Kind};
+use crate::error::{ErrorKind, StoreError, write_failed};
+use crate::format::{self, FORMAT};
+use crate::layout::{DataFile, FileGroup};
+use crate::{dht, members, repair, state};
+use chinwag_base::{Generation, OverlayId};
+use chinwag_membership::StoredMembers;
 use chinwag_os::fs::{create_private_dir_all, open_private, real_path, replace, sync_dir, try_lock};
 use chinwag_os::lock;
+use serde::Serialize;
 use std::fs::{self, File, TryLockError};
-use std::io::{ErrorKind, Read as _, Write as _};
+use std::io::{self, Read as _, Write as _};
 use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
@@ -68,7 +70,6 @@ const LOCK_TIMEOUT: Duration = Duration::from_millis(400);
 /// The size limit of key files and `overlay.toml`.
 /// A grant takes less than a kilobyte, so a larger file is damaged.
 const SMALL_FILE_BYTES_MAX: u64 = 64 * 1024;
-pub const UNREADABLE_HINT: &str = "check the file and its disk, or restore it from a backup";
 
 /// A data directory, locked by this process.
 #[derive(Debug)]
@@ -78,78 +79,49 @@ pub struct DataDir {
     lock: Mutex<Option<File>>,
 }
 
-/// Checks that the path of a directory is UTF-8, also with the working directory and links resolved.
-/// The API and `--json` have paths as text. The directory need not exist.
-///
-/// # Errors
-/// A usage error if the path is not UTF-8.
-pub fn check_utf8(dir: &Path) -> Result<(), Failure> {
-    let dir = std::path::absolute(dir).unwrap_or_else(|_| dir.to_owned());
-    let existing = dir.ancestors().find_map(|ancestor| real_path(ancestor).ok());
-    match existing.iter().chain([&dir]).find(|path| path.to_str().is_none()) {
-        None => Ok(()),
-        Some(path) => {
-            Err(Failure::new(Kind::BadRequest, format!("the path {} is not valid UTF-8", path.display()))
-                .hint("use a directory whose path is UTF-8"))
-        }
-    }
-}
-
 impl DataDir {
     /// Opens and locks `dir`. Creates it with mode 0700 if it is missing,
     /// and converts the files of an older release.
     ///
     /// # Errors
     /// If another process holds the lock (the message contains its pid), the directory can't be created or
-    /// written, its path is not UTF-8, or one of its files is newer, too old, or can't be converted.
-    pub fn open(dir: &Path) -> Result<Self, Failure> {
+    /// written, or one of its files is newer, too old, or can't be converted.
+    pub fn open(dir: &Path) -> Result<Self, StoreError> {
         DataDir::open_after(dir, format::migrate)
     }
 
     /// As [`open`](Self::open), but converts no file: the daemon that starts next may be an older program,
     /// from an autostart entry.
-    pub fn open_unconverted(dir: &Path) -> Result<Self, Failure> {
+    pub fn open_unconverted(dir: &Path) -> Result<Self, StoreError> {
         DataDir::open_after(dir, format::recover)
     }
 
-    fn open_after(dir: &Path, prepare: fn(&Path) -> Result<(), Failure>) -> Result<Self, Failure> {
+    fn open_after(dir: &Path, prepare: fn(&Path) -> Result<(), StoreError>) -> Result<Self, StoreError> {
         let failed = |what: &str, error: std::io::Error| {
-            Failure::new(Kind::Permission, format!("cannot {what} {}", dir.display()))
+            StoreError::new(ErrorKind::DirectoryUnusable, format!("cannot {what} {}", dir.display()))
                 .because(error.to_string())
-                .hint("use another directory: --data DIR")
         };
-        check_utf8(dir)?;
         format::check_released(dir)?;
         create_private_dir_all(dir).map_err(|e| failed("create", e))?;
         let dir = real_path(dir).map_err(|e| failed("open", e))?;
-        let mut lock = open_private(&dir.join("lock")).map_err(|e| failed("write to", e))?;
+        let mut lock =
+            open_private(&dir.join(DataFile::Lock.to_string())).map_err(|e| failed("write to", e))?;
         match lock_with_timeout(&lock) {
             Ok(()) => {}
-            Err(TryLockError::WouldBlock) => {
-                let mut holder = String::new();
-                let _ = (&mut lock).take(32).read_to_string(&mut holder);
-                let holder = match holder.trim() {
-                    "" => "another process".to_owned(),
-                    pid => format!("the process with pid {pid}"),
-                };
-                return Err(Failure::new(Kind::Taken, format!("{} is in use by {holder}", dir.display()))
-                    .because("a data directory serves one daemon at a time")
-                    .hint("chinwag status")
-                    .hint("another data directory for a second daemon: --data DIR"));
-            }
+            Err(TryLockError::WouldBlock) => return Err(in_use(&dir, &lock)),
             Err(TryLockError::Error(error)) => return Err(failed("lock", error)),
         }
-        // The pid is only for the message above, so a failed write is ignored.
+        // The pid is only for the message of `in_use`, so a failed write is ignored.
         let _ = lock.set_len(0).and_then(|()| write!(lock, "{}", std::process::id()));
         let data_dir = DataDir { dir, lock: Mutex::new(Some(lock)) };
-        super::repair::finish(data_dir.path())?;
+        repair::finish(data_dir.path())?;
         prepare(data_dir.path())?;
         data_dir.finish_archive()?;
         Ok(data_dir)
     }
 
-    /// Opens `dir` read-only: creates no files and doesn't lock it.
-    pub fn read_only(dir: &Path) -> Self {
+    /// Refers to `dir` without creating, locking or converting it. A daemon may be using it.
+    pub fn unlocked(dir: &Path) -> Self {
         DataDir { dir: dir.to_owned(), lock: Mutex::new(None) }
     }
 
@@ -168,54 +140,59 @@ impl DataDir {
         &self.dir
     }
 
-    /// The path of the replicated state.
-    pub fn store_path(&self) -> PathBuf {
-        self.dir.join("store.redb")
+    pub fn file(&self, file: DataFile) -> PathBuf {
+        self.dir.join(file.to_string())
     }
 
-    fn remove(&self, file: &str) -> Result<(), Failure> {
+    /// The existing files of a group. The list is empty if the directory can't be read.
+    pub fn list(&self, group: FileGroup) -> Vec<PathBuf> {
+        group.paths_in(&self.dir)
+    }
+
+    fn remove(&self, file: &str) -> Result<(), StoreError> {
         let path = self.dir.join(file);
         fs::remove_file(&path).and_then(|()| sync_dir(&self.dir)).map_err(|e| {
-            Failure::new(Kind::Storage, format!("cannot remove {}", path.display())).because(e.to_string())
+            StoreError::new(ErrorKind::Other, format!("cannot remove {}", path.display()))
+                .because(e.to_string())
         })
     }
 
-    pub fn records_path(&self) -> PathBuf {
-        self.dir.join("records.redb")
+    /// Reads the members of `overlay`. `None` if the file is missing, or is left from another overlay.
+    ///
+    /// # Errors
+    /// If the file can't be read, has another format or is damaged.
+    pub fn members(&self, overlay: OverlayId) -> Result<Option<StoredMembers>, StoreError> {
+        members::read(&self.file(DataFile::Members), overlay)
     }
 
-    /// The path of the member list and the access list.
-    pub fn members_path(&self) -> PathBuf {
-        self.dir.join("members")
+    /// Durably replaces `services.json` by an object with the fields `format` and `services`.
+    pub fn save_services(&self, services: &impl Serialize) -> io::Result<()> {
+        #[derive(Serialize)]
+        struct ServicesFile<S> {
+            format: u64,
+            services: S,
+        }
+        let json = serde_json::to_vec_pretty(&ServicesFile { format: FORMAT, services })?;
+        self.replace_durably(&self.file(DataFile::Services), &json)
     }
 
-    /// The path of this member's registrations of services.
-    pub fn services_path(&self) -> PathBuf {
-        self.dir.join("services.json")
+    /// Makes the generation of the next start higher than `floor`. The databases must be closed.
+    pub fn raise_generation(&self, floor: Generation) -> Result<(), StoreError> {
+        state::raise_generation(&self.file(DataFile::Store), floor)
     }
 
-    pub fn events_path(&self) -> PathBuf {
-        self.dir.join("events.jsonl")
+    /// Treats the blobs of an absent disk as lost. The databases must be closed.
+    pub fn give_up_blob_disk(&self) -> Result<(), StoreError> {
+        dht::give_up_disk(&self.file(DataFile::Records))
     }
 
-    /// The path of the earlier values of keys.
-    pub fn past_path(&self) -> PathBuf {
-        self.dir.join("past")
-    }
-
-    /// The path of the times at which members were last seen.
-    pub fn last_seen_path(&self) -> PathBuf {
-        self.dir.join("last-seen")
-    }
-
-    /// The path of the ages of values that expire.
-    pub fn ages_path(&self) -> PathBuf {
-        self.dir.join("ages")
-    }
-
-    /// The path of the file with the recorded liveness of each member.
-    pub fn history_path(&self) -> PathBuf {
-        self.dir.join("history")
+    /// Records that the peers have returned what a damaged database had lost. Until then a start refuses to
+    /// repair that database again.
+    pub fn end_repairs(&self) {
+        for marker in self.list(FileGroup::Repairs) {
+            // If the marker stays, the next start ends its repair again.
+            let _ = fs::remove_file(marker);
+        }
     }
 
     /// The last listening port. Reusing it keeps the addresses valid that other members have stored.
@@ -231,12 +208,27 @@ impl DataDir {
         }
     }
 
-    fn write(&self, file: &str, bytes: &[u8]) -> Result<(), Failure> {
+    fn write(&self, file: &str, bytes: &[u8]) -> Result<(), StoreError> {
         let path = self.dir.join(file);
-        replace(&path, bytes).and_then(|()| sync_dir(&self.dir)).map_err(|e| {
-            Failure::new(Kind::Storage, format!("cannot write {}", path.display())).because(e.to_string())
-        })
+        self.replace_durably(&path, bytes).map_err(|error| write_failed(&path, &error))
     }
+
+    fn replace_durably(&self, path: &Path, bytes: &[u8]) -> io::Result<()> {
+        replace(path, bytes)?;
+        sync_dir(&self.dir)
+    }
+}
+
+/// The error for a directory whose `lock` another process holds. That process has written its pid there.
+fn in_use(dir: &Path, lock: &File) -> StoreError {
+    let mut pid = String::new();
+    let _ = lock.take(32).read_to_string(&mut pid);
+    let holder = match pid.trim() {
+        "" => "another process".to_owned(),
+        pid => format!("the process with pid {pid}"),
+    };
+    StoreError::new(ErrorKind::Locked, format!("{} is in use by {holder}", dir.display()))
+        .because("a data directory serves one daemon at a time")
 }
 
 /// Takes the lock; waits up to [`LOCK_TIMEOUT`] for an exiting process to release it.
@@ -254,14 +246,14 @@ fn lock_with_timeout(lock: &File) -> Result<(), TryLockError> {
 
 /// Reads a small text file; `None` if it is missing. Invalid UTF-8 is replaced, so that the file's parser
 /// reports it like other damage, with the steps for that file.
-fn read_small(path: &Path) -> Result<Option<String>, Failure> {
+fn read_small(path: &Path) -> Result<Option<String>, StoreError> {
     let unreadable = |why: String| {
         let message = format!("cannot read {}", path.display());
-        Failure::new(Kind::Storage, message).because(why).hint(UNREADABLE_HINT)
+        StoreError::new(ErrorKind::Unreadable, message).because(why)
     };
     let file = match File::open(path) {
         Ok(file) => file,
-        Err(e) if e.kind() == ErrorKind::NotFound => return Ok(None),
+        Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(None),
         Err(e) => return Err(unreadable(e.to_string())),
     };
     let mut bytes = Vec::new();

@@ -4,7 +4,7 @@
 //! | table | key | value |
 //! |---|---|---|
 //! | `meta` | name | `format`: version of the tables; `commits`: the commit counter |
-//! | `index` | a record's id | its row: an [`IndexEntry`], in the form of [`crate::state::rows`] |
+//! | `index` | a record's id | its row: an [`IndexEntry`], in the form of [`crate::rows`] |
 //! | `lost` | a record's id | the index row of a blob whose file was missing at a start |
 //!
 //! The index is loaded into memory at the start; blobs are read on demand. A blob needs no checksum, because
@@ -28,30 +28,29 @@ mod shared;
 mod space;
 mod threads;
 
-pub(crate) use examine::read_entries;
-pub use examine::{ExaminedRecords, examine};
-pub use space::default_storage_max;
-pub use threads::{RecordStorage, RecordStorageEvent};
+pub use examine::ExaminedRecords;
+pub(crate) use examine::{examine, read_entries};
+pub(crate) use space::default_storage_max;
+pub(crate) use threads::RecordStorage;
+pub use threads::RecordStorageEvent;
 
-use crate::disk;
-use crate::format::FORMAT;
-use crate::missing::is_missing_or_empty;
-use crate::state::database::{
-    META, check_tables, corrupted, create_filled, open_database, read_guarded, unusable_database_failure,
+use crate::database::schema::{INDEX, LOST};
+use crate::database::{
+    META, check_tables, corrupted, create_filled, open_database, read_guarded, scan, unusable_database,
 };
-use crate::state::rows::Checksummed as _;
+use crate::error::{ErrorKind, StoreError};
+use crate::format::FORMAT;
+use crate::layout::is_missing_or_empty;
+use crate::rows::Checksummed as _;
+use crate::{disk, repair};
 use blob_files::BlobFiles;
-use chinwag_api::{Failure, Kind};
 use chinwag_base::DiskError;
 use chinwag_dht::{Blob, Id, IndexEntry};
-use redb::{Database, ReadableTable, ReadableTableMetadata, Table, TableDefinition};
+use redb::{Database, ReadableTable, ReadableTableMetadata, Table};
 use shared::{Opener, SharedDatabase};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
-
-pub(super) const INDEX: TableDefinition<&[u8], &[u8]> = TableDefinition::new("index");
-pub(super) const LOST: TableDefinition<&[u8], &[u8]> = TableDefinition::new("lost");
 
 const TABLES: [&str; 3] = ["meta", "index", "lost"];
 
@@ -61,17 +60,17 @@ const CACHE_BYTES: usize = 4 * 1024 * 1024;
 
 /// An open database and its index.
 #[derive(Debug)]
-pub struct Opened {
+pub(crate) struct Opened {
     /// The database, to be handed to [`RecordStorage::start`].
-    pub store: RecordFiles,
+    pub(crate) store: RecordFiles,
     /// The index.
-    pub records: Vec<IndexEntry>,
+    pub(crate) records: Vec<IndexEntry>,
     /// Number of blobs whose file was missing. Their rows have left the index.
-    pub lost_blobs: usize,
+    pub(crate) lost_blobs: usize,
     /// These rows, and those that earlier starts have lost.
-    pub lost: Vec<IndexEntry>,
+    pub(crate) lost: Vec<IndexEntry>,
     /// The sizes of the files that have no row.
-    pub unindexed: BTreeMap<Id, usize>,
+    pub(crate) unindexed: BTreeMap<Id, usize>,
 }
 
 /// An indexed or lost blob whose file shows that the disk is present; `None` if the index has no blob.
@@ -79,7 +78,7 @@ type Witness = Arc<Mutex<Option<Id>>>;
 
 /// The database, its commit counter, and the files of its blobs.
 #[derive(Debug)]
-pub struct RecordFiles {
+pub(crate) struct RecordFiles {
     db: SharedDatabase,
     path: PathBuf,
     commits: u64,
@@ -91,13 +90,13 @@ pub struct RecordFiles {
 ///
 /// # Errors
 /// If the file is inaccessible, is not such a database, or has another format. The file is left unchanged.
-pub fn open(path: &Path) -> Result<Opened, Failure> {
+pub(crate) fn open(path: &Path) -> Result<Opened, StoreError> {
     open_with(path, false)
 }
 
-fn open_with(path: &Path, is_disk_given_up: bool) -> Result<Opened, Failure> {
+fn open_with(path: &Path, is_disk_given_up: bool) -> Result<Opened, StoreError> {
     let files = BlobFiles::beside(path);
-    let unusable = |error| unusable_dir_failure(&files, &error);
+    let unusable = |error| unusable_dir(&files, &error);
     let ids = files.ids();
     let is_listed = ids.is_ok();
     let mut without_row = ids.unwrap_or_default();
@@ -121,25 +120,36 @@ fn open_with(path: &Path, is_disk_given_up: bool) -> Result<Opened, Failure> {
 }
 
 /// Treats the blobs of an absent disk as lost. The database at `path` must be closed.
-pub fn give_up_disk(path: &Path) -> Result<(), Failure> {
+pub(crate) fn give_up_disk(path: &Path) -> Result<(), StoreError> {
     let files = BlobFiles::beside(path);
-    files.give_up_disk().map_err(|error| unusable_dir_failure(&files, &error))?;
+    files.give_up_disk().map_err(|error| unusable_dir(&files, &error))?;
     open_with(path, true).map(drop)
 }
 
-fn unusable_dir_failure(files: &BlobFiles, error: &std::io::Error) -> Failure {
-    Failure::new(Kind::Storage, format!("the directory {} cannot be used", files.dir().display()))
-        .because(error.to_string())
-        .hint("check its owner and permissions, and that its disk is mounted")
+fn unusable_dir(files: &BlobFiles, error: &std::io::Error) -> StoreError {
+    StoreError::new(
+        ErrorKind::BlobsUnusable,
+        format!("the directory {} cannot be used", files.dir().display()),
+    )
+    .because(error.to_string())
 }
 
-/// The intact rows of the damaged database at `path`. The chunks of files among the others are adopted.
-pub(crate) fn salvage(path: &Path) -> Result<Vec<IndexEntry>, Failure> {
-    crate::state::salvage::read_current(path, INDEX)
+/// Replaces the damaged database at `path` by one with its intact rows, and returns the new path of the
+/// damaged file. The chunks of files among the other rows are adopted later.
+pub(crate) fn salvage(path: &Path) -> Result<PathBuf, StoreError> {
+    let entries: Vec<IndexEntry> = scan::read_current(path, INDEX)?;
+    let aside = repair::replace(path, |new| create(new, entries.iter()))?;
+    repair::begin_repair(path);
+    Ok(aside)
+}
+
+/// Replaces the closed database at `path` by the index in memory. Returns the new path of the old file.
+pub(crate) fn rewrite(path: &Path, records: &chinwag_dht::Store) -> Result<PathBuf, StoreError> {
+    repair::replace(path, |new| create(new, records.entries()))
 }
 
 /// Writes a new database with these rows to `path`, durably.
-pub(crate) fn create<'a>(path: &Path, entries: impl Iterator<Item = &'a IndexEntry>) -> Result<(), Failure> {
+fn create<'a>(path: &Path, entries: impl Iterator<Item = &'a IndexEntry>) -> Result<(), StoreError> {
     create_filled(path, |txn| {
         txn.open_table(META)?.insert("format", FORMAT)?;
         txn.open_table(LOST)?;
@@ -158,7 +168,7 @@ fn opener(path: &Path) -> Opener {
         if is_missing_or_empty(&path) {
             return Err(disk::damaged(format!("{} has been deleted", path.display())));
         }
-        open_database(&path, CACHE_BYTES, FORMAT).map_err(disk::from_failure)
+        open_database(&path, CACHE_BYTES, FORMAT).map_err(disk::from_store)
     })
 }
 
@@ -251,7 +261,7 @@ fn read_lost_rows(
     Ok(entries)
 }
 
-pub fn read_row(id: &[u8], row: &[u8]) -> Result<IndexEntry, String> {
+pub(crate) fn read_row(id: &[u8], row: &[u8]) -> Result<IndexEntry, String> {
     let entry = IndexEntry::from_row(row)?;
     if entry.key.id().as_bytes() != id {
         return Err("the row is stored under the wrong id".into());
@@ -260,12 +270,12 @@ pub fn read_row(id: &[u8], row: &[u8]) -> Result<IndexEntry, String> {
 }
 
 /// A record's index entry, and the bytes if it is a blob.
-pub type StoredRecord = (IndexEntry, Option<Blob>);
+pub(crate) type StoredRecord = (IndexEntry, Option<Blob>);
 
 /// Reads records from any thread; cheap to clone.
 /// It blocks on the disk, so the driver's task must not call it.
 #[derive(Debug, Clone)]
-pub struct RecordReader {
+pub(crate) struct RecordReader {
     db: SharedDatabase,
     files: BlobFiles,
     witness: Witness,
@@ -282,13 +292,13 @@ impl RecordReader {
     ///
     /// # Errors
     /// If the read fails.
-    pub fn get(&self, id: &Id) -> Result<Option<StoredRecord>, DiskError> {
+    pub(crate) fn get(&self, id: &Id) -> Result<Option<StoredRecord>, DiskError> {
         self.with_blob(id, self.db.read(|txn| read_entry(txn, id)).flatten())
     }
 
     /// Like [`RecordReader::get`], but never retries, and returns `None` while the database is being
     /// reopened.
-    pub fn try_get(&self, id: &Id) -> Option<Result<Option<StoredRecord>, DiskError>> {
+    pub(crate) fn try_get(&self, id: &Id) -> Option<Result<Option<StoredRecord>, DiskError>> {
         Some(self.with_blob(id, self.db.try_read(|txn| read_entry(txn, id))?.flatten()))
     }
 
@@ -296,7 +306,7 @@ impl RecordReader {
     ///
     /// # Errors
     /// If the read fails.
-    pub fn blob(&self, id: &Id) -> Result<Option<Blob>, DiskError> {
+    pub(crate) fn blob(&self, id: &Id) -> Result<Option<Blob>, DiskError> {
         let failed =
             |error: DiskError| error.context(format!("{} cannot be read", self.files.path(id).display()));
         let blob = self.files.read(id).map_err(DiskError::from).map_err(failed)?;

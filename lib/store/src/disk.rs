@@ -1,32 +1,8 @@
-//! Errors of the disk: their kinds, and the hint for each.
+//! Builds the [`DiskError`]s with which the storage threads report a failed job to the node.
 
-use chinwag_api::{Failure, Kind};
+use crate::error::{ErrorKind, StoreError};
 use chinwag_base::{DiskError, DiskErrorKind};
-use chinwag_os::hints::SHOW_SYSTEM_LOG;
 use std::fmt::Display;
-
-pub fn hint(kind: DiskErrorKind) -> String {
-    match kind {
-        DiskErrorKind::Full => "free space on the disk; the daemon needs no restart".into(),
-        DiskErrorKind::ReadOnly => {
-            "check the disk, and mount it for writing; the daemon needs no restart".into()
-        }
-        DiskErrorKind::PermissionDenied => "check the owner and the permissions of the data directory".into(),
-        DiskErrorKind::Absent => {
-            "connect and mount the disk; if it is gone for good: chinwag data accept-loss --disk".into()
-        }
-        DiskErrorKind::Damaged => "chinwag doctor --store".into(),
-        DiskErrorKind::Other => {
-            format!("{SHOW_SYSTEM_LOG}    shows errors of the disk; a network disk may have lost its server")
-        }
-    }
-}
-
-/// The failure of a request that the disk has refused.
-pub fn failure(message: impl Into<String>, error: impl Into<DiskError>) -> Failure {
-    let error = error.into();
-    Failure::new(Kind::Storage, message).because(error.to_string()).hint(hint(error.kind()))
-}
 
 pub(super) fn damaged(message: impl Display) -> DiskError {
     DiskError::new(DiskErrorKind::Damaged, message)
@@ -45,6 +21,6 @@ pub(super) fn from_redb(error: redb::Error) -> DiskError {
 }
 
 /// The error of a database that can't be opened.
-pub(super) fn from_failure(failure: Failure) -> DiskError {
-    if failure.kind == Kind::Damaged { damaged(failure) } else { other(failure) }
+pub(super) fn from_store(error: StoreError) -> DiskError {
+    if error.kind == ErrorKind::Damaged { damaged(error) } else { other(error) }
 }

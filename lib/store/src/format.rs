@@ -1,6 +1,6 @@
 //! The format of a data directory, and its migration.
 //!
-//! One number, [`FORMAT`], covers the databases, `overlay.toml`, `members` and `services.json`. Each of these
+//! One number, `FORMAT`, covers the databases, `overlay.toml`, `members` and `services.json`. Each of these
 //! files states it, because a person may restore one of them from an older backup.
 //! A program converts older files at its start, and refuses newer ones.
 //!
@@ -13,8 +13,10 @@
 //! never uses files that a committed migration is about to replace. (Garage converts each stored value as it
 //! is read; here the old program can take over again after a failure.)
 
-use super::state::database::{file_format, set_format};
-use chinwag_api::{Failure, Kind, human};
+use crate::database::{file_format, set_format};
+use crate::error::{ErrorKind, StoreError, format_mismatch};
+use crate::layout::{FIRST_FORMAT, SALVAGED_PREFIX};
+use chinwag_api::human;
 use chinwag_os::fs::{create_private_dir, free_bytes, open_private, remove_tree, rename, replace, sync_dir};
 use std::fs::{self, File};
 use std::io;
@@ -22,54 +24,46 @@ use std::path::{Path, PathBuf};
 
 /// Converts a copy of one file to the next format, except for its number. It gets each file, and ignores
 /// those whose layout stays. The journal of a database is beside it.
-type MigrationStep = fn(&Path) -> Result<(), Failure>;
+type MigrationStep = fn(&Path) -> Result<(), StoreError>;
 
-/// The format of release 0.3.0, the first one. Lower formats belong to unpublished builds, and are refused.
-pub(super) const FIRST_FORMAT: u64 = 11;
 /// The steps from [`FIRST_FORMAT`] on. A released step never changes.
 const STEPS: &[MigrationStep] = &[];
 /// The format that this build writes.
-pub const FORMAT: u64 = FIRST_FORMAT + STEPS.len() as u64;
+pub(crate) const FORMAT: u64 = FIRST_FORMAT + STEPS.len() as u64;
 
 /// The files other than databases, each with the text before its number.
-const MARKERS: [(&str, &str); 3] =
+pub(crate) const MARKERS: [(&str, &str); 3] =
     [("overlay.toml", "format = "), ("members", "chinwag members "), ("services.json", "\"format\": ")];
 /// The extensions of the files that belong to a database.
 const JOURNAL_EXTENSIONS: [&str; 2] = ["journal", "end"];
-const UNCOMMITTED_DIR: &str = "migration.new";
+pub(crate) const UNCOMMITTED_DIR: &str = "migration.new";
 const COMMITTED_DIR: &str = "migration";
-/// How a person moves the data out of a directory from before the first release, which no step converts.
-const STEPS_FOR_UNRELEASED: [&str; 4] = [
-    "1. start the old program, and save the keys: `chinwag data export > keys.jsonl`",
-    "2. save each file that `chinwag file ls` lists: `chinwag file get NAME`",
-    "3. stop the old program, and rename its data directory",
-    "4. with this program: `chinwag init NAME`, `chinwag data import keys.jsonl`, `chinwag file put PATH`",
-];
 
 /// Checks, without writing, that this build can open the data directory `dir` and has the space to convert
 /// it. A database that a daemon is using counts as having the format of the other files.
-pub fn check(dir: &Path) -> Result<(), Failure> {
+/// Returns the files that need a conversion.
+pub fn check(dir: &Path) -> Result<Vec<PathBuf>, StoreError> {
     check_released(dir)?;
-    outdated_files(dir, FORMAT).map(drop)
+    Ok(outdated_files(dir, FORMAT)?.into_iter().map(|(file, _)| file).collect())
 }
 
 /// Refuses the data directory `dir` if it is from before the first release. Call it before anything is
 /// written there, because the program that wrote the directory must still export its data.
 /// It opens no database, so it is quick and needs no lock.
-pub fn check_released(dir: &Path) -> Result<(), Failure> {
+pub fn check_released(dir: &Path) -> Result<(), StoreError> {
     for (name, _) in MARKERS {
         let file = dir.join(name);
         if let Some(found) = stated_format(&file).filter(|found| *found < FIRST_FORMAT) {
-            return Err(mismatch_failure(&file, found, FORMAT));
+            return Err(format_mismatch(&file, found, FORMAT));
         }
     }
     Ok(())
 }
 
 /// As [`check`], after it has ended an interrupted migration of `dir`, which this process has locked.
-pub(super) fn recover(dir: &Path) -> Result<(), Failure> {
-    finish(dir).map_err(disk_failure(dir))?;
-    check(dir)
+pub(super) fn recover(dir: &Path) -> Result<(), StoreError> {
+    finish(dir).map_err(conversion_failed(dir))?;
+    check(dir).map(drop)
 }
 
 /// Converts the data directory `dir`, which this process has locked, to [`FORMAT`].
@@ -77,18 +71,18 @@ pub(super) fn recover(dir: &Path) -> Result<(), Failure> {
 /// # Errors
 /// As [`check`], or if a step or the disk fails.
 /// The files are then unchanged, or the next start finishes the migration.
-pub(super) fn migrate(dir: &Path) -> Result<(), Failure> {
+pub(super) fn migrate(dir: &Path) -> Result<(), StoreError> {
     migrate_by(dir, STEPS)
 }
 
-fn migrate_by(dir: &Path, steps: &[MigrationStep]) -> Result<(), Failure> {
-    finish(dir).map_err(disk_failure(dir))?;
+fn migrate_by(dir: &Path, steps: &[MigrationStep]) -> Result<(), StoreError> {
+    finish(dir).map_err(conversion_failed(dir))?;
     let files = outdated_files(dir, FIRST_FORMAT + steps.len() as u64)?;
     if files.is_empty() {
         return Ok(());
     }
     let copies = dir.join(UNCOMMITTED_DIR);
-    create_private_dir(&copies).map_err(disk_failure(dir))?;
+    create_private_dir(&copies).map_err(conversion_failed(dir))?;
     if let Err(failure) = files.iter().try_for_each(|(file, format)| convert(file, *format, &copies, steps)) {
         let _ = remove_tree(&copies);
         return Err(
@@ -103,22 +97,22 @@ fn migrate_by(dir: &Path, steps: &[MigrationStep]) -> Result<(), Failure> {
         rename(&copies, dir.join(COMMITTED_DIR))?;
         finish(dir)
     };
-    commit().map_err(disk_failure(dir))
+    commit().map_err(conversion_failed(dir))
 }
 
 /// Copies `file`, which has the format `from`, into the directory `copies`, and converts it there.
-fn convert(file: &Path, from: u64, copies: &Path, steps: &[MigrationStep]) -> Result<(), Failure> {
+fn convert(file: &Path, from: u64, copies: &Path, steps: &[MigrationStep]) -> Result<(), StoreError> {
     let copy_of = |file: &Path| copies.join(file.file_name().unwrap_or_default());
     for file in with_journal(file) {
         let copy = || io::copy(&mut File::open(&file)?, &mut open_private(&copy_of(&file))?);
-        copy().map_err(disk_failure(&file))?;
+        copy().map_err(conversion_failed(&file))?;
     }
     let copy = copy_of(file);
     for (format, step) in (FIRST_FORMAT..).zip(steps).filter(|(format, _)| *format >= from) {
         step(&copy)?;
         match split_at_number(&copy) {
             Some((head, _, tail)) => replace(&copy, &[head, (format + 1).to_string().into(), tail].concat())
-                .map_err(disk_failure(file))?,
+                .map_err(conversion_failed(file))?,
             None => set_format(&copy, format, format + 1)?,
         }
     }
@@ -146,23 +140,21 @@ fn finish(dir: &Path) -> io::Result<()> {
 
 /// The files that are older than the format `ours`, with their formats.
 /// Damage is left to the code that reads each file.
-fn outdated_files(dir: &Path, ours: u64) -> Result<Vec<(PathBuf, u64)>, Failure> {
+fn outdated_files(dir: &Path, ours: u64) -> Result<Vec<(PathBuf, u64)>, StoreError> {
     let mut outdated = Vec::new();
     let mut bytes = 0;
     for file in paths_in(dir).filter(|file| is_database(file) || marker(file).is_some()) {
         bytes +=
             with_journal(&file).filter_map(|file| file.metadata().ok()).map(|about| about.len()).sum::<u64>();
-        let found = stated_format(&file).or_else(|| file_format(&file));
+        let found = stated_format(&file).or_else(|| file_format(&file, FORMAT));
         match found.filter(|found| *found != ours) {
             // Its copy would replace the link, on another disk.
             Some(found) if found < ours && file.is_symlink() => {
                 let message = format!("cannot convert {}, because it is a link", file.display());
-                return Err(
-                    Failure::new(Kind::Storage, message).hint("put the file itself there for one start")
-                );
+                return Err(StoreError::new(ErrorKind::LinkNotConverted, message));
             }
             Some(found) if (FIRST_FORMAT..ours).contains(&found) => outdated.push((file, found)),
-            Some(found) => return Err(mismatch_failure(&file, found, ours)),
+            Some(found) => return Err(format_mismatch(&file, found, ours)),
             None => {}
         }
     }
@@ -173,21 +165,20 @@ fn outdated_files(dir: &Path, ours: u64) -> Result<Vec<(PathBuf, u64)>, Failure>
 }
 
 /// Checks that the disk of `dir` has room to convert files of so many `bytes`.
-fn check_room(dir: &Path, bytes: u64) -> Result<(), Failure> {
+fn check_room(dir: &Path, bytes: u64) -> Result<(), StoreError> {
     // A database that a step rewrites has its old and its new pages for a moment.
     let needed = 2 * bytes;
     let free = free_bytes(dir).unwrap_or(u64::MAX);
     if free < needed {
-        return Err(Failure::new(
-            Kind::Storage,
+        return Err(StoreError::new(
+            ErrorKind::NoRoomToConvert,
             format!("the disk has no room to convert {}", dir.display()),
         )
         .because(format!(
             "this chinwag needs {} for a moment, and {} are free",
             human::size(needed),
             human::size(free)
-        ))
-        .hint("free some space, or keep the previous chinwag"));
+        )));
     }
     Ok(())
 }
@@ -200,7 +191,7 @@ fn paths_in(dir: &Path) -> impl Iterator<Item = PathBuf> + use<> {
 fn is_database(file: &Path) -> bool {
     let name = file.file_name().unwrap_or_default().to_string_lossy();
     let stem = name.strip_suffix(".redb").and_then(|stem| stem.split("-before-join").next());
-    stem.is_some_and(|stem| matches!(stem, "store" | "records") || stem.starts_with(crate::salvaged::PREFIX))
+    stem.is_some_and(|stem| matches!(stem, "store" | "records") || stem.starts_with(SALVAGED_PREFIX))
 }
 
 fn with_journal(file: &Path) -> impl Iterator<Item = PathBuf> {
@@ -224,44 +215,20 @@ fn split_at_number(file: &Path) -> Option<(Vec<u8>, u64, Vec<u8>)> {
     Some((head.to_vec(), str::from_utf8(digits).ok()?.parse().ok()?, tail.to_vec()))
 }
 
-/// Whether `file`, which is not a database, must be converted before this build can read it.
-pub fn is_outdated(file: &Path) -> bool {
-    stated_format(file).is_some_and(|found| found < FORMAT)
-}
-
 /// The format of a file other than a database; `None` if the file is missing, or states none.
 pub(super) fn stated_format(file: &Path) -> Option<u64> {
     split_at_number(file).map(|(_, format, _)| format)
 }
 
-/// The error for a file whose format is `found`, where this build needs `ours`.
-pub(super) fn mismatch_failure(file: &Path, found: u64, ours: u64) -> Failure {
-    let (writer, hints): (&str, &[&str]) = match found {
-        _ if found > ours => {
-            ("a newer chinwag", &["run the newer chinwag again, or another data directory: --data DIR"])
-        }
-        FIRST_FORMAT.. => ("an older chinwag", &["chinwag up    converts it"]),
-        _ => (
-            "an older chinwag, 0.2.0 or earlier",
-            &["follow these steps, or use another data directory: --data DIR"],
-        ),
-    };
-    let failure = Failure::new(Kind::Storage, format!("{} was written by {writer}", file.display()))
-        .because(format!("its format is {found}, this build has {ours}"))
-        .because("it was not changed");
-    // Several hints would read as alternatives.
-    let steps = STEPS_FOR_UNRELEASED.iter().filter(|_| found < FIRST_FORMAT);
-    let failure = steps.fold(failure, |failure, step| failure.because(*step));
-    hints.iter().fold(failure, |failure, hint| failure.hint(*hint))
-}
-
-fn disk_failure(path: &Path) -> impl Fn(io::Error) -> Failure {
+fn conversion_failed(path: &Path) -> impl Fn(io::Error) -> StoreError {
     move |error| {
-        Failure::new(Kind::Storage, format!("cannot convert {} to a newer format", path.display()))
-            .because(error.to_string())
-            .hint("free space on the disk, and start again")
+        StoreError::new(
+            ErrorKind::ConversionFailed,
+            format!("cannot convert {} to a newer format", path.display()),
+        )
+        .because(error.to_string())
     }
 }
 
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;

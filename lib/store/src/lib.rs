@@ -1,50 +1,58 @@
-//! A daemon's data directory, and the files in it. Begin with [`data_dir::DataDir`], which locks it.
+//! A daemon's data directory, and the files in it.
 //!
-//! | export | stores |
-//! |---|---|
-//! | [`data_dir`] | the node's key, its credentials and its HTTP tokens |
-//! | [`members`] | the members' signed records, and the access list |
-//! | [`state`] | the replicated state: a journal, and a redb database with its checkpoints |
-//! | [`dht`] | the DHT's records in a second database, and a file for each blob |
-//! | [`AgesFile`] | the uptime for which each expiring value has been stored |
-//! | [`Past`] | the values that were replaced or deleted |
-//! | [`unsent`] | keys as JSON lines, for a later import |
+//! [`DataDir`] locks the directory, converts that of an earlier release, and has the small files, such as the
+//! node's key. [`Storage`] has the open files of a running node. It verifies them when it opens and when it
+//! closes, and replaces a damaged database without deleting it. Both fail with a [`StoreError`].
 //!
 //! # Writes
 //!
-//! The protocol crates decide what to store, and emit it in batches. [`state::StateStorage`] and
-//! [`dht::RecordStorage`] each commit them on a thread of their own, and report the result as an event.
+//! The protocol crates decide what to store, and the daemon passes that on as a [`Request`]. The replicated
+//! state and the DHT's records each have a thread that commits them, and reports the result as an event.
 //! So a large file doesn't delay a small write, and no disk delays the membership.
 //!
-//! # Faults
+//! # Layers
 //!
-//! [`mod@format`] migrates the directory of an earlier release. [`missing`] finds lost files, and [`repair`]
-//! replaces a damaged database without deleting it. [`salvaged`] keeps what could be read in it until that is
-//! restored. [`disk`] gives each error its kind and its hint.
+//! Each module imports only those that are listed before it.
+//!
+//! | module | contents |
+//! |---|---|
+//! | `layout` | the names of the files |
+//! | `error`, `disk` | the errors for the caller, and those for the node |
+//! | [`plain_file`] | appending to a file, and replacing it, without an fsync |
+//! | `rows` | values with a checksum |
+//! | `database` | opening and verifying a redb database, and reading a damaged one |
+//! | [`mod@format`] | the conversion of an earlier release's files |
+//! | `repair` | swapping a damaged database for a new one |
+//! | `members` | the members' signed records, and the access list |
+//! | [`unsent`] | keys that the overlay lacks, as JSON lines for a later import |
+//! | `past` | the values that were replaced or deleted |
+//! | `dht` | the DHT's records in a database, and a file for each blob |
+//! | `state` | the replicated state: a journal, a database with its checkpoints, and [`salvaged`] stores |
+//! | `data_dir` | the lock, keys and credentials; moving the files at a join or a leave |
+//! | `storage` | the order in which the files are opened, checked, repaired and closed |
 
-mod ages;
-pub mod data_dir;
-pub mod dht;
-pub mod disk;
+mod data_dir;
+mod database;
+mod dht;
+mod disk;
+mod error;
 pub mod format;
-pub mod members;
-pub mod missing;
+#[doc(hidden)]
+pub mod fuzzing;
+mod layout;
+mod members;
 mod past;
-pub mod repair;
-pub mod salvaged;
-pub mod state;
+pub mod plain_file;
+mod repair;
+mod rows;
+mod state;
+mod storage;
 pub mod unsent;
 
-pub use ages::AgesFile;
-pub use past::{Arrivals, Past, PastValue, TimedWrite};
-
-use std::path::{Path, PathBuf};
-
-/// The paths in `dir` whose names have this prefix and suffix, sorted. Empty if `dir` can't be read.
-pub fn matching_paths(dir: &Path, prefix: &str, suffix: &str) -> Vec<PathBuf> {
-    let entries = dir.read_dir().into_iter().flatten().flatten();
-    let mut names: Vec<String> = entries.filter_map(|entry| entry.file_name().into_string().ok()).collect();
-    names.retain(|name| name.starts_with(prefix) && name.ends_with(suffix));
-    names.sort();
-    names.iter().map(|name| dir.join(name)).collect()
-}
+pub use data_dir::{Credentials, DataDir, restrict_to_owner};
+pub use dht::{ExaminedRecords, RecordStorageEvent};
+pub use error::{ErrorKind, StoreError};
+pub use layout::{DataFile, FileGroup};
+pub use past::{Past, TimedWrite};
+pub use state::{Compacted, ExaminedStore, RedeemOutcome, Snapshot, StorageEvent, salvaged};
+pub use storage::{Loader, Notice, Opened, Request, Saver, Storage};

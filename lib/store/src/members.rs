@@ -5,14 +5,14 @@
 //! CRC-32, and the encoded overlay id and [`StoredMembers`].
 //! Each snapshot replaces the whole file atomically.
 
-use crate::format::{FORMAT, mismatch_failure, stated_format};
-use chinwag_api::{Failure, Kind};
+use crate::error::{ErrorKind, StoreError, format_mismatch};
+use crate::format::{FORMAT, stated_format};
+use crate::plain_file;
 use chinwag_base::limits::MEMBERS_FILE_BYTES_MAX;
 use chinwag_base::{DiskError, OverlayId, codec};
 use chinwag_membership::StoredMembers;
 use chinwag_os::fs::{replace, sync_dir};
-use std::fs::File;
-use std::io::{self, Read as _};
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,7 +24,7 @@ use tokio::time::timeout;
 const RETRY_AFTER: Duration = Duration::from_secs(2);
 
 /// The first line of the file.
-pub fn header() -> Vec<u8> {
+pub(crate) fn header() -> Vec<u8> {
     format!("chinwag members {FORMAT}\n").into()
 }
 
@@ -32,25 +32,20 @@ pub fn header() -> Vec<u8> {
 ///
 /// # Errors
 /// If the file can't be read, has another format or is damaged. The file is left unchanged.
-pub fn read(path: &Path, overlay: OverlayId) -> Result<Option<StoredMembers>, Failure> {
+pub(crate) fn read(path: &Path, overlay: OverlayId) -> Result<Option<StoredMembers>, StoreError> {
     if let Some(found) = stated_format(path).filter(|found| *found != FORMAT) {
-        return Err(mismatch_failure(path, found, FORMAT));
+        return Err(format_mismatch(path, found, FORMAT));
     }
-    let mut bytes = Vec::new();
-    let read =
-        File::open(path).and_then(|file| file.take(MEMBERS_FILE_BYTES_MAX as u64).read_to_end(&mut bytes));
-    match read {
-        Ok(_) => {}
+    let bytes = match plain_file::read(path, MEMBERS_FILE_BYTES_MAX) {
+        Ok(bytes) => bytes,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
         Err(error) => {
             let message = format!("cannot read {}", path.display());
-            return Err(Failure::new(Kind::Storage, message).because(error.to_string()));
+            return Err(StoreError::new(ErrorKind::Other, message).because(error.to_string()));
         }
-    }
+    };
     let (stored_overlay, members) = decode(&bytes).map_err(|why| {
-        Failure::new(Kind::Storage, format!("{} is damaged", path.display())).because(why).hint(
-            "rename it and start again: another member sends the list, and until then evicted machines can connect",
-        )
+        StoreError::new(ErrorKind::MembersDamaged, format!("{} is damaged", path.display())).because(why)
     })?;
     Ok((stored_overlay == overlay).then_some(members))
 }
@@ -59,13 +54,13 @@ pub fn read(path: &Path, overlay: OverlayId) -> Result<Option<StoredMembers>, Fa
 ///
 /// # Errors
 /// If the write fails. The file then has either its old or its new content.
-pub fn write(path: &Path, overlay: OverlayId, members: &StoredMembers) -> io::Result<()> {
+pub(crate) fn write(path: &Path, overlay: OverlayId, members: &StoredMembers) -> io::Result<()> {
     let body = codec::encode(&(overlay, members));
     replace(path, &[&header()[..], &crc32fast::hash(&body).to_le_bytes(), &body].concat())?;
     path.parent().map_or(Ok(()), sync_dir)
 }
 
-pub fn decode(bytes: &[u8]) -> Result<(OverlayId, StoredMembers), String> {
+pub(crate) fn decode(bytes: &[u8]) -> Result<(OverlayId, StoredMembers), String> {
     let rest = bytes.strip_prefix(&header()[..]).ok_or("it is not a members file")?;
     let (sum, body) = rest.split_first_chunk::<4>().ok_or("it is truncated")?;
     if crc32fast::hash(body) != u32::from_le_bytes(*sum) {
@@ -78,15 +73,18 @@ pub fn decode(bytes: &[u8]) -> Result<(OverlayId, StoredMembers), String> {
 type Snapshot = (u64, Arc<StoredMembers>);
 
 /// The task that writes the newest snapshot of the members to the file, and retries while writes fail.
-pub struct MembersWriter {
+pub(crate) struct MembersWriter {
     newest: watch::Sender<Option<Snapshot>>,
-    results: mpsc::UnboundedReceiver<Result<u64, DiskError>>,
     task: JoinHandle<()>,
 }
 
 impl MembersWriter {
-    /// Starts the task for the file at `path`.
-    pub fn start(path: PathBuf, overlay: OverlayId) -> Self {
+    /// Starts the task for the file at `path`. The channel gets the serial number of each durable snapshot,
+    /// or the error of its write.
+    pub(crate) fn start(
+        path: PathBuf,
+        overlay: OverlayId,
+    ) -> (Self, mpsc::UnboundedReceiver<Result<u64, DiskError>>) {
         let (newest, mut snapshots) = watch::channel(None::<Snapshot>);
         let (report, results) = mpsc::unbounded_channel();
         let task = tokio::spawn(async move {
@@ -106,22 +104,16 @@ impl MembersWriter {
                 let _ = report.send(written.map(|()| serial).map_err(DiskError::from));
             }
         });
-        MembersWriter { newest, results, task }
+        (MembersWriter { newest, task }, results)
     }
 
     /// Queues a snapshot for writing, replacing any snapshot that is still queued.
-    pub fn store(&self, serial: u64, members: Arc<StoredMembers>) {
+    pub(crate) fn store(&self, serial: u64, members: Arc<StoredMembers>) {
         self.newest.send_replace(Some((serial, members)));
     }
 
-    /// The serial number of the next durable snapshot, or the error of its write.
-    /// `None` if the task has panicked.
-    pub async fn next_result(&mut self) -> Option<Result<u64, DiskError>> {
-        self.results.recv().await
-    }
-
     /// Stops the task, and waits until the write of the newest snapshot has succeeded or failed.
-    pub async fn close(self) {
+    pub(crate) async fn close(self) {
         drop(self.newest);
         let _ = self.task.await;
     }
@@ -170,11 +162,11 @@ mod tests {
     async fn a_failed_write_of_the_members_file_is_retried_until_it_succeeds() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("missing/members");
-        let mut writer = MembersWriter::start(path.clone(), overlay());
+        let (writer, mut results) = MembersWriter::start(path.clone(), overlay());
         writer.store(1, members_with_an_eviction());
-        assert!(matches!(writer.next_result().await, Some(Err(_))));
+        assert!(matches!(results.recv().await, Some(Err(_))));
         std::fs::create_dir(path.parent().unwrap()).unwrap();
-        while writer.next_result().await != Some(Ok(1)) {}
+        while results.recv().await != Some(Ok(1)) {}
         writer.store(2, Arc::default());
         writer.close().await;
         assert_eq!(read(&path, overlay()), Ok(Some(StoredMembers::default())));

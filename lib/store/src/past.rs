@@ -8,18 +8,19 @@
 mod arrivals;
 mod values;
 
-pub use arrivals::Arrivals;
-pub use values::{PastValue, TimedWrite};
+pub(crate) use values::PastValue;
+pub use values::TimedWrite;
 
-use super::state::rows::{row_at, to_row};
-use chinwag_api::PastWrite;
+use crate::plain_file;
+use crate::rows::{row_at, to_row};
+use arrivals::Arrivals;
 use chinwag_base::limits::{PAST_BYTES_MAX, PAST_TTL_MS};
 use chinwag_base::{Key, NodeId, ReservedPrefix, WallTime};
 use chinwag_crdt::Change;
-use chinwag_os::fs::{private_options, rename, sync_dir};
+use chinwag_os::fs::{private_options, sync_dir};
 use chinwag_os::{clock, lock};
 use std::fs::{self, File};
-use std::io::{self, ErrorKind, Read as _, Write as _};
+use std::io::{self, ErrorKind, Read as _};
 use std::ops::Bound;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
@@ -74,12 +75,12 @@ struct PastFile {
 
 impl Past {
     /// Loads the file at `path` as far as it is intact, or removes it if `is_recording` is false.
-    pub fn open(path: PathBuf, is_recording: bool) -> Self {
+    pub(crate) fn open(path: PathBuf, is_recording: bool) -> Self {
         let arrivals = Arrivals::decode(&read_file(&path.with_file_name(ARRIVALS)));
         let mut memory = PastMemory { arrivals, ..PastMemory::default() };
         let mut file = PastFile { path, bytes: None, rows: 0 };
         // A process that was killed during a rewrite has left it.
-        let _absent = fs::remove_file(file.path.with_extension("new"));
+        let _absent = fs::remove_file(plain_file::temporary_path(&file.path));
         if is_recording {
             file.read(&mut memory.values);
         } else {
@@ -94,10 +95,6 @@ impl Past {
             has_unsaved: Notify::new(),
             has_unsaved_arrivals: Notify::new(),
         }))
-    }
-
-    pub fn is_recording(&self) -> bool {
-        self.0.is_recording
     }
 
     /// Stores the arrival of `change`, and the values that it has replaced in a user's key.
@@ -129,17 +126,17 @@ impl Past {
         }
     }
 
-    /// The arrivals since `since` of writes that were made before it.
-    pub fn arrivals_since(&self, since: WallTime) -> Arrivals {
-        lock(&self.0.memory).arrivals.since(since)
+    /// A lookup for the writes that were made before `since`, and have arrived after it. It takes a writer
+    /// and the time of a write, and returns the time of its arrival.
+    pub fn arrivals_since(
+        &self,
+        since: WallTime,
+    ) -> impl Fn(&NodeId, WallTime) -> Option<WallTime> + Send + Sync + use<> {
+        let arrivals = lock(&self.0.memory).arrivals.since(since);
+        move |writer, written| arrivals.get(writer, written)
     }
 
     /// The earlier values of `key` and their deletions, newest first. `name` names a writer.
-    pub fn writes(&self, key: &Key, now: WallTime, name: impl Fn(&NodeId) -> String) -> Vec<PastWrite> {
-        self.timed_writes(key, now, name).into_iter().map(|timed| timed.write).collect()
-    }
-
-    /// Like [`Past::writes`], with the timestamps that order the writes to different keys.
     pub fn timed_writes(
         &self,
         key: &Key,
@@ -157,11 +154,6 @@ impl Past {
     /// Whether values that were replaced after `since` may have been dropped, for their age or for room.
     pub fn may_be_cut(&self, since: WallTime, now: WallTime) -> bool {
         since.plus_ms(PAST_TTL_MS) < now || lock(&self.0.memory).values.is_crowded()
-    }
-
-    /// The first `count` fields of `key` that have earlier values.
-    pub fn fields(&self, key: &Key, count: usize) -> Vec<Key> {
-        lock(&self.0.memory).values.fields(key).take(count).cloned().collect()
     }
 
     /// Durably erases the values of `key` and of its fields, and returns their number. Blocks.
@@ -210,7 +202,7 @@ impl Past {
     }
 
     /// Saves the file for the last time, so that it can be moved. Blocks.
-    pub fn close(&self) {
+    pub(crate) fn close(&self) {
         self.save();
         self.save_arrivals();
         lock(&self.0.file).take();
@@ -233,7 +225,7 @@ impl Past {
             return;
         }
         let bytes = lock(&self.0.memory).arrivals.encode();
-        if replace_file(&file.path.with_file_name(ARRIVALS), &[&bytes]).is_err() {
+        if plain_file::replace(&file.path.with_file_name(ARRIVALS), &[&bytes]).is_err() {
             lock(&self.0.memory).have_arrivals_changed = true;
         }
     }
@@ -287,7 +279,7 @@ impl PastFile {
         let grown =
             self.bytes.take().map(|bytes| bytes + rows.len()).filter(|bytes| *bytes <= FILE_BYTES_MAX);
         let grown = grown.ok_or(ErrorKind::FileTooLarge)?;
-        private_options().append(true).open(&self.path)?.write_all(&rows)?;
+        plain_file::append(&self.path, &rows)?;
         self.bytes = Some(grown);
         self.rows += values.len();
         Ok(())
@@ -299,7 +291,7 @@ impl PastFile {
         }
         self.bytes = None;
         let rows = encode(values);
-        replace_file(&self.path, &[HEADER, &rows])?;
+        plain_file::replace(&self.path, &[HEADER, &rows])?;
         self.bytes = Some(HEADER.len() + rows.len());
         self.rows = values.len();
         Ok(())
@@ -329,18 +321,6 @@ fn read_file(path: &Path) -> Vec<u8> {
     let mut bytes = Vec::new();
     let _partly = File::open(path).and_then(|file| file.take(FILE_BYTES_MAX as u64).read_to_end(&mut bytes));
     bytes
-}
-
-fn replace_file(path: &Path, parts: &[&[u8]]) -> io::Result<()> {
-    let new = path.with_extension("new");
-    let write = || {
-        let mut file = private_options().write(true).create(true).truncate(true).open(&new)?;
-        parts.iter().try_for_each(|part| file.write_all(part))?;
-        drop(file);
-        rename(&new, path)
-    };
-    // After a failure the partial file is removed: on a full disk the store needs the space.
-    write().inspect_err(|_| drop(fs::remove_file(&new)))
 }
 
 fn encode(values: &[PastValue]) -> Vec<u8> {

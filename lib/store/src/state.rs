@@ -8,7 +8,7 @@
 //! | `checkpoint` | name, 0, 1, 2 … | the checkpoint's metadata, twice: see `tables` |
 //! | `invites` | the secret's key | the invite's role, expiry and joiners |
 //! | `acknowledged` | 0, 1, 2 … | a part of the union of the members' last acknowledged clocks, or of what one member lacks |
-//! | `unreadable` | 0, 1, 2 … | only in a [salvaged](crate::salvaged) store: a key whose row was damaged |
+//! | `unreadable` | 0, 1, 2 … | only in a [`salvaged`] store: a key whose row was damaged |
 //!
 //! A row is a CRC-32 and the encoded value. A commit appends all queued entries to the log with one fsync,
 //! and only then are they acknowledged. A checkpoint later writes the changed cells in bulk and truncates the
@@ -25,54 +25,47 @@
 //! batch: then its clients receive an error and the daemon continues. Any other failure ends the process,
 //! because the content of the disk is unknown after a failed fsync.
 
-mod acknowledged;
+pub(crate) mod acknowledged;
 mod cells;
 pub(crate) mod confirmed;
-pub mod database;
 mod examine;
-#[cfg(test)]
-pub(crate) mod faulty;
 mod invites;
+mod job;
 mod journal;
 mod metrics;
-pub mod replaced;
-pub mod rows;
-pub(crate) mod salvage;
+pub(crate) mod repair;
+pub(crate) mod replaced;
+mod salvage;
+pub mod salvaged;
 mod storage;
 mod tables;
 mod writer;
 
-pub use acknowledged::AcknowledgedClocks;
-pub use examine::{ExaminedStore, Snapshot, examine};
-pub use invites::{JoinerProof, OpenInvite, RedeemOutcome};
-pub use journal::LostRow;
-pub(crate) use journal::path_of as journal_path;
-pub(crate) use metrics::CommitMetrics;
-pub use storage::{Compacted, PendingWriter, StateStorage, StorageEvent};
+pub(crate) use examine::examine;
+pub use examine::{ExaminedStore, Snapshot};
+pub use invites::RedeemOutcome;
+pub(crate) use invites::{JoinerProof, OpenInvite};
+pub use job::{Compacted, StorageEvent};
+pub(crate) use storage::{PendingWriter, StateStorage};
 
-use super::format::FORMAT;
-use crate::missing::is_missing_or_empty;
-use crate::salvaged::Unreadable;
-use chinwag_api::Failure;
+use crate::database::schema::{CELLS, CHECKPOINT, INVITES, ROWS, UNREADABLE};
+use crate::database::{
+    self, META, ReadError, check_tables, close_database, create_filled, open_database, open_view,
+    read_guarded, unusable_database,
+};
+use crate::error::StoreError;
+use crate::format::FORMAT;
+use crate::layout::{is_missing_or_empty, journal_path};
+use crate::rows::Checksummed as _;
 use chinwag_base::{Generation, Key, ReplicaId, WallTime};
 use chinwag_crdt::{Checkpoint, Replica, Row};
 use chinwag_gossip::Recovered;
-use database::{
-    META, ReadError, check_tables, close_database, create_filled, open_database, open_view, read_guarded,
-    unusable_database_failure,
-};
-use journal::Journal;
-use redb::{Database, ReadableDatabase, ReadableTable, TableDefinition, WriteTransaction};
-use rows::Checksummed as _;
+use journal::{Journal, LostRow};
+use metrics::CommitMetrics;
+use redb::{Database, ReadableDatabase, ReadableTable, WriteTransaction};
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-const ROWS: TableDefinition<u64, &[u8]> = TableDefinition::new("rows");
-const CELLS: TableDefinition<(&str, u32), &[u8]> = TableDefinition::new("cells");
-const CHECKPOINT: TableDefinition<(&str, u32), &[u8]> = TableDefinition::new("checkpoint");
-const INVITES: TableDefinition<&[u8], &[u8]> = TableDefinition::new("invites");
-const ACKNOWLEDGED: TableDefinition<u64, &[u8]> = TableDefinition::new("acknowledged");
-const UNREADABLE: TableDefinition<u64, &[u8]> = TableDefinition::new("unreadable");
 /// The row of [`META`] that exists if [`Unreadable::has_failed_pages`].
 const FAILED_PAGES: &str = "failed_pages";
 
@@ -89,16 +82,16 @@ const CACHE_BYTES: usize = 8 * 1024 * 1024;
 
 /// An open store. [`StateFiles::load`] reads its replicated state.
 #[derive(Debug)]
-pub struct Opened {
+pub(crate) struct Opened {
     /// The database, to be handed to [`PendingWriter::start`].
-    pub store: StateFiles,
+    pub(crate) store: StateFiles,
     /// This process's generation, already durable.
-    pub generation: Generation,
+    pub(crate) generation: Generation,
 }
 
 /// The database and its journal.
 #[derive(Debug)]
-pub struct StateFiles {
+pub(crate) struct StateFiles {
     path: PathBuf,
     /// `None` after a check has found damage, because nothing may write to the file then.
     db: Option<Database>,
@@ -109,12 +102,12 @@ pub struct StateFiles {
 ///
 /// # Errors
 /// If the store cannot be read or written, is damaged, or has another format. The file is left as it is.
-pub fn open(path: &Path, now: WallTime, entropy: u32) -> Result<Opened, Failure> {
+pub(crate) fn open(path: &Path, now: WallTime, entropy: u32) -> Result<Opened, StoreError> {
     let db = open_database(path, CACHE_BYTES, FORMAT)?;
     read_guarded(path, || check_tables(&db, &TABLES))?;
     let ids = read_guarded(path, || Ok(journal::ids(&db.begin_read()?)?))?;
-    let mut journal = Journal::open(path, &ids)
-        .map_err(|e| unusable_database_failure(&journal_path(path), &e.to_string()))?;
+    let mut journal =
+        Journal::open(path, &ids).map_err(|e| unusable_database(&journal_path(path), &e.to_string()))?;
     let generation = read_guarded(path, || begin_generation(&db, &mut journal, now, entropy))?;
     Ok(Opened { store: StateFiles { path: path.to_owned(), db: Some(db), journal }, generation })
 }
@@ -155,8 +148,17 @@ pub(crate) struct Content {
     pub(crate) unreadable: Unreadable,
 }
 
+/// What could not be read in the cells of a damaged store.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub(crate) struct Unreadable {
+    /// The keys and fields that have a damaged row.
+    pub(crate) keys: BTreeSet<Key>,
+    /// Whole pages have failed, so further keys may be lost or outdated.
+    pub(crate) has_failed_pages: bool,
+}
+
 /// Writes a new store to `path`, durably.
-pub(crate) fn create(path: &Path, content: &Content) -> Result<(), Failure> {
+pub(crate) fn create(path: &Path, content: &Content) -> Result<(), StoreError> {
     create_filled(path, |txn| {
         write_generation(txn, content.generation)?;
         tables::write(txn, &content.checkpoint, 0)?;
@@ -188,25 +190,25 @@ fn write_generation(txn: &WriteTransaction, generation: Generation) -> Result<()
 ///
 /// # Errors
 /// As [`open`].
-pub fn raise_generation(path: &Path, floor: Generation) -> Result<(), Failure> {
+pub(crate) fn raise_generation(path: &Path, floor: Generation) -> Result<(), StoreError> {
     open(path, floor.opened(), 0).map(drop)
 }
 
 /// The replica in the store at `path`, which is empty if the store is missing. The store must not be open.
-pub fn read_replica(path: &Path) -> Result<Replica, Failure> {
+pub(crate) fn read_replica(path: &Path) -> Result<Replica, StoreError> {
     if is_missing_or_empty(path) {
         return Ok(Replica::new(ReplicaId::ZERO));
     }
     let view = open_view(path, FORMAT)?;
     read_guarded(path, || {
         let txn = view.begin_read()?;
-        let state = tables::read_verified(&txn, &journal::Content::read(path, &txn)?)?;
+        let state = tables::read_verified(&txn, journal::Content::read(path, &txn)?.rows())?;
         Ok(Replica::recovered(ReplicaId::ZERO, state.checkpoint, state.rows))
     })
 }
 
 /// See [`Content::unreadable`].
-pub(crate) fn read_unreadable(path: &Path) -> Result<Unreadable, Failure> {
+pub(crate) fn read_unreadable(path: &Path) -> Result<Unreadable, StoreError> {
     let view = open_view(path, FORMAT)?;
     read_guarded(path, || {
         let txn = view.begin_read()?;
@@ -240,10 +242,10 @@ impl StateFiles {
     ///
     /// # Errors
     /// If the store cannot be read or written, or its cells don't have their digest.
-    pub fn load(&mut self) -> Result<(Recovered, Vec<LostRow>), Failure> {
+    pub(crate) fn load(&mut self) -> Result<(Recovered, Vec<LostRow>), StoreError> {
         let path = self.path.clone();
         read_guarded(&path, || {
-            let state = tables::read_verified(&self.db()?.begin_read()?, self.journal.content())?;
+            let state = tables::read_verified(&self.db()?.begin_read()?, self.journal.content().rows())?;
             let lost_rows = self.journal.content().lost_rows().to_vec();
             if !lost_rows.is_empty() {
                 // The log in the database then has a `Row::Lost` for each.

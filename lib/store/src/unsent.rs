@@ -8,17 +8,18 @@
 //! is reduced after it. An interrupted join leaves a file with more keys than necessary, never with fewer.
 //! The file's name depends only on the old store, so the next start or join finds the file, and reduces it.
 //!
-//! The keys of a damaged store wait for their restore in `unsent-DIGEST.pending.jsonl` ([`crate::salvaged`]).
+//! The keys of a damaged store wait for their restore in `unsent-DIGEST.pending.jsonl` (`state/salvaged.rs`).
 //! Those that the restore leaves out move to `unsent-DIGEST.salvaged.jsonl`.
 
-use crate::{disk, matching_paths};
+use crate::error::{ErrorKind, StoreError};
+use crate::layout::matching_paths;
 use chinwag_api::convert::exported_cell;
 use chinwag_api::export::encode;
-use chinwag_api::{Cell, Failure, Kind, Unsent, UnsentOrigin};
+use chinwag_api::{Cell, Unsent, UnsentOrigin};
 use chinwag_base::{Key, ReservedPrefix};
 use chinwag_crdt::{Clock, Replica};
 use chinwag_os::fs::{rename, sync_dir};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io::{self, BufRead as _, BufReader, Read as _, Seek as _};
 use std::path::{Path, PathBuf};
@@ -47,7 +48,7 @@ pub(crate) fn path(dir: &Path, old: &Replica, origin: UnsentOrigin) -> PathBuf {
 }
 
 /// Durably saves all keys of `old`.
-pub(super) fn save(dir: &Path, old: &Replica, origin: UnsentOrigin) -> Result<(), Failure> {
+pub(super) fn save(dir: &Path, old: &Replica, origin: UnsentOrigin) -> Result<(), StoreError> {
     write(&path(dir, old, origin), &cells(old, &Clock::default()))
 }
 
@@ -58,7 +59,7 @@ pub(super) fn reduce(
     old: &Replica,
     overlay: &Clock,
     origin: UnsentOrigin,
-) -> Result<(), Failure> {
+) -> Result<(), StoreError> {
     let file = path(dir, old, origin);
     let Ok(text) = fs::read_to_string(&file) else { return Ok(()) };
     let listed = keys_in(&text);
@@ -73,18 +74,18 @@ pub(super) fn reduce(
 }
 
 /// The keys of `old` that its pending file lists.
-pub(super) fn pending_keys(dir: &Path, old: &Replica) -> Result<Vec<Key>, Failure> {
+pub(super) fn pending_keys(dir: &Path, old: &Replica) -> Result<Vec<Key>, StoreError> {
     let file = path(dir, old, UnsentOrigin::Pending);
     let listed = match fs::read(&file) {
         Ok(bytes) => keys_in(&String::from_utf8_lossy(&bytes)),
         Err(error) if error.kind() == io::ErrorKind::NotFound => BTreeSet::new(),
-        Err(error) => return Err(disk::failure(format!("cannot read {}", file.display()), error)),
+        Err(error) => return Err(StoreError::disk(format!("cannot read {}", file.display()), error)),
     };
     Ok(old.keys().filter(|key| listed.contains(key.as_str())).collect())
 }
 
 /// Replaces the pending file of `old` by one with the keys `left`. Returns its path, unless there are none.
-pub(super) fn end_pending(dir: &Path, old: &Replica, left: &[Key]) -> Result<Option<PathBuf>, Failure> {
+pub(super) fn end_pending(dir: &Path, old: &Replica, left: &[Key]) -> Result<Option<PathBuf>, StoreError> {
     let file = (!left.is_empty()).then(|| path(dir, old, UnsentOrigin::Salvaged));
     if let Some(file) = &file {
         write(file, &Vec::from_iter(left.iter().filter_map(|key| exported_cell(old, key))))?;
@@ -94,12 +95,12 @@ pub(super) fn end_pending(dir: &Path, old: &Replica, left: &[Key]) -> Result<Opt
 }
 
 /// Makes the pending file with this `digest` one for an import. Returns its new path, if it exists.
-pub(super) fn abandon_pending(dir: &Path, digest: &str) -> Result<Option<PathBuf>, Failure> {
+pub(super) fn abandon_pending(dir: &Path, digest: &str) -> Result<Option<PathBuf>, StoreError> {
     let [from, to] = [UnsentOrigin::Pending, UnsentOrigin::Salvaged]
         .map(|origin| dir.join(format!("{PREFIX}{digest}{}", suffix(origin))));
     if from.exists() {
         rename(&from, &to)
-            .map_err(|error| disk::failure(format!("cannot rename {}", from.display()), error))?;
+            .map_err(|error| StoreError::disk(format!("cannot rename {}", from.display()), error))?;
     }
     Ok(to.exists().then_some(to))
 }
@@ -117,14 +118,14 @@ fn cells(old: &Replica, known: &Clock) -> Vec<Cell> {
 }
 
 /// Replaces the file, or removes it if there are no cells.
-fn write(path: &Path, cells: &[Cell]) -> Result<(), Failure> {
+fn write(path: &Path, cells: &[Cell]) -> Result<(), StoreError> {
     let written = match cells {
         [] if !path.exists() => Ok(()),
         [] => fs::remove_file(path),
         _ => replace(path, cells),
     };
     written.map_err(|error| {
-        Failure::new(Kind::Storage, format!("cannot save this machine's keys to {}", path.display()))
+        StoreError::new(ErrorKind::Other, format!("cannot save this machine's keys to {}", path.display()))
             .because(error.to_string())
     })
 }
@@ -148,20 +149,6 @@ pub fn list(dir: &Path) -> Vec<Unsent> {
         Unsent { keys: File::open(&path).map_or(0, count), file, origin: origin.unwrap_or_default() }
     };
     matching_paths(dir, PREFIX, SUFFIX).into_iter().map(describe).collect()
-}
-
-/// Whether `imported` gives a key the content that it has in a pending file, as each excerpt of that file
-/// does.
-pub fn is_pending(dir: &Path, mut imported: &File) -> io::Result<bool> {
-    fn cells_in(file: impl io::Read) -> impl Iterator<Item = Cell> {
-        serde_json::Deserializer::from_reader(BufReader::new(file)).into_iter().map_while(Result::ok)
-    }
-    let files = matching_paths(dir, PREFIX, suffix(UnsentOrigin::Pending)).into_iter().flat_map(File::open);
-    let pending: BTreeMap<_, _> = files.flat_map(cells_in).map(|cell| (cell.key, cell.content)).collect();
-    imported.rewind()?;
-    let is_pending =
-        !pending.is_empty() && cells_in(imported).any(|cell| pending.get(&cell.key) == Some(&cell.content));
-    imported.rewind().map(|()| is_pending)
 }
 
 /// Renames the file of unsent keys that has the same bytes as `imported`, so that [`list`] omits it.

@@ -7,10 +7,8 @@ use chinwag_base::{DiskError, DiskErrorKind, Moment};
 use chinwag_dht::{BlobDisk, Input as Dht};
 use chinwag_gossip::Input as Gossip;
 use chinwag_node::{Input, Node};
-use chinwag_os::{clock, lock};
-use chinwag_store::AgesFile;
-use chinwag_store::dht::{RecordStorage, RecordStorageEvent};
-use chinwag_store::state::{AcknowledgedClocks, Compacted, Snapshot, StateStorage, StorageEvent};
+use chinwag_os::lock;
+use chinwag_store::{Compacted, RecordStorageEvent, Request, Saver, Snapshot, Storage, StorageEvent};
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex};
 use tokio::sync::mpsc::UnboundedReceiver;
@@ -19,14 +17,10 @@ use tokio::sync::oneshot;
 type ReplySender<T> = oneshot::Sender<Result<T, DiskError>>;
 
 pub(in crate::engine) struct Disks {
-    state: StateStorage,
+    storage: Storage,
+    saver: Saver,
     state_results: UnboundedReceiver<StorageEvent>,
-    records: RecordStorage,
     record_results: UnboundedReceiver<RecordStorageEvent>,
-    ages: AgesFile,
-    /// Stores the vector clocks that members have acknowledged;
-    /// `None` until the node has its replicated state.
-    acknowledged: Option<AcknowledgedClocks>,
     snapshots: VecDeque<ReplySender<(Snapshot, ReplicaSummary)>>,
     /// Compactions that wait for a checkpoint.
     compactions: Vec<ReplySender<Compacted>>,
@@ -41,30 +35,25 @@ pub(super) enum DiskEvent {
 
 impl Disks {
     pub(in crate::engine) fn new(
-        (state, state_results): (StateStorage, UnboundedReceiver<StorageEvent>),
-        (records, record_results): (RecordStorage, UnboundedReceiver<RecordStorageEvent>),
-        ages: AgesFile,
+        storage: Storage,
+        saver: Saver,
+        state_results: UnboundedReceiver<StorageEvent>,
+        record_results: UnboundedReceiver<RecordStorageEvent>,
         gauges: Arc<Mutex<Gauges>>,
     ) -> Self {
         Disks {
-            state,
+            storage,
+            saver,
             state_results,
-            records,
             record_results,
-            ages,
-            acknowledged: None,
             snapshots: VecDeque::new(),
             compactions: Vec::new(),
             gauges,
         }
     }
 
-    pub(super) fn state(&self) -> &StateStorage {
-        &self.state
-    }
-
-    pub(super) fn records(&self) -> &RecordStorage {
-        &self.records
+    pub(super) fn submit(&self, request: Request) {
+        self.storage.submit(request);
     }
 
     /// Waits for the next result; `None` if the threads of a store have ended.
@@ -180,12 +169,12 @@ impl Disks {
     /// Starts tracking the members' acknowledged vector clocks. Call it once the node has received its
     /// replicated state.
     pub(super) fn on_recovered(&mut self, now: Moment, node: &Node) {
-        self.acknowledged = Some(AcknowledgedClocks::new(node.gossip(), now));
+        self.saver.on_recovered(now, node);
     }
 
     pub(super) fn request_snapshot(&mut self, client: ReplySender<(Snapshot, ReplicaSummary)>) {
         self.snapshots.push_back(client);
-        self.state.snapshot();
+        self.storage.submit(Request::Snapshot);
     }
 
     /// Queues a compaction, which starts when the node's checkpoint is complete.
@@ -197,32 +186,21 @@ impl Disks {
     pub(super) fn start_compactions(&mut self, node: &Node) {
         if !self.compactions.is_empty() && node.gossip().is_checkpoint_done() {
             let cut = node.gossip().replica().log_floor();
-            self.compactions.drain(..).for_each(|client| self.state.compact(cut, client));
+            for reply in self.compactions.drain(..) {
+                self.storage.submit(Request::Compact { cut, reply });
+            }
         }
     }
 
     /// Stores the members' acknowledged vector clocks and the ages of expiring values, if they are due.
     pub(super) async fn store_if_due(&mut self, now: Moment, node: &mut Node) {
-        if let Some(acknowledged) = &mut self.acknowledged {
-            acknowledged.store_if_due(node.gossip(), &self.state, now);
-        }
-        let has_values = *node.gossip().replica().clock() != chinwag_crdt::Clock::default()
-            || node.dht().store().usage().records > 0;
-        if self.ages.is_due(now, has_values) {
-            self.ages.save(now, node).await;
-        }
+        self.saver.save_if_due(now, node).await;
     }
 
     /// Stores the acknowledged vector clocks and the ages of expiring values a last time,
     /// and closes both stores. Returns the node, if it has received its replicated state.
-    pub(super) async fn close(mut self, mut node: Node) -> Option<Node> {
-        if let Some(acknowledged) = &mut self.acknowledged {
-            acknowledged.store(node.gossip(), &self.state);
-        }
-        self.ages.close(clock::now(), &mut node).await;
-        self.state.close();
-        self.records.close();
-        self.acknowledged.map(|_| node)
+    pub(super) async fn close(self, node: Node) -> Option<Node> {
+        self.saver.finish(node).await
     }
 }
 

@@ -8,10 +8,9 @@
 use super::ring::{MINUTES, Ring};
 use chinwag_base::NodeId;
 use chinwag_base::limits::HISTORY_ROWS_MAX;
-use chinwag_os::fs::private_options;
+use chinwag_store::plain_file;
 use std::collections::BTreeMap;
-use std::fs::{self, File};
-use std::io::{ErrorKind, Read as _, Write as _};
+use std::io::ErrorKind;
 use std::ops::Range;
 use std::path::Path;
 
@@ -74,16 +73,8 @@ impl Update {
     /// The ring must not be locked meanwhile, because a disk may hang.
     pub(crate) fn write(&self, path: &Path) -> std::io::Result<()> {
         match self {
-            Update::Append(bytes) => private_options().append(true).open(path)?.write_all(bytes),
-            Update::Rewrite(bytes) => {
-                let new = path.with_extension("new");
-                let write = || {
-                    private_options().write(true).create(true).truncate(true).open(&new)?.write_all(bytes)?;
-                    chinwag_os::fs::rename(&new, path)
-                };
-                // After a failure the partial file is removed: on a full disk the store needs the space.
-                write().inspect_err(|_| drop(fs::remove_file(&new)))
-            }
+            Update::Append(bytes) => plain_file::append(path, bytes),
+            Update::Rewrite(bytes) => plain_file::replace(path, &[bytes]),
         }
     }
 }
@@ -113,9 +104,8 @@ fn verify_checksum(bytes: &[u8]) -> Option<&[u8]> {
 /// # Errors
 /// The reason why the file is unusable.
 pub(crate) fn read(path: &Path, me: NodeId) -> Result<HistoryFileContent, String> {
-    let mut bytes = Vec::new();
-    match File::open(path).and_then(|file| file.take(FILE_BYTES_MAX as u64).read_to_end(&mut bytes)) {
-        Ok(_) => parse(&bytes, me),
+    match plain_file::read(path, FILE_BYTES_MAX) {
+        Ok(bytes) => parse(&bytes, me),
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(HistoryFileContent::default()),
         Err(error) => Err(error.to_string()),
     }

@@ -12,7 +12,7 @@ use chinwag_dht::Event as Record;
 use chinwag_gossip::{Event as Gossip, Path};
 use chinwag_membership::{Event as Membership, SilenceOwner};
 use chinwag_node::{Event, Node};
-use chinwag_store::state::replaced::file_name;
+use chinwag_store::DataFile;
 
 pub(super) struct Describer<'a> {
     names: &'a Names,
@@ -271,7 +271,7 @@ impl<'a> Describer<'a> {
                 peer: self.name(from),
                 keys: *keys,
                 overwritten: *overwritten,
-                file: file_name(at),
+                file: DataFile::Replaced(at).to_string(),
             },
             Gossip::TransferRefused { from, why } => {
                 LogEvent::TransferRefused { peer: self.name(from), why: why.to_string() }

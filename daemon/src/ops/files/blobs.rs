@@ -1,5 +1,6 @@
 //! Stores and fetches the single blobs of a file.
 
+use crate::data_dir::disk;
 use crate::engine::{Command, Engine, State};
 use crate::ops::dht::owners::Owners;
 use crate::ops::dht::request::{OwnerReplies, ask_owners};
@@ -12,7 +13,6 @@ use chinwag_base::{Blob, DiskErrorKind};
 use chinwag_crdt::Dot;
 use chinwag_dht::{Content, DhtError, Input, Outcome, Record, RecordKey, RecordOp, Refusal, Text};
 use chinwag_node::{Node, files};
-use chinwag_store::disk;
 use std::collections::BTreeSet;
 use std::pin::pin;
 use std::time::{Duration, Instant};
@@ -119,8 +119,8 @@ async fn fetch(state: &State, hash: BlobHash, timeout_ms: Option<u64>) -> Result
 
 /// Reads a blob from this member's disk, indexed or not; `None` if it is missing or damaged.
 pub(super) async fn read_local(engine: &Engine, hash: BlobHash) -> Result<Option<Blob>, Failure> {
-    let reader = engine.records().reader();
-    let read = tokio::task::spawn_blocking(move || reader.blob(&RecordKey::Blob(hash).id())).await;
+    let storage = engine.storage().clone();
+    let read = tokio::task::spawn_blocking(move || storage.blob(&RecordKey::Blob(hash).id())).await;
     let read = read.map_err(|panic| Failure::new(Kind::Internal, panic.to_string()))?;
     let blob = read.map_err(|why| disk::failure("cannot read a chunk", why))?;
     Ok(blob.filter(|blob| blob.hash() == hash))

@@ -3,6 +3,7 @@
 //!
 //! The estimate is generous, and a file that passes may still be refused when the room ends.
 
+use crate::data_dir::disk;
 use crate::engine::{Engine, State};
 use crate::events::Reporter;
 use crate::ops::reader;
@@ -14,7 +15,6 @@ use chinwag_base::{FileName, Moment, NodeId};
 use chinwag_dht::OWNERS_DEFAULT;
 use chinwag_node::{Node, files};
 use chinwag_os::hints::quote;
-use chinwag_store::disk;
 use std::collections::BTreeSet;
 
 /// The error for a file of `len` bytes that exceeds the room of the online members; `None` if it may fit.

@@ -2,6 +2,7 @@
 //! Like its keys, they may be a thief's, so they stay out.
 
 use super::overlay_clock;
+use crate::data_dir::store_failure;
 use crate::engine::{Engine, State};
 use crate::events::LogEvent;
 use crate::ops::dht::request::{ask_owners, record_name};
@@ -24,8 +25,10 @@ pub(crate) async fn find_left_behind(
     let engine = state.engine().await?;
     let events = state.events();
     let known = engine.query(overlay_clock).await?;
-    let (files, mut entries) =
-        state.with_data_dir(move |dir| dir.read_old(&known)).await.unwrap_or_else(|why| {
+    let (files, mut entries) = state
+        .with_data_dir(move |dir| dir.read_old(&known).map_err(store_failure))
+        .await
+        .unwrap_or_else(|why| {
             events.emit(LogEvent::StorageFailed { entries: None, why: why.to_string() });
             Default::default()
         });

@@ -1,11 +1,12 @@
 //! Contacts the inviter to redeem an invite, and converts failures to errors with hints.
 
+use crate::data_dir::store_failure;
 use chinwag_api::{Failure, Kind};
 use chinwag_base::{Address, HostAddress, Invite, Keypair, NodeId};
 use chinwag_net::transport::admission::RefusalReason;
 use chinwag_net::transport::{self, DialFailure, RedeemError, Redeemed};
 use chinwag_os::clock;
-use chinwag_store::data_dir::{Credentials, DataDir};
+use chinwag_store::{Credentials, DataDir, DataFile};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -29,8 +30,11 @@ pub(super) async fn redeem(
     timeout: Duration,
 ) -> Result<RedeemedInvite, Failure> {
     let new_key = || Keypair::from_secret(clock::entropy());
-    let mut key =
-        if data_dir.credentials()?.is_some() { new_key() } else { data_dir.keypair(clock::entropy)? };
+    let mut key = if data_dir.credentials().map_err(store_failure)?.is_some() {
+        new_key()
+    } else {
+        data_dir.keypair(DataFile::IdentityKey, clock::entropy).map_err(store_failure)?
+    };
     let mut redeemed = transport::redeem(&key, invite, timeout).await;
     // Without its credentials, a node learns of its eviction only here.
     if let Err(RedeemError::Failed(DialFailure::Denied(RefusalReason::Revoked))) = redeemed {

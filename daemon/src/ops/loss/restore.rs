@@ -5,6 +5,7 @@
 //! salvaged store is removed last. A key that takes several batches, and is interrupted between them, then
 //! counts as changed, and is saved for an import.
 
+use crate::data_dir::store_failure;
 use crate::engine::State;
 use crate::events::LogEvent;
 use crate::ops::undo::{self, UndoTarget};
@@ -19,13 +20,15 @@ use chinwag_crdt::{KeyContent, KeyRestore, Op, Replica, Restore};
 use chinwag_gossip::Wait;
 use chinwag_node::files::{self, FileVersion};
 use chinwag_os::clock;
-use chinwag_store::salvaged::{SalvagedStore, Unreadable};
+use chinwag_store::salvaged;
+use std::collections::BTreeSet;
+use std::path::PathBuf;
 use std::sync::Arc;
 
 /// The operations of one batch. With values of the largest size they take half of what a node stages.
 const OPS_MAX: usize = BATCH_OPS_MAX / 4;
 
-pub(super) async fn restore_all(state: &Arc<State>, stores: Vec<SalvagedStore>) -> Result<Restored, Failure> {
+pub(super) async fn restore_all(state: &Arc<State>, stores: Vec<PathBuf>) -> Result<Restored, Failure> {
     let mut report = Restored::default();
     for store in stores {
         restore_store(state, store, &mut report).await.map_err(|failure| match failure.kind {
@@ -42,26 +45,24 @@ pub(super) async fn restore_all(state: &Arc<State>, stores: Vec<SalvagedStore>) 
     Ok(report)
 }
 
-async fn restore_store(
-    state: &Arc<State>,
-    store: SalvagedStore,
-    report: &mut Restored,
-) -> Result<(), Failure> {
+async fn restore_store(state: &Arc<State>, store: PathBuf, report: &mut Restored) -> Result<(), Failure> {
     let source = store.clone();
-    let (saved, keys, unreadable) = blocking(move || {
-        let saved = source.read_state()?;
-        let keys = source.read_pending(&saved)?;
-        Ok((saved, keys, source.read_unreadable()?))
+    let (saved, pending) = blocking(move || {
+        let saved = salvaged::read_state(&source).map_err(store_failure)?;
+        let pending = salvaged::read_pending(&source, &saved).map_err(store_failure)?;
+        Ok((saved, pending))
     })
     .await?;
     let engine = state.overlay_engine().await?;
     let restore = engine.query(move |node, _, _| Restore::new(saved, reader::unchecked(node))).await?;
     let mut run = RunningRestore { state, restore: Arc::new(restore), report, left: Vec::new() };
-    run.restore_keys(keys).await?;
+    run.restore_keys(pending.keys).await?;
     run.restore_files().await?;
-    run.report_unreadable(unreadable).await?;
+    run.report_unreadable(pending.unreadable).await?;
+    run.report.pages_failed |= pending.has_failed_pages;
     let RunningRestore { restore, left, .. } = run;
-    report.unsent.extend(blocking(move || store.finish(restore.saved(), &left)).await?);
+    let finish = move || salvaged::finish(&store, restore.saved(), &left).map_err(store_failure);
+    report.unsent.extend(blocking(finish).await?);
     Ok(())
 }
 
@@ -264,8 +265,7 @@ impl RunningRestore<'_> {
         self.query(move |restore, present| files::is_superseded(restore, present, &file)).await
     }
 
-    async fn report_unreadable(&mut self, unreadable: Unreadable) -> Result<(), Failure> {
-        let Unreadable { mut keys, has_failed_pages } = unreadable;
+    async fn report_unreadable(&mut self, mut keys: BTreeSet<Key>) -> Result<(), Failure> {
         // The daemon writes its services again by itself, and its own notes concern no person.
         keys.retain(|key| matches!(ReservedPrefix::of(key.as_str()), None | Some(ReservedPrefix::Files)));
         let found = self.query(move |_, present| {
@@ -275,7 +275,6 @@ impl RunningRestore<'_> {
             let list = if exists { &mut self.report.partial } else { &mut self.report.unreadable };
             list.push(&key.to_string());
         }
-        self.report.pages_failed |= has_failed_pages;
         Ok(())
     }
 }

@@ -5,6 +5,7 @@
 //! never both write the same saved counter. If both see it, the member with the higher id steps back.
 
 use super::restore::blocking;
+use crate::data_dir::store_failure;
 use crate::engine::{Command, State};
 use crate::events::Reporter;
 use crate::ops::reader;
@@ -16,8 +17,9 @@ use chinwag_crdt::restore::{announcement, other_announcer, withdrawal};
 use chinwag_gossip::{self as gossip, Convergence, Wait};
 use chinwag_node::Node;
 use chinwag_os::clock;
-use chinwag_store::salvaged::SalvagedStore;
+use chinwag_store::salvaged;
 use std::collections::BTreeSet;
+use std::path::PathBuf;
 use std::time::Duration;
 
 /// Time for the members to connect and compare, because the command often follows a start at once.
@@ -81,13 +83,15 @@ pub(super) fn members_lost() -> Problem {
 /// that has not left. Its list of members is outdated then, and no peer can tell it so.
 pub(super) async fn check_writers_known(
     state: &State,
-    stores: &[SalvagedStore],
+    stores: &[PathBuf],
 ) -> Result<Option<Problem>, Failure> {
     let mut writers = BTreeSet::new();
     for store in stores {
         let store = store.clone();
-        let read =
-            move || Ok(Vec::from_iter(store.read_state()?.clock().replicas().map(|writer| writer.node)));
+        let read = move || {
+            let saved = salvaged::read_state(&store).map_err(store_failure)?;
+            Ok(Vec::from_iter(saved.clock().replicas().map(|writer| writer.node)))
+        };
         writers.extend(blocking(read).await?);
     }
     let find = move |node: &Node, _: &_, _| {

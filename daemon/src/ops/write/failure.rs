@@ -1,10 +1,10 @@
 //! Converts the gossip protocol's write errors to the API's.
 
+use crate::data_dir::disk;
 use crate::events::names::{key_as_arguments, key_as_pattern_arguments};
 use chinwag_api::{Failure, Kind};
 use chinwag_crdt::OpError;
 use chinwag_gossip::WriteError;
-use chinwag_store::disk;
 
 /// Converts a write error to an API error, with its kind, the index of the failed operation, and hints.
 pub(super) fn write_failure(error: WriteError) -> Failure {

@@ -2,9 +2,11 @@
 
 use super::{Credentials, DataDir};
 use crate::dht::read_entries;
-use crate::state::{confirmed, journal_path, read_replica};
-use crate::{matching_paths, members, salvaged, unsent};
-use chinwag_api::{Failure, Kind, UnsentOrigin};
+use crate::error::{ErrorKind, StoreError};
+use crate::layout::{ARCHIVE_PREFIX, DataFile, FileGroup, journal_path, matching_paths};
+use crate::state::{confirmed, read_replica, salvaged};
+use crate::unsent;
+use chinwag_api::UnsentOrigin;
 use chinwag_base::{Keypair, Name, NodeId, WallTime};
 use chinwag_crdt::Clock;
 use chinwag_dht::IndexEntry;
@@ -14,9 +16,7 @@ use chinwag_os::fs::{create_private_dir, sync_dir};
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// The prefix of the directory with the data of a member that has left.
-const ARCHIVE_PREFIX: &str = "left-";
-/// The extension of that directory until all files are in it. Its existence commits the move.
+/// The extension of an archive directory until all files are in it. Its existence commits the move.
 const UNFINISHED: &str = "new";
 /// The file with the time of the last `init` or `join`.
 const JOINED: &str = "joined";
@@ -56,12 +56,12 @@ impl DataDir {
         name: &Name,
         key: &Keypair,
         credentials: &Credentials,
-    ) -> Result<(), Failure> {
-        let old = read_replica(&self.store_path())?;
+    ) -> Result<(), StoreError> {
+        let old = read_replica(&self.file(DataFile::Store))?;
         let is_same_key = self.identity()?.is_some_and(|old| old.id() == key.id());
         let was_member = *old.clock() != Clock::default()
             || !old.integrity().may_read_all()
-            || self.members_path().exists();
+            || self.file(DataFile::Members).exists();
         if was_member {
             unsent::save(self.path(), &old, UnsentOrigin::Join)?;
             self.set_databases_aside(is_same_key, credentials)?;
@@ -70,8 +70,8 @@ impl DataDir {
         if self.path().join(confirmed::FILE_NAME).exists() {
             self.remove(confirmed::FILE_NAME)?;
         }
-        if self.past_path().exists() {
-            self.rename(&self.past_path(), &self.path().join(crate::past::OLD_PAST))?;
+        if self.file(DataFile::Past).exists() {
+            self.rename(&self.file(DataFile::Past), &self.path().join(crate::past::OLD_PAST))?;
         }
         if !is_same_key {
             self.change_key(key)?;
@@ -83,18 +83,17 @@ impl DataDir {
         self.save_credentials(credentials)
     }
 
-    fn set_databases_aside(&self, is_same_key: bool, credentials: &Credentials) -> Result<(), Failure> {
+    fn set_databases_aside(&self, is_same_key: bool, credentials: &Credentials) -> Result<(), StoreError> {
         // A start that finds a saved port reports missing databases as lost.
         if self.last_port().is_some() {
             self.remove("port")?;
         }
-        let is_same_member =
-            is_same_key && matches!(members::read(&self.members_path(), credentials.overlay()), Ok(Some(_)));
-        if !is_same_member && self.records_path().exists() {
-            self.rename(&self.records_path(), &self.unused_path(OLD_RECORDS))?;
+        let is_same_member = is_same_key && matches!(self.members(credentials.overlay()), Ok(Some(_)));
+        if !is_same_member && self.file(DataFile::Records).exists() {
+            self.rename(&self.file(DataFile::Records), &self.unused_path(OLD_RECORDS))?;
         }
-        if self.store_path().exists() {
-            self.rename_store(&self.store_path(), &self.unused_path(OLD_STORE))?;
+        if self.file(DataFile::Store).exists() {
+            self.rename_store(&self.file(DataFile::Store), &self.unused_path(OLD_STORE))?;
         }
         Ok(())
     }
@@ -107,33 +106,33 @@ impl DataDir {
     }
 
     /// Removes the keys that `overlay` covers from the files of unsent keys, and returns the errors.
-    pub fn reduce_unsent(&self, overlay: &Clock) -> Vec<Failure> {
+    pub fn reduce_unsent(&self, overlay: &Clock) -> Vec<StoreError> {
         let mut results = Vec::new();
         for store in self.old_databases(OLD_STORE) {
             let old = read_replica(&store);
             results.push(old.and_then(|old| unsent::reduce(self.path(), &old, overlay, UnsentOrigin::Join)));
         }
-        results.extend(salvaged::list(self.path()).iter().map(|store| store.reduce(overlay)));
+        results.extend(self.list(FileGroup::Salvaged).iter().map(|store| salvaged::reduce(store, overlay)));
         results.into_iter().filter_map(Result::err).collect()
     }
 
     /// Treats each salvaged store like the store of an earlier membership. Its keys may be a thief's or
     /// another overlay's, so they need a person's review, and no restore may write them.
-    fn set_salvaged_aside(&self) -> Result<(), Failure> {
-        for store in salvaged::list(self.path()) {
-            let old = store.read_state()?;
+    fn set_salvaged_aside(&self) -> Result<(), StoreError> {
+        for store in self.list(FileGroup::Salvaged) {
+            let old = salvaged::read_state(&store)?;
             let pending = unsent::path(self.path(), &old, UnsentOrigin::Pending);
             if pending.exists() {
                 self.rename(&pending, &unsent::path(self.path(), &old, UnsentOrigin::Join))?;
             }
-            self.rename(store.path(), &self.unused_path(OLD_STORE))?;
+            self.rename(&store, &self.unused_path(OLD_STORE))?;
         }
         Ok(())
     }
 
     /// The files that `overlay` lacks, and all DHT records, in the databases that
     /// [`DataDir::begin_membership`] has set aside.
-    pub fn read_old(&self, overlay: &Clock) -> Result<(Vec<FileVersion>, Vec<IndexEntry>), Failure> {
+    pub fn read_old(&self, overlay: &Clock) -> Result<(Vec<FileVersion>, Vec<IndexEntry>), StoreError> {
         let mut files = Vec::new();
         let mut records = Vec::new();
         for path in self.old_databases(OLD_STORE) {
@@ -161,10 +160,10 @@ impl DataDir {
     /// # Errors
     /// If a file can't be moved or removed. All other steps are still taken, so that the key is erased
     /// whatever else fails.
-    pub fn archive(&self, id: NodeId) -> Result<(), Failure> {
+    pub fn archive(&self, id: NodeId) -> Result<(), StoreError> {
         let unfinished = self.archive_path(id).with_extension(UNFINISHED);
         let created = create_private_dir(&unfinished).and_then(|()| sync_dir(self.path())).map_err(|e| {
-            Failure::new(Kind::Storage, format!("cannot create {}", unfinished.display()))
+            StoreError::new(ErrorKind::Other, format!("cannot create {}", unfinished.display()))
                 .because(e.to_string())
         });
         created.and(self.fill_archive(&unfinished))
@@ -172,7 +171,7 @@ impl DataDir {
 
     /// Moves the member's files to the directory `unfinished`, erases the key,
     /// and gives the directory its name.
-    fn fill_archive(&self, unfinished: &Path) -> Result<(), Failure> {
+    fn fill_archive(&self, unfinished: &Path) -> Result<(), StoreError> {
         let mut results = Vec::new();
         for prefix in ARCHIVED {
             for file in self.file_names().into_iter().filter(|file| file.starts_with(prefix)) {
@@ -187,19 +186,19 @@ impl DataDir {
         let old_keys = self.file_names().into_iter().filter(|file| file.starts_with("identity-"));
         results.extend(old_keys.map(|file| self.remove(&file)));
         results.push(self.erase_identity());
-        results.into_iter().collect::<Result<(), Failure>>()?;
+        results.into_iter().collect::<Result<(), StoreError>>()?;
         self.rename(unfinished, &unfinished.with_extension(""))
     }
 
     /// Completes a [`DataDir::archive`] that a crash has interrupted.
-    pub(super) fn finish_archive(&self) -> Result<(), Failure> {
+    pub(super) fn finish_archive(&self) -> Result<(), StoreError> {
         for unfinished in matching_paths(self.path(), ARCHIVE_PREFIX, &format!(".{UNFINISHED}")) {
             self.fill_archive(&unfinished)?;
         }
         Ok(())
     }
 
-    fn erase_identity(&self) -> Result<(), Failure> {
+    fn erase_identity(&self) -> Result<(), StoreError> {
         let exists = |file: &&str| self.path().join(file).exists();
         // The key is removed last: a grant without its key can't start.
         let identity = ["port", "last-seen", JOINED, "overlay.toml", "members", "name", "identity.key"];
@@ -218,14 +217,8 @@ impl DataDir {
         self.path().join(format!("{ARCHIVE_PREFIX}{}", chinwag_api::convert::id_suffix(&id)))
     }
 
-    /// A directory that [`DataDir::archive`] has made, if there is one.
-    pub fn find_archive(&self) -> Option<PathBuf> {
-        let archive = self.file_names().into_iter().find(|name| name.starts_with(ARCHIVE_PREFIX));
-        archive.map(|name| self.path().join(name))
-    }
-
     /// Renames a store and its journal. On error both keep their names.
-    fn rename_store(&self, from: &Path, to: &Path) -> Result<(), Failure> {
+    fn rename_store(&self, from: &Path, to: &Path) -> Result<(), StoreError> {
         self.rename(from, to)?;
         if !journal_path(from).exists() {
             return Ok(());
@@ -244,10 +237,10 @@ impl DataDir {
         paths.find(|path| !path.exists()).expect("a path, because the numbers don't end")
     }
 
-    fn rename(&self, from: &Path, to: &Path) -> Result<(), Failure> {
+    fn rename(&self, from: &Path, to: &Path) -> Result<(), StoreError> {
         let mut dirs = to.parent().filter(|dir| *dir != self.path()).into_iter().chain([self.path()]);
         chinwag_os::fs::rename(from, to).and_then(|()| dirs.try_for_each(sync_dir)).map_err(|e| {
-            Failure::new(Kind::Storage, format!("cannot rename {} to {}", from.display(), to.display()))
+            StoreError::new(ErrorKind::Other, format!("cannot rename {} to {}", from.display(), to.display()))
                 .because(e.to_string())
         })
     }

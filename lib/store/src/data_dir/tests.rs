@@ -1,4 +1,7 @@
 use super::*;
+use crate::format::tests::{contents, first_release};
+use crate::format::{MARKERS, UNCOMMITTED_DIR};
+use crate::layout::FIRST_FORMAT;
 use chinwag_base::{Keypair, Role};
 use chinwag_os::fs::Access;
 
@@ -17,7 +20,7 @@ fn key_and_credentials_survive_reopening_and_are_private() {
     assert_eq!(data_dir.credentials(), Ok(None));
     let (credentials, _) =
         data_dir.init_overlay(&"ada".parse().unwrap(), "home".parse().unwrap(), true, entropy()).unwrap();
-    let id = data_dir.keypair(|| panic!("the key is there")).unwrap().id();
+    let id = data_dir.keypair(DataFile::IdentityKey, || panic!("the key is there")).unwrap().id();
     drop(data_dir);
 
     let data_dir = DataDir::open(dir.path()).unwrap();
@@ -36,7 +39,7 @@ fn the_root_key_and_the_gateway_key_of_the_first_release_are_read() {
     for file in ["root.key", "gateway.key"] {
         data_dir.write(file, b"d4edac407e27fbce93b75e0fd728ddbee5dc54bdfdd10a2d0a10bc81c76f8c55\n").unwrap();
     }
-    for key in [data_dir.root(), data_dir.gateway_identity()] {
+    for key in [data_dir.read_key(DataFile::RootKey), data_dir.read_key(DataFile::GatewayKey)] {
         let id = key.unwrap().unwrap().id();
         assert_eq!(id.to_string(), "12D3KooWDWiNsPinX9x4xTgjUSwtqubr9WAAAjCszbKuagm6giSL");
     }
@@ -48,7 +51,7 @@ fn a_members_missing_identity_key_is_an_error_and_is_not_regenerated() {
     let data_dir = DataDir::open(dir.path()).unwrap();
     data_dir.init_overlay(&"ada".parse().unwrap(), "home".parse().unwrap(), true, entropy()).unwrap();
     fs::remove_file(dir.path().join("identity.key")).unwrap();
-    let error = data_dir.keypair(|| [9; 32]).unwrap_err();
+    let error = data_dir.keypair(DataFile::IdentityKey, || [9; 32]).unwrap_err();
     assert!(error.message.ends_with("identity.key is missing"), "{error}");
     assert!(!dir.path().join("identity.key").exists());
 }
@@ -60,7 +63,7 @@ fn opening_a_locked_data_directory_fails_with_the_lock_holders_pid() {
     // A second open file has a lock of its own, as in a second process.
     let error = DataDir::open(dir.path()).unwrap_err();
     assert!(error.to_string().contains(&format!("pid {}", std::process::id())), "{error}");
-    assert_eq!(error.exit().code(), 4);
+    assert_eq!(error.kind, ErrorKind::Locked);
 }
 
 #[test]
@@ -78,12 +81,12 @@ fn credentials_of_another_format_are_reported_as_a_version_mismatch() {
 fn a_directory_superseded_by_its_copy_is_refused_until_it_has_a_new_key() {
     let dir = tempfile::tempdir().unwrap();
     let data_dir = DataDir::open(dir.path()).unwrap();
-    data_dir.keypair(|| [1; 32]).unwrap();
-    assert_eq!(data_dir.check_not_superseded(), Ok(()));
+    data_dir.keypair(DataFile::IdentityKey, || [1; 32]).unwrap();
+    assert_eq!(data_dir.is_superseded(), Ok(false));
     data_dir.mark_superseded().unwrap();
-    assert_eq!(data_dir.check_not_superseded().unwrap_err().kind, Kind::Superseded);
+    assert_eq!(data_dir.is_superseded(), Ok(true));
     data_dir.change_key(&Keypair::from_secret([2; 32])).unwrap();
-    assert_eq!(data_dir.check_not_superseded(), Ok(()));
+    assert_eq!(data_dir.is_superseded(), Ok(false));
 }
 
 #[test]
@@ -104,12 +107,16 @@ fn damaged_files_are_reported_and_not_overwritten() {
         assert_eq!(fs::read_to_string(&credentials).unwrap(), text, "it is left as it was");
     }
     fs::write(dir.path().join("identity.key"), "zz").unwrap();
-    assert!(data_dir.keypair(|| [1; 32]).unwrap_err().to_string().contains("not a key"));
+    assert!(
+        data_dir.keypair(DataFile::IdentityKey, || [1; 32]).unwrap_err().to_string().contains("not a key")
+    );
     #[cfg(unix)]
     {
         use std::os::unix::fs::PermissionsExt as _;
         fs::set_permissions(dir.path().join("identity.key"), fs::Permissions::from_mode(0o644)).unwrap();
-        assert!(data_dir.keypair(|| [1; 32]).unwrap_err().to_string().contains("mode 644"));
+        assert!(
+            data_dir.keypair(DataFile::IdentityKey, || [1; 32]).unwrap_err().to_string().contains("mode 644")
+        );
     }
 }
 
@@ -129,23 +136,19 @@ fn a_leave_erases_the_keys_even_if_no_file_can_be_archived() {
 }
 
 #[test]
-fn a_byte_that_is_not_utf8_is_reported_with_the_steps_for_its_file() {
-    let dir = tempfile::tempdir().unwrap();
-    let data_dir = DataDir::open(dir.path()).unwrap();
-    data_dir.init_overlay(&"ada".parse().unwrap(), "home".parse().unwrap(), true, entropy()).unwrap();
-    data_dir.gateway_keypair(entropy()).unwrap();
-    let check = |file: &str, step: &str, read: &dyn Fn() -> Option<Failure>| {
-        let intact = std::fs::read(dir.path().join(file)).unwrap();
-        for at in 0..intact.len() {
-            let mut damaged = intact.clone();
-            damaged[at] ^= 0xff;
-            std::fs::write(dir.path().join(file), damaged).unwrap();
-            let failure = read().unwrap_or_else(|| panic!("byte {at} of {file} is not noticed"));
-            assert!(failure.tries.iter().any(|hint| hint.contains(step)), "byte {at} of {file}: {failure}");
+fn a_directory_from_before_the_first_release_is_refused_before_any_write() {
+    for (name, marker) in MARKERS {
+        let dir = first_release();
+        fs::write(dir.path().join(name), format!("{marker}{}\n", FIRST_FORMAT - 1)).unwrap();
+        // Neither an interrupted migration nor an unreadable database may make a start change it.
+        fs::create_dir(dir.path().join(UNCOMMITTED_DIR)).unwrap();
+        fs::write(dir.path().join("store.redb"), "no database").unwrap();
+        let before = contents(dir.path());
+        for open in [DataDir::open, DataDir::open_unconverted] {
+            let failure = open(dir.path()).unwrap_err();
+            assert!(failure.message.contains(&format!("{name} was written by an older")), "{failure}");
+            assert_eq!(failure.kind, ErrorKind::UnreleasedFormat);
         }
-    };
-    check("overlay.toml", "remove it and join", &|| data_dir.credentials().err());
-    check("identity.key", "remove it and overlay.toml", &|| data_dir.identity().err());
-    check("root.key", "the root code", &|| data_dir.root().err());
-    check("gateway.key", "a new id", &|| data_dir.gateway_identity().err());
+        assert!(contents(dir.path()) == before, "{name}");
+    }
 }

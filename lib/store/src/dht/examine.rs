@@ -2,10 +2,11 @@
 
 use super::shared::SharedDatabase;
 use super::{BlobFiles, FORMAT, INDEX, RecordReader, read_row};
+use crate::database::{open_view, read_guarded, table, verify};
 use crate::disk;
-use crate::missing::is_missing_or_empty;
-use crate::state::database::{open_view, read_guarded, table, verify};
-use chinwag_api::{CheckedRecords, Failure};
+use crate::error::StoreError;
+use crate::layout::is_missing_or_empty;
+use chinwag_api::CheckedRecords;
 use chinwag_base::{DiskError, DiskErrorKind};
 use chinwag_dht::{BlobHash, Id, IndexEntry, RecordKey};
 use redb::{ReadTransaction, ReadableDatabase, ReadableTable};
@@ -25,23 +26,23 @@ pub struct ExaminedRecords {
 ///
 /// # Errors
 /// If the file is unreadable or damaged, or has another format.
-pub fn examine(path: &Path, blobs: bool) -> Result<Option<ExaminedRecords>, Failure> {
+pub(crate) fn examine(path: &Path, blobs: bool) -> Result<Option<ExaminedRecords>, StoreError> {
     if is_missing_or_empty(path) {
         return Ok(None);
     }
     let file = path.to_owned();
-    let reopen = Box::new(move || open_view(&file, FORMAT).map_err(disk::from_failure));
+    let reopen = Box::new(move || open_view(&file, FORMAT).map_err(disk::from_store));
     let reader = RecordReader {
         db: SharedDatabase::new(open_view(path, FORMAT)?, path, reopen),
         files: BlobFiles::beside(path),
         witness: Default::default(),
     };
     let examined = reader.examine(blobs);
-    examined.map(Some).map_err(|why| super::unusable_database_failure(path, &why.to_string()))
+    examined.map(Some).map_err(|why| super::unusable_database(path, &why.to_string()))
 }
 
 /// The rows of the database at `path`, which no daemon may have open.
-pub(crate) fn read_entries(path: &Path) -> Result<Vec<IndexEntry>, Failure> {
+pub(crate) fn read_entries(path: &Path) -> Result<Vec<IndexEntry>, StoreError> {
     if is_missing_or_empty(path) {
         return Ok(Vec::new());
     }
@@ -54,8 +55,8 @@ pub(crate) fn read_entries(path: &Path) -> Result<Vec<IndexEntry>, Failure> {
 
 impl RecordReader {
     /// Verifies the database, whose file is at `path`, on the disk. Commits wait meanwhile.
-    pub fn verify(&self, path: &Path) -> Result<(), Failure> {
-        self.db.while_closed(|| verify(path))
+    pub(crate) fn verify(&self, path: &Path) -> Result<(), StoreError> {
+        self.db.while_closed(|| verify(path, FORMAT))
     }
 
     /// Checks the index, and the hash of each blob if `blobs` is true or it is marked as damaged. No
@@ -63,7 +64,7 @@ impl RecordReader {
     ///
     /// # Errors
     /// If the index is unreadable.
-    pub fn examine(&self, blobs: bool) -> Result<ExaminedRecords, DiskError> {
+    pub(crate) fn examine(&self, blobs: bool) -> Result<ExaminedRecords, DiskError> {
         let (mut examined, hashes) = self.db.read(read_index)?;
         examined.counts.blobs_read = blobs;
         let exists = |hash: &BlobHash| self.files.path(&RecordKey::Blob(*hash).id()).exists();

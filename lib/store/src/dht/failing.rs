@@ -3,7 +3,7 @@
 use super::shared::SharedDatabase;
 use super::tests::{Harness, blob_of};
 use super::*;
-use crate::state::faulty::Faults;
+use crate::database::faulty::Faults;
 use chinwag_dht::{BatchId, Change};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;

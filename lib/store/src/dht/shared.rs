@@ -4,8 +4,8 @@
 //! reopens it and retries once. Reopening waits for all running calls, and an epoch number ensures that one
 //! error causes only one reopening.
 
+use crate::database::{catch_damage, close_database};
 use crate::disk;
-use crate::state::database::{catch_damage, close_database};
 use chinwag_base::DiskError;
 use redb::{Database, ReadTransaction, ReadableDatabase};
 use std::path::{Path, PathBuf};

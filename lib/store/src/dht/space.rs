@@ -7,7 +7,7 @@ use std::path::Path;
 
 /// The default of the setting `storage_max` for the blobs of the database at `records`:
 /// a tenth of their disk.
-pub fn default_storage_max(records: &Path) -> usize {
+pub(crate) fn default_storage_max(records: &Path) -> usize {
     measure(&BlobFiles::beside(records))
         .map_or(BLOB_STORE_BYTES_DEFAULT, |disk| (disk.total_bytes / 10) as usize)
 }

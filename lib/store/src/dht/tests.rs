@@ -1,7 +1,7 @@
 //! Recovery of the DHT's database after restarts and damage.
 
 use super::*;
-use crate::state::faulty::alter;
+use crate::database::faulty::alter;
 use chinwag_base::{Generation, NodeId, ReplicaId, Value, WallTime};
 use chinwag_crdt::{Dot, Hlc};
 use chinwag_dht::{BatchId, Cell, Change, Edit, LoadId, Record, RecordKey};
@@ -123,8 +123,11 @@ async fn an_index_with_a_bad_row_is_replaced_by_its_other_rows_and_the_blob_is_k
     });
     let damaged = std::fs::read(&path).unwrap();
     let error = open(&path).unwrap_err();
-    assert_eq!((error.kind, &error.because[..]), (Kind::Damaged, &["the checksum is wrong".to_owned()][..]));
-    let aside = crate::repair::salvage_records(&path).unwrap();
+    assert_eq!(
+        (error.kind, &error.because[..]),
+        (ErrorKind::Damaged, &["the checksum is wrong".to_owned()][..])
+    );
+    let aside = salvage(&path).unwrap();
     assert!(std::fs::read(aside).unwrap() == damaged, "the damaged index was written");
     let opened = open(&path).unwrap();
     assert_eq!(opened.records.len(), 2);
@@ -138,7 +141,7 @@ async fn an_index_with_a_bad_row_is_replaced_by_its_other_rows_and_the_blob_is_k
         index.insert(other.0.as_bytes().as_slice(), row.as_slice()).unwrap();
     });
     let error = open(&path).unwrap_err();
-    assert_eq!(error.kind, Kind::Damaged, "a page that is out of order needs a new index: {error}");
+    assert_eq!(error.kind, ErrorKind::Damaged, "a page that is out of order needs a new index: {error}");
 }
 
 #[tokio::test]
@@ -301,7 +304,7 @@ fn other_formats_and_foreign_files_are_refused_and_unchanged() {
     let large = b"somebody's letter".repeat(500);
     std::fs::write(&path, &large).unwrap();
     let error = open(&path).unwrap_err();
-    assert_eq!(error.kind, Kind::Damaged, "{error}");
+    assert_eq!(error.kind, ErrorKind::Damaged, "{error}");
     assert_eq!(std::fs::read(&path).unwrap(), large);
 }
 

@@ -3,9 +3,9 @@
 use super::blob_files::CONCURRENT_SYNCS_MAX;
 use super::shared::Attempt;
 use super::{INDEX, LOST, META, RecordFiles, RecordReader, space};
+use crate::database::catch_damage;
 use crate::disk;
-use crate::state::database::catch_damage;
-use crate::state::rows::Checksummed as _;
+use crate::rows::Checksummed as _;
 use chinwag_base::NodeId;
 use chinwag_base::limits::COMMIT_STUCK_MS;
 use chinwag_base::{DiskError, DiskErrorKind};
@@ -48,7 +48,7 @@ pub enum RecordStorageEvent {
 /// A handle on the DHT's writer and reader threads. The DHT's state machine bounds their queues: it has one
 /// batch in flight, and at most [`BLOB_READS_MAX`](chinwag_base::limits::BLOB_READS_MAX) reads.
 #[derive(Debug, Clone)]
-pub struct RecordStorage {
+pub(crate) struct RecordStorage {
     batches: Sender<Batch>,
     loads: Sender<Load>,
     reader: RecordReader,
@@ -74,7 +74,7 @@ impl RecordStorage {
     ///
     /// # Errors
     /// If a thread can't be spawned.
-    pub fn start(
+    pub(crate) fn start(
         store: RecordFiles,
         me: NodeId,
         events: mpsc::UnboundedSender<RecordStorageEvent>,
@@ -97,33 +97,33 @@ impl RecordStorage {
     }
 
     /// The progress of the writer and of the reader, for the health check.
-    pub fn progress(&self) -> [&Progress; 2] {
+    pub(crate) fn progress(&self) -> [&Progress; 2] {
         [&self.writing, &self.reading]
     }
 
     /// Makes a batch of changes durable, all or nothing. The result is a [`RecordStorageEvent`].
-    pub fn commit(&self, batch: BatchId, changes: Vec<(Id, Change)>) {
+    pub(crate) fn commit(&self, batch: BatchId, changes: Vec<(Id, Change)>) {
         // The threads exit only when the node stops.
         let _ = self.batches.send(Batch::Commit(batch, changes));
     }
 
     /// Reads the bytes of a blob. The result is a [`RecordStorageEvent`].
-    pub fn load(&self, load: LoadId, id: Id) {
+    pub(crate) fn load(&self, load: LoadId, id: Id) {
         let _ = self.loads.send(Load::Blob(load, id));
     }
 
     /// Like [`RecordStorage::load`], for the length only.
-    pub fn measure(&self, load: LoadId, id: Id) {
+    pub(crate) fn measure(&self, load: LoadId, id: Id) {
         let _ = self.loads.send(Load::Length(load, id));
     }
 
     /// Returns a handle that reads records on the calling thread, bypassing the reader and writer threads.
-    pub fn reader(&self) -> RecordReader {
+    pub(crate) fn reader(&self) -> RecordReader {
         self.reader.clone()
     }
 
     /// Stops the threads after the queued jobs. Later jobs are dropped.
-    pub fn close(&self) {
+    pub(crate) fn close(&self) {
         let _ = self.batches.send(Batch::Close);
         let _ = self.loads.send(Load::Close);
     }

@@ -1,14 +1,13 @@
 use super::*;
-use crate::data_dir::DataDir;
 #[cfg(unix)]
-use crate::state::database::open_database;
+use crate::database::open_database;
 use std::collections::BTreeMap;
 
 const FILES: [&str; 6] =
     ["overlay.toml", "members", "services.json", "store.redb", "records.redb", "store-before-join-2.redb"];
 
 /// A directory with each kind of file in the first format, a journal and a blob.
-fn first_release() -> tempfile::TempDir {
+pub(crate) fn first_release() -> tempfile::TempDir {
     let dir = tempfile::tempdir().unwrap();
     for (name, marker) in MARKERS {
         fs::write(dir.path().join(name), format!("{marker}{FIRST_FORMAT}\n")).unwrap();
@@ -22,17 +21,17 @@ fn first_release() -> tempfile::TempDir {
     dir
 }
 
-fn contents(dir: &Path) -> BTreeMap<PathBuf, Option<Vec<u8>>> {
+pub(crate) fn contents(dir: &Path) -> BTreeMap<PathBuf, Option<Vec<u8>>> {
     paths_in(dir).map(|path| (path.clone(), fs::read(path).ok())).collect()
 }
 
 fn formats(dir: &Path) -> [u64; 6] {
-    let format = |file: PathBuf| stated_format(&file).or_else(|| file_format(&file));
+    let format = |file: PathBuf| stated_format(&file).or_else(|| file_format(&file, FORMAT));
     FILES.map(|name| format(dir.join(name)).unwrap() - FIRST_FORMAT)
 }
 
 /// A step that appends a character to `members` and to the journal.
-fn append<const MARK: char>(copy: &Path) -> Result<(), Failure> {
+fn append<const MARK: char>(copy: &Path) -> Result<(), StoreError> {
     assert!(copy.parent().unwrap().ends_with(UNCOMMITTED_DIR) && !copy.with_file_name("blobs").exists());
     let file = if copy.ends_with("store.redb") { copy.with_extension("journal") } else { copy.to_owned() };
     if file.ends_with("members") || file.ends_with("store.journal") {
@@ -64,7 +63,7 @@ fn a_failed_step_leaves_all_files_as_they_were() {
     let dir = first_release();
     let before = contents(dir.path());
     let fail: MigrationStep = |copy| match copy.ends_with("records.redb") {
-        true => Err(Failure::new(Kind::Storage, "the disk is full")),
+        true => Err(StoreError::new(ErrorKind::Other, "the disk is full")),
         false => Ok(()),
     };
     let failure = migrate_by(dir.path(), &[append::<'a'>, fail]).unwrap_err();
@@ -140,24 +139,6 @@ fn a_link_is_refused_only_if_its_file_needs_a_conversion() {
     migrate_by(dir.path(), &[]).unwrap();
     assert!(migrate_by(dir.path(), &[append::<'a'>]).unwrap_err().message.contains("it is a link"));
     assert_eq!(formats(dir.path()), [0; 6]);
-}
-
-#[test]
-fn a_directory_from_before_the_first_release_is_refused_before_any_write() {
-    for (name, marker) in MARKERS {
-        let dir = first_release();
-        fs::write(dir.path().join(name), format!("{marker}{}\n", FIRST_FORMAT - 1)).unwrap();
-        // Neither an interrupted migration nor an unreadable database may make a start change it.
-        fs::create_dir(dir.path().join(UNCOMMITTED_DIR)).unwrap();
-        fs::write(dir.path().join("store.redb"), "no database").unwrap();
-        let before = contents(dir.path());
-        for open in [DataDir::open, DataDir::open_unconverted] {
-            let failure = open(dir.path()).unwrap_err();
-            assert!(failure.message.contains(&format!("{name} was written by an older")), "{failure}");
-            assert_eq!(failure.because[2..], STEPS_FOR_UNRELEASED);
-        }
-        assert!(contents(dir.path()) == before, "{name}");
-    }
 }
 
 #[test]

@@ -7,7 +7,7 @@
 //! The file has a header, and then checksummed rows. It has no keys or values, so the setting `past` doesn't
 //! apply to it. It is never synced, and a missing or damaged one loses only these times.
 
-use crate::state::rows::{row_at, to_row};
+use crate::rows::{row_at, to_row};
 use chinwag_base::limits::LATE_ARRIVALS_MAX;
 use chinwag_base::{NodeId, WallTime};
 use serde::{Deserialize, Serialize};
@@ -28,7 +28,7 @@ struct LateWrites {
 }
 
 #[derive(Debug, Default)]
-pub struct Arrivals {
+pub(crate) struct Arrivals {
     /// In the order of their arrival.
     by_writer: BTreeMap<NodeId, VecDeque<LateWrites>>,
     rows: usize,
@@ -36,7 +36,7 @@ pub struct Arrivals {
 
 impl Arrivals {
     /// When the write that `writer` has dated `written` arrived. `None` if it is not known to have been late.
-    pub fn get(&self, writer: &NodeId, written: WallTime) -> Option<WallTime> {
+    pub(crate) fn get(&self, writer: &NodeId, written: WallTime) -> Option<WallTime> {
         let rows = self.by_writer.get(writer)?;
         let row = rows.iter().rfind(|row| (row.oldest..=row.newest).contains(&written))?;
         Some(row.arrived)

@@ -28,9 +28,10 @@ fn replace(past: &Past, ms: u64, key: &str, old: &str, new: Option<&str>) {
 }
 
 fn writes(past: &Past, ms: u64, key: &str) -> Vec<String> {
-    let writes = past.writes(&key.parse().unwrap(), NOON.plus_ms(ms), NodeId::short);
-    let text =
-        |write: &PastWrite| write.what.value().map_or("del", |value| value.as_text().unwrap()).to_owned();
+    let writes = past.timed_writes(&key.parse().unwrap(), NOON.plus_ms(ms), NodeId::short);
+    let text = |timed: &TimedWrite| {
+        timed.write.what.value().map_or("del", |value| value.as_text().unwrap()).to_owned()
+    };
     writes.iter().map(text).collect()
 }
 

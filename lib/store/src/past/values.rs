@@ -20,7 +20,7 @@ const VALUE_OVERHEAD_BYTES: usize = 256;
 
 /// A value that was replaced or deleted. It is a row of the file.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct PastValue {
+pub(crate) struct PastValue {
     key: Key,
     value: Value,
     writer: NodeId,
@@ -235,11 +235,5 @@ impl PastValues {
     /// Whether values may have been dropped to make room.
     pub(super) fn is_crowded(&self) -> bool {
         self.bytes > PAST_BYTES_MAX / 2
-    }
-
-    /// The fields of `key` that have earlier values.
-    pub(super) fn fields<'a>(&'a self, key: &'a Key) -> impl Iterator<Item = &'a Key> {
-        let later = self.keys.range(key.clone()..).map(|(field, _)| field).skip_while(move |it| *it == key);
-        later.take_while(|field| field.is_beneath(key))
     }
 }

@@ -3,8 +3,8 @@
 //! Verifying, decoding and hashing cells dominates the start time. The threads take turns copying a batch of
 //! raw rows from the table, and decode their batches in parallel. The results can be merged in any order.
 
-use super::database::{ReadError, corrupted};
-use super::rows::Checksummed as _;
+use crate::database::{ReadError, corrupted};
+use crate::rows::Checksummed as _;
 use chinwag_base::Key;
 use chinwag_crdt::{CellStoreBuilder, Part};
 use redb::{Range, ReadableTable};

@@ -6,7 +6,7 @@
 //! The file is a series of clocks, and stands for their union. A save appends only the generations that have
 //! changed, because the whole clock grows with each start of any member.
 
-use super::rows::{row_at, to_row};
+use crate::rows::{row_at, to_row};
 use chinwag_crdt::Clock;
 use chinwag_os::fs::{private_options, replace};
 use std::io::{self, Write as _};

@@ -4,10 +4,11 @@
 //! The check reads a redb snapshot, so it changes nothing and blocks no commit. It fails for a database that
 //! the next start would replace.
 
-use super::database::{ReadError, open_view, table};
 use super::{CELLS, CHECKPOINT, FORMAT, INVITES, journal, read_guarded, tables};
-use crate::missing::is_missing_or_empty;
-use chinwag_api::{CheckedStore, Failure};
+use crate::database::{ReadError, open_view, table};
+use crate::error::StoreError;
+use crate::layout::is_missing_or_empty;
+use chinwag_api::CheckedStore;
 use chinwag_base::ReplicaId;
 use chinwag_crdt::{Audit, Replica};
 use chinwag_gossip::Recovered;
@@ -49,7 +50,7 @@ impl Snapshot {
     ///
     /// # Errors
     /// If a read fails, or the database is damaged.
-    pub fn examine(self, path: &Path) -> Result<ExaminedStore, Failure> {
+    pub(crate) fn examine(self, path: &Path) -> Result<ExaminedStore, StoreError> {
         let Snapshot { txn, journal, readers } = self;
         read_guarded(path, || {
             let mut examined = ExaminedStore::default();
@@ -66,7 +67,7 @@ impl Snapshot {
 ///
 /// # Errors
 /// If the store is unreadable or damaged, or has another format.
-pub fn examine(path: &Path) -> Result<Option<ExaminedStore>, Failure> {
+pub(crate) fn examine(path: &Path) -> Result<Option<ExaminedStore>, StoreError> {
     if is_missing_or_empty(path) {
         return Ok(None);
     }
@@ -80,7 +81,7 @@ fn read(
     journal: &journal::Content,
     examined: &mut ExaminedStore,
 ) -> Result<Recovered, ReadError> {
-    let recovered = tables::read(txn, journal)?;
+    let recovered = tables::read(txn, journal.rows())?;
     let counts = &mut examined.counts;
     counts.log_rows = recovered.rows.len() as u64;
     counts.cell_rows = table(txn, CELLS)?.map_or(Ok(0), |rows| rows.len())?;

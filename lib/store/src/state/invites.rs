@@ -8,8 +8,8 @@
 //! with the evictions that were in force at its creation. Revoking then needs no write of its own, which a
 //! crash could separate from the eviction's.
 
-use super::INVITES;
-use super::rows::Checksummed as _;
+use crate::database::schema::INVITES;
+use crate::rows::Checksummed as _;
 use chinwag_base::auth::invite::{InviteKey, Secret};
 use chinwag_base::limits::INVITES_MAX;
 use chinwag_base::{Digest, InviteProof, NodeId, Role, WallTime};
@@ -17,19 +17,19 @@ use redb::{ReadTransaction, ReadableTable, WriteTransaction};
 use serde::{Deserialize, Serialize};
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct OpenInvite {
+pub(crate) struct OpenInvite {
     /// The role of each joiner.
-    pub role: Role,
+    pub(crate) role: Role,
     /// The time of creation, by this node's clock.
-    pub created: WallTime,
+    pub(crate) created: WallTime,
     /// The invite's expiry, by this node's clock.
-    pub not_after: WallTime,
+    pub(crate) not_after: WallTime,
     /// The number of different nodes that may redeem the invite.
-    pub uses: u32,
+    pub(crate) uses: u32,
     /// The nodes that have redeemed the invite.
-    pub bound: Vec<NodeId>,
+    pub(crate) bound: Vec<NodeId>,
     /// The digest of the evictions at the time of creation.
-    pub evictions: Digest,
+    pub(crate) evictions: Digest,
 }
 
 impl OpenInvite {
@@ -44,14 +44,14 @@ impl OpenInvite {
 
 /// A joiner's proof that it knows an invite's secret, with the two node ids for which the proof was made.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct JoinerProof {
+pub(crate) struct JoinerProof {
     /// The proof, computed from the invite's key and the ids `joiner` and `inviter`.
-    pub proof: InviteProof,
-    pub joiner: NodeId,
+    pub(crate) proof: InviteProof,
+    pub(crate) joiner: NodeId,
     /// This node.
-    pub inviter: NodeId,
+    pub(crate) inviter: NodeId,
     /// The digest of the current evictions.
-    pub evictions: Digest,
+    pub(crate) evictions: Digest,
 }
 
 /// The result of redeeming an invite.

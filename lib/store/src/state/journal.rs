@@ -21,9 +21,10 @@
 //! the rows that it counts were durable. It is never synced, which would double the time of a commit: after a
 //! power cut it may count too few.
 
-use super::database::{META, table};
-use super::rows::{Checksummed as _, to_row};
 use super::tables::{self, Log};
+use crate::database::{META, table};
+use crate::layout::journal_path;
+use crate::rows::{Checksummed as _, to_row};
 use chinwag_base::limits::{JOURNAL_BLOCK_BYTES_MAX, JOURNAL_BYTES_MAX};
 use chinwag_crdt::Row;
 use chinwag_os::fs::{FileId, id_and_len, open_private, sync_dir, write_all_at};
@@ -44,11 +45,6 @@ const ALIGN_BYTES: usize = 8;
 /// The file is filled page by page. After one large write Linux caches it in large folios,
 /// which makes each fsync slower.
 const PAGE_BYTES: usize = 4_096;
-
-/// The path of the journal of the database at `store`.
-pub(crate) fn path_of(store: &Path) -> PathBuf {
-    store.with_extension("journal")
-}
 
 /// The path of the file `store.end`, whose end mark records how many rows of the journal were durable.
 fn end_mark_path(store: &Path) -> PathBuf {
@@ -88,11 +84,11 @@ pub(super) struct Content {
 
 /// A row of the journal that is damaged or missing.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct LostRow {
+pub(crate) struct LostRow {
     /// The row's position in the log.
-    pub position: u64,
+    pub(crate) position: u64,
     /// A description of the damage.
-    pub why: &'static str,
+    pub(crate) why: &'static str,
 }
 
 /// The rows of one commit.
@@ -111,7 +107,7 @@ impl Journal {
     /// Opens the journal of the database at `store`, creating it if necessary.
     /// On a full disk it may be shorter than [`JOURNAL_BYTES_MAX`], or empty.
     pub(super) fn open(store: &Path, ids: &[u64]) -> Result<Self, redb::Error> {
-        let path = path_of(store);
+        let path = journal_path(store);
         let file = FileBackend::new(open_private(&path)?);
         let mut bytes = std::fs::read(&path)?;
         let content = Content::parse(&bytes, ids).with_end_mark(&read_end_mark(store), ids);
@@ -203,7 +199,7 @@ impl Journal {
 
     /// Wraps the file in a disk that fails on demand.
     #[cfg(test)]
-    pub(super) fn with_faults(self, faults: &std::sync::Arc<super::faulty::Faults>) -> Self {
+    pub(super) fn with_faults(self, faults: &std::sync::Arc<crate::database::faulty::Faults>) -> Self {
         Journal { file: Box::new(faults.wrap(self.file)), ..self }
     }
 }
@@ -227,7 +223,7 @@ pub(super) fn salvage(store: &Path, mut ids: Vec<u64>) -> io::Result<Log> {
 
 /// The bytes of the journal of the database at `store`; none if it is missing.
 fn read_blocks(store: &Path) -> io::Result<Vec<u8>> {
-    match std::fs::read(path_of(store)) {
+    match std::fs::read(journal_path(store)) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
         bytes => bytes,
     }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 /// Metrics of all commits since the start. Clones share the histograms.
 #[derive(Debug, Clone)]
-pub struct CommitMetrics {
+pub(crate) struct CommitMetrics {
     seconds: Histogram,
     rows: Histogram,
     checkpoint_seconds: Histogram,
@@ -38,7 +38,7 @@ impl CommitMetrics {
         self.checkpoint_seconds.observe(elapsed.as_secs_f64());
     }
 
-    pub fn register(&self, registry: &mut Registry) {
+    pub(crate) fn register(&self, registry: &mut Registry) {
         let help = "How long each commit of the log took, its fsync included";
         registry.register_with_unit("commit", help, Unit::Seconds, self.seconds.clone());
         registry.register("commit_rows", "Rows that each commit of the log made durable", self.rows.clone());

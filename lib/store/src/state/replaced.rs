@@ -6,7 +6,7 @@
 //! are only overwritten, as many are after each long absence, are saved while the files total less than
 //! 1 GiB. The undo files don't count towards these sizes.
 
-use crate::matching_paths;
+use crate::layout::{DataFile, REPLACED_PREFIX, matching_paths};
 use chinwag_api::Cell;
 use chinwag_api::convert::{content, to_api_cell};
 use chinwag_api::export::{ExportFile, UNDO_PREFIX};
@@ -21,14 +21,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-const PREFIX: &str = "replaced-";
 const SUFFIX: &str = ".jsonl";
-
-/// The name of the file for values that are replaced at `at`.
-pub fn file_name(at: WallTime) -> String {
-    let at = i64::try_from(at.unix_ms()).ok().and_then(|ms| jiff::Timestamp::from_millisecond(ms).ok());
-    format!("{PREFIX}{}{SUFFIX}", at.unwrap_or_default().strftime("%Y-%m-%d"))
-}
 
 /// Durably appends the `replaced` values to the day's backup file in `dir`. If their batch fails, the caller
 /// rolls the file back: the values are still there, and the next try saves them again.
@@ -45,7 +38,7 @@ fn save_within(
     now: WallTime,
     bytes_max: u64,
 ) -> Result<ExportFile, DiskError> {
-    let path = dir.join(file_name(now));
+    let path = dir.join(DataFile::Replaced(now).to_string());
     let failed = |error: io::Error| {
         DiskError::from(error).context(format!("cannot save deleted values in {}", path.display()))
     };
@@ -62,7 +55,7 @@ fn save_within(
                 return Err(DiskError::new(
                     DiskErrorKind::Full,
                     format!(
-                        "cannot save deleted values: {PREFIX}*{SUFFIX} in {} have {} MiB, and the limit is {} MiB",
+                        "cannot save deleted values: {REPLACED_PREFIX}*{SUFFIX} in {} have {} MiB, and the limit is {} MiB",
                         dir.display(),
                         used_bytes >> 20,
                         bytes_max >> 20
@@ -122,7 +115,7 @@ impl FileAges {
 }
 
 fn files(dir: &Path) -> impl Iterator<Item = PathBuf> {
-    matching_paths(dir, PREFIX, SUFFIX).into_iter()
+    matching_paths(dir, REPLACED_PREFIX, SUFFIX).into_iter()
 }
 
 #[cfg(test)]

@@ -1,9 +1,10 @@
-//! The handle on the writer thread: the jobs that it accepts, and the events that it reports.
+//! The handle on the writer thread. It queues each [`Job`], and never waits for the disk.
 
 use super::acknowledged::Clocks;
 use super::invites::{JoinerProof, OpenInvite, RedeemOutcome};
+use super::job::{Compacted, Job, StorageEvent};
 use super::writer::Writer;
-use super::{CommitMetrics, Snapshot, StateFiles};
+use super::{CommitMetrics, StateFiles};
 use crate::disk;
 use chinwag_base::DiskError;
 use chinwag_base::WallTime;
@@ -16,90 +17,19 @@ use std::sync::mpsc::{Receiver, Sender, channel};
 use std::thread::JoinHandle;
 use tokio::sync::{mpsc, oneshot};
 
-/// An event from the writer thread to the driver.
-#[derive(Debug)]
-pub enum StorageEvent {
-    /// The journal has taken the batch, and its fsync is running. `Persisted` or `Fatal` follows, and never
-    /// `Failed`. A batch that goes to the database has no such event, because a full disk can refuse a
-    /// transaction until its last write.
-    Written(BatchId),
-    /// The batch is durable.
-    Persisted(BatchId),
-    /// The batch is certainly not on disk.
-    Failed(BatchId, DiskError),
-    /// The batch was not committed, because the values that it deletes could not be backed up.
-    NotSaved(BatchId, DiskError),
-    /// The checkpoint is durable.
-    Checkpointed,
-    /// The checkpoint is certainly not on disk.
-    CheckpointFailed(DiskError),
-    /// A snapshot that includes exactly the commits reported before this event.
-    Snapshot(Result<Snapshot, DiskError>),
-    /// The result of the test write with which `StateStorage::probe` checks the disk.
-    Probed(Result<(), DiskError>),
-    /// The content of the disk is unknown. The process must exit.
-    Fatal(DiskError),
-}
-
 /// A handle on the writer thread.
 ///
 /// The channel needs no bound of its own: the node has one batch in flight, and invite jobs are bounded by
 /// the API's queue and the limit on concurrent admissions.
 #[derive(Debug, Clone)]
-pub struct StateStorage {
+pub(crate) struct StateStorage {
     jobs: Sender<Job>,
     metrics: CommitMetrics,
     progress: Progress,
 }
 
-#[derive(Debug)]
-pub(super) enum Job {
-    Commit {
-        batch: BatchId,
-        first: u64,
-        rows: Vec<Row>,
-        replaced: Vec<Replaced>,
-    },
-    Checkpoint {
-        checkpoint: Box<Checkpoint>,
-        cut: u64,
-    },
-    Acknowledged(Clocks),
-    Confirmed(Clock),
-    Close,
-    Probe,
-    Snapshot,
-    Compact {
-        cut: u64,
-        reply: oneshot::Sender<Result<Compacted, DiskError>>,
-    },
-    AddInvite {
-        secret: Secret,
-        invite: OpenInvite,
-        now: WallTime,
-        /// Set by the transaction: false if too many invites are open.
-        added: bool,
-        reply: oneshot::Sender<Result<bool, DiskError>>,
-    },
-    Redeem {
-        proof: JoinerProof,
-        now: WallTime,
-        /// The outcome of the redemption, set by the transaction.
-        redeemed: RedeemOutcome,
-        reply: oneshot::Sender<Result<RedeemOutcome, DiskError>>,
-    },
-}
-
-impl Job {
-    /// The number of writes that this job commits.
-    pub(super) fn writes(&self) -> usize {
-        let Job::Commit { rows, .. } = self else { return 0 };
-        rows.iter().map(|row| if let Row::Bundle(bundle) = row { bundle.entries().len() } else { 1 }).sum()
-    }
-}
-
 /// The queue of a [`StateStorage`] whose writer thread has not started, because the store is still loading.
-pub struct PendingWriter {
+pub(crate) struct PendingWriter {
     queue: Receiver<Job>,
     events: mpsc::UnboundedSender<StorageEvent>,
     storage: StateStorage,
@@ -110,7 +40,7 @@ impl PendingWriter {
     ///
     /// # Errors
     /// If the thread can't be spawned.
-    pub fn start(self, store: StateFiles) -> std::io::Result<JoinHandle<()>> {
+    pub(crate) fn start(self, store: StateFiles) -> std::io::Result<JoinHandle<()>> {
         let PendingWriter { queue, events, storage: StateStorage { metrics, progress, .. } } = self;
         let writer = Writer::new(store, events, metrics, progress);
         std::thread::Builder::new().name("storage".into()).spawn(move || writer.run(&queue))
@@ -119,7 +49,7 @@ impl PendingWriter {
 
 impl StateStorage {
     /// Creates a handle that queues jobs until [`PendingWriter::start`]. The thread will report to `events`.
-    pub fn new(events: mpsc::UnboundedSender<StorageEvent>) -> (Self, PendingWriter) {
+    pub(crate) fn new(events: mpsc::UnboundedSender<StorageEvent>) -> (Self, PendingWriter) {
         let (jobs, queue) = channel();
         let (metrics, progress) = Default::default();
         let storage = StateStorage { jobs, metrics, progress };
@@ -127,54 +57,54 @@ impl StateStorage {
     }
 
     /// The writer thread's progress, for the health check.
-    pub fn progress(&self) -> &Progress {
+    pub(crate) fn progress(&self) -> &Progress {
         &self.progress
     }
 
     /// Requests a test write if the thread has been idle for a while: only a write proves that the disk
     /// works. The result is a [`StorageEvent`].
-    pub fn probe(&self) {
+    pub(crate) fn probe(&self) {
         if self.progress.idle().is_some_and(|idle| idle.as_millis() as u64 >= DISK_PROBE_MS) {
             self.send(Job::Probe);
         }
     }
 
     /// The histograms of commit times and sizes.
-    pub fn metrics(&self) -> &CommitMetrics {
+    pub(crate) fn metrics(&self) -> &CommitMetrics {
         &self.metrics
     }
 
     /// Saves the `replaced` values, then appends `rows` to the log from position `first`.
     /// The result is a [`StorageEvent`].
-    pub fn commit(&self, batch: BatchId, first: u64, rows: Vec<Row>, replaced: Vec<Replaced>) {
+    pub(crate) fn commit(&self, batch: BatchId, first: u64, rows: Vec<Row>, replaced: Vec<Replaced>) {
         self.send(Job::Commit { batch, first, rows, replaced });
     }
 
     /// Writes a checkpoint, and deletes the log rows that it covers, up to log position `cut`.
     /// The result is a [`StorageEvent`]. Later commits that fit into the journal may be reported first.
-    pub fn checkpoint(&self, checkpoint: Box<Checkpoint>, cut: u64) {
+    pub(crate) fn checkpoint(&self, checkpoint: Box<Checkpoint>, cut: u64) {
         self.send(Job::Checkpoint { checkpoint, cut });
     }
 
     /// Replaces the members' last acknowledged clocks. No event reports the result.
-    pub(super) fn store_acknowledged(&self, clocks: Clocks) {
+    pub(crate) fn store_acknowledged(&self, clocks: Clocks) {
         self.send(Job::Acknowledged(clocks));
     }
 
     /// Saves the clock of the confirmed writes, if it has changed. No event reports the result.
-    pub(super) fn store_confirmed(&self, clock: Clock) {
+    pub(crate) fn store_confirmed(&self, clock: Clock) {
         self.send(Job::Confirmed(clock));
     }
 
     /// Verifies the file, and takes a read snapshot.
     /// The result is a [`StorageEvent`], ordered with those of commits.
-    pub fn snapshot(&self) {
+    pub(crate) fn snapshot(&self) {
         self.send(Job::Snapshot);
     }
 
     /// Deletes the rows that the checkpoint covers, up to log position `cut`, and shrinks the file, which
     /// redb never does by itself. Runs after all earlier jobs, and blocks later ones.
-    pub fn compact(&self, cut: u64, reply: oneshot::Sender<Result<Compacted, DiskError>>) {
+    pub(crate) fn compact(&self, cut: u64, reply: oneshot::Sender<Result<Compacted, DiskError>>) {
         self.send(Job::Compact { cut, reply });
     }
 
@@ -182,7 +112,7 @@ impl StateStorage {
     ///
     /// # Errors
     /// If the write fails. The invite is then not stored.
-    pub async fn add_invite(
+    pub(crate) async fn add_invite(
         &self,
         secret: Secret,
         invite: OpenInvite,
@@ -197,14 +127,14 @@ impl StateStorage {
     ///
     /// # Errors
     /// If the write fails. The joiner is then not bound to the invite.
-    pub async fn redeem(&self, proof: JoinerProof, now: WallTime) -> Result<RedeemOutcome, DiskError> {
+    pub(crate) async fn redeem(&self, proof: JoinerProof, now: WallTime) -> Result<RedeemOutcome, DiskError> {
         let (reply, result) = oneshot::channel();
         self.send(Job::Redeem { proof, now, redeemed: RedeemOutcome::Unknown, reply });
         result.await.unwrap_or_else(|_| Err(disk::other("the store is closed")))
     }
 
     /// Stops the writer thread after the queued jobs. Later jobs are refused.
-    pub fn close(&self) {
+    pub(crate) fn close(&self) {
         self.send(Job::Close);
     }
 
@@ -212,12 +142,4 @@ impl StateStorage {
         // The thread exits early only after it has reported `Fatal`, which ends the process.
         let _ = self.jobs.send(job);
     }
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Compacted {
-    /// The file's size in bytes before the compaction.
-    pub before: u64,
-    /// The file's size in bytes after the compaction.
-    pub after: u64,
 }

@@ -3,10 +3,11 @@
 //! The checkpoint's metadata (such as the clock and the pending removals) is small, and is stored twice. So
 //! the salvage of a damaged store nearly always finds the clock, and a row that one copy has lost is noticed.
 
+use super::acknowledged;
 use super::cells::{self, MultiRowTable};
-use super::database::{ReadError, corrupted, table};
-use super::rows::{Checksummed as _, to_row};
-use super::{CELLS, CHECKPOINT, ROWS, acknowledged, journal};
+use crate::database::schema::{CELLS, CHECKPOINT, ROWS};
+use crate::database::{ReadError, corrupted, table};
+use crate::rows::{Checksummed as _, to_row};
 use chinwag_base::{Digest, Key};
 use chinwag_crdt::{CellStoreBuilder, Checkpoint, Clock, Dot, Loss, Row, Session};
 use chinwag_gossip::Recovered;
@@ -149,10 +150,7 @@ fn group_into_rows<T>(items: impl IntoIterator<Item = T>, weight: impl Fn(&T) ->
 
 /// Reads the state, and checks that the cells have the checkpoint's digest. Otherwise the clock may cover
 /// values that the cells lack, and a state transfer would delete them on the peers.
-pub(super) fn read_verified(
-    txn: &ReadTransaction,
-    journal: &journal::Content,
-) -> Result<Recovered, ReadError> {
+pub(super) fn read_verified(txn: &ReadTransaction, journal: &[(u64, Row)]) -> Result<Recovered, ReadError> {
     let state = read(txn, journal)?;
     if state.checkpoint.digest.is_some_and(|stored| stored != state.checkpoint.content_digest()) {
         return Err(corrupted("the keys do not match the digest in the checkpoint").into());
@@ -160,13 +158,13 @@ pub(super) fn read_verified(
     Ok(state)
 }
 
-pub(super) fn read(txn: &ReadTransaction, journal: &journal::Content) -> Result<Recovered, ReadError> {
+pub(super) fn read(txn: &ReadTransaction, journal: &[(u64, Row)]) -> Result<Recovered, ReadError> {
     let cells = match table(txn, CELLS)? {
         Some(rows) => cells::load(&rows)?,
         None => CellStoreBuilder::default(),
     };
     let mut rows = read_log(txn)?;
-    rows.extend_from_slice(journal.rows());
+    rows.extend_from_slice(journal);
     let checkpoint = read_head(txn)?.with(cells);
     Ok(Recovered { checkpoint, rows, acknowledged: acknowledged::read(txn)?, confirmed: Clock::new() })
 }

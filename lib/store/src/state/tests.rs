@@ -2,8 +2,9 @@
 
 mod damage;
 
-use super::faulty::{Faults, alter};
 use super::*;
+use crate::database::faulty::{Faults, alter};
+use crate::error::ErrorKind;
 use chinwag_base::auth::invite::Secret;
 use chinwag_base::limits::{CLOCK_REPLICAS_MAX, COMMIT_STUCK_MS};
 use chinwag_base::{Digest, Keypair, NodeId, OverlayId, ReplicaId, Role};
@@ -11,6 +12,7 @@ use chinwag_crdt::{
     Checkpoint, Clock, Cursor, Dot, Entry, Extent, Op, Replica, Row as LogRow, Signer, Slice, TransferContext,
 };
 use chinwag_gossip::{BatchId, MemoryStore};
+use redb::TableDefinition;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -51,7 +53,7 @@ pub(super) struct Loaded {
     pub(super) lost_rows: Vec<LostRow>,
 }
 
-pub(super) fn open(path: &Path, now: WallTime, entropy: u32) -> Result<Loaded, Failure> {
+pub(super) fn open(path: &Path, now: WallTime, entropy: u32) -> Result<Loaded, StoreError> {
     let Opened { mut store, generation } = super::open(path, now, entropy)?;
     let (state, lost_rows) = store.load()?;
     Ok(Loaded { store, generation, state, lost_rows })
@@ -133,7 +135,7 @@ async fn committed_entries_are_recovered_in_order() {
 #[test]
 fn a_store_of_another_format_version_is_refused_and_left_unchanged() {
     for (format, expected) in
-        [(FORMAT + 1, "newer chinwag"), (crate::format::FIRST_FORMAT - 1, "older chinwag")]
+        [(FORMAT + 1, "newer chinwag"), (crate::layout::FIRST_FORMAT - 1, "older chinwag")]
     {
         let (_dir, path) = temp_store();
         drop(open(&path, NOW, 1).unwrap());
@@ -146,13 +148,8 @@ fn a_store_of_another_format_version_is_refused_and_left_unchanged() {
             [open(&path, NOW, 2).unwrap_err(), read_replica(&path).unwrap_err(), examine(&path).unwrap_err()]
         {
             assert!(error.message.contains(expected), "{error}");
-            assert_eq!(error.exit().code(), 4);
-            let names = |command| error.because.iter().any(|step| step.contains(command));
-            assert_eq!(
-                names("chinwag data export") && names("chinwag data import"),
-                format < FORMAT,
-                "{error}"
-            );
+            let kind = if format < FORMAT { ErrorKind::UnreleasedFormat } else { ErrorKind::NewerFormat };
+            assert_eq!(error.kind, kind, "{error}");
         }
         assert!(files() == before);
     }
@@ -180,7 +177,7 @@ fn a_file_that_is_not_a_chinwag_store_is_refused_and_left_unchanged() {
     let text = b"this is not a database at all, but somebody's letter".repeat(200);
     std::fs::write(&path, &text).unwrap();
     let error = open(&path, NOW, 1).unwrap_err();
-    assert_eq!(error.kind, chinwag_api::Kind::Damaged, "{error}");
+    assert_eq!(error.kind, ErrorKind::Damaged, "{error}");
     assert_eq!(std::fs::read(&path).unwrap(), text);
 
     let other = dir.path().join("other.redb");

@@ -3,16 +3,17 @@
 //! A checkpoint takes as long as dozens of commits. So a second thread writes it to the database, while this
 //! one keeps appending commits to the journal. Any other job waits for the checkpoint's end.
 
-use super::database::{META, catch_damage, reopen_database, verify};
 use super::invites::{self, JoinerProof, RedeemOutcome};
+use super::job::{Job, StorageEvent};
 use super::journal::Journal;
-use super::storage::{Job, StorageEvent};
 use super::{
     CACHE_BYTES, CommitMetrics, Compacted, Snapshot, StateFiles, acknowledged, confirmed, journal, replaced,
     tables,
 };
+use crate::database::{META, catch_damage, reopen_database, verify};
 use crate::disk;
-use crate::missing::is_missing_or_empty;
+use crate::format::FORMAT;
+use crate::layout::is_missing_or_empty;
 use chinwag_api::export::ExportFile;
 use chinwag_base::limits::{COMMIT_ENTRIES_MAX, COMMIT_STUCK_MS, COMPACTION_STUCK_MS};
 use chinwag_base::{DiskError, DiskErrorKind};
@@ -32,7 +33,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// The key in [`META`] of a random number that each checkpoint replaces.
 const CHECKPOINT_ID: &str = "checkpoint";
 /// The error of all jobs after a check has found the store damaged.
-const CLOSED: &str = "the store is damaged; `chinwag doctor --store` writes it anew";
+const CLOSED: &str = "the store is damaged, and must be written anew";
 
 pub(super) struct Writer {
     store: StateFiles,
@@ -322,7 +323,7 @@ impl Writer {
             return Err(disk::damaged(format!("{why}; and {} has been deleted", self.store.path.display())));
         }
         let db = reopen_database(&self.store.path, CACHE_BYTES)
-            .map_err(|e| disk::from_failure(e).context(format!("{why}; and it cannot be opened again")))?;
+            .map_err(|e| disk::from_store(e).context(format!("{why}; and it cannot be opened again")))?;
         self.store.db = Some(db);
         Ok(())
     }
@@ -341,7 +342,7 @@ impl Writer {
     }
 
     fn verify_and_take_snapshot(&mut self) -> Result<Snapshot, DiskError> {
-        verify(&self.store.path).map_err(|failure| disk::damaged(failure.because.join("; ")))?;
+        verify(&self.store.path, FORMAT).map_err(|error| disk::damaged(error.why()))?;
         self.reopen("the store was closed for a check")?;
         let db = self.store.db().map_err(disk::from_redb)?;
         Snapshot::take(db, &self.store.path, self.readers.clone()).map_err(disk::other)
@@ -425,9 +426,9 @@ fn write_checkpoint(db: &Database, checkpoint: &Checkpoint, cut: u64, id: u64) -
 
 #[cfg(test)]
 mod tests {
-    use super::super::faulty::Faults;
     use super::super::tests::{NOW, entries, faulty_store, logged, open, rows, start, temp_store};
     use super::*;
+    use crate::database::faulty::Faults;
     use chinwag_base::ReplicaId;
     use chinwag_crdt::Replica;
     use std::sync::atomic::Ordering::SeqCst;

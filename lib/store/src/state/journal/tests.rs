@@ -2,7 +2,7 @@
 //! Dropping a `StateFiles` leaves its files as `kill -9` does.
 
 use super::*;
-use crate::state::faulty::{Faults, alter};
+use crate::database::faulty::{Faults, alter};
 use crate::state::tests::{
     NOW, complex_replica, entries, faulty_store, logged, next_result, open, rows, start, temp_store,
 };
@@ -38,7 +38,7 @@ fn append_and_crash(path: &Path, first: u64, rows: &[Row]) {
 fn log_after_crash(path: &Path) -> Vec<Row> {
     let (_dir, copy) = temp_store();
     std::fs::copy(path, &copy).unwrap();
-    for file in [path_of, end_mark_path].into_iter().filter(|file| file(path).exists()) {
+    for file in [journal_path, end_mark_path].into_iter().filter(|file| file(path).exists()) {
         std::fs::copy(file(path), file(&copy)).unwrap();
     }
     let opened = open(&copy, NOW, 9).unwrap();
@@ -49,9 +49,9 @@ fn log_after_crash(path: &Path) -> Vec<Row> {
 /// Flips a bit in the block of this index. All blocks must have about the same length.
 fn damage(path: &Path, index: usize) {
     let len = blocks(ID, &rows(&entries(1)))[0].len();
-    let mut bytes = std::fs::read(path_of(path)).unwrap();
+    let mut bytes = std::fs::read(journal_path(path)).unwrap();
     bytes[index * len + len / 2] ^= 1;
-    std::fs::write(path_of(path), bytes).unwrap();
+    std::fs::write(journal_path(path), bytes).unwrap();
 }
 
 #[test]
@@ -148,7 +148,7 @@ fn rows_lost_from_a_truncated_or_deleted_journal_are_reported_once() {
     for (corrupt, left) in [(&deleted as &dyn Fn(&Path), 0), (&cut, 1), (&zeroed, 1), (&garbled, 1)] {
         let (_dir, path) = temp_store();
         append_and_crash(&path, 1, &rows(&entries(4)));
-        corrupt(&path_of(&path));
+        corrupt(&journal_path(&path));
         assert_eq!(examine(&path).unwrap().unwrap().bad.len(), 4 - left);
         for reported in [4 - left, 0] {
             let opened = open(&path, NOW, 2).unwrap();
@@ -165,7 +165,7 @@ async fn a_commit_restores_the_rows_of_a_deleted_or_truncated_journal() {
         let all = rows(&entries(4));
         append_and_crash(&path, 1, &all[..2]);
         let (storage, _thread, mut stored) = start(open(&path, NOW, 2).unwrap().store);
-        corrupt(path_of(&path)).unwrap();
+        corrupt(journal_path(&path)).unwrap();
         for len in 3..=4 {
             storage.commit(BatchId(1), len as u64, all[len - 1..len].to_vec(), Vec::new());
             assert!(matches!(next_result(&mut stored).await, Some(StorageEvent::Persisted(_))));

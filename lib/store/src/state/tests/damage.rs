@@ -13,7 +13,7 @@ fn salvaged(path: &Path) -> salvage::Salvaged {
 fn refusal(path: &Path) -> String {
     let before = std::fs::read(path).unwrap();
     let error = open(path, NOW, 2).map(drop).unwrap_err();
-    assert_eq!(error.kind, chinwag_api::Kind::Damaged, "{error}");
+    assert_eq!(error.kind, ErrorKind::Damaged, "{error}");
     assert!(std::fs::read(path).unwrap() == before, "the damaged store was written");
     error.to_string()
 }
@@ -189,10 +189,10 @@ fn a_store_with_a_damaged_list_of_freed_pages_is_set_aside_unchanged() {
             open(&path, NOW, 1).map(drop),
             examine(&path).map(drop),
             read_replica(&path).map(drop),
-            database::verify(&path),
+            database::verify(&path, FORMAT),
         ];
-        assert_eq!(results.map(|result| result.unwrap_err().kind), [chinwag_api::Kind::Damaged; 4]);
-        let (aside, _) = crate::repair::salvage_store(&path, None).unwrap();
+        assert_eq!(results.map(|result| result.unwrap_err().kind), [const { ErrorKind::Damaged }; 4]);
+        let (aside, _) = crate::state::repair::salvage_store(&path, None).unwrap();
         assert!(std::fs::read(aside).unwrap() == damaged, "the damaged store was written");
         open(&path, NOW, 2).unwrap();
     }
@@ -201,7 +201,7 @@ fn a_store_with_a_damaged_list_of_freed_pages_is_set_aside_unchanged() {
 /// A page without our rows is free, and then its damage is harmless, or it is redb's own.
 #[test]
 fn no_commit_trusts_a_damaged_page_of_the_allocator() {
-    type Start = fn(&Path) -> Result<(), Failure>;
+    type Start = fn(&Path) -> Result<(), StoreError>;
     let starts: [Start; 2] = [|path| open(path, NOW, 1).map(drop), |path| crate::dht::open(path).map(drop)];
     for start in starts {
         let (_dir, path) = temp_store();
@@ -219,7 +219,7 @@ fn no_commit_trusts_a_damaged_page_of_the_allocator() {
                 let mut damaged = intact.clone();
                 damaged[number * 4_096 + offset] ^= 1;
                 std::fs::write(&path, &damaged).unwrap();
-                let is_in_use = database::verify(&path).is_err();
+                let is_in_use = database::verify(&path, FORMAT).is_err();
                 assert_eq!(start(&path).is_err(), is_in_use, "byte {offset} of page {number}");
                 assert!(!is_in_use || std::fs::read(&path).unwrap() == damaged, "page {number} was written");
                 refused += usize::from(is_in_use);
@@ -267,7 +267,7 @@ async fn refusal_after(damage: impl FnOnce(&Path)) -> String {
     write_checkpoint(open(&path, NOW, 1).unwrap().store, complex_replica().checkpoint(), 0).await;
     damage(&path);
     let error = open(&path, NOW, 2).map(drop).unwrap_err();
-    assert_eq!(error.kind, chinwag_api::Kind::Damaged, "{error}");
+    assert_eq!(error.kind, ErrorKind::Damaged, "{error}");
     assert!(open(&path, NOW, 3).is_err(), "the first start has removed the evidence");
     error.to_string()
 }
@@ -471,7 +471,7 @@ async fn examine_reports_damage_without_changing_the_store() {
 
     corrupt(&path, CELLS, ("many", 2));
     let damaged = std::fs::read(&path).unwrap();
-    assert_eq!(examine(&path).unwrap_err().kind, chinwag_api::Kind::Damaged);
+    assert_eq!(examine(&path).unwrap_err().kind, ErrorKind::Damaged);
     assert!(std::fs::read(&path).unwrap() == damaged, "the check has written");
 }
 
@@ -480,7 +480,11 @@ async fn a_store_that_fails_its_check_takes_no_further_write() {
     let (_dir, path) = temp_store();
     commit(open(&path, NOW, 1).unwrap().store, vec![entries(10)]).await;
     let mut store = open(&path, NOW, 2).unwrap().store;
-    assert_eq!(examine(&path).unwrap_err().kind, chinwag_api::Kind::Storage, "the store is in use");
+    assert_eq!(
+        examine(&path).unwrap_err().kind,
+        ErrorKind::DatabaseUnusable { path: path.clone() },
+        "the store is in use"
+    );
     store.close();
     let mut bytes = std::fs::read(&path).unwrap();
     bits_in(&bytes, "vvvv", 0).into_iter().for_each(|bit| bytes[bit / 8] = 0);

@@ -1,7 +1,6 @@
 //! Thousands of damaged stores. No start may abort, and each store is either replaced or has its old digest.
 
 use super::*;
-use chinwag_api::Kind;
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
 
@@ -106,8 +105,9 @@ fn start_on(bytes: &[u8], digest: Digest, trial: &str) -> bool {
         }
         Err(error) => error,
     };
-    assert_eq!(error.kind, Kind::Damaged, "{trial}: {error}");
-    let (aside, _) = crate::repair::salvage_store(&path, None).unwrap_or_else(|why| panic!("{trial}: {why}"));
+    assert_eq!(error.kind, ErrorKind::Damaged, "{trial}: {error}");
+    let (aside, _) =
+        crate::state::repair::salvage_store(&path, None).unwrap_or_else(|why| panic!("{trial}: {why}"));
     assert!(std::fs::read(aside).unwrap() == bytes, "{trial}: the damaged store was written");
     open(&path, NOW, 11).unwrap_or_else(|why| panic!("{trial}: {why}"));
     true

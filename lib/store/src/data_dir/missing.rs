@@ -4,22 +4,14 @@
 //! Without these checks, both would look like a daemon that never had the data.
 
 use crate::data_dir::DataDir;
-use crate::state::journal_path;
-use std::path::{Path, PathBuf};
-
-/// Whether a file is missing or has no bytes. Other errors are left to the code that opens the file.
-pub fn is_missing_or_empty(path: &Path) -> bool {
-    match std::fs::metadata(path) {
-        Ok(meta) => meta.len() == 0,
-        Err(error) => error.kind() == std::io::ErrorKind::NotFound,
-    }
-}
+use crate::layout::{DataFile, is_missing_or_empty, journal_path};
+use std::path::PathBuf;
 
 /// The files of an earlier start that are now missing or empty, each with the consequence.
 /// Call it before they are opened.
-pub fn lost_files_at_start(data_dir: &DataDir, is_member: bool) -> Vec<(PathBuf, &'static str)> {
-    let store = data_dir.store_path();
-    let records = data_dir.records_path();
+pub(crate) fn lost_files_at_start(data_dir: &DataDir, is_member: bool) -> Vec<(PathBuf, &'static str)> {
+    let store = data_dir.file(DataFile::Store);
+    let records = data_dir.file(DataFile::Records);
     let journal = journal_path(&store);
     let has_store = !is_missing_or_empty(&store);
     let had_store = has_store || journal.exists() || is_member && data_dir.last_port().is_some();
@@ -38,7 +30,7 @@ pub fn lost_files_at_start(data_dir: &DataDir, is_member: bool) -> Vec<(PathBuf,
     if had_store && is_missing_or_empty(&records) {
         lost.push((records, "the DHT records on this member are gone; their other owners send them again; the chunks of files in blobs are adopted"));
     }
-    if !is_member && data_dir.members_path().exists() {
+    if !is_member && data_dir.file(DataFile::Members).exists() {
         let why =
             "this daemon was a member of an overlay, and now refuses writes; restore the file, or join again";
         lost.push((data_dir.path().join("overlay.toml"), why));
@@ -46,32 +38,20 @@ pub fn lost_files_at_start(data_dir: &DataDir, is_member: bool) -> Vec<(PathBuf,
     lost
 }
 
-/// The first file that a running daemon needs for its next start and that has been deleted or emptied: a
-/// message, and a hint.
-pub fn lost_file_while_running(data_dir: &DataDir, is_member: bool) -> Option<(String, &'static str)> {
-    const EXPORT: &str = "chinwag data export > FILE    saves the keys";
-    const FREE_SPACE: &str =
-        "if this lasts, free space on the disk, so that the daemon can write the file anew";
-    const RESTORE: &str = "restore the file from a backup";
-    let problem =
-        |what: &str, lost: &str, hint| Some((format!("{what}: {lost} when this daemon ends"), hint));
-    if data_dir.is_deleted() {
-        return problem("the data directory was deleted", "the keys and the membership are lost", EXPORT);
+impl DataDir {
+    /// The files that a running daemon needs for its next start, and that have been deleted or emptied.
+    /// [`DataFile::Lock`] stands for the whole directory.
+    pub fn lost_files(&self, is_member: bool) -> Vec<DataFile> {
+        let mut files = vec![DataFile::Store, DataFile::Records, DataFile::IdentityKey];
+        if is_member {
+            files.extend([DataFile::Credentials, DataFile::Members]);
+        }
+        files.retain(|file| is_missing_or_empty(&self.file(*file)));
+        if self.is_deleted() {
+            files.insert(0, DataFile::Lock);
+        }
+        files
     }
-    let files = [
-        // The daemon writes these two anew within seconds, if the disk has room.
-        (data_dir.store_path(), "the keys are lost here", FREE_SPACE),
-        (data_dir.records_path(), "the DHT records are lost here", FREE_SPACE),
-        (data_dir.path().join("identity.key"), "this member's identity is lost", RESTORE),
-    ];
-    let credentials = [
-        (data_dir.path().join("overlay.toml"), "the membership is lost", RESTORE),
-        (data_dir.members_path(), "the members and evictions are lost here", RESTORE),
-    ];
-    let credentials = credentials.into_iter().filter(|_| is_member);
-    let (path, lost, hint) =
-        files.into_iter().chain(credentials).find(|(path, ..)| is_missing_or_empty(path))?;
-    problem(&format!("{} was deleted or emptied", path.display()), lost, hint)
 }
 
 #[cfg(test)]
@@ -87,10 +67,7 @@ mod tests {
         let data_dir = DataDir::open(dir.path()).unwrap();
         assert_eq!(lost_files_at_start(&data_dir, true), [], "a first start misses nothing");
         FILES.iter().for_each(|file| fs::write(data_dir.path().join(file), "content").unwrap());
-        assert_eq!(
-            (lost_files_at_start(&data_dir, true), lost_file_while_running(&data_dir, true)),
-            (vec![], None)
-        );
+        assert_eq!((lost_files_at_start(&data_dir, true), data_dir.lost_files(true)), (vec![], vec![]));
         (dir, data_dir)
     }
 
@@ -120,7 +97,7 @@ mod tests {
     fn while_running_reports_each_lost_file() {
         for file in FILES.into_iter().filter(|file| *file != "store.journal") {
             let (_dir, data_dir) = data_dir();
-            let is_named = || lost_file_while_running(&data_dir, true).unwrap().0.contains(file);
+            let is_named = || data_dir.lost_files(true)[0].to_string() == file;
             fs::write(data_dir.path().join(file), "").unwrap();
             assert!(is_named(), "{file} is empty");
             fs::remove_file(data_dir.path().join(file)).unwrap();

@@ -55,7 +55,7 @@ impl Faults {
     }
 
     /// Wraps a file so that it has these faults.
-    pub(super) fn wrap(self: &Arc<Self>, file: Box<dyn StorageBackend>) -> impl StorageBackend + use<> {
+    pub(crate) fn wrap(self: &Arc<Self>, file: Box<dyn StorageBackend>) -> impl StorageBackend + use<> {
         FaultyFile { file, faults: self.clone() }
     }
 

@@ -6,7 +6,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 /// A value that is stored with a checksum.
-pub trait Checksummed: Serialize + DeserializeOwned {
+pub(crate) trait Checksummed: Serialize + DeserializeOwned {
     fn to_row(&self) -> Vec<u8> {
         to_row(self)
     }
@@ -19,7 +19,7 @@ pub trait Checksummed: Serialize + DeserializeOwned {
 impl<T: Serialize + DeserializeOwned> Checksummed for T {}
 
 /// The encoded value of a row, if its checksum is right.
-pub(super) fn checked_body(row: &[u8]) -> Result<&[u8], String> {
+pub(crate) fn checked_body(row: &[u8]) -> Result<&[u8], String> {
     let (sum, body) = row.split_first_chunk::<4>().ok_or("the row is truncated")?;
     if crc32fast::hash(body) == u32::from_le_bytes(*sum) {
         Ok(body)
@@ -29,7 +29,7 @@ pub(super) fn checked_body(row: &[u8]) -> Result<&[u8], String> {
 }
 
 /// The row at the start of `bytes` and its length, if there is one with a right checksum.
-pub fn row_at<T: Checksummed>(bytes: &[u8]) -> Option<(T, usize)> {
+pub(crate) fn row_at<T: Checksummed>(bytes: &[u8]) -> Option<(T, usize)> {
     // Most of a file's free space is zeros, and needs no attempt to decode it.
     let (sum, rest) = bytes.split_first_chunk::<4>().filter(|(sum, _)| **sum != [0; 4])?;
     let (value, len) = codec::decode_prefix(&rest[..rest.len().min(ROW_BYTES_MAX)])?;

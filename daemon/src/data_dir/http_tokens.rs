@@ -3,16 +3,10 @@
 //! `chinwag config token` writes the file, and the daemon reads it for each request that needs a token.
 //! So the command works while the daemon is stopped, and a new secret applies at once.
 
-use super::read_small;
-use chinwag_api::{Failure, Kind};
-use chinwag_base::hex;
-use chinwag_os::clock;
-use chinwag_os::fs::{Access, create_private_dir_all, replace_keeping_access};
-use std::fs::{self, File};
-use std::io;
+use super::failure::store_failure;
+use chinwag_api::Failure;
+use chinwag_store::DataDir;
 use std::path::Path;
-
-const FILE: &str = "http.key";
 
 /// What a token allows. The write token also allows reads.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -35,38 +29,14 @@ impl HttpTokens {
     /// If the file can't be read or written, is readable by other users, or is damaged.
     /// A failed renewal may have revoked the old tokens.
     pub fn read_or_create(dir: &Path, renews: bool) -> Result<Self, Failure> {
-        let path = dir.join(FILE);
-        let failed = |error: io::Error| {
-            Failure::new(Kind::Storage, format!("cannot write {}", path.display())).because(error.to_string())
-        };
-        create_private_dir_all(dir).map_err(failed)?;
-        // Two first calls at once must return the same tokens. Windows can't lock a directory.
-        let _lock = File::open(dir).ok().filter(|dir| dir.lock().is_ok());
-        // The file is removed, so that the new secret doesn't inherit its permissions.
-        if renews && path.exists() {
-            fs::remove_file(&path).map_err(failed)?;
-        }
-        if let Some(tokens) = Self::read(dir)? {
-            return Ok(tokens);
-        }
-        let secret = clock::entropy();
-        replace_keeping_access(&path, format!("{}\n", hex::encode(&secret)).as_bytes()).map_err(failed)?;
+        let secret = DataDir::unlocked(dir).create_http_secret(renews).map_err(store_failure)?;
         Ok(HttpTokens { secret })
     }
 
     /// The tokens of the data directory `dir`; `None` if none were created yet.
     pub fn read(dir: &Path) -> Result<Option<Self>, Failure> {
-        let path = dir.join(FILE);
-        let Some(text) = read_small(&path)? else { return Ok(None) };
-        let unusable = |kind, why: &str| {
-            Failure::new(kind, format!("{} {why}", path.display())).hint("chinwag config token --renew")
-        };
-        if path.metadata().and_then(|meta| Access::of(&path, &meta)).is_ok_and(|access| !access.is_private())
-        {
-            return Err(unusable(Kind::Permission, "can be read by other users"));
-        }
-        let secret = hex::decode(text.trim()).and_then(|bytes| <[u8; 32]>::try_from(bytes).ok());
-        Ok(Some(HttpTokens { secret: secret.ok_or_else(|| unusable(Kind::Storage, "is damaged"))? }))
+        let secret = DataDir::unlocked(dir).http_secret().map_err(store_failure)?;
+        Ok(secret.map(|secret| HttpTokens { secret }))
     }
 
     /// The token for `scope`: 64 hexadecimal digits.
@@ -111,7 +81,7 @@ mod tests {
     #[test]
     fn a_damaged_secret_is_refused_until_it_is_renewed() {
         let dir = tempfile::tempdir().unwrap();
-        chinwag_os::fs::replace(&dir.path().join(FILE), b"").unwrap();
+        chinwag_os::fs::replace(&dir.path().join("http.key"), b"").unwrap();
         let failure = HttpTokens::read_or_create(dir.path(), false).err().unwrap();
         assert!(failure.message.ends_with("http.key is damaged"), "{failure}");
         assert!(HttpTokens::read_or_create(dir.path(), true).is_ok());

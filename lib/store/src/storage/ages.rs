@@ -5,8 +5,8 @@
 //!
 //! The file `scrub` beside it has the progress of the scrub, and is written at the same times.
 
+use crate::rows::{Checksummed as _, to_row};
 use crate::state::replaced::FileAges;
-use crate::state::rows::{Checksummed as _, to_row};
 use chinwag_base::Moment;
 use chinwag_dht::ScrubProgress;
 use chinwag_node::{Ages, Node};
@@ -22,7 +22,7 @@ const SAVE_EVERY_MIN: Duration = Duration::from_secs(10);
 const SAVE_EVERY_MAX: Duration = Duration::from_secs(600);
 
 /// Writes the file in the background, at growing intervals.
-pub struct AgesFile {
+pub(crate) struct AgesFile {
     path: PathBuf,
     saved: Moment,
     interval: Duration,
@@ -37,7 +37,7 @@ pub struct AgesFile {
 impl AgesFile {
     /// Reads the file at `path`, which it creates if it is missing, and returns the ages of the node's
     /// expiring values.
-    pub fn open(path: PathBuf, now: Moment) -> (Self, Ages) {
+    pub(crate) fn open(path: PathBuf, now: Moment) -> (Self, Ages) {
         let row = open_private(&path).and_then(|_| std::fs::read(&path));
         let content = row.ok().and_then(|row| <(Ages, FileAges)>::from_row(&row).ok());
         let (ages, recovered) = content.unwrap_or_default();
@@ -45,25 +45,25 @@ impl AgesFile {
         (AgesFile { path, saved: now, interval: SAVE_EVERY_MIN, writing: None, recovered, scrub }, ages)
     }
 
-    pub fn scrub(&self) -> Option<ScrubProgress> {
+    pub(crate) fn scrub(&self) -> Option<ScrubProgress> {
         self.scrub
     }
 
     /// Whether the interval has passed, and [`AgesFile::save`] won't wait for the disk.
-    pub fn is_due(&self, now: Moment, has_values: bool) -> bool {
+    pub(crate) fn is_due(&self, now: Moment, has_values: bool) -> bool {
         // Without values only the `replaced-*.jsonl` files age, and they are kept for weeks.
         let interval = if has_values { self.interval } else { SAVE_EVERY_MAX };
         now.since(self.saved) >= interval && self.writing.as_ref().is_none_or(JoinHandle::is_finished)
     }
 
     /// Writes the file a last time.
-    pub async fn close(mut self, now: Moment, node: &mut Node) {
+    pub(crate) async fn close(mut self, now: Moment, node: &mut Node) {
         self.save(now, node).await;
         self.finish().await;
     }
 
     /// Starts a write, after the previous one has finished. Nothing is written until the node is ready.
-    pub async fn save(&mut self, now: Moment, node: &mut Node) {
+    pub(crate) async fn save(&mut self, now: Moment, node: &mut Node) {
         let Some(ages) = node.ages(now) else { return };
         let progress = node.dht().scrub_progress();
         let has_scrubbed = node.dht().store().usage().blobs > 0 && self.scrub != Some(progress);

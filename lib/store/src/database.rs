@@ -5,24 +5,26 @@
 //! pages of that view, and then the checksum of each row is verified. Only a file that passes is opened for
 //! writing. The caller replaces any other one (`crate::repair`).
 //!
-//! Wrong bytes give [`Kind::Damaged`], and all other errors [`Kind::Storage`].
+//! Wrong bytes give [`ErrorKind::Damaged`], and all other errors [`ErrorKind::DatabaseUnusable`].
 
 mod copy_on_write;
+#[cfg(test)]
+pub(crate) mod faulty;
+pub(crate) mod scan;
+pub(crate) mod schema;
 
-use super::rows::checked_body;
 use crate::disk;
-use crate::format::{FORMAT, mismatch_failure};
-use crate::missing::is_missing_or_empty;
-use chinwag_api::{Failure, Kind};
+use crate::error::{ErrorKind, StoreError, format_mismatch};
+use crate::layout::is_missing_or_empty;
+use crate::rows::checked_body;
 use chinwag_base::DiskError;
 use chinwag_os::fs::{drop_from_cache, open_private, real_path, rename, sync_dir};
-use chinwag_os::hints::quote;
 use copy_on_write::CopyOnWrite;
 use redb::backends::FileBackend;
 use redb::{Database, Key, ReadOnlyTable, ReadTransaction, ReadableDatabase, ReadableTable as _};
 use redb::{TableDefinition, TableError, TableHandle as _, Value};
 use std::fs::File;
-use std::io::ErrorKind;
+use std::io;
 use std::mem::ManuallyDrop;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
@@ -38,8 +40,8 @@ const VIEW_CACHE_BYTES: usize = 1024 * 1024;
 ///
 /// # Errors
 /// If the file is unreadable or damaged, or has another format than `format`. The file is left unchanged.
-pub(crate) fn open_database(path: &Path, cache_bytes: usize, format: u64) -> Result<Database, Failure> {
-    let file = open_private(path).map_err(|e| unusable_database_failure(path, &e.to_string()))?;
+pub(crate) fn open_database(path: &Path, cache_bytes: usize, format: u64) -> Result<Database, StoreError> {
+    let file = open_private(path).map_err(|e| unusable_database(path, &e.to_string()))?;
     if file.metadata().is_ok_and(|meta| meta.len() == 0) {
         read_guarded(path, || create_database(&real_path(path)?))?;
     } else {
@@ -49,7 +51,7 @@ pub(crate) fn open_database(path: &Path, cache_bytes: usize, format: u64) -> Res
 }
 
 /// Opens a database for writing that this process has verified before.
-pub(crate) fn reopen_database(path: &Path, cache_bytes: usize) -> Result<Database, Failure> {
+pub(crate) fn reopen_database(path: &Path, cache_bytes: usize) -> Result<Database, StoreError> {
     read_guarded(path, || {
         let file = FileBackend::new(open_private(path)?);
         Ok(redb::Builder::new().set_cache_size(cache_bytes).create_with_backend(file)?)
@@ -60,24 +62,24 @@ pub(crate) fn reopen_database(path: &Path, cache_bytes: usize) -> Result<Databas
 ///
 /// # Errors
 /// As [`open_database`], or if a daemon has the file open.
-pub(crate) fn open_view(path: &Path, format: u64) -> Result<Database, Failure> {
+pub(crate) fn open_view(path: &Path, format: u64) -> Result<Database, StoreError> {
     let view = read_guarded(path, || verify_pages(path))?;
     // The rows of another format may have another shape.
     if let Some(found) = read_guarded(path, || read_format(&view.begin_read()?))?
         && found != format
     {
-        return Err(mismatch_failure(path, found, format));
+        return Err(format_mismatch(path, found, format));
     }
     // A write beside a row that was damaged under the running daemon gives their page a right checksum again.
     read_guarded(path, || {
         let txn = view.begin_read()?;
-        verify_rows(&txn, super::ROWS)?;
-        verify_rows(&txn, super::CELLS)?;
-        verify_rows(&txn, super::CHECKPOINT)?;
-        verify_rows(&txn, super::INVITES)?;
-        verify_rows(&txn, super::ACKNOWLEDGED)?;
-        verify_rows(&txn, crate::dht::INDEX)?;
-        verify_rows(&txn, crate::dht::LOST)
+        verify_rows(&txn, schema::ROWS)?;
+        verify_rows(&txn, schema::CELLS)?;
+        verify_rows(&txn, schema::CHECKPOINT)?;
+        verify_rows(&txn, schema::INVITES)?;
+        verify_rows(&txn, schema::ACKNOWLEDGED)?;
+        verify_rows(&txn, schema::INDEX)?;
+        verify_rows(&txn, schema::LOST)
     })?;
     Ok(view)
 }
@@ -85,15 +87,15 @@ pub(crate) fn open_view(path: &Path, format: u64) -> Result<Database, Failure> {
 /// Verifies the closed database at `path` as it is on the disk.
 ///
 /// # Errors
-/// [`Kind::Damaged`] also if the file is missing.
-pub fn verify(path: &Path) -> Result<(), Failure> {
+/// [`ErrorKind::Damaged`] also if the file is missing.
+pub(crate) fn verify(path: &Path, format: u64) -> Result<(), StoreError> {
     if is_missing_or_empty(path) {
-        return Err(damage_failure(path, "it was deleted or emptied"));
+        return Err(damaged_database(path, "it was deleted or emptied"));
     }
     // The system's cache may have good pages where the disk has bad ones.
-    let file = File::open(path).map_err(|e| unusable_database_failure(path, &e.to_string()))?;
+    let file = File::open(path).map_err(|e| unusable_database(path, &e.to_string()))?;
     drop_from_cache(&file);
-    open_view(path, FORMAT).map(drop)
+    open_view(path, format).map(drop)
 }
 
 fn verify_pages(path: &Path) -> Result<Database, ReadError> {
@@ -123,7 +125,7 @@ pub(crate) struct UncheckedView {
 }
 
 impl UncheckedView {
-    pub(crate) fn open(path: &Path) -> Result<Self, Failure> {
+    pub(crate) fn open(path: &Path) -> Result<Self, StoreError> {
         const CACHE_BYTES: usize = 64 * 1024;
         read_guarded(path, || {
             let file = CopyOnWrite::open(path)?;
@@ -135,7 +137,7 @@ impl UncheckedView {
     pub(crate) fn read<T>(
         &self,
         read: impl FnOnce(&ReadTransaction) -> Result<T, ReadError>,
-    ) -> Result<T, Failure> {
+    ) -> Result<T, StoreError> {
         read_guarded(&self.path, || read(&self.db.begin_read()?))
     }
 }
@@ -146,16 +148,16 @@ impl Drop for UncheckedView {
     }
 }
 
-/// Reads the format of a database, which takes only a few pages if that is [`FORMAT`]. `None` if the file is
+/// Reads the format of a database, which takes only a few pages if that is `expected`. `None` if the file is
 /// missing, in use or unreadable, or if damage has changed the number.
-pub(crate) fn file_format(path: &Path) -> Option<u64> {
+pub(crate) fn file_format(path: &Path, expected: u64) -> Option<u64> {
     let found = match catch_damage(path, || redb::ReadOnlyDatabase::open(path)).ok()? {
         Ok(db) => read_guarded(path, move || read_format(&db.begin_read()?)),
         // After a crash, redb reads a database only once it has repaired it.
         Err(redb::DatabaseError::RepairAborted) => UncheckedView::open(path).ok()?.read(read_format),
         Err(_) => return None,
     };
-    found.ok()?.filter(|found| *found == FORMAT || read_guarded(path, || verify_pages(path)).is_ok())
+    found.ok()?.filter(|found| *found == expected || read_guarded(path, || verify_pages(path)).is_ok())
 }
 
 /// The format of a database; `None` before its first commit. A database that states none is damaged.
@@ -189,7 +191,7 @@ pub(crate) fn check_tables(db: &Database, names: &[&str]) -> Result<(), ReadErro
 pub(crate) fn create_filled(
     path: &Path,
     fill: impl FnOnce(&redb::WriteTransaction) -> Result<(), redb::Error>,
-) -> Result<(), Failure> {
+) -> Result<(), StoreError> {
     const CACHE_BYTES: usize = 8 * 1024 * 1024;
     read_guarded(path, || {
         let file = open_private(path)?;
@@ -204,7 +206,7 @@ pub(crate) fn create_filled(
 }
 
 /// Changes the format number of a database.
-pub(crate) fn set_format(path: &Path, from: u64, to: u64) -> Result<(), Failure> {
+pub(crate) fn set_format(path: &Path, from: u64, to: u64) -> Result<(), StoreError> {
     let db = open_database(path, 0, from)?;
     read_guarded(path, || {
         let mut txn = db.begin_write()?;
@@ -232,19 +234,19 @@ pub(crate) fn corrupted(why: &str) -> redb::Error {
     redb::Error::Corrupted(why.to_owned())
 }
 
-/// Runs `read`, and converts errors and panics to a `Failure`.
+/// Runs `read`, and converts errors and panics to a `StoreError`.
 pub(crate) fn read_guarded<T>(
     path: &Path,
     read: impl FnOnce() -> Result<T, ReadError>,
-) -> Result<T, Failure> {
+) -> Result<T, StoreError> {
     let why = match catch_damage(path, read) {
         Ok(Ok(found)) => return Ok(found),
         Ok(Err(ReadError::Disk(error))) if is_damage(&error) => error.to_string(),
-        Ok(Err(ReadError::Disk(error))) => return Err(unusable_database_failure(path, &error.to_string())),
+        Ok(Err(ReadError::Disk(error))) => return Err(unusable_database(path, &error.to_string())),
         Ok(Err(ReadError::Damaged(why))) => why,
         Err(_panic) => "its pages are inconsistent".to_owned(),
     };
-    Err(damage_failure(path, &why))
+    Err(damaged_database(path, &why))
 }
 
 /// Whether the bytes of the file cause this error, and not the disk, a permission or another process.
@@ -252,7 +254,7 @@ fn is_damage(error: &redb::Error) -> bool {
     use redb::Error;
     match error {
         // redb makes these up for a file that is too short or has no header.
-        Error::Io(error) => matches!(error.kind(), ErrorKind::InvalidData | ErrorKind::UnexpectedEof),
+        Error::Io(error) => matches!(error.kind(), io::ErrorKind::InvalidData | io::ErrorKind::UnexpectedEof),
         Error::Corrupted(_) | Error::UpgradeRequired(_) | Error::LockPoisoned(_) => true,
         Error::TableDoesNotExist(_) | Error::TableIsMultimap(_) | Error::TableTypeMismatch(_) => true,
         Error::TypeDefinitionChanged(_) => true,
@@ -260,10 +262,8 @@ fn is_damage(error: &redb::Error) -> bool {
     }
 }
 
-fn damage_failure(path: &Path, why: &str) -> Failure {
-    Failure::new(Kind::Damaged, format!("{} is damaged", path.display()))
-        .because(why)
-        .hint("start its daemon, which sets the file aside, saves what is intact, and fetches the rest")
+fn damaged_database(path: &Path, why: &str) -> StoreError {
+    StoreError::new(ErrorKind::Damaged, format!("{} is damaged", path.display())).because(why)
 }
 
 /// Runs `work` on the database at `path`, and converts a panic to an error, because redb panics on pages that
@@ -285,19 +285,13 @@ pub(crate) fn close_database(path: &Path, db: Option<Database>) {
     let _ = catch_damage(path, || drop(db));
 }
 
-/// The error for an unusable database, with hints.
-pub(crate) fn unusable_database_failure(path: &Path, why: &str) -> Failure {
-    Failure::new(Kind::Storage, format!("the store {} cannot be used", path.display()))
-        .because(why)
-        .because("it was not changed")
-        .hint("if the disk is full, free some space and start again")
-        .hint(move_aside_hint(path))
-}
-
-fn move_aside_hint(path: &Path) -> String {
-    let from = quote(path);
-    let to = quote(format!("{}.damaged", path.display()));
-    format!("if it is damaged, move it aside: mv {from} {to}; the other members will send its content again")
+pub(crate) fn unusable_database(path: &Path, why: &str) -> StoreError {
+    StoreError::new(
+        ErrorKind::DatabaseUnusable { path: path.to_owned() },
+        format!("the store {} cannot be used", path.display()),
+    )
+    .because(why)
+    .because("it was not changed")
 }
 
 /// Opens a table if it exists. After a crash before the first commit, none does.

@@ -2,7 +2,11 @@
 
 use chinwag_api::{Failure, Kind};
 use chinwag_base::Name;
+use chinwag_store::{DataDir, DataFile, plain_file};
 use std::path::{Path, PathBuf};
+
+/// Far more than the longest name.
+const NAME_FILE_BYTES_MAX: usize = 4_096;
 
 /// The default data directory: `$CHINWAG_DATA`, else `$XDG_DATA_HOME/chinwag`, else `~/.local/share/chinwag`.
 ///
@@ -25,9 +29,11 @@ pub fn default_dir() -> Result<PathBuf, Failure> {
 
 /// The default name of the node in the directory `data`: the name under which it joined, else the first label
 /// of the host name.
-pub fn default_name(data: &Path) -> Name {
-    let saved = super::read_small(&data.join("name")).ok().flatten();
-    if let Some(name) = saved.and_then(|text| text.trim().parse().ok()) {
+pub(crate) fn default_name(data: &Path) -> Name {
+    let saved = plain_file::read(&DataDir::unlocked(data).file(DataFile::Name), NAME_FILE_BYTES_MAX);
+    if let Ok(saved) = saved
+        && let Ok(name) = String::from_utf8_lossy(&saved).trim().parse()
+    {
         return name;
     }
     let host = chinwag_os::host_name();

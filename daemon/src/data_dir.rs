@@ -1,0 +1,87 @@
+//! The data directory as a user meets it: its default place, and errors with the steps to try.
+//!
+//! The crate `chinwag-store` reads and writes the files, and its errors only say what has failed. This module
+//! adds the exit code and the hints. It also has the functions with which a command uses a data directory
+//! without a daemon, as `chinwag config root-code` does.
+
+mod defaults;
+pub(crate) mod disk;
+mod failure;
+mod http_tokens;
+
+pub use defaults::default_dir;
+pub(crate) use defaults::default_name;
+pub(crate) use failure::{UNREADABLE_HINT, store_failure, superseded_failure};
+pub use http_tokens::{HttpTokens, TokenScope};
+
+use chinwag_api::{Failure, Kind};
+use chinwag_base::{OverlayId, OverlayName, RootCode};
+use chinwag_os::fs::real_path;
+use chinwag_store::{DataDir, DataFile, format};
+use std::path::Path;
+
+/// [`DataDir::open`], after [`check_utf8`].
+pub(crate) fn open(dir: &Path) -> Result<DataDir, Failure> {
+    check_utf8(dir)?;
+    DataDir::open(dir).map_err(store_failure)
+}
+
+/// Checks that the path of a directory is UTF-8, also with the working directory and links resolved.
+/// The API and `--json` have paths as text. The directory need not exist.
+///
+/// # Errors
+/// A usage error if the path is not UTF-8.
+pub fn check_utf8(dir: &Path) -> Result<(), Failure> {
+    let dir = std::path::absolute(dir).unwrap_or_else(|_| dir.to_owned());
+    let existing = dir.ancestors().find_map(|ancestor| real_path(ancestor).ok());
+    match existing.iter().chain([&dir]).find(|path| path.to_str().is_none()) {
+        None => Ok(()),
+        Some(path) => {
+            Err(Failure::new(Kind::BadRequest, format!("the path {} is not valid UTF-8", path.display()))
+                .hint("use a directory whose path is UTF-8"))
+        }
+    }
+}
+
+/// Refuses the data directory `dir` if it is from before the first release.
+pub fn check_released(dir: &Path) -> Result<(), Failure> {
+    format::check_released(dir).map_err(store_failure)
+}
+
+/// Refuses a data directory whose key a copy of it has taken over.
+pub(crate) fn check_not_superseded(data_dir: &DataDir) -> Result<(), Failure> {
+    if data_dir.is_superseded().map_err(store_failure)? {
+        return Err(superseded_failure(data_dir.path()));
+    }
+    Ok(())
+}
+
+/// The overlay to which the data directory `dir` belongs; `None` if it belongs to none or can't be read.
+pub fn overlay_of(dir: &Path) -> Option<OverlayName> {
+    let credentials = DataDir::unlocked(dir).credentials().ok()??;
+    Some(credentials.name)
+}
+
+/// The root key of the overlay to which the data directory `dir` belongs.
+///
+/// # Errors
+/// If the directory has no overlay or no root key, or a file can't be read.
+pub fn root_of(dir: &Path) -> Result<(OverlayName, RootCode), Failure> {
+    let data_dir = DataDir::unlocked(dir);
+    let credentials = data_dir
+        .credentials()
+        .map_err(store_failure)?
+        .ok_or_else(|| Failure::new(Kind::NoOverlay, "this daemon belongs to no overlay yet"))?;
+    let root = data_dir.read_key(DataFile::RootKey).map_err(store_failure)?;
+    let root = root.filter(|root| OverlayId::of_root(&root.id()) == credentials.overlay());
+    let root = root.ok_or_else(|| {
+        Failure::new(Kind::NotFound, format!("the root key of {} is not on this machine", credentials.name))
+            .because("`chinwag init` has shown its code, and has kept it only with --keep-root")
+    })?;
+    Ok((credentials.name, RootCode(root)))
+}
+
+/// Deletes the root key from the data directory `dir`.
+pub fn remove_root(dir: &Path) -> Result<(), Failure> {
+    DataDir::unlocked(dir).remove_root().map_err(store_failure)
+}

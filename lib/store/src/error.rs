@@ -1,0 +1,131 @@
+//! The error of the data directory: what has failed, and why.
+//!
+//! An example is "store.redb is damaged", because "the checksum is wrong". An error names no remedy, because
+//! that depends on the program. The daemon chooses one by the [`ErrorKind`].
+
+use crate::layout::{DataFile, FIRST_FORMAT};
+use chinwag_base::{DiskError, DiskErrorKind};
+use chinwag_os::fs::Access;
+use std::fmt;
+use std::path::{Path, PathBuf};
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct StoreError {
+    pub kind: ErrorKind,
+    pub message: String,
+    /// The causes, and what became of the file.
+    pub because: Vec<String>,
+}
+
+/// The cases that need different remedies.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum ErrorKind {
+    /// The data directory can't be created, opened or written.
+    DirectoryUnusable,
+    /// Another process has locked the data directory.
+    Locked,
+    /// A key or another small file can't be read.
+    Unreadable,
+    /// The disk has refused a read or a write.
+    Disk(DiskErrorKind),
+
+    /// A member's directory has no `identity.key`.
+    IdentityMissing,
+    /// Other users can read this key.
+    KeyShared {
+        path: PathBuf,
+        access: Box<Access>,
+    },
+    KeyDamaged(DataFile),
+    HttpSecretShared,
+    HttpSecretDamaged,
+    CredentialsDamaged,
+    MembersDamaged,
+
+    /// A database has wrong bytes. The next start replaces it.
+    Damaged,
+    /// A database has wrong bytes, and the running node still has its content in memory.
+    DamagedInUse,
+    /// A database is damaged while the `marker` of its last repair exists.
+    DamagedAgain {
+        marker: PathBuf,
+    },
+    /// The state that was saved from a damaged store is damaged too. `keys` is an export of its keys.
+    SalvagedDamaged {
+        keys: Option<PathBuf>,
+    },
+    /// The disk has failed while a damaged database was replaced.
+    NotReplaced,
+    /// The disk, a permission or another process keeps this database from being used.
+    DatabaseUnusable {
+        path: PathBuf,
+    },
+    /// The directory of the blobs can't be used.
+    BlobsUnusable,
+
+    NewerFormat,
+    /// A file has a format that a start converts.
+    OlderFormat,
+    /// A file is from before the first release, and nothing converts it.
+    UnreleasedFormat,
+    /// A file that needs a conversion is a link.
+    LinkNotConverted,
+    NoRoomToConvert,
+    ConversionFailed,
+
+    /// A thread has panicked.
+    Internal,
+    Other,
+}
+
+impl StoreError {
+    pub(crate) fn new(kind: ErrorKind, message: impl Into<String>) -> Self {
+        StoreError { kind, message: message.into(), because: Vec::new() }
+    }
+
+    pub(crate) fn disk(message: impl Into<String>, error: impl Into<DiskError>) -> Self {
+        let error = error.into();
+        StoreError::new(ErrorKind::Disk(error.kind()), message).because(error.to_string())
+    }
+
+    #[must_use]
+    pub(crate) fn because(mut self, why: impl Into<String>) -> Self {
+        self.because.push(why.into());
+        self
+    }
+
+    /// All causes in one line.
+    pub(crate) fn why(&self) -> String {
+        self.because.join("; ")
+    }
+}
+
+impl fmt::Display for StoreError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.message)?;
+        for why in &self.because {
+            write!(f, ": {why}")?;
+        }
+        Ok(())
+    }
+}
+
+impl std::error::Error for StoreError {}
+
+pub(crate) fn write_failed(path: &Path, error: &std::io::Error) -> StoreError {
+    StoreError::new(ErrorKind::Other, format!("cannot write {}", path.display())).because(error.to_string())
+}
+
+/// The error for a file whose format is `found`, where this build needs `ours`.
+pub(crate) fn format_mismatch(file: &Path, found: u64, ours: u64) -> StoreError {
+    let (kind, writer) = if found > ours {
+        (ErrorKind::NewerFormat, "a newer chinwag")
+    } else if found >= FIRST_FORMAT {
+        (ErrorKind::OlderFormat, "an older chinwag")
+    } else {
+        (ErrorKind::UnreleasedFormat, "an older chinwag, 0.2.0 or earlier")
+    };
+    StoreError::new(kind, format!("{} was written by {writer}", file.display()))
+        .because(format!("its format is {found}, this build has {ours}"))
+        .because("it was not changed")
+}
