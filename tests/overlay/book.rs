@@ -237,7 +237,7 @@ fn dead_links_are_detected() {
 #[test]
 fn every_file_and_every_limit_that_the_book_names_exists() {
     let file =
-        Regex::new(r"`((?:api|base|cli|crdt|daemon|dht|examples|folder|gossip|membership|net|node|store|tests)/[\w/.-]+)`")
+        Regex::new(r"`((?:cli|crdt|daemon|dht|examples|gossip|lib|membership|tests|verify)/[\w/.-]+)`")
             .unwrap();
     let limit = Regex::new(r"`([A-Z][A-Z0-9]+(?:_[A-Z0-9]+)+)`").unwrap();
     let topics =
