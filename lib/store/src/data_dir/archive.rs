@@ -1,4 +1,13 @@
-//! Moving a node's data aside when it joins or leaves an overlay. Nothing but the node's key is erased.
+//! Moves a node's data aside when it joins or leaves an overlay, so that no user's data is erased.
+//!
+//! **Joining.** bob's laptop was evicted, and joins again. It must begin with an empty store, because a thief
+//! may have written to the old one. But the old store may also have values that never reached another member.
+//! So [`DataDir::begin_membership`] exports its values to a file for bob to review (see `unsent.rs`), and
+//! renames the databases. After the join, the overlay's vector clock shows which writes the other members
+//! have, and [`DataDir::reduce_unsent`] removes those from the export.
+//!
+//! **Leaving.** [`DataDir::archive`] moves the data into a directory of its own. It erases only the files of
+//! the membership itself, such as the node's private key, its name and the member list.
 
 use super::{Credentials, DataDir};
 use crate::dht::read_entries;
@@ -44,9 +53,11 @@ const ARCHIVED: [&str; 13] = [
 ];
 
 impl DataDir {
-    /// Makes this node the member `name` with `key` and `credentials`. If it was a member before, its keys
-    /// are saved as [`unsent`] and its store is set aside. So are its DHT records, unless it stays the same
-    /// member of the same overlay. Its blobs stay, to be adopted. The store must be closed.
+    /// Makes this node the member `name` with the private `key` and `credentials`. The store must be closed.
+    ///
+    /// If the node was a member before, its values are saved as [`unsent`] and its store is set aside. So are
+    /// its DHT records, unless it stays the same member of the same overlay. The chunks of shared files stay,
+    /// so that the new member needn't fetch them again.
     ///
     /// # Errors
     /// If a file can't be read, written or renamed. The credentials are unchanged then, and another call
@@ -59,17 +70,19 @@ impl DataDir {
     ) -> Result<(), StoreError> {
         let old = read_replica(&self.file(DataFile::Store))?;
         let is_same_key = self.identity()?.is_some_and(|old| old.id() == key.id());
-        let was_member = *old.clock() != Clock::default()
-            || !old.integrity().may_read_all()
-            || self.file(DataFile::Members).exists();
+        let has_writes = *old.clock() != Clock::default();
+        let has_lost_writes = !old.integrity().may_read_all();
+        let was_member = has_writes || has_lost_writes || self.file(DataFile::Members).exists();
         if was_member {
             unsent::save(self.path(), &old, UnsentOrigin::Join)?;
             self.set_databases_aside(is_same_key, credentials)?;
         }
         self.set_salvaged_aside()?;
+        // This file lists the writes that peers have confirmed, and the new store has none of them.
         if self.path().join(confirmed::FILE_NAME).exists() {
             self.remove(confirmed::FILE_NAME)?;
         }
+        // The earlier values that `chinwag history` shows belong to the old store too.
         if self.file(DataFile::Past).exists() {
             self.rename(&self.file(DataFile::Past), &self.path().join(crate::past::OLD_PAST))?;
         }
@@ -105,7 +118,7 @@ impl DataDir {
         unix_ms.map(WallTime::from_unix_ms).filter(|at| *at <= clock::wall()).unwrap_or_default()
     }
 
-    /// Removes the keys that `overlay` covers from the files of unsent keys, and returns the errors.
+    /// Removes from the exports of old values all that the clock of the `overlay` covers. Returns the errors.
     pub fn reduce_unsent(&self, overlay: &Clock) -> Vec<StoreError> {
         let mut results = Vec::new();
         for store in self.old_databases(OLD_STORE) {
@@ -116,8 +129,10 @@ impl DataDir {
         results.into_iter().filter_map(Result::err).collect()
     }
 
-    /// Treats each salvaged store like the store of an earlier membership. Its keys may be a thief's or
-    /// another overlay's, so they need a person's review, and no restore may write them.
+    /// Sets aside each salvaged store, which has the values that could be read from a damaged database.
+    ///
+    /// `chinwag data accept-loss` would write those values again. But after a join they may be a thief's or
+    /// another overlay's, so they need a person's review first.
     fn set_salvaged_aside(&self) -> Result<(), StoreError> {
         for store in self.list(FileGroup::Salvaged) {
             let old = salvaged::read_state(&store)?;
@@ -130,8 +145,8 @@ impl DataDir {
         Ok(())
     }
 
-    /// The files that `overlay` lacks, and all DHT records, in the databases that
-    /// [`DataDir::begin_membership`] has set aside.
+    /// Reads the databases that [`DataDir::begin_membership`] has set aside. Returns the shared files whose
+    /// writes the clock of the `overlay` doesn't cover, and all DHT records.
     pub fn read_old(&self, overlay: &Clock) -> Result<(Vec<FileVersion>, Vec<IndexEntry>), StoreError> {
         let mut files = Vec::new();
         let mut records = Vec::new();
@@ -200,7 +215,7 @@ impl DataDir {
 
     fn erase_identity(&self) -> Result<(), StoreError> {
         let exists = |file: &&str| self.path().join(file).exists();
-        // The key is removed last: a grant without its key can't start.
+        // The private key is removed last, because a daemon refuses to start with credentials but no key.
         let identity = ["port", "last-seen", JOINED, "overlay.toml", "members", "name", "identity.key"];
         let mut first_failure = None;
         for file in identity.into_iter().filter(exists) {
