@@ -258,10 +258,10 @@ impl<'a> Describer<'a> {
                 LogEvent::EntryRefused { peer: self.name(from), dot: dot_text(dot), why: why.clone() }
             }
             Gossip::TransferProgress { from, cells, of } => {
-                LogEvent::TransferProgress { peer: self.name(from), cells: *cells, of: *of }
+                LogEvent::TransferProgress { peer: self.name(from), copied: *cells, of: *of }
             }
             Gossip::TransferDone { from, cells, after } => {
-                LogEvent::TransferDone { peer: self.name(from), cells: *cells, after_ms: *after }
+                LogEvent::TransferDone { peer: self.name(from), copied: *cells, after_ms: *after }
             }
             Gossip::Incomplete => LogEvent::StateIncomplete { lost: "writes to unknown keys" },
             Gossip::Complete { is_accepted } => {
@@ -281,7 +281,7 @@ impl<'a> Describer<'a> {
             }
             Gossip::Skipped { from, to } => LogEvent::WritesSkipped { from: *from, to: *to },
             Gossip::CheckpointFailed { cells, why } => {
-                LogEvent::CheckpointFailed { cells: *cells, why: why.clone() }
+                LogEvent::CheckpointFailed { keys: *cells, why: why.clone() }
             }
             Gossip::MessageRefused { from, why } => {
                 LogEvent::FrameRefused { peer: self.name(from), lane: None, why: why.to_string() }

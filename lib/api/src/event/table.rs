@@ -327,16 +327,16 @@ events! {
     /// An exchange has not ended, and why.
     SyncAbandoned = "sync.abandoned", Debug, Private { private peer: String, private why: String };
     /// This daemon was away for longer than the other members' logs reach and receives a state transfer:
-    /// `cells` so far, and the total in `of`.
+    /// the keys `copied` so far, and the total in `of`.
     TransferProgress = "transfer.progress", Info, Shared {
         shared peer: String,
-        shared cells: usize,
+        shared copied: usize,
         shared of: Option<usize>,
     };
     /// A state transfer has ended.
     TransferDone = "transfer.done", Info, Shared {
         shared peer: String,
-        shared cells: usize,
+        shared copied: usize,
         shared after_ms: Duration [Detail(1)],
     };
     /// A state transfer from this peer has deleted `keys` keys here, and given `overwritten` others a new
@@ -585,7 +585,7 @@ events! {
     /// The disk refused a write.
     StorageFailed = "storage.failed", Error, Redacted { private entries: Option<usize>, private why: String };
     /// The disk refused a checkpoint; the daemon tries again, and the log on disk grows meanwhile.
-    CheckpointFailed = "checkpoint.failed", Error, Redacted { private cells: usize, private why: String };
+    CheckpointFailed = "checkpoint.failed", Error, Redacted { private keys: usize, private why: String };
     /// This daemon has run before, and a database, its journal, `overlay.toml` or blobs are gone.
     StoreMissing = "store.missing", Warn, Redacted { private path: PathBuf, private why: String };
     /// A start has replaced the damaged database `path` by its intact rows; the damaged file is `kept`, and
