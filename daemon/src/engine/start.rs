@@ -84,13 +84,16 @@ impl Engine {
         let load = move || {
             let mut damage = Vec::new();
             let loaded = loader.load(|notice| damage.push(notice_event(notice)));
-            loaded.map(|(state, writer)| (Box::new(build(state)), writer, damage))
+            loaded.map(|(state, writer)| (state, writer, damage))
         };
-        let loaded = spawn_blocking(load).await.map_err(|e| {
-            Failure::new(Kind::Internal, "the recovery of the state panicked").because(e.to_string())
-        })?;
-        let (gossip, writer, damage) = loaded.map_err(store_failure)?;
+        let panicked = |error: tokio::task::JoinError| {
+            Failure::new(Kind::Internal, "the recovery of the state panicked").because(error.to_string())
+        };
+        let loaded = spawn_blocking(load).await.map_err(panicked)?;
+        let (state, writer, damage) = loaded.map_err(store_failure)?;
+        // The writer has the store open, so a stop must wait for it even if the next step panics.
         lock(&self.threads).push(writer);
+        let gossip = spawn_blocking(move || Box::new(build(state))).await.map_err(panicked)?;
         lock(&self.gauges).loss =
             health::loss_problem(gossip.replica().loss(), || ACCEPT_LOSS_HINT.to_owned());
         // If the driver has stopped meanwhile, `stopped` reports the reason, so the send error is ignored.
