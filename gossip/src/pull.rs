@@ -370,13 +370,12 @@ impl Pull {
         if !self.has_cut_source() {
             return None;
         }
-        let is_reading_logs = self.turn.is_some() || self.has_open_requests() || expects_other_logs(state);
-        let timeout = if !is_reading_logs {
-            Duration::ZERO
-        } else if self.is_catching_up() {
+        let timeout = if self.is_catching_up() {
             LONG_FETCH_TIMEOUT
-        } else {
+        } else if self.awaits_a_recent_request() || expects_other_logs(state) {
             other_logs_timeout(cx)
+        } else {
+            Duration::ZERO
         };
         let mut useful = Vec::new();
         let mut has_waited_enough = false;
@@ -396,6 +395,14 @@ impl Pull {
             return useful.first().copied();
         }
         Some(useful[cx.random(useful.len())])
+    }
+
+    /// Whether a turn or a request is open that began after the last state transfer. That transfer has
+    /// already waited for the older ones, and one silent peer must not delay each transfer of a repair anew.
+    fn awaits_a_recent_request(&self) -> bool {
+        let is_recent = |began: Moment| self.transferred_at.is_none_or(|at| began >= at);
+        self.turn.is_some_and(|turn| is_recent(turn.began))
+            || self.requests.values().any(|request| is_recent(request.sent_at))
     }
 }
 

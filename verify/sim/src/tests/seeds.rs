@@ -161,6 +161,14 @@ fn seeds_reach_evictions_that_end() {
     assert!(ended > 0);
 }
 
+/// A host has just started, and leaves its peers' requests unanswered. They need three state transfers each.
+#[test]
+#[ignore = "slow"]
+fn an_unanswered_request_delays_only_the_first_of_several_transfers() {
+    let outcome = run(&draw(84000162, &Overrides::default()));
+    assert!(outcome.failed.is_empty(), "{:#?}", outcome.failed);
+}
+
 /// A hostile transfer erases values on all online members. The founder is off meanwhile, and returns with the
 /// same clock.
 #[test]
