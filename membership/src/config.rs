@@ -1,6 +1,6 @@
 //! Configuration and initial state of the `Membership` state machine.
 //!
-//! [`Config`] has the settings, and [`Identity`] says who this node is. The [`Profile`] and two thresholds
+//! [`Config`] has the settings, and [`Identity`] describes this node. The [`Profile`] and two thresholds
 //! decide how soon a failure is detected. The thresholds apply to [`phi`](crate::detector::phi), which rises
 //! while a member is silent. With the defaults, a member is suspect after 0.7 s of silence, and down after
 //! 5.5 s.

@@ -5,7 +5,7 @@
 //! [`Input::Connected`] or [`Input::DialFailed`].
 //!
 //! A *frame* is one message on a connection. The *view* is this node's member list, and the *access list* has
-//! the signed evictions, leaves and grants that decide who is a member.
+//! the signed evictions, leaves and grants that decide the membership.
 
 use crate::connect::connections::Route;
 use crate::event::Event;

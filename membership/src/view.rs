@@ -5,7 +5,7 @@
 //! suspect. [`entry`] explains the other terms for its state: unverified, unconfirmed and vouched for.
 //!
 //! The view also keeps what follows from the entries, and [`View::change_entry`] updates that. For example,
-//! when bob goes down, he leaves the [`rings`] that decide who pings whom, and the *digest* changes: the hash
+//! when bob goes down, he leaves the [`rings`] that assign the observers, and the *digest* changes: the hash
 //! by which two members compare their views.
 //!
 //! Every component reads the view. It changes through [`merge`] (records of other members), [`verdict`]

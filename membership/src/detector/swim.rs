@@ -14,7 +14,7 @@
 //!    *record*, with a higher incarnation number. That overrides the verdict on all members.
 //!
 //! The paper has one round and a fixed timeout, whereas here rounds repeat until phi decides. And ada gossips
-//! a suspicion or a verdict only if she has NACKs, which show that she isn't the one who is cut off.
+//! a suspicion or a verdict only if she has NACKs, which show that she herself is not cut off.
 //!
 //! This file only decides. It reports each suspicion and verdict as [`Effect::Verdict`], and
 //! [`verdict::apply`](crate::view::verdict::apply) stores it in the member list, the [`View`].

@@ -1,4 +1,4 @@
-//! Replication of the access list: the signed evictions, leaves and grants that decide who is a member.
+//! Replication of the access list: the signed evictions, leaves and grants that decide the membership.
 //!
 //! A member sends each access change that is new to it to all connected peers. Members that were away get the
 //! whole list when they connect ([`Hello`](crate::Hello)), and digests on pings reveal a lost frame.

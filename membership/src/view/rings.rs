@@ -1,4 +1,4 @@
-//! The observer graph, which decides who pings whom: K hash rings.
+//! The observer graph, which assigns each member its observers: K hash rings.
 //!
 //! On each ring, the online members are ordered by another hash of their ids, and each member pings its
 //! successor. For example, if one ring reads ada, cleo, bob, then ada pings cleo, cleo pings bob, and bob
