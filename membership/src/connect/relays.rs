@@ -16,9 +16,9 @@ use std::time::Duration;
 /// Number of best-ranked relays that are tried in each group, and of relays that are assigned to a member.
 const RELAYS: usize = 2;
 
-/// A class of possible relays. Groups are tried in their sort order, in which `false` comes first.
+/// A group of possible relays. Groups are tried in their sort order, in which `false` comes first.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
-struct Group {
+struct RelayGroup {
     /// Whether the relay pays for its traffic.
     is_metered: bool,
     /// Whether our router lies between the relay and the peer.
@@ -37,14 +37,14 @@ pub(super) fn choose_relays(
     let assigned = connect_assigned_relays(cx, view, peer);
     let is_peer_outside = has_other_public_address(view, &peer);
     let connections = cx.connections();
-    let mut groups = BTreeMap::<Group, Vec<NodeId>>::new();
+    let mut groups = BTreeMap::<RelayGroup, Vec<NodeId>>::new();
     for id in connections.peers() {
         if !connections.is_direct(&id) || links.is_overdue(&id) {
             continue;
         }
         let is_outside = connections.route(&id) == Some(Route::Internet) || view.is_publicly_reachable(&id);
         if is_outside || with_local {
-            let group = Group {
+            let group = RelayGroup {
                 is_metered: view.is_metered(&id),
                 is_across_our_router: is_outside != is_peer_outside,
             };

@@ -40,7 +40,7 @@ pub(super) async fn commit(
     let mut contended = 0;
     for _ in 0..ATTEMPTS_MAX {
         let cells = read::find_all(state, deletions.keys().cloned().map(Some).collect()).await?;
-        let Attempt { guarded, saved, is_one_type, retried } = plan_attempt(&ops, &deletions, cells);
+        let DeleteAttempt { guarded, saved, is_one_type, retried } = plan_attempt(&ops, &deletions, cells);
         let mut file = None;
         if !saved.is_empty() {
             let target = match &earlier {
@@ -70,7 +70,7 @@ pub(super) async fn commit(
 }
 
 /// One attempt to delete the keys as they were just read.
-struct Attempt {
+struct DeleteAttempt {
     /// The client's operations, with the condition that each key still has the version that was read.
     guarded: Vec<Op>,
     /// The values for the undo file.
@@ -83,7 +83,7 @@ struct Attempt {
 }
 
 /// `cells` has the present content of each key of `deletions`, in the same order.
-fn plan_attempt(ops: &[Op], deletions: &BTreeMap<Key, Deletion>, cells: Vec<Option<Cell>>) -> Attempt {
+fn plan_attempt(ops: &[Op], deletions: &BTreeMap<Key, Deletion>, cells: Vec<Option<Cell>>) -> DeleteAttempt {
     let mut guarded = ops.to_vec();
     let mut saved = Vec::new();
     let mut is_one_type = false;
@@ -110,7 +110,7 @@ fn plan_attempt(ops: &[Op], deletions: &BTreeMap<Key, Deletion>, cells: Vec<Opti
             }
         }
     }
-    Attempt { guarded, saved, is_one_type, retried }
+    DeleteAttempt { guarded, saved, is_one_type, retried }
 }
 
 impl Deletion {

@@ -36,7 +36,7 @@ struct Slot {
 }
 
 /// The result of a call, and the database's epoch (how often it had been opened) during the call.
-pub(super) struct Attempt<T> {
+pub(super) struct DatabaseAttempt<T> {
     pub(super) result: Result<T, redb::Error>,
     pub(super) epoch: u64,
 }
@@ -60,7 +60,7 @@ impl SharedDatabase {
     pub(super) fn with<T>(
         &self,
         work: impl FnOnce(&Database) -> Result<T, redb::Error>,
-    ) -> Result<Attempt<T>, DiskError> {
+    ) -> Result<DatabaseAttempt<T>, DiskError> {
         let mut slot = self.0.slot.read().expect(UNPOISONED);
         if slot.db.is_none() {
             let epoch = slot.epoch;
@@ -69,7 +69,7 @@ impl SharedDatabase {
             slot = self.0.slot.read().expect(UNPOISONED);
         }
         let db = slot.db.as_ref().ok_or_else(|| disk::other("it is not open"))?;
-        Ok(Attempt { result: work(db), epoch: slot.epoch })
+        Ok(DatabaseAttempt { result: work(db), epoch: slot.epoch })
     }
 
     /// Runs `read`. After a failure, reopens the database and retries once.

@@ -1,7 +1,7 @@
 //! The thread that writes records, and the one that reads blobs.
 
 use super::blob_files::CONCURRENT_SYNCS_MAX;
-use super::shared::Attempt;
+use super::shared::DatabaseAttempt;
 use super::{INDEX, LOST, META, RecordFiles, RecordReader, space};
 use crate::database::catch_damage;
 use crate::disk;
@@ -333,7 +333,7 @@ impl Writer {
         if commits == self.store.commits { Ok(Some(why)) } else { Err(why) }
     }
 
-    fn transaction(&self, changes: &[(Id, Change)]) -> Result<Attempt<()>, DiskError> {
+    fn transaction(&self, changes: &[(Id, Change)]) -> Result<DatabaseAttempt<()>, DiskError> {
         self.store.db.with(|db| commit(db, changes, self.store.commits + 1))
     }
 
