@@ -19,8 +19,8 @@ mod origin;
 mod server_address;
 
 pub use address::{Announce, GATEWAY_PORT, Listen};
-pub use args::{DaemonArgs, InviteSource, Overrides, parse_invite};
-pub use change::{Change, SettingFlags, setting_names};
+pub use args::{DaemonArgs, InviteSource, Overrides, parse_invite, setting_names};
+pub use change::{Change, SettingFlags};
 pub use chinwag_net::PORT;
 pub use edit::{Edit, edit};
 pub use origin::{Origin, file_path};

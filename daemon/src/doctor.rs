@@ -18,7 +18,7 @@ pub use data_dir::{examine_data_dir, examine_formats};
 pub use limits::examine_limits;
 
 use crate::engine::State;
-use crate::engine::health::check_disk_hint;
+use crate::engine::problem::check_disk_hint;
 use chinwag_api::{CheckStatus, Doctor, Failure, Finding, Kind};
 use std::time::Duration;
 use tokio::time::timeout;

@@ -131,6 +131,15 @@ impl FromArgMatches for Overrides {
     }
 }
 
+/// The names of all settings, in the order of [`Config`].
+pub fn setting_names() -> Vec<String> {
+    setting_flags().map(|flag| flag.get_id().to_string()).collect()
+}
+
+pub(super) fn setting_flags() -> impl Iterator<Item = Arg> {
+    flags().into_iter().filter(|flag| !flag.is_hide_set())
+}
+
 /// The flags of [`Config`], without environment variables.
 /// A `bool` takes `on` or `off`, and a list takes commas.
 pub(super) fn flags() -> Vec<Arg> {

@@ -2,7 +2,7 @@
 //!
 //! A value is written as for its flag, and that flag's parser validates it.
 
-use super::args::{defaults, flags};
+use super::args::{defaults, flags, setting_flags, setting_names};
 use super::{Config, file};
 use chinwag_api::Failure;
 use chinwag_base::key::printable;
@@ -13,15 +13,6 @@ use std::error::Error as _;
 
 /// The only setting that is a table.
 pub(super) const TAGS: &str = "tags";
-
-/// The names of all settings, in the order of [`Config`].
-pub fn setting_names() -> Vec<String> {
-    setting_flags().map(|flag| flag.get_id().to_string()).collect()
-}
-
-fn setting_flags() -> impl Iterator<Item = Arg> {
-    flags().into_iter().filter(|flag| !flag.is_hide_set())
-}
 
 /// A valid change of one setting.
 #[derive(Debug, Clone)]

@@ -1,7 +1,7 @@
 //! Writing changes to `config.toml`.
 
-use super::change::{Action, Change, setting_names};
-use super::{document, file};
+use super::change::{Action, Change};
+use super::{document, file, setting_names};
 use chinwag_api::{Failure, Kind};
 use chinwag_os::fs::{create_private_dir_all, replace_keeping_access};
 use std::fs::File;

@@ -1,7 +1,6 @@
 //! The state of a daemon that outlives its engines. Operations and background tasks share it.
 
-use super::health::Problems;
-use super::problem::{Problem, ProblemKind};
+use super::problem::{Problem, ProblemKind, Problems};
 use super::registration::Registration;
 use super::services::Services;
 use super::slots::Slots;

@@ -4,7 +4,7 @@
 //! Here a panic becomes a health problem that lasts until the process ends.
 //! The panicked task reports the panic itself, so the report depends on no other task.
 
-use super::health::Problems;
+use super::problem::Problems;
 use crate::events::EventSink;
 use chinwag_os::lock;
 use futures::FutureExt as _;

@@ -8,9 +8,10 @@
 mod consul;
 mod pending;
 mod plan;
+mod record;
 mod source;
 
-pub(crate) use source::Record;
+pub(crate) use record::Record;
 
 use super::key::{parse_field, parse_pattern};
 use super::write::{self, Batch};

@@ -3,11 +3,11 @@
 //! The file is read twice, first to verify it and then in pages. So a damaged file writes nothing, and a
 //! large one takes little memory. For that, a body is copied to the disk.
 
-use super::consul;
+use super::{Record, consul};
 use bytes::Bytes;
 use chinwag_api::export::{Damage, Verifier};
 use chinwag_api::lines::{Lines, at_line};
-use chinwag_api::{Cell, Failure, Kind, Pattern, SkipReason, from_json, human};
+use chinwag_api::{Failure, Kind, Pattern, from_json, human};
 use chinwag_base::limits::{CELL_JSON_BYTES_MAX, IMPORT_BYTES_MAX};
 use chinwag_os::fs::open_private;
 use futures::{Stream, TryStreamExt as _};
@@ -22,15 +22,6 @@ use tokio::sync::mpsc::Sender;
 const PAGE_LINES_MAX: usize = 256;
 /// The size of values from which a page is full.
 const PAGE_BYTES_MAX: usize = 1024 * 1024;
-
-/// A key or field in the file.
-#[derive(Debug)]
-pub(crate) struct Record {
-    pub(crate) line: u64,
-    pub(crate) cell: Cell,
-    /// The reason why `cell` lacks a part of the file's content.
-    pub(crate) skipped: Option<SkipReason>,
-}
 
 /// Copies `body` to a file in `dir`. The file has no name, so it disappears when it is closed,
 /// also in a crash.
