@@ -32,7 +32,6 @@ pub use blob_store::BlobStore;
 pub use gateway::KadGateway;
 pub use lookups::{KadStats, Lookup, LookupRequest, Lookups};
 pub(crate) use no_dial::{KBucket, NoDialKad};
-pub use refusals::GatewayRefusal;
 pub use routing_table::{Contacts, RoutingTable};
 
 use chinwag_base::limits::KAD_MESSAGE_BYTES_MAX;

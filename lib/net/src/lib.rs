@@ -28,7 +28,7 @@ pub mod transport;
 
 pub use backoff::Backoff;
 pub use health_probe::HealthProbe;
-pub use notification::{Notification, Notifier};
+pub use notification::{GatewayRefusal, Notification, Notifier};
 
 /// The default port of a member, for TCP and UDP.
 pub const PORT: u16 = 7171;

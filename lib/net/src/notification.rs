@@ -1,6 +1,5 @@
 //! What the background tasks report. The connections of members have their own events, which the node needs.
 
-use super::kad::GatewayRefusal;
 use chinwag_base::{Address, HostAddress, NodeId};
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -49,4 +48,35 @@ pub enum Notification {
         why: String,
         is_repeated: bool,
     },
+}
+
+/// Why the Kademlia gateway has refused a request or a connection.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, thiserror::Error)]
+pub enum GatewayRefusal {
+    #[error("the gateway is read-only: it stores no records and no providers")]
+    ReadOnly,
+    #[error("too many gets, or too many bytes sent, within a minute")]
+    GetRate,
+    #[error("too many connections to the gateway")]
+    Connections,
+    #[error("too many connections are still in their handshake")]
+    Pending,
+    #[error("too many connections from one peer")]
+    PeerConnections,
+    #[error("too many connections from one IP address")]
+    IpConnections,
+}
+
+impl GatewayRefusal {
+    /// The reason's stable name, as used in events and in the status.
+    pub fn name(self) -> &'static str {
+        match self {
+            GatewayRefusal::ReadOnly => "read_only",
+            GatewayRefusal::GetRate => "get_rate",
+            GatewayRefusal::Connections => "connections",
+            GatewayRefusal::Pending => "pending",
+            GatewayRefusal::PeerConnections => "peer_connections",
+            GatewayRefusal::IpConnections => "ip_connections",
+        }
+    }
 }

@@ -3,7 +3,7 @@
 //! A libp2p behaviour without protocols, which limits connections in total, during the handshake, per peer
 //! and per IP address, and denies all dials.
 
-use super::refusals::GatewayRefusal;
+use crate::GatewayRefusal;
 use crate::transport::from_multiaddr;
 use chinwag_base::limits::{
     GATEWAY_CONNECTIONS_MAX, GATEWAY_CONNECTIONS_PER_IP_MAX, GATEWAY_CONNECTIONS_PER_PEER_MAX,

@@ -7,10 +7,10 @@
 use super::BlobStore;
 use super::connection_limits::ConnectionLimits;
 use super::no_dial::NoDialKad;
-use super::refusals::{GatewayRefusal, Refusals};
+use super::refusals::Refusals;
 use super::store::ReadOnlyStore;
 use crate::transport::{AGENT, Listening, libp2p_keypair, transport_with_stream_limit};
-use crate::{Notification, Notifier};
+use crate::{GatewayRefusal, Notification, Notifier};
 use chinwag_api::{Failure, KadGatewayStatus, Kind};
 use chinwag_base::limits::{ADDRESSES_MAX, GATEWAY_IDLE_MS_MAX, GATEWAY_STREAMS_MAX};
 use chinwag_base::{Address, Keypair};

@@ -1,41 +1,10 @@
 //! The requests and connections that the Kademlia gateway refuses: counted by reason for the status,
 //! and logged.
 
-use crate::{Notification, Notifier};
+use crate::{GatewayRefusal, Notification, Notifier};
 use chinwag_os::lock;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
-
-/// Why a request or a connection was refused.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, thiserror::Error)]
-pub enum GatewayRefusal {
-    #[error("the gateway is read-only: it stores no records and no providers")]
-    ReadOnly,
-    #[error("too many gets, or too many bytes sent, within a minute")]
-    GetRate,
-    #[error("too many connections to the gateway")]
-    Connections,
-    #[error("too many connections are still in their handshake")]
-    Pending,
-    #[error("too many connections from one peer")]
-    PeerConnections,
-    #[error("too many connections from one IP address")]
-    IpConnections,
-}
-
-impl GatewayRefusal {
-    /// The reason's stable name, as used in events and in the status.
-    pub fn name(self) -> &'static str {
-        match self {
-            GatewayRefusal::ReadOnly => "read_only",
-            GatewayRefusal::GetRate => "get_rate",
-            GatewayRefusal::Connections => "connections",
-            GatewayRefusal::Pending => "pending",
-            GatewayRefusal::PeerConnections => "peer_connections",
-            GatewayRefusal::IpConnections => "ip_connections",
-        }
-    }
-}
 
 /// Counts and logs the gateway's refusals. Clones share the counters.
 #[derive(Clone)]

@@ -3,7 +3,8 @@
 
 use super::blob_store::BlobStore;
 use super::rate_limit::RateLimiter;
-use super::refusals::{GatewayRefusal, Refusals};
+use super::refusals::Refusals;
+use crate::GatewayRefusal;
 use chinwag_dht::{Blob, BlobHash, Content, RecordKey as DhtKey};
 use chinwag_os::lock;
 use libp2p::PeerId;

@@ -189,7 +189,7 @@ async fn a_put_is_refused_and_the_connection_stays_usable() {
     assert_eq!(gateway.status().refused, [("read_only".to_owned(), 3)].into());
     assert!(events.try_iter().any(|it| matches!(
         it,
-        Notification::GatewayRefused { reason: super::GatewayRefusal::ReadOnly, .. }
+        Notification::GatewayRefused { reason: crate::GatewayRefusal::ReadOnly, .. }
     )));
     // libp2p-kad acknowledges its own records without asking the store.
     let publisher = gateway.status().peer.parse().ok();
