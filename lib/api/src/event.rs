@@ -21,7 +21,24 @@ pub use values::{LoggedEffect, LoggedOp, MemberNames};
 
 use crate::bytes::Bytes;
 use crate::cell::{Cell, Count, Kind};
+use chinwag_base::WallTime;
 use serde::{Deserialize, Serialize};
+use values::FieldWriter;
+
+impl LogEvent {
+    /// The event as clients receive it, at its usual level.
+    pub fn to_node_event(&self, at: WallTime) -> NodeEvent {
+        let kind = self.kind();
+        let mut writer = FieldWriter::new(kind.declaration().fields);
+        self.write_fields(&mut writer);
+        NodeEvent {
+            at_unix_ms: at.unix_ms(),
+            level: kind.level(),
+            event: kind.to_string(),
+            fields: writer.into_fields(),
+        }
+    }
+}
 
 /// The query of `GET /v1/watch`.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]

@@ -1,8 +1,8 @@
 //! The types of an event's fields, and their JSON.
 
-use super::{Field, FieldRole, LogEvent, NodeEvent};
+use super::{Field, FieldRole};
 use crate::{Count, TracePath};
-use chinwag_base::{Digest, Generation, NodeId, Role, WallTime};
+use chinwag_base::{Digest, Generation, NodeId, Role};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 use std::collections::BTreeSet;
@@ -13,27 +13,20 @@ use std::time::Duration;
 /// Maximum number of members that one field names.
 const LISTED_MEMBERS_MAX: usize = 8;
 
-impl LogEvent {
-    /// The event as clients receive it, at its usual level.
-    pub fn to_node_event(&self, at: WallTime) -> NodeEvent {
-        let kind = self.kind();
-        let mut writer = FieldWriter { declared: kind.declaration().fields.iter(), fields: Map::new() };
-        self.write_fields(&mut writer);
-        NodeEvent {
-            at_unix_ms: at.unix_ms(),
-            level: kind.level(),
-            event: kind.to_string(),
-            fields: writer.fields,
-        }
-    }
-}
-
 pub(super) struct FieldWriter {
     declared: std::slice::Iter<'static, Field>,
     fields: Map<String, Value>,
 }
 
 impl FieldWriter {
+    pub(super) fn new(declared: &'static [Field]) -> Self {
+        FieldWriter { declared: declared.iter(), fields: Map::new() }
+    }
+
+    pub(super) fn into_fields(self) -> Map<String, Value> {
+        self.fields
+    }
+
     /// Writes the next declared field.
     pub(super) fn write(&mut self, value: &dyn FieldValue) {
         let field = self.declared.next().expect("a field, because one row declares it and its value");
