@@ -183,6 +183,8 @@ impl Storage {
     pub fn close(&self, threads: Vec<JoinHandle<()>>, node: Option<&Node>, report: impl Fn(Notice)) -> bool {
         // `Saver::finish` has already stopped the threads, unless the node's task has panicked.
         self.stop_threads();
+        // Otherwise a failed write of the members would be retried after the directory's lock is released.
+        drop(lock(&self.members).take());
         self.past.close();
         for thread in threads {
             let _ = thread.join();
