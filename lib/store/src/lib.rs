@@ -4,6 +4,9 @@
 //! node's key. [`Storage`] has the open files of a running node. It verifies them when it opens and when it
 //! closes, and replaces a damaged database without deleting it. Both fail with a [`StoreError`].
 //!
+//! Snapshots and undo files lie in the same directory, but a start reads no state from them. They are exports
+//! for the user, so the daemon's operations write them.
+//!
 //! # Writes
 //!
 //! The protocol crates decide what to store, and the daemon passes that on as a [`Request`]. The replicated
