@@ -349,6 +349,14 @@ impl Cell {
         self.parts_after(None)
     }
 
+    /// A copy of the cell's parts, for a checkpoint.
+    pub(crate) fn to_parts(&self) -> Vec<Part> {
+        // Most cells have one part. `collect` would reserve four, and a checkpoint has thousands of cells.
+        let mut parts = Vec::with_capacity(1);
+        parts.extend(self.parts());
+        parts
+    }
+
     /// The cell's parts that sort after `after`, ascending.
     /// Seeks into a set instead of scanning it from the start.
     pub(crate) fn parts_after(&self, after: Option<PartId>) -> impl Iterator<Item = Part> + '_ {

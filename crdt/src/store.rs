@@ -327,7 +327,7 @@ impl CellStore {
             let parts = match self.cells.get_mut(&key) {
                 Some(cell) => {
                     cell.is_dirty = false;
-                    cell.parts().collect()
+                    cell.to_parts()
                 }
                 // A key without parts makes the checkpoint delete the cell.
                 None => Vec::new(),

@@ -24,7 +24,7 @@ impl Replica {
 
     /// A checkpoint with all cells, for a new store.
     pub fn full_checkpoint(&self) -> Checkpoint {
-        let cells = self.cells.range(..).map(|(key, cell)| (key.clone(), cell.parts().collect()));
+        let cells = self.cells.range(..).map(|(key, cell)| (key.clone(), cell.to_parts()));
         self.checkpoint_with(cells.collect())
     }
 
