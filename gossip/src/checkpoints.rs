@@ -23,6 +23,9 @@ const RETRY_DELAY: Duration = Duration::from_secs(10);
 /// processor from that. The postponed checkpoint stays small, because the peer's log has a bounded size. A
 /// state transfer has no such bound, so it postpones nothing.
 const CATCH_UP_FACTOR: u64 = 8;
+/// How long checkpoints stay rarer after such a fetch. Its last writes must still reach the disk and the
+/// clients that wait for them, and copying the changed cells would block the node meanwhile.
+const CATCH_UP_GRACE: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
 pub(crate) struct Checkpoints {
@@ -30,6 +33,8 @@ pub(crate) struct Checkpoints {
     logged: u64,
     /// Earliest time of the next scheduled checkpoint.
     from: Moment,
+    /// Until this time, [`CATCH_UP_FACTOR`] applies.
+    rarer_until: Moment,
     /// Whether a checkpoint was requested regardless of the schedule.
     is_requested: bool,
     /// The keys of the cells, and the loss, in the checkpoint that is being written.
@@ -41,7 +46,14 @@ pub(crate) struct Checkpoints {
 impl Checkpoints {
     pub(crate) fn new<Cells>(stored: &Checkpoint<Cells>, now: Moment) -> Self {
         let stored_loss = stored.loss.clone();
-        Checkpoints { logged: 0, from: now, is_requested: false, writing: None, stored_loss }
+        Checkpoints {
+            logged: 0,
+            from: now,
+            rarer_until: now,
+            is_requested: false,
+            writing: None,
+            stored_loss,
+        }
     }
 
     pub(crate) fn request(&mut self) {
@@ -54,8 +66,12 @@ impl Checkpoints {
     }
 
     /// Starts a checkpoint on request, after a change of the loss, or once `checkpoint_rows` entries were
-    /// logged or cells changed. It takes [`CATCH_UP_FACTOR`] times as many while the node `is_fetching_log`.
+    /// logged or cells changed. It takes [`CATCH_UP_FACTOR`] times as many while the node `is_fetching_log`,
+    /// and shortly afterwards.
     pub(crate) fn write_due(&mut self, cx: &mut Context, replica: &mut Replica, is_fetching_log: bool) {
+        if is_fetching_log {
+            self.rarer_until = cx.now() + CATCH_UP_GRACE;
+        }
         if self.writing.is_some() {
             return;
         }
@@ -67,7 +83,7 @@ impl Checkpoints {
             return;
         }
         let changes = logged.max(replica.changed_cells() as u64);
-        let factor = if is_fetching_log { CATCH_UP_FACTOR } else { 1 };
+        let factor = if cx.now() < self.rarer_until { CATCH_UP_FACTOR } else { 1 };
         let is_due = has_new_loss || changes / factor >= cx.config().checkpoint_rows;
         let has_just_failed = cx.now() < self.from;
         if is_requested || (is_due && !has_just_failed) {

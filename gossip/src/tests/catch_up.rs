@@ -68,8 +68,8 @@ fn keys_in_first_checkpoint(checkpoint_rows: u64) -> usize {
 
 #[test]
 fn a_catch_up_postpones_its_checkpoint_within_a_bound() {
-    // A chunk has up to 1,024 writes, and the last ones may still wait for the disk when the fetch ends.
-    assert!(keys_in_first_checkpoint(500) > 2_048);
+    assert_eq!(keys_in_first_checkpoint(500), 3_500);
+    // A chunk has up to 1,024 writes.
     assert!(keys_in_first_checkpoint(100) <= 1_024);
 }
 
