@@ -1,6 +1,6 @@
 //! The jobs of the thread that writes the replicated state, and the events with which it reports on them.
 //!
-//! For example, a [`Job::Commit`] of a batch of writes leads to `Written`, and after the fsync to
+//! For example, a [`Job::Commit`] of this node's writes leads to `Written`, and after the fsync to
 //! `Persisted`.
 
 use super::acknowledged::Clocks;
@@ -63,7 +63,7 @@ impl Job {
 pub enum StorageEvent {
     /// The journal has taken the batch, and its fsync is running. `Persisted` or `Fatal` follows, and never
     /// `Failed`. A batch that goes to the database has no such event, because a full disk can refuse a
-    /// transaction until its last write.
+    /// transaction until its last write. Nor has a batch without a write of this node.
     Written(BatchId),
     /// The batch is durable.
     Persisted(BatchId),

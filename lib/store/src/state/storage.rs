@@ -6,10 +6,9 @@ use super::job::{Compacted, Job, StorageEvent};
 use super::writer::Writer;
 use super::{CommitMetrics, StateFiles};
 use crate::disk;
-use chinwag_base::DiskError;
-use chinwag_base::WallTime;
 use chinwag_base::auth::invite::Secret;
 use chinwag_base::limits::DISK_PROBE_MS;
+use chinwag_base::{DiskError, NodeId, WallTime};
 use chinwag_crdt::{Checkpoint, Clock, Replaced, Row};
 use chinwag_gossip::BatchId;
 use chinwag_os::Progress;
@@ -30,6 +29,7 @@ pub(crate) struct StateStorage {
 
 /// The queue of a [`StateStorage`] whose writer thread has not started, because the store is still loading.
 pub(crate) struct PendingWriter {
+    me: NodeId,
     queue: Receiver<Job>,
     events: mpsc::UnboundedSender<StorageEvent>,
     storage: StateStorage,
@@ -41,19 +41,19 @@ impl PendingWriter {
     /// # Errors
     /// If the thread can't be spawned.
     pub(crate) fn start(self, store: StateFiles) -> std::io::Result<JoinHandle<()>> {
-        let PendingWriter { queue, events, storage: StateStorage { metrics, progress, .. } } = self;
-        let writer = Writer::new(store, events, metrics, progress);
+        let PendingWriter { me, queue, events, storage: StateStorage { metrics, progress, .. } } = self;
+        let writer = Writer::new(me, store, events, metrics, progress);
         std::thread::Builder::new().name("storage".into()).spawn(move || writer.run(&queue))
     }
 }
 
 impl StateStorage {
     /// Creates a handle that queues jobs until [`PendingWriter::start`]. The thread will report to `events`.
-    pub(crate) fn new(events: mpsc::UnboundedSender<StorageEvent>) -> (Self, PendingWriter) {
+    pub(crate) fn new(me: NodeId, events: mpsc::UnboundedSender<StorageEvent>) -> (Self, PendingWriter) {
         let (jobs, queue) = channel();
         let (metrics, progress) = Default::default();
         let storage = StateStorage { jobs, metrics, progress };
-        (storage.clone(), PendingWriter { queue, events, storage })
+        (storage.clone(), PendingWriter { me, queue, events, storage })
     }
 
     /// The writer thread's progress, for the health check.

@@ -32,7 +32,7 @@ pub(super) fn start(
     store: StateFiles,
 ) -> (StateStorage, std::thread::JoinHandle<()>, mpsc::UnboundedReceiver<StorageEvent>) {
     let (report, stored) = mpsc::unbounded_channel();
-    let (storage, jobs) = StateStorage::new(report);
+    let (storage, jobs) = StateStorage::new(node(1), report);
     (storage, jobs.start(store).unwrap(), stored)
 }
 

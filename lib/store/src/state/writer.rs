@@ -16,7 +16,7 @@ use crate::format::FORMAT;
 use crate::layout::is_missing_or_empty;
 use chinwag_api::export::ExportFile;
 use chinwag_base::limits::{COMMIT_ENTRIES_MAX, COMMIT_STUCK_MS, COMPACTION_STUCK_MS};
-use chinwag_base::{DiskError, DiskErrorKind};
+use chinwag_base::{DiskError, DiskErrorKind, NodeId};
 use chinwag_crdt::{Checkpoint, Row};
 use chinwag_gossip::BatchId;
 use chinwag_os::{Progress, clock};
@@ -36,6 +36,7 @@ const CHECKPOINT_ID: &str = "checkpoint";
 const CLOSED: &str = "the store is damaged, and must be written anew";
 
 pub(super) struct Writer {
+    me: NodeId,
     store: StateFiles,
     events: mpsc::UnboundedSender<StorageEvent>,
     /// A job that has arrived during a checkpoint, and must wait for its end.
@@ -48,12 +49,13 @@ pub(super) struct Writer {
 
 impl Writer {
     pub(super) fn new(
+        me: NodeId,
         store: StateFiles,
         events: mpsc::UnboundedSender<StorageEvent>,
         metrics: CommitMetrics,
         progress: Progress,
     ) -> Self {
-        Writer { store, events, deferred: None, readers: Arc::default(), metrics, progress }
+        Writer { me, store, events, deferred: None, readers: Arc::default(), metrics, progress }
     }
 
     pub(super) fn run(mut self, queue: &Receiver<Job>) {
@@ -206,7 +208,7 @@ impl Writer {
             return Ok(Err(disk::damaged(CLOSED)));
         }
         if let [Job::Commit { batch, first, rows, .. }] = jobs
-            && append(&mut self.store.journal, *batch, *first, rows, &self.events)?
+            && append(&mut self.store.journal, self.me, *batch, *first, rows, &self.events)?
         {
             return Ok(Ok(()));
         }
@@ -252,7 +254,7 @@ impl Writer {
         cut: u64,
         queue: &Receiver<Job>,
     ) -> Result<Result<(), DiskError>, DiskError> {
-        let Writer { store: StateFiles { path, db, journal }, events, deferred, metrics, .. } = self;
+        let Writer { me, store: StateFiles { path, db, journal }, events, deferred, metrics, .. } = self;
         let Some(db) = db.as_ref() else { return Ok(Err(disk::damaged(CLOSED))) };
         let path = &*path;
         let id = rand::random();
@@ -273,7 +275,7 @@ impl Writer {
                 let started = Instant::now();
                 match &job {
                     Job::Commit { batch, first, rows, replaced }
-                        if replaced.is_empty() && append(journal, *batch, *first, rows, events)? =>
+                        if replaced.is_empty() && append(journal, *me, *batch, *first, rows, events)? =>
                     {
                         metrics.commit(started.elapsed(), job.writes());
                         let _ = events.send(StorageEvent::Persisted(*batch));
@@ -403,16 +405,23 @@ impl Writer {
     }
 }
 
-/// Appends a batch to the journal, and reports it as written before the fsync. Returns false if the batch
-/// needs the database. An error means that the content of the disk is unknown.
+/// Appends a batch to the journal, and reports it as written before the fsync if it has a write of `me`.
+/// Returns false if the batch needs the database. An error means that the content of the disk is unknown.
 fn append(
     journal: &mut Journal,
+    me: NodeId,
     batch: BatchId,
     first: u64,
     rows: &[Row],
     events: &mpsc::UnboundedSender<StorageEvent>,
 ) -> Result<bool, DiskError> {
-    let report = || drop(events.send(StorageEvent::Written(batch)));
+    // The node sends only its own writes early. For other batches, waking it would just delay the fsync.
+    let has_own_write = rows.iter().any(|row| matches!(row, Row::Bundle(bundle) if bundle.author() == me));
+    let report = || {
+        if has_own_write {
+            let _ = events.send(StorageEvent::Written(batch));
+        }
+    };
     journal.append(first, rows, report).map_err(disk::from_redb)
 }
 

@@ -133,7 +133,7 @@ impl Files {
         keeps_past: bool,
     ) -> Result<Opened, StoreError> {
         let (state_sender, state_results) = unbounded_channel();
-        let (state, writer) = StateStorage::new(state_sender);
+        let (state, writer) = StateStorage::new(me, state_sender);
         let (record_sender, record_results) = unbounded_channel();
         let (records, threads) =
             RecordStorage::start(self.records.store, me, record_sender).map_err(thread_not_started)?;

@@ -6,7 +6,8 @@ use crate::database::faulty::{Faults, alter};
 use crate::state::tests::{
     NOW, complex_replica, entries, faulty_store, logged, next_result, open, rows, start, temp_store,
 };
-use crate::state::{StorageEvent, examine, read_replica};
+use crate::state::{StateStorage, StorageEvent, examine, read_replica};
+use chinwag_base::Keypair;
 use chinwag_gossip::BatchId;
 use proptest::prelude::*;
 use std::sync::Arc;
@@ -212,6 +213,17 @@ async fn a_commit_takes_one_fsync_until_the_journal_is_full() {
         assert_eq!(faults.syncs.load(SeqCst) == 1, len % 4 != 0, "commit {len}");
         assert_eq!(log_after_crash(&path), all[..len]);
     }
+}
+
+#[tokio::test]
+async fn the_writes_of_another_member_are_reported_only_after_their_fsync() {
+    let (_dir, path) = temp_store();
+    let receiver = Keypair::from_secret([2; 32]).id();
+    let (report, mut stored) = tokio::sync::mpsc::unbounded_channel();
+    let (storage, writer) = StateStorage::new(receiver, report);
+    let _thread = writer.start(open(&path, NOW, 1).unwrap().store).unwrap();
+    storage.commit(BatchId(1), 1, rows(&entries(1)), Vec::new());
+    assert!(matches!(stored.recv().await, Some(StorageEvent::Persisted(_))));
 }
 
 #[tokio::test]
