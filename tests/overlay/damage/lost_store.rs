@@ -128,6 +128,23 @@ async fn writes_lost_with_the_journal_are_counted_in_the_log() {
     assert!(alpha.wait_for_events("store.missing", 1).await[0].field("path").ends_with("store.journal"));
 }
 
+#[tokio::test]
+async fn a_start_that_fails_later_still_logs_the_files_that_it_has_created_anew() {
+    let env = TestEnv::new();
+    let mut alpha = env.start_founder("alpha").await;
+    alpha.kill_9();
+    let lost = ["store.journal", "records.redb"];
+    for file in lost {
+        fs::remove_file(alpha.data.join(file)).unwrap();
+    }
+    fs::write(alpha.data.join("members"), "damaged").unwrap();
+    assert!(alpha.try_restart().await.is_err());
+    let log = alpha.log();
+    for file in lost {
+        assert!(log.lines().any(|line| line.contains("store.missing") && line.contains(file)), "{log}");
+    }
+}
+
 pub(crate) fn copy_dir(from: &Path, to: &Path) {
     fs::create_dir_all(to).unwrap();
     for file in fs::read_dir(from).unwrap().map(Result::unwrap) {

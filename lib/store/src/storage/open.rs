@@ -107,13 +107,16 @@ impl Files {
         if is_member && is_store_lost {
             repair::salvage_store(dir).await?;
         }
+        // A loss is reported as soon as its file exists again, because a later step may fail, and the next
+        // start would then find nothing missing.
+        let (lost_records, other_losses): (Vec<_>, Vec<_>) =
+            missing.into_iter().partition(|(path, _)| *path == dir.file(DataFile::Records));
         let state = state::open(&store, clock::wall(), rand::random())?;
+        for (path, why) in other_losses {
+            report(Notice::Missing { path, why: why.to_owned() });
+        }
         let records = repair::open_records(dir, report)?;
-        let members = match overlay {
-            Some(overlay) => open_members(dir, overlay, report)?,
-            None => StoredMembers::default(),
-        };
-        for (path, why) in missing {
+        for (path, why) in lost_records {
             report(Notice::Missing { path, why: why.to_owned() });
         }
         if records.lost_blobs > 0 {
@@ -121,6 +124,10 @@ impl Files {
             let why = format!("the files of {count} blobs are gone; their other owners send them again");
             report(Notice::Missing { path: dir.path().join("blobs"), why });
         }
+        let members = match overlay {
+            Some(overlay) => open_members(dir, overlay, report)?,
+            None => StoredMembers::default(),
+        };
         Ok(Files { state, records, members })
     }
 
