@@ -102,7 +102,9 @@ fn verify_pages(path: &Path) -> Result<Database, ReadError> {
     let mut builder = redb::Builder::new();
     builder.set_cache_size(VIEW_CACHE_BYTES).set_check_integrity_on_open(true);
     builder.create_with_backend(CopyOnWrite::open(path)?).map_err(|error| match error.into() {
-        redb::Error::Corrupted(why) => ReadError::Damaged(format!("a page fails its checksum (redb: {why})")),
+        redb::Error::Corrupted(why) => {
+            ReadError::Damaged(format!("its length or a page's checksum is wrong (redb: {why})"))
+        }
         error => ReadError::Disk(error),
     })
 }

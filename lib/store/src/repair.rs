@@ -13,8 +13,8 @@
 use crate::error::{ErrorKind, StoreError};
 use crate::layout::{ASIDE, REPAIRING, dir_of, journal_path, matching_paths};
 use chinwag_os::fs::{open_private, rename, sync_dir};
+use std::fmt::Display;
 use std::fs;
-use std::io;
 use std::path::{Path, PathBuf};
 
 /// The extensions of a database and of the files that belong to it.
@@ -34,8 +34,13 @@ pub(crate) fn replace(
         .find(|aside| EXTENSIONS.iter().all(|extension| !aside.with_extension(extension).exists()))
         .expect("a path, because the numbers don't end");
     let new = aside.with_extension("building");
-    // A part of the new file would keep a full disk full.
-    build(&new).inspect_err(|_| drop(fs::remove_file(&new)))?;
+    if let Err(error) = build(&new) {
+        // A part of the new file would keep a full disk full.
+        let _ = fs::remove_file(&new);
+        // The error must not send the user to the file that was just removed.
+        let names_new_file = error.kind == ErrorKind::DatabaseUnusable { path: new };
+        return Err(if names_new_file { not_replaced(path, &error.why()) } else { error });
+    }
     rename(&new, aside.with_extension(COMMITTED)).map_err(|error| not_replaced(path, &error))?;
     finish(dir_of(path))?;
     Ok(aside)
@@ -84,7 +89,26 @@ pub(crate) fn check_not_repairing(path: &Path, damage: &str) -> Result<(), Store
         .because("it was not changed"))
 }
 
-fn not_replaced(path: &Path, error: &io::Error) -> StoreError {
+fn not_replaced(path: &Path, error: &impl Display) -> StoreError {
     StoreError::new(ErrorKind::NotReplaced, format!("cannot replace the damaged {}", path.display()))
         .because(error.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::database::unusable_database;
+
+    #[test]
+    fn a_replacement_that_fails_names_the_damaged_file_and_leaves_no_new_one() {
+        let dir = tempfile::tempdir().unwrap();
+        let fill_the_disk = |new: &Path| {
+            fs::write(new, "half").unwrap();
+            Err(unusable_database(new, "no space"))
+        };
+        let error = replace(&dir.path().join("store.redb"), fill_the_disk).unwrap_err();
+        assert_eq!(error.kind, ErrorKind::NotReplaced);
+        assert!(error.to_string().contains("store.redb: no space"), "{error}");
+        assert_eq!(dir.path().read_dir().unwrap().count(), 0);
+    }
 }
