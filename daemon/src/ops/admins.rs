@@ -87,6 +87,11 @@ pub(super) async fn with_admins(
     }
     let advice = engine.query(move |node, reporter, now| {
         let admins = Admins::of(node, reporter, now);
+        // An incomplete list may lack the admins, so it is no reason to reach for the root code.
+        if !node.membership().knows_all_members() && admins.able_to(task).next().is_none() {
+            let why = "this member doesn't have the list of members, so it can't name the admins";
+            return (why.to_owned(), vec![on_member("an admin", &command)]);
+        }
         let inviter = reporter.name(&node.membership().record().grant().signer());
         (admins.describe(), hints(&admins, task, &command, &inviter))
     });

@@ -191,3 +191,16 @@ async fn a_missing_members_file_fails_write_waits_and_a_damaged_file_fails_start
     wait_converged(&[&ada, &bob]).await;
     env.run("-n ada set k v --wait all --timeout 20s").await.exits(0);
 }
+
+#[tokio::test]
+async fn a_member_without_its_list_does_not_deny_that_the_others_exist() {
+    let env = TestEnv::new();
+    let [mut ada, mut bob] = env.overlay(["ada", "bob"]).await;
+    shut_down(&mut bob).await;
+    shut_down(&mut ada).await;
+    std::fs::remove_file(env.data_dir("bob").join("members")).unwrap();
+    bob.restart().await;
+    env.run("-n bob invite").await.exits(4).assert_stderr("can't name the admins");
+    let doctor = env.run("-n bob doctor").await;
+    assert!(doctor.out.contains("doesn't have the list of members"), "{doctor:?}");
+}

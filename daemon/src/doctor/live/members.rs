@@ -75,6 +75,10 @@ pub(super) fn down_members_findings(peers: &[Peer]) -> impl Iterator<Item = Find
 
 /// Counts the connections by transport, or explains why there is none.
 pub(super) fn connections_finding(peers: &[Peer], gauges: &Gauges) -> Finding {
+    if peers.is_empty() && gauges.members_partial_since.is_some() {
+        return Finding::unknown("members", "this member doesn't have the list of members")
+            .hint("start another member, which sends it");
+    }
     if peers.is_empty() {
         return Finding::unknown("members", "there is no other member yet").hint("chinwag invite");
     }
