@@ -4,6 +4,7 @@ use super::check::plural;
 use super::databases;
 use crate::config::{Config, DaemonArgs};
 use crate::data_dir::{UNREADABLE_HINT, check_not_superseded, store_failure};
+use crate::engine::services::Services;
 use crate::events::log::stored_events;
 use chinwag_api::event::EventKind;
 use chinwag_api::{Failure, Finding, NodeEvent, Unsent, UnsentOrigin, human};
@@ -88,6 +89,9 @@ pub fn examine_data_dir(dir: &Path) -> Vec<Finding> {
     }
     if let Err(failure) = data_dir.read_key(DataFile::GatewayKey).map_err(store_failure) {
         findings.push(failure_finding("gateway", &failure));
+    }
+    if let Err(failure) = Services::open(dir) {
+        findings.push(failure_finding("services", &failure));
     }
     findings.extend(overlay_findings(&data_dir, id));
     findings.extend(unsent::list(dir).iter().map(unsent_finding));
@@ -406,6 +410,13 @@ mod tests {
         assert!(find(&findings, "config").message.contains("there is no setting `nmae`"), "{findings:#?}");
         fs::write(at.join("overlay.toml"), "").unwrap();
         assert!(find(&examine_data_dir(&at), "grant").message.contains("is damaged"));
+    }
+
+    #[test]
+    fn damaged_registrations_of_services_are_reported() {
+        let (_dir, at) = data_dir_with_overlay();
+        fs::write(at.join("services.json"), "x").unwrap();
+        assert!(find(&examine_data_dir(&at), "services").message.contains("cannot read"));
     }
 
     #[test]

@@ -52,7 +52,7 @@ impl Services {
     /// # Errors
     /// If the file is unreadable or invalid.
     /// Starting without it would delete this member's services on all members.
-    pub(super) fn open(dir: &Path) -> Result<Self, Failure> {
+    pub(crate) fn open(dir: &Path) -> Result<Self, Failure> {
         let data_dir = DataDir::unlocked(dir);
         let path = data_dir.file(DataFile::Services);
         let registry = match std::fs::read(&path) {
