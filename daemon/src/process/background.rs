@@ -9,7 +9,7 @@ use crate::ops::overlay::has_overlay_failure;
 use chinwag_api::runtime::{Entry, Runtime};
 use chinwag_api::{Failure, Kind};
 use chinwag_base::Name;
-use chinwag_os::fs::{private_options, real_path};
+use chinwag_os::fs::{free_bytes, private_options, real_path};
 use chinwag_store::DataDir;
 use std::fs::File;
 use std::io::{Read as _, Seek as _, SeekFrom};
@@ -186,13 +186,23 @@ fn read_log(data: &Path, offset: u64) -> String {
 
 /// Parses the error of a failed background start from the log file, from byte `offset` on.
 pub fn failure_in_log(data: &Path, offset: u64, exit_code: Option<i32>) -> Failure {
+    let failure = parse_failure(&read_log(data, offset), exit_code);
+    // The hints come last in an error, so they are the first to be cut off.
+    if failure.tries.is_empty() && free_bytes(data).is_ok_and(|free| free < ERROR_BYTES_MAX) {
+        return failure
+            .because(format!("the disk of {} is full, so the log may lack the reason", data.display()))
+            .hint("free some space and start again");
+    }
+    failure
+}
+
+fn parse_failure(text: &str, exit_code: Option<i32>) -> Failure {
     let kind = match exit_code {
         Some(2) => Kind::BadRequest,
         Some(4) => Kind::Permission,
         Some(5) => Kind::Timeout,
         _ => Kind::Internal,
     };
-    let text = read_log(data, offset);
     let lines: Vec<&str> = text.lines().collect();
     let Some(first) = lines.iter().rposition(|line| line.starts_with("error: ")) else {
         let failure = Failure::new(kind, "the daemon exited during startup, without an error message");

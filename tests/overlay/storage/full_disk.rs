@@ -2,7 +2,7 @@
 
 use chinwag_api::{Kind, MemberState};
 use chinwag_harness::settings::skip;
-use chinwag_harness::{TestEnv, ensure, eventually, process, register, set, wait_converged};
+use chinwag_harness::{KillOnDrop, TestEnv, ensure, eventually, process, register, set, wait_converged};
 use std::path::{Path, PathBuf};
 
 /// A small separate file system, which is unmounted on drop.
@@ -124,4 +124,16 @@ async fn a_grant_fails_until_the_disk_has_it() {
     alpha.restart().await;
     let members = env.run("-n alpha members").await.exits(0).out;
     assert!(members.lines().any(|line| line.starts_with("beta") && line.contains("admin")), "{members}");
+}
+
+#[tokio::test]
+async fn a_start_that_cannot_log_its_error_names_the_full_disk() {
+    let env = TestEnv::new();
+    let data = env.data_dir("ada");
+    let Some(_disk) = Disk::mount(&data, "4m") else { return };
+    let _daemons = KillOnDrop(&env);
+    env.init("ada", "home").await;
+    std::fs::write(data.join("members"), "damaged").unwrap();
+    std::fs::write(data.join("filler"), vec![0; 4 * 1024 * 1024]).unwrap_err();
+    env.run("up --data ada").await.exits(4).assert_stderr("is full").assert_stderr("free some space");
 }
