@@ -1,6 +1,7 @@
 //! Files on real daemons: names, removal, full and absent members, damage,
 //! and kills in the middle of a transfer.
 
+use crate::damage::healing::shut_down;
 use crate::dht::records::random_bytes;
 use crate::members::eviction::evict_request;
 use crate::storage::full_disk::Disk;
@@ -66,11 +67,6 @@ pub(crate) async fn wait_for_output(env: &TestEnv, line: &str, text: &str) {
         ensure(output.out.contains(text) || output.err.contains(text), || format!("{output:?}"))
     })
     .await;
-}
-
-async fn shut_down(daemon: &mut Daemon) {
-    daemon.terminate();
-    daemon.wait_exit().await;
 }
 
 fn spawn_cli(env: &TestEnv, line: &str) -> Child {

@@ -1,5 +1,6 @@
 //! Evicting members, including a stolen machine and the only admin.
 
+use crate::damage::healing::shut_down;
 use chinwag_api::{EvictRequest, JoinRequest, Kind, MemberState};
 use chinwag_harness::{Daemon, TestEnv, del, ensure, eventually, register, set, wait_converged};
 use std::fs;
@@ -18,11 +19,6 @@ async fn wait_for_grant(daemon: &Daemon, name: &str, is_evicted: bool) {
         ensure(is_there, || format!("{grants:?}"))
     })
     .await;
-}
-
-async fn shut_down(daemon: &mut Daemon) {
-    daemon.terminate();
-    daemon.wait_exit().await;
 }
 
 /// Starts the daemon `name` as an admin that `inviter` appoints.

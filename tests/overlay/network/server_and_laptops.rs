@@ -2,6 +2,7 @@
 //!
 //! The scenes that take minutes run in virtual time, in `membership/src/tests/`.
 
+use crate::damage::healing::shut_down;
 use crate::network::lan::Lan;
 use crate::network::slow_links_and_vpns::start;
 use chinwag_api::MemberState;
@@ -22,11 +23,6 @@ async fn start_household(env: &TestEnv, lan: &Lan) -> [Daemon; 3] {
     let cleo = start(env, lan.command_prefix(CLEO), NAMES[CLEO], Some(&pi), &[]).await;
     wait_converged(&[&pi, &bob, &cleo]).await;
     [pi, bob, cleo]
-}
-
-async fn shut_down(daemon: &mut Daemon) {
-    daemon.terminate();
-    daemon.wait_exit().await;
 }
 
 #[tokio::test]
