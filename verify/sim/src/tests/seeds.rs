@@ -169,6 +169,14 @@ fn an_unanswered_request_delays_only_the_first_of_several_transfers() {
     assert!(outcome.failed.is_empty(), "{:#?}", outcome.failed);
 }
 
+/// A cut heals, a host counts a peer's silence, and 33 ms later that host is paused for nine seconds.
+#[test]
+#[ignore = "slow"]
+fn a_blame_just_before_a_pause_is_judged_by_the_faults_of_its_time() {
+    let outcome = run(&draw(81600268, &Overrides::default()));
+    assert!(outcome.failed.is_empty(), "{:#?}", outcome.failed);
+}
+
 /// A hostile transfer erases values on all online members. The founder is off meanwhile, and returns with the
 /// same clock.
 #[test]

@@ -41,6 +41,8 @@ impl World {
 
     /// Suspends a running process. Its inputs are queued.
     pub(super) fn suspend(&mut self, host: Host) {
+        // Otherwise a blame from just before the pause would be dated after it, long after its cause.
+        self.report_blames(host);
         let machine = &mut self.machines[host.index()];
         machine.state = ProcessState::Paused(machine.moment(self.now));
         machine.tick_at = None;

@@ -8,23 +8,31 @@ use chinwag_membership::{SilenceOwner, SilenceSummary};
 use std::collections::BTreeMap;
 
 impl World {
-    /// Reports the members that a node shows as alive, and those that it blames for a new silence. No event
-    /// reports a single silence.
+    /// Reports the members that a node shows as alive, and those that it blames for a new silence.
     pub(super) fn report_view(&mut self, host: Host) {
         let Some(node) = self.node(host).filter(|_| self.plan.hosts <= FULL_MESH_HOSTS_MAX) else { return };
         let membership = node.membership();
         let mut alive = Vec::new();
-        let mut silences = BTreeMap::new();
         for about in self.hosts() {
             let id = self.id_of(about);
             if about != host && membership.state(&id) == Some(MemberState::Alive) {
                 alive.push(about);
             }
-            if let Some(summary) = membership.silences(&id) {
+        }
+        self.observe(Fact::PeersShown { host, alive });
+        self.report_blames(host);
+    }
+
+    /// Reports the silences that a node has blamed on a member since the last call. No event reports a single
+    /// silence.
+    pub(super) fn report_blames(&mut self, host: Host) {
+        let Some(node) = self.node(host).filter(|_| self.plan.hosts <= FULL_MESH_HOSTS_MAX) else { return };
+        let mut silences = BTreeMap::new();
+        for about in self.hosts() {
+            if let Some(summary) = node.membership().silences(&self.id_of(about)) {
                 silences.insert(about, summary);
             }
         }
-        self.observe(Fact::PeersShown { host, alive });
         let before = std::mem::replace(&mut self.machines[host.index()].silences, silences.clone());
         for (about, summary) in silences {
             if has_new_blame(before.get(&about), &summary) {
