@@ -177,14 +177,6 @@ fn a_blame_just_before_a_pause_is_judged_by_the_faults_of_its_time() {
     assert!(outcome.failed.is_empty(), "{:#?}", outcome.failed);
 }
 
-/// The clock of a hostile member's transfer ends within a bundle, whose rest then arrives late.
-#[test]
-#[ignore = "slow"]
-fn a_hostile_transfer_may_delay_the_rest_of_a_bundle() {
-    let outcome = run(&draw(81600672, &Overrides::default()));
-    assert!(outcome.failed.is_empty(), "{:#?}", outcome.failed);
-}
-
 /// A hostile transfer erases values on all online members. The founder is off meanwhile, and returns with the
 /// same clock.
 #[test]

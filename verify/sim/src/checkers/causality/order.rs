@@ -17,10 +17,6 @@ pub(super) fn judge(pasts: &Pasts, delivery: &Delivery, dot: Dot) -> Verdict {
             verdict = Verdict::Exempt(pasts.cause_of_unknown_writes());
             continue;
         };
-        if pasts.may_be_in_split_bundle(host, missing) {
-            verdict = Verdict::Exempt(Exemption::Hostile);
-            continue;
-        }
         let Some(why) = pasts.cause_of_hole(host, missing).or(exemption_of_source(pasts, delivery, dot))
         else {
             return Verdict::Violation(format!(

@@ -8,7 +8,6 @@
 use super::{Exemption, Verdict};
 use crate::observation::{Damage, Delivery, Host, Source};
 use chinwag_base::Key;
-use chinwag_base::limits::BUNDLE_ENTRIES_MAX;
 use chinwag_crdt::{ChangeKind, Clock, Dot};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -244,18 +243,6 @@ impl Pasts {
     /// The reason for which `host` may lack the write `dot`, if that write is one of its holes.
     pub(super) fn cause_of_hole(&self, host: Host, dot: Dot) -> Option<Exemption> {
         self.members.get(&host)?.cause_of_hole(dot)
-    }
-
-    /// Whether an unfinished state transfer to `host` may claim only the first part of the bundle of `dot`.
-    ///
-    /// For example, the writes 44 to 47 are one bundle, and a hostile member's clock claims all up to 45. A
-    /// bundle is applied as a whole, so 46 and 47 wait for the end of the transfer, like the claimed writes.
-    pub(super) fn may_be_in_split_bundle(&self, host: Host, dot: Dot) -> bool {
-        let Some(member) = self.members.get(&host) else { return false };
-        let last_claimed = member.transferred.last(dot.replica);
-        let is_unfinished = last_claimed > member.applied.last(dot.replica);
-        let is_near = dot.counter > last_claimed && dot.counter - last_claimed < BUNDLE_ENTRIES_MAX as u64;
-        self.has_hostile_cells && is_unfinished && is_near
     }
 
     /// The reason for which `host` has received the write `dot` late, if it has just done so.

@@ -144,27 +144,6 @@ fn a_hostile_member_exempts_only_what_it_serves_or_lies_about() {
 }
 
 #[test]
-fn only_an_unfinished_hostile_transfer_exempts_the_rest_of_a_bundle() {
-    let history = |sender| {
-        let mut history = vec![Fact::HostileStarted { host: Host(3) }];
-        for counter in 1..=3 {
-            history.extend(made(0, counter, set("k", "one"), set_change("one", &[])));
-        }
-        history.push(Fact::CellsReceived {
-            host: Host(2),
-            from: Some(Host(sender)),
-            clock: clock(&[dot(0, 1)]),
-        });
-        history
-    };
-    let third = || delivered(2, dot(0, 3), set_change("one", &[]), Source::Fetch(Host(0)));
-    let finished = Fact::ClockStored { host: Host(2), clock: clock(&[dot(0, 1)]) };
-    assert_counted(history(3), [third()], exempt(Exemption::Hostile), 1);
-    assert_violation(history(1), [third()], OUT_OF_ORDER);
-    assert_violation(history(3), [finished, third()], OUT_OF_ORDER);
-}
-
-#[test]
 fn a_clock_that_covers_a_write_before_it_is_made_has_holes_in_that_writes_past() {
     let mut history = vec![Fact::ClockStored { host: Host(2), clock: clock(&[dot(1, 1)]) }];
     history.extend(two_turns());
