@@ -479,7 +479,12 @@ impl AntiEntropy {
             self.transfer.on_write_failed();
             self.abandon_transfer(cx, state, AbandonReason::Disk);
         }
-        self.pull.on_commit_failed(cx.now(), state);
+        self.on_queue_dropped(cx, state);
+    }
+
+    /// Fetches the dropped bundles of the queue for the disk again, after a pause.
+    pub(crate) fn on_queue_dropped(&mut self, cx: &Context, state: &State) {
+        self.pull.on_queue_dropped(cx.now(), state);
     }
 
     /// Whether `announced` covers entries that are neither applied nor queued for the disk.

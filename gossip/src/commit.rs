@@ -46,6 +46,8 @@ pub(crate) struct Commits {
     pending: Spans,
     /// Entries that the replica has refused since the last [`Commits::take_refused`].
     refused: Vec<(Dot, Refusal)>,
+    /// Whether received bundles were dropped since the last [`Commits::take_has_dropped`].
+    has_dropped: bool,
     /// Expired values that this node should delete.
     expired: Vec<(Key, Dot)>,
     in_flight: Option<Batch>,
@@ -69,6 +71,7 @@ impl Commits {
             queue: Queue::default(),
             pending: Spans::default(),
             refused: Vec::new(),
+            has_dropped: false,
             expired: Vec::new(),
             in_flight: None,
             next_batch: 1,
@@ -365,6 +368,13 @@ impl Commits {
                         cx.event(Event::ClockAhead { peer: writer, ms });
                     }
                 }
+                // The queued bundles may follow the writes that the transfer doesn't bring.
+                Staged::InTransfer if state.is_split_by_transfer(&bundle) => {
+                    while let Some(later) = self.queue.pop_received(usize::MAX) {
+                        self.remove_pending(later.bundle.dots());
+                    }
+                    self.has_dropped = true;
+                }
                 Staged::Duplicate | Staged::InTransfer => {}
                 Staged::Refused(why) => {
                     if why != Refusal::Busy
@@ -380,6 +390,10 @@ impl Commits {
                 }
             }
         }
+    }
+
+    pub(crate) fn take_has_dropped(&mut self) -> bool {
+        std::mem::take(&mut self.has_dropped)
     }
 
     pub(crate) fn take_refused(&mut self) -> Vec<(Dot, Refusal)> {

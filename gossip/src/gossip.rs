@@ -315,6 +315,9 @@ impl Gossip {
             for (dot, why) in self.commits.take_refused() {
                 self.anti_entropy.on_entry_refused(cx, dot, &why);
             }
+            if self.commits.take_has_dropped() {
+                self.anti_entropy.on_queue_dropped(cx, state);
+            }
             match empty {
                 Some(batch) => self.on_durable(batch),
                 None => return,

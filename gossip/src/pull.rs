@@ -52,7 +52,7 @@ const REFUSED_BACKOFF: Duration = Duration::from_secs(60);
 /// The shorter back-off for an entry that arrived too early: it depends on missing entries, or on counters
 /// that this node must skip first.
 const EARLY_ENTRY_BACKOFF: Duration = Duration::from_secs(1);
-/// Delay after a failed commit before entries are requested again. A full disk stays full for a while.
+/// Delay before the bundles of a dropped queue are requested again. A full disk stays full for a while.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// The peers that may have missing writes, the open requests, and the dots in back-off.
@@ -71,7 +71,7 @@ pub(crate) struct Pull {
     refused: Backoff,
     /// Dots that are refused until the writes that they remove have arrived.
     early: Backoff,
-    /// After a failed commit, no request is sent until this time.
+    /// After the queue for the disk was dropped, no request is sent until this time.
     paused_until: Option<Moment>,
     /// Whether something has happened since the last [`Pull::plan`] that may allow another request.
     is_due: bool,
@@ -554,9 +554,9 @@ impl Pull {
         self.is_due = true;
     }
 
-    /// Starts anew after `RETRY_DELAY`, because the disk has failed and the queued bundles were dropped.
+    /// Starts anew after `RETRY_DELAY`, because the queued bundles were dropped, as after a failed commit.
     /// The open requests and the positions have claimed those bundles, so the answers would skip them.
-    pub(crate) fn on_commit_failed(&mut self, now: Moment, state: &State) {
+    pub(crate) fn on_queue_dropped(&mut self, now: Moment, state: &State) {
         self.requests.clear();
         self.turn = None;
         self.reconsider_all_peers(state);

@@ -139,6 +139,13 @@ impl State {
         self.replica.session().is_some_and(|session| session.clock.covers(dot))
     }
 
+    /// Whether the running state transfer brings some of the missing writes of `bundle`, but not all. The
+    /// replica then takes the others only after the transfer. Only forgery or damage causes this.
+    pub(crate) fn is_split_by_transfer(&self, bundle: &Bundle) -> bool {
+        let missing = || bundle.dots().filter(|dot| !self.replica.clock().covers(*dot));
+        missing().any(|dot| self.is_in_transfer(dot)) && !missing().all(|dot| self.is_in_transfer(dot))
+    }
+
     /// Whether a write is applied, or will be before any bundle that arrives from now on: it waits for the
     /// disk, or the running state transfer brings it.
     pub(crate) fn has(&self, dot: Dot, backlog: Backlog<'_>) -> bool {

@@ -153,7 +153,8 @@ impl Gossip {
                 self.cx.report_fork(&self.state, &bundle);
                 continue;
             }
-            if self.is_unwanted(&bundle) {
+            // The later bundles may follow a split one, so it is queued, and `Commits` drops them with it.
+            if self.is_unwanted(&bundle) && !self.state.is_split_by_transfer(&bundle) {
                 continue;
             }
             self.catch_up.expect_return(&mut self.cx, &self.state, bundle.author());

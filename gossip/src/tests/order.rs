@@ -2,6 +2,7 @@
 
 use super::damage::damage_row;
 use super::hostile::deletion;
+use super::replaced::forge_context;
 use super::transfer::settle;
 use super::world::*;
 use crate::{After, Config, Event, Input, Message, Path, Wait};
@@ -259,6 +260,35 @@ fn a_failed_commit_drops_the_bundles_behind_it() {
     world.set_disk_full(C, false);
     world.run_until(60_000 * MS, "all have both", |w| w.is_settled());
     assert_eq!(shown(&world, C), ["k=1", "k=2"]);
+}
+
+#[test]
+fn no_write_overtakes_a_bundle_that_a_forged_transfer_covers_in_part() {
+    for is_queued_before_the_transfer in [false, true] {
+        let mut world = World::new(4, 27);
+        world.crash(3);
+        world.partition(&[A]);
+        world.write(B, vec![set("claimed", "v"), set("first", "v")]);
+        world.run(100 * MS);
+        write_for(&mut world, C, B, set("second", "v"));
+
+        let mut clock = Clock::up_to(dot(B, 1, 1));
+        clock.insert(dot(3, 1, 1));
+        // A slow disk still writes the transfer's context when the fetched bundles arrive.
+        let fsync_us = if is_queued_before_the_transfer { 800_000 } else { 1 };
+        world.conditions.fsync_us = fsync_us..=fsync_us;
+        forge_context(&mut world, clock);
+        let requests = sent(&world, "want");
+        world.connect(A, B);
+        world.run(1_500 * MS);
+        assert!((1..10).contains(&(sent(&world, "want") - requests)));
+        assert_eq!(shown(&world, A), [""; 0]);
+
+        // No other peer covers the forged clock, so the transfer is abandoned.
+        world.cut(A, 3);
+        world.run_until(20_000 * MS, "the last write has arrived", |w| w.read(A, "second").is_some());
+        assert_eq!(shown(&world, A), ["claimed=v", "first=v", "second=v"]);
+    }
 }
 
 /// Each commit of the catch-up fails once in turn, while further chunks are queued or requested.

@@ -50,6 +50,15 @@ fn forge_empty_state_transfer(world: &mut World) {
 }
 
 fn forge_empty_state_transfer_with(world: &mut World, clock: Clock) {
+    forge_context(world, clock);
+    world.run(50 * MS);
+    let slice = Slice { extent: Extent::Range { after: None, until: None }, cells: Vec::new() };
+    let number = last_cell_request(world);
+    receive(world, Message::Slice { number, slice, left: BTreeSet::new(), stale: false });
+}
+
+/// Makes node 0 begin a transfer from node 3 with `clock`, which must cover the first write of node 3.
+pub(super) fn forge_context(world: &mut World, clock: Clock) {
     world.connect_impostor(0, 3);
     let summary = Summary { number: 900, clock: clock.digest(), state: Digest::EMPTY, unsettled: false };
     let reported = clock.clone();
@@ -63,10 +72,6 @@ fn forge_empty_state_transfer_with(world: &mut World, clock: Clock) {
     let context = Some(context_of(clock));
     let number = last_cell_request(world);
     receive(world, Message::Context { number, context, cells: 0, symbols: Vec::new() });
-    world.run(50 * MS);
-    let slice = Slice { extent: Extent::Range { after: None, until: None }, cells: Vec::new() };
-    let number = last_cell_request(world);
-    receive(world, Message::Slice { number, slice, left: BTreeSet::new(), stale: false });
 }
 
 fn context_of(clock: Clock) -> TransferContext {

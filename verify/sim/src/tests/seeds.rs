@@ -215,3 +215,11 @@ fn the_seed_of_a_path_that_returns_late_from_a_dropout_passes() {
     let outcome = run(&draw(80010087, &Overrides::default()));
     assert!(outcome.failed.is_empty(), "{:#?}", outcome.failed);
 }
+
+/// The clock of a hostile transfer covers two of the four writes of a bundle that the victim then fetches.
+#[test]
+#[ignore = "slow"]
+fn writes_keep_their_order_when_a_hostile_transfer_splits_a_bundle() {
+    let outcome = run(&draw(81600672, &Overrides::default()));
+    assert!(outcome.failed.is_empty(), "{:#?}", outcome.failed);
+}
