@@ -97,6 +97,44 @@ async fn members_join_and_reconnect_by_quic_if_firewalls_reject_tcp() {
     }
 }
 
+/// A restarting daemon refuses a dial by TCP, and is back when the dial by QUIC repeats its first packet.
+/// Here a firewall forces that order: it refuses TCP until the laptop has sent a UDP packet.
+#[tokio::test]
+async fn a_connection_returns_to_tcp_after_a_refusal_that_has_passed() {
+    if !has_programs(&["nft"]) {
+        return;
+    }
+    let Some(lan) = home_network() else { return };
+    let env = TestEnv::new();
+    let mut home = start(&env, lan.command_prefix(0), "home", None, &[]).await;
+    let only_tcp = ["--listen", "/ip4/192.168.77.2/tcp/7171"];
+    let mut laptop = start(&env, lan.command_prefix(1), "laptop", Some(&home), &only_tcp).await;
+    home.kill_9();
+    laptop.kill_9();
+    for command in [
+        "add table ip t",
+        "add set ip t seen { type ipv4_addr ; flags dynamic ; }",
+        "add chain ip t in { type filter hook input priority 0 ; }",
+        "add rule ip t in iifname eth0 meta l4proto udp add @seen { ip saddr }",
+        "add rule ip t in iifname eth0 ip saddr != @seen tcp flags == syn reject with tcp reset",
+        // Only the laptop's dials get through.
+        "add chain ip t out { type filter hook output priority 0 ; }",
+        "add rule ip t out oifname eth0 tcp flags == syn drop",
+    ] {
+        lan.machines[0].run(&format!("nft {command}")).unwrap();
+    }
+    home.restart().await;
+    laptop.restart().await;
+    laptop.write(vec![set("connected", "again")]).await.unwrap();
+    wait_converged(&[&home, &laptop]).await;
+    eventually("the members are connected by TCP", async || {
+        let sockets = std::fs::read_to_string(format!("/proc/{}/net/tcp", home.pid())).unwrap();
+        // The fourth column is the state, and 01 means established.
+        ensure(sockets.lines().any(|line| line.split_whitespace().nth(3) == Some("01")), || sockets.clone())
+    })
+    .await;
+}
+
 #[tokio::test]
 async fn a_member_that_dials_from_another_of_its_addresses_is_not_behind_a_nat() {
     let Some(lan) = home_network() else { return };

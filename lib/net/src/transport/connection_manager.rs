@@ -9,7 +9,7 @@ use super::address::{
 };
 use super::auth::Shared;
 use super::connection::Connection;
-use super::dialling::{dial_order, failure_of, untried_quic};
+use super::dialling::{dial_order, failure_of, near_tcp, refused_addresses, remote_quic};
 use super::handler::{Handler, HandlerEvent};
 use super::host::Host;
 use super::inbox::{FrameSender, QueuedEvent};
@@ -44,10 +44,12 @@ enum Dial {
 }
 
 /// A direct dial that the driver hasn't asked for, and whose failure isn't reported.
+#[derive(Default)]
 struct ExtraDial {
-    id: ConnectionId,
-    /// Whether it replaces an open connection.
+    /// Whether it replaces a direct connection.
     is_reroute: bool,
+    /// If it tries QUIC after a refusal of TCP: the refused addresses of that earlier dial.
+    refused: Vec<Address>,
 }
 
 /// The swarm behaviour that tracks the dials and connections of all peers, and reports connects and
@@ -63,7 +65,7 @@ pub(super) struct ConnectionManager {
     peers: BTreeMap<NodeId, Links>,
     dials: BTreeMap<NodeId, Dial>,
     /// At most [`DIALS_MAX`].
-    extra_dials: BTreeMap<NodeId, ExtraDial>,
+    extra_dials: BTreeMap<NodeId, (ConnectionId, ExtraDial)>,
     /// The IP address of the last direct connection to each peer, for up to [`MEMBERS_MAX`] peers.
     last_ips: BTreeMap<NodeId, IpAddr>,
     /// Running dials through a relay, each with the relays to try next.
@@ -132,7 +134,7 @@ impl ConnectionManager {
         let has_new_route = path.address.and_then(|to| source_for(to.socket.ip())) != link.source();
         let better =
             better_addresses(CurrentPath { path, has_new_route, prefers_quic }, addresses, &self.own, host);
-        self.start_extra_dial(peer, &better);
+        self.start_extra_dial(peer, &better, ExtraDial { is_reroute: path.is_direct(), refused: Vec::new() });
     }
 
     /// See [`Network::redial`](super::Network::redial).
@@ -145,21 +147,21 @@ impl ConnectionManager {
         if self.me < peer || link.can_be_replaced() {
             let mut order = dial_order(addresses, &self.own);
             order.sort_by_key(|at| at.socket.ip() != used.socket.ip());
-            self.start_extra_dial(peer, &order);
+            self.start_extra_dial(peer, &order, ExtraDial { is_reroute: true, refused: Vec::new() });
         }
     }
 
-    fn start_extra_dial(&mut self, peer: NodeId, order: &[Address]) {
+    fn start_extra_dial(&mut self, peer: NodeId, order: &[Address], dial: ExtraDial) {
         let may_start = self.extra_dials.len() < DIALS_MAX && !self.extra_dials.contains_key(&peer);
         if let Some(peer_id) = to_peer(&peer).filter(|_| may_start && !order.is_empty()) {
             let id = self.start_direct_dial(peer_id, order);
-            self.extra_dials.insert(peer, ExtraDial { id, is_reroute: self.is_direct(&peer) });
+            self.extra_dials.insert(peer, (id, dial));
         }
     }
 
     fn end_extra_dial(&mut self, peer: NodeId, id: ConnectionId) -> Option<ExtraDial> {
-        self.extra_dials.get(&peer).filter(|dial| dial.id == id)?;
-        self.extra_dials.remove(&peer)
+        self.extra_dials.get(&peer).filter(|(running, _)| *running == id)?;
+        self.extra_dials.remove(&peer).map(|(_, dial)| dial)
     }
 
     fn start_direct_dial(&mut self, peer_id: PeerId, order: &[Address]) -> ConnectionId {
@@ -266,10 +268,15 @@ impl ConnectionManager {
         let connection = Arc::new(Connection::default());
         let own_instance = handshake.own_instance;
         let link = Link::new(id, connection.clone(), path, handshake);
-        let is_reroute = self.end_extra_dial(peer, id).is_some_and(|dial| dial.is_reroute);
+        let ExtraDial { is_reroute, refused } = self.end_extra_dial(peer, id).unwrap_or_default();
         self.peers.entry(peer).or_default().add(link, is_reroute).map_err(ConnectionDenied::new)?;
         self.shared.set_instance(peer, own_instance);
         self.shared.on_connection_opened();
+        if let Some(address) = address {
+            // The peer may have refused TCP only because it was restarting.
+            let tcp = near_tcp(&refused, address);
+            self.start_extra_dial(peer, &tcp, ExtraDial { is_reroute: true, refused: Vec::new() });
+        }
         Ok(Handler::new(connection, self.inbox.clone(), self.relay.clone(), peer, path))
     }
 
@@ -431,8 +438,11 @@ impl NetworkBehaviour for ConnectionManager {
                     let is_reroute =
                         self.end_extra_dial(peer, connection_id).is_some_and(|dial| dial.is_reroute);
                     self.end_dial(peer, connection_id, failure_of(error, &self.own));
-                    if is_reroute || !self.is_direct(&peer) {
-                        self.start_extra_dial(peer, &untried_quic(error, &self.own));
+                    let is_direct = self.is_direct(&peer);
+                    if is_reroute || !is_direct {
+                        let refused = refused_addresses(error);
+                        let quic = remote_quic(&refused, &self.own);
+                        self.start_extra_dial(peer, &quic, ExtraDial { is_reroute: is_direct, refused });
                     }
                 }
             }

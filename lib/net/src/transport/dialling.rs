@@ -5,7 +5,9 @@
 //! decides. Each next address starts when all earlier ones have failed, or a quarter of a second after the
 //! one before it (Happy Eyeballs, RFC 8305; later on loopback), and the first connection wins. Where TCP was
 //! refused or cut off, QUIC at the same IP address is not waited for: the process is gone, or overloaded.
-//! But a firewall may refuse TCP too, so QUIC gets a dial of its own afterwards ([`untried_quic`]).
+//! But a firewall may refuse TCP too, so QUIC gets a dial of its own afterwards ([`remote_quic`]).
+//! That dial repeats its packets for seconds, so it also reaches a daemon that restarts in that time. If it
+//! succeeds, TCP is therefore tried once more ([`near_tcp`]), or QUIC would hide that daemon's next crash.
 
 use super::address::{from_multiaddr, to_node, without_peer};
 use super::event::AuthTransportError;
@@ -95,12 +97,19 @@ pub(super) fn failure_of(error: &DialError, own: &[Address]) -> DialFailure {
     }
 }
 
-/// The QUIC addresses on other machines that a failed dial has given up because TCP was refused there.
-pub(super) fn untried_quic(error: &DialError, own: &[Address]) -> Vec<Address> {
+/// The TCP addresses that have refused a dial, and the QUIC addresses that it has given up because of them.
+pub(super) fn refused_addresses(error: &DialError) -> Vec<Address> {
     let DialError::Transport(failures) = error else { return Vec::new() };
     let refused = failures.iter().filter(|(_, error)| transport_dial_failure(error) == DialFailure::Refused);
-    let refused: Vec<Address> = refused.filter_map(|(address, _)| from_multiaddr(address)).collect();
-    remote_quic(&refused, own)
+    refused.filter_map(|(address, _)| from_multiaddr(address)).collect()
+}
+
+/// Those of `addresses` that are TCP at the IP address of `quic`, on a network where TCP is preferred.
+pub(super) fn near_tcp(addresses: &[Address], quic: Address) -> Vec<Address> {
+    let is_wanted = |at: &Address| {
+        at.transport == Transport::Tcp && at.socket.ip() == quic.socket.ip() && at.network().is_near()
+    };
+    addresses.iter().copied().filter(is_wanted).collect()
 }
 
 /// Those of `addresses` that are QUIC, on another machine, and beside a TCP address.
