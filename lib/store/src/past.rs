@@ -35,8 +35,10 @@ const ARRIVALS: &str = "past-arrivals";
 const ARRIVALS_SAVE_SPACING: Duration = Duration::from_secs(10);
 /// The format's name and version.
 const HEADER: &[u8] = b"chinwag past 1\n";
-/// The size at which the file is rewritten from the values in memory.
+/// The file is rewritten when it is twice as large as the values in memory, so it never exceeds this size.
 const FILE_BYTES_MAX: usize = 2 * PAST_BYTES_MAX;
+/// A smaller file isn't rewritten for its size, or a single busy key would cause a rewrite at each save.
+const REWRITE_BYTES_MIN: usize = 64 * 1024;
 /// Minimum time between two writes of the file.
 const SAVE_SPACING: Duration = Duration::from_millis(100);
 /// The interval at which old values are dropped, and dropped values leave the file.
@@ -212,7 +214,9 @@ impl Past {
         let mut file = lock(&self.0.file);
         let Some(file) = file.as_mut() else { return };
         let (unsaved, bytes) = lock(&self.0.memory).take_unsaved();
-        if bytes > PAST_BYTES_MAX || !unsaved.is_empty() && file.append(&unsaved).is_err() {
+        let kept_bytes = lock(&self.0.memory).values.bytes();
+        let file_bytes_max = (2 * kept_bytes).clamp(REWRITE_BYTES_MIN, FILE_BYTES_MAX);
+        if bytes > PAST_BYTES_MAX || !unsaved.is_empty() && file.append(&unsaved, file_bytes_max).is_err() {
             // After a failure the next save tries again.
             let _ = self.rewrite(file);
         }
@@ -274,10 +278,10 @@ impl PastFile {
         self.bytes = rest.is_empty().then_some(bytes.len());
     }
 
-    fn append(&mut self, values: &[PastValue]) -> io::Result<()> {
+    /// Fails if the file must be rewritten instead, for example because it would exceed `bytes_max`.
+    fn append(&mut self, values: &[PastValue], bytes_max: usize) -> io::Result<()> {
         let rows = encode(values);
-        let grown =
-            self.bytes.take().map(|bytes| bytes + rows.len()).filter(|bytes| *bytes <= FILE_BYTES_MAX);
+        let grown = self.bytes.take().map(|bytes| bytes + rows.len()).filter(|bytes| *bytes <= bytes_max);
         let grown = grown.ok_or(ErrorKind::FileTooLarge)?;
         plain_file::append(&self.path, &rows)?;
         self.bytes = Some(grown);

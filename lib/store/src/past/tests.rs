@@ -79,6 +79,20 @@ fn busy_keys_and_bulk_writes_displace_only_their_own_values() {
 }
 
 #[test]
+fn the_file_of_a_busy_key_stays_small_across_restarts() {
+    let dir = tempfile::tempdir().unwrap();
+    for _start in 0..10 {
+        let past = open(&dir);
+        for n in 0..300 {
+            replace(&past, n, "k", &n.to_string(), Some("next"));
+            past.save();
+            assert!(file(&dir).len() <= REWRITE_BYTES_MIN);
+        }
+        assert_eq!(writes(&open(&dir), 300, "k"), writes(&past, 300, "k"));
+    }
+}
+
+#[test]
 fn an_old_value_is_hidden_at_once_and_erased_later() {
     let dir = tempfile::tempdir().unwrap();
     let past = open(&dir);

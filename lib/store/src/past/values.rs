@@ -132,6 +132,11 @@ impl PastValues {
         }
     }
 
+    /// The memory that the values take, which is more than their rows take in the file.
+    pub(super) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
     /// Adds a value as the newest of its key.
     pub(super) fn insert(&mut self, value: PastValue) {
         self.bytes += value.bytes();
