@@ -42,7 +42,10 @@ const VIEW_CACHE_BYTES: usize = 1024 * 1024;
 /// If the file is unreadable or damaged, or has another format than `format`. The file is left unchanged.
 pub(crate) fn open_database(path: &Path, cache_bytes: usize, format: u64) -> Result<Database, StoreError> {
     let file = open_private(path).map_err(|e| unusable_database(path, &e.to_string()))?;
-    if file.metadata().is_ok_and(|meta| meta.len() == 0) {
+    let is_new = file.metadata().is_ok_and(|meta| meta.len() == 0);
+    // Windows may refuse to replace a file that is open.
+    drop(file);
+    if is_new {
         read_guarded(path, || create_database(&real_path(path)?))?;
     } else {
         open_view(path, format)?;
