@@ -52,6 +52,8 @@ struct ExchangeHistory {
     began: Option<Moment>,
     /// Consecutive exchanges that found a difference but delivered nothing.
     empty_in_a_row: u32,
+    /// Whether first contact is over: an exchange has completed, or a summary has made it unnecessary.
+    has_compared: bool,
 }
 
 /// All exchanges with connected peers.
@@ -171,13 +173,17 @@ impl Exchanges {
     /// Cancels the planned exchange with a peer that is in sync.
     pub(crate) fn cancel_planned(&mut self, with: NodeId) {
         self.planned.remove(&with);
+        if let Some(history) = self.history.get_mut(&with) {
+            history.has_compared = true;
+        }
     }
 
     /// Registers a newly connected peer, and returns whether an exchange may start at once. Of several new
     /// peers only the first is asked at once, because it may deliver the entries of the rest too.
     pub(crate) fn on_peer_connected(&mut self, peer: NodeId) -> bool {
         self.on_peer_disconnected(peer);
-        let is_busy = self.open.keys().any(|id| self.last_exchange(*id).is_none());
+        let is_new = |id: &NodeId| self.history.get(id).is_none_or(|history| !history.has_compared);
+        let is_busy = self.open.keys().any(is_new);
         self.history.insert(peer, ExchangeHistory::default());
         !is_busy
     }
@@ -269,6 +275,7 @@ impl Exchanges {
         let history = self.history.entry(peer).or_default();
         history.last_exchange = Some(cx.now());
         history.began = Some(exchange.began);
+        history.has_compared = true;
         let is_worth_it = equal || exchange.received > 0;
         history.empty_in_a_row = if is_worth_it { 0 } else { history.empty_in_a_row.saturating_add(1) };
         let Exchange { sent, received, began, .. } = exchange;
