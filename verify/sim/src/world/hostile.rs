@@ -377,7 +377,11 @@ impl World {
         let removed: Vec<Arc<Entry>> =
             entry.removed.iter().filter_map(|dot| self.archive.get(&dot)).cloned().collect();
         self.removed_in_advance.extend(entry.removed.iter().filter(|dot| !self.archive.contains_key(dot)));
-        let lost = removed.iter().map(|entry| self.lost(entry)).collect();
+        let mut lost: Vec<LostWrite> = removed.iter().map(|entry| self.lost(entry)).collect();
+        // A hostile member may also have removed this write of its own before it existed.
+        if self.removed_in_advance.contains(&entry.dot) {
+            lost.push(self.lost(entry));
+        }
         self.observe(Fact::Damaged { host, how: None, lost });
     }
 
