@@ -36,6 +36,7 @@ fn append_and_crash(path: &Path, first: u64, rows: &[Row]) {
 }
 
 /// The log that a start would find if the running writer were killed now.
+/// The writer must have a `faulty_store`, which takes no lock, because Windows can't copy a locked file.
 fn log_after_crash(path: &Path) -> Vec<Row> {
     let (_dir, copy) = temp_store();
     std::fs::copy(path, &copy).unwrap();
@@ -165,7 +166,7 @@ async fn a_commit_restores_the_rows_of_a_deleted_or_truncated_journal() {
         let (_dir, path) = temp_store();
         let all = rows(&entries(4));
         append_and_crash(&path, 1, &all[..2]);
-        let (storage, _thread, mut stored) = start(open(&path, NOW, 2).unwrap().store);
+        let (storage, _thread, mut stored) = start(faulty_store(&path, &Arc::default()));
         corrupt(journal_path(&path)).unwrap();
         for len in 3..=4 {
             storage.commit(BatchId(1), len as u64, all[len - 1..len].to_vec(), Vec::new());
@@ -231,7 +232,7 @@ async fn a_checkpoint_keeps_the_log_rows_after_its_truncation_position() {
     let (_dir, path) = temp_store();
     let all = rows(&entries(5));
     append_and_crash(&path, 1, &all);
-    let (storage, _thread, mut stored) = start(open(&path, NOW, 2).unwrap().store);
+    let (storage, _thread, mut stored) = start(faulty_store(&path, &Arc::default()));
     storage.checkpoint(Box::new(complex_replica().checkpoint()), 2);
     assert!(matches!(stored.recv().await, Some(StorageEvent::Checkpointed)));
     assert_eq!(log_after_crash(&path), all[2..]);
