@@ -226,6 +226,11 @@ impl Detector {
         if !view.contains(&peer) {
             self.forget(cx, &peer);
         }
+        if reason == DisconnectCause::Moved {
+            // The redial begins at once, and may already meet the captive portal of the new network.
+            self.isolation.on_network_changed(cx);
+            return false;
+        }
         if reason == DisconnectCause::Local || !view.is_online(&peer) {
             return false;
         }

@@ -117,6 +117,9 @@ pub enum DisconnectCause {
     /// connection to the same peer. Also used for a relayed connection,
     /// whose end proves nothing about the peer.
     Local,
+    /// This machine has lost the address of the connection. [`Input::NetworkChanged`] follows only when its
+    /// addresses have settled.
+    Moved,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]

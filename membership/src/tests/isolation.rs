@@ -86,8 +86,12 @@ fn last_failure(network: &Network, n: usize, of: usize) -> DialFailure {
 
 #[test]
 fn refusals_in_a_network_in_which_no_member_has_answered_prove_no_crash() {
-    let arrivals: [fn(&mut Network); 3] = [
+    let arrivals: [fn(&mut Network); 4] = [
         |network| network.handle(0, Input::NetworkChanged),
+        |network| {
+            let peer = network.id(1);
+            network.handle(0, Input::Disconnected { peer, reason: DisconnectCause::Moved });
+        },
         |network| network.handle(0, Input::Suspended { lasted: s(600) }),
         |network| {
             network.kill(0);

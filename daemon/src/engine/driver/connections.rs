@@ -345,9 +345,9 @@ fn disconnect_cause(reason: &DisconnectReason) -> DisconnectCause {
         DisconnectReason::Reset => DisconnectCause::Reset,
         DisconnectReason::ClosedByPeer => DisconnectCause::Closed,
         DisconnectReason::TimedOut => DisconnectCause::TimedOut,
+        DisconnectReason::Moved => DisconnectCause::Moved,
         DisconnectReason::ClosedByUs
         | DisconnectReason::Superseded
-        | DisconnectReason::Moved
         | DisconnectReason::RelayLost
         | DisconnectReason::Misbehaved(_) => DisconnectCause::Local,
     }
