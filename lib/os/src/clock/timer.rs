@@ -33,7 +33,9 @@ impl Timer {
 
     /// Waits until `deadline`. Cancel safe.
     pub async fn until(&mut self, deadline: Moment) {
-        if self.deadline != deadline {
+        // A test that pauses tokio's clock makes the timer fire early. It has to be set again then, or its
+        // caller's loop would spin until the deadline has passed in real time.
+        if self.deadline != deadline || (self.sleep.is_elapsed() && now() < deadline) {
             self.deadline = deadline;
             // Reading `now()` before `Instant::now()` ensures that a pause between the two readings can't
             // make the timer fire early.
@@ -52,5 +54,16 @@ mod tests {
     fn tasks_that_start_at_different_times_tick_together() {
         let next = |ms, period_s| next_tick(Moment::from_millis(ms), Duration::from_secs(period_s));
         assert_eq!([next(5_000, 5), next(7_321, 5), next(9_999, 1)], [Moment::from_millis(10_000); 3]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_timer_that_has_fired_early_sleeps_again() {
+        let hour = Duration::from_secs(3_600);
+        let deadline = now() + hour;
+        let mut timer = Timer::new();
+        timer.until(deadline).await;
+        let fired = Instant::now();
+        timer.until(deadline).await;
+        assert!(fired.elapsed() > hour / 2);
     }
 }
