@@ -23,10 +23,14 @@ pub struct NodeId([u8; 32]);
 impl Ord for NodeId {
     #[inline]
     fn cmp(&self, other: &Self) -> Ordering {
-        // Not `as_chunks`: its checks took a third of the time of membership's unoptimised tests.
-        let high = |id: &NodeId| u128::from_be_bytes(*id.0.first_chunk().expect("16 of 32 bytes"));
-        let low = |id: &NodeId| u128::from_be_bytes(*id.0.last_chunk().expect("16 of 32 bytes"));
-        high(self).cmp(&high(other)).then_with(|| low(self).cmp(&low(other)))
+        // Keys are random, so two ids nearly always differ in their first byte or not at all.
+        if self.0[0] != other.0[0] {
+            self.0[0].cmp(&other.0[0])
+        } else if self.0 == other.0 {
+            Ordering::Equal
+        } else {
+            self.0.cmp(&other.0)
+        }
     }
 }
 
@@ -319,6 +323,23 @@ impl<'de> Deserialize<'de> for OverlayId {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn ids_are_ordered_by_their_bytes() {
+        let mut keys = Vec::new();
+        for position in [0, 1, 16, 31] {
+            for byte in [0, 7, 255] {
+                let mut key = [7; 32];
+                key[position] = byte;
+                keys.push(key);
+            }
+        }
+        for a in &keys {
+            for b in &keys {
+                assert_eq!(NodeId(*a).cmp(&NodeId(*b)), a.cmp(b), "{a:?} and {b:?}");
+            }
+        }
+    }
 
     #[test]
     fn a_node_id_prints_as_the_peer_id_of_the_same_key() {
