@@ -20,8 +20,12 @@ impl<K, V> Default for PriorityMap<K, V> {
 
 impl<K: Copy + Ord, V: Copy + Ord> PriorityMap<K, V> {
     pub(crate) fn set(&mut self, key: K, value: V) {
-        self.remove(&key);
-        self.values.insert(key, value);
+        if let Some(previous) = self.values.insert(key, value) {
+            if previous == value {
+                return;
+            }
+            self.order.remove(&(previous, key));
+        }
         self.order.insert((value, key));
     }
 
