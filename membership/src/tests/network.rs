@@ -8,7 +8,7 @@ use crate::view::local::sign_record;
 use crate::view::{View, merge};
 use crate::{
     AnnouncedState, Config, DialFailure, DisconnectCause, Event, Identity, Input, Membership, Message,
-    Output, Profile, ReachResult, Record, Route, StoredMembers, Update,
+    Output, Profile, ReachResult, Record, RecordPool, Route, StoredMembers, Update,
 };
 use chinwag_base::{
     AccessChange, Generation, Grant, Incarnation, Keypair, Lane, MemberState, Moment, NodeId, OverlayId, Role,
@@ -182,7 +182,7 @@ impl Network {
             refusals: 0,
             dialled: Vec::new(),
             latency_us: 1_000..50_000,
-            config: Config { profile, ..Config::new(overlay()) },
+            config: Config { profile, pool: RecordPool::shared(), ..Config::new(overlay()) },
             serial: 0,
             ends: BTreeMap::new(),
             dials: BTreeMap::new(),
