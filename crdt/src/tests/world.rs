@@ -186,11 +186,14 @@ impl World {
     fn known(&self, at: usize) -> BTreeSet<Dot> {
         let seen = self.seen(at);
         let is_later = |dot: &Dot, than: &Dot| {
+            if dot.counter <= than.counter || dot.replica != than.replica {
+                return false;
+            }
             let a = &self.reference_writes[dot];
             let b = &self.reference_writes[than];
             let both_count =
                 a.content.kind() == Some(Kind::Counter) && b.content.kind() == Some(Kind::Counter);
-            both_count && a.key == b.key && dot.replica == than.replica && dot.counter > than.counter
+            both_count && a.key == b.key
         };
         let is_known = |dot: &&Dot| seen.contains(*dot) || seen.iter().any(|later| is_later(later, dot));
         self.reference_writes.keys().filter(is_known).copied().collect()
