@@ -126,8 +126,10 @@ fn upward_imports(layers: &[&str], module: &[String], source: &Source) -> Vec<us
 fn os_dependencies(text: &str) -> Vec<usize> {
     let source = Source::read(text).expect("a source is valid Rust");
     let aliases = Aliases::from_sources([&*source]);
+    let prefixes = OS_PATHS.map(|os| format!("{os}::"));
     let is_os = |path: &Vec<String>| {
-        OS_PATHS.iter().any(|os| format!("{}::", path.join("::")).starts_with(&format!("{os}::")))
+        let path = path.join("::") + "::";
+        prefixes.iter().any(|prefix| path.starts_with(prefix))
     };
     let lines: Vec<&str> = text.lines().collect();
     let is_cfg = |path: &[String], line: usize| {
