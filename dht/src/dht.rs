@@ -340,7 +340,7 @@ impl Core for Dht {
             self.handoff.next_deadline(&self.cx, &self.members),
             self.owner.next_deadline(&self.cx),
         ];
-        deadlines.into_iter().flatten().min()
+        Moment::earliest(&deadlines)
     }
 }
 

@@ -134,7 +134,7 @@ impl Handoff {
                 earliest = earliest.min(*until);
             }
         }
-        [Some(earliest), self.sums.next_deadline(), self.offers.next_deadline()].into_iter().flatten().min()
+        Moment::earliest(&[Some(earliest), self.sums.next_deadline(), self.offers.next_deadline()])
     }
 
     /// See [`Dht::pending_handoffs`](crate::Dht::pending_handoffs).

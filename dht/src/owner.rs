@@ -121,7 +121,7 @@ impl Owner {
     pub(crate) fn next_deadline(&self, cx: &Context) -> Option<Moment> {
         let has_blobs = self.store.usage().blob_bytes > 0;
         let scrub = has_blobs.then_some(self.scrub.due());
-        [scrub, self.expiry.next_deadline(cx, &self.store)].into_iter().flatten().min()
+        Moment::earliest(&[scrub, self.expiry.next_deadline(cx, &self.store)])
     }
 
     /// Checks the next blob's hash and expires records. Returns the digest changes of the records that have

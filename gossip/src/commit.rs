@@ -87,7 +87,7 @@ impl Commits {
             Some(delay) if could_commit => Some(delay.until),
             _ => None,
         };
-        [delay_ends, self.waits.next_deadline()].into_iter().flatten().min()
+        Moment::earliest(&[delay_ends, self.waits.next_deadline()])
     }
 
     pub(crate) fn backlog(&self) -> Backlog<'_> {

@@ -32,7 +32,7 @@ pub(crate) fn next_deadline(cx: &Context, state: &State) -> Option<Moment> {
     let left = |until: WallTime| Duration::from_millis(until.unix_ms().saturating_sub(cx.wall().unix_ms()));
     let by_wall = state.replica().next_expiry().map(|until| cx.now() + left(until));
     let by_ttl = state.replica().next_due().map(|due| cx.uptime().moment_of(due));
-    [by_wall, by_ttl].into_iter().flatten().min()
+    Moment::earliest(&[by_wall, by_ttl])
 }
 
 /// Expired values that this node should delete, at most as many as fit one commit.

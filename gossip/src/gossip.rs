@@ -224,7 +224,7 @@ impl Core for Gossip {
             self.state.next_backoff_end(),
             expiry::next_deadline(&self.cx, &self.state),
         ];
-        deadlines.into_iter().flatten().min()
+        Moment::earliest(&deadlines)
     }
 }
 

@@ -199,7 +199,7 @@ impl Pull {
             Some(turn) if turn.progress != Progress::Overdue => self.overdue_at(cx, turn.peer),
             _ => None,
         };
-        [timeouts.min(), overdue_at, self.paused_until].into_iter().flatten().min()
+        Moment::earliest(&[timeouts.min(), overdue_at, self.paused_until])
     }
 
     pub(crate) fn has_open_requests(&self) -> bool {

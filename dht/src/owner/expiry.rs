@@ -117,7 +117,7 @@ impl Expiry {
             || self.tombstones_synced_by_all(store).next().is_some();
         let hide = deadlines.next_expiry().map(|expires| cx.moment_of(expires));
         let delete = unstaged_by_retention_end(store).next().map(|(end, _)| cx.uptime_clock().moment_of(end));
-        let earliest = [has_work.then_some(cx.now()), hide, delete].into_iter().flatten().min()?;
+        let earliest = Moment::earliest(&[has_work.then_some(cx.now()), hide, delete])?;
         Some(earliest.max(self.next_step))
     }
 

@@ -25,6 +25,19 @@ impl Moment {
         Moment { nanos: millis * 1_000_000 }
     }
 
+    /// The earliest of the deadlines that are set; `None` if none is.
+    pub fn earliest(deadlines: &[Option<Moment>]) -> Option<Moment> {
+        // A node calls this several times after each input, and `flatten` is slow in an unoptimised build.
+        let mut earliest: Option<Moment> = None;
+        for &deadline in deadlines {
+            let Some(deadline) = deadline else { continue };
+            if earliest.is_none_or(|earliest| deadline.nanos < earliest.nanos) {
+                earliest = Some(deadline);
+            }
+        }
+        earliest
+    }
+
     /// Nanoseconds since the origin.
     pub const fn as_nanos(self) -> u64 {
         self.nanos
@@ -138,5 +151,17 @@ impl UptimeClock {
     /// earlier.
     pub fn moment_of(self, uptime: Uptime) -> Moment {
         self.started + uptime.since(self.before)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_earliest_deadline_ignores_those_that_are_not_set() {
+        let at = |millis| Some(Moment::from_millis(millis));
+        assert_eq!(Moment::earliest(&[None, at(5), at(2), None, at(3)]), at(2));
+        assert_eq!(Moment::earliest(&[None, None]), None);
     }
 }

@@ -267,7 +267,7 @@ impl Core for Node {
             self.log_queries.next_deadline(),
             self.awaited_since.map(|since| since + AWAITED_PROBE_DELAY),
         ];
-        deadlines.into_iter().flatten().min()
+        Moment::earliest(&deadlines)
     }
 }
 
