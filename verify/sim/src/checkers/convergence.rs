@@ -123,7 +123,8 @@ impl Checker for Convergence {
                     );
                 }
             }
-            Fact::Applied { local: true, .. } => self.written = Some(now),
+            // A writer sends a write during its own flush, so a peer with a faster disk applies it first.
+            Fact::WriteSent { .. } | Fact::Applied { local: true, .. } => self.written = Some(now),
             Fact::Healed => {
                 self.healed = Some(now);
                 self.meshed = None;
@@ -257,7 +258,8 @@ impl Convergence {
 mod tests {
     use super::super::history::*;
     use super::*;
-    use chinwag_crdt::KeyContent;
+    use chinwag_base::{Generation, NodeId, ReplicaId};
+    use chinwag_crdt::{Dot, KeyContent};
 
     fn digests(host: u32, state: &str, clock: &str) -> Fact {
         let digest = |text: &str| Digest::of("test", text.as_bytes());
@@ -345,6 +347,24 @@ mod tests {
         let later = |back| [(1800, digests(2, "y", "c")), written.clone(), (back, digests(2, "x", "c"))];
         assert_eq!(violations(meshed_history_with(later(3400).into_iter().chain([(9000, Fact::Ended)]))), 0);
         assert_eq!(violations(meshed_history_with(later(3401).into_iter().chain([(9000, Fact::Ended)]))), 1);
+    }
+
+    #[test]
+    fn a_write_counts_from_when_it_is_sent() {
+        let replica = ReplicaId { node: NodeId::from_bytes([2; 32]), generation: Generation::new(1) };
+        let sent = Fact::WriteSent { host: Host(2), key: key("ttl/a"), write: Dot::new(replica, 1) };
+        let stored_by_writer_at = |ms| {
+            meshed_history_with([
+                (1800, digests(2, "x", "c")),
+                (5000, sent.clone()),
+                (5001, digests(0, "y", "d")),
+                (5002, digests(1, "y", "d")),
+                (ms, digests(2, "y", "d")),
+                (9000, Fact::Ended),
+            ])
+        };
+        assert_eq!(violations(stored_by_writer_at(6000)), 0);
+        assert_eq!(violations(stored_by_writer_at(6001)), 1);
     }
 
     #[test]
