@@ -105,20 +105,18 @@ impl PropagationRecorder {
             Fact::Stopped { host, .. } => {
                 self.running.remove(host);
             }
-            Fact::Applied { key, what, local, .. } => self.applied(observation.at, key, what, *local),
+            Fact::Applied { key, what, .. } => self.applied(observation.at, key, what),
             _ => {}
         }
     }
 
-    fn applied(&mut self, at: Moment, key: &Key, what: &ChangeKind, local: bool) {
+    fn applied(&mut self, at: Moment, key: &Key, what: &ChangeKind) {
         let (ChangeKind::Set { value, .. } | ChangeKind::Added { element: value }) = what else { return };
         let name = (key.clone(), value.clone());
-        if local {
-            self.propagations.insert(name, Propagation { began: at, last: at, hosts: 1 });
-        } else if let Some(way) = self.propagations.get_mut(&name) {
-            way.last = at;
-            way.hosts += 1;
-        }
+        // The first host need not be the writer, which sends the write during its own flush.
+        let way = self.propagations.entry(name).or_insert(Propagation { began: at, last: at, hosts: 0 });
+        way.last = at;
+        way.hosts += 1;
     }
 
     /// Returns the propagation time in milliseconds of each write that reached every host running at the end.
@@ -166,6 +164,26 @@ fn millis(duration: Duration) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_write_is_timed_even_if_a_peer_applies_it_before_its_writer() {
+        let applied = |host, local| Fact::Applied {
+            host: Host(host),
+            key: "set/a".parse().unwrap(),
+            what: ChangeKind::Added { element: Value::new(b"x".to_vec()).unwrap() },
+            local,
+        };
+        let mut recorder = PropagationRecorder::default();
+        for (ms, fact) in [
+            (0, Fact::Started { host: Host(0) }),
+            (0, Fact::Started { host: Host(1) }),
+            (10, applied(1, false)),
+            (13, applied(0, true)),
+        ] {
+            recorder.observe(&Observation { at: Moment::from_millis(ms), fact });
+        }
+        assert_eq!(recorder.spread_ms(), [3]);
+    }
 
     #[test]
     fn percentiles_are_actual_samples_and_not_interpolated() {

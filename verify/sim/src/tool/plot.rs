@@ -36,7 +36,8 @@ pub(crate) struct Plots {
     phi: BTreeMap<Host, Vec<(f64, f64)>>,
     /// The plot follows the propagation of one in this many writes.
     one_in: usize,
-    writes: usize,
+    /// The writes that some host has applied.
+    writes: BTreeSet<(Key, Value)>,
     propagations: BTreeMap<(Key, Value), (Moment, Vec<f64>)>,
     /// Total number of entries written.
     written: u64,
@@ -63,7 +64,7 @@ impl Plots {
             next: Moment::ZERO,
             phi: subjects.map(|host| (host, Vec::new())).collect(),
             one_in: writes.div_ceil(WRITES_MAX).max(1),
-            writes: 0,
+            writes: BTreeSet::new(),
             propagations: BTreeMap::new(),
             written: 0,
             rows: (0..plan.hosts).step_by(one_row_in).map(Host).collect(),
@@ -93,9 +94,9 @@ impl Plots {
                     return;
                 };
                 let name = (key.clone(), value.clone());
-                if *local {
-                    self.writes += 1;
-                    if self.writes.is_multiple_of(self.one_in) {
+                // The first host need not be the writer, which sends the write during its own flush.
+                if self.writes.insert(name.clone()) {
+                    if self.writes.len().is_multiple_of(self.one_in) {
                         self.propagations.insert(name, (observation.at, Vec::new()));
                     }
                 } else if let Some((began, arrived)) = self.propagations.get_mut(&name) {
