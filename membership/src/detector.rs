@@ -253,6 +253,9 @@ impl Detector {
                 cx.log_evidence(peer, Evidence::DialFailed(why.clone()));
             }
         }
+        if matches!(why, DialFailure::Denied(_)) {
+            self.silences.on_denied(&peer);
+        }
         self.indirect_probes.on_dial_failed(cx, peer, why);
         // A handshake can fail after a prober has closed the investigation, and a new one would dial again at
         // once, in a loop.

@@ -7,6 +7,7 @@
 //! | what happened | the owner | what learns from it |
 //! |---|---|---|
 //! | either end had just woken up, and its Wi-Fi may not have been back | none | nothing |
+//! | the member denied us a connection, as it does after an eviction | none | nothing |
 //! | two or more paths were silent, and none spoke | this machine | our own history, which is advertised |
 //! | another path spoke | the member | the member's history |
 //! | there is no other path | the link, which may mean either end | the member's history |
@@ -244,6 +245,11 @@ impl Silences {
             // Members that were absent together may just have been taken for a dropout of our own.
             self.own.on_absence(cx.now(), RECORD_DELAY_MAX);
         }
+    }
+
+    /// Discards the silence of a member that has denied us a connection. It has answered, so its link works.
+    pub(super) fn on_denied(&mut self, id: &NodeId) {
+        self.open.remove(id);
     }
 
     /// Discards the open silences, because this process has missed their ends.

@@ -1,7 +1,7 @@
 //! Cut links, stalls, partitions, loss: no healthy member is declared down, and the overlay heals.
 
 use crate::tests::network::{Network, World, identity, ms, overlay, s};
-use crate::{Config, DialFailure, Event, Input, Membership, Profile, StoredMembers, Update};
+use crate::{Config, DialFailure, Event, Input, Membership, Output, Profile, StoredMembers, Update};
 use chinwag_base::MemberState;
 use chinwag_base::limits::RECORD_TAGS_MAX;
 
@@ -63,6 +63,23 @@ fn a_member_that_admits_some_others_stays_online_for_all() {
             assert!((1..count).all(|n| network.state(n, 0).is_some_and(MemberState::is_online)));
         }
     }
+}
+
+#[test]
+fn denied_connections_do_not_count_as_a_silence() {
+    let is_counted = |why: DialFailure| {
+        let mut network = Network::converged(Profile::Lan, 1, 3, s(20));
+        for n in 1..3 {
+            network.incompatible.insert((0, n), why.clone());
+            network.perform(0, Output::Close { peer: network.id(n) });
+        }
+        network.wait_for(s(20), |network| network.state(1, 0) == Some(MemberState::Down));
+        network.incompatible.clear();
+        network.wait_for(s(20), Network::is_complete);
+        network.membership(1).silences(&network.id(0)).is_some()
+    };
+    assert!(is_counted(DialFailure::TimedOut));
+    assert!(!is_counted(DialFailure::Denied("evicted".into())));
 }
 
 #[test]
