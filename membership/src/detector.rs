@@ -253,6 +253,7 @@ impl Detector {
                 cx.log_evidence(peer, Evidence::DialFailed(why.clone()));
             }
         }
+        // `Busy` is an answer too, but a slow link or machine causes it, and those need a longer allowance.
         if matches!(why, DialFailure::Denied(_)) {
             self.silences.on_denied(&peer);
         }

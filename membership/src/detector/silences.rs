@@ -22,6 +22,7 @@ use crate::context::{Context, Effect};
 use crate::detector::links::Links;
 use crate::detector::phi::{History, PhiCurve, STRETCH_MAX, SilenceOwner, SilenceSummary};
 use crate::event::Event;
+use crate::io::DialFailure;
 use crate::view::View;
 use crate::view::version::State;
 use chinwag_base::{Generation, Moment, NodeId};
@@ -99,6 +100,12 @@ impl Silences {
             self.peers.entry(id).or_insert(Peer { generation, history: History::default(), returned: None });
         peer.generation = generation;
         if is_within(cx, self.woke, WAKING_TIME) || is_within(cx, peer.returned, WAKING_TIME) {
+            return;
+        }
+        // The probes that led to this suspicion were denied, so the member wasn't silent.
+        if let Some((denied, DialFailure::Denied(_))) = links.failed_dial(&id)
+            && cx.now().since(*denied) <= suspicion_time(cx)
+        {
             return;
         }
         // A peer's word has ended the silence, but our own ping is still stuck. It must not count twice.

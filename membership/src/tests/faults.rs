@@ -83,6 +83,26 @@ fn denied_connections_do_not_count_as_a_silence() {
 }
 
 #[test]
+fn denials_that_end_around_the_suspicion_do_not_count_as_a_silence() {
+    for denied_ms in (100..3000).step_by(200) {
+        let mut network = Network::converged(Profile::Lan, 1, 3, s(20));
+        for n in 1..3 {
+            network.incompatible.insert((0, n), DialFailure::Denied("evicted".into()));
+            network.perform(n, Output::Close { peer: network.id(0) });
+        }
+        network.run(ms(denied_ms));
+        network.incompatible.clear();
+        network.run(s(10));
+        for observer in 0..3 {
+            for subject in 0..3 {
+                let silences = network.membership(observer).silences(&network.id(subject));
+                assert_eq!(silences, None, "{observer} about {subject}, after {denied_ms} ms of denials");
+            }
+        }
+    }
+}
+
+#[test]
 fn handshakes_that_fail_late_are_not_repeated_in_a_loop() {
     // A dial fails with `Other` if another member has taken the address.
     let handshakes = [DialFailure::Denied("version".into()), DialFailure::Other].map(|why| {
