@@ -1,10 +1,10 @@
 //! Measurements of a run: the time for a write to spread, the time to detect a crash, and network traffic.
 
 use crate::checkers::{Checkers, Convergence, CrashDetection, FalseDeath};
-use crate::observation::{Fact, Host, Observation};
+use crate::observation::{Delivery, Fact, Host, Observation};
 use crate::world::Traffic;
-use chinwag_base::{Key, Moment, Value};
-use chinwag_crdt::ChangeKind;
+use chinwag_base::Moment;
+use chinwag_crdt::Dot;
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -84,20 +84,30 @@ impl Metrics {
 /// The dissemination of one write.
 #[derive(Debug)]
 struct Propagation {
-    began: Moment,
-    last: Moment,
-    hosts: usize,
+    sent: Moment,
+    /// The time that each host took to apply the write.
+    delays: BTreeMap<Host, Duration>,
+}
+
+impl Propagation {
+    fn new(sent: Moment) -> Self {
+        Propagation { sent, delays: BTreeMap::new() }
+    }
 }
 
 /// Measures how long each write takes to reach all hosts.
+///
+/// The time begins when the writer sends the write. That usually happens during the writer's own flush, so a
+/// peer can be the first to apply it.
 #[derive(Debug, Default)]
 pub struct PropagationRecorder {
     running: BTreeSet<Host>,
-    propagations: BTreeMap<(Key, Value), Propagation>,
+    propagations: BTreeMap<Dot, Propagation>,
 }
 
 impl PropagationRecorder {
     pub fn observe(&mut self, observation: &Observation) {
+        let now = observation.at;
         match &observation.fact {
             Fact::Started { host } => {
                 self.running.insert(*host);
@@ -105,25 +115,34 @@ impl PropagationRecorder {
             Fact::Stopped { host, .. } => {
                 self.running.remove(host);
             }
-            Fact::Applied { key, what, .. } => self.applied(observation.at, key, what),
+            Fact::WriteSent { write, .. } => {
+                self.propagations.insert(*write, Propagation::new(now));
+            }
+            Fact::Delivered(Delivery { host, write: Some(write), .. }) => {
+                // A write that wasn't sent during the flush is sent now, when its writer applies it.
+                let propagation = self.propagations.entry(*write).or_insert(Propagation::new(now));
+                // A host applies a write again after it has lost its store.
+                propagation.delays.entry(*host).or_insert(now.since(propagation.sent));
+            }
             _ => {}
         }
     }
 
-    fn applied(&mut self, at: Moment, key: &Key, what: &ChangeKind) {
-        let (ChangeKind::Set { value, .. } | ChangeKind::Added { element: value }) = what else { return };
-        let name = (key.clone(), value.clone());
-        // The first host need not be the writer, which sends the write during its own flush.
-        let way = self.propagations.entry(name).or_insert(Propagation { began: at, last: at, hosts: 0 });
-        way.last = at;
-        way.hosts += 1;
+    /// For each write, the time that each host took to apply it. A host is missing if it never got the write,
+    /// or only in a state transfer that doesn't name it.
+    pub fn delays(&self) -> impl ExactSizeIterator<Item = &BTreeMap<Host, Duration>> {
+        self.propagations.values().map(|propagation| &propagation.delays)
     }
 
     /// Returns the propagation time in milliseconds of each write that reached every host running at the end.
     fn spread_ms(&self) -> Vec<u64> {
-        let running = self.running.len();
-        let whole = self.propagations.values().filter(|way| way.hosts >= running && running > 1);
-        whole.map(|way| millis(way.last.since(way.began))).collect()
+        let mut spread_ms = Vec::new();
+        for delays in self.delays() {
+            if self.running.len() > 1 && self.running.iter().all(|host| delays.contains_key(host)) {
+                spread_ms.extend(self.running.iter().map(|host| millis(delays[host])).max());
+            }
+        }
+        spread_ms
     }
 }
 
@@ -164,25 +183,59 @@ fn millis(duration: Duration) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::observation::Source;
+    use chinwag_base::{Generation, NodeId, ReplicaId, Value};
+    use chinwag_crdt::ChangeKind;
 
-    #[test]
-    fn a_write_is_timed_even_if_a_peer_applies_it_before_its_writer() {
-        let applied = |host, local| Fact::Applied {
+    fn dot(counter: u64) -> Dot {
+        Dot::new(ReplicaId { node: NodeId::from_bytes([0; 32]), generation: Generation::new(1) }, counter)
+    }
+
+    fn sent(write: Dot) -> Fact {
+        Fact::WriteSent { host: Host(0), key: "set/a".parse().unwrap(), write }
+    }
+
+    fn applied(host: u32, write: Dot) -> Fact {
+        Fact::Delivered(Delivery {
             host: Host(host),
             key: "set/a".parse().unwrap(),
             what: ChangeKind::Added { element: Value::new(b"x".to_vec()).unwrap() },
-            local,
-        };
+            write: Some(write),
+            source: if host == 0 { Source::Local } else { Source::Push },
+        })
+    }
+
+    fn spread_between_two_hosts(facts: impl IntoIterator<Item = (u64, Fact)>) -> Vec<u64> {
+        let starts = [0, 1].map(|host| (0, Fact::Started { host: Host(host) }));
         let mut recorder = PropagationRecorder::default();
-        for (ms, fact) in [
-            (0, Fact::Started { host: Host(0) }),
-            (0, Fact::Started { host: Host(1) }),
-            (10, applied(1, false)),
-            (13, applied(0, true)),
-        ] {
+        for (ms, fact) in starts.into_iter().chain(facts) {
             recorder.observe(&Observation { at: Moment::from_millis(ms), fact });
         }
-        assert_eq!(recorder.spread_ms(), [3]);
+        recorder.spread_ms()
+    }
+
+    #[test]
+    fn a_write_is_timed_even_if_a_peer_applies_it_before_its_writer() {
+        let facts = [(100, sent(dot(1))), (110, applied(1, dot(1))), (113, applied(0, dot(1)))];
+        assert_eq!(spread_between_two_hosts(facts), [13]);
+    }
+
+    #[test]
+    fn a_write_that_is_sent_after_its_flush_is_timed_from_there() {
+        assert_eq!(spread_between_two_hosts([(100, applied(0, dot(1))), (104, applied(1, dot(1)))]), [4]);
+    }
+
+    #[test]
+    fn two_writes_of_one_value_are_timed_separately() {
+        let first = [(100, sent(dot(1))), (101, applied(0, dot(1))), (105, applied(1, dot(1)))];
+        let second = [(200, sent(dot(2))), (201, applied(0, dot(2))), (207, applied(1, dot(2)))];
+        assert_eq!(spread_between_two_hosts([first, second].concat()), [5, 7]);
+    }
+
+    #[test]
+    fn a_host_that_applies_a_write_twice_counts_once() {
+        let facts = [(100, sent(dot(1))), (101, applied(0, dot(1))), (900, applied(0, dot(1)))];
+        assert!(spread_between_two_hosts(facts).is_empty());
     }
 
     #[test]

@@ -1,8 +1,9 @@
 //! Plots of a run, as SVG: phi over time, the fraction of hosts that have a write,
 //! and missing entries per host.
 
-use chinwag_base::{HealthKind, Key, MemberHealth, Moment, Value};
-use chinwag_crdt::{ChangeKind, Clock};
+use chinwag_base::{HealthKind, MemberHealth, Moment};
+use chinwag_crdt::Clock;
+use chinwag_sim::metrics::PropagationRecorder;
 use chinwag_sim::observation::{Fact, Host, Observation};
 use chinwag_sim::plan::{Action, Plan};
 use chinwag_sim::world::World;
@@ -34,11 +35,7 @@ pub(crate) struct Plots {
     next: Moment,
     /// For each host with a fault: the highest phi that a host without one computes for it, over time.
     phi: BTreeMap<Host, Vec<(f64, f64)>>,
-    /// The plot follows the propagation of one in this many writes.
-    one_in: usize,
-    /// The writes that some host has applied.
-    writes: BTreeSet<(Key, Value)>,
-    propagations: BTreeMap<(Key, Value), (Moment, Vec<f64>)>,
+    propagations: PropagationRecorder,
     /// Total number of entries written.
     written: u64,
     rows: Vec<Host>,
@@ -57,15 +54,12 @@ impl Plots {
             _ => None,
         });
         let subjects = BTreeSet::from_iter(faulty).into_iter().take(LINES_MAX.min(plan.hosts as usize / 2));
-        let writes = plan.steps.iter().filter(|step| matches!(step.action, Action::Write { .. })).count();
         let one_row_in = (plan.hosts as usize).div_ceil(ROWS_MAX).max(1);
         Plots {
             every: (plan.heal() + Duration::from_secs(20)) / SAMPLES,
             next: Moment::ZERO,
             phi: subjects.map(|host| (host, Vec::new())).collect(),
-            one_in: writes.div_ceil(WRITES_MAX).max(1),
-            writes: BTreeSet::new(),
-            propagations: BTreeMap::new(),
+            propagations: PropagationRecorder::default(),
             written: 0,
             rows: (0..plan.hosts).step_by(one_row_in).map(Host).collect(),
             lacking: Vec::new(),
@@ -86,23 +80,10 @@ impl Plots {
     }
 
     fn observe(&mut self, observation: &Observation) {
+        self.propagations.observe(observation);
         match &observation.fact {
             Fact::Healed => self.healed = Some(seconds(observation.at)),
-            Fact::Applied { key, what, local, .. } => {
-                self.written += u64::from(*local);
-                let (ChangeKind::Set { value, .. } | ChangeKind::Added { element: value }) = what else {
-                    return;
-                };
-                let name = (key.clone(), value.clone());
-                // The first host need not be the writer, which sends the write during its own flush.
-                if self.writes.insert(name.clone()) {
-                    if self.writes.len().is_multiple_of(self.one_in) {
-                        self.propagations.insert(name, (observation.at, Vec::new()));
-                    }
-                } else if let Some((began, arrived)) = self.propagations.get_mut(&name) {
-                    arrived.push(observation.at.since(*began).as_secs_f64() * 1e3);
-                }
-            }
+            Fact::Applied { local: true, .. } => self.written += 1,
             _ => {}
         }
     }
@@ -181,8 +162,14 @@ impl Plots {
 
     /// Plots the fraction of hosts that have a write, over time.
     fn draw_spread(&self, area: &Area<'_>) -> Result<(), Box<dyn std::error::Error>> {
-        let all = self.propagations.values().flat_map(|(_, arrived)| arrived).copied();
-        let longest = all.clone().fold(10.0, f64::max) * 1.2;
+        let one_write_in = self.propagations.delays().len().div_ceil(WRITES_MAX).max(1);
+        let mut curves = Vec::new();
+        for delays in self.propagations.delays().step_by(one_write_in) {
+            let mut delays_ms: Vec<f64> = delays.values().map(|delay| delay.as_secs_f64() * 1e3).collect();
+            delays_ms.sort_by(f64::total_cmp);
+            curves.push(delays_ms);
+        }
+        let longest = curves.iter().flatten().copied().fold(10.0, f64::max) * 1.2;
         let mut chart = ChartBuilder::on(area)
             .caption(format!("hosts that hold a write, of {}", self.hosts), ("sans-serif", 20))
             .margin(12)
@@ -196,13 +183,10 @@ impl Plots {
             .light_line_style(WHITE)
             .x_label_formatter(&|ms| format!("{ms:.0}"))
             .draw()?;
-        let share = |n: usize| (n + 1) as f64 * 100.0 / f64::from(self.hosts.max(1));
-        for (_, arrived) in self.propagations.values() {
-            let mut sorted = arrived.clone();
-            sorted.sort_by(f64::total_cmp);
-            let line = sorted.iter().enumerate().map(|(n, ms)| (ms.max(1.0), share(n + 1)));
-            let from = std::iter::once((1.0, share(0)));
-            chart.draw_series(LineSeries::new(from.chain(line), BLUE.mix(0.18)))?;
+        let share = |hosts: usize| hosts as f64 * 100.0 / f64::from(self.hosts.max(1));
+        for delays_ms in curves {
+            let line = delays_ms.iter().zip(1..).map(|(ms, hosts)| (ms.max(1.0), share(hosts)));
+            chart.draw_series(LineSeries::new(line, BLUE.mix(0.18)))?;
         }
         Ok(())
     }
