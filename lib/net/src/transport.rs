@@ -208,6 +208,13 @@ impl Network {
         self.commands.try_send(Command::Dial(peer, addresses)).is_ok()
     }
 
+    /// Dials `peer` at addresses that a stranger may have named, beside any other dial of that peer. The dial
+    /// ends after `timeout`, or when this machine moves. Success is reported as [`NetEvent::Connected`], and
+    /// a failure only if it [is a denial](DialFailure::is_denial). Has no effect while the same dial runs.
+    pub fn dial_discovered(&self, peer: NodeId, addresses: Vec<Address>, timeout: Duration) {
+        let _full = self.commands.try_send(Command::DialDiscovered { peer, addresses, timeout });
+    }
+
     /// Dials those of a connected peer's `addresses` that are better than its path, if any. Success is
     /// reported as [`NetEvent::Rerouted`], failure not at all.
     /// `prefers_quic` says that the path's round trip is long, or that it [is crowded](Self::is_crowded).

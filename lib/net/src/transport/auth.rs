@@ -236,10 +236,13 @@ impl Shared {
         mut muxer: StreamMuxerBox,
         to: Multiaddr,
     ) -> Result<Muxed, DialFailure> {
-        let node = to_node(&peer);
-        let (Some(node), true) = (node, expected.is_none_or(|expected| expected == peer)) else {
-            return Err(node.map_or(DialFailure::Denied(RefusalReason::Malformed), DialFailure::WrongPeer));
+        let Some(node) = to_node(&peer) else {
+            return Err(DialFailure::Other("its key has an unsupported type".to_owned()));
         };
+        if expected.is_some_and(|expected| expected != peer) {
+            return Err(DialFailure::WrongPeer(node));
+        }
+
         let handshake = exchange::dial(&mut muxer, node, &*self.admission, self.instance(&node)).await?;
         self.store_handshake(node, (peer, true, without_peer(&to)), handshake);
         Ok((peer, CloseTimeout::wrap(muxer)))

@@ -9,7 +9,7 @@ use super::address::{
 };
 use super::auth::Shared;
 use super::connection::Connection;
-use super::dialling::{dial_order, failure_of, near_tcp, refused_addresses, remote_quic};
+use super::dialling::{DialLimit, dial_order, failure_of, near_tcp, refused_addresses, remote_quic};
 use super::handler::{Handler, HandlerEvent};
 use super::host::Host;
 use super::inbox::{FrameSender, QueuedEvent};
@@ -26,14 +26,16 @@ use libp2p::core::transport::PortUse;
 use libp2p::swarm::behaviour::{ConnectionClosed, DialFailure as SwarmDialFailure, FromSwarm};
 use libp2p::swarm::dial_opts::{DialOpts, PeerCondition};
 use libp2p::swarm::{
-    CloseConnection, ConnectionDenied, ConnectionError, ConnectionId, NetworkBehaviour, THandlerInEvent,
-    ToSwarm,
+    CloseConnection, ConnectionDenied, ConnectionError, ConnectionId, DialError, NetworkBehaviour,
+    THandlerInEvent, ToSwarm,
 };
 use libp2p::{Multiaddr, PeerId};
 use std::collections::{BTreeMap, VecDeque};
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
+use std::time::Duration;
+use tokio::sync::watch;
 
 /// The state of a direct dial whose result has not been reported to the driver yet.
 enum Dial {
@@ -52,6 +54,14 @@ struct ExtraDial {
     refused: Vec<Address>,
 }
 
+/// A running dial of addresses that an mDNS announcement has named.
+struct DiscoveredDial {
+    peer: NodeId,
+    order: Vec<Address>,
+    /// Dropping this ends the dial.
+    _handle: watch::Sender<()>,
+}
+
 /// The swarm behaviour that tracks the dials and connections of all peers, and reports connects and
 /// disconnects to the driver.
 pub(super) struct ConnectionManager {
@@ -66,6 +76,8 @@ pub(super) struct ConnectionManager {
     dials: BTreeMap<NodeId, Dial>,
     /// At most [`DIALS_MAX`].
     extra_dials: BTreeMap<NodeId, (ConnectionId, ExtraDial)>,
+    /// At most one for each announcement that membership holds.
+    discovered_dials: BTreeMap<ConnectionId, DiscoveredDial>,
     /// The IP address of the last direct connection to each peer, for up to [`MEMBERS_MAX`] peers.
     last_ips: BTreeMap<NodeId, IpAddr>,
     /// Running dials through a relay, each with the relays to try next.
@@ -92,6 +104,7 @@ impl ConnectionManager {
             peers: BTreeMap::new(),
             dials: BTreeMap::new(),
             extra_dials: BTreeMap::new(),
+            discovered_dials: BTreeMap::new(),
             last_ips: BTreeMap::new(),
             relay_dials: BTreeMap::new(),
             actions: VecDeque::new(),
@@ -112,8 +125,22 @@ impl ConnectionManager {
             self.dials.insert(peer, Dial::Failed(DialFailure::NoAddress));
             return self.report_dial_failure(peer);
         };
-        let id = self.start_direct_dial(peer_id, &order);
+        let id = self.start_direct_dial(peer_id, &order, None);
         self.dials.insert(peer, Dial::Running(id, order));
+    }
+
+    /// See [`Network::dial_discovered`](super::Network::dial_discovered).
+    pub(super) fn dial_discovered(&mut self, peer: NodeId, addresses: &[Address], timeout: Duration) {
+        let order = dial_order(addresses, &self.own);
+        let is_running = self.discovered_dials.values().any(|dial| dial.peer == peer && dial.order == order);
+        if is_running || order.is_empty() || self.peers.contains_key(&peer) {
+            return;
+        }
+        let Some(peer_id) = to_peer(&peer) else { return };
+
+        let (limit, handle) = DialLimit::new(timeout);
+        let id = self.start_direct_dial(peer_id, &order, Some(limit));
+        self.discovered_dials.insert(id, DiscoveredDial { peer, order, _handle: handle });
     }
 
     /// See [`Network::reroute`](super::Network::reroute).
@@ -154,7 +181,7 @@ impl ConnectionManager {
     fn start_extra_dial(&mut self, peer: NodeId, order: &[Address], dial: ExtraDial) {
         let may_start = self.extra_dials.len() < DIALS_MAX && !self.extra_dials.contains_key(&peer);
         if let Some(peer_id) = to_peer(&peer).filter(|_| may_start && !order.is_empty()) {
-            let id = self.start_direct_dial(peer_id, order);
+            let id = self.start_direct_dial(peer_id, order, None);
             self.extra_dials.insert(peer, (id, dial));
         }
     }
@@ -164,9 +191,14 @@ impl ConnectionManager {
         self.extra_dials.remove(&peer).map(|(_, dial)| dial)
     }
 
-    fn start_direct_dial(&mut self, peer_id: PeerId, order: &[Address]) -> ConnectionId {
+    fn start_direct_dial(
+        &mut self,
+        peer_id: PeerId,
+        order: &[Address],
+        limit: Option<DialLimit>,
+    ) -> ConnectionId {
         let multiaddrs: Vec<Multiaddr> = order.iter().map(to_multiaddr).collect();
-        self.shared.dial_plans().register(peer_id, &multiaddrs);
+        self.shared.dial_plans().register(peer_id, &multiaddrs, limit);
         self.start_dial(peer_id, multiaddrs)
     }
 
@@ -213,6 +245,7 @@ impl ConnectionManager {
     pub(super) fn report_move(&mut self) {
         self.dials.clear();
         self.extra_dials.clear();
+        self.discovered_dials.clear();
         self.relay_dials.clear();
         self.emit((NetEvent::Moved, None));
     }
@@ -272,6 +305,7 @@ impl ConnectionManager {
         self.peers.entry(peer).or_default().add(link, is_reroute).map_err(ConnectionDenied::new)?;
         self.shared.set_instance(peer, own_instance);
         self.shared.on_connection_opened();
+        self.discovered_dials.remove(&id);
         if let Some(address) = address {
             // The peer may have refused TCP only because it was restarting.
             let tcp = near_tcp(&refused, address);
@@ -377,6 +411,27 @@ impl ConnectionManager {
         );
     }
 
+    fn on_dial_error(&mut self, peer: NodeId, id: ConnectionId, error: &DialError) {
+        let why = failure_of(error, &self.own);
+        if self.discovered_dials.remove(&id).is_some() {
+            // Only a denial is known to come from the peer, which has proved its key by then.
+            if why.is_denial() && !self.peers.contains_key(&peer) {
+                self.emit((NetEvent::DialFailed { peer, why }, None));
+            }
+            return;
+        }
+
+        let is_reroute = self.end_extra_dial(peer, id).is_some_and(|dial| dial.is_reroute);
+        self.end_dial(peer, id, why);
+
+        let is_direct = self.is_direct(&peer);
+        if is_reroute || !is_direct {
+            let refused = refused_addresses(error);
+            let quic = remote_quic(&refused, &self.own);
+            self.start_extra_dial(peer, &quic, ExtraDial { is_reroute: is_direct, refused });
+        }
+    }
+
     /// Records that the dial `id` has failed, if it was still running.
     /// After a dial through a relay, tries the next relay.
     fn end_dial(&mut self, peer: NodeId, id: ConnectionId, why: DialFailure) {
@@ -435,15 +490,7 @@ impl NetworkBehaviour for ConnectionManager {
             }
             FromSwarm::DialFailure(SwarmDialFailure { peer_id, error, connection_id }) => {
                 if let Some(peer) = peer_id.as_ref().and_then(to_node) {
-                    let is_reroute =
-                        self.end_extra_dial(peer, connection_id).is_some_and(|dial| dial.is_reroute);
-                    self.end_dial(peer, connection_id, failure_of(error, &self.own));
-                    let is_direct = self.is_direct(&peer);
-                    if is_reroute || !is_direct {
-                        let refused = refused_addresses(error);
-                        let quic = remote_quic(&refused, &self.own);
-                        self.start_extra_dial(peer, &quic, ExtraDial { is_reroute: is_direct, refused });
-                    }
+                    self.on_dial_error(peer, connection_id, error);
                 }
             }
             FromSwarm::ListenFailure(failure) => {

@@ -9,7 +9,7 @@
 //! That dial repeats its packets for seconds, so it also reaches a daemon that restarts in that time. If it
 //! succeeds, TCP is therefore tried once more ([`near_tcp`]), or QUIC would hide that daemon's next crash.
 
-use super::address::{from_multiaddr, to_node, without_peer};
+use super::address::{from_multiaddr, to_multiaddr, to_node, without_peer};
 use super::event::AuthTransportError;
 use super::{DIAL_STAGGER_MS, DialFailure};
 use chinwag_base::Address;
@@ -18,14 +18,13 @@ use chinwag_os::lock;
 use libp2p::core::transport::TransportError;
 use libp2p::swarm::DialError;
 use libp2p::{Multiaddr, PeerId};
-use std::collections::BTreeMap;
 use std::future::Future;
 use std::io;
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::sync::watch;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep, timeout_at};
 
 /// TCP on loopback is slow only on a busy machine, where a second handshake would make it slower.
 const LOOPBACK_STAGGER_MS: u64 = 2_000;
@@ -143,6 +142,25 @@ struct DialProgress {
     tcp_failures: Vec<(IpAddr, DialFailure)>,
 }
 
+/// Ends a dial at a deadline, or as soon as its handle is dropped.
+#[derive(Clone)]
+pub(super) struct DialLimit {
+    deadline: Instant,
+    handle: watch::Receiver<()>,
+}
+
+impl DialLimit {
+    /// Returns the limit and its handle.
+    pub(super) fn new(timeout: Duration) -> (Self, watch::Sender<()>) {
+        let handle = watch::Sender::new(());
+        (DialLimit { deadline: Instant::now() + timeout, handle: handle.subscribe() }, handle)
+    }
+
+    async fn reached(mut self) {
+        let _elapsed_or_dropped = timeout_at(self.deadline, self.handle.changed()).await;
+    }
+}
+
 /// One address of a dial, with its rank in the dial order, which decides when the attempt at this address
 /// starts.
 pub(super) struct DialSlot {
@@ -151,29 +169,36 @@ pub(super) struct DialSlot {
     follows_loopback: bool,
     address: Address,
     progress: Arc<watch::Sender<DialProgress>>,
+    /// Only a dial of discovered addresses has a limit.
+    limit: Option<DialLimit>,
 }
 
 /// The `DialSlot` (rank in the dial order) of each pending attempt, by the address that the swarm will pass
 /// to the transport.
 #[derive(Default)]
 pub(super) struct DialPlans {
-    slots: Mutex<BTreeMap<(PeerId, Multiaddr), DialSlot>>,
+    /// In the order of the dials, because two dials of one peer may share an address.
+    slots: Mutex<Vec<(PeerId, Multiaddr, DialSlot)>>,
 }
 
 impl DialPlans {
     /// Registers the order in which to try `peer`'s addresses. Call this before the swarm dials them.
-    pub(super) fn register(&self, peer: PeerId, order: &[Multiaddr]) {
-        let (keys, addresses): (Vec<_>, Vec<_>) = order
-            .iter()
-            .filter_map(|multiaddr| Some(((peer, multiaddr.clone()), from_multiaddr(multiaddr)?)))
-            .unzip();
-        lock(&self.slots).extend(keys.into_iter().zip(DialSlot::for_each(&addresses)));
+    pub(super) fn register(&self, peer: PeerId, order: &[Multiaddr], limit: Option<DialLimit>) {
+        let addresses: Vec<Address> = order.iter().filter_map(from_multiaddr).collect();
+        let mut slots = lock(&self.slots);
+        for slot in DialSlot::for_each(&addresses) {
+            slots.push((peer, to_multiaddr(&slot.address), DialSlot { limit: limit.clone(), ..slot }));
+        }
     }
 
     /// Removes the slot of an address. The transport takes all slots of a dial at once, so none leaks.
     pub(super) fn take(&self, multiaddr: &Multiaddr) -> Option<DialSlot> {
         let peer = super::address::peer_of(multiaddr)?;
-        lock(&self.slots).remove(&(peer, without_peer(multiaddr)))
+        let address = without_peer(multiaddr);
+        let mut slots = lock(&self.slots);
+        let index = slots.iter().position(|(of, at, _)| *of == peer && *at == address)?;
+        let (_, _, slot) = slots.remove(index);
+        Some(slot)
     }
 }
 
@@ -183,8 +208,13 @@ impl DialSlot {
         let progress = Arc::new(watch::Sender::new(DialProgress::default()));
         let follows_loopback =
             order.first().is_some_and(|first| first.is_loopback() && first.transport == Transport::Tcp);
-        let slot =
-            move |(rank, &address)| DialSlot { rank, follows_loopback, address, progress: progress.clone() };
+        let slot = move |(rank, &address)| DialSlot {
+            rank,
+            follows_loopback,
+            address,
+            progress: progress.clone(),
+            limit: None,
+        };
         order.iter().enumerate().map(slot)
     }
 
@@ -198,7 +228,7 @@ impl DialSlot {
             // The TCP failure is checked first, so that no QUIC attempt starts after TCP was refused at the
             // same IP address.
             biased;
-            failure = slot.tcp_failure() => Err(failure),
+            failure = slot.cancelled() => Err(failure),
             result = async { slot.wait().await; attempt.await } => result,
         };
         if let Err(failure) = &result {
@@ -224,6 +254,14 @@ impl DialSlot {
             _ = progress.wait_for(|progress| progress.failed >= self.rank) => {}
             () = sleep(Duration::from_millis(delay_ms)) => {}
         }
+    }
+
+    /// Resolves when the attempt at this address must end without a result.
+    async fn cancelled(&self) -> DialFailure {
+        let Some(limit) = self.limit.clone() else { return self.tcp_failure().await };
+        // No verdict waits for this dial, so QUIC goes on after a refusal of TCP.
+        limit.reached().await;
+        DialFailure::TimedOut
     }
 
     /// Resolves when TCP to the same IP address is refused or reset. Never resolves for a TCP slot.
@@ -314,7 +352,7 @@ mod tests {
             let start_time = tokio::time::Instant::now();
             let order = ["tcp/1", "udp/1/quic-v1"]
                 .map(|rest| format!("/ip4/{ip}/{rest}").parse::<Multiaddr>().unwrap());
-            dial_plans.register(peer, &order);
+            dial_plans.register(peer, &order, None);
             dial_plans.take(&order[1].clone().with_p2p(peer).unwrap()).unwrap().wait().await;
             assert_eq!(start_time.elapsed(), Duration::from_millis(ms));
         }
@@ -326,7 +364,7 @@ mod tests {
         let peer = PeerId::random();
         let texts = ["/ip4/127.0.0.1/tcp/1", "/ip4/127.0.0.1/udp/1/quic-v1", "/ip4/127.0.0.2/udp/1/quic-v1"];
         let order: Vec<Multiaddr> = texts.iter().map(|text| text.parse().unwrap()).collect();
-        dial_plans.register(peer, &order);
+        dial_plans.register(peer, &order, None);
         let slots = order.iter().map(|multiaddr| {
             let slot = dial_plans.take(&multiaddr.clone().with_p2p(peer).unwrap()).unwrap();
             let tcp = slot.address.transport == Transport::Tcp;

@@ -64,6 +64,13 @@ pub enum DialFailure {
     Other(String),
 }
 
+impl DialFailure {
+    /// Whether the dialled peer has proved its key, and one side has then not admitted the other.
+    pub fn is_denial(&self) -> bool {
+        matches!(self, DialFailure::Denied(_) | DialFailure::Evicted(_))
+    }
+}
+
 /// The route and address of a connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Path {

@@ -35,6 +35,7 @@ const ROUTE_DELAY: Duration = Duration::from_millis(200);
 /// A request from a `Network` handle to the swarm's task.
 pub(super) enum Command {
     Dial(NodeId, Vec<Address>),
+    DialDiscovered { peer: NodeId, addresses: Vec<Address>, timeout: Duration },
     Redial(NodeId, Vec<Address>),
     DialThrough(NodeId, Vec<NodeId>),
     Reroute { peer: NodeId, addresses: Vec<Address>, prefers_quic: bool },
@@ -178,6 +179,9 @@ impl Task {
                 event = self.swarm.select_next_some() => self.on_event(event).await,
                 command = commands.recv() => match command {
                     Some(Command::Dial(peer, addresses)) => self.swarm.behaviour_mut().connections.dial(peer, &addresses),
+                    Some(Command::DialDiscovered { peer, addresses, timeout }) => {
+                        self.swarm.behaviour_mut().connections.dial_discovered(peer, &addresses, timeout)
+                    }
                     Some(Command::Redial(peer, addresses)) => self.swarm.behaviour_mut().connections.redial(peer, &addresses),
                     Some(Command::DialThrough(peer, relays)) => {
                         self.swarm.behaviour_mut().connections.dial_through(peer, &relays)

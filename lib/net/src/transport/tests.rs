@@ -2,6 +2,7 @@
 
 mod admission;
 mod connections;
+mod discovered;
 mod frames;
 mod harness;
 mod lookups;
