@@ -282,7 +282,7 @@ impl Engine {
 
     /// Dials a peer at these addresses.
     pub(crate) fn seed(&self, peer: NodeId, addresses: Vec<Address>) {
-        // If the queue is full, discovery retries in a few seconds.
+        // If the queue is full, the tasks repeat their seeds in a few seconds.
         let _ = self.send(Command::Input(chinwag_membership::Input::Seed { peer, addresses }.into()));
     }
 

@@ -6,6 +6,7 @@
 //! - [`connections`] is the table of open connections.
 //! - [`dialer`] decides when each member is dialled, with a [`pace`] for new members and a budget for
 //!   [`absent`] ones.
+//! - [`announcements`] dials the addresses that were announced on the local network.
 //! - [`mesh`] opens and closes further connections in a large overlay.
 //! - [`nat`] reaches the members that a plain dial doesn't reach, through the members that [`relays`]
 //!   chooses.
@@ -13,6 +14,7 @@
 //! - [`reach`] tests all paths, for `chinwag doctor --reach`.
 
 mod absent;
+pub(crate) mod announcements;
 pub(crate) mod connections;
 pub(crate) mod dialer;
 pub(crate) mod mesh;

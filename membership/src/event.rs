@@ -8,7 +8,7 @@
 
 use crate::detector::phi::SilenceSummary;
 use crate::view::record::RecordError;
-use chinwag_base::{Digest, Generation, Incarnation, Name, NodeId, Role, Tags};
+use chinwag_base::{Address, Digest, Generation, Incarnation, Name, NodeId, Role, Tags};
 use std::time::Duration;
 
 /// A change of membership, as this node sees it.
@@ -122,6 +122,8 @@ pub enum Event {
     FrameRefused { from: NodeId, why: &'static str },
     /// This node has asked a member without a direct connection to dial it.
     HolePunchRequested { peer: NodeId },
+    /// A machine on the local network has announced a peer that isn't connected. Nothing of it is verified.
+    Discovered { peer: NodeId, address: Address, is_member: bool },
     /// A peer refused to admit this node.
     Denied {
         peer: NodeId,

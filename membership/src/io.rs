@@ -12,6 +12,7 @@ use crate::event::Event;
 use crate::message::{Message, ReachReport};
 use crate::view::stored::StoredMembers;
 use chinwag_base::{AccessChange, Address, Lane, Moment, NodeId, RequestId, Tags};
+use core::net::IpAddr;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -58,8 +59,11 @@ pub enum Input {
     Addresses(Vec<Address>),
     /// Our tags changed.
     Tags(Tags),
-    /// A peer to dial, from an invite or from discovery.
+    /// A peer to dial until it connects, from an invite or from this user's runtime directory.
     Seed { peer: NodeId, addresses: Vec<Address> },
+    /// The machine at `sender` has announced a peer on the local network. It may be a stranger, so the
+    /// addresses are tried only for 20 s.
+    Discovered { sender: IpAddr, peer: NodeId, addresses: Vec<Address> },
     /// A client has waited for this member since that time.
     /// If no frame has arrived meanwhile, it is probed out of turn, or dialled as by [`Input::Wanted`].
     Awaited { peer: NodeId, since: Moment },
@@ -174,6 +178,10 @@ pub enum Output {
         /// The member's addresses, best first.
         addresses: Vec<Address>,
     },
+    /// Dial unverified addresses, beside any other dial of this peer, unless the same dial is running. Give
+    /// up after `timeout`, and at a change of network. Answered by `Connected`, by `DialFailed` if the peer
+    /// has proved its key, or not at all.
+    DialDiscovered { peer: NodeId, addresses: Vec<Address>, timeout: Duration },
     /// Dial a peer whose direct connection is silent, unless such a dial is running. The old connection stays
     /// until the new one replaces it. Answered by `Route`, or not at all.
     Redial { peer: NodeId, addresses: Vec<Address> },

@@ -13,6 +13,7 @@
 mod queries;
 
 use crate::config::{Config, Identity};
+use crate::connect::announcements::Announcements;
 use crate::connect::dialer::Dialer;
 use crate::connect::mesh::Mesh;
 use crate::connect::nat::NatTraversal;
@@ -61,6 +62,7 @@ pub struct Membership {
     access_sync: AccessSync,
     leaves: PendingLeaves,
     dialer: Dialer,
+    announcements: Announcements,
     mesh: Mesh,
     nat: NatTraversal,
     recovery: Recovery,
@@ -88,6 +90,7 @@ impl Membership {
             access_sync: AccessSync::default(),
             leaves: PendingLeaves::default(),
             dialer: Dialer::default(),
+            announcements: Announcements::default(),
             mesh: Mesh::default(),
             nat: NatTraversal::default(),
             recovery: Recovery::default(),
@@ -151,9 +154,13 @@ impl Core for Membership {
             Input::NetworkChanged => {
                 self.detector.on_network_changed(cx);
                 self.nat.reset();
+                self.announcements.clear();
                 self.dialer.on_network_changed(cx, view, self.detector.links());
             }
             Input::Seed { peer, addresses } => self.dialer.add_seed(cx, view, peer, addresses),
+            Input::Discovered { sender, peer, addresses } => {
+                self.announcements.add(cx, view, sender, peer, addresses)
+            }
             Input::ConnectionNeeded { peer } => {
                 // In a partial mesh the member may have no planned dial. In a full mesh it has one, which may
                 // be waiting for its turn.
@@ -259,6 +266,7 @@ impl Membership {
                 }
                 self.dialer.start_due(&mut self.cx, &self.view, self.detector.links());
             }
+            Timer::DialDiscovered => self.announcements.dial_due(cx, view),
             Timer::NatTraversal(peer) => {
                 self.nat.attempt(cx, view, detector.links(), peer, self.dialer.is_running(&peer));
             }
@@ -407,6 +415,7 @@ impl Membership {
                 cx.connections_mut().set_stale(peer, true);
                 cx.output(Output::Close { peer });
             }
+            self.announcements.clear();
             self.dialer.on_network_changed(cx, view, self.detector.links());
         } else {
             self.dialer.reset_backoffs(cx);
@@ -464,7 +473,8 @@ impl Membership {
 impl Membership {
     fn on_connected(&mut self, peer: NodeId) {
         let Membership { cx, view, .. } = self;
-        let is_outbound = self.dialer.on_connected(&peer);
+        let was_discovered = self.announcements.on_connected(&peer);
+        let is_outbound = self.dialer.on_connected(&peer) || was_discovered;
         let now = cx.now();
         let was_offline = view.is_offline(&peer);
         cx.connections_mut().insert(peer, now, is_outbound);

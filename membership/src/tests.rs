@@ -1,6 +1,7 @@
 //! Scenario tests with several nodes, each a `Membership` state machine.
 
 mod absence;
+mod announcements;
 mod basics;
 mod dropouts;
 mod eviction;

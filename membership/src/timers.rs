@@ -35,6 +35,8 @@ pub(crate) enum Timer {
     IndirectProbeTimeout(NodeId),
     /// A planned dial is due, or a running one times out.
     Dial,
+    /// Dial an address that was announced on the local network.
+    DialDiscovered,
     /// Check the silent connection to this peer.
     Recovery(NodeId),
     /// Send this peer a hole-punch request, and dial it through relays.

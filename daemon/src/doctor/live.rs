@@ -16,10 +16,9 @@ use crate::ops::status::NodeStats;
 use chinwag_api::status::CONFLICTS_COUNTED_MAX;
 use chinwag_api::{Failure, Finding};
 use chinwag_base::{Address, MemberState, Moment, NodeId, tag};
-use chinwag_net::mdns::MdnsStatus;
 use chinwag_net::nat::NatReport;
 use chinwag_node::Node;
-use chinwag_os::{clock, lock};
+use chinwag_os::lock;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -144,8 +143,7 @@ async fn examine_member(state: &State, engine: &Engine, gauges: Gauges) -> Resul
         // A denied permission looks like unreachable hosts, so it is named whenever no member is connected.
         findings.extend(ports::local_network_finding());
     }
-    let lan = mdns_status(state, &peers, &gauges);
-    findings.extend(mdns::unreachable_findings(engine, &lan, &gauges).await?);
+    findings.extend(mdns::unreachable_findings(engine, &peers, &gauges).await?);
 
     let is_alone = isolation.is_some() || stats.members.online() == 1;
     let mut connected = names.clone();
@@ -179,7 +177,7 @@ async fn examine_member(state: &State, engine: &Engine, gauges: Gauges) -> Resul
         clock
     };
     findings.extend(nat.finding().map(|finding| super::as_info_if(is_alone, finding)));
-    findings.extend(mdns::examine(state.config().mdns, &lan));
+    findings.extend(mdns::examine(state.config().mdns, &lock(state.mdns_status())));
     findings.push(clock);
     Ok(findings)
 }
@@ -213,18 +211,6 @@ async fn version_and_eviction_findings(
     });
     let problems = problems.await?.into_iter();
     Ok(problems.map(|it| Finding::bad(&it.kind, it.message, it.hint.unwrap_or_default())).collect())
-}
-
-/// The status of mDNS. A member stops counting as unreachable once it is connected or was heard after its
-/// last announcement, or that announcement is stale.
-fn mdns_status(state: &State, peers: &[Peer], gauges: &Gauges) -> MdnsStatus {
-    let mut lan = lock(state.mdns_status()).clone();
-    let now = clock::now();
-    lan.retain_unreachable(|(id, announced)| {
-        let heard = peers.iter().find(|peer| peer.id == *id).and_then(|peer| peer.heard);
-        !gauges.connections.contains_key(id) && is_announcement_current(now.since(*announced), heard)
-    });
-    lan
 }
 
 /// A laptop that has announced itself, has connected and has then gone to sleep was not unreachable.

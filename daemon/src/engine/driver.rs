@@ -480,6 +480,11 @@ impl Driver {
             Output::Dial { peer, addresses } => {
                 return self.connections.dial(peer, addresses, self.node.membership());
             }
+            Output::DialDiscovered { peer, addresses, timeout } => {
+                if let Some(network) = self.connections.network() {
+                    network.dial_discovered(peer, addresses, timeout);
+                }
+            }
             Output::Redial { peer, addresses } => self.connections.redial(peer, addresses),
             Output::DialThrough { peer, relays } => {
                 if let Some(network) = self.connections.network() {

@@ -21,9 +21,6 @@ fn describe(notification: Notification) -> LogLine {
         Notification::LanOpened { ip, service } => LogEvent::LanOpened { ip, service },
         // An interface may not support multicast, or be going down.
         Notification::LanUnusable { ip, why } => LogEvent::LanUnusable { ip, why },
-        Notification::LanFound { peer, address, is_member } => {
-            LogEvent::LanFound { peer, address: address.to_string(), known: is_member }
-        }
         Notification::HostResolved { host, sockets } => {
             LogEvent::HostResolved { addresses: sockets.join(","), host: host.to_string() }
         }

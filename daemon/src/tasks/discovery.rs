@@ -5,9 +5,10 @@
 
 use crate::engine::{Command, Engine, State};
 use crate::events::notifier;
-use chinwag_base::{Address, NodeId};
+use chinwag_base::Address;
 use chinwag_membership::Input;
-use chinwag_net::mdns::{self, Discovery, PeerStatus};
+use chinwag_net::mdns::packet::Announcement;
+use chinwag_net::mdns::{self, Discovery};
 use std::sync::Arc;
 use tokio::sync::watch;
 
@@ -51,36 +52,10 @@ async fn discover(
                 }
                 discovery.set_addresses(&own);
             }
-            announced = discovery.next_announcement() => {
-                if let Some(status) = peer_status(engine, announced.peer).await
-                    && let Some(addresses) = discovery.addresses_to_dial(&announced, status)
-                {
-                    engine.seed(announced.peer, addresses);
-                    dial_if_offline(engine, announced.peer).await;
-                }
+            (sender, Announcement { peer, addresses }) = discovery.next_announcement() => {
+                // If the queue is full, the peer announces itself again.
+                let _full = engine.send(Command::Input(Input::Discovered { sender, peer, addresses }.into()));
             }
         }
     }
-}
-
-/// Dials an offline member outside the budget of absent members, even if its addresses aren't new. Two
-/// members behind firewalls connect only if both dial at about the same time, and their turns in that budget
-/// may never coincide. Their announcements do, because both answer the same query.
-async fn dial_if_offline(engine: &Engine, peer: NodeId) {
-    let state = engine.query(move |node, _, _| node.membership().state(&peer)).await;
-    if state.is_ok_and(|state| state.is_some_and(|state| !state.is_online())) {
-        // If the queue is full, the member announces itself again.
-        let _full = engine.send(Command::Input(Input::Wanted(vec![peer]).into()));
-    }
-}
-
-/// Returns whether `peer` is connected, a member or unknown. `None` if the driver is busy; the peer will
-/// announce itself again.
-async fn peer_status(engine: &Engine, peer: NodeId) -> Option<PeerStatus> {
-    let status = engine.query(move |node, _, now| match node.membership().member(now, &peer) {
-        _ if node.membership().is_connected(&peer) => PeerStatus::Connected,
-        Some(_) => PeerStatus::Member,
-        None => PeerStatus::Unknown,
-    });
-    status.await.ok()
 }

@@ -16,13 +16,11 @@
 //! libp2p's mDNS behaviour isn't used: it finds every libp2p program under one fixed name, remembers an
 //! unbounded number of peers, and speaks either IPv4 or IPv6, the latter on one interface.
 
-mod dial_backoff;
 mod discovery;
 mod link;
 pub mod packet;
 mod status;
 
-pub use dial_backoff::PeerStatus;
 pub use discovery::Discovery;
 pub use link::has_links;
 pub use status::{LinkStatus, MdnsStatus};

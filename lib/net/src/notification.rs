@@ -1,6 +1,6 @@
 //! What the background tasks report. The connections of members have their own events, which the node needs.
 
-use chinwag_base::{Address, HostAddress, NodeId};
+use chinwag_base::{Address, HostAddress};
 use std::net::IpAddr;
 use std::sync::Arc;
 
@@ -26,11 +26,6 @@ pub enum Notification {
     LanUnusable {
         ip: IpAddr,
         why: String,
-    },
-    LanFound {
-        peer: NodeId,
-        address: Address,
-        is_member: bool,
     },
     HostResolved {
         host: HostAddress,

@@ -13,6 +13,7 @@ use chinwag_crdt::{Checkpoint, Dot, Replaced, Row, Verifier};
 use chinwag_gossip::BatchId;
 use chinwag_membership::{DisconnectCause, StoredMembers};
 use std::sync::Arc;
+use std::time::Duration;
 
 pub use chinwag_membership::Identity;
 
@@ -156,6 +157,10 @@ pub enum Output {
         /// The member's addresses, best first.
         addresses: Vec<Address>,
     },
+    /// Dial unverified addresses, beside any other dial of this peer, unless the same dial is running. Give
+    /// up after `timeout`, and at a change of network. Answered by `Connected`, by `DialFailed` if the peer
+    /// has proved its key, or not at all.
+    DialDiscovered { peer: NodeId, addresses: Vec<Address>, timeout: Duration },
     /// Dial a peer whose direct connection is silent, unless such a dial is running. The old connection stays
     /// until the new one replaces it. Answered by `Route`, or not at all.
     Redial { peer: NodeId, addresses: Vec<Address> },

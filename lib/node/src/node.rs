@@ -674,6 +674,9 @@ impl Node {
         let output = match output {
             From::Send { to, lane, message } => return self.send([to], lane, &Frame::Membership(message)),
             From::Dial { peer, addresses } => Output::Dial { peer, addresses },
+            From::DialDiscovered { peer, addresses, timeout } => {
+                Output::DialDiscovered { peer, addresses, timeout }
+            }
             From::Redial { peer, addresses } => Output::Redial { peer, addresses },
             From::DialThrough { peer, relays } => Output::DialThrough { peer, relays },
             From::Close { peer } => Output::Close { peer },

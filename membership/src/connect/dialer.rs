@@ -9,7 +9,8 @@
 //!
 //! For example, bob's connection breaks. He is dialled after a second or two, and after each failure again,
 //! about 1, 2, 4 and 8 seconds later. His plan ends when he connects. A *seed* is a peer whose addresses come
-//! from an invite or from discovery. It gets a plan too, although it may not be in the member list yet.
+//! from an invite or from the runtime directory. It gets a plan too, although it may not be in the member
+//! list yet.
 
 use crate::connect::absent;
 use crate::connect::connections::Route;
@@ -43,7 +44,7 @@ const TIE_BREAK_DELAY: Duration = Duration::from_millis(500);
 /// A dial without a result after this time counts as failed. The transport reports each result sooner, even
 /// for the last of a member's addresses, which it dials a few seconds after the first.
 const DIAL_TIMEOUT: Duration = Duration::from_millis(DIAL_MS_MAX + 5_000);
-/// Maximum number of peers that are known only from invites and discovery.
+/// Maximum number of peers that are known only from invites and the runtime directory.
 const SEEDS_MAX: usize = 64;
 /// Concurrent dials for investigations and indirect probes, in addition to the limit for planned dials.
 const URGENT_DIALS_MAX: usize = INVESTIGATIONS_MAX;
@@ -134,7 +135,7 @@ impl Dialer {
         }
     }
 
-    /// Adds addresses from an invite or from discovery, and plans to dial them.
+    /// Adds addresses from an invite or from the runtime directory, and plans to dial them.
     pub(crate) fn add_seed(&mut self, cx: &Context, view: &View, peer: NodeId, mut addresses: Vec<Address>) {
         // In a partial mesh, the observers of an online member stay connected to it.
         if peer == cx.me() || cx.is_connected(&peer) || !view.should_dial(&peer) {
@@ -142,7 +143,7 @@ impl Dialer {
         }
         addresses.truncate(ADDRESSES_MAX);
         if self.seeds.get(&peer) == Some(&addresses) {
-            return; // Discovery repeats itself; keep the schedule.
+            return; // The daemon repeats its seeds, which must not reset the back-off.
         }
         if self.is_absent(view, &peer) {
             self.on_member_found(cx, view);
@@ -461,7 +462,7 @@ impl Dialer {
 
     fn is_long_absent(&self, cx: &Context, view: &View, peer: &NodeId) -> bool {
         let offline_for = view.get(peer).and_then(|entry| entry.offline_for(cx.now()));
-        // The first dial after a start, its discovery or a change of network is never delayed.
+        // The first dial after a start, a new seed or a change of network is never delayed.
         offline_for.is_some_and(|time| time >= cx.config().long_absence) && self.failures(peer) > 0
     }
 }
@@ -492,7 +493,7 @@ mod tests {
     use crate::tests::network::context_and_view;
 
     #[test]
-    fn the_discovery_of_ever_new_nodes_leaves_a_bounded_number_of_plans() {
+    fn ever_new_seeds_leave_a_bounded_number_of_plans() {
         let (cx, view) = context_and_view(1);
         let mut dialer = Dialer::default();
         for number in 0..200 {

@@ -19,7 +19,7 @@ use crate::view::record::Record;
 use chinwag_base::{
     AccessChange, AccessList, Digest, Grant, MemberState, Moment, NodeId, Removal, Role, WallTime,
 };
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -142,6 +142,12 @@ impl Membership {
     /// [`Input::ConnectionNeeded`](crate::Input::ConnectionNeeded).
     pub fn has_partial_mesh(&self) -> bool {
         self.view.has_partial_mesh()
+    }
+
+    /// The members that were announced on this local network, were dialled there in vain, and haven't
+    /// connected since. Each has the time of its announcement.
+    pub fn announced_but_unreachable(&self) -> &BTreeMap<NodeId, Moment> {
+        self.announcements.unreachable()
     }
 
     pub fn is_dialling(&self, peer: &NodeId) -> bool {

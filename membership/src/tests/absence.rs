@@ -405,7 +405,7 @@ fn nine_absent_members_cost_less_than_two_dials_a_minute() {
 }
 
 #[test]
-fn a_new_network_a_waking_a_discovery_and_a_success_each_dial_all_absent_members() {
+fn a_new_network_a_waking_a_seed_and_a_success_each_dial_all_absent_members() {
     let causes: [fn(&mut Network); 4] = [
         |network| network.handle(0, Input::NetworkChanged),
         |network| network.handle(0, Input::Suspended { lasted: s(60) }),
@@ -434,7 +434,7 @@ fn two_laptops_meet_within_ninety_seconds_after_a_silent_cut_of_an_hour() {
 }
 
 #[test]
-fn a_repeated_discovery_and_a_return_cost_one_dial_of_each_absent_member() {
+fn a_repeated_seed_and_a_return_cost_one_dial_of_each_absent_member() {
     let mut network = alone_among_ten();
     for _ in 0..30 {
         network.seed(0, 9);

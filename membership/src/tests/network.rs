@@ -568,6 +568,7 @@ impl World for Network {
                 self.post(n, peer, lane, Arrival::Frame { from: n, connection, message });
             }
             Output::Dial { peer, .. } => self.dial(n, peer),
+            Output::DialDiscovered { .. } => unreachable!("this network has no mDNS"),
             // These connections don't back off, so a new one would only cost its handshake.
             Output::Redial { .. } => self.handshakes += 1,
             Output::DialThrough { peer, relays } => self.dial_through(n, peer, &relays),

@@ -459,7 +459,7 @@ impl World {
             Output::ReadLog { peer, number, .. } => {
                 Some(Input::LogRead { peer, number, page: Default::default() })
             }
-            Output::Redial { .. } | Output::DialThrough { .. } => None,
+            Output::DialDiscovered { .. } | Output::Redial { .. } | Output::DialThrough { .. } => None,
             Output::Close { peer } => {
                 let closed = self.links.remove(&peer);
                 closed.then_some(Input::Disconnected { peer, reason: DisconnectCause::Local })

@@ -1,9 +1,9 @@
 //! Checks discovery on the local network.
 
-use super::LISTED_PEERS_MAX;
+use super::{LISTED_PEERS_MAX, Peer, is_announcement_current};
 use crate::engine::{Engine, Gauges};
 use chinwag_api::{Failure, Finding, human};
-use chinwag_base::{Address, NodeId};
+use chinwag_base::Address;
 use chinwag_net::PORT;
 use chinwag_net::mdns::{LinkStatus, MdnsStatus};
 use chinwag_os::hints::{SHOW_FIREWALL, enable_multicast};
@@ -24,32 +24,26 @@ pub(super) fn examine(is_enabled: bool, status: &MdnsStatus) -> Vec<Finding> {
     status.links().iter().map(examine_interface).collect()
 }
 
-/// Names the peers that announce themselves, but can't be dialled.
+/// Names the members that announce themselves, but can't be dialled.
 pub(super) async fn unreachable_findings(
     engine: &Engine,
-    status: &MdnsStatus,
+    peers: &[Peer],
     gauges: &Gauges,
 ) -> Result<Vec<Finding>, Failure> {
-    let mut unreachable = status.unreachable().to_vec();
-    // Such a peer has answered, and has a finding of its own.
-    unreachable.retain(|(peer, _)| !gauges.refused_versions.contains_key(peer));
-    let findings = engine.query(move |node, reporter, now| {
-        let mut findings = Vec::new();
-        let mut strangers = Vec::new();
-        for (peer, announced) in unreachable {
-            let age = now.since(announced);
-            match node.membership().member(now, &peer) {
-                Some(member) => {
-                    findings.push(firewall_finding(&reporter.name(&peer), &member.addresses, age))
-                }
-                None => strangers.push(peer),
-            }
+    let query = engine.query(|node, _, now| (node.membership().announced_but_unreachable().clone(), now));
+    let (unreachable, now) = query.await?;
+
+    let mut findings = Vec::new();
+    // A peer with another version has answered, and has a finding of its own.
+    for peer in peers.iter().filter(|peer| !gauges.refused_versions.contains_key(&peer.id)) {
+        let Some(announced) = unreachable.get(&peer.id) else { continue };
+        let age = now.since(*announced);
+        if is_announcement_current(age, peer.heard) {
+            findings.push(firewall_finding(&peer.name, &peer.addresses, age));
         }
-        findings.truncate(LISTED_PEERS_MAX);
-        findings.extend(strangers_finding(&strangers));
-        findings
-    });
-    Ok(findings.await?)
+    }
+    findings.truncate(LISTED_PEERS_MAX);
+    Ok(findings)
 }
 
 fn firewall_finding(name: &str, addresses: &[Address], announced_ago: Duration) -> Finding {
@@ -60,20 +54,6 @@ fn firewall_finding(name: &str, addresses: &[Address], announced_ago: Duration) 
     );
     Finding::warning("firewall", message, format!("allow TCP and UDP port {port} in the firewall of {name}"))
         .hint(format!("check the firewall of this machine: {SHOW_FIREWALL}"))
-}
-
-/// A peer that isn't in the list of members may be a new one, but also one that was evicted and is refused.
-fn strangers_finding(strangers: &[NodeId]) -> Option<Finding> {
-    if strangers.is_empty() {
-        return None;
-    }
-    let ids: Vec<String> = strangers.iter().take(LISTED_PEERS_MAX).map(NodeId::short).collect();
-    let message = format!(
-        "unknown peers announce this overlay on the local network, but no connection to them can be opened: {}",
-        ids.join(", ")
-    );
-    let hint = "`chinwag doctor` on those machines; --log chinwag=debug logs each attempt here";
-    Some(Finding::warning("multicast", message, hint))
 }
 
 fn examine_interface(link: &LinkStatus) -> Finding {
@@ -118,13 +98,12 @@ mod tests {
             others,
             fault: fault.map(Into::into),
         };
-        let status = |links| MdnsStatus::new(links, Vec::new());
         let statuses = |is_enabled, status: &MdnsStatus| {
             let findings = examine(is_enabled, status);
             assert!(findings.iter().all(|f| f.status.needs_action() != f.tries.is_empty()), "{findings:?}");
             findings.iter().map(|f| f.status).collect::<Vec<_>>()
         };
-        let all = status(vec![
+        let all = MdnsStatus::new(vec![
             link(3, 2, 0, None),
             link(3, 0, 0, None),
             link(0, 0, 0, Some("no route")),

@@ -177,6 +177,9 @@ impl<'a> Describer<'a> {
                 LogEvent::FrameRefused { peer: self.name(from), lane: None, why: why.to_string() }
             }
             Membership::HolePunchRequested { peer } => LogEvent::HolepunchSent { peer: self.name(peer) },
+            Membership::Discovered { peer, address, is_member } => {
+                LogEvent::LanFound { peer: *peer, address: address.to_string(), known: *is_member }
+            }
             Membership::Denied { peer, why } => {
                 LogEvent::GrantRefused { peer: Some(self.name(peer)), why: why.to_string(), address: None }
             }

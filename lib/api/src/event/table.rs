@@ -623,7 +623,7 @@ events! {
     HistoryWriteFailed = "history.write_failed", Debug, Private { private why: String };
     /// Discovery runs on this interface.
     LanOpened = "lan.opened", Debug, Private { private ip: IpAddr, private service: String };
-    /// Discovery has found a member on the local network.
+    /// A machine on the local network has announced this `peer`; nothing of that is verified yet.
     LanFound = "lan.found", Debug, Private {
         private peer: NodeId,
         private address: String,

@@ -86,8 +86,11 @@ pub const LAN_PACKET_BYTES_MAX: usize = 9_000;
 pub const LAN_PACKETS_PER_SECOND_MAX: u32 = 256;
 /// Interfaces used for discovery.
 pub const LAN_LINKS_MAX: usize = 16;
-/// Discovered, unconnected peers, and the results of dialling them.
-pub const LAN_PEERS_MAX: usize = 256;
-/// Dials per minute to all newly discovered peers: enough for a room of new members,
-/// too few to harm other machines.
-pub const LAN_UNKNOWN_DIALS_PER_MINUTE_MAX: usize = 16;
+/// Announcements whose addresses are being dialled; a further one is ignored. One connection is enough to
+/// learn the addresses of the other members.
+pub const LAN_ANNOUNCEMENTS_MAX: usize = 64;
+/// Those of them that one IP address has sent, so that one stranger can't take all places. A member sends one
+/// for each of its IPv6 addresses.
+pub const LAN_ANNOUNCEMENTS_PER_SENDER_MAX: usize = 4;
+/// Those of them whose peer isn't in the member list, so that invented ids leave room for members.
+pub const LAN_UNKNOWN_PEERS_MAX: usize = 16;

@@ -1,13 +1,12 @@
 //! The mDNS querier and responder of one overlay.
 
-use super::dial_backoff::{DialBackoff, PeerStatus};
 use super::link::{self, Link};
 use super::packet::{self, Announcement, Message, Service};
 use super::status::MdnsStatus;
 use crate::{Notification, Notifier};
 use chinwag_base::limits::{LAN_PACKET_BYTES_MAX, LAN_PACKETS_PER_SECOND_MAX};
 use chinwag_base::{Address, NodeId, OverlayId};
-use chinwag_os::{clock, lock};
+use chinwag_os::lock;
 use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::io;
@@ -42,7 +41,6 @@ pub struct Discovery<'a> {
     /// The start of the current one-second window, and the packets read in it.
     read_window: (Instant, u32),
     buffer: Vec<u8>,
-    backoff: DialBackoff,
     /// The status that `chinwag doctor` reads. Dropping the `Discovery` clears it.
     status: &'a Mutex<MdnsStatus>,
     notify: Notifier,
@@ -64,7 +62,6 @@ impl<'a> Discovery<'a> {
             next_reopen: now + REOPEN_INTERVAL,
             read_window: (now, 0),
             buffer: vec![0; LAN_PACKET_BYTES_MAX],
-            backoff: DialBackoff::default(),
             status,
             notify,
         }
@@ -73,14 +70,21 @@ impl<'a> Discovery<'a> {
     /// Opens and closes links to match our addresses.
     /// A link whose addresses changed is reopened, which announces them.
     pub fn set_addresses(&mut self, addresses: &[Address]) {
-        self.addresses = link::group_by_ip(addresses);
+        let addresses = link::group_by_ip(addresses);
+        // Membership forgets all announcements at a change of network, also those of the links that stay.
+        if addresses != self.addresses {
+            self.restart_queries();
+        }
+        self.addresses = addresses;
+
         self.links.retain(|link| self.addresses.get(&link.ip()).is_some_and(|own| own == link.addresses()));
         lock(self.status).retain_links(|ip| self.addresses.contains_key(ip));
         self.open_missing_links();
     }
 
-    /// Sends queries and responses until another member's announcement arrives. Cancel safe.
-    pub async fn next_announcement(&mut self) -> Announcement {
+    /// Sends queries and responses until another node's announcement arrives, and returns it with its
+    /// sender. Cancel safe.
+    pub async fn next_announcement(&mut self) -> (IpAddr, Announcement) {
         loop {
             let now = Instant::now();
             self.on_timers(now);
@@ -100,7 +104,7 @@ impl<'a> Discovery<'a> {
             match received {
                 Ok((len, from)) => {
                     if let Some(announcement) = self.on_packet(index, len, from) {
-                        return announcement;
+                        return (from.ip(), announcement);
                     }
                 }
                 Err(error) => self.fail_link(index, &error),
@@ -108,18 +112,9 @@ impl<'a> Discovery<'a> {
         }
     }
 
-    /// The addresses at which to dial an announced peer. `None` if it is connected or in back-off.
-    pub fn addresses_to_dial(&mut self, announced: &Announcement, peer: PeerStatus) -> Option<Vec<Address>> {
-        let addresses =
-            self.backoff.on_announcement(clock::now(), announced.peer, &announced.addresses, peer);
-        lock(self.status).set_unreachable(self.backoff.unreachable());
-        let addresses = addresses?;
-        (self.notify)(Notification::LanFound {
-            peer: announced.peer,
-            address: addresses[0],
-            is_member: peer == PeerStatus::Member,
-        });
-        Some(addresses)
+    fn restart_queries(&mut self) {
+        self.next_query = Instant::now();
+        self.query_interval = QUERY_INTERVAL_MIN;
     }
 
     fn open_missing_links(&mut self) {
@@ -132,8 +127,7 @@ impl<'a> Discovery<'a> {
                 Ok(link) => {
                     self.links.push(link);
                     lock(self.status).link(ip).fault = None;
-                    self.next_query = now;
-                    self.query_interval = QUERY_INTERVAL_MIN;
+                    self.restart_queries();
                     (self.notify)(Notification::LanOpened { ip, service: self.service.name().to_owned() });
                 }
                 Err(error) => self.report_fault(ip, &error),

@@ -1,14 +1,11 @@
 //! The status of mDNS discovery, for `chinwag doctor`.
 
-use chinwag_base::{Moment, NodeId};
 use std::net::IpAddr;
 
-/// The mDNS sockets (links) of this node, and the peers that mDNS has found but that this daemon can't
-/// connect to.
+/// The mDNS sockets (links) of this node.
 #[derive(Debug, Clone, Default)]
 pub struct MdnsStatus {
     links: Vec<LinkStatus>,
-    unreachable: Vec<(NodeId, Moment)>,
 }
 
 /// The packet counters of the mDNS socket on one IP address.
@@ -27,26 +24,13 @@ pub struct LinkStatus {
 }
 
 impl MdnsStatus {
-    pub fn new(links: Vec<LinkStatus>, unreachable: Vec<(NodeId, Moment)>) -> Self {
-        MdnsStatus { links, unreachable }
+    pub fn new(links: Vec<LinkStatus>) -> Self {
+        MdnsStatus { links }
     }
 
     /// All mDNS sockets, usable or not. Empty while discovery isn't running.
     pub fn links(&self) -> &[LinkStatus] {
         &self.links
-    }
-
-    /// Peers that were dialled more than once without success, each with the time of its last announcement.
-    pub fn unreachable(&self) -> &[(NodeId, Moment)] {
-        &self.unreachable
-    }
-
-    pub fn retain_unreachable(&mut self, keep: impl FnMut(&(NodeId, Moment)) -> bool) {
-        self.unreachable.retain(keep);
-    }
-
-    pub(super) fn set_unreachable(&mut self, unreachable: Vec<(NodeId, Moment)>) {
-        self.unreachable = unreachable;
     }
 
     /// The counters of the link on `ip`, which are created if they are missing.

@@ -97,6 +97,7 @@ impl World {
                 self.send(host, to, lane, slot, bytes, node)
             }
             Output::Dial { peer, addresses } => self.dial(host, peer, &addresses),
+            Output::DialDiscovered { .. } => unreachable!("the simulator has no mDNS"),
             Output::Redial { peer, addresses } => self.redial(host, peer, &addresses),
             Output::DialThrough { peer, relays } => self.dial_through(host, peer, &relays),
             Output::Close { peer } => self.close(host, peer),

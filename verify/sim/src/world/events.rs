@@ -106,6 +106,7 @@ impl World {
             E::RecordRefused { .. } => self.count("member_records_refused"),
             E::FrameRefused { .. } => self.count("member_frames_refused"),
             E::HolePunchRequested { .. } => self.count("hole punches"),
+            E::Discovered { .. } => unreachable!("the simulator has no mDNS"),
             E::Denied { .. } => self.count("denied"),
             E::Diverged { .. } => self.count("view_reconciliations"),
         }
