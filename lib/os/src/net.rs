@@ -12,6 +12,8 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct InterfaceAddress {
     pub ip: IpAddr,
+    /// The length of its network's prefix in bits.
+    pub prefix_len: u8,
     /// The index of the interface that has this address.
     pub interface: u32,
     /// Whether this is an IPv6 privacy address, which the system replaces about daily (RFC 8981).
@@ -29,17 +31,22 @@ pub fn interface_addresses() -> Vec<InterfaceAddress> {
     for interface in netdev::get_interfaces() {
         let is_bridge = imp::is_bridge(&interface.name);
         let is_tunnel = interface.is_point_to_point();
-        let address = |ip, is_temporary| InterfaceAddress {
+        let address = |ip, prefix_len, is_temporary| InterfaceAddress {
             ip,
+            prefix_len,
             interface: interface.index,
             is_temporary,
             is_bridge,
             is_tunnel,
         };
-        all.extend(interface.ipv4.iter().map(|net| address(net.addr().into(), false)));
+        all.extend(interface.ipv4.iter().map(|net| address(net.addr().into(), net.prefix_len(), false)));
         let is_temporary = |n: usize| interface.ipv6_addr_flags.get(n).is_some_and(|flags| flags.temporary);
         all.extend(
-            interface.ipv6.iter().enumerate().map(|(n, net)| address(net.addr().into(), is_temporary(n))),
+            interface
+                .ipv6
+                .iter()
+                .enumerate()
+                .map(|(n, net)| address(net.addr().into(), net.prefix_len(), is_temporary(n))),
         );
     }
     all

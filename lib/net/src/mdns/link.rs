@@ -5,7 +5,7 @@
 
 use chinwag_base::Address;
 use chinwag_base::limits::LAN_LINKS_MAX;
-use chinwag_os::net::{bind_multicast, interface_addresses, is_datagram_too_long};
+use chinwag_os::net::{InterfaceAddress, bind_multicast, interface_addresses, is_datagram_too_long};
 use socket2::{Domain, Protocol, Socket, Type};
 use std::collections::BTreeMap;
 use std::io;
@@ -22,6 +22,8 @@ const PORT: u16 = 5353;
 /// The IP hop limit that RFC 6762, section 11, requires, so that a receiver can see that the packet has
 /// passed no router.
 const HOP_LIMIT: u32 = 255;
+/// The length in bits of the prefix of a usual IPv6 network (RFC 4291, section 2.5.1).
+const SUBNET_PREFIX_LEN: u8 = 64;
 /// The number of announcements that a new link sends unasked (RFC 6762, section 8.3).
 const UNSOLICITED_ANNOUNCEMENTS: u32 = 2;
 /// The range of the random delay before a response (RFC 6762, section 6).
@@ -35,6 +37,8 @@ pub(super) struct Link {
     ip: IpAddr,
     /// Our listening addresses with this IP address, which the link announces.
     addresses: Vec<Address>,
+    /// For IPv6, the length of the prefix of `ip` in bits.
+    prefix_len: u8,
     socket: UdpSocket,
     group: SocketAddr,
     next_announcement: Option<Instant>,
@@ -46,14 +50,24 @@ pub(super) struct Link {
 impl Link {
     /// Joins the mDNS multicast group on the interface that has `ip`, and schedules the first announcement.
     pub(super) fn open(ip: IpAddr, addresses: Vec<Address>, now: Instant) -> io::Result<Self> {
+        let mut prefix_len = SUBNET_PREFIX_LEN;
         let (socket, group) = match ip {
             IpAddr::V4(ip) => open_v4(ip)?,
-            IpAddr::V6(ip) => open_v6(ip)?,
+            IpAddr::V6(_) => {
+                let own = interface_address(ip)?;
+                // DHCPv6 assigns an address without its prefix, which then appears as 128 bits.
+                if u32::from(own.prefix_len) < Ipv6Addr::BITS {
+                    prefix_len = own.prefix_len;
+                }
+                open_v6(own.interface)?
+            }
         };
         socket.set_nonblocking(true)?;
+
         Ok(Link {
             ip,
             addresses,
+            prefix_len,
             socket: UdpSocket::from_std(socket.into())?,
             group,
             next_announcement: Some(now + response_delay()),
@@ -117,13 +131,25 @@ impl Link {
 
     /// Whether a node at `from` may announce these addresses: over IPv4 a member sends from the address that
     /// it announces, so it cannot make us dial a third machine.
-    /// Over IPv6 it sends from its link-local address.
+    /// Over IPv6 it sends from its link-local address, so the announced one must be in this link's prefix.
+    /// An interface with several prefixes has a link for each.
     pub(super) fn may_announce(&self, from: SocketAddr, address: &Address) -> bool {
         match self.ip {
             IpAddr::V4(_) => address.socket.ip() == from.ip(),
-            IpAddr::V6(_) => address.socket.is_ipv6(),
+            IpAddr::V6(own) => is_in_prefix(address.socket.ip(), own, self.prefix_len),
         }
     }
+}
+
+fn is_in_prefix(ip: IpAddr, own: Ipv6Addr, prefix_len: u8) -> bool {
+    let IpAddr::V6(ip) = ip else { return false };
+    let common_bits = (ip.to_bits() ^ own.to_bits()).leading_zeros();
+    common_bits >= u32::from(prefix_len)
+}
+
+fn interface_address(ip: IpAddr) -> io::Result<InterfaceAddress> {
+    let found = interface_addresses().into_iter().find(|address| address.ip == ip);
+    found.ok_or_else(|| io::Error::new(io::ErrorKind::AddrNotAvailable, "no interface has this address"))
 }
 
 fn response_delay() -> Duration {
@@ -142,11 +168,7 @@ fn open_v4(ip: Ipv4Addr) -> io::Result<(Socket, SocketAddr)> {
     Ok((socket, group.into()))
 }
 
-fn open_v6(ip: Ipv6Addr) -> io::Result<(Socket, SocketAddr)> {
-    let interface = interface_addresses()
-        .into_iter()
-        .find_map(|address| (address.ip == ip).then_some(address.interface))
-        .ok_or_else(|| io::Error::new(io::ErrorKind::AddrNotAvailable, "no interface has this address"))?;
+fn open_v6(interface: u32) -> io::Result<(Socket, SocketAddr)> {
     let socket = Socket::new(Domain::IPV6, Type::DGRAM, Some(Protocol::UDP))?;
     socket.set_only_v6(true)?;
     let group = SocketAddrV6::new(GROUP_V6, PORT, 0, interface);
@@ -202,5 +224,16 @@ mod tests {
         let many: Vec<Address> =
             (0..=255).map(|n| format!("/ip4/10.0.0.{n}/tcp/1").parse().unwrap()).collect();
         assert_eq!(group_by_ip(&many).len(), LAN_LINKS_MAX);
+    }
+
+    #[test]
+    fn an_ipv6_address_must_share_the_whole_prefix() {
+        let own = "2001:db8:cafe::2".parse().unwrap();
+        let is_accepted = |ip: &str, prefix_len| is_in_prefix(ip.parse().unwrap(), own, prefix_len);
+        assert!(is_accepted("2001:db8:cafe:0:ffff::9", 64));
+        assert!(is_accepted("2001:db8:cafe:1::9", 63));
+        for outside in ["2001:db8:cafe:1::9", "2001:db8:f::1", "::ffff:192.0.2.1", "192.0.2.1"] {
+            assert!(!is_accepted(outside, 64), "{outside}");
+        }
     }
 }

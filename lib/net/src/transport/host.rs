@@ -108,6 +108,7 @@ mod tests {
     fn interface(ip: &str) -> InterfaceAddress {
         InterfaceAddress {
             ip: ip.parse().unwrap(),
+            prefix_len: 24,
             interface: 1,
             is_temporary: false,
             is_bridge: false,
