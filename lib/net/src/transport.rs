@@ -46,6 +46,7 @@ mod relay;
 mod relay_stream;
 mod reroute;
 mod segments;
+mod source;
 mod task;
 #[cfg(test)]
 mod tests;
@@ -113,7 +114,8 @@ const QUIC_CONNECTION_WINDOW_BYTES: u32 = 4 * 1024 * 1024;
 /// that has more, and buffers up to 256 KiB for each, also before admission: with those for circuits, 320 MiB
 /// at worst for 32 unauthenticated peers.
 const STREAMS_MAX: usize = 14 + 2 * (KAD_LOOKUPS_MAX + 1);
-/// Minimum time before a connection can be evicted from a full admission queue.
+/// The time for which a connection keeps its slot in a full admission queue, unless its source has more than
+/// its share.
 const ADMISSION_GRACE_MS: u64 = 1_000;
 /// Capacity of the queue of commands from `Network` handles to the swarm's task.
 const COMMANDS_MAX: usize = 1_024;

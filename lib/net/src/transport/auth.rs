@@ -14,10 +14,11 @@ use super::dialling::{DialPlans, DialSlot};
 use super::event::AuthTransportError;
 use super::exchange::{self, Handshake, Outcome};
 use super::inbox::{EventSender, QueuedEvent};
+use super::source::ConnectionSource;
 use super::{ANSWER_MS_MAX, DialFailure, HANDSHAKE_MS_MAX, NetEvent, OPEN_LANES_MS_MAX};
 use chinwag_base::NodeId;
 use chinwag_base::limits::{
-    ADMISSION_LINGER_MS, ADMISSION_MS_MAX, ADMISSIONS_MAX, CONNECTIONS_MAX, DIAL_MS_MAX, MEMBERS_MAX,
+    ADMISSION_LINGER_MS, ADMISSION_MS_MAX, CONNECTIONS_MAX, DIAL_MS_MAX, MEMBERS_MAX,
 };
 use chinwag_os::{clock, lock};
 use futures::FutureExt;
@@ -33,7 +34,7 @@ use std::sync::{Arc, Mutex, Weak};
 use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::sync::mpsc::WeakSender;
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::watch;
 use tokio::time::timeout;
 
 impl From<io::Error> for DialFailure {
@@ -69,7 +70,8 @@ pub(super) struct Shared {
     /// Peers from which `chinwag lab` has partitioned this node, see [`Network::cut`](super::Network::cut).
     cut: watch::Sender<BTreeSet<NodeId>>,
     queue: AdmissionQueue,
-    lingering: Arc<Semaphore>,
+    /// The connections that stay open only so that their peer can read its answer.
+    lingering: AdmissionQueue,
     /// Weak, so that the inbox closes when the swarm's task ends,
     /// even while `Network` handles keep this struct alive.
     events: WeakSender<QueuedEvent>,
@@ -89,7 +91,7 @@ impl Shared {
             clocks: PeerClocks::default(),
             cut: watch::Sender::default(),
             queue: AdmissionQueue::default(),
-            lingering: Arc::new(Semaphore::new(ADMISSIONS_MAX)),
+            lingering: AdmissionQueue::default(),
             events: events.downgrade(),
         })
     }
@@ -202,11 +204,11 @@ impl Shared {
                 return Ok((peer, CloseTimeout::wrap(muxer)));
             }
             Ok(Ok((Outcome::Refused(why), stream))) => {
-                self.linger(muxer, stream);
+                self.linger(&from, muxer, stream);
                 why
             }
             Ok(Ok((Outcome::Issued, stream))) => {
-                self.linger(muxer, stream);
+                self.linger(&from, muxer, stream);
                 return Err(DialFailure::Other("the invite was redeemed".to_owned()));
             }
             Ok(Ok((Outcome::InvalidHello(why), _))) => why,
@@ -220,11 +222,14 @@ impl Shared {
 
     /// Keeps a connection that is about to be dropped open in the background, so that the peer can read the
     /// admission answer.
-    fn linger(&self, muxer: StreamMuxerBox, stream: impl Send + 'static) {
-        let Ok(permit) = self.lingering.clone().try_acquire_owned() else { return };
+    fn linger(&self, from: &Multiaddr, muxer: StreamMuxerBox, stream: impl Send + 'static) {
+        let Some(evicted) = self.lingering.enter(ConnectionSource::of(from)) else { return };
         tokio::spawn(async move {
-            let _elapsed = timeout(Duration::from_millis(ADMISSION_LINGER_MS), exchange::linger(muxer)).await;
-            drop((stream, permit));
+            tokio::select! {
+                _ = timeout(Duration::from_millis(ADMISSION_LINGER_MS), exchange::linger(muxer)) => {}
+                _ = evicted => {}
+            }
+            drop(stream);
         });
     }
 
@@ -337,7 +342,7 @@ impl Transport for AuthTransport {
             TransportEvent::Incoming { listener_id, upgrade, local_addr, send_back_addr } => {
                 let shared = self.shared.clone();
                 let from = send_back_addr.clone();
-                let ticket = shared.queue.enter();
+                let ticket = shared.queue.enter(ConnectionSource::of(&from));
                 let upgrade = async move {
                     let Some(mut ticket) = ticket else {
                         shared.report_refusal(&from, None, RefusalReason::Busy);

@@ -211,6 +211,25 @@ async fn many_idle_connections_do_not_block_a_member() {
     connect(&mut member, &mut node).await;
 }
 
+/// Only Linux has more than one loopback address.
+#[tokio::test]
+#[cfg(target_os = "linux")]
+async fn a_members_first_dial_succeeds_while_a_stranger_has_just_taken_all_slots() {
+    let mut node = Node::start(1, &[TCP]).await;
+    let mut member = Node::start(2, &[]).await;
+    let mut idle = Vec::new();
+    for _ in 0..=ADMISSIONS_MAX {
+        let socket = tokio::net::TcpSocket::new_v4().unwrap();
+        socket.bind("127.0.0.66:0".parse().unwrap()).unwrap();
+        idle.push(socket.connect(node.addresses[0].socket).await.unwrap());
+    }
+    node.wait_for_event(refusal).await;
+
+    member.dial(&node);
+    let event = member.next().await;
+    assert!(matches!(event, NetEvent::Connected { .. }), "{event:?}");
+}
+
 #[tokio::test]
 async fn an_unanswered_dial_times_out() {
     // These sockets never answer.
