@@ -62,6 +62,7 @@ pub(crate) use address::{from_multiaddr, to_multiaddr, to_node, to_peer};
 pub(crate) use base::{libp2p_keypair, transport_with_stream_limit};
 pub use host::Host;
 pub(crate) use listening::Listening;
+pub(crate) use source::ConnectionSource;
 
 use crate::kad::{Contacts, KBucket, KadStats, Lookup, LookupRequest};
 use admission::Admission;

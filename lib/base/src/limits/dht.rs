@@ -123,9 +123,9 @@ pub const KAD_MESSAGE_BYTES_MAX: usize = BLOB_BYTES_MAX + 64 * 1024;
 /// Connections at the gateway. With `GATEWAY_STREAMS_MAX` streams of 832 KiB (a window and a message) each,
 /// clients can occupy at most 416 MiB of a daemon's memory.
 pub const GATEWAY_CONNECTIONS_MAX: usize = 32;
-/// Connections at the gateway that are still in their handshake: a quarter of the total, so that slow ones
-/// don't occupy all slots.
-pub const GATEWAY_PENDING_MAX: usize = 8;
+/// Connections at the gateway that are still in their handshake: half of the total, so that slow ones don't
+/// occupy all slots, and twice what one IP address may hold.
+pub const GATEWAY_PENDING_MAX: usize = 16;
 /// Gateway connections per client: one in use, and one that replaces it.
 pub const GATEWAY_CONNECTIONS_PER_PEER_MAX: usize = 2;
 /// Gateway connections per IP address. A client can create keys for free but not addresses, and the programs

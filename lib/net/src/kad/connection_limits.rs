@@ -1,10 +1,10 @@
 //! Connection limits of the Kademlia gateway.
 //!
 //! A libp2p behaviour without protocols, which limits connections in total, during the handshake, per peer
-//! and per IP address, and denies all dials.
+//! and per IP address (for IPv6, per /64), and denies all dials.
 
 use crate::GatewayRefusal;
-use crate::transport::from_multiaddr;
+use crate::transport::ConnectionSource;
 use chinwag_base::limits::{
     GATEWAY_CONNECTIONS_MAX, GATEWAY_CONNECTIONS_PER_IP_MAX, GATEWAY_CONNECTIONS_PER_PEER_MAX,
     GATEWAY_PENDING_MAX,
@@ -18,17 +18,16 @@ use libp2p::swarm::{
 use libp2p::{Multiaddr, PeerId};
 use std::collections::HashMap;
 use std::convert::Infallible;
-use std::net::IpAddr;
 use std::task::{Context, Poll};
 
 const NO_DIALS: &str = "the gateway never dials";
 
-/// All connections, each with its IP address, and with its peer once it is encrypted.
+/// All connections, each with its source, and with its peer once it is encrypted.
 #[derive(Default)]
-pub(super) struct ConnectionLimits(HashMap<ConnectionId, (Option<IpAddr>, Option<PeerId>)>);
+pub(super) struct ConnectionLimits(HashMap<ConnectionId, (ConnectionSource, Option<PeerId>)>);
 
 impl ConnectionLimits {
-    fn count(&self, is_counted: impl Fn(&(Option<IpAddr>, Option<PeerId>)) -> bool) -> usize {
+    fn count(&self, is_counted: impl Fn(&(ConnectionSource, Option<PeerId>)) -> bool) -> usize {
         self.0.values().filter(|connection| is_counted(connection)).count()
     }
 
@@ -36,25 +35,25 @@ impl ConnectionLimits {
         self.count(|(_, peer)| peer.is_some())
     }
 
-    fn add_pending(&mut self, id: ConnectionId, ip: Option<IpAddr>) -> Result<(), GatewayRefusal> {
+    fn add_pending(&mut self, id: ConnectionId, source: ConnectionSource) -> Result<(), GatewayRefusal> {
         if self.0.len() >= GATEWAY_CONNECTIONS_MAX {
             Err(GatewayRefusal::Connections)
         } else if self.count(|(_, peer)| peer.is_none()) >= GATEWAY_PENDING_MAX {
             Err(GatewayRefusal::Pending)
-        } else if ip.is_some() && self.count(|(known, _)| *known == ip) >= GATEWAY_CONNECTIONS_PER_IP_MAX {
+        } else if self.count(|(known, _)| *known == source) >= GATEWAY_CONNECTIONS_PER_IP_MAX {
             Err(GatewayRefusal::IpConnections)
         } else {
-            self.0.insert(id, (ip, None));
+            self.0.insert(id, (source, None));
             Ok(())
         }
     }
 
     fn establish(&mut self, id: ConnectionId, peer: PeerId) -> Result<(), GatewayRefusal> {
-        let (ip, _) = self.0.remove(&id).unwrap_or_default();
+        let source = self.0.remove(&id).map_or(ConnectionSource::Unknown, |(source, _)| source);
         if self.count(|(_, known)| *known == Some(peer)) >= GATEWAY_CONNECTIONS_PER_PEER_MAX {
             return Err(GatewayRefusal::PeerConnections);
         }
-        self.0.insert(id, (ip, Some(peer)));
+        self.0.insert(id, (source, Some(peer)));
         Ok(())
     }
 }
@@ -69,8 +68,7 @@ impl NetworkBehaviour for ConnectionLimits {
         _local: &Multiaddr,
         from: &Multiaddr,
     ) -> Result<(), ConnectionDenied> {
-        let ip = from_multiaddr(from).map(|address| address.socket.ip());
-        self.add_pending(id, ip).map_err(ConnectionDenied::new)
+        self.add_pending(id, ConnectionSource::of(from)).map_err(ConnectionDenied::new)
     }
 
     fn handle_established_inbound_connection(
@@ -129,8 +127,8 @@ mod tests {
         ConnectionId::new_unchecked(n)
     }
 
-    fn ip(n: u8) -> Option<IpAddr> {
-        Some(IpAddr::from([10, 0, 0, n]))
+    fn ip(n: u8) -> ConnectionSource {
+        ConnectionSource::Ipv4([10, 0, 0, n].into())
     }
 
     #[test]
@@ -165,5 +163,14 @@ mod tests {
         assert_eq!(establish(700, ip(200), PeerId::random()), Err(GatewayRefusal::Connections));
         limits.0.remove(&at);
         assert_eq!(limits.add_pending(id(700), ip(200)), Ok(()));
+    }
+
+    #[test]
+    fn idle_connections_from_one_source_leave_room_for_other_handshakes() {
+        let mut limits = ConnectionLimits::default();
+        for n in 0..GATEWAY_CONNECTIONS_MAX {
+            let _refused = limits.add_pending(id(n), ip(66));
+        }
+        assert_eq!(limits.add_pending(id(99), ip(1)), Ok(()));
     }
 }
