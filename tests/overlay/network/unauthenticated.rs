@@ -23,6 +23,13 @@ pub(crate) fn random_bytes(seed: u64, bytes: usize) -> Vec<u8> {
     std::iter::repeat_with(next).take(bytes).collect()
 }
 
+/// A packet with the header of QUIC's first one (RFC 9000, section 17.2.2), and a random body.
+pub(crate) fn invalid_quic_initial(seed: u64) -> Vec<u8> {
+    let connection_id = random_bytes(seed, 8);
+    let length = (0x4000_u16 + 1_200).to_be_bytes();
+    [&[0xc0, 0, 0, 0, 1, 8][..], &connection_id, &[0, 0], &length, &random_bytes(seed, 1_200)].concat()
+}
+
 pub(crate) fn resident_kib(daemon: &Daemon) -> Option<u64> {
     let status = std::fs::read_to_string(format!("/proc/{}/status", daemon.pid())).ok()?;
     let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"))?;
@@ -112,8 +119,10 @@ async fn garbage_on_the_quic_port_does_not_affect_members() {
             bytes[..5].copy_from_slice(&[0xc3, 0, 0, 0, 1]);
         }
         let _ = socket.send_to(&bytes, at);
+        let _ = socket.send_to(&invalid_quic_initial(seed), at);
     }
     assert_healthy(&alpha, &beta, "garbage").await;
+    assert!(alpha.events("listener.failed").is_empty());
 }
 
 /// The peer completes the transport handshake, but has no grant for this overlay.

@@ -111,6 +111,7 @@ impl Listening {
     /// The failure of a listener that an event of the swarm reports, if any.
     pub(crate) fn failure<E>(event: &SwarmEvent<E>) -> Option<String> {
         match event {
+            SwarmEvent::ListenerError { error, .. } if is_caused_by_peer(error) => None,
             SwarmEvent::ListenerClosed { reason: Err(error), .. }
             | SwarmEvent::ListenerError { error, .. } => Some(error.to_string()),
             _ => None,
@@ -120,6 +121,12 @@ impl Listening {
     fn remove(&mut self, addresses: &[Multiaddr]) {
         self.addresses.retain(|address| !addresses.contains(&to_multiaddr(address)));
     }
+}
+
+/// Whether a peer has only reset its TCP connection before it was accepted, which macOS and Windows report.
+fn is_caused_by_peer(error: &io::Error) -> bool {
+    let kind = innermost_io_error(error).map(io::Error::kind);
+    matches!(kind, Some(io::ErrorKind::ConnectionAborted | io::ErrorKind::ConnectionReset))
 }
 
 /// Extracts the operating system's error from the transport errors that wrap it.
@@ -152,5 +159,15 @@ mod tests {
         listening.set_interfaces(&["10.0.0.5", "fd00::5"].map(|ip| ip.parse().unwrap()));
         let expected = ["/ip4/10.0.0.5/tcp/7", "/ip4/10.8.0.2/tcp/8"].map(parse);
         assert_eq!(Vec::from_iter(listening.addresses()), expected);
+    }
+
+    #[test]
+    fn a_connection_that_its_peer_has_aborted_is_no_failure_of_the_listener() {
+        let failure = |kind: io::ErrorKind| {
+            let error = io::Error::other(io::Error::from(kind));
+            Listening::failure(&SwarmEvent::<()>::ListenerError { listener_id: ListenerId::next(), error })
+        };
+        assert_eq!(failure(io::ErrorKind::ConnectionAborted), None);
+        assert!(failure(io::ErrorKind::OutOfMemory).is_some());
     }
 }

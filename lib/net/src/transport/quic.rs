@@ -123,6 +123,11 @@ impl Transport for Quic {
             let index = (self.next_listener + n) % self.listeners.len();
             let Poll::Ready(event) = Pin::new(&mut self.listeners[index].endpoint).poll(cx) else { continue };
             self.next_listener = index + 1;
+            // libp2p reports an invalid first packet of any sender as an error of the listener.
+            if let TransportEvent::ListenerError { error: Error::Connection(_), .. } = &event {
+                cx.waker().wake_by_ref();
+                continue;
+            }
             if let TransportEvent::ListenerClosed { listener_id, .. } = &event {
                 self.listeners.retain(|listener| listener.id != *listener_id);
             }
