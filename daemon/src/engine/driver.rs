@@ -17,7 +17,6 @@ use super::gauges::Gauges;
 use super::services::Services;
 use super::{Command, StopMode, StopReason, awaited, health};
 use crate::events::history::Recorder;
-use crate::events::reporter::has_left;
 use crate::events::{EventSink, Reporter};
 use chinwag_base::DiskError;
 use chinwag_base::limits::TASK_STUCK_MS;
@@ -363,14 +362,11 @@ impl Driver {
         if let Some((peer, lane, len)) = event.frame_header() {
             lock(&self.gauges).in_bytes += len as u64;
             let before = self.node.gossip().unproductive_messages();
-            for input in self.connections.on_event(now, event, &self.reporter) {
+            for input in self.connections.on_event(now, event, &self.node, &self.reporter) {
                 self.handle(now, input);
             }
             let was_unproductive = self.node.gossip().unproductive_messages() > before;
             self.connections.charge(peer, lane, now, was_unproductive);
-            return;
-        }
-        if matches!(&event, NetEvent::Refused { peer: Some(peer), .. } if has_left(&self.node, peer)) {
             return;
         }
         if let Some((peer, versions)) = event.refused_versions()
@@ -386,7 +382,7 @@ impl Driver {
                 | NetEvent::Listening(_)
         );
         let lookup_peer = if let NetEvent::LookupDial { peer, .. } = &event { Some(*peer) } else { None };
-        for input in self.connections.on_event(now, event, &self.reporter) {
+        for input in self.connections.on_event(now, event, &self.node, &self.reporter) {
             self.handle(now, input);
         }
         self.services.invalidate_catalog();

@@ -7,7 +7,12 @@ use std::sync::Arc;
 
 pub(crate) fn notifier(events: &EventSink) -> Notifier {
     let events = events.clone();
-    Arc::new(move |notification| events.emit(describe(notification)))
+    Arc::new(move |notification| {
+        if let Notification::GatewayRefused { reason, .. } = &notification {
+            events.count_refusal(&reason.to_string());
+        }
+        events.emit(describe(notification));
+    })
 }
 
 fn describe(notification: Notification) -> LogLine {

@@ -2,29 +2,27 @@
 //!
 //! Each kind has a few lines a second. The rest of that second becomes one summary when the second ends.
 //! A summary would hide members from `--on-member`, so its events have the limit in [`members`] instead.
+//! Refused peers have the stricter limit in [`refusals`].
 
 mod members;
+pub(super) mod refusals;
 
 use crate::events::{LogEvent, LogLine};
 use chinwag_api::event::{EventKind, EventRule, Level};
 use chinwag_base::WallTime;
 use members::MemberLimit;
+use refusals::RefusalLimit;
 use std::collections::BTreeMap;
 
 /// Maximum warnings of one kind that get a line of their own within [`WINDOW_MS`].
 pub(super) const WARNINGS_PER_SECOND: u64 = 5;
 const WINDOW_MS: u64 = 1_000;
-/// How long a logged refusal is not logged again. An evicted machine keeps dialling for as long as it runs.
-pub(super) const REFUSAL_INTERVAL_MS: u64 = 600_000;
-/// Maximum refusals remembered. Further ones are limited only by [`WARNINGS_PER_SECOND`].
-const REFUSALS_MAX: usize = 1_024;
 
 #[derive(Debug, Default)]
 pub(super) struct RateLimit {
     windows: BTreeMap<EventKind, Window>,
     members: MemberLimit,
-    /// When each recent `grant.refused` was logged, by peer and reason.
-    refusals: BTreeMap<(String, String), WallTime>,
+    refusals: RefusalLimit,
 }
 
 /// The warnings of one kind in the current second.
@@ -58,11 +56,12 @@ impl RateLimit {
             lines.push(line);
             return lines;
         }
-        let refusal = refusal_key(line.event());
-        let is_recent = |logged: &WallTime| *logged <= at && at < logged.plus_ms(REFUSAL_INTERVAL_MS);
-        if refusal.as_ref().and_then(|key| self.refusals.get(key)).is_some_and(is_recent) {
+        if let LogEvent::GrantRefused { peer, why, .. } = line.event()
+            && !self.refusals.offer(at, peer, why)
+        {
             return lines;
         }
+
         let window = self.windows.entry(kind).or_insert(Window { since: at, logged: 0, summary: None });
         if let Some(summary) = &mut window.summary {
             summary.absorb(line);
@@ -74,18 +73,19 @@ impl RateLimit {
         } else {
             window.summary = Some(line);
         }
-        if let Some(key) = refusal {
-            self.refusals.retain(|_, logged| is_recent(logged));
-            if self.refusals.len() < REFUSALS_MAX {
-                self.refusals.insert(key, at);
-            }
-        }
         lines
+    }
+
+    /// Counts a refusal that gets no line of its own, and returns the summaries that are due.
+    pub(super) fn count_refusal(&mut self, at: WallTime, why: &str) -> Vec<LogLine> {
+        self.refusals.count(why);
+        self.take_due(at)
     }
 
     /// Returns the summaries of the seconds that have ended. A clock that is set back ends them too.
     pub(super) fn take_due(&mut self, at: WallTime) -> Vec<LogLine> {
         let mut summaries = self.members.take_due(at);
+        summaries.extend(self.refusals.take_due(at));
         self.windows.retain(|_, window| {
             let has_ended = at.unix_ms().abs_diff(window.since.unix_ms()) >= WINDOW_MS;
             summaries.extend(window.summary.take_if(|_| has_ended));
@@ -96,6 +96,7 @@ impl RateLimit {
 
     pub(super) fn take_all(&mut self) -> Vec<LogLine> {
         let mut lines = self.members.take_all();
+        lines.extend(self.refusals.take_summary());
         lines.extend(self.windows.values_mut().filter_map(|window| window.summary.take()));
         lines
     }
@@ -103,12 +104,7 @@ impl RateLimit {
     /// When the next summary is due.
     pub(super) fn next_deadline(&self) -> Option<WallTime> {
         let pending = self.windows.values().filter(|window| window.summary.is_some());
-        pending.map(|window| window.since.plus_ms(WINDOW_MS)).chain(self.members.next_deadline()).min()
+        let ends = pending.map(|window| window.since.plus_ms(WINDOW_MS));
+        ends.chain(self.members.next_deadline()).chain(self.refusals.next_deadline()).min()
     }
-}
-
-/// The peer and the reason of a `grant.refused`; `None` for another event, or if the peer is unknown.
-fn refusal_key(event: &LogEvent) -> Option<(String, String)> {
-    let LogEvent::GrantRefused { peer: Some(peer), why, .. } = event else { return None };
-    Some((peer.clone(), why.clone()))
 }

@@ -24,9 +24,10 @@ use changes::ChangeFeed;
 use chinwag_api::Writes;
 use chinwag_api::event::{EventKind, Level};
 use chinwag_base::limits::LOG_LINES_PER_SECOND_MAX;
-use chinwag_base::{Digest, Lane, Moment, Name, NodeId, ReservedPrefix, WallTime};
+use chinwag_base::{Address, Digest, Lane, Moment, Name, NodeId, ReservedPrefix, WallTime};
 use chinwag_gossip::{Event as Gossip, Gossip as Replication};
 use chinwag_membership::Event as Membership;
+use chinwag_net::transport::admission::RefusalReason;
 use chinwag_node::{Event, Node};
 use chinwag_os::clock;
 use describe::Describer;
@@ -196,6 +197,9 @@ impl Reporter {
             // The last dials of a member that has left are refused, which deserves no warning on either side.
             Event::Membership(Membership::Denied { peer, .. })
                 if has_left(node, peer) || has_left(node, &node.membership().me()) => {}
+            Event::Membership(Membership::Denied { peer, why }) if !is_or_was_member(node, peer) => {
+                self.events.count_refusal(why);
+            }
             Event::Membership(membership) => {
                 if let Membership::Alive { id, .. } = membership {
                     let seen = self.last_seen.unix_ms(id).unwrap_or(u64::MAX);
@@ -287,14 +291,40 @@ impl Reporter {
         self.events.emit(event);
     }
 
+    /// Logs that this node has refused a connection. `peer` is the key that the other side has proved, if
+    /// any.
+    pub(crate) fn on_refusal(
+        &self,
+        peer: Option<NodeId>,
+        address: Option<Address>,
+        why: RefusalReason,
+        node: &Node,
+    ) {
+        match peer {
+            Some(peer) if has_left(node, &peer) => {}
+            Some(peer) if is_or_was_member(node, &peer) && !why.is_temporary() => {
+                let address = address.map(|address| address.to_string());
+                self.emit(LogEvent::GrantRefused { peer: self.name(&peer), why: why.to_string(), address });
+            }
+            _ => self.events.count_refusal(&why.to_string()),
+        }
+    }
+
     fn describe(&self, at: WallTime, event: &Event, node: &Node) -> LogLine {
         Describer::new(&self.names, self.is_private).describe(at, event, node)
     }
 }
 
+fn is_or_was_member(node: &Node, id: &NodeId) -> bool {
+    let membership = node.membership();
+    membership.is_member(id)
+        || membership.access_list().removal(id).is_some()
+        || membership.former_records().any(|record| record.id() == *id)
+}
+
 /// Whether a member has left of its own accord. Its last dials are refused like those of an evicted one, but
 /// deserve no warning.
-pub(crate) fn has_left(node: &Node, id: &NodeId) -> bool {
+fn has_left(node: &Node, id: &NodeId) -> bool {
     node.membership().access_list().removal(id).is_some_and(|removal| removal.is_leave())
 }
 

@@ -67,6 +67,13 @@ impl EventSink {
         *lock(&self.inner).counts.entry(kind).or_default() += 1;
     }
 
+    /// Adds a refusal to the next `peers.refused`.
+    pub(crate) fn count_refusal(&self, why: &str) {
+        let at = clock::wall();
+        self.count(EventKind::PeersRefused);
+        self.publish_from(at, |limit| limit.count_refusal(at, why));
+    }
+
     /// Publishes an event without counting it.
     pub(crate) fn publish(&self, at: WallTime, event: LogLine) {
         self.publish_from(at, |limit| limit.offer(at, event));
@@ -222,7 +229,8 @@ impl EventSink {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::events::rate_limit::{REFUSAL_INTERVAL_MS, WARNINGS_PER_SECOND};
+    use crate::events::rate_limit::WARNINGS_PER_SECOND;
+    use crate::events::rate_limit::refusals::REFUSAL_INTERVAL_MS;
     use crate::events::{LogEvent, backlog};
     use chinwag_api::event::LoggedOp;
     use chinwag_base::limits::{BACKLOG_BYTES_MAX, BACKLOG_WARNING_BYTES_MAX};
@@ -360,7 +368,7 @@ mod tests {
     fn a_repeated_refusal_is_counted_but_logged_once_per_interval() {
         let sink = EventSink::in_memory();
         let refuse = |after_ms: u64, peer: &str, why: &str| {
-            let event = LogEvent::GrantRefused { peer: Some(peer.into()), why: why.into(), address: None };
+            let event = LogEvent::GrantRefused { peer: peer.into(), why: why.into(), address: None };
             sink.emit_at(EVENT_TIME.plus_ms(after_ms), event);
             sink.backlog(Level::Info).len()
         };

@@ -175,7 +175,7 @@ async fn local_daemons_of_different_overlays_do_not_connect() {
 
     // Yankee dials the forged entry and is refused. Yankee ignores alpha's real entry.
     eventually("alpha refuses an unauthenticated peer", async || {
-        let refused = alpha.events("grant.refused");
+        let refused = alpha.events("peers.refused");
         ensure(!refused.is_empty(), || "no refusal is logged".into())
     })
     .await;

@@ -172,7 +172,7 @@ async fn mdns_finds_moved_members_and_ignores_other_overlays() {
         !discovered_peers(&alpha).is_empty() || !discovered_peers(&beta).is_empty(),
         "they connected, but not by mDNS"
     );
-    assert!(gamma.events("grant.refused").is_empty() && alpha.events("grant.refused").is_empty());
+    assert!(gamma.events("peers.refused").is_empty() && alpha.events("peers.refused").is_empty());
 }
 
 #[tokio::test]

@@ -148,12 +148,19 @@ async fn peer_without_a_valid_grant_is_refused() {
     std::fs::write(there.runtime().join("liar.json"), chinwag_api::schema::to_json(&forged)).unwrap();
     tokio::time::timeout(TIMEOUT, async {
         eventually("mallory is refused", async || {
-            ensure(!alpha.events("grant.refused").is_empty(), || "not yet".into())
+            let has_reason = |daemon: &Daemon| {
+                daemon
+                    .events("peers.refused")
+                    .iter()
+                    .any(|line| line.field("why").contains("another overlay"))
+            };
+            ensure(has_reason(&alpha) && has_reason(&mallory), || "not yet".into())
         })
         .await;
     })
     .await
     .unwrap();
+    assert!(alpha.events("grant.refused").is_empty(), "a stranger gets no line of its own");
     assert_eq!(alpha.client.members().await.unwrap().members.len(), 1);
     assert_eq!(mallory.client.members().await.unwrap().members.len(), 1);
 }

@@ -11,9 +11,8 @@ use chinwag_membership::{DisconnectCause, Input as Membership, Record, Route};
 use chinwag_net::dns::{self, LOOKUP_TIMEOUT};
 use chinwag_net::kad::Contacts;
 use chinwag_net::nat::{ExternalAddresses, Mapper};
-use chinwag_net::transport::admission::RefusalReason;
 use chinwag_net::transport::{DialFailure, DisconnectReason, Inbox, NetEvent, Network, Path, SendError};
-use chinwag_node::Input;
+use chinwag_node::{Input, Node};
 use chinwag_os::{clock, lock};
 use std::sync::{Arc, Mutex};
 use tokio::sync::watch;
@@ -94,7 +93,13 @@ impl Connections {
     }
 
     /// Logs and records an event, and returns the node's inputs for it.
-    pub(super) fn on_event(&mut self, now: Moment, event: NetEvent, reporter: &Reporter) -> Vec<Input> {
+    pub(super) fn on_event(
+        &mut self,
+        now: Moment,
+        event: NetEvent,
+        node: &Node,
+        reporter: &Reporter,
+    ) -> Vec<Input> {
         match event {
             NetEvent::Frame { peer, lane, bytes } => return vec![Input::Frame { from: peer, lane, bytes }],
             NetEvent::DecodedFrame { peer, lane, frame, .. } => {
@@ -148,11 +153,7 @@ impl Connections {
             NetEvent::ListenerFailed(why) => {
                 reporter.emit(LogEvent::ListenerFailed { why });
             }
-            NetEvent::Refused { address, peer, why } => reporter.emit(LogEvent::GrantRefused {
-                peer: peer.map(|peer| reporter.name(&peer)),
-                why: why.to_string(),
-                address: address.map(|address| address.to_string()),
-            }),
+            NetEvent::Refused { address, peer, why } => reporter.on_refusal(peer, address, why, node),
         }
         Vec::new()
     }
@@ -359,7 +360,7 @@ fn dial_failure(why: DialFailure) -> chinwag_membership::DialFailure {
         DialFailure::Refused => To::Refused,
         DialFailure::TimedOut => To::TimedOut,
         // A peer at its limit of connections is healthy, so a prober must not send a NACK.
-        DialFailure::Denied(RefusalReason::Busy | RefusalReason::TooSlow) => To::Busy,
+        DialFailure::Denied(reason) if reason.is_temporary() => To::Busy,
         DialFailure::Denied(_) | DialFailure::Evicted(_) => To::Denied(why.to_string()),
         // A live peer also resets when its handshake queue is full, so only the next dial can show a crash.
         DialFailure::Reset => To::Busy,

@@ -181,7 +181,7 @@ impl<'a> Describer<'a> {
                 LogEvent::LanFound { peer: *peer, address: address.to_string(), known: *is_member }
             }
             Membership::Denied { peer, why } => {
-                LogEvent::GrantRefused { peer: Some(self.name(peer)), why: why.to_string(), address: None }
+                LogEvent::GrantRefused { peer: self.name(peer), why: why.to_string(), address: None }
             }
             Membership::Diverged { peer, digest } => {
                 LogEvent::ViewDiverged { peer: self.name(peer), digest: *digest }

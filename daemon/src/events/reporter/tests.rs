@@ -617,3 +617,19 @@ async fn after_a_crash_a_member_was_last_seen_no_earlier_than_its_write() {
         tokio::time::sleep(100 * MS).await;
     }
 }
+
+#[test]
+fn only_a_lasting_refusal_of_a_member_gets_a_line_of_its_own() {
+    use chinwag_net::transport::admission::RefusalReason::{Busy, Foreign, TooSlow};
+    let world = World::new();
+    let cleo = Some(world.hosts.id(CLEO));
+    let stranger = Some(Keypair::from_secret([66; 32]).id());
+    let refusals = [(cleo, TooSlow), (cleo, Busy), (stranger, Foreign), (None, Busy), (cleo, Foreign)];
+    for (peer, why) in refusals {
+        world.reporters[0].on_refusal(peer, None, why, world.hosts.core(0).unwrap());
+    }
+
+    let counts = std::collections::BTreeMap::from_iter(world.reporters[0].counts());
+    assert_eq!(counts[&EventKind::PeersRefused], 4);
+    assert_eq!(counts[&EventKind::GrantRefused], 1);
+}

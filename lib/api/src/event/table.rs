@@ -498,12 +498,16 @@ events! {
         private lane: Option<String>,
         private why: String,
     };
-    /// A peer was refused, or has refused this daemon; logged once in ten minutes for each peer and reason.
+    /// A present or former member was refused, or has refused this daemon; logged once in ten minutes for
+    /// each member and reason.
     GrantRefused = "grant.refused", Warn, Redacted {
-        shared peer: Option<String> [Peer],
+        shared peer: String [Peer],
         private why: String,
         private address: Option<String>,
     };
+    /// All other refusals since the last such line, counted by reason: of unknown peers or by them, of slow
+    /// handshakes, and at the gateway. Logged at most once in ten minutes, and at a stop.
+    PeersRefused = "peers.refused", Info, Private { private times: u64, private why: String };
     /// A connection to a member has opened.
     ConnectionOpened = "connection.opened", Debug, Private {
         private peer: String,
@@ -645,7 +649,7 @@ events! {
     /// The gateway opens once the daemon belongs to an overlay.
     GatewayDeferred = "gateway.deferred", Info, Private { private why: Word };
     /// An external client tried to put a record, or exceeded a limit.
-    GatewayRefused = "gateway.refused", Warn, Private {
+    GatewayRefused = "gateway.refused", Debug, Private {
         private peer: String,
         private reason: Word,
         private why: String,

@@ -21,7 +21,6 @@ impl Refusals {
     /// Counts and logs a refusal. `client` is a peer id, or an address if the handshake hasn't finished.
     pub(super) fn report(&self, client: impl ToString, reason: GatewayRefusal) {
         *lock(&self.counts).entry(reason).or_default() += 1;
-        // The sink limits the rate of warnings, so a client can't flood the log.
         (self.notify)(Notification::GatewayRefused { client: client.to_string(), reason });
     }
 

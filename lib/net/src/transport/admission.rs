@@ -100,6 +100,13 @@ fn describe_versions(min: u16, max: u16) -> String {
     format!("it only supports protocol versions {min} to {max}: upgrade chinwag {machine}")
 }
 
+impl RefusalReason {
+    /// Whether the refusal says nothing about the peer's grant, so that its next attempt may succeed.
+    pub fn is_temporary(self) -> bool {
+        matches!(self, RefusalReason::Busy | RefusalReason::TooSlow)
+    }
+}
+
 impl From<GrantError> for RefusalReason {
     fn from(error: GrantError) -> Self {
         match error {
