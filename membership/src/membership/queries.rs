@@ -280,4 +280,10 @@ impl Membership {
     pub fn sign_leave(&self, at: WallTime) -> Arc<AccessChange> {
         self.local.sign_leave(at)
     }
+
+    /// Whether these changes have valid signatures, and this node would be no member with them.
+    pub fn would_be_removed_by(&self, changes: &[Arc<AccessChange>]) -> bool {
+        let mut list = self.access_list().clone();
+        list.merge(self.cx.config().overlay, changes.to_vec()).is_ok() && !list.admits(self.record().grant())
+    }
 }

@@ -1,9 +1,9 @@
 //! Announcements on the local network, true and false.
 
-use crate::tests::network::{identity, keypair, overlay, record, s};
+use crate::tests::network::{identity, keypair, overlay, record, root, s};
 use crate::*;
 use chinwag_base::limits::{LAN_ANNOUNCEMENTS_MAX, LAN_ANNOUNCEMENTS_PER_SENDER_MAX, LAN_UNKNOWN_PEERS_MAX};
-use chinwag_base::{Address, Core, Moment, NodeId};
+use chinwag_base::{AccessChange, Address, Core, Moment, NodeId, Removal, WallTime};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -172,4 +172,16 @@ fn a_signed_address_gets_dials_of_its_own_only_once_the_member_is_offline() {
     ada.take_dialled();
     ada.hear(bob(), signed);
     assert_eq!(ada.take_dialled(), [signed].into());
+}
+
+#[test]
+fn only_a_valid_eviction_of_this_node_would_remove_it() {
+    let ada = Laptop::start().membership;
+    let would_remove = |signer, evicted| {
+        let eviction = Removal::by_root(&signer, evicted, "name".parse().unwrap(), WallTime::default());
+        ada.would_be_removed_by(&[AccessChange::Removal(eviction).into()])
+    };
+    assert!(would_remove(root(), ada.me()));
+    assert!(!would_remove(root(), bob()));
+    assert!(!would_remove(keypair(9), ada.me()));
 }

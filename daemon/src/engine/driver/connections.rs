@@ -139,7 +139,7 @@ impl Connections {
                 return vec![self.on_disconnected(peer, reason, reporter)];
             }
             NetEvent::DialFailed { peer, why } => {
-                return dial_failure_inputs(peer, why);
+                return dial_failure_inputs(peer, why, node.membership());
             }
             NetEvent::LookupDial { peer, addresses } => {
                 return vec![Membership::LookupDial { peer, addresses }.into()];
@@ -308,15 +308,26 @@ impl Connections {
     }
 }
 
-fn dial_failure_inputs(peer: NodeId, why: DialFailure) -> Vec<Input> {
+fn dial_failure_inputs(
+    peer: NodeId,
+    why: DialFailure,
+    membership: &chinwag_membership::Membership,
+) -> Vec<Input> {
     let mut inputs = Vec::new();
-    // All members refuse an evicted node, so it can learn of its eviction only from a refusal.
-    // Membership verifies the signature.
+    let is_member = membership.is_member(&peer);
+    // All members refuse an evicted node, so it can learn of its eviction only from a refusal. An unknown
+    // peer may be a new member, but also a stranger, so it can bring no other change of the access list.
     if let DialFailure::Evicted(eviction) = &why {
-        let eviction = AccessChange::Removal((**eviction).clone());
-        inputs.push(Membership::AccessChanges(vec![Arc::new(eviction)]).into());
+        let changes = vec![Arc::new(AccessChange::Removal((**eviction).clone()))];
+        if is_member || membership.would_be_removed_by(&changes) {
+            inputs.push(Membership::AccessChanges(changes).into());
+        }
     }
-    inputs.push(Membership::DialFailed { peer, why: dial_failure(why) }.into());
+
+    // Any other peer has only announced itself on the local network.
+    if is_member || membership.is_dialling(&peer) {
+        inputs.push(Membership::DialFailed { peer, why: dial_failure(why) }.into());
+    }
     inputs
 }
 

@@ -65,9 +65,13 @@ pub enum DialFailure {
 }
 
 impl DialFailure {
-    /// Whether the dialled peer has proved its key, and one side has then not admitted the other.
+    /// Whether the dialled peer has proved its key, and one side has then not admitted the other,
+    /// for a reason that a machine between them can't cause.
     pub fn is_denial(&self) -> bool {
-        matches!(self, DialFailure::Denied(_) | DialFailure::Evicted(_))
+        match self {
+            DialFailure::Denied(reason) => !reason.is_temporary(),
+            other => matches!(other, DialFailure::Evicted(_)),
+        }
     }
 }
 
