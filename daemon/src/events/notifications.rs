@@ -32,8 +32,9 @@ fn describe(notification: Notification) -> LogLine {
         Notification::HostUnresolved { host, why } => {
             LogEvent::HostUnresolved { why, host: host.to_string() }
         }
-        Notification::PortMapped { address, protocol } => {
-            LogEvent::PortMapped { address: address.to_string(), by: protocol }
+        Notification::PortMapped { address, protocol, is_repeated } => {
+            let level = if is_repeated { Level::Debug } else { Level::Info };
+            return LogLine::at(level, LogEvent::PortMapped { address: address.to_string(), by: protocol });
         }
         // The request is repeated while a member lacks a direct connection.
         Notification::PortRefused { why, is_repeated } => {

@@ -38,6 +38,7 @@ pub enum Notification {
     PortMapped {
         address: Address,
         protocol: &'static str,
+        is_repeated: bool,
     },
     PortRefused {
         why: String,

@@ -542,8 +542,11 @@ events! {
     /// A socket for members has failed, and why; if it has closed, the daemon opens it again within five
     /// seconds.
     ListenerFailed = "listener.failed", Warn, Redacted { private why: String };
-    /// The router forwards `address` to this machine.
-    PortMapped = "port.mapped", Info, Private { private address: String, private by: Word [Detail(1)] };
+    /// The router forwards `address` to this machine; `debug` when that repeats within ten minutes.
+    PortMapped = "port.mapped", Info | Debug, Private {
+        private address: String,
+        private by: Word [Detail(1)],
+    };
     /// The router maps no port, and why; `debug` when that repeats.
     PortRefused = "port.refused", Info | Debug, Private { private why: String };
     /// A connection has closed, and why.

@@ -10,9 +10,10 @@ use crate::transport::source_for;
 use crate::{Notification, Notifier};
 use chinwag_base::{Address, Moment};
 use chinwag_membership::{Membership, Route};
-use chinwag_os::lock;
 use chinwag_os::net::default_gateway;
+use chinwag_os::{clock, lock};
 use futures::future::join_all;
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::sync::{Notify, watch};
@@ -26,6 +27,8 @@ const REQUEST_DELAY: Duration = Duration::from_secs(3);
 const REQUEST_INTERVAL_MAX: Duration = Duration::from_secs(600);
 /// Shortest interval of renewals (RFC 6887, section 11.2.1).
 const RENEW_INTERVAL_MIN: Duration = Duration::from_secs(4);
+/// The longest reason of a refusal. It may quote the router's answer, which can have a megabyte.
+const REFUSAL_CHARS_MAX: usize = 300;
 /// Timeout for deleting the mappings at shutdown.
 const DELETE_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -47,8 +50,14 @@ impl Mapper {
         let (wanted, is_wanted) = watch::channel(false);
         let (stop, mut stopped) = watch::channel(());
         let moved = Arc::new(Notify::new());
-        let mut task =
-            Task { external_addresses, notify, is_wanted, moved: moved.clone(), ports: Vec::new() };
+        let mut task = Task {
+            external_addresses,
+            notify,
+            is_wanted,
+            moved: moved.clone(),
+            ports: Vec::new(),
+            reported: RecentMappings::default(),
+        };
         let task = async move {
             tokio::select! {
                 () = task.run() => {}
@@ -109,6 +118,22 @@ struct Task {
     is_wanted: watch::Receiver<bool>,
     moved: Arc<Notify>,
     ports: Vec<MappedPort>,
+    reported: RecentMappings,
+}
+
+/// When a mapping of each internal address was last reported as new. A router that refuses each renewal
+/// would otherwise write a line of the log every few seconds.
+#[derive(Default)]
+struct RecentMappings(BTreeMap<Address, Moment>);
+
+impl RecentMappings {
+    /// Returns false if `internal` was inserted less than [`REQUEST_INTERVAL_MAX`] ago.
+    fn insert(&mut self, now: Moment, internal: Address) -> bool {
+        self.0.retain(|_, reported| now.since(*reported) < REQUEST_INTERVAL_MAX);
+        let is_new = !self.0.contains_key(&internal);
+        self.0.entry(internal).or_insert(now);
+        is_new
+    }
 }
 
 impl Task {
@@ -160,10 +185,11 @@ impl Task {
                     (self.notify)(Notification::PortMapped {
                         address: port.external(),
                         protocol: port.protocol(),
+                        is_repeated: !self.reported.insert(clock::now(), port.internal()),
                     });
                     self.ports.push(port);
                 }
-                Err(error) => why = error,
+                Err(error) => why = error.chars().take(REFUSAL_CHARS_MAX).collect(),
             }
         }
         if self.ports.is_empty() { Err(why) } else { Ok(()) }
@@ -179,5 +205,18 @@ impl Task {
         if join_all(self.ports.iter_mut().map(MappedPort::renew)).await.iter().any(Result::is_err) {
             join_all(self.ports.drain(..).map(MappedPort::delete)).await;
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_port_that_is_mapped_again_and_again_is_new_once_in_ten_minutes() {
+        let mut reported = RecentMappings::default();
+        let internal = "/ip4/192.168.1.7/tcp/7171".parse().unwrap();
+        let new = (0..1_800).filter(|second| reported.insert(Moment::from_millis(second * 1_000), internal));
+        assert_eq!(Vec::from_iter(new), [0, 600, 1_200]);
     }
 }
