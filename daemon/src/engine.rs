@@ -286,6 +286,14 @@ impl Engine {
         let _ = self.send(Command::Input(chinwag_membership::Input::Seed { peer, addresses }.into()));
     }
 
+    /// Dials a peer for a short time, at an address that a stranger may have chosen, as by a false DNS
+    /// answer.
+    pub(crate) fn dial_unverified(&self, peer: NodeId, address: Address) {
+        let sender = address.socket.ip();
+        let input = chinwag_membership::Input::Discovered { sender, peer, addresses: vec![address] };
+        let _full = self.send(Command::Input(input.into()));
+    }
+
     /// A snapshot of this node's listening and public addresses.
     pub(crate) fn external_addresses(&self) -> ExternalAddresses {
         lock(&self.external_addresses).clone()

@@ -61,8 +61,8 @@ pub enum Input {
     Tags(Tags),
     /// A peer to dial until it connects, from an invite or from this user's runtime directory.
     Seed { peer: NodeId, addresses: Vec<Address> },
-    /// The machine at `sender` has announced a peer on the local network. It may be a stranger, so the
-    /// addresses are tried only for 20 s.
+    /// The machine at `sender` has announced a peer on the local network, or has answered at an invite's
+    /// address. It may be a stranger, so the addresses are tried only for 20 s.
     Discovered { sender: IpAddr, peer: NodeId, addresses: Vec<Address> },
     /// A client has waited for this member since that time.
     /// If no frame has arrived meanwhile, it is probed out of turn, or dialled as by [`Input::Wanted`].

@@ -315,7 +315,7 @@ impl Reporter {
     }
 }
 
-fn is_or_was_member(node: &Node, id: &NodeId) -> bool {
+pub(crate) fn is_or_was_member(node: &Node, id: &NodeId) -> bool {
     let membership = node.membership();
     membership.is_member(id)
         || membership.access_list().removal(id).is_some()

@@ -103,7 +103,10 @@ impl Join<'_> {
         if let Ok(None) = self.state.data_dir().credentials() {
             self.state.data_dir().save_credentials(engine.require_overlay()?).map_err(store_failure)?;
         }
-        engine.seed(inviter, self.invite.addresses_with(address));
+        engine.seed(inviter, self.invite.addresses.clone());
+        if !self.invite.addresses.contains(&address) {
+            engine.dial_unverified(inviter, address);
+        }
         self.finish(inviter, address).await
     }
 

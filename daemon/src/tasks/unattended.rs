@@ -11,6 +11,7 @@ use crate::engine::State;
 use crate::engine::problem::{Problem, ProblemKind, Problems};
 use crate::events::EventSink;
 use crate::events::LogEvent;
+use crate::events::reporter::is_or_was_member;
 use crate::ops::invite;
 use crate::ops::join::StartupJoin;
 use crate::ops::overlay::has_overlay_failure;
@@ -173,6 +174,7 @@ pub(crate) async fn follow_invite(state: Arc<State>, join: InviteSource, joined:
         follower.text = format!("{invite}\n");
         follower.invite = Some(*invite);
         follower.inviter = Some((inviter, address));
+        follower.next_attempt += BACKOFF_MAX;
     }
     loop {
         if let Ok(engine) = state.engine().await {
@@ -223,15 +225,27 @@ impl InviteFollower {
             self.invite = usable.ok();
         }
         let Some(invite) = &self.invite else { return };
-        if self.inviter.is_none() && Instant::now() >= self.next_attempt {
+        if Instant::now() >= self.next_attempt && !self.has_found_member(engine).await {
             self.inviter = identify(engine.keypair(), invite, IDENTIFY_TIMEOUT).await.ok();
             self.next_attempt = Instant::now() + self.backoff;
             self.backoff = (2 * self.backoff).min(BACKOFF_MAX);
+            if let Some((inviter, address)) = self.inviter {
+                engine.dial_unverified(inviter, address);
+            }
         }
-        if let Some((inviter, address)) = self.inviter.filter(|(inviter, _)| *inviter != engine.id()) {
+        if let Some((inviter, _)) = self.inviter
+            && self.has_found_member(engine).await
+        {
             // The membership protocol dials the inviter, unless the inviter is already connected.
-            engine.seed(inviter, invite.addresses_with(address));
+            engine.seed(inviter, invite.addresses.clone());
         }
+    }
+
+    /// Whether the node that has answered at the invite's addresses is a member, or was one. On another
+    /// network a stranger may have such an address, and must not be taken for the inviter for ever.
+    async fn has_found_member(&self, engine: &Engine) -> bool {
+        let Some((inviter, _)) = self.inviter else { return false };
+        engine.query(move |node, _, _| is_or_was_member(node, &inviter)).await.unwrap_or(false)
     }
 
     /// The invite's text, if it has changed. A missing or partly written file counts as unchanged.

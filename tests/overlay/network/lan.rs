@@ -323,3 +323,32 @@ async fn bridge_interface_addresses_do_not_displace_a_servers_reachable_address(
     laptop.restart().await;
     wait_converged(&[&server, &laptop]).await;
 }
+
+#[tokio::test]
+async fn a_stranger_at_an_invites_address_does_not_hide_the_inviter_for_ever() {
+    let Some(lan) = Lan::new(2) else { return };
+    let [here, there, elsewhere] = [(); 3].map(|()| TestEnv::new());
+    lan.address(0, "10.73.0.1/24");
+    lan.address(1, "10.73.0.2/24");
+    let [mut alpha, mut beta] = start_pair(&lan, [&here, &there]).await;
+    alpha.kill_9();
+    beta.kill_9();
+
+    // Both members move, so only the new invite can bring them together.
+    lan.address(0, "10.73.0.11/24");
+    lan.address(1, "10.73.0.22/24");
+    alpha.restart().await;
+    let join = ["--join", &alpha.invite().await];
+    alpha.kill_9();
+
+    let flags = ["--mdns=off"];
+    let mut stranger =
+        elsewhere.start_under(&lan.command_prefix(0), "gamma", &flags, &["--init", "other"]).await;
+    let beta = there.start_under(&lan.command_prefix(1), "beta", &flags, &join).await;
+    stranger.wait_for_events("peers.refused", 1).await;
+    stranger.kill_9();
+
+    alpha.restart().await;
+    wait_converged(&[&alpha, &beta]).await;
+    assert!(beta.events("grant.refused").is_empty());
+}

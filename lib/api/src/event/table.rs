@@ -630,7 +630,7 @@ events! {
     HistoryWriteFailed = "history.write_failed", Debug, Private { private why: String };
     /// Discovery runs on this interface.
     LanOpened = "lan.opened", Debug, Private { private ip: IpAddr, private service: String };
-    /// A machine on the local network has announced this `peer`; nothing of that is verified yet.
+    /// A machine on the local network, or at an invite's address, claims to be the member `peer`.
     LanFound = "lan.found", Debug, Private {
         private peer: NodeId,
         private address: String,
