@@ -170,7 +170,7 @@ impl Invocation {
             return Some(entry.name.to_string());
         }
         let args = DaemonArgs { data: Some(data), ..DaemonArgs::default() };
-        Some(daemon::config::Config::from_args(&args).ok()?.name.to_string())
+        Some(daemon::config::Config::inspect(&args).ok()?.name.to_string())
     }
 
     /// Whether the word at `at` is the program of a command. It may also be prose, or the name of a key or

@@ -35,7 +35,7 @@ use clap::{Args, ValueEnum};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::num::NonZeroUsize;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 /// The heading in `chinwag daemon --help` of the settings for a start without a person, as in a container.
 const UNATTENDED: &str = "Unattended start";
@@ -220,14 +220,23 @@ impl Config {
     /// Combines flags, environment, file and defaults.
     ///
     /// # Errors
-    /// If the file is unreadable, has an unknown key or an invalid value, or if the invite is invalid.
+    /// If another user could have written the data directory or the file. If the file is unreadable, has an
+    /// unknown key or an invalid value, or if the invite is invalid.
     pub fn from_args(args: &DaemonArgs) -> Result<Self, Failure> {
-        let data = match &args.data {
-            Some(data) => data.clone(),
-            None => data_dir::default_dir()?,
-        };
+        data_dir::check_writers(&args.data_dir()?)?;
+        Config::load(args, file::read_checked)
+    }
+
+    /// As [`from_args`](Self::from_args), but also reads another user's settings, as `sudo chinwag config`
+    /// does. No daemon may start with the result.
+    pub fn inspect(args: &DaemonArgs) -> Result<Self, Failure> {
+        Config::load(args, file::read)
+    }
+
+    fn load(args: &DaemonArgs, read: fn(&Path) -> Result<Option<String>, Failure>) -> Result<Self, Failure> {
+        let data = args.data_dir()?;
         let path = file_path(&data, args.config.as_deref());
-        let text = match file::read(&path)? {
+        let text = match read(&path)? {
             Some(text) => text,
             // Only the default file may be missing.
             None if args.config.is_some() => {

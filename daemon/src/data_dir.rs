@@ -8,11 +8,14 @@ mod defaults;
 pub(crate) mod disk;
 mod failure;
 mod http_tokens;
+mod writers;
 
 pub use defaults::default_dir;
 pub(crate) use defaults::default_name;
 pub(crate) use failure::{UNREADABLE_HINT, store_failure, superseded_failure};
 pub use http_tokens::{HttpTokens, TokenScope};
+pub(crate) use writers::read_checked;
+pub use writers::{check_writers, create_checked};
 
 use chinwag_api::{Failure, Kind};
 use chinwag_base::{OverlayId, OverlayName, RootCode};
@@ -20,9 +23,10 @@ use chinwag_os::fs::real_path;
 use chinwag_store::{DataDir, DataFile, format};
 use std::path::Path;
 
-/// [`DataDir::open`], after [`check_utf8`].
+/// [`DataDir::open`], after [`check_utf8`] and [`create_checked`].
 pub(crate) fn open(dir: &Path) -> Result<DataDir, Failure> {
     check_utf8(dir)?;
+    create_checked(dir)?;
     DataDir::open(dir).map_err(store_failure)
 }
 

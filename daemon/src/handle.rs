@@ -48,6 +48,7 @@ impl Handle {
     /// # Errors
     /// The first step that fails. Nothing is left running.
     pub(crate) async fn start(config: Config) -> Result<Handle, Failure> {
+        data_dir::check_writers(&config.data)?;
         let was_shared = restrict_to_owner(&config.data);
         // No later start finds that access again, so it is reported even if this start fails.
         let data_dir = data_dir::open(&config.data).map_err(|failure| match was_shared {

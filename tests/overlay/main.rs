@@ -22,6 +22,7 @@ mod daemon {
     mod autostart;
     mod failed_starts;
     pub(crate) mod invalid_requests;
+    mod other_users;
     mod process_env;
     mod service_managers;
     mod settings;

@@ -128,6 +128,6 @@ impl Target<'_> {
     fn read_file(self) -> Result<config::Config, Failure> {
         let data = Some(self.data.to_owned());
         let config = self.file.map(Path::to_owned);
-        config::Config::from_args(&DaemonArgs { data, config, ..DaemonArgs::from_env(None, None)? })
+        config::Config::inspect(&DaemonArgs { data, config, ..DaemonArgs::from_env(None, None)? })
     }
 }

@@ -43,6 +43,11 @@ pub struct DaemonArgs {
 }
 
 impl DaemonArgs {
+    /// The value of `--data`, or else the default directory.
+    pub(crate) fn data_dir(&self) -> Result<PathBuf, Failure> {
+        self.data.clone().map_or_else(crate::data_dir::default_dir, Ok)
+    }
+
     /// The arguments of a daemon that starts in this process's environment, with only the flags `--name` and
     /// `--init`, and without an invite.
     ///

@@ -2,6 +2,7 @@
 //! or the nearest name for an unknown key.
 
 use super::{Config, setting_names};
+use crate::data_dir;
 use chinwag_api::{Failure, Kind, text_file};
 use chinwag_base::key::printable;
 use std::path::Path;
@@ -12,7 +13,16 @@ const SIMILARITY_MIN: f64 = 0.7;
 
 /// Reads the text of the file. `None` if the file is missing.
 pub(super) fn read(path: &Path) -> Result<Option<String>, Failure> {
-    match text_file::read(path) {
+    describe_read(path, text_file::read(path))
+}
+
+/// As [`read`], but refuses a file that another user could have written.
+pub(super) fn read_checked(path: &Path) -> Result<Option<String>, Failure> {
+    describe_read(path, data_dir::read_checked(path)?)
+}
+
+fn describe_read(path: &Path, read: std::io::Result<String>) -> Result<Option<String>, Failure> {
+    match read {
         Ok(text) => Ok(Some(text)),
         Err(e) if e.kind() == std::io::ErrorKind::NotFound => Ok(None),
         Err(e) => {

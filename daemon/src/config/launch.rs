@@ -40,7 +40,8 @@ impl Launch {
     /// Call it early, because the working directory may be deleted later, and the program replaced.
     ///
     /// # Errors
-    /// If the program is not found, or a path is relative and the working directory was deleted.
+    /// If the program is not found, or a path is relative and the working directory was deleted. If another
+    /// user could have written the data directory.
     pub(crate) fn of_process(flags: &DaemonArgs) -> Result<Self, Failure> {
         Launch::new(flags, env::args_os().skip(1).collect())
     }
@@ -56,7 +57,9 @@ impl Launch {
     }
 
     fn new(flags: &DaemonArgs, args: Vec<OsString>) -> Result<Self, Failure> {
-        let data = flags.data.clone().map_or_else(data_dir::default_dir, Ok)?;
+        let data = flags.data_dir()?;
+        // The command has this path without its links, so the next process can't check those.
+        data_dir::check_writers(&data)?;
         let failure = Failure::new(Kind::Permission, "cannot find this program or the working directory");
         Launch::resolve(flags, &data, args).map_err(|error| failure.because(error.to_string()))
     }

@@ -3,15 +3,15 @@
 use super::check::plural;
 use super::databases;
 use crate::config::{Config, DaemonArgs};
-use crate::data_dir::{UNREADABLE_HINT, check_not_superseded, store_failure};
+use crate::data_dir::{UNREADABLE_HINT, check_not_superseded, check_writers, store_failure};
 use crate::engine::services::Services;
 use crate::events::log::stored_events;
 use chinwag_api::event::EventKind;
 use chinwag_api::{Failure, Finding, NodeEvent, Unsent, UnsentOrigin, human};
 use chinwag_base::{NodeId, OverlayId, WallTime};
+use chinwag_os::clock;
 use chinwag_os::fs::{Access, free_bytes, private_options};
 use chinwag_os::hints::quote;
-use chinwag_os::{User, clock};
 use chinwag_store::{Credentials, DataDir, DataFile, FileGroup, unsent};
 use std::fs;
 use std::io::Write as _;
@@ -42,6 +42,10 @@ pub fn examine_formats(dir: &Path) -> Option<Finding> {
 /// Checks the data directory `dir`, with or without a running daemon.
 /// It writes only a temporary file, to time the disk.
 pub fn examine_data_dir(dir: &Path) -> Vec<Finding> {
+    if let Err(failure) = check_writers(dir) {
+        return vec![failure_finding("data", &failure)];
+    }
+
     let access = match fs::metadata(dir).and_then(|meta| Ok((Access::of(dir, &meta)?, meta))) {
         Ok((access, meta)) if meta.is_dir() => access,
         Ok(_) => {
@@ -60,7 +64,8 @@ pub fn examine_data_dir(dir: &Path) -> Vec<Finding> {
     };
     // A running daemon has the lock of the directory, so the checks must work without it.
     let data_dir = DataDir::unlocked(dir);
-    let mut findings = vec![directory_finding(dir, &access)];
+    let mut findings =
+        vec![Finding::good("data", format!("{} has safe permissions ({access})", dir.display()))];
     findings.extend(disk_findings(dir));
     findings.extend(databases::examine(dir));
     findings.extend(settings_finding(dir));
@@ -200,24 +205,6 @@ fn failure_finding(check: &str, failure: &Failure) -> Finding {
         finding = finding.hint(UNREADABLE_HINT);
     }
     finding
-}
-
-fn directory_finding(dir: &Path, access: &Access) -> Finding {
-    let me = User::current();
-    let path = dir.display();
-    if access.owner() != me && !me.is_superuser() {
-        let message = format!("{path} belongs to user {}, and this is user {me}", access.owner());
-        return Finding::bad(
-            "data",
-            message,
-            "run the daemon as that user, or use another directory: --data DIR",
-        );
-    }
-    if access.is_writable_by_others() {
-        let message = format!("other users can write to {path} ({access}) and replace its keys");
-        return Finding::bad("data", message, access.restrict_command(dir));
-    }
-    Finding::good("data", format!("{path} is yours ({access})"))
 }
 
 fn disk_findings(dir: &Path) -> Vec<Finding> {
@@ -394,10 +381,8 @@ mod tests {
             assert!(after.iter().all(|f| f.check != check || f.status == CheckStatus::Good), "{after:?}");
         }
         chmod("", 0o777);
-        assert_eq!(
-            find(&examine_data_dir(&at), "data").tries,
-            [format!("chmod 700 {}/", at.display()).trim_end_matches('/')]
-        );
+        let advice = format!("chmod o-w {}", at.canonicalize().unwrap().display());
+        assert_eq!(find(&examine_data_dir(&at), "data").tries[0], advice);
     }
 
     #[test]

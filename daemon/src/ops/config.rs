@@ -31,10 +31,14 @@ pub(crate) async fn reload(state: &State) -> Result<Settings, Failure> {
         Err(failure) if active.origin.is_none() => return Err(failure),
         Err(failure) => {
             events.emit(LogEvent::ConfigRefused { why: failure.to_string() });
+            let hint = match failure.tries.first() {
+                Some(hint) if failure.kind == Kind::Permission => hint,
+                _ => "correct the settings: chinwag config set, or chinwag config unset",
+            };
             problems.report(Problem::new(
                 ProblemKind::Config,
                 format!("the reloaded settings were refused, and the previous ones still apply: {failure}"),
-                "correct the settings: chinwag config set, or chinwag config unset",
+                hint,
             ));
             return Err(failure);
         }

@@ -3,7 +3,7 @@
 use super::os_failure;
 use crate::config::launch::Launch;
 use crate::config::{Config, DaemonArgs, InviteSource};
-use crate::data_dir::{check_utf8, store_failure};
+use crate::data_dir::{check_utf8, create_checked, store_failure};
 use crate::engine::authorizer::stored_exclusion;
 use crate::ops::overlay::has_overlay_failure;
 use chinwag_api::runtime::{Entry, Runtime};
@@ -43,10 +43,12 @@ impl Background {
     /// Reads the daemon's settings. Starts nothing.
     ///
     /// # Errors
-    /// If a setting or the invite is invalid.
+    /// Those of [`Config::from_args`].
     pub fn new(args: DaemonArgs) -> Result<Self, Failure> {
-        let config = Config::from_args(&args)?;
         let runtime = args.runtime_dir.as_ref().map_or_else(Runtime::of_user, Runtime::at);
+        // Under `sudo`, the daemon that already runs may be another user's.
+        let is_running = matches!(entry_at(&runtime, &args.data_dir()?), Ok(Some(_)));
+        let config = if is_running { Config::inspect(&args)? } else { Config::from_args(&args)? };
         Ok(Background { args, config, runtime })
     }
 
@@ -115,12 +117,11 @@ impl Background {
 fn find_running(runtime: &Runtime, data: &Path) -> Result<Option<Entry>, Failure> {
     let deadline = Instant::now() + MISSING_ENTRY_TIMEOUT;
     loop {
-        if let Ok(data) = real_path(data)
-            && let Some(entry) = runtime.list_all()?.into_iter().flatten().find(|entry| entry.data == data)
-        {
+        if let Some(entry) = entry_at(runtime, data)? {
             return Ok(Some(entry));
         }
         check_utf8(data)?;
+        create_checked(data)?;
         // `open` waits a moment for the lock, so the loop doesn't spin.
         match DataDir::open_unconverted(data).map_err(store_failure) {
             Ok(_) => return Ok(None),
@@ -128,6 +129,11 @@ fn find_running(runtime: &Runtime, data: &Path) -> Result<Option<Entry>, Failure
             Err(failure) => return Err(failure),
         }
     }
+}
+
+fn entry_at(runtime: &Runtime, data: &Path) -> Result<Option<Entry>, Failure> {
+    let Ok(data) = real_path(data) else { return Ok(None) };
+    Ok(runtime.list_all()?.into_iter().flatten().find(|entry| entry.data == data))
 }
 
 /// Checks that the running daemon has the name and the overlay that `--name`, `--init` and `--join` ask for.

@@ -17,6 +17,7 @@ mod links;
 mod options;
 mod replacement;
 mod sync_files;
+mod writers;
 
 pub use entries::{
     ChangeClock, Stamp, changeable_mode, create_dir_in, create_file_in, exchange, has_room_beside,
@@ -28,6 +29,7 @@ pub use replacement::{
     copy_access, move_into, move_over, must_write_in_place, replace_keeping_access, staging_path,
 };
 pub use sync_files::sync_files;
+pub use writers::{OtherWriter, find_other_writer};
 
 use crate::User;
 use chinwag_base::limits::DISK_RESERVE_BYTES_MAX;
@@ -280,9 +282,18 @@ impl Access {
         self.0.mode()
     }
 
-    /// Whether users other than the owner may write.
-    pub fn is_writable_by_others(&self) -> bool {
-        self.0.is_writable_by_others()
+    fn is_writable_by_all(&self) -> bool {
+        self.0.is_writable_by_all()
+    }
+
+    /// The shell command after which not all users may write the file, which is at `path`.
+    pub fn protect_command(&self, path: &Path) -> String {
+        // The file may be a parent that other users still have to read.
+        if cfg!(unix) {
+            format!("chmod o-w {}", crate::hints::quote(path))
+        } else {
+            self.restrict_command(path)
+        }
     }
 
     /// The shell command that makes the file, which is at `path`, private.

@@ -8,7 +8,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 /// The most symbolic links in a chain, as on Linux.
-const LINKS_MAX: usize = 40;
+pub(super) const LINKS_MAX: usize = 40;
 /// The kernel's link behind `/dev/stdout`. In a user namespace it seems to belong to another user.
 const OWN_PROCESS_LINK: &str = "/proc/self";
 

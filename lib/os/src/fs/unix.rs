@@ -44,7 +44,7 @@ pub(super) fn open_private(path: &Path, mut options: OpenOptions, creation: Crea
 }
 
 /// Whether `path` is the kernel's link to an open file, such as a pipe. No user can put a link there.
-fn is_descriptor_link(path: &Path) -> bool {
+pub(super) fn is_descriptor_link(path: &Path) -> bool {
     let dir = path.parent().and_then(Path::to_str).unwrap_or_default();
     let process = dir.strip_prefix("/proc/").and_then(|dir| dir.strip_suffix("/fd"));
     dir == "/dev/fd" || process.is_some_and(|process| !process.contains('/'))
@@ -270,8 +270,8 @@ impl Access {
         self.mode
     }
 
-    pub(super) fn is_writable_by_others(&self) -> bool {
-        self.mode & 0o022 != 0
+    pub(super) fn is_writable_by_all(&self) -> bool {
+        self.mode & 0o002 != 0
     }
 
     pub(super) fn restrict_command(&self, path: &Path) -> String {

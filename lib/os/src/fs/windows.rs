@@ -305,8 +305,8 @@ impl Access {
         (if self.is_dir { 0o755 } else { 0o644 }) & (if self.is_private() { 0o700 } else { 0o777 })
     }
 
-    pub(super) fn is_writable_by_others(&self) -> bool {
-        self.others.iter().any(|(_, mask)| mask & WRITE_RIGHTS != 0)
+    pub(super) fn is_writable_by_all(&self) -> bool {
+        self.others.iter().any(|(sid, mask)| name_of_all_users(sid).is_some() && mask & WRITE_RIGHTS != 0)
     }
 
     pub(super) fn restrict_command(&self, path: &Path) -> String {
@@ -316,14 +316,19 @@ impl Access {
     }
 }
 
+/// The name of the group `sid`, if all users of a machine are in it.
+fn name_of_all_users(sid: &str) -> Option<&'static str> {
+    match sid {
+        "S-1-1-0" => Some("Everyone"),
+        "S-1-5-11" => Some("Authenticated Users"),
+        "S-1-5-32-545" => Some("Users"),
+        _ => None,
+    }
+}
+
 impl fmt::Display for Access {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let names = self.others.iter().map(|(sid, _)| match sid.as_str() {
-            "S-1-1-0" => "Everyone",
-            "S-1-5-11" => "Authenticated Users",
-            "S-1-5-32-545" => "Users",
-            sid => sid,
-        });
+        let names = self.others.iter().map(|(sid, _)| name_of_all_users(sid).unwrap_or(sid));
         match self.is_private() {
             true => f.write_str("private"),
             false => write!(f, "shared with {}", names.collect::<Vec<_>>().join(", ")),

@@ -1,0 +1,135 @@
+//! The daemon obeys no file that another user could have written. Skipped without root.
+
+use chinwag_harness::settings::can_run;
+use chinwag_harness::{CmdOutput, TestEnv, run_to_exit};
+use std::os::unix::fs::PermissionsExt as _;
+
+const REFUSAL: &str = "because another user could write to it";
+/// Shell functions that run a command as the daemon's user, and as the attacker.
+const USERS: &str = "
+    ada() {
+        setpriv --reuid 60001 --regid 60001 --clear-groups \
+            env HOME=$PWD/ada XDG_DATA_HOME=$PWD/ada XDG_CONFIG_HOME=$PWD/ada CHINWAG_RUNTIME_DIR=$PWD/ada/run \"$@\"
+    }
+    mallory() { setpriv --reuid 60002 --regid 60002 --clear-groups \"$@\"; }
+    export CHINWAG_LISTEN=127.0.0.1:0
+    umask 022";
+
+/// A machine with the sticky directory `shared`, and the program where all users can run it.
+struct Machine(TestEnv);
+
+impl Machine {
+    async fn new() -> Option<Self> {
+        if !can_run("setpriv --reuid 60001 --regid 60001 --clear-groups true") {
+            return None;
+        }
+        let machine = Machine(TestEnv::new());
+        std::fs::set_permissions(machine.0.path(), std::fs::Permissions::from_mode(0o755)).unwrap();
+        machine
+            .sh("install -m 755 \"$0\" chinwag; mkdir -m 1777 shared; install -d -o 60001 ada")
+            .await
+            .exits(0);
+        Some(machine)
+    }
+
+    async fn sh(&self, script: &str) -> CmdOutput {
+        let mut command = self.0.command("sh");
+        command.args(["-ec", &format!("{USERS}\n{script}"), env!("CARGO_BIN_EXE_chinwag")]);
+        command.current_dir(self.0.path());
+        run_to_exit(command).await
+    }
+
+    /// Checks that a command is refused, advises no `chown`, and changes nothing in `shared`.
+    async fn assert_refused(&self, command: &str) -> CmdOutput {
+        let list = async || self.sh("ls -lR --full-time shared").await.exits(0).out;
+        let before = list().await;
+        let output = self.sh(command).await.exits(4).assert_stderr(REFUSAL);
+        assert!(!output.err.contains("chown"), "{}", output.err);
+        assert_eq!(list().await, before, "{command}");
+        output
+    }
+}
+
+#[tokio::test]
+async fn no_start_uses_a_data_directory_that_another_user_has_made() {
+    let Some(machine) = Machine::new().await else { return };
+    // Reading these settings would block.
+    machine.sh("mallory mkdir -m 777 shared/data; mallory mkfifo shared/data/config.toml").await.exits(0);
+
+    for user in ["ada", ""] {
+        for command in ["daemon --init home", "up --mdns off", "init home"] {
+            let refused =
+                machine.assert_refused(&format!("{user} ./chinwag {command} --data shared/data")).await;
+            refused.assert_stderr("as user 60002");
+        }
+        let doctor = machine.sh(&format!("{user} ./chinwag doctor --json --data shared/data")).await.exits(1);
+        assert!(doctor.out.contains(REFUSAL), "{}", doctor.out);
+    }
+}
+
+#[tokio::test]
+async fn a_link_a_parent_and_a_file_of_another_user_are_refused() {
+    let Some(machine) = Machine::new().await else { return };
+    let planted = "
+        mallory ln -s ../ada shared/link
+        mallory mkdir -m 1777 shared/parent
+        mallory touch shared/config.toml
+        for file in config.toml services.json http.key; do
+            ada mkdir -m 777 shared/with-$file
+            mallory touch shared/with-$file/$file
+            chmod 700 shared/with-$file
+        done";
+    machine.sh(planted).await.exits(0);
+
+    for flags in [
+        "--data shared/link",
+        "--data shared/link --runtime-dir ada/run",
+        "--data shared/parent/data",
+        "--data shared/new --config shared/config.toml",
+        "--data shared/with-config.toml",
+        "--data shared/with-services.json",
+        "--data shared/with-http.key",
+    ] {
+        machine.assert_refused(&format!("ada ./chinwag daemon {flags}")).await;
+    }
+}
+
+#[tokio::test]
+async fn the_hint_for_a_wrong_mode_makes_the_daemon_start() {
+    let Some(machine) = Machine::new().await else { return };
+    machine
+        .sh("ada mkdir -m 777 shared/data; ada install -m 666 /dev/null shared/data/config.toml")
+        .await
+        .exits(0);
+
+    for _ in ["the directory", "the file"] {
+        let refused = machine.assert_refused("ada ./chinwag up --data shared/data").await;
+        let hint = refused.err.lines().find(|line| line.contains("read shared/data/config.toml")).unwrap();
+        machine.sh(&format!("ada {}", &hint[hint.find("chmod").unwrap()..])).await.exits(0);
+    }
+    machine.sh("ada ./chinwag up --data shared/data; ada ./chinwag down").await.exits(0);
+}
+
+#[tokio::test]
+async fn the_directories_of_containers_and_services_are_accepted() {
+    let Some(machine) = Machine::new().await else { return };
+    if !can_run("unshare --mount setpriv --reuid 60001 unshare --map-current-user true") {
+        return;
+    }
+    machine.sh("mkdir -m 777 volume; install -d -m 2770 -g 60001 group; touch config.toml").await.exits(0);
+    machine.assert_refused("ada ./chinwag up --data volume/data").await;
+
+    for start in [
+        "ada ./chinwag up --data shared/data --config config.toml",
+        "ada ./chinwag up --data group",
+        "ada unshare --map-current-user ./chinwag up --data shared/data --config config.toml",
+    ] {
+        machine.sh(&format!("{start}; ada ./chinwag down")).await.exits(0);
+    }
+    let in_volume = "mount --bind volume volume; ada ./chinwag up --data volume/data; ada ./chinwag down";
+    machine.sh(&format!("unshare --mount sh -ec '{USERS}; {in_volume}'")).await.exits(0);
+
+    // In a user namespace the attacker looks like root.
+    machine.sh("mallory touch shared/config.toml").await.exits(0);
+    machine.assert_refused("ada unshare --map-current-user ./chinwag up --config shared/config.toml").await;
+}
