@@ -5,7 +5,9 @@ use chinwag_base::{OverlayName, RootCode};
 use std::path::{Path, PathBuf};
 
 pub(crate) use chinwag_daemon::config::{self, SettingFlags, parse_invite};
-pub(crate) use chinwag_daemon::data_dir::{HttpTokens, TokenScope, check_utf8, default_dir, overlay_of};
+pub(crate) use chinwag_daemon::data_dir::{
+    HttpTokens, TokenScope, check_utf8, create_checked, default_dir, overlay_of,
+};
 pub(crate) use chinwag_daemon::doctor::check_data_dir;
 pub(crate) use chinwag_daemon::log::{Style, line, line_parts, shorten_list, stored_events};
 pub(crate) use chinwag_daemon::{

@@ -3,7 +3,7 @@
 use crate::daemon;
 use chinwag_api::runtime::Runtime;
 use chinwag_api::{Failure, InitRequest, Kind};
-use chinwag_os::fs::{create_private_dir, create_private_dir_all, real_path, replace};
+use chinwag_os::fs::{create_private_dir, real_path, replace};
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -26,7 +26,7 @@ impl LabDir {
         let (dir, is_temporary) = match dir {
             Some(dir) => {
                 crate::daemon::check_utf8(dir)?;
-                create_private_dir_all(dir).map_err(|e| io_failure("make", dir, &e))?;
+                daemon::create_checked(dir)?;
                 (real_path(dir).map_err(|e| io_failure("open", dir, &e))?, false)
             }
             None => (create_temporary_dir()?, true),
@@ -66,16 +66,12 @@ impl LabDir {
     pub(super) fn write_default_config(&self, name: &str) -> Result<(), Failure> {
         let data = self.data(name);
         let path = data.join("config.toml");
-        let write = || -> io::Result<()> {
-            create_private_dir_all(&data)?;
-            match path.exists() {
-                true => Ok(()),
-                false => {
-                    replace(&path, format!("name = \"{name}\"\nlisten = [\"127.0.0.1:0\"]\n").as_bytes())
-                }
-            }
-        };
-        write().map_err(|e| io_failure("write", &path, &e))
+        daemon::create_checked(&data)?;
+        if path.exists() {
+            return Ok(());
+        }
+        let settings = format!("name = \"{name}\"\nlisten = [\"127.0.0.1:0\"]\n");
+        replace(&path, settings.as_bytes()).map_err(|e| io_failure("write", &path, &e))
     }
 
     /// Whether a daemon still locks one of the lab's data directories, for example after `chinwag up --data`.

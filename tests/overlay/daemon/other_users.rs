@@ -133,3 +133,12 @@ async fn the_directories_of_containers_and_services_are_accepted() {
     machine.sh("mallory touch shared/config.toml").await.exits(0);
     machine.assert_refused("ada unshare --map-current-user ./chinwag up --config shared/config.toml").await;
 }
+
+#[tokio::test]
+async fn a_lab_refuses_a_directory_or_a_link_of_another_user() {
+    let Some(machine) = Machine::new().await else { return };
+    machine.sh("mallory mkdir -m 777 shared/lab; mallory ln -s ../ada shared/link").await.exits(0);
+    for dir in ["shared/lab", "shared/link"] {
+        machine.assert_refused(&format!("ada ./chinwag lab --dir {dir}")).await;
+    }
+}
