@@ -14,11 +14,11 @@ use super::overlay;
 use super::reader;
 use super::status::NodeStats;
 use crate::config::{InviteSource, parse_invite};
-use crate::data_dir::store_failure;
+use crate::data_dir::{read_checked, store_failure};
 use crate::engine::State;
 use crate::engine::authorizer::stored_exclusion;
 use crate::events::{EventSink, LogEvent, Reporter};
-use chinwag_api::{Failure, Inviter, JoinReply, JoinRequest, Kind, Unsent, text_file};
+use chinwag_api::{Failure, Inviter, JoinReply, JoinRequest, Kind, Unsent};
 use chinwag_base::limits::DIAL_MS_MAX;
 use chinwag_base::{Address, Invite, Moment, Name, NodeId};
 use chinwag_crdt::Clock;
@@ -260,7 +260,8 @@ fn joined_event(credentials: &Credentials) -> LogEvent {
 async fn wait_for_invite(path: &Path, events: &EventSink) -> Result<Invite, Failure> {
     events.emit(LogEvent::JoinWaiting { file: path.to_owned() });
     loop {
-        match text_file::read(path) {
+        // A planted invite would make this machine a member of the other user's overlay.
+        match read_checked(path)? {
             // A file without a final newline is complete if it parses, because an invite has a checksum.
             Ok(text) if text.ends_with('\n') || parse_invite(text.trim()).is_ok() => {
                 return parse_invite(text.trim());

@@ -4,11 +4,12 @@
 //! serves its API, so that `chinwag status` shows the reason, and `down` and `join` work.
 
 use crate::config::{InviteSource, parse_invite};
+use crate::data_dir::read_checked;
 use crate::engine::State;
 use crate::engine::problem::{Problem, ProblemKind};
 use crate::events::LogEvent;
 use crate::ops::join::join;
-use chinwag_api::{Failure, JoinRequest, Kind, text_file};
+use chinwag_api::{Failure, JoinRequest, Kind};
 use chinwag_net::Backoff;
 use std::sync::Arc;
 use std::time::Duration;
@@ -80,11 +81,14 @@ async fn has_overlay(state: &State) -> bool {
     state.engine().await.is_ok_and(|engine| engine.credentials().is_some())
 }
 
-/// The invite; `None` while its file is missing or incomplete.
+/// The invite; `None` while its file is missing or incomplete, or another user could have written it.
 /// A restarted inviter writes a new one, with its new addresses.
 fn current_token(source: &InviteSource) -> Option<String> {
     match source {
         InviteSource::Invite(invite) => Some(invite.to_string()),
-        InviteSource::File(path) => Some(parse_invite(text_file::read(path).ok()?.trim()).ok()?.to_string()),
+        InviteSource::File(path) => {
+            let text = read_checked(path).ok()?.ok()?;
+            Some(parse_invite(text.trim()).ok()?.to_string())
+        }
     }
 }

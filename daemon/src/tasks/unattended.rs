@@ -5,7 +5,7 @@
 //! current addresses. If all members restart with new addresses, they find each other only through the file.
 
 use crate::config::{Config, InviteSource, parse_invite};
-use crate::data_dir::store_failure;
+use crate::data_dir::{read_checked, store_failure};
 use crate::engine::Engine;
 use crate::engine::State;
 use crate::engine::problem::{Problem, ProblemKind, Problems};
@@ -15,12 +15,12 @@ use crate::events::reporter::is_or_was_member;
 use crate::ops::invite;
 use crate::ops::join::StartupJoin;
 use crate::ops::overlay::has_overlay_failure;
-use chinwag_api::{Failure, Kind, text_file};
+use chinwag_api::{Failure, Kind};
 use chinwag_base::limits::INVITE_USES_MAX;
 use chinwag_base::{Address, Invite, Name, NodeId, OverlayName, Role};
 use chinwag_net::transport::identify;
 use chinwag_os::clock;
-use chinwag_os::fs::replace;
+use chinwag_os::fs::{find_other_writer, replace_in_shared_dir};
 use chinwag_os::hints::quote;
 use chinwag_store::{Credentials, DataDir, FileGroup};
 use std::fs;
@@ -123,6 +123,11 @@ fn check_invite_path(path: &Path) -> Result<(), Failure> {
     if fs::symlink_metadata(path).is_ok_and(|meta| !meta.is_file()) {
         return Err(invite_file_failure(path).because("it is not a regular file"));
     }
+    if let Ok(Some(other)) = find_other_writer(path) {
+        return Err(invite_file_failure(path)
+            .because(other.to_string())
+            .hint("choose another directory, which only you can write to"));
+    }
     Ok(())
 }
 
@@ -160,7 +165,9 @@ pub(crate) async fn maintain_invite_file(state: Arc<State>, path: PathBuf) {
 async fn renew(state: &Arc<State>, path: &Path) -> Result<(), Failure> {
     let invite = invite::create(state, INVITE_USES_MAX, INVITE_TTL, Role::Member).await?;
     let file = path.to_owned();
-    let written = tokio::task::spawn_blocking(move || replace(&file, format!("{invite}\n").as_bytes())).await;
+    let written =
+        tokio::task::spawn_blocking(move || replace_in_shared_dir(&file, format!("{invite}\n").as_bytes()))
+            .await;
     written.unwrap_or_else(|panic| Err(panic.into())).map_err(|e| {
         Failure::new(Kind::Storage, format!("cannot write {}", path.display())).because(e.to_string())
     })
@@ -248,11 +255,12 @@ impl InviteFollower {
         engine.query(move |node, _, _| is_or_was_member(node, &inviter)).await.unwrap_or(false)
     }
 
-    /// The invite's text, if it has changed. A missing or partly written file counts as unchanged.
+    /// The invite's text, if it has changed. A file counts as unchanged while it is missing or partly
+    /// written, or another user could have written it.
     fn read_if_changed(&self) -> Option<String> {
         let text = match &self.join {
             InviteSource::Invite(invite) => format!("{invite}\n"),
-            InviteSource::File(path) => text_file::read(path).ok()?,
+            InviteSource::File(path) => read_checked(path).ok()?.ok()?,
         };
         let is_complete = text.ends_with('\n') || parse_invite(&text).is_ok();
         (is_complete && text != self.text).then_some(text)

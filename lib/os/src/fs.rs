@@ -93,6 +93,18 @@ pub fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
     rename(temporary, path)
 }
 
+/// As [`replace`], for a directory in which other users can create files. They could prepare `PATH.new` so
+/// that they can read it, so this function creates a file with a random name.
+pub fn replace_in_shared_dir(path: &Path, bytes: &[u8]) -> io::Result<()> {
+    let mut temporary = path.as_os_str().to_owned();
+    temporary.push(format!(".{}.new", chinwag_base::hex::encode(&crate::clock::entropy()[..8])));
+    let mut file = private_options().write(true).create_new(true).open(&temporary)?;
+    let written = file.write_all(bytes).and_then(|()| file.sync_all());
+    drop(file);
+
+    written.and_then(|()| rename(&temporary, path)).inspect_err(|_| _ = std::fs::remove_file(&temporary))
+}
+
 /// Like [`std::fs::rename`]. On Windows it retries for two seconds while another program, such as a virus
 /// scanner, holds one of the files open.
 pub fn rename(from: impl AsRef<Path>, to: impl AsRef<Path>) -> io::Result<()> {

@@ -142,3 +142,19 @@ async fn a_lab_refuses_a_directory_or_a_link_of_another_user() {
         machine.assert_refused(&format!("ada ./chinwag lab --dir {dir}")).await;
     }
 }
+
+#[tokio::test]
+async fn another_user_can_neither_read_nor_plant_an_invite_in_a_shared_directory() {
+    let Some(machine) = Machine::new().await else { return };
+    machine.sh("mallory install -m 666 /dev/null shared/invite.new").await.exits(0);
+    let invite = machine.0.path().join("shared/invite");
+    let flags = ["--listen", "127.0.0.1:0", "--init", "home", "--invite-to", invite.to_str().unwrap()];
+    let _inviter = machine.0.start_with("alpha", &flags, &[]).await;
+    machine.sh("until test -s shared/invite; do sleep 0.1; done").await.exits(0);
+    assert_eq!(machine.sh("mallory cat shared/invite*").await.out, "");
+
+    machine.sh("install -o 60002 -m 644 shared/invite shared/planted").await.exits(0);
+    machine.assert_refused("ada ./chinwag daemon --join @shared/planted").await;
+    let refused = machine.sh("ada ./chinwag daemon --init home --invite-to shared/planted").await;
+    refused.exits(4).assert_stderr("belongs to user 60002");
+}
