@@ -96,6 +96,7 @@ mod network {
     mod nat;
     mod server_and_laptops;
     pub(crate) mod slow_links_and_vpns;
+    mod strangers;
     mod transports;
     pub(crate) mod unauthenticated;
     mod unplugged;

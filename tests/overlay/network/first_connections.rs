@@ -148,3 +148,36 @@ async fn a_class_on_a_wifi_that_isolates_its_clients_works_through_one_wired_mem
         env.run(&format!("set {} here --wait all --timeout 50s", pupil.name)).await.exits(0);
     }
 }
+
+#[tokio::test]
+async fn four_laptops_that_wake_with_new_addresses_meet_although_their_first_dials_are_lost() {
+    let Some(lan) = home_network(4).filter(|_| has_programs(&["nft"])) else { return };
+    let envs = [(); 4].map(|()| TestEnv::new());
+    let flags = ["--port-mapping=off"];
+    let mut laptops =
+        vec![envs[0].start_under(&lan.command_prefix(0), NAMES[0], &flags, &["--init", "home"]).await];
+    for n in 1..4 {
+        let join = ["--join", &laptops[0].invite().await];
+        laptops.push(envs[n].start_under(&lan.command_prefix(n), NAMES[n], &flags, &join).await);
+    }
+    let laptops = Vec::from_iter(&laptops);
+    wait_converged(&laptops).await;
+
+    // At first only the announcements arrive, and later only the dials.
+    let drop_port = |port: u16| {
+        let rule = format!("meta l4proto {{ tcp, udp }} th dport {port} drop");
+        let chain = format!("chain arriving {{ type filter hook input priority filter; {rule}; }}");
+        for machine in &lan.machines {
+            machine.run(&format!("nft flush ruleset; table inet loss {{ {chain}; }}")).unwrap();
+        }
+    };
+    laptops.iter().for_each(|laptop| laptop.pause());
+    drop_port(7171);
+    (0..4).for_each(|n| lan.address(n, &format!("10.73.0.{}/24", n + 1)));
+    laptops.iter().for_each(|laptop| laptop.resume());
+    tokio::time::sleep(Duration::from_secs(8)).await;
+    drop_port(5353);
+
+    laptops[0].write(vec![set("note", "hello")]).await.unwrap();
+    wait_converged(&laptops).await;
+}
