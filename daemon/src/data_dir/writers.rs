@@ -9,20 +9,6 @@ use chinwag_os::hints::quote;
 use std::io;
 use std::path::Path;
 
-/// The files, besides the settings, that decide which member a daemon is, and what it trusts, holds and does.
-const OBEYED_FILES: [&str; 10] = [
-    "identity.key",
-    "root.key",
-    "gateway.key",
-    "http.key",
-    "overlay.toml",
-    "members",
-    "services.json",
-    "store.redb",
-    "store.journal",
-    "records.redb",
-];
-
 /// Refuses the data directory `dir` if another user could have written it. The directory need not exist, and
 /// nothing is changed.
 pub fn check_writers(dir: &Path) -> Result<(), Failure> {
@@ -33,9 +19,11 @@ pub fn check_writers(dir: &Path) -> Result<(), Failure> {
 
     // A file that another user has put here stays after the directory's mode was corrected.
     let is_private = dir.metadata().and_then(|it| Access::of(dir, &it)).is_ok_and(|it| it.is_private());
-    for file in OBEYED_FILES {
-        match find_other_writer(&dir.join(file)) {
+    for entry in dir.read_dir().into_iter().flatten().flatten() {
+        match find_other_writer(&entry.path()) {
             Ok(Some(OtherWriter::AllUsers { .. })) if is_private => {}
+            // Blobs are checked against their hashes, so their link may lead to any disk.
+            Ok(Some(_)) if is_private && entry.file_name() == "blobs" => {}
             Ok(Some(other)) => return Err(directory_refusal(dir, other)),
             Ok(None) | Err(_) => {}
         }
@@ -52,7 +40,7 @@ pub fn create_checked(dir: &Path) -> Result<(), Failure> {
         Ok(Some(other)) => Err(directory_refusal(dir, other)),
         Err(error) => Err(Failure::new(Kind::Permission, format!("cannot create {}", dir.display()))
             .because(error.to_string())
-            .hint("use another directory: --data DIR")),
+            .hint("use another directory")),
     }
 }
 

@@ -42,8 +42,11 @@ pub fn examine_formats(dir: &Path) -> Option<Finding> {
 /// Checks the data directory `dir`, with or without a running daemon.
 /// It writes only a temporary file, to time the disk.
 pub fn examine_data_dir(dir: &Path) -> Vec<Finding> {
-    if let Err(failure) = check_writers(dir) {
-        return vec![failure_finding("data", &failure)];
+    let refusal = check_writers(dir).err().map(|failure| failure_finding("data", &failure));
+    if let Some(refusal) = &refusal
+        && dir.read_dir().is_err()
+    {
+        return vec![refusal.clone()];
     }
 
     let access = match fs::metadata(dir).and_then(|meta| Ok((Access::of(dir, &meta)?, meta))) {
@@ -64,11 +67,17 @@ pub fn examine_data_dir(dir: &Path) -> Vec<Finding> {
     };
     // A running daemon has the lock of the directory, so the checks must work without it.
     let data_dir = DataDir::unlocked(dir);
-    let mut findings =
-        vec![Finding::good("data", format!("{} has safe permissions ({access})", dir.display()))];
+    let is_refused = refusal.is_some();
+    let passed =
+        format!("{} is yours or root's, and not all users may write to it ({access})", dir.display());
+    let mut findings = vec![refusal.unwrap_or_else(|| Finding::good("data", passed))];
     findings.extend(disk_findings(dir));
     findings.extend(databases::examine(dir));
-    findings.extend(settings_finding(dir));
+    // Reading the settings would repeat the refusal.
+    if !is_refused {
+        findings.extend(settings_finding(dir));
+    }
+
     let id = match data_dir.read_key(DataFile::IdentityKey).map_err(store_failure) {
         Ok(Some(key)) => {
             findings.push(Finding::good(

@@ -74,7 +74,7 @@ async fn a_link_a_parent_and_a_file_of_another_user_are_refused() {
         mallory ln -s ../ada shared/link
         mallory mkdir -m 1777 shared/parent
         mallory touch shared/config.toml
-        for file in config.toml services.json http.key; do
+        for file in config.toml services.json root.key.new; do
             ada mkdir -m 777 shared/with-$file
             mallory touch shared/with-$file/$file
             chmod 700 shared/with-$file
@@ -88,7 +88,7 @@ async fn a_link_a_parent_and_a_file_of_another_user_are_refused() {
         "--data shared/new --config shared/config.toml",
         "--data shared/with-config.toml",
         "--data shared/with-services.json",
-        "--data shared/with-http.key",
+        "--data shared/with-root.key.new",
     ] {
         machine.assert_refused(&format!("ada ./chinwag daemon {flags}")).await;
     }
@@ -122,7 +122,7 @@ async fn the_directories_of_containers_and_services_are_accepted() {
     for start in [
         "ada ./chinwag up --data shared/data --config config.toml",
         "ada ./chinwag up --data group",
-        "ada unshare --map-current-user ./chinwag up --data shared/data --config config.toml",
+        "ada unshare --map-current-user ./chinwag up --data shared/data --config /dev/null",
     ] {
         machine.sh(&format!("{start}; ada ./chinwag down")).await.exits(0);
     }
@@ -130,8 +130,10 @@ async fn the_directories_of_containers_and_services_are_accepted() {
     machine.sh(&format!("unshare --mount sh -ec '{USERS}; {in_volume}'")).await.exits(0);
 
     // In a user namespace the attacker looks like root.
-    machine.sh("mallory touch shared/config.toml").await.exits(0);
-    machine.assert_refused("ada unshare --map-current-user ./chinwag up --config shared/config.toml").await;
+    machine.sh("mallory mkdir shared/etc; mallory touch shared/etc/config.toml").await.exits(0);
+    machine
+        .assert_refused("ada unshare --map-current-user ./chinwag up --config shared/etc/config.toml")
+        .await;
 }
 
 #[tokio::test]

@@ -320,6 +320,7 @@ impl Access {
 fn name_of_all_users(sid: &str) -> Option<&'static str> {
     match sid {
         "S-1-1-0" => Some("Everyone"),
+        "S-1-5-4" => Some("Interactive"),
         "S-1-5-11" => Some("Authenticated Users"),
         "S-1-5-32-545" => Some("Users"),
         _ => None,

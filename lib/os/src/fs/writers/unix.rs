@@ -52,9 +52,9 @@ pub(super) fn find_other_writer(path: &Path) -> io::Result<Option<OtherWriter>> 
 fn check_entry(path: &Path, metadata: &Metadata, is_parent: bool) -> io::Result<Option<OtherWriter>> {
     let access = Access::of(path, metadata)?;
     let owner = access.owner();
-    // An unmapped owner may be any user, so it doesn't pass for root where any user can create the entry.
+    // An unmapped owner may be any user, so it doesn't pass for root where any user can create entries.
     let passes_for_root =
-        owner.uid() == UNMAPPED_UID && is_root_unmapped() && (is_parent || !is_in_sticky_dir(path));
+        owner.uid() == UNMAPPED_UID && is_root_unmapped() && (is_parent || !is_below_shared_dir(path));
     let is_roots = owner.is_superuser() || passes_for_root;
     if owner != User::current() && !is_roots {
         return Ok(Some(OtherWriter::Owner { path: path.to_owned(), owner }));
@@ -79,8 +79,10 @@ fn is_root_unmapped() -> bool {
         || fs::metadata("/").is_ok_and(|root| root.uid() == UNMAPPED_UID)
 }
 
-fn is_in_sticky_dir(path: &Path) -> bool {
-    parent_metadata(path).is_some_and(|dir| dir.mode() & STICKY != 0)
+/// Whether `path` is below a directory like `/tmp`.
+fn is_below_shared_dir(path: &Path) -> bool {
+    const SHARED: u32 = STICKY | 0o002;
+    path.ancestors().filter_map(parent_metadata).any(|dir| dir.mode() & SHARED == SHARED)
 }
 
 fn is_mount_point(dir: &Path, metadata: &Metadata) -> bool {
