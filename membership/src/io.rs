@@ -38,6 +38,9 @@ pub enum Input {
     Measure { peer: NodeId },
     /// A network interface of this machine has gained or lost an address.
     NetworkChanged,
+    /// An interface has gained or lost an address just now. [`Input::NetworkChanged`] follows only when the
+    /// routes have settled, and by then the first announcements of the new network have arrived.
+    InterfacesChanged,
     /// The last connection to this member closed.
     Disconnected { peer: NodeId, reason: DisconnectCause },
     /// A dial requested by [`Output::Dial`] failed.

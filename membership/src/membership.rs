@@ -151,10 +151,10 @@ impl Core for Membership {
                 self.view_sync.on_connection_replaced(&peer);
             }
             Input::Measure { peer } => cx.effect(Effect::Ping(peer)),
+            Input::InterfacesChanged => self.announcements.clear(),
             Input::NetworkChanged => {
                 self.detector.on_network_changed(cx);
                 self.nat.reset();
-                self.announcements.clear();
                 self.dialer.on_network_changed(cx, view, self.detector.links());
             }
             Input::Seed { peer, addresses } => self.dialer.add_seed(cx, view, peer, addresses),

@@ -113,7 +113,8 @@ fn a_repeated_announcement_renews_only_its_own_address() {
 
 #[test]
 fn a_new_network_a_sleep_and_a_connection_each_end_the_dials() {
-    for input in [Input::NetworkChanged, Input::Suspended { lasted: s(60) }, Input::Connected { peer: bob() }]
+    for input in
+        [Input::InterfacesChanged, Input::Suspended { lasted: s(60) }, Input::Connected { peer: bob() }]
     {
         let mut ada = Laptop::start();
         ada.hear(bob(), address(STRANGER, 1));
@@ -126,6 +127,18 @@ fn a_new_network_a_sleep_and_a_connection_each_end_the_dials() {
         assert_eq!(ada.take_dialled(), [].into());
         assert!(ada.membership.announced_but_unreachable().is_empty());
     }
+}
+
+#[test]
+fn the_first_announcement_on_a_new_network_is_kept() {
+    let mut ada = Laptop::start();
+    ada.handle(Input::InterfacesChanged);
+    ada.hear(bob(), address(2, 7171));
+    ada.handle(Input::NetworkChanged);
+    ada.take_dialled();
+
+    ada.run(s(1));
+    assert_eq!(ada.take_dialled(), [address(2, 7171)].into());
 }
 
 #[test]

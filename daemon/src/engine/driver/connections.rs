@@ -14,6 +14,7 @@ use chinwag_net::nat::{ExternalAddresses, Mapper};
 use chinwag_net::transport::{DialFailure, DisconnectReason, Inbox, NetEvent, Network, Path, SendError};
 use chinwag_node::{Input, Node};
 use chinwag_os::{clock, lock};
+use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 use tokio::sync::watch;
 
@@ -147,8 +148,12 @@ impl Connections {
             // After this event and the next, the driver passes the resulting addresses to the node.
             NetEvent::AddressObserved { by, at } => lock(&self.external_addresses).observe(now, by, at),
             NetEvent::Listening(addresses) => {
-                self.listen_addresses.send_replace(addresses.clone());
+                let before = self.listen_addresses.send_replace(addresses.clone());
+                let has_changed = BTreeSet::from_iter(&before) != BTreeSet::from_iter(&addresses);
                 lock(&self.external_addresses).set_listening(addresses);
+                if has_changed {
+                    return vec![Membership::InterfacesChanged.into()];
+                }
             }
             NetEvent::ListenerFailed(why) => {
                 reporter.emit(LogEvent::ListenerFailed { why });

@@ -229,8 +229,12 @@ impl ConnectionManager {
         id
     }
 
-    /// Sets our listening addresses, and returns the previous ones.
+    /// Sets our listening addresses, and returns the previous ones. A change ends the dials of discovered
+    /// addresses, because they would show a stranger where this machine is now.
     pub(super) fn replace_own_addresses(&mut self, own: Vec<Address>) -> Vec<Address> {
+        if own != self.own {
+            self.discovered_dials.clear();
+        }
         std::mem::replace(&mut self.own, own)
     }
 
@@ -245,7 +249,6 @@ impl ConnectionManager {
     pub(super) fn report_move(&mut self) {
         self.dials.clear();
         self.extra_dials.clear();
-        self.discovered_dials.clear();
         self.relay_dials.clear();
         self.emit((NetEvent::Moved, None));
     }
