@@ -21,7 +21,7 @@ pub fn check_writers(dir: &Path) -> Result<(), Failure> {
     let is_private = dir.metadata().and_then(|it| Access::of(dir, &it)).is_ok_and(|it| it.is_private());
     for entry in dir.read_dir().into_iter().flatten().flatten() {
         match find_other_writer(&entry.path()) {
-            Ok(Some(OtherWriter::AllUsers { .. })) if is_private => {}
+            Ok(Some(OtherWriter::AllUsers { .. } | OtherWriter::SharedDir { .. })) if is_private => {}
             // Blobs are checked against their hashes, so their link may lead to any disk.
             Ok(Some(_)) if is_private && entry.file_name() == "blobs" => {}
             Ok(Some(other)) => return Err(directory_refusal(dir, other)),
@@ -72,6 +72,10 @@ fn refusal(path: &Path, obeyed: &Path, other: OtherWriter) -> Failure {
             )
         }
         OtherWriter::AllUsers { path, access } => access.protect_command(path),
+        OtherWriter::SharedDir { path } => format!(
+            "use {}; if chinwag has run here before, read config.toml, and move your own files there",
+            quote(path.join("chinwag"))
+        ),
     };
     Failure::new(Kind::Permission, message)
         .because(other.to_string())

@@ -261,7 +261,8 @@ async fn wait_for_invite(path: &Path, events: &EventSink) -> Result<Invite, Fail
     events.emit(LogEvent::JoinWaiting { file: path.to_owned() });
     loop {
         // A planted invite would make this machine a member of the other user's overlay.
-        match read_checked(path)? {
+        let other_way = "if you trust that invite, put its text into the variable CHINWAG_JOIN";
+        match read_checked(path).map_err(|refusal| refusal.hint(other_way))? {
             // A file without a final newline is complete if it parses, because an invite has a checksum.
             Ok(text) if text.ends_with('\n') || parse_invite(text.trim()).is_ok() => {
                 return parse_invite(text.trim());

@@ -102,6 +102,9 @@ async fn the_hint_for_a_wrong_mode_makes_the_daemon_start() {
         .await
         .exits(0);
 
+    let refused = machine.assert_refused("./chinwag up --data shared").await.assert_stderr("shared/chinwag");
+    assert!(!refused.err.contains("chmod"), "other users need that directory: {}", refused.err);
+
     for _ in ["the directory", "the file"] {
         let refused = machine.assert_refused("ada ./chinwag up --data shared/data").await;
         let hint = refused.err.lines().find(|line| line.contains("read shared/data/config.toml")).unwrap();

@@ -23,6 +23,9 @@ pub enum OtherWriter {
     Owner { path: PathBuf, owner: User },
     #[display("all users may write to {} ({access})", path.display())]
     AllUsers { path: PathBuf, access: Access },
+    /// A directory such as `/tmp`, which would pass as a parent. Other programs need its mode.
+    #[display("all users may create files in {}", path.display())]
+    SharedDir { path: PathBuf },
 }
 
 /// Finds the first entry on the way to `path`, itself included, that belongs to neither this user nor root,

@@ -64,8 +64,8 @@ fn check_entry(path: &Path, metadata: &Metadata, is_parent: bool) -> io::Result<
     if !access.is_writable_by_all() || metadata.is_symlink() || metadata.file_type().is_char_device() {
         return Ok(None);
     }
-    if is_parent && (metadata.mode() & STICKY != 0 || is_roots && is_mount_point(path, metadata)) {
-        return Ok(None);
+    if metadata.is_dir() && (metadata.mode() & STICKY != 0 || is_roots && is_mount_point(path, metadata)) {
+        return Ok((!is_parent).then(|| OtherWriter::SharedDir { path: path.to_owned() }));
     }
     Ok(Some(OtherWriter::AllUsers { path: path.to_owned(), access }))
 }
@@ -124,7 +124,9 @@ mod tests {
         /// The entry for which `path` is refused.
         fn refused(&self, path: &str) -> Option<PathBuf> {
             let other = find_other_writer(&self.at(path)).unwrap()?;
-            let (OtherWriter::Owner { path, .. } | OtherWriter::AllUsers { path, .. }) = other;
+            let (OtherWriter::Owner { path, .. }
+            | OtherWriter::AllUsers { path, .. }
+            | OtherWriter::SharedDir { path }) = other;
             Some(path)
         }
     }
