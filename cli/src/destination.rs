@@ -142,11 +142,9 @@ impl Destination {
         let unpacked = part.with_extension(UNPACKED_EXTENSION);
         // A process that was killed may have left it.
         let _ = remove_tree(&unpacked);
-        let entries = folder::unpack(&self.file, &unpacked, excluded, bar).await?;
+        folder::unpack(&self.file, &unpacked, excluded, bar).await?;
         rename(&unpacked, path, false)?;
         self.len = 0;
-        // The folder is complete. Without the list, its first update only fetches and keeps more.
-        let _ = folder::remember(path, entries);
         Ok(())
     }
 }

@@ -56,7 +56,7 @@ pages! {
     several_laptops => "docs/src/several-laptops.md",
     working => "docs/src/working.md",
     questions => "docs/src/questions.md",
-    sharing_files => "docs/src/files.md",
+    sharing_files => "docs/src/files.md" with "rsync",
     on_the_road => "docs/src/on-the-road.md",
     new_laptop => "docs/src/new-laptop.md",
     raspberry_pi => "docs/src/raspberry-pi.md",

@@ -45,9 +45,9 @@ mod dht {
 
 /// The files and folders of users.
 mod files {
-    mod folder_updates;
     pub(crate) mod folders;
     mod overwriting;
+    mod repeated_puts;
     pub(crate) mod storing;
 }
 

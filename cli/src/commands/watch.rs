@@ -27,7 +27,7 @@ use std::time::Duration;
 /// the last 4,096 changes since its start. If the position is older, the watch says so and shows the current
 /// value of each key.
 ///
-/// With --to, --file or a COMMAND the watch acts on the current state instead: once at the start, and again a
+/// With --to or a COMMAND the watch acts on the current state instead: once at the start, and again a
 /// moment after a new value. One command runs at a time, and a failed one is
 /// repeated after 1 s, 2 s, and so on up to a minute. Such a watch waits for its daemon, and runs until a
 /// signal ends it together with its command. A command that asks at the terminal fails.
@@ -37,8 +37,7 @@ use std::time::Duration;
   chinwag watch cfg/ --current  # the values below cfg/, then their changes
   chinwag watch greeting --count 1  # waits for the next change
   chinwag watch dns/hosts --to /etc/dnsmasq.d/hosts -- systemctl reload dnsmasq
-  chinwag watch cfg/ -- ./apply
-  chinwag watch --file photos -- chinwag file get photos --update")]
+  chinwag watch cfg/ -- ./apply")]
 pub(crate) struct WatchArgs {
     #[command(flatten)]
     pattern: PatternArg,

@@ -135,51 +135,6 @@ pub struct FileFetched {
     pub concurrent: Vec<BlobHash>,
     /// The duration of the command.
     pub after_ms: f64,
-    /// What `--update` has changed, or with `--dry-run` would change.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub update: Option<FileUpdate>,
-}
-
-/// The changes of `chinwag file get --update`. Each path begins with the name of the file or folder.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct FileUpdate {
-    /// The size of the chunks that were fetched.
-    pub fetched_bytes: u64,
-    /// The files and links that are new here.
-    pub added: Vec<String>,
-    /// The files and links that had other content, or have become a folder;
-    /// and those in a folder that has become a file.
-    pub replaced: Vec<String>,
-    /// The files and links that `--delete` has removed.
-    pub removed: Vec<String>,
-    /// The files and directories that have got another mode.
-    pub mode_changed: Vec<String>,
-    /// The files and links that the folder doesn't have, and that stay without `--delete`.
-    pub extra: Vec<String>,
-    /// The replaced and removed files that no get has written. They may be local edits, and never expire.
-    pub edited: Vec<String>,
-    /// The files that an interrupted update has moved, and that may be local edits too. These paths lead to
-    /// the files in the hidden folder.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub edited_earlier: Vec<String>,
-    /// The directory that has the replaced and removed files now.
-    pub moved_to: Option<String>,
-    /// Present if the update has found its disk short of room, and the hidden folder had files.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub shortage: Option<DiskShortage>,
-}
-
-/// What the hidden folder of an update takes of a disk that is short of room.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct DiskShortage {
-    /// The path of the hidden folder.
-    pub hidden_folder: String,
-    /// The size of its files after the update.
-    pub hidden_bytes: u64,
-    /// The number of replaced and removed files that were deleted before their time, to make room.
-    pub deleted_files: u64,
-    /// The number of unedited files that remain in [`FileUpdate::moved_to`].
-    pub kept_files: u64,
 }
 
 /// The query of `GET /v1/files`.

@@ -145,8 +145,8 @@ pub use event::{AppliedOp, Change, EventsQuery, NodeEvent, Position, Ready, Rese
 pub use explain::{EvidenceEntry, EvidenceKind, ExplainQuery, Explanation, FailedDial, PhiSample, Silences};
 pub use failure::{Exit, Failure, Kind, on_member};
 pub use file::{
-    DiskShortage, FileFetched, FileGetQuery, FileInfo, FilePutQuery, FileRemoveQuery, FileRemoved,
-    FileStored, FileUpdate, Files, FilesQuery,
+    FileFetched, FileGetQuery, FileInfo, FilePutQuery, FileRemoveQuery, FileRemoved, FileStored, Files,
+    FilesQuery,
 };
 pub use grants::{EvictRequest, Evicted, GrantRequest, GrantRow, Grants, Renewed};
 pub use history::{

@@ -6,8 +6,10 @@ use chinwag_api::file::normalize_name;
 use std::collections::BTreeSet;
 use std::path::Path;
 
-/// Whether chinwag gives the last name of `path` to what it keeps beside a user's files: the hidden folder of
-/// an update, an unfinished file, or a watch's copy. Case is ignored, as by some file systems.
+/// Whether chinwag gives the last name of `path` to what it keeps beside a user's files: an unfinished file,
+/// or a watch's copy. Case is ignored, as by some file systems.
+///
+/// `.NAME.replaced` counts too. Earlier builds moved a user's edits there, which a put must not share.
 pub fn is_own_name(path: &Path) -> bool {
     let name = path.file_name().unwrap_or_default().to_string_lossy().to_ascii_lowercase();
     let Some((stem, extension)) = name.strip_prefix('.').and_then(|name| name.rsplit_once('.')) else {

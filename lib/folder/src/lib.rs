@@ -1,10 +1,9 @@
-//! Packs a local folder as one archive, and creates or updates a local copy from such an archive.
+//! Packs a local folder as one archive, and creates a local copy from such an archive.
 //!
 //! | command | begin with |
 //! |---|---|
 //! | `file put` | [`pack()`] for a folder, [`source::SourceFile`] for each file |
-//! | `file get` | [`unpack()`], and then [`remember`] |
-//! | `file get --update` | [`Update`] |
+//! | `file get` | [`unpack()`] |
 //!
 //! The crate knows no daemon: its caller stores and fetches the bytes. Chunks and manifests are defined in
 //! [`chinwag_api::file`].
@@ -12,7 +11,7 @@
 //! # Trust
 //!
 //! Any member can store an archive, so each entry is checked before the first is written. No path and no link
-//! may lead out of the folder, and no local link is followed. An update keeps what it replaces.
+//! may lead out of the folder, and no local link is followed.
 //!
 //! # Format
 //!
@@ -26,17 +25,13 @@ mod pack;
 pub mod source;
 mod target;
 mod unpack;
-mod update;
 
 pub use exclusion::is_own_name;
 pub use pack::pack;
 pub use unpack::unpack;
-pub use update::{StoredFile, Update, UpdateOptions, remember, was_fetched};
 
-use chinwag_base::BlobHash;
 use chinwag_os::fs::entry_name;
-use serde::{Deserialize, Serialize};
-use std::io::{self, Read};
+use std::io;
 use std::path::{Component, Path, PathBuf};
 
 const UNSUPPORTED_TYPE: &str = "it is not a file, a folder or a symbolic link";
@@ -45,39 +40,29 @@ const UNSUPPORTED_TYPE: &str = "it is not a file, a folder or a symbolic link";
 const DEPTH_MAX: usize = 128;
 
 /// A file, a directory or a link of an archive.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct Entry {
+#[derive(Debug, Clone, PartialEq)]
+struct Entry {
     /// The path in the folder; empty for the folder itself.
-    #[serde(with = "any_path")]
     path: PathBuf,
     content: Content,
     /// Whether it is a link to a directory of the archive. Windows has a kind of link for that.
     links_to_dir: bool,
     mode: u32,
     modified_unix_s: u64,
-    /// The [`file_hash`] or the [`link_hash`], once the archive has been read.
-    hash: Option<BlobHash>,
-    /// The offsets of its headers, and of a file's bytes, in that archive.
-    start: u64,
+    /// The offset of a file's bytes in the archive, once that has been read.
     offset: u64,
 }
 
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
+#[derive(Debug, Clone, PartialEq, Eq)]
 enum Content {
     Dir,
-    File {
-        len: u64,
-    },
-    Link {
-        #[serde(with = "any_path")]
-        target: PathBuf,
-    },
+    File { len: u64 },
+    Link { target: PathBuf },
 }
 
 impl Entry {
     fn new(path: PathBuf, content: Content, mode: u32, modified_unix_s: u64) -> Self {
-        Entry { path, content, links_to_dir: false, mode, modified_unix_s, hash: None, start: 0, offset: 0 }
+        Entry { path, content, links_to_dir: false, mode, modified_unix_s, offset: 0 }
     }
 
     /// The offset of the next entry.
@@ -101,30 +86,6 @@ impl Entry {
     fn len(&self) -> u64 {
         if let Content::File { len } = self.content { len } else { 0 }
     }
-}
-
-/// serde's own encoding of a path refuses one that isn't Unicode.
-mod any_path {
-    use serde::{Deserialize as _, Deserializer, Serialize as _, Serializer};
-    use std::ffi::OsString;
-    use std::path::{Path, PathBuf};
-
-    pub(super) fn serialize<S: Serializer>(path: &Path, to: S) -> Result<S::Ok, S::Error> {
-        path.to_str().ok_or(path.as_os_str()).serialize(to)
-    }
-
-    pub(super) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<PathBuf, D::Error> {
-        Ok(Result::<PathBuf, OsString>::deserialize(from)?.unwrap_or_else(PathBuf::from))
-    }
-}
-
-fn file_hash(bytes: impl Read) -> io::Result<BlobHash> {
-    Ok(BlobHash::from_bytes(blake3::Hasher::new().update_reader(bytes)?.finalize().into()))
-}
-
-/// No file has the hash of a link.
-fn link_hash(target: &Path) -> BlobHash {
-    BlobHash::from_bytes(blake3::derive_key("chinwag symbolic link", target.as_os_str().as_encoded_bytes()))
 }
 
 /// Like [`Path::join`], but without a final separator if `inner` is empty.

@@ -11,7 +11,7 @@ use tar::{Builder, EntryType, Header};
 
 pub(super) const BLOCK_BYTES: u64 = chinwag_api::file::cut::BLOCK_BYTES as u64;
 /// The zeros that end an archive.
-pub(super) const END_BYTES: u64 = 2 * BLOCK_BYTES;
+const END_BYTES: u64 = 2 * BLOCK_BYTES;
 
 /// Returns the archive of the folder `root`, in which it is called `name`, and the archive's length if no
 /// file changes. `omitted` receives the path of each entry that is left out without being `excluded`, and the
@@ -36,8 +36,8 @@ pub fn pack(
     Ok((packer.chain(io::repeat(0).take(END_BYTES)), len))
 }
 
-/// Lists the entries of a folder in the order of its archive, without their hashes.
-pub(super) fn scan(root: &Path, excluded: &[Pattern], omitted: &Sender<String>) -> io::Result<Vec<Entry>> {
+/// Lists the entries of a folder in the order of its archive.
+fn scan(root: &Path, excluded: &[Pattern], omitted: &Sender<String>) -> io::Result<Vec<Entry>> {
     let mut entries = Vec::new();
     let mut waiting = vec![PathBuf::new()];
     while let Some(inner) = waiting.pop() {
@@ -61,7 +61,7 @@ pub(super) fn scan(root: &Path, excluded: &[Pattern], omitted: &Sender<String>) 
 }
 
 /// The tar headers of an entry in the folder `name`.
-pub(super) fn headers(name: &str, entry: &Entry) -> io::Result<Vec<u8>> {
+fn headers(name: &str, entry: &Entry) -> io::Result<Vec<u8>> {
     let path = Path::new(name).join(&entry.path);
     let mut header = Header::new_gnu();
     let mut builder = Builder::new(Vec::new());

@@ -1,7 +1,7 @@
 use super::*;
 use indicatif::ProgressBar;
 use std::fs;
-use std::io::Cursor;
+use std::io::{Cursor, Read};
 use std::sync::mpsc::channel;
 use tar::EntryType::{
     self, Block, Char, Directory, Fifo, GNULongName, GNUSparse, Link, Regular, Symlink, XHeader,
@@ -30,7 +30,7 @@ fn forge(entries: &[Forged]) -> Vec<u8> {
 }
 
 async fn unpack_at(archive: &[u8], root: &Path) -> io::Result<()> {
-    unpack(Cursor::new(archive), root, &[], &ProgressBar::hidden()).await.map(drop)
+    unpack(Cursor::new(archive), root, &[], &ProgressBar::hidden()).await
 }
 
 fn packed(root: &Path) -> Vec<u8> {
@@ -136,7 +136,7 @@ fn a_folder_packs_to_the_bytes_of_the_first_release() {
         chinwag_os::fs::set_attributes(&opened, None, Some(1_700_000_000)).unwrap();
         opened.set_permissions(std::os::unix::fs::PermissionsExt::from_mode(mode)).unwrap();
     }
-    let hash = BlobHash::of(&packed(dir.path())).to_string();
+    let hash = chinwag_base::BlobHash::of(&packed(dir.path())).to_string();
     assert_eq!(hash, "64f9e5d150c2a777833edaedb0a65c42bbbebc9652e1cec9db4b4758b9569980");
 }
 

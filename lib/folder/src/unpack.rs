@@ -5,11 +5,11 @@
 
 use super::exclusion::wanted;
 use super::target::Target;
-use super::{Content, Entry, UNSUPPORTED_TYPE, check_depth, check_link, file_hash, link_hash};
+use super::{Content, Entry, UNSUPPORTED_TYPE, check_depth, check_link};
 use chinwag_api::Pattern;
 use chinwag_os::fs::{self as os, entry_name};
 use indicatif::ProgressBar;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::io::{self, ErrorKind, Read, Seek, SeekFrom};
 use std::path::{Path, PathBuf};
 use tar::{Archive, EntryType};
@@ -18,38 +18,31 @@ use tokio::task::coop::consume_budget;
 /// The longest path or target of a link, as on Linux.
 const PATH_BYTES_MAX: u64 = 4_096;
 
-/// Creates the directory `root` with the folder in `archive`, durably, and returns all its entries.
+/// Creates the directory `root` with the folder in `archive`, durably.
 /// After an error or a cancellation, a part of it remains.
 pub async fn unpack(
     mut archive: impl Read + Seek,
     root: &Path,
     excluded: &[Pattern],
     bar: &ProgressBar,
-) -> io::Result<Vec<Entry>> {
-    let entries = read_entries(&mut archive, BTreeMap::new()).await?;
+) -> io::Result<()> {
+    let entries = read_entries(&mut archive).await?;
     let wanted = wanted(&entries, excluded);
     let target = Target::open(root)?;
     create(bar.wrap_read(archive), &wanted, &target).await?;
     wanted.iter().filter(|entry| entry.is_dir()).try_for_each(|dir| target.finish_dir(dir))?;
-    os::sync_batch(&target.open_file(Path::new(""))?)?;
-    Ok(entries)
+    os::sync_batch(&target.open_file(Path::new(""))?)
 }
 
-/// Reads and checks the entries of an archive, except those that are `known` by their start.
-/// Each one follows its directory.
-pub(super) async fn read_entries(
-    mut archive: impl Read + Seek,
-    mut known: BTreeMap<u64, Entry>,
-) -> io::Result<Vec<Entry>> {
+/// Reads and checks the entries of an archive. Each one follows its directory.
+async fn read_entries(mut archive: impl Read + Seek) -> io::Result<Vec<Entry>> {
+    let archive_len = archive.seek(SeekFrom::End(0))?;
     let mut entries: Vec<Entry> = Vec::new();
     let mut dirs = BTreeSet::new();
-    loop {
-        let start = entries.last().map_or(0, Entry::end);
-        let Some(entry) =
-            known.remove(&start).map_or_else(|| read_entry(&mut archive, start), |it| Ok(Some(it)))?
-        else {
-            break;
-        };
+    while let Some(entry) = read_entry(&mut archive, entries.last().map_or(0, Entry::end))? {
+        if entry.len() > archive_len.saturating_sub(entry.offset) {
+            return Err(entry_refusal(&entry, io::Error::other("unexpected EOF in the archive")));
+        }
         if !entry.path.parent().map_or(entry.is_dir(), |parent| dirs.contains(parent)) {
             return Err(entry_refusal(&entry, io::Error::other("it is not in a folder of the archive")));
         }
@@ -72,54 +65,42 @@ fn read_entry(mut archive: impl Read + Seek, start: u64) -> io::Result<Option<En
     check_headers(&mut archive)?;
     archive.seek(SeekFrom::Start(start))?;
     let mut parser = Archive::new(archive);
-    let Some(mut raw) = parser.entries()?.next().transpose()? else { return Ok(None) };
-    let entry = describe(&mut raw).map_err(|error| refusal(&raw.path_bytes(), error))?;
-    Ok(Some(Entry { start, offset: start + raw.raw_file_position(), ..entry }))
+    let Some(raw) = parser.entries()?.next().transpose()? else { return Ok(None) };
+    let entry = describe(&raw).map_err(|error| refusal(&raw.path_bytes(), error))?;
+    Ok(Some(Entry { offset: start + raw.raw_file_position(), ..entry }))
 }
 
-fn describe(entry: &mut tar::Entry<'_, impl Read>) -> io::Result<Entry> {
+fn describe(entry: &tar::Entry<'_, impl Read>) -> io::Result<Entry> {
     let path = inner_path(&entry.path_bytes())?;
     let kind = entry.header().entry_type();
     check_depth(&path)?;
     if !kind.is_dir() && path.file_name().is_none() {
         return Err(io::Error::other("it is not in a folder of the archive"));
     }
-    let (content, hash) = if kind.is_symlink() {
+    let content = if kind.is_symlink() {
         let target = entry.link_name()?.unwrap_or_default().into_owned();
         check_link(&path, &target)?;
-        let hash = link_hash(&target);
-        return Ok(Entry { hash: Some(hash), ..Entry::new(path, Content::Link { target }, 0o777, 0) });
+        return Ok(Entry::new(path, Content::Link { target }, 0o777, 0));
     } else if kind.is_dir() {
-        (Content::Dir, None)
+        Content::Dir
     } else if kind.is_file() {
-        let len = entry.size();
-        let mut bytes = entry.take(len);
-        let hash = file_hash(&mut bytes)?;
-        if bytes.limit() > 0 {
-            return Err(io::Error::other("unexpected EOF in the archive"));
-        }
-        (Content::File { len }, Some(hash))
+        Content::File { len: entry.size() }
     } else {
         return Err(io::Error::other(UNSUPPORTED_TYPE));
     };
-    // The next update must be able to read the entry.
+    // The sender could read the entry, perhaps through its group. The receiver will be its owner.
     let mode = entry.header().mode()? | if kind.is_dir() { 0o500 } else { 0o400 };
-    Ok(Entry { hash, ..Entry::new(path, content, mode, entry.header().mtime()?) })
+    Ok(Entry::new(path, content, mode, entry.header().mtime()?))
 }
 
 /// Creates the first of the entries as `root`, and the others below it.
 /// Nothing is durable before [`os::sync_batch`].
-pub(super) async fn create(
-    mut archive: impl Read + Seek,
-    entries: &[&Entry],
-    root: &Target,
-) -> io::Result<()> {
+async fn create(mut archive: impl Read + Seek, entries: &[&Entry], root: &Target) -> io::Result<()> {
     // Windows creates entries by their paths, which must not lead through a link.
     let (links, others): (Vec<&Entry>, Vec<_>) =
         entries.iter().partition(|entry| matches!(entry.content, Content::Link { .. }));
     for entry in others.into_iter().chain(links) {
-        let inner = entry.path.strip_prefix(&entries[0].path).map_err(io::Error::other)?;
-        let file = root.create(inner, entry, &mut archive).map_err(|error| entry_refusal(entry, error))?;
+        let file = root.create(entry, &mut archive).map_err(|error| entry_refusal(entry, error))?;
         file.map_or(Ok(()), os::close_in_batch)?;
         tokio::task::yield_now().await;
     }
@@ -141,7 +122,7 @@ fn check_headers(archive: impl Read) -> io::Result<()> {
     Ok(())
 }
 
-pub(super) fn entry_refusal(entry: &Entry, error: io::Error) -> io::Error {
+fn entry_refusal(entry: &Entry, error: io::Error) -> io::Error {
     refusal(entry.path.as_os_str().as_encoded_bytes(), error)
 }
 

@@ -20,14 +20,11 @@ mod sync_files;
 mod writers;
 
 pub use entries::{
-    ChangeClock, Stamp, changeable_mode, create_dir_in, create_file_in, exchange, has_room_beside,
-    rename_to_vacant, reopen_for_attributes, set_exact_mode, symlink_in, without_umask,
+    changeable_mode, create_dir_in, create_file_in, reopen_for_attributes, set_exact_mode, symlink_in,
 };
 pub use links::follow_links;
 pub use options::PrivateOptions;
-pub use replacement::{
-    copy_access, move_into, move_over, must_write_in_place, replace_keeping_access, staging_path,
-};
+pub use replacement::{copy_access, move_over, replace_keeping_access, staging_path};
 pub use sync_files::sync_files;
 pub use writers::{OtherWriter, find_other_writer};
 
@@ -150,7 +147,7 @@ pub fn set_attributes(file: &File, mode: Option<u32>, modified_unix_s: Option<u6
         results.push(file.set_modified(modified));
     }
     if let Some(mode) = mode {
-        results.push(set_exact_mode(file, without_umask(mode)));
+        results.push(set_exact_mode(file, imp::without_umask(mode)));
     }
     for result in results {
         if let Err(error) = result
@@ -160,11 +157,6 @@ pub fn set_attributes(file: &File, mode: Option<u32>, modified_unix_s: Option<u6
         }
     }
     Ok(())
-}
-
-/// Lets the owner change the entries of the open directory `dir`.
-pub fn make_writable(dir: &File) -> io::Result<()> {
-    imp::make_writable(dir)
 }
 
 /// Like [`std::fs::remove_dir_all`], but also removes read-only directories.

@@ -63,7 +63,7 @@ fn describe(root: &Path) -> BTreeMap<PathBuf, String> {
     found
 }
 
-pub(crate) fn entries(dir: &Path) -> Vec<String> {
+fn entries(dir: &Path) -> Vec<String> {
     let mut names: Vec<_> =
         dir.read_dir().unwrap().map(|e| e.unwrap().file_name().into_string().unwrap()).collect();
     names.sort();
@@ -102,7 +102,7 @@ async fn a_tree_arrives_equal_after_a_kill_of_each_command() {
     if !out.join("photos").exists() {
         let fetched = env.run("-n bob file get photos -o out --json").await.exits(0).json();
         assert_eq!(fetched["resumed_bytes"], fetched["bytes"]);
-        assert_eq!(entries(&out), [".photos.replaced", "photos"]);
+        assert_eq!(entries(&out), ["photos"]);
     }
     assert!(describe(&out.join("photos")) == describe(&tree));
     [tree, out].iter().for_each(|dir| chinwag_os::fs::remove_tree(dir).unwrap());
@@ -131,8 +131,6 @@ async fn a_folder_is_not_merged_by_a_plain_get_and_a_forged_one_is_not_unpacked(
         .assert_stderr("for the next attempt");
     let left = entries(&env.path().join("out"));
     assert!(matches!(&left[..], [download] if download.ends_with(".part")), "{left:?}");
-    env.run("file get evil -o out --update").await.exits(4).assert_stderr("may lead out of the folder");
-    assert!(!env.path().join("out/evil").exists());
 
     env.run("file put notes/.").await.exits(0);
     assert!(env.run("file ls notes/").await.exits(0).out.contains("\nnotes/ "));
@@ -187,8 +185,7 @@ async fn several_files_keep_their_modes_and_times() {
         $ chinwag file get *.sh a.key c.sh -o out
         ! out/a.key 5 B after [..]
         ! error: out/b.sh exists already
-        ! try: chinwag file get b.sh -o out/b.sh --update keeps what it replaces
-        ! or: chinwag file get b.sh -o out/b.sh replaces it
+        ! try: chinwag file get b.sh -o out/b.sh replaces it
         ! out/c.sh 4 B after [..]
         ? 4
         $ chinwag file put in/.hidden

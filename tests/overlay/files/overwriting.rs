@@ -10,10 +10,9 @@ use std::path::Path;
 const OLD: &str = "# A longer text than the new one.\n";
 const NEW: &str = "metered = true\n";
 /// Scripts that give the file `$f` the line [`NEW`].
-const WRITERS: [&str; 5] = [
+const WRITERS: [&str; 4] = [
     "chinwag get key -o $f",
     "chinwag file get config.toml -o $f",
-    "chinwag file get config.toml -o $f --update",
     "chinwag watch key --to $f -- sh -c 'kill $PPID'",
     "chinwag config set metered on",
 ];
@@ -47,37 +46,6 @@ fn access_control_list() -> Vec<u8> {
 fn attribute(path: &Path, name: &str) -> Option<Vec<u8>> {
     let mut value = [0u8; 256];
     getxattr(path, name, &mut value[..]).ok().map(|len| value[..len].to_vec())
-}
-
-#[tokio::test]
-async fn a_replaced_file_of_a_folder_keeps_its_attributes_and_gets_the_change_of_the_stored_mode() {
-    let env = TestEnv::new();
-    let _ada = start(&env).await;
-    let put = "mkdir -p site copy; echo $TEXT > site/page; chmod $MODE site/page; chinwag file put site";
-    let update = async |text, mode| {
-        run(
-            &env,
-            &["sh"],
-            &format!("TEXT={text}; MODE={mode}; umask 022; {put}; chinwag file get site -o copy --update"),
-        )
-        .await;
-    };
-    update("old", 644).await;
-    let path = env.path().join("copy/site/page");
-    if setxattr(&path, "user.colour", b"red", XattrFlags::empty()).is_err() {
-        return skip("the file system has no extended attributes");
-    }
-    // Only root may do this.
-    let _ = chown(&path, Some(USER), None);
-    fs::set_permissions(&path, Permissions::from_mode(0o664)).unwrap();
-    let owner = path.metadata().unwrap().uid();
-    update("new", 640).await;
-    let after = path.metadata().unwrap();
-    assert_eq!(
-        (fs::read(&path).unwrap(), after.uid(), after.mode() & 0o777),
-        (b"new\n".into(), owner, 0o660)
-    );
-    assert_eq!(attribute(&path, "user.colour"), Some(b"red".into()));
 }
 
 #[tokio::test]
@@ -131,7 +99,7 @@ async fn a_file_that_is_mounted_by_itself_is_written_in_place() {
     let outside = env.path().join("outside");
     // As in a container whose other files are read-only.
     let read_only = "mkdir ro; : >ro/f; mount --bind -o ro ro ro; f=ro/f; export TMPDIR=$PWD;";
-    for (before, writer) in WRITERS.map(|writer| ("", writer)).into_iter().chain([(read_only, WRITERS[3])]) {
+    for (before, writer) in WRITERS.map(|writer| ("", writer)).into_iter().chain([(read_only, WRITERS[2])]) {
         fs::write(&outside, OLD).unwrap();
         fs::set_permissions(&outside, Permissions::from_mode(0o4644)).unwrap();
         run(&env, &unshare, &format!("{before} mount --bind outside $f; {writer}")).await;
@@ -139,6 +107,6 @@ async fn a_file_that_is_mounted_by_itself_is_written_in_place() {
         assert!(text == NEW || writer.contains("config set") && text.contains(NEW), "{writer}: {text}");
         assert_eq!(outside.metadata().unwrap().mode() & 0o7777, 0o644, "{writer}");
     }
-    let kept = "grep -rq longer ada/.config.toml.replaced; grep -q longer ada/.config.toml.*~ && grep -q longer .f.*~";
+    let kept = "grep -q longer ada/.config.toml.*~ && grep -q longer .f.*~";
     run(&env, &["sh"], kept).await;
 }

@@ -96,8 +96,7 @@ async fn a_file_is_put_replaced_removed_and_restored_by_name() {
         ! note 6 B after [..]
         $ chinwag file get note
         ! error: note exists already
-        ! try: chinwag file get note -o note --update keeps what it replaces
-        ! or: chinwag file get note -o note replaces it
+        ! try: chinwag file get note -o note replaces it
         ? 4
         $ chinwag file put two --as note
         note 7 B · on 1 of 1 member after [..]

@@ -77,7 +77,6 @@ async fn the_data_directory_of_each_release_opens_with_all_that_it_had() {
         assert!(str::from_utf8(&read("invite")).unwrap().trim().parse::<chinwag_base::Invite>().is_ok());
         assert_eq!(env.run("get register --back 1").await.out, "earlier");
         env.run("config root-code").await.exits(0);
-        env.run("file get notes -o copy --update").await.exits(0);
         env.run("data import keys.jsonl --existing overwrite").await.exits(0);
         env.run("data restore latest *").await.exits(0);
         env.run("doctor --store --blobs").await.exits(0);

@@ -1,5 +1,4 @@
 mod escaper;
-mod update;
 
 use super::selection;
 use crate::context::Context;
@@ -9,31 +8,27 @@ use crate::exit::Abort;
 use crate::progress;
 use crate::render::output::{Output, Tone};
 use crate::render::text;
-use chinwag_api::file::normalize_name;
 use chinwag_api::{BlobHash, Client, Exit, Failure, FileFetched, FileInfo, FilesQuery, Kind, Pattern, human};
 use chinwag_base::FileAttributes;
 use chinwag_base::key::printable;
-use chinwag_os::hints::quote;
 use escaper::Escaper;
 use indicatif::ProgressBar;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
-use update::{RequestedFile, UpdateArgs};
 
 /// Fetch files and folders by their names or hashes
 ///
 /// A file or folder appears only once all of it has arrived and is verified, with the time of the original,
 /// and its permissions as far as the umask allows. After an interruption, the same command continues where it
 /// stopped. Only a file that --output names is replaced; it keeps its permissions, and a symbolic link is
-/// followed. A folder that exists is changed only with --update.
+/// followed. A folder that exists is never changed.
 ///
 /// With -o -, a folder is a tar archive. On a terminal, control characters are escaped and binary content is
 /// refused.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   chinwag file get film.mkv photos
-  chinwag file get photos --update
   chinwag file get '*.pdf' -o Documents
   chinwag file get photos -o - | tar -t")]
 pub(super) struct GetArgs {
@@ -46,12 +41,9 @@ pub(super) struct GetArgs {
     /// With -o -, write the exact bytes on a terminal too
     #[arg(long, requires = "output")]
     raw: bool,
-    /// Neither write nor delete the entries of a folder that have this name, or this path in it; they are
-    /// still transferred
+    /// Leave out the entries of a folder that have this name, or this path in it; they are still transferred
     #[arg(long, value_name = "PATTERN")]
     exclude: Vec<Pattern>,
-    #[command(flatten)]
-    update: UpdateArgs,
     /// Wait at most this long for one chunk, such as 30s or 5m [default: 1m]
     #[arg(long, value_name = "TIME", value_parser = timeout)]
     timeout: Option<Duration>,
@@ -73,66 +65,31 @@ impl GetArgs {
         let (hash, file, concurrent) = resolve(&client, name).await?;
         let attributes = file.as_ref().map(|file| file.attributes).unwrap_or_default();
         warn_of_concurrent_puts(context, &concurrent)?;
-        // The user may have typed a hash instead of the name.
-        let stored_name = file.as_ref().map_or(name, |file| &file.name);
-        let path = if self.update.is_update() {
-            self.check_name_is_typed(name, stored_name)?;
-            self.target_of_update(stored_name, attributes.folder)?
-        } else if self.output.as_deref() == Some(Path::new("-")) {
+        if self.output.as_deref() == Some(Path::new("-")) {
             return self.print(&client, name, hash, &mut context.out).await;
-        } else {
-            self.target(name, attributes.folder)?
-        };
+        }
+
+        let path = self.target(name, attributes.folder)?;
         let shown = printable(&path.to_string_lossy()).into_owned();
         let bar = progress::bytes_bar(context, Some(0));
-        let save = async {
-            if !self.update.is_update() {
-                let (bytes, resumed_bytes) = self.save(&client, hash, attributes, &path, &bar).await?;
-                return Ok((bytes, resumed_bytes, None));
-            }
-            let source = RequestedFile {
-                name: stored_name,
-                hash,
-                attributes,
-                timeout_ms: self.timeout.map(to_ms),
-                excluded: &self.exclude,
-            };
-            let (bytes, changes) = self.update.run(&client, source, &path, &bar).await?;
-            Ok((bytes, 0, Some(changes)))
-        };
-        // Neither kind of get pauses once it has begun to replace files.
+        // A get has no await point after it has replaced the path, so the message is true.
         let saved = tokio::select! {
-            saved = save => saved,
+            saved = self.save(&client, hash, attributes, &path, &bar) => saved,
             () = chinwag_os::signal::ctrl_c() => {
                 let failure = Failure::new(Kind::Interrupted, format!("interrupted; the content of {shown} is unchanged"));
                 Err(failure.hint("repeat the command to continue"))
             }
         };
         drop(bar);
-        let (bytes, resumed_bytes, update) = saved?;
+        let (bytes, resumed_bytes) = saved?;
+
         let after_ms = started.elapsed().as_secs_f64() * 1_000.0;
         let concurrent = concurrent.iter().map(|other| other.hash).collect();
-        let fetched = FileFetched { hash, bytes, resumed_bytes, concurrent, after_ms, update };
+        let fetched = FileFetched { hash, bytes, resumed_bytes, concurrent, after_ms };
         if !context.out.json(&fetched)? {
-            self.print_fetched(context, &shown, &fetched)?;
+            print_fetched(context, &shown, &fetched)?;
         }
         Ok(Exit::Yes)
-    }
-
-    fn print_fetched(&self, context: &mut Context, shown: &str, fetched: &FileFetched) -> Result<(), Abort> {
-        let resumed = match fetched.resumed_bytes {
-            0 => String::new(),
-            had => format!(" · continued from {}", human::size(had)),
-        };
-        let size = human::size(fetched.bytes);
-        let took = human::duration_ms(fetched.after_ms);
-        match &fetched.update {
-            None => context.out.note(&format!("{shown}  {size} after {took}{resumed}"))?,
-            Some(changes) => self.update.print(&mut context.out, changes, |counts| {
-                format!("{shown}  {size} · {counts} after {took}")
-            })?,
-        }
-        Ok(())
     }
 
     /// The path to write. A name that another member has chosen can only become a new entry of the directory.
@@ -143,55 +100,15 @@ impl GetArgs {
             Some(path) if !path.is_dir() || is_folder && path.ends_with(name) => path.clone(),
             dir => entry_of(dir.as_deref(), name)?,
         };
-        match path.symlink_metadata() {
-            Err(_) => Ok(path),
-            Ok(_) if is_folder != path.is_dir() || !path.ends_with(name) => {
-                Err(taken_failure(&path).hint(hint(name, "NEW_PATH") + "    or rename the old one first"))
-            }
-            Ok(_) => {
-                let here = hint(name, &text::argument(&path));
-                let failure = taken_failure(&path).hint(format!("{here} --update    keeps what it replaces"));
-                Err(if is_folder {
-                    failure.hint(hint(name, "NEW_PATH"))
-                } else {
-                    failure.hint(here + "    replaces it")
-                })
-            }
+        if path.symlink_metadata().is_err() {
+            return Ok(path);
         }
-    }
 
-    /// Refuses an update by hash unless --output repeats the file's name, which any member may have chosen.
-    fn check_name_is_typed(&self, typed: &str, name: &str) -> Result<(), Failure> {
-        if normalize_name(typed) == name || self.output.as_ref().is_some_and(|path| path.ends_with(name)) {
-            return Ok(());
+        let failure = taken_failure(&path);
+        if is_folder || path.is_dir() {
+            return Err(failure.hint(hint(name, "NEW_PATH") + "    or rename the old one first"));
         }
-        Err(Failure::new(Kind::BadRequest, "an update by hash needs a path that ends with the file's name")
-            .because(format!("its name is {name}"))
-            .hint(hint(typed, "PATH") + " --update"))
-    }
-
-    /// The path to update. It ends with the name, so that a mistyped --output can't replace another folder.
-    fn target_of_update(&self, name: &str, is_folder: bool) -> Result<PathBuf, Failure> {
-        match self.output.as_deref() {
-            Some(path) if path.ends_with(name) => Ok(path.components().collect()),
-            Some(path) if !path.is_dir() => {
-                let message =
-                    format!("{} is neither a directory nor a path that ends with {name}", path.display());
-                let hint = if path.exists() {
-                    hint(name, "DIRECTORY") + " --update"
-                } else {
-                    format!("mkdir {}", quote(path))
-                };
-                Err(Failure::new(Kind::BadRequest, message).hint(hint))
-            }
-            dir => {
-                let path = entry_of(dir, name)?;
-                if is_folder && !path.exists() {
-                    check_not_nested(dir.unwrap_or(Path::new(".")), name)?;
-                }
-                Ok(path)
-            }
-        }
+        Err(failure.hint(hint(name, &text::argument(&path)) + "    replaces it"))
     }
 
     /// Writes the file to `path`. Returns its length, and the number of bytes that an earlier attempt had
@@ -270,6 +187,16 @@ impl GetArgs {
     }
 }
 
+fn print_fetched(context: &mut Context, shown: &str, fetched: &FileFetched) -> io::Result<()> {
+    let resumed = match fetched.resumed_bytes {
+        0 => String::new(),
+        had => format!(" · continued from {}", human::size(had)),
+    };
+    let size = human::size(fetched.bytes);
+    let took = human::duration_ms(fetched.after_ms);
+    context.out.note(&format!("{shown}  {size} after {took}{resumed}"))
+}
+
 fn warn_of_concurrent_puts(context: &mut Context, concurrent: &[FileInfo]) -> io::Result<()> {
     for other in concurrent {
         let sign = context.out.paint_message(Tone::Warning, "!");
@@ -317,19 +244,6 @@ fn entry_of(dir: Option<&Path>, name: &str) -> Result<PathBuf, Failure> {
         return Err(Failure::new(Kind::BadRequest, message).hint(hint(name, "PATH")));
     }
     Ok(dir.unwrap_or(Path::new("")).join(name))
-}
-
-/// Refuses to create the folder `name` in a directory that is probably the copy to update.
-fn check_not_nested(dir: &Path, name: &str) -> Result<(), Failure> {
-    let Ok(real) = chinwag_os::fs::real_path(dir) else { return Ok(()) };
-    let is_copy = |path: &&Path| chinwag_folder::was_fetched(path) || *path == real && path.ends_with(name);
-    let Some(copy) = real.ancestors().find(is_copy) else { return Ok(()) };
-    let message = format!("--update would create a new folder {name} inside {}", copy.display());
-    let rename =
-        if copy.ends_with(name) { String::new() } else { format!("    after you have renamed it to {name}") };
-    Err(Failure::new(Kind::BadRequest, message)
-        .hint(format!("{} --update{rename}", hint(name, &text::argument(copy.with_file_name(name)))))
-        .hint(format!("{} --update    creates it inside", hint(name, &text::argument(dir.join(name))))))
 }
 
 fn taken_failure(path: &Path) -> Failure {

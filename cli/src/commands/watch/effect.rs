@@ -18,8 +18,6 @@ use chinwag_api::client::Watch;
 use chinwag_api::{
     AppliedOp, CellQuery, Change, Client, Exit, Failure, KeysQuery, Kind, Pattern, WatchItem, human,
 };
-use chinwag_base::key::printable;
-use chinwag_base::{BlobHash, FileName, ReservedPrefix};
 use chinwag_os::process::EXIT_TIMEOUT;
 use chinwag_os::signal::ProcessSignal;
 use std::collections::HashSet;
@@ -46,46 +44,30 @@ pub(super) struct EffectArgs {
     /// or the value is empty. Of the values that `chinwag history` lists, only the last such copy stays.
     #[arg(long, value_name = "FILE")]
     to: Option<PathBuf>,
-    /// Watch the puts of this file or folder instead of keys
-    #[arg(long, value_name = "NAME", conflicts_with_all = ["to", "pattern"], value_parser = file_name)]
-    file: Option<FileName>,
     /// Run this program, without a shell, at the start and for each new value
     #[arg(last = true)]
     command: Vec<OsString>,
 }
 
-fn file_name(text: &str) -> Result<FileName, <FileName as std::str::FromStr>::Err> {
-    chinwag_api::file::normalize_name(text).parse()
-}
-
 impl EffectArgs {
     pub(super) async fn run(self, context: &mut Context, pattern: Option<&str>) -> Result<Exit, Abort> {
         let key = pattern.and_then(|pattern| Some(pattern.parse::<Pattern>().ok()?.literal()?.to_owned()));
-        let (watched, pattern) = match (self.file, self.to, key.filter(|key| !key.ends_with('/'))) {
-            (Some(name), ..) => {
-                // Each put writes a key with this prefix.
-                let versions =
-                    format!("{}{}/", ReservedPrefix::Files.as_str(), Pattern::escape(name.as_str()));
-                (Watched::Put(WatchedPut { name, hash: None }), Some(versions))
-            }
-            (None, Some(path), _) if path.as_os_str() == "-" || path.is_dir() => {
+        let watched = match (self.to, key.filter(|key| !key.ends_with('/'))) {
+            (Some(path), _) if path.as_os_str() == "-" || path.is_dir() => {
                 let failure = Failure::new(Kind::BadRequest, "--to needs a file, not a directory or -");
                 return Err(failure.hint("chinwag watch KEY --to FILE").into());
             }
-            (None, Some(path), Some(key)) => (
-                Watched::File(WatchedFile { key, path, ..WatchedFile::default() }),
-                pattern.map(str::to_owned),
-            ),
-            (None, Some(_), None) => {
+            (Some(path), Some(key)) => Watched::File(WatchedFile { key, path, ..WatchedFile::default() }),
+            (Some(_), None) => {
                 let failure = Failure::new(Kind::BadRequest, "--to needs one key, not a pattern");
                 return Err(failure.hint("chinwag watch KEY --to FILE").into());
             }
-            (None, None, _) => (Watched::Keys(WatchedKeys::default()), pattern.map(str::to_owned)),
+            (None, _) => Watched::Keys(WatchedKeys::default()),
         };
         let command = self.command.split_first();
         let mut action = WatchAction {
             watched,
-            pattern,
+            pattern: pattern.map(str::to_owned),
             command: command.map(|(program, args)| WatchCommand::new(program, args, &context.global)),
             is_command_due: true,
             due: None,
@@ -130,7 +112,6 @@ struct WatchAction {
 enum Watched {
     Keys(WatchedKeys),
     File(WatchedFile),
-    Put(WatchedPut),
 }
 
 impl WatchAction {
@@ -235,10 +216,6 @@ impl WatchAction {
                 }
                 Err(end) => return Err(end),
             },
-            Watched::Put(put) => {
-                self.report.extend(put.read(client).await?);
-                self.is_command_due &= put.hash.is_some();
-            }
         }
         self.is_command_due |= !self.report.is_empty();
         match &mut self.command {
@@ -346,27 +323,6 @@ impl WatchedKeys {
         }
         self.written.insert(place);
         is_new
-    }
-}
-
-/// The name of a shared file, and the hash of its newest put at the last read.
-struct WatchedPut {
-    name: FileName,
-    hash: Option<BlobHash>,
-}
-
-impl WatchedPut {
-    /// Returns a line about the newest put, unless that has the same content as before.
-    async fn read(&mut self, client: &Client) -> Result<Option<String>, Failure> {
-        let newest = match client.file_versions(self.name.as_str()).await {
-            Err(why) if why.kind == Kind::NoSuchKey => None,
-            versions => versions?.files.into_iter().next(),
-        };
-        let before = std::mem::replace(&mut self.hash, newest.as_ref().map(|file| file.hash));
-        let new = newest.filter(|_| before != self.hash);
-        Ok(new.map(|file| {
-            format!("{} has put {} ({})", printable(&file.by), self.name, human::size(file.bytes))
-        }))
     }
 }
 

@@ -121,7 +121,7 @@ impl Client {
     ///
     /// # Errors
     /// As for [`get_file`](Self::get_file).
-    pub async fn file_chunks(&self, hash: BlobHash, timeout_ms: Option<u64>) -> Result<Vec<Child>, Failure> {
+    async fn file_chunks(&self, hash: BlobHash, timeout_ms: Option<u64>) -> Result<Vec<Child>, Failure> {
         let invalid = |error: ManifestError| {
             Failure::new(Kind::Incompatible, format!("{hash} is not a valid file: {error}"))
         };

@@ -83,12 +83,12 @@ pub fn move_over(new: &Path, path: &Path) -> io::Result<()> {
 }
 
 /// Whether `old` is mounted by itself, or has an owner that [`copy_access`] could not give to `new`.
-pub fn must_write_in_place(old: &File, new: &Path) -> io::Result<bool> {
+fn must_write_in_place(old: &File, new: &Path) -> io::Result<bool> {
     Ok(imp::is_mount_root(old) || !imp::has_same_owner(&old.metadata()?, &new.symlink_metadata()?))
 }
 
 /// Durably overwrites the open file `old` with the content of the file `new`, and removes `new`.
-pub fn move_into(new: &Path, mut old: &File) -> io::Result<()> {
+fn move_into(new: &Path, mut old: &File) -> io::Result<()> {
     imp::clear_set_id(old)?;
     let source = super::open_untrusted(new)?;
     let old_len = old.metadata()?.len();

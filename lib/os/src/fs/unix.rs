@@ -153,13 +153,6 @@ pub(super) fn is_mount_root(_: &File) -> bool {
     false
 }
 
-pub(super) fn make_writable(dir: &File) -> io::Result<()> {
-    match dir.metadata()?.mode() & 0o7777 {
-        mode if mode & PRIVATE_DIR == PRIVATE_DIR => Ok(()),
-        mode => dir.set_permissions(Permissions::from_mode(mode | PRIVATE_DIR)),
-    }
-}
-
 pub(super) fn open_dir(dir: &Path) -> io::Result<File> {
     File::open(dir)
 }
@@ -176,26 +169,6 @@ pub(super) fn create_dir_in(dir: &Dir, path: &Path, mode: u32) -> io::Result<()>
 
 pub(super) fn symlink_in(dir: &Dir, path: &Path, target: &Path, _: bool) -> io::Result<()> {
     Ok(rustix::fs::symlinkat(target, dir, path.file_name().unwrap_or_default())?)
-}
-
-#[cfg(any(target_os = "linux", target_os = "macos"))]
-pub(super) fn exchange(dir: &Dir, name: &Path, other_dir: &Dir, other_name: &Path) -> io::Result<()> {
-    Ok(rustix::fs::renameat_with(dir, name, other_dir, other_name, rustix::fs::RenameFlags::EXCHANGE)?)
-}
-
-#[cfg(not(any(target_os = "linux", target_os = "macos")))]
-pub(super) fn exchange(_: &Dir, _: &Path, _: &Dir, _: &Path) -> io::Result<()> {
-    Err(io::ErrorKind::Unsupported.into())
-}
-
-#[cfg(any(target_os = "linux", target_os = "macos"))]
-pub(super) fn rename_to_vacant(dir: &Dir, from: &Path, to: &Path) -> io::Result<()> {
-    Ok(rustix::fs::renameat_with(dir, from, dir, to, rustix::fs::RenameFlags::NOREPLACE)?)
-}
-
-#[cfg(not(any(target_os = "linux", target_os = "macos")))]
-pub(super) fn rename_to_vacant(_: &Dir, _: &Path, _: &Path) -> io::Result<()> {
-    Err(io::ErrorKind::Unsupported.into())
 }
 
 pub(super) fn changeable_mode(about: &cap_std::fs::Metadata) -> Option<u32> {
@@ -216,14 +189,6 @@ pub(super) fn set_exact_mode(file: &File, mode: u32) -> io::Result<()> {
     } else {
         file.set_permissions(Permissions::from_mode(kept | mode))
     }
-}
-
-/// The device and the stamp of a file.
-pub(super) fn stamp(about: &cap_std::fs::Metadata) -> Option<(u64, super::Stamp)> {
-    let nanos = |seconds: i64, rest: i64| seconds.checked_mul(1_000_000_000)?.checked_add(rest);
-    let changed = nanos(about.ctime(), about.ctime_nsec())?;
-    let modified = nanos(about.mtime(), about.mtime_nsec())?;
-    Some((about.dev(), [changed, modified, about.ino().cast_signed(), about.size().cast_signed()]))
 }
 
 pub(super) fn make_removable(path: &Path) -> io::Result<()> {

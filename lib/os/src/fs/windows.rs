@@ -199,25 +199,12 @@ pub(super) fn create_dir_in(_: &Dir, path: &Path, mode: u32) -> io::Result<()> {
     if super::starts_private(mode) { create_private_dir(path) } else { std::fs::create_dir(path) }
 }
 
-pub(super) fn exchange(_: &Dir, _: &Path, _: &Dir, _: &Path) -> io::Result<()> {
-    Err(io::ErrorKind::Unsupported.into())
-}
-
-pub(super) fn rename_to_vacant(_: &Dir, _: &Path, _: &Path) -> io::Result<()> {
-    Err(io::ErrorKind::Unsupported.into())
-}
-
 pub(super) fn changeable_mode(_: &cap_std::fs::Metadata) -> Option<u32> {
     None
 }
 
 pub(super) fn without_umask(mode: u32) -> u32 {
     mode
-}
-
-/// Programs can set a file's change time here.
-pub(super) fn stamp(_: &cap_std::fs::Metadata) -> Option<(u64, super::Stamp)> {
-    None
 }
 
 pub(super) fn set_exact_mode(_: &File, _: u32) -> io::Result<()> {
@@ -244,10 +231,6 @@ pub(super) fn may_write(dir: &Path) -> bool {
 
 pub(super) fn is_mount_root(_: &File) -> bool {
     false
-}
-
-pub(super) fn make_writable(_: &File) -> io::Result<()> {
-    Ok(())
 }
 
 pub(super) fn open_dir(dir: &Path) -> io::Result<File> {

@@ -39,9 +39,11 @@ impl ChangeArgs {
 
         note("chinwag ...");
         let overlay = Chinwag::start(setup, 2).await?;
-        overlay.update(&folder).await?;
-        let ours = measure(&folder, &overlay.cluster.dir().join("film"), overlay.update(&folder)).await?;
-        let reads = self.measure_reads(&overlay, &folder).await?;
+        let copy = overlay.share(&folder).await?;
+        // A get needs a new place. The receiver is an owner, so it reads the unchanged chunks from its disk.
+        fs::remove_dir_all(&copy)?;
+        let ours = measure(&folder, &copy, async { overlay.share(&folder).await.map(drop) }).await?;
+        let reads = self.measure_reads(&overlay, &folder, &copy).await?;
         drop(overlay);
 
         note("rsync ...");
@@ -64,8 +66,8 @@ impl ChangeArgs {
         Ok(figures)
     }
 
-    /// Repeats the put and the update without a change.
-    async fn measure_reads(&self, overlay: &Chinwag, folder: &Path) -> Result<Figures> {
+    /// Repeats the put without a change.
+    async fn measure_reads(&self, overlay: &Chinwag, folder: &Path, copy: &Path) -> Result<Figures> {
         let pids = overlay.cluster.pids();
         let counters = || {
             let read = |pid| anyhow::Ok(cost::read_by(pid)? as f64 / f64::from(self.files) / 20_000.0);
@@ -78,12 +80,10 @@ impl ChangeArgs {
         };
         let mut put = overlay.command(0, &["file", "put", "--wait", "all", "--as", "film"]);
         put.arg(folder);
-        let mut update = overlay.command(1, &["file", "get", "film", "--update", "-o"]);
-        update.arg(overlay.cluster.dir());
         let mut rsync = Command::new("rsync");
-        rsync.arg("-a").arg(folder.join("")).arg(overlay.cluster.dir().join("film"));
+        rsync.arg("-a").arg(folder.join("")).arg(copy);
         let mut rows = Vec::new();
-        for (name, command) in [("put", put), ("get --update", update), ("rsync", rsync)] {
+        for (name, command) in [("put", put), ("rsync", rsync)] {
             let before = counters()?;
             run(command).await?;
             let after = counters()?;

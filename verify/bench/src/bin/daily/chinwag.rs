@@ -109,12 +109,6 @@ impl Chinwag {
         self.run(1, &["file", "get", "film", "-o"], &copy).await?;
         Ok(copy)
     }
-
-    /// Like [`Chinwag::share`], into `film` in the cluster's directory, which may have an earlier version.
-    pub async fn update(&self, path: &Path) -> Result<()> {
-        self.run(0, &["file", "put", "--as", "film"], path).await?;
-        self.run(1, &["file", "get", "film", "--update", "-o"], self.cluster.dir()).await
-    }
 }
 
 pub fn name(member: usize) -> String {

@@ -1,17 +1,12 @@
-//! The second day of a folder: repeated puts, `file get --update`, and what a put leaves out or refuses.
-
-mod following;
-mod random_trees;
+//! The second day of a folder: repeated puts, and what a put leaves out or refuses.
 
 use crate::dht::records::random_bytes;
-use crate::files::folders::entries;
 use chinwag_api::file::CHUNK_BYTES;
+use chinwag_harness::settings::{can_run, has_programs};
 use chinwag_harness::transcript::assert_transcript;
 use chinwag_harness::{CmdOutput, LOOPBACK, TestEnv, ensure, eventually};
-use std::fs::{self, File, Permissions};
-use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, symlink};
-use std::process::Stdio;
-use std::time::{Duration, SystemTime};
+use std::fs;
+use std::os::unix::fs::{MetadataExt as _, symlink};
 
 const PHOTO_BYTES: usize = 300_000;
 
@@ -36,44 +31,29 @@ async fn shell(env: &TestEnv, script: &str) -> CmdOutput {
 }
 
 #[tokio::test]
-async fn a_repeated_put_and_an_update_cost_the_change_whatever_the_umask() {
+async fn a_repeated_put_costs_the_change() {
     let env = TestEnv::new();
     let [ada, bob] = env.overlay(["ada", "bob"]).await;
     write_photos(&env);
     let first = env.run("-n ada file put photos --json").await.exits(0).json();
     assert!(first["sent_bytes"].is_null(), "{first}");
-    shell(&env, "umask 077; mkdir out; chinwag -n bob file get photos -o out; echo mine >out/photos/15.txt")
-        .await
-        .exits(0);
-    let inode = || {
-        env.path()
-            .join("out/photos/19.jpg")
-            .metadata()
-            .map(|it| (it.ino(), it.ctime_nsec(), it.mode()))
-            .unwrap()
-    };
-    let before = inode();
-    assert_eq!(before.2 & 0o777, 0o600);
 
     let cost_of = async |change: &str| {
         shell(&env, change).await.exits(0);
         let put = env.run("-n ada file put photos --wait all --json").await.exits(0).json();
-        let got = shell(&env, "umask 077; chinwag -n bob file get photos -o out --update --json")
+        shell(&env, "rm -rf copy; chinwag -n bob file get photos -o copy; diff -r photos copy")
             .await
-            .exits(0)
-            .json();
-        shell(&env, "diff -r photos out/photos -x 15.txt -x 10.jpg").await.exits(0);
-        [&put["sent_bytes"], &got["update"]["fetched_bytes"]].map(|bytes| bytes.as_u64().unwrap() as usize)
+            .exits(0);
+        put["sent_bytes"].as_u64().unwrap() as usize
     };
-    assert_eq!(cost_of("true").await, [0, 0]);
+    assert_eq!(cost_of("true").await, 0);
     for change in
         ["echo new >photos/00.txt", "rm photos/10.jpg", "printf x | dd of=photos/13.jpg conv=notrunc"]
     {
-        let costs = cost_of(change).await;
+        let cost = cost_of(change).await;
         // A removal changes no chunk but the manifest, if the folder's time stays within its second.
-        assert!(costs[0] > 0 && costs.iter().all(|cost| *cost < 2 * PHOTO_BYTES), "{change}: {costs:?}");
+        assert!(cost > 0 && cost < 2 * PHOTO_BYTES, "{change}: {cost}");
     }
-    assert_eq!(inode(), before, "an unchanged file isn't touched");
 
     let restored = env.run("-n bob file restore photos --json").await.exits(0).json();
     assert_eq!((&restored["sent_bytes"], &restored["replaced_put_by"]), (&0.into(), &"ada".into()));
@@ -81,107 +61,78 @@ async fn a_repeated_put_and_an_update_cost_the_change_whatever_the_umask() {
 }
 
 #[tokio::test]
-async fn an_update_keeps_what_it_replaces_and_only_known_files_expire() {
+async fn the_daemons_read_no_unchanged_bytes_for_a_repeated_put() {
+    const BYTES: usize = 12_000_000;
+    let env = TestEnv::new();
+    let daemons = env.overlay(["ada", "bob"]).await;
+    (10..30).for_each(|n| write(&env, &format!("app/{n}"), random_bytes(BYTES / 20, n)));
+    write(&env, "film", random_bytes(BYTES, 1));
+    write(&env, "app/video", random_bytes(BYTES / 2, 2));
+    let put = "chinwag -n ada file put app film --wait all";
+    shell(&env, put).await.exits(0);
+
+    let bytes_read = |n: usize| -> usize {
+        let counters = fs::read_to_string(format!("/proc/{}/io", daemons[n].pid())).unwrap();
+        counters.split_whitespace().nth(1).unwrap().parse().unwrap()
+    };
+    let edit_with_same_size_and_time =
+        "touch -r app/video time; truncate -s -3 app/video; printf end >>app/video; touch -r time app/video";
+    for change in ["true", "echo new >app/20.txt", "echo new >app/video.txt", edit_with_same_size_and_time] {
+        let before = [0, 1].map(bytes_read);
+        shell(&env, &format!("{change}; {put}")).await.exits(0);
+        let bytes = [0, 1].map(|n| bytes_read(n) - before[n]);
+        assert!(bytes.iter().all(|bytes| *bytes < 2 * BYTES / 10), "{change}: {bytes:?}");
+    }
+    let get = "mkdir out; chinwag -n bob file get app film -o out; diff -r app out/app; cmp film out/film";
+    shell(&env, get).await.exits(0);
+}
+
+#[tokio::test]
+async fn a_get_changes_neither_an_existing_folder_nor_the_edits_that_were_kept_beside_it() {
     let env = TestEnv::new();
     let [_ada] = env.overlay(["ada"]).await;
-    ["edited", "gone", "plain"].iter().for_each(|name| write(&env, &format!("notes/{name}"), name));
-    shell(&env, "mkdir out; chinwag file put notes; chinwag file get notes -o out; rm notes/gone")
-        .await
-        .exits(0);
-    ["notes/edited", "notes/plain", "notes/new/file", "out/notes/edited", "out/notes/mine"]
-        .iter()
-        .for_each(|path| write(&env, path, path));
+    write(&env, "notes/todo", "theirs");
+    write(&env, "out/notes/todo", "mine");
+    write(&env, "out/.notes.replaced/1/notes/todo", "my earlier edit");
+    env.run("file put notes").await.exits(0);
     let session = "
-        $ chinwag file put notes
-        notes [..] · on 1 of 1 member after [..]
-        ! It replaces an older file. To undo: chinwag file restore notes
         $ chinwag file get notes -o out
         ! error: out/notes exists already
-        ! try: chinwag file get notes -o out/notes --update keeps what it replaces
-        ! or: chinwag file get notes -o NEW_PATH
-        ? 4
-        $ chinwag file get notes -o elsewhere --update
-        ! error: elsewhere is neither a directory nor a path that ends with notes
-        ! try: mkdir elsewhere
-        ? 2
-        $ chinwag file get notes -o out --update --delete --dry-run
-        added notes/new/file
-        replaced notes/edited
-        replaced notes/plain
-        removed notes/gone
-        removed notes/mine
-        ! out/notes [..] · 1 would be added, 2 would be replaced, 2 would be removed after [..]
-        ! ! notes/edited may have a local edit
-        ! ! notes/mine may have a local edit
-        $ chinwag file get notes -o out/notes --update
-        ! out/notes [..] · 1 added, 2 replaced after [..]
-        ! 2 local files are not in the shared folder; --delete removes them
-        ! ! notes/edited may have a local edit; it is kept in out/.notes.replaced/[..]
-        ! The unedited file is in out/.notes.replaced/[..] for up to a week
-        $ chinwag file get notes -o out --update --delete
-        ! out/notes [..] · 2 removed after [..]
-        ! ! notes/mine may have a local edit; it is kept in out/.notes.replaced/[..]
-        ! The unedited file is in out/.notes.replaced/[..] for up to a week
-        $ chinwag file get notes -o out --update
-        ! out/notes [..] · up to date after [..]";
+        ! try: chinwag file get notes -o NEW_PATH or rename the old one first
+        ? 4";
     assert_transcript(&env, session).await;
-    let hidden = env.path().join("out/.notes.replaced");
-    assert_eq!(hidden.metadata().unwrap().mode() & 0o777, 0o700);
-    let kept = async || {
-        shell(&env, "diff -r notes out/notes; cd out/.notes.replaced; basename -a */notes/* | sort | xargs")
-            .await
-            .exits(0)
-            .out
-    };
-    assert_eq!(kept().await, "edited gone mine plain\n");
-    let long_ago = SystemTime::now() - Duration::from_secs(8 * 24 * 3_600);
-    entries(&hidden)
-        .iter()
-        .for_each(|name| File::open(hidden.join(name)).unwrap().set_modified(long_ago).unwrap());
-    env.run("file get notes -o out --update").await.exits(0);
-    assert_eq!(kept().await, "edited mine\n");
+
+    shell(&env, "mv out/notes out/old; chinwag file get notes -o out").await.exits(0);
+    assert_eq!(read(&env, "out/notes/todo"), "theirs");
+    assert_eq!(read(&env, "out/old/todo"), "mine");
+    assert_eq!(read(&env, "out/.notes.replaced/1/notes/todo"), "my earlier edit");
 }
 
 #[tokio::test]
-async fn an_update_creates_no_second_copy_inside_the_first() {
+async fn own_files_are_not_shared_and_excluded_ones_are_not_written() {
     let env = TestEnv::new();
     let [_ada] = env.overlay(["ada"]).await;
-    write(&env, "notes/a", "a");
-    shell(&env, "chinwag file put notes; chinwag file get notes -o work").await.exits(0);
-    let session = "
-        $ chinwag file get notes -o work --update
-        ! error: --update would create a new folder notes inside [..]/work
-        ! try: chinwag file get notes -o [..]/notes --update after you have renamed it to notes
-        ! or: chinwag file get notes -o work/notes --update creates it inside
-        ? 2
-        $ chinwag file get notes -o work/notes --update
-        ! work/notes [..] · 1 added after [..]
-        $ chinwag file get notes -o work --update
-        ! work/notes [..] · up to date after [..]";
-    assert_transcript(&env, session).await;
-    shell(&env, "cd notes; chinwag file get notes --update").await.exits(2);
-    shell(&env, "mkdir work/deep; cd work/deep; chinwag file get notes --update").await.exits(2);
-    assert!(!env.path().join("notes/notes").exists());
+    let own = [".notes.replaced/lock", ".vimrc.previous~", ".chinwag-0123456789abcdef.part"];
+    for path in ["main", ".env", ".git/HEAD", "old/.env"].into_iter().chain(own) {
+        write(&env, &format!("app/{path}"), "mine");
+    }
+    env.run("file put app/.notes.replaced --as x").await.exits(2);
+    env.run("file put app").await.exits(0);
+    let shared = shell(&env, "chinwag file get app -o - | tar -t | xargs").await.exits(0).out;
+    assert_eq!(shared, "app/ app/.env app/.git app/.git/HEAD app/main app/old app/old/.env\n");
+
+    env.run("file get app -o copy --exclude .env --exclude .git/").await.exits(0);
+    assert_eq!(shell(&env, "find copy -type f").await.exits(0).out, "copy/main\n");
 }
 
 #[tokio::test]
-async fn a_single_file_is_updated_by_its_changed_chunks_and_keeps_its_mode() {
+async fn a_folder_arrives_within_the_umask_and_with_a_name_that_is_not_unicode() {
     let env = TestEnv::new();
     let [_ada] = env.overlay(["ada"]).await;
-    let mut bytes = random_bytes(3 * CHUNK_BYTES, 1);
-    write(&env, "out/disk.img", &bytes);
-    let copy = env.path().join("out/disk.img");
-    fs::set_permissions(&copy, Permissions::from_mode(0o640)).unwrap();
-    bytes[CHUNK_BYTES] ^= 1;
-    write(&env, "disk.img", &bytes);
-    env.run("file put disk.img").await.exits(0);
-    let got = env.run("file get disk.img -o out --update --json").await.exits(0).json();
-    assert_eq!(got["update"]["fetched_bytes"], CHUNK_BYTES);
-    assert!(fs::read(&copy).unwrap() == bytes && copy.metadata().unwrap().mode() & 0o777 == 0o640);
-
-    // Any member can put a file with the name of a local folder.
-    env.run("file put disk.img --as out").await.exits(0);
-    env.run("file get out --update --delete").await.exits(4).assert_stderr("out is a file, and this is none");
+    write(&env, "app/main", "1");
+    shell(&env, r"echo 1 >app/$(printf 'caf\351'); chmod 644 app/*; chinwag file put app").await.exits(0);
+    shell(&env, "umask 077; chinwag file get app -o copy; diff -r app copy").await.exits(0);
+    assert_eq!(env.path().join("copy/main").metadata().unwrap().mode() & 0o777, 0o600);
 }
 
 #[tokio::test]
@@ -254,20 +205,17 @@ async fn a_secret_key_is_refused_under_any_name_and_a_checksum_is_not() {
 }
 
 #[tokio::test]
-async fn a_watch_runs_its_command_after_each_put() {
-    let env = TestEnv::new();
-    let [_ada, _bob] = env.overlay(["ada", "bob"]).await;
-    write(&env, "out/keep", "");
-    let mut watch = tokio::process::Command::from(env.chinwag());
-    watch.args("-n bob watch --file notes -- chinwag file get notes --update -o out".split(' '));
-    let _watch = watch.stdout(Stdio::null()).stderr(Stdio::null()).kill_on_drop(true).spawn().unwrap();
-    for text in ["milk", "milk and bread"] {
-        write(&env, "notes/todo", text);
-        env.run("-n ada file put notes").await.exits(0);
-        let has_followed =
-            || env.path().join("out/notes/todo").exists() && read(&env, "out/notes/todo") == text;
-        eventually("bob follows the folder", async || ensure(has_followed(), || text.to_owned())).await;
+async fn new_entries_inherit_the_group_and_the_default_acl_of_their_directory() {
+    if !has_programs(&["setfacl"]) || !can_run("f=$(mktemp); chgrp 4321 $f; code=$?; rm $f; exit $code") {
+        return;
     }
+    let env = TestEnv::new();
+    let [_ada] = env.overlay(["ada"]).await;
+    let script = r#"mkdir shared; chgrp 4321 shared; chmod g+s shared; setfacl -dm u:1234:rwx shared
+        (umask 0; mkdir dir; echo 1 >dir/a); chinwag file put dir; chinwag file get dir -o shared
+        cd shared; mkdir mine; echo 1 >mine/a
+        test "$(cd dir; getfacl . a)" = "$(cd mine; getfacl . a)""#;
+    shell(&env, script).await.exits(0);
 }
 
 #[tokio::test]
@@ -314,10 +262,7 @@ async fn a_get_by_hash_writes_only_to_a_name_that_was_typed() {
     let stored = env.run("file put content --as .bashrc --json").await.exits(0).json();
     let get = format!("file get {}", stored["hash"].as_str().unwrap());
     env.run(&get).await.exits(0);
-    for flags in ["--update", "--update -o ."] {
-        env.run(&format!("{get} {flags}")).await.exits(2).assert_stderr("its name is .bashrc");
-    }
     assert_eq!(fs::read(&own).unwrap(), b"mine");
-    env.run(&format!("{get} --update -o .bashrc")).await.exits(0);
+    env.run(&format!("{get} -o .bashrc")).await.exits(0);
     assert_eq!(fs::read(&own).unwrap(), b"theirs");
 }
