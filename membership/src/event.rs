@@ -44,7 +44,7 @@ pub enum Event {
         /// Too few indirect probers have confirmed the verdict, so it is not gossiped.
         unverified: bool,
     },
-    /// A member, the link to it, or this node has fallen silent repeatedly: see [`SilenceSummary::owner`].
+    /// The link to a member, or that of this node, has fallen silent repeatedly.
     /// Reported once, before a suspicion.
     LinkUnstable {
         id: NodeId,

@@ -133,7 +133,7 @@ mod view;
 pub use config::{Config, Identity, Profile};
 pub use connect::connections::Route;
 pub use detector::isolation::Isolation;
-pub use detector::phi::{SilenceOwner, SilenceSummary};
+pub use detector::phi::SilenceSummary;
 pub use event::Event;
 pub use evidence::{Evidence, LoggedEvidence};
 pub use io::{DialFailure, DisconnectCause, Input, Output, ReachResult, Reply};

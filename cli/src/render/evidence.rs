@@ -82,7 +82,7 @@ pub(crate) fn last_dial(explained: &Explanation) -> Option<String> {
     Some(format!("This daemon last failed to reach it {age} ago{again}."))
 }
 
-/// Returns what the failure detector has learned from repeated silences, and whose they were.
+/// Returns what the failure detector has learned from repeated silences.
 pub(crate) fn learned(explained: &Explanation) -> Option<String> {
     let repeated = |silences: Option<Silences>| silences.filter(|silences| silences.count > 1);
     let name = printable(&explained.member.name);
@@ -91,10 +91,8 @@ pub(crate) fn learned(explained: &Explanation) -> Option<String> {
         let times = format_silences(silences);
         sentences.push(if explained.member.is_self {
             format!("It lost all its peers at once {times}.")
-        } else if silences.either_end {
-            format!("The link to it was silent {times}; the cause may be at either end.")
         } else {
-            format!("It was silent {times}.")
+            format!("The link to {name} was silent {times}.")
         });
     }
     if let Some(silences) = repeated(explained.own_silences) {

@@ -9,9 +9,7 @@ use chinwag_api::{
     Silences,
 };
 use chinwag_base::{MemberState, Moment, NodeId, address};
-use chinwag_membership::{
-    DialFailure, Evidence, Input, LoggedEvidence, ProbeResult, SilenceOwner, SilenceSummary,
-};
+use chinwag_membership::{DialFailure, Evidence, Input, LoggedEvidence, ProbeResult, SilenceSummary};
 use chinwag_node::Node;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
@@ -123,7 +121,6 @@ fn describe_silences(silences: SilenceSummary) -> Silences {
         count: silences.count,
         within_ms: silences.within.as_millis() as u64,
         mean_ms: silences.mean.as_millis() as u64,
-        either_end: silences.owner == SilenceOwner::Link,
     }
 }
 

@@ -30,7 +30,8 @@ pub struct Explanation {
     /// The silence after which the member would be declared down, by what this daemon has learned.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub down_after_ms: Option<u64>,
-    /// The member's recent silences. For the daemon itself, the times at which it has lost all peers at once.
+    /// The recent silences of the link to the member. For the daemon itself, the times at which it has lost
+    /// all peers at once.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub silences: Option<Silences>,
     /// The times at which this daemon has lost all peers at once. They lengthen `down_after_ms` for all
@@ -80,9 +81,6 @@ pub struct Silences {
     pub within_ms: u64,
     /// Their mean length.
     pub mean_ms: u64,
-    /// Whether no third member could show if the member or this machine was at fault.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub either_end: bool,
 }
 
 /// One observation of the failure detector. Consecutive equal observations are merged into one entry.

@@ -295,13 +295,6 @@ impl Links {
         if was_heard_since { None } else { Some(timeout) }
     }
 
-    /// The time at which the ack of the first ping since a peer's last frame was expected.
-    pub(super) fn ack_due(&self, peer: &NodeId) -> Option<Moment> {
-        let link = self.links.get(peer)?;
-        let sent = link.first_ping_after(link.last_heard)?;
-        Some(sent + link.rtt.smoothed().unwrap_or_default())
-    }
-
     /// All peers that are [overdue](Links::is_overdue), each with the time of its last timeout.
     pub(super) fn overdue_peers(&self) -> impl Iterator<Item = (NodeId, Moment)> {
         self.links.keys().filter_map(|peer| Some((*peer, self.overdue_since(peer)?)))

@@ -100,7 +100,6 @@ pub(crate) struct History(VecDeque<Silence>);
 struct Silence {
     ended: Moment,
     lasted: Duration,
-    owner: SilenceOwner,
 }
 
 impl History {
@@ -128,11 +127,11 @@ impl History {
         usual + (estimate.clamp(usual, usual * STRETCH_MAX) - usual).mul_f64(confidence)
     }
 
-    pub(crate) fn record(&mut self, now: Moment, lasted: Duration, owner: SilenceOwner) {
+    pub(crate) fn record(&mut self, now: Moment, lasted: Duration) {
         if self.0.len() == SILENCES_MAX {
             self.0.pop_front();
         }
-        self.0.push_back(Silence { ended: now, lasted, owner });
+        self.0.push_back(Silence { ended: now, lasted });
     }
 
     /// Drops the silences that ended within `recent`, which were a sleep or a restart. A single earlier one
@@ -158,37 +157,20 @@ impl History {
         self.0.len() > 1
     }
 
-    /// Summarises the member's own silences if they repeat, and otherwise all silences as those of the link.
     /// `None` without a silence.
     pub(crate) fn summary(&self) -> Option<SilenceSummary> {
-        let mut silences = Vec::from_iter(&self.0);
-        let is_own = |silence: &&Silence| silence.owner == SilenceOwner::Member;
-        if silences.iter().copied().filter(is_own).count() > 1 {
-            silences.retain(is_own);
-        }
-        let owner = if silences.iter().all(is_own) { SilenceOwner::Member } else { SilenceOwner::Link };
-        let count = silences.len() as u32;
-        let mean = silences.iter().map(|silence| silence.lasted).sum::<Duration>().checked_div(count)?;
-        Some(SilenceSummary { count, within: MEMORY, mean, owner })
+        let count = self.0.len() as u32;
+        let mean = self.0.iter().map(|silence| silence.lasted).sum::<Duration>().checked_div(count)?;
+        Some(SilenceSummary { count, within: MEMORY, mean })
     }
 }
 
-/// A member, or the link to it, was silent `count` times `within` the recent past, for `mean` on average.
+/// A link was silent `count` times `within` the recent past, for `mean` on average.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SilenceSummary {
     pub count: u32,
     pub within: Duration,
     pub mean: Duration,
-    pub owner: SilenceOwner,
-}
-
-/// Where the cause of a silence is known to lie.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum SilenceOwner {
-    /// At the member's process or network link.
-    Member,
-    /// Anywhere between this node and the member, because no other path could show which end was silent.
-    Link,
 }
 
 #[cfg(test)]
@@ -207,7 +189,7 @@ mod tests {
     /// The allowance in tenths of a second, `age` after these silences.
     fn allowance(silences_ms: &[u64], age: Duration) -> u128 {
         let mut history = History::default();
-        silences_ms.iter().for_each(|lasted| history.record(Moment::ZERO, ms(*lasted), SilenceOwner::Member));
+        silences_ms.iter().for_each(|lasted| history.record(Moment::ZERO, ms(*lasted)));
         history.allowance(Moment::ZERO + age, lan().allowance()).as_millis() / 100
     }
 

@@ -1,26 +1,24 @@
-//! Measures the silences from which [`phi`](super::phi) learns, and decides whose they are.
+//! Measures the silences from which [`phi`](super::phi) learns.
 //!
 //! A silence lasts from the probes that lead to a suspicion until the next sign of life, so members that
 //! don't observe the suspect learn too. When a laptop's Wi-Fi drops out, all its peers fall silent for it,
-//! and none of them is at fault. So each silence gets one owner, by what the other [`paths`] did meanwhile:
+//! which says nothing about any one of them. So not every silence counts for the link to its member:
 //!
-//! | what happened | the owner | what learns from it |
-//! |---|---|---|
-//! | either end had just woken up, and its Wi-Fi may not have been back | none | nothing |
-//! | the member denied us a connection, as it does after an eviction | none | nothing |
-//! | two or more paths were silent, and none spoke | this machine | our own history, which is advertised |
-//! | another path spoke | the member | the member's history |
-//! | there is no other path | the link, which may mean either end | the member's history |
+//! | what happened | what learns from it |
+//! |---|---|
+//! | either end had just woken up, and its Wi-Fi may not have been back | nothing |
+//! | the member denied us a connection, as it does after an eviction | nothing |
+//! | two or more paths were silent, and none spoke | the history of our own dropouts, which is advertised |
+//! | anything else | the history of the link to the member, whichever end was at fault |
 //!
-//! A peer whose frame shows that another path works is a *witness*. A [`History`] lengthens a member's
-//! *allowance*, the silence after which it is down. A sleep, a restart or a very long silence is an
+//! A *path* is a direct connection, with all the peers that are relayed over it. A [`History`] lengthens a
+//! member's *allowance*, the silence after which it is down. A sleep, a restart or a very long silence is an
 //! *absence*. Nothing learns from an absence, because it says nothing about the link.
 
-mod paths;
-
 use crate::context::{Context, Effect};
+use crate::detector::isolation::is_remote;
 use crate::detector::links::Links;
-use crate::detector::phi::{History, PhiCurve, STRETCH_MAX, SilenceOwner, SilenceSummary};
+use crate::detector::phi::{History, PhiCurve, STRETCH_MAX, SilenceSummary};
 use crate::event::Event;
 use crate::io::DialFailure;
 use crate::view::View;
@@ -33,8 +31,6 @@ use std::time::Duration;
 const RECORD_DELAY_MAX: Duration = Duration::from_secs(3);
 /// A suspicion within this time after a waking is put down to the waking.
 const WAKING_TIME: Duration = Duration::from_secs(10);
-/// Members that are pinged at a suspicion if no other path has spoken, to find out whether any would.
-const WITNESS_PINGS: usize = 2;
 
 #[derive(Debug, Default)]
 pub(crate) struct Silences {
@@ -49,8 +45,6 @@ pub(crate) struct Silences {
     woke: Option<Moment>,
     /// The end of this machine's last dropout.
     reconnected: Option<Moment>,
-    /// When a silent path has last answered. That may have ended a dropout of ours, unnoticed.
-    path_returned: Option<Moment>,
     /// The members, perhaps with this node, whose links were reported as unstable.
     unstable: BTreeSet<NodeId>,
 }
@@ -58,18 +52,8 @@ pub(crate) struct Silences {
 #[derive(Debug, Clone, Copy)]
 struct OpenSilence {
     suspected: Moment,
-    witness: Witness,
-}
-
-/// What the other paths have shown about an open silence.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Witness {
-    /// No other path has spoken yet.
-    Awaited,
-    /// Another path spoke at this time.
-    Spoke(Moment),
-    /// The first other path to speak had been silent too.
-    WasSilent,
+    /// Whether no frame has crossed our link during the silence, so that it may be a dropout of ours.
+    may_be_ours: bool,
 }
 
 /// What is known about a member that has been silent or absent recently.
@@ -118,22 +102,10 @@ impl Silences {
         if began_before(cx, links, &id, self.reconnected) || self.open.contains_key(&id) {
             return;
         }
-        let witness = if began_before(cx, links, &id, self.path_returned) {
-            Witness::WasSilent
-        } else if let Some(heard) = paths::last_witness_frame(cx, view, links, &id)
-            && cx.now().since(heard) < overlap(cx)
-        {
-            Witness::Spoke(heard)
-        } else {
-            Witness::Awaited
-        };
-        if witness == Witness::Awaited && !links.is_overloaded(cx) {
-            let witnesses = paths::connected_witnesses(cx, view, links, &id);
-            for witness in cx.sample(witnesses, WITNESS_PINGS) {
-                cx.effect(Effect::Ping(witness));
-            }
-        }
-        self.open.insert(id, OpenSilence { suspected: cx.now(), witness });
+        let has_our_link_worked = links.last_heard_by_peer().any(|(peer, heard)| {
+            cx.now().since(heard) < overlap(cx) && crosses_our_link_like(cx, view, peer, &id)
+        });
+        self.open.insert(id, OpenSilence { suspected: cx.now(), may_be_ours: !has_our_link_worked });
     }
 
     fn report_if_unstable(&mut self, cx: &mut Context, view: &View, id: NodeId) {
@@ -144,77 +116,51 @@ impl Silences {
         }
     }
 
-    /// Takes a frame from `from` as evidence about the open silences. `links` must not know of it yet.
+    /// Checks whether a frame from `from` ends a dropout of this machine. `links` must not know of it yet.
     pub(super) fn on_frame(&mut self, cx: &mut Context, view: &View, links: &Links, from: NodeId) {
-        self.find_owners(cx, view, links, from);
-        if is_ack_late(cx, links, &from) {
-            self.path_returned = Some(cx.now());
-        }
-    }
-
-    /// Decides what a frame from `from` shows about the silences that still await a witness.
-    fn find_owners(&mut self, cx: &mut Context, view: &View, links: &Links, from: NodeId) {
         let mut undecided = BTreeMap::new();
-        for (id, silence) in &self.open {
-            if silence.witness == Witness::Awaited && paths::crosses_our_link_like(cx, view, &from, id) {
+        for (id, silence) in &mut self.open {
+            if silence.may_be_ours && crosses_our_link_like(cx, view, &from, id) {
+                silence.may_be_ours = false;
                 undecided.insert(*id, silence.suspected);
             }
         }
-        if undecided.is_empty() {
-            return;
-        }
-        if let Some(suspected) = self.own_dropout_since(cx, view, links, from, &undecided) {
-            self.open.retain(|id, _| !undecided.contains_key(id));
-            return self.on_own_dropout(cx, suspected);
-        }
 
-        let was_sender_silent =
-            undecided.contains_key(&from) || links.is_overdue(&from) || is_ack_late(cx, links, &from);
-        let witness = if was_sender_silent { Witness::WasSilent } else { Witness::Spoke(cx.now()) };
-        for (id, silence) in &mut self.open {
-            if undecided.contains_key(id) && paths::can_witness(cx, view, links, &from, id) {
-                silence.witness = witness;
-            }
+        if let Some(suspected) = self.own_dropout_since(cx, links, from, &undecided) {
+            self.open.retain(|id, _| !undecided.contains_key(id));
+            self.on_own_dropout(cx, suspected);
         }
     }
 
     /// If a frame from `from` ends a dropout of this machine, returns the time of its first suspicion.
-    /// `undecided` has the members whose silence has no owner yet, each with the time of its suspicion.
+    /// `undecided` has the members whose silence may be ours, each with the time of its suspicion.
     fn own_dropout_since(
         &self,
         cx: &Context,
-        view: &View,
         links: &Links,
         from: NodeId,
         undecided: &BTreeMap<NodeId, Moment>,
     ) -> Option<Moment> {
-        let (first_id, &first_suspected) = undecided.iter().min_by_key(|(_, suspected)| **suspected)?;
+        let first_suspected = *undecided.values().min()?;
         let is_during_silence = |at: Moment| at + overlap(cx) > first_suspected;
 
         // Two or more paths must have been silent, and the sender's must be one of them.
-        let mut silent_paths: BTreeSet<NodeId> = undecided.keys().map(|id| paths::path_to(cx, id)).collect();
+        let mut silent_paths: BTreeSet<NodeId> = undecided.keys().map(|id| path_to(cx, id)).collect();
         for (id, timed_out) in links.overdue_peers() {
             // A member with a silence that is decided already has a reason of its own.
             if is_during_silence(timed_out) && !self.open.contains_key(&id) {
-                silent_paths.insert(paths::path_to(cx, &id));
+                silent_paths.insert(path_to(cx, &id));
             }
         }
-        if silent_paths.len() < 2 || !silent_paths.contains(&paths::path_to(cx, &from)) {
+        if silent_paths.len() < 2 || !silent_paths.contains(&path_to(cx, &from)) {
             return None;
-        }
-
-        // Any frame that has crossed our link meanwhile shows that the link has worked.
-        for (id, heard) in links.last_heard_by_peer() {
-            if is_during_silence(heard) && paths::crosses_our_link_like(cx, view, id, first_id) {
-                return None;
-            }
         }
         Some(first_suspected)
     }
 
     fn on_own_dropout(&mut self, cx: &mut Context, suspected: Moment) {
         match learned_length(cx, suspected) {
-            Some(lasted) => self.own.record(cx.now(), lasted, SilenceOwner::Member),
+            Some(lasted) => self.own.record(cx.now(), lasted),
             None => self.own.on_absence(cx.now(), Duration::ZERO),
         }
         self.reconnected = Some(cx.now());
@@ -228,14 +174,8 @@ impl Silences {
             peer.on_absence(cx.now(), Duration::ZERO);
         }
         let Some(silence) = self.open.remove(id) else { return };
-        // At the end of a dropout of ours, the paths return one after the other. So a witness counts only if
-        // the member has stayed silent for long enough to be suspected again.
-        let owner = match silence.witness {
-            Witness::Spoke(at) if cx.now().since(at) >= suspicion_time(cx) => SilenceOwner::Member,
-            Witness::Spoke(_) | Witness::Awaited | Witness::WasSilent => SilenceOwner::Link,
-        };
         match learned_length(cx, silence.suspected) {
-            Some(lasted) => peer.history.record(cx.now(), lasted, owner),
+            Some(lasted) => peer.history.record(cx.now(), lasted),
             None => peer.on_absence(cx.now(), Duration::ZERO),
         }
     }
@@ -335,10 +275,15 @@ fn overlap(cx: &Context) -> Duration {
     suspicion_time(cx) / 2
 }
 
-/// Whether the ack of `peer` is so late that its path was silent. A busy machine delays its acks by less. The
-/// ping's timeout would be no measure, because earlier dropouts have lengthened it.
-fn is_ack_late(cx: &Context, links: &Links, peer: &NodeId) -> bool {
-    links.ack_due(peer).is_some_and(|due| cx.now().since(due) >= overlap(cx))
+/// Names the path to a member by the peer at its end: the member's relay, or else the member itself.
+fn path_to(cx: &Context, id: &NodeId) -> NodeId {
+    cx.connections().last_relay(id).unwrap_or(*id)
+}
+
+/// Whether the frames of `peer` need this machine's network link if those of `member` do. A peer on this
+/// machine keeps answering while the Wi-Fi is out.
+fn crosses_our_link_like(cx: &Context, view: &View, peer: &NodeId, member: &NodeId) -> bool {
+    if is_remote(cx, view, member) { is_remote(cx, view, peer) } else { true }
 }
 
 /// The longest silence that any allowance would cover.

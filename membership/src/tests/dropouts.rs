@@ -1,7 +1,7 @@
 //! A laptop whose link drops out again and again: what phi learns, and what it must not learn.
 
 use crate::tests::network::{Network, World, ms, s};
-use crate::{Event, Input, Profile, SilenceOwner};
+use crate::{Event, Input, Profile};
 use chinwag_base::MemberState;
 use std::time::Duration;
 
@@ -139,73 +139,44 @@ fn a_laptop_that_advertises_dropouts_still_advertises_its_sleeps() {
     assert_eq!(down_after(&network, 0, LAPTOP), allowance);
 }
 
-/// The members whose links node `n` has reported as unstable, each with the owner of the silences.
-fn reports(network: &Network, n: usize) -> Vec<(usize, SilenceOwner)> {
+/// The members whose links node `n` has reported as unstable.
+fn reports(network: &Network, n: usize) -> Vec<usize> {
     let mut reports = Vec::new();
     for (_, by, event) in &network.events {
-        if let Event::LinkUnstable { id, silences, .. } = event
+        if let Event::LinkUnstable { id, .. } = event
             && *by == n
         {
-            reports.push((network.hosts.host_of(id).unwrap(), silences.owner));
+            reports.push(network.hosts.host_of(id).unwrap());
         }
     }
-    reports.sort_by_key(|(member, _)| *member);
+    reports.sort_unstable();
     reports
 }
 
-/// The members other than itself that node `n` holds responsible for silences.
-fn blamed(network: &Network, n: usize) -> Vec<usize> {
-    let owner = |of: usize| Some(network.membership(n).silences(&network.id(of))?.owner);
-    (0..network.nodes.len()).filter(|of| *of != n && owner(*of) == Some(SilenceOwner::Member)).collect()
-}
-
 #[test]
-fn the_dropouts_of_a_laptop_are_its_own_for_itself_and_for_all_others() {
+fn a_laptop_reports_its_own_dropouts_and_the_others_report_the_link_to_it() {
     for count in [3, 4, 12] {
         for (seed, lasts) in [2_500, 3_300, 4_000, 7_000].into_iter().enumerate() {
             let mut network = Network::converged(Profile::Lan, seed as u64, count, s(10));
             (0..8).for_each(|_| drop_out(&mut network, ms(lasts)));
-            assert_eq!(blamed(&network, LAPTOP), [0; 0], "{count} members, {lasts} ms");
-            assert_eq!(blamed(&network, 0), [LAPTOP], "{count} members, {lasts} ms");
-            assert!(reports(&network, LAPTOP).contains(&(LAPTOP, SilenceOwner::Member)));
+            assert_eq!(reports(&network, 0), [LAPTOP], "{count} members, {lasts} ms");
+            assert!(reports(&network, LAPTOP).contains(&LAPTOP), "{count} members, {lasts} ms");
         }
-    }
-}
-
-#[test]
-fn a_path_that_returns_late_from_the_laptops_dropout_is_not_blamed() {
-    for seed in 0..10 {
-        let mut network = Network::converged(Profile::Lan, seed, 3, s(10));
-        network.partition(&[LAPTOP], &[0, 2]);
-        let suspect = |network: &Network| {
-            [0, 2].into_iter().find(|of| network.state(LAPTOP, *of) == Some(MemberState::Suspect))
-        };
-        network.wait_for(s(5), |network| suspect(network).is_some());
-
-        // The dropout ends, perhaps before a ping on the other path is overdue. That path keeps backing off.
-        let peer = network.id(suspect(&network).unwrap());
-        for _ in 0..30 {
-            network.handle(LAPTOP, Input::FrameReceived { peer });
-            network.run(ms(100));
-        }
-        network.cut.clear();
-        network.wait_for(s(5), Network::is_complete);
-        assert_eq!(blamed(&network, LAPTOP), [0; 0], "seed {seed}");
     }
 }
 
 #[test]
 fn with_one_path_the_silences_belong_to_the_link() {
     let network = after_four_dropouts(2);
-    assert_eq!(reports(&network, 0), [(LAPTOP, SilenceOwner::Link)]);
-    assert_eq!(reports(&network, LAPTOP), [(0, SilenceOwner::Link)]);
+    assert_eq!(reports(&network, 0), [LAPTOP]);
+    assert_eq!(reports(&network, LAPTOP), [0]);
     assert!(down_after(&network, 0, LAPTOP) > 10 && down_after(&network, LAPTOP, 0) > 10);
 }
 
 #[test]
-fn the_dropouts_of_a_relay_are_not_blamed_on_the_members_at_its_ends() {
+fn the_dropouts_of_a_relay_count_for_the_links_through_it() {
     // The laptop relays between nodes 0 and 2. With a fourth member, node 0 has a second path.
-    for (count, owner) in [(3, SilenceOwner::Link), (4, SilenceOwner::Member)] {
+    for count in [3, 4] {
         let mut network = Network::converged(Profile::Lan, 1, count, s(10));
         let cut_apart = |network: &mut Network| network.partition(&[2], &[0, 3][..count - 2]);
         cut_apart(&mut network);
@@ -217,33 +188,13 @@ fn the_dropouts_of_a_relay_are_not_blamed_on_the_members_at_its_ends() {
             cut_apart(&mut network);
             network.run(s(15));
         }
-        assert_eq!(reports(&network, 0), [(LAPTOP, owner), (2, SilenceOwner::Link)]);
+        assert_eq!(reports(&network, 0), [LAPTOP, 2]);
         assert_eq!(network.membership(2).silences(&network.id(2)), None, "all its peers share one path");
     }
 }
 
 #[test]
-fn a_member_that_finds_its_rebooted_relay_late_is_not_blamed() {
-    const RELAY: usize = 1;
-    let mut network = Network::converged(Profile::Lan, 1, 3, s(10));
-    network.partition(&[0], &[2]);
-    network.run(s(60));
-    network.shut_down(RELAY);
-    network.partition(&[RELAY], &[2]);
-    network.run(s(7));
-    network.restart(RELAY, RELAY);
-    network.run(s(2));
-    assert_eq!(network.state(0, RELAY), Some(MemberState::Alive));
-
-    network.cut.clear();
-    network.partition(&[0], &[2]);
-    network.wait_for(s(10), Network::is_complete);
-    let silences = network.membership(0).silences(&network.id(2));
-    assert_eq!(silences.map(|silences| silences.owner), Some(SilenceOwner::Link));
-}
-
-#[test]
-fn a_member_on_the_laptop_itself_is_no_witness_for_its_wifi() {
+fn a_member_on_the_laptop_itself_is_no_second_path() {
     let mut network = Network::converged(Profile::Lan, 1, 3, s(10));
     network.handle(2, Input::Addresses(network.record(LAPTOP).statement().addresses.clone()));
     network.run(s(5));
@@ -253,7 +204,7 @@ fn a_member_on_the_laptop_itself_is_no_witness_for_its_wifi() {
         network.cut.clear();
         network.run(s(15));
     }
-    assert_eq!(reports(&network, LAPTOP), [(0, SilenceOwner::Link)]);
+    assert_eq!(reports(&network, LAPTOP), [0]);
 }
 
 #[test]

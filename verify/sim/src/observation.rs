@@ -455,15 +455,13 @@ pub enum Fact {
         host: Host,
         alive: Vec<Host>,
     },
-    /// Within the last second, a node has counted a silence against a member, which may be itself.
+    /// Within the last second, a node has counted a dropout of its own.
     SilenceBlamed {
         host: Host,
-        about: Host,
     },
-    /// A node warned that the link of a member, which may be itself, is unstable.
+    /// A node warned that its own link is unstable.
     LinkBlamed {
         host: Host,
-        about: Host,
     },
     /// A node dropped a member from its member list.
     MemberRemoved {

@@ -196,7 +196,7 @@ pub(crate) fn describe_event(hosts: &HostsById, host: Host, event: &Event) -> Op
             M::EvictionUnsettled { id, .. } => format!("the eviction of {} has no effect", name(hosts, id)),
             M::Granted { id, role, .. } => format!("{} is {role}", name(hosts, id)),
             M::LinkUnstable { id, down_after, .. } => {
-                format!("finds the link of {} unstable: down after {down_after:.1?}", name(hosts, id))
+                format!("finds the link to {} unstable: down after {down_after:.1?}", name(hosts, id))
             }
             M::SelfRefuted { incarnation } => format!("refutes, incarnation {incarnation}"),
             M::SelfStalled { ms, .. } => format!("detects its own stall of {ms} ms"),
@@ -259,7 +259,7 @@ pub(crate) fn describe_fact(fact: &Fact) -> Option<String> {
         Fact::Cut { from, to } => format!("-- {from} -> {to} is cut"),
         Fact::Restored { from, to } => format!("-- {from} -> {to} is restored"),
         Fact::Moved { host } => format!("-- {host} gets another address"),
-        Fact::SilenceBlamed { host, about } => format!("{host} has counted a silence against {about}"),
+        Fact::SilenceBlamed { host } => format!("{host} has counted a dropout of its own"),
         Fact::Healed => "-- all faults have ended".to_owned(),
         Fact::Meshed => "-- all hosts see each other alive".to_owned(),
         Fact::WriteRequested { host, ops, .. } => {

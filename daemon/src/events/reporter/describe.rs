@@ -10,7 +10,7 @@ use chinwag_base::{NodeId, WallTime};
 use chinwag_crdt::ChangeKind;
 use chinwag_dht::Event as Record;
 use chinwag_gossip::{Event as Gossip, Path};
-use chinwag_membership::{Event as Membership, SilenceOwner};
+use chinwag_membership::Event as Membership;
 use chinwag_node::{Event, Node};
 use chinwag_store::DataFile;
 
@@ -135,7 +135,6 @@ impl<'a> Describer<'a> {
             Membership::LinkUnstable { id, silences, down_after } => LogEvent::LinkUnstable {
                 name: self.name(id),
                 id: *id,
-                end: (silences.owner == SilenceOwner::Link).then_some("either"),
                 count: silences.count,
                 mean_ms: silences.mean,
                 down_after_ms: *down_after,

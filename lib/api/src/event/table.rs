@@ -97,13 +97,12 @@ events! {
         shared time: Option<Word>,
         shared connection: Option<Word>,
     };
-    /// A member, or this daemon, was silent `count` times in ten minutes, for `mean` on average; it is now
-    /// `down_after` this time. With `end=either`, no third member could show whether that member or this
-    /// machine was at fault.
+    /// The link to a member was silent `count` times in ten minutes, for `mean` on average; the member is now
+    /// `down_after` this time. If the name is that of this daemon, it has lost all its peers at once so
+    /// often.
     LinkUnstable = "link.unstable", Warn, Shared {
         shared name: String [Subject],
         shared id: NodeId [Id],
-        shared end: Option<Word>,
         shared count: u32,
         shared mean_ms: Duration,
         shared down_after_ms: Duration,

@@ -1,10 +1,8 @@
-//! A member is blamed for a silence only if its link or its process had a fault.
+//! A node blames itself for a silence only if its link or its process had a fault.
 //!
-//! A node *blames* a member by counting a silence against it, as `explain` shows, or by warning that its link
-//! is unstable. For example, if a laptop's Wi-Fi drops out, the laptop must not blame the wired server, and
-//! if a relay drops out, no member may blame the laptops behind it.
-//!
-//! A silence that the node puts down to the link between the two, without naming an end, blames no member.
+//! A node *blames* itself by counting a dropout of its own, as `explain` shows, or by warning that its own
+//! link is unstable. All members then wait longer before they declare it down. So if a laptop's Wi-Fi drops
+//! out, the wired server must not take that for a dropout of its own.
 //!
 //! A node may also blame itself if all peers to which it has a direct path had a fault, because it can't tell
 //! that from a fault of its own link. An eviction counts as a fault of the evicted member, which all peers
@@ -18,7 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// The name of the count of the silences and warnings that were judged.
-pub(super) const APPLIED: &str = "silences that were blamed on a member";
+pub(super) const APPLIED: &str = "silences for which a node blamed itself";
 
 /// A warning is about the silences of this time.
 const MEMORY: Duration = Duration::from_secs(610);
@@ -53,13 +51,13 @@ impl Blame {
         }
     }
 
-    /// Whether a fault `within` the recent past allows `host` to blame `about`.
-    fn is_justified(&mut self, host: Host, about: Host, now: Moment, within: Duration) -> bool {
+    /// Whether a fault `within` the recent past allows `host` to blame itself.
+    fn is_justified(&mut self, host: Host, now: Moment, within: Duration) -> bool {
         self.pass_until(now);
         self.applied += 1;
         let had_fault = |it: Host| self.last_faults.get(&it).is_some_and(|at| now.since(*at) <= within);
         let mut peers = self.paths.hosts().filter(|it| *it != host && !self.paths.are_kept_apart(host, *it));
-        had_fault(about) || self.evicted.contains(&about) || host == about && peers.all(had_fault)
+        had_fault(host) || self.evicted.contains(&host) || peers.all(had_fault)
     }
 }
 
@@ -77,13 +75,12 @@ impl Checker for Blame {
         match observation.fact {
             Fact::Moved { host } | Fact::Disturbed { host } => _ = self.last_faults.insert(host, now),
             Fact::Evicted { about, .. } => _ = self.evicted.insert(about),
-            Fact::SilenceBlamed { host, about } if !self.is_justified(host, about, now, self.silence_max) => {
+            Fact::SilenceBlamed { host } if !self.is_justified(host, now, self.silence_max) => {
                 violations
-                    .push(format!("{host} blamed {about} for a silence, but its link and process worked"));
+                    .push(format!("{host} blamed itself for a silence, but its link and process worked"));
             }
-            Fact::LinkBlamed { host, about } if !self.is_justified(host, about, now, MEMORY) => {
-                violations
-                    .push(format!("{host} warned of the link of {about}, but its link and process worked"));
+            Fact::LinkBlamed { host } if !self.is_justified(host, now, MEMORY) => {
+                violations.push(format!("{host} warned of its own link, but its link and process worked"));
             }
             _ => {}
         }
@@ -107,8 +104,8 @@ mod tests {
         run_checker(&mut Blame::new(Duration::from_secs(1)), history).len()
     }
 
-    fn blames(host: u32, about: u32) -> Fact {
-        Fact::SilenceBlamed { host: Host(host), about: Host(about) }
+    fn blames(host: u32) -> Fact {
+        Fact::SilenceBlamed { host: Host(host) }
     }
 
     /// The link of host 0 is down from 1 s to 2 s.
@@ -120,40 +117,38 @@ mod tests {
 
     #[test]
     fn a_dropout_may_be_blamed_only_on_its_host_and_only_for_a_while() {
-        assert_eq!(violations(&dropout(), 3_000, blames(1, 0)), 0);
-        assert_eq!(violations(&dropout(), 3_000, blames(0, 0)), 0);
-        assert_eq!(violations(&dropout(), 3_000, blames(0, 1)), 1);
-        assert_eq!(violations(&dropout(), 3_001, blames(1, 0)), 1);
+        assert_eq!(violations(&dropout(), 3_000, blames(0)), 0);
+        assert_eq!(violations(&dropout(), 3_000, blames(1)), 1);
+        assert_eq!(violations(&dropout(), 3_001, blames(0)), 1);
     }
 
     #[test]
     fn a_warning_may_come_minutes_after_the_silences() {
-        let warns = |host, about| Fact::LinkBlamed { host: Host(host), about: Host(about) };
-        assert_eq!(violations(&dropout(), 300_000, warns(1, 0)), 0);
-        assert_eq!(violations(&dropout(), 300_000, warns(0, 1)), 1);
-        assert_eq!(violations(&dropout(), 700_000, warns(1, 0)), 1);
+        let warns = |host| Fact::LinkBlamed { host: Host(host) };
+        assert_eq!(violations(&dropout(), 300_000, warns(0)), 0);
+        assert_eq!(violations(&dropout(), 300_000, warns(1)), 1);
+        assert_eq!(violations(&dropout(), 700_000, warns(0)), 1);
     }
 
     #[test]
     fn a_node_may_blame_itself_only_if_all_its_direct_peers_were_silent() {
-        assert_eq!(violations(&dropout(), 2_500, blames(1, 1)), 1);
-        assert_eq!(violations(&[&[(500, host_paused(2))], &dropout()[..]].concat(), 2_500, blames(1, 1)), 0);
+        assert_eq!(violations(&dropout(), 2_500, blames(1)), 1);
+        assert_eq!(violations(&[&[(500, host_paused(2))], &dropout()[..]].concat(), 2_500, blames(1)), 0);
         let isolated =
             [(1, 2), (2, 1)].map(|(from, to)| (0, Fact::DialsBlocked { from: Host(from), to: Host(to) }));
         let relay_drops_out = [&isolated[..], &dropout()].concat();
-        assert_eq!(violations(&relay_drops_out, 2_500, blames(1, 1)), 0);
-        assert_eq!(violations(&relay_drops_out, 2_500, blames(1, 2)), 1);
+        assert_eq!(violations(&relay_drops_out, 2_500, blames(1)), 0);
     }
 
     #[test]
     fn an_evicted_member_may_be_blamed() {
         let history = [(1_000, Fact::Evicted { host: Host(0), about: Host(1) })];
-        assert_eq!([0, 1].map(|about| violations(&history, 9_000, blames(1, about))), [1, 0]);
+        assert_eq!([0, 1].map(|host| violations(&history, 9_000, blames(host))), [1, 0]);
     }
 
     #[test]
     fn a_cut_path_may_be_blamed_on_either_end() {
-        let history = [(1_000, cut(0, 1))];
-        assert_eq!([0, 1, 2].map(|about| violations(&history, 9_000, blames(0, about))), [0, 0, 1]);
+        let history = [(0, host_started(3)), (1_000, cut(0, 1))];
+        assert_eq!([0, 1, 2].map(|host| violations(&history, 9_000, blames(host))), [0, 0, 1]);
     }
 }

@@ -112,7 +112,7 @@ fn a_wifi_that_returns_seconds_after_each_waking_is_blamed_on_no_member() {
 }
 
 #[test]
-fn dropouts_are_blamed_neither_on_the_only_peer_nor_on_the_laptops_behind_a_relay() {
+fn dropouts_of_the_only_peer_or_of_a_relay_pass_all_checkers() {
     assert_passes(&dropouts(2, HouseholdPlan::default(), LAPTOP));
     assert_passes(&dropouts(3, isolated_laptops(), SERVER));
     assert_passes(&dropouts(4, isolated_laptops(), SERVER));
@@ -219,17 +219,17 @@ impl Interceptor for BlamesTheServer {
     }
 }
 
-/// A mutant that ignores the server's frames for four seconds in twenty, and blames the server for that.
+/// A mutant that ignores all frames for four seconds in twenty, and takes that for dropouts of its link.
 #[derive(Default)]
-struct IgnoresTheServer {
+struct IgnoresAllPeers {
     is_deaf: bool,
 }
 
-impl Interceptor for IgnoresTheServer {
+impl Interceptor for IgnoresAllPeers {
     fn input(&mut self, _: Host, input: Input) -> Option<Input> {
         match &input {
             Input::Wall(wall) => self.is_deaf = wall.unix_ms() / 1_000 % 20 >= 16,
-            Input::Frame { from, .. } if self.is_deaf && *from == keypair(SERVER).id() => return None,
+            Input::Frame { .. } if self.is_deaf => return None,
             _ => {}
         }
         Some(input)
@@ -237,8 +237,8 @@ impl Interceptor for IgnoresTheServer {
 }
 
 #[test]
-fn a_member_that_blames_the_server_for_its_own_faults_is_detected() {
+fn a_member_that_blames_itself_without_a_fault_is_detected() {
     assert_mutant_detected("blame", &[dropouts(3, HouseholdPlan::default(), LAPTOP)], || BlamesTheServer);
     let calm = plan(3, HouseholdPlan::default(), Vec::new(), 45);
-    assert_mutant_detected("blame", &[calm], IgnoresTheServer::default);
+    assert_mutant_detected("blame", &[calm], IgnoresAllPeers::default);
 }

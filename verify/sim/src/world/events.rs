@@ -6,7 +6,7 @@ use crate::trace::LineKind;
 use chinwag_base::limits;
 use chinwag_base::{Generation, Incarnation, NodeId};
 use chinwag_gossip::Path;
-use chinwag_membership::{SilenceOwner, State};
+use chinwag_membership::State;
 use chinwag_node::{Event, Node};
 
 impl World {
@@ -78,10 +78,10 @@ impl World {
                     self.observe(Fact::EvictionUnsettled { host, about });
                 }
             }
-            E::LinkUnstable { id, silences, .. } => {
+            E::LinkUnstable { id, .. } => {
                 self.count("links_unstable");
-                if let Some(about) = self.host_of(&id).filter(|_| silences.owner == SilenceOwner::Member) {
-                    self.observe(Fact::LinkBlamed { host, about });
+                if id == self.id_of(host) {
+                    self.observe(Fact::LinkBlamed { host });
                 }
             }
             E::LinkSteady { .. } => self.count("links_steady_again"),

@@ -150,7 +150,7 @@ impl World {
         machine.state = ProcessState::Running;
         machine.process = process;
         machine.shown.clear();
-        machine.silences.clear();
+        machine.own_dropouts = 0;
         machine.restarted = (before != ProcessState::NotStarted).then_some(self.now);
         machine.tick_at = None;
         self.count(if before == ProcessState::NotStarted { "starts" } else { "restarts" });

@@ -10,7 +10,6 @@ use chinwag_base::{Address, Grant, Keypair, Moment, Name, NodeId, OverlayId, Rol
 use chinwag_crdt::{Dot, Entry, Row};
 use chinwag_dht::{Change, Id};
 use chinwag_gossip::Gossip;
-use chinwag_membership::SilenceSummary;
 use chinwag_node::Node;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -53,8 +52,8 @@ pub(crate) struct Machine {
     pub(crate) process: ProcessId,
     /// The hosts that the current process has ever listed as members.
     pub(crate) shown: BTreeSet<Host>,
-    /// The silences that the current process last showed for each member.
-    pub(crate) silences: BTreeMap<Host, SilenceSummary>,
+    /// The number of its own dropouts that the node showed when it was last asked.
+    pub(crate) own_dropouts: u32,
     /// Set once the node has left the overlay. When the process then ends, the key and the disk are erased.
     pub(crate) left: Option<Leaving>,
     /// When the current process started; `None` for the host's first process.
@@ -146,7 +145,7 @@ impl Machine {
             pending_recovery: None,
             process: 0,
             shown: BTreeSet::new(),
-            silences: BTreeMap::new(),
+            own_dropouts: 0,
             left: None,
             restarted: None,
             disk: Disk::default(),
