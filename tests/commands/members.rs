@@ -87,3 +87,17 @@ async fn web_serves_its_page() {
     tokio::time::timeout(TIMEOUT, fetch).await.unwrap();
     assert!(response.starts_with("HTTP/1.1 200") && response.contains("<title>"), "{response}");
 }
+
+#[tokio::test]
+async fn a_name_is_not_guessed_from_its_beginning_or_from_another_case() {
+    let env = TestEnv::new();
+    let _daemons = env.overlay(["ada", "bob"]).await;
+    for command in ["ip", "explain", "history --member", "evict --yes"] {
+        for guess in ["bo", "Bob"] {
+            env.run(&format!("-n ada {command} {guess}"))
+                .await
+                .exits(1)
+                .assert_stderr("no member has the name");
+        }
+    }
+}

@@ -63,9 +63,9 @@ impl IpArgs {
 
     async fn find(&self, client: &Client) -> Result<CatalogMember, Failure> {
         let catalog = client.services().await?;
-        let found = match catalog.member_named(&self.member) {
+        let found = match catalog.member_named(|name| name == self.member) {
             Some(member) => Some(member),
-            // The daemon also resolves ids and prefixes, and has the errors for unknown and ambiguous names.
+            // The daemon also resolves ids, and has the errors for unknown and ambiguous names.
             None => catalog.member(&client.explain(&self.member).await?.member.id),
         };
         found.cloned().ok_or_else(|| Failure::new(Kind::Busy, format!("{} is still joining", self.member)))

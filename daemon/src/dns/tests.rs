@@ -90,8 +90,11 @@ fn a_shared_name_stands_for_its_only_online_member() {
         ([Critical, Critical], None),
     ] {
         catalog.members.iter_mut().zip(statuses).for_each(|(member, status)| member.health.status = status);
-        assert_eq!(catalog.member_named("Ada.lan").map(|member| member.name.as_str()), expected);
-        assert_eq!(catalog.member_named("ada.lan~0000"), catalog.members.last());
+        assert_eq!(
+            catalog.member_named(|name| name == "ada.lan").map(|member| member.name.as_str()),
+            expected
+        );
+        assert_eq!(catalog.member_named(|name| name == "ada.lan~0000"), catalog.members.last());
     }
 }
 

@@ -68,7 +68,9 @@ fn find<'a>(labels: &[&str], catalog: &'a Catalog) -> Option<Owner<'a>> {
         [kind] if KINDS.contains(kind) => Some(Owner::Branch),
         [digits, "addr"] => parse_hex_ip(digits).map(Owner::Host),
         [member @ .., "node"] => {
-            let member = catalog.member_named(&member.join("."))?;
+            // DNS ignores case, and a host name can't contain `~`.
+            let wanted = member.join(".").replace('~', "-");
+            let member = catalog.member_named(|name| name.replace('~', "-").eq_ignore_ascii_case(&wanted))?;
             // On this network, the private address of a member behind a NAT is another machine's.
             member.direct.then_some(Owner::Host(member.address))
         }

@@ -1,8 +1,8 @@
 //! Display names of members and keys, and the lookup of a member by name or id.
 //!
 //! Two members that are both named `raspberrypi` are labelled `raspberrypi~q7Vf` and `raspberrypi~m2Xk`, with
-//! the end of their ids, in every table, log and event. Commands accept that label, and any unambiguous part
-//! of a name or id.
+//! the end of their ids, in every table, log and event. Commands accept that label, an exact name, and
+//! an unambiguous beginning or end of an id. A name is never guessed from a part of it.
 
 use chinwag_api::convert::{ID_SUFFIX_CHARS, id_suffix};
 use chinwag_api::event::MemberNames;
@@ -81,7 +81,7 @@ fn remove_bearer(by_name: &mut BTreeMap<Name, BTreeSet<NodeId>>, name: &Name, id
 }
 
 /// Finds the member that `query` selects among `members`, given by id and label.
-/// An exact label, name or id wins over a partial match.
+/// An exact label, name or id wins over a part of an id.
 ///
 /// # Errors
 /// `no_such_member` if none matches; `bad_request` with the candidates if several do.
@@ -110,7 +110,7 @@ pub(crate) fn find(members: &[(NodeId, String)], query: &str) -> Result<NodeId, 
         let rank = match query {
             _ if query == full_label || query == text || query == id.short() => 0,
             _ if query == name => 1,
-            _ if full_label.starts_with(query) || is_part_of_id(&text) => 2,
+            _ if is_part_of_id(&text) => 2,
             _ => continue,
         };
         found[rank].push((id, label.as_str()));
@@ -188,11 +188,11 @@ mod tests {
             assert_eq!(find(&members, query).ok(), Some(id(1)), "{query}");
         }
         assert_eq!(find(&members, &texts[1][8..14]).ok(), Some(id(2)), "the part that differs is enough");
-        assert_eq!(find(&members, "pin").ok(), Some(id(3)));
+        assert_eq!(find(&members, "pine").ok(), Some(id(3)));
         let several = find(&members, "pi").unwrap_err();
         assert_eq!(several.kind, Kind::BadRequest);
         assert_eq!(several.tries, [format!("one of {}, {}", members[0].1, members[1].1)], "not pine");
-        for query in ["", "12D3KooW", "x", "ine", "~", "…"] {
+        for query in ["", "12D3KooW", "x", "pin", "Pine", "ine", "~", "…"] {
             assert!(find(&members, query).is_err(), "{query:?}");
         }
     }

@@ -30,7 +30,7 @@ pub(crate) async fn evict(state: &State, request: EvictRequest) -> Result<Evicte
     let EvictRequest { member, root, renew, readmit, dry_run } = request;
     let engine = state.engine().await?;
     let overlay = engine.require_overlay()?;
-    let NamedNode { name, id } = resolve_with_former(&engine, member, "evict").await?;
+    let NamedNode { name, id } = resolve_with_former(&engine, member).await?;
     if id == engine.id() {
         return Err(Failure::new(Kind::Refused, "a member cannot evict itself").hint("chinwag leave"));
     }

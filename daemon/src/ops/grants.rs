@@ -73,7 +73,7 @@ pub(crate) async fn grant(state: &State, request: GrantRequest) -> Result<GrantR
     let overlay = engine.require_overlay()?;
     // The refusals below must not depend on a change that a crash would undo.
     engine.persist_members("this machine cannot store its list of members").await?;
-    let NamedNode { name, id } = resolve_with_former(&engine, request.member, "grant").await?;
+    let NamedNode { name, id } = resolve_with_former(&engine, request.member).await?;
     let members = announced_grants(&engine).await?;
     let mut access_list = engine.authorizer().access_list();
     let announced = members.iter().map(|(_, announced)| announced).find(|announced| announced.node() == id);

@@ -4,7 +4,7 @@
 //! between which the driver serves its peers.
 
 use super::key::{is_listed, parse_pattern};
-use super::member_name::{resolve, resolve_with_former};
+use super::member_name::resolve_with_former;
 use super::past::current_writes;
 use super::reader::{self, Scope};
 use crate::engine::{Engine, State};
@@ -34,7 +34,7 @@ pub(crate) async fn list(state: &State, query: KeyChangesQuery) -> Result<KeyCha
         ..Selection::default()
     };
     if let Some(member) = query.member {
-        selection.writer = Some(writer_id(&engine, member).await?);
+        selection.writer = Some(resolve_with_former(&engine, member).await?.id);
     }
     let since = WallTime::from_unix_ms(selection.since_unix_ms).max(state.data_dir().joined_at());
     let selection = scan_earlier_values(&engine, &pattern, selection).await?;
@@ -59,15 +59,6 @@ pub(crate) async fn list(state: &State, query: KeyChangesQuery) -> Result<KeyCha
         recording: state.config().past,
         cut: selection.is_cut || engine.past().may_be_cut(since, clock::wall()),
     })
-}
-
-async fn writer_id(engine: &Engine, typed: String) -> Result<NodeId, Failure> {
-    match resolve_with_former(engine, typed.clone(), "history").await {
-        Ok(node) => Ok(node.id),
-        Err(_) => {
-            Ok(engine.query(move |node, reporter, now| resolve(node, reporter, now, &typed)).await??.id)
-        }
-    }
 }
 
 /// Whether a sorted scan from the pattern's prefix has to go on at `key`.

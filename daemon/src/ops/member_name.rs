@@ -8,7 +8,7 @@ use chinwag_base::{Moment, NodeId};
 use chinwag_node::Node;
 use std::collections::BTreeMap;
 
-/// Resolves a name, an id, or a prefix of either; see [`names::find`].
+/// Resolves a name, an id, or a part of an id; see [`names::find`].
 pub(super) fn resolve(
     node: &Node,
     reporter: &Reporter,
@@ -28,31 +28,11 @@ pub(super) struct NamedNode {
     pub(super) id: NodeId,
 }
 
-/// Whether `typed` abbreviates `name`. In a script that runs twice, an abbreviation may match another member
-/// the second time.
-fn is_prefix(typed: &str, name: &str) -> bool {
-    name.starts_with(typed) && name != typed && name.split('~').next() != Some(typed)
-}
-
-/// Resolves a member or a former member for an irreversible `command`, and refuses a prefix of a name.
-/// A full id may name any node.
-pub(super) async fn resolve_with_former(
-    engine: &Engine,
-    typed: String,
-    command: &'static str,
-) -> Result<NamedNode, Failure> {
+/// Resolves a member or a former member. A full id may name any node.
+pub(super) async fn resolve_with_former(engine: &Engine, typed: String) -> Result<NamedNode, Failure> {
     let find = move |node: &Node, reporter: &Reporter, now| {
         let failure = match resolve(node, reporter, now, &typed) {
-            Ok(ReachMember { name, id, .. }) if !is_prefix(&typed, &name) => {
-                return Ok(NamedNode { name, id });
-            }
-            // The match is a guess, so the hint doesn't repeat the command with it.
-            Ok(found) => {
-                let message = format!("{command} needs the member's full name, not {}", typed.escape_debug());
-                Failure::new(Kind::BadRequest, message)
-                    .because(format!("the name {} begins like that", found.name))
-                    .hint("chinwag members")
-            }
+            Ok(ReachMember { name, id, .. }) => return Ok(NamedNode { name, id }),
             Err(failure) if failure.kind == Kind::NoSuchMember => failure,
             Err(failure) => return Err(failure),
         };

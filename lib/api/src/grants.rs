@@ -46,7 +46,7 @@ pub struct GrantRequest {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct EvictRequest {
-    /// The member's full name or its id.
+    /// The member's name or its id.
     pub member: String,
     /// The overlay's root key as text, which authorises evicting any member.
     /// If this daemon would not be an admin afterwards, the key also makes it an admin.

@@ -19,7 +19,7 @@
 //! | `GET /v1/version` | [`Version`] |
 //! | `GET /v1/status` | [`Status`] |
 //! | `GET /v1/members` | [`Members`] |
-//! | `GET /v1/explain/NAME`, with a member's name, id, or a unique prefix | [`Explanation`] |
+//! | `GET /v1/explain/NAME`, with a member's name, id, or the beginning of its id | [`Explanation`] |
 //! | `GET /v1/reach` | [`Reach`] |
 //! | `GET /v1/history?since_unix_s=&rows=REV` | [`History`] |
 //! | `GET /v1/writes?limit=` | [`Writes`] |
@@ -32,7 +32,7 @@
 //! | `POST /v1/import?` [`ImportQuery`], an export as its body | [`Imported`] |
 //! | `GET /v1/watch?pattern=&current&position=` | server-sent [`WatchItem`] |
 //! | `GET /v1/events?level=&since_unix_ms=` | server-sent [`NodeEvent`] |
-//! | `GET /v1/logs/NAME?` [`LogQuery`], with a member's name, id, or a unique prefix | [`LogPage`] |
+//! | `GET /v1/logs/NAME?` [`LogQuery`], with a member's name, id, or the beginning of its id | [`LogPage`] |
 //! | `GET /v1/services` | [`Catalog`] |
 //! | `PUT /v1/services/ID` [`Registration`] | [`Instance`] |
 //! | `DELETE /v1/services/ID` | [`Deregistered`] |
@@ -52,7 +52,7 @@
 //! | `POST /v1/grants` [`GrantRequest`] | [`GrantRow`] |
 //! | `POST /v1/evict` [`EvictRequest`] | [`Evicted`] |
 //! | `GET /v1/convergence?online&keys&began=&timeout_ms=` | [`Convergence`] |
-//! | `GET /v1/diff/NAME`, with a member's name, id, or a unique prefix | [`Diff`] |
+//! | `GET /v1/diff/NAME`, with a member's name, id, or the beginning of its id | [`Diff`] |
 //! | `GET /v1/trace/KEY?field=` | [`Trace`] |
 //! | `GET /v1/past` | [`KeyChanges`] |
 //! | `GET /v1/past/KEY?field=` | [`Past`] |

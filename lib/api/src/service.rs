@@ -268,16 +268,14 @@ impl Catalog {
         self.instances.iter().filter(move |instance| instance.service.name.eq_ignore_ascii_case(name))
     }
 
-    /// The member with this name. Like DNS, it ignores case and takes `-` for `~`. A name that several
-    /// members share, such as a machine before and after its reinstallation,
-    /// stands for the only one that is online.
-    pub fn member_named(&self, name: &str) -> Option<&CatalogMember> {
-        let is_name = |own: &str| own.replace('~', "-").eq_ignore_ascii_case(&name.replace('~', "-"));
+    /// The member whose name passes the test `is_name`. A name that several members share, such as a machine
+    /// before and after its reinstallation, stands for the only one that is online.
+    pub fn member_named(&self, is_name: impl Fn(&str) -> bool) -> Option<&CatalogMember> {
         if let Some(member) = self.members.iter().find(|member| is_name(&member.name)) {
             return Some(member);
         }
         let is_online = |member: &&CatalogMember| member.health.status == HealthStatus::Passing;
-        let shares_name = |member: &&CatalogMember| member.name.split('~').next().is_some_and(is_name);
+        let shares_name = |member: &&CatalogMember| member.name.split('~').next().is_some_and(&is_name);
         let mut online = self.members.iter().filter(is_online).filter(shares_name);
         let first = online.next()?;
         if online.next().is_none() { Some(first) } else { None }

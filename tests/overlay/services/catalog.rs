@@ -91,7 +91,7 @@ async fn ip_prints_a_members_address_and_warns_if_it_is_offline() {
     let session = "
         $ chinwag -n alpha ip beta
         127.0.0.1
-        $ chinwag -n alpha ip al
+        $ chinwag -n alpha ip alpha
         127.0.0.1
         $ chinwag -n alpha ip gamma
         ! error: no member has the name or id gamma
