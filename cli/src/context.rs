@@ -108,13 +108,6 @@ impl Context {
             Kind::Unreachable => {
                 let default = self.default_data.as_deref();
                 let members = stopped::members(default, &self.runtime);
-                // While other daemons run, the error is about a wrong selection.
-                if members.is_empty()
-                    && self.runtime.list().is_ok_and(|listing| listing.live.is_empty())
-                    && let Some(failure) = stopped::with_unreleased_hints(&failure, default)
-                {
-                    return failure;
-                }
                 stopped::with_start_hints(failure, &members, &selector)
             }
             _ => failure,

@@ -11,7 +11,7 @@ pub(crate) use chinwag_daemon::data_dir::{
 pub(crate) use chinwag_daemon::doctor::check_data_dir;
 pub(crate) use chinwag_daemon::log::{Style, line, line_parts, shorten_list, stored_events};
 pub(crate) use chinwag_daemon::{
-    Background, DaemonArgs, check_released, failure_in_log, last_failure, log_file, program, run,
+    Background, DaemonArgs, check_supported, failure_in_log, last_failure, log_file, program, run,
 };
 pub(crate) use chinwag_daemon::{snapshots, undo};
 

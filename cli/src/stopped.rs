@@ -77,10 +77,6 @@ fn name_in_invalid_file(data: &Path) -> Option<Name> {
 /// Errors are ignored: only hints need the list.
 pub(crate) fn remember(default: Option<&Path>, data: &Path) {
     let Some(default) = default.filter(|default| daemon::canonical(default) != data) else { return };
-    // A directory from before the first release stays exactly as its program has left it.
-    if daemon::check_released(default).is_err() {
-        return;
-    }
     let others = listed(default).into_iter().filter(|dir| dir != data && dir.is_dir());
     let dirs = [data.to_owned()].into_iter().chain(others).take(DIRS_MAX);
     let text: String = dirs.map(|dir| format!("{}\n", dir.display())).collect();
@@ -111,16 +107,6 @@ pub(crate) fn members(default: Option<&Path>, runtime: &Runtime) -> Vec<Member> 
         members.push(Member { name, overlay, is_default: data == default, data, invalid, exclusion });
     }
     members
-}
-
-/// Adds to the error that no daemon runs that the directory `default` is from before the first release, and
-/// replaces its hints, because their commands would be refused. `None` for any other directory.
-pub(crate) fn with_unreleased_hints(failure: &Failure, default: Option<&Path>) -> Option<Failure> {
-    let refusal = daemon::check_released(default?).err()?;
-    let mut failure = failure.clone().because(refusal.message);
-    failure.because.extend(refusal.because);
-    failure.tries = refusal.tries;
-    Some(failure)
 }
 
 /// Replaces the hints of the error that no daemon runs with the commands that start the selected `members`.

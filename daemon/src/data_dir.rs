@@ -47,9 +47,9 @@ pub fn check_utf8(dir: &Path) -> Result<(), Failure> {
     }
 }
 
-/// Refuses the data directory `dir` if it is from before the first release.
-pub fn check_released(dir: &Path) -> Result<(), Failure> {
-    format::check_released(dir).map_err(store_failure)
+/// Refuses the data directory `dir` if its format is too old to convert.
+pub fn check_supported(dir: &Path) -> Result<(), Failure> {
+    format::check_supported(dir).map_err(store_failure)
 }
 
 /// Refuses a data directory whose key a copy of it has taken over.

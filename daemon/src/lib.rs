@@ -53,7 +53,7 @@ mod tasks;
 
 // For the commands of `chinwag` that start a daemon or read its data directory.
 pub use config::{Config, DaemonArgs};
-pub use data_dir::check_released;
+pub use data_dir::check_supported;
 pub use events::log;
 pub use ops::overlay::init_overlay;
 pub use ops::{snapshots, undo};

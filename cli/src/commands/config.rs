@@ -82,7 +82,7 @@ impl ConfigArgs {
         if is_other {
             return Err(not_running.hint("select a stopped daemon by its data directory alone: --data DIR"));
         }
-        daemon::check_released(&data)?;
+        daemon::check_supported(&data)?;
         Ok((data, None))
     }
 }

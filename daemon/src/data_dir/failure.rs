@@ -14,21 +14,12 @@ pub(crate) const UNREADABLE_HINT: &str = "check the file and its disk, or restor
 const FULL_DISK_HINT: &str = "if the disk is full, free some space and start again";
 const DAMAGED_MEMBERS_HINT: &str =
     "rename it and start again: another member sends the list, and until then evicted machines can connect";
-/// How a person moves the data out of a directory from before the first release, which no step converts.
-const STEPS_FOR_UNRELEASED: [&str; 4] = [
-    "1. start the old program, and save the keys: `chinwag data export > keys.jsonl`",
-    "2. save each file that `chinwag file ls` lists: `chinwag file get NAME`",
-    "3. stop the old program, and rename its data directory",
-    "4. with this program: `chinwag init NAME`, `chinwag data import keys.jsonl`, `chinwag file put PATH`",
-];
+const UNSUPPORTED_FORMAT_HINT: &str = "`chinwag data export` and `chinwag file get` with the old program, \
+    then `chinwag data import` in a new overlay";
 
 pub(crate) fn store_failure(error: StoreError) -> Failure {
     let mut failure = Failure::new(kind(&error.kind), error.message);
     failure.because = error.because;
-    if error.kind == ErrorKind::UnreleasedFormat {
-        // Several hints would read as alternatives.
-        failure.because.extend(STEPS_FOR_UNRELEASED.map(str::to_owned));
-    }
     with_hints(failure, error.kind)
 }
 
@@ -85,8 +76,8 @@ fn with_hints(failure: Failure, kind: ErrorKind) -> Failure {
             failure.hint("run the newer chinwag again, or another data directory: --data DIR")
         }
         ErrorKind::OlderFormat => failure.hint("chinwag up    converts it"),
-        ErrorKind::UnreleasedFormat => {
-            failure.hint("follow these steps, or use another data directory: --data DIR")
+        ErrorKind::UnsupportedFormat => {
+            failure.hint(UNSUPPORTED_FORMAT_HINT).hint("another data directory: --data DIR")
         }
         ErrorKind::LinkNotConverted => failure.hint("put the file itself there for one start"),
         ErrorKind::NoRoomToConvert => failure.hint("free some space, or keep the previous chinwag"),
@@ -133,11 +124,11 @@ mod tests {
         let data_dir = DataDir::open(dir.path()).unwrap();
         let locked = store_failure(DataDir::open(dir.path()).unwrap_err());
         assert_eq!((locked.kind, locked.exit().code()), (Kind::Taken, 4));
-        for (format, steps) in [(3, &STEPS_FOR_UNRELEASED[..]), (1_000, &[])] {
+        for (format, hint) in [(3, "with the old program"), (1_000, "run the newer chinwag")] {
             std::fs::write(data_dir.file(DataFile::Credentials), format!("format = {format}\n")).unwrap();
             let failure = store_failure(data_dir.credentials().unwrap_err());
             assert_eq!(failure.exit().code(), 4);
-            assert_eq!(&failure.because[2..], steps);
+            assert!(failure.tries[0].contains(hint), "{failure:?}");
         }
     }
 

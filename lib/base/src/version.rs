@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-/// The protocol version of release 0.3.0, the first one. Lower versions belong to unpublished builds.
+/// The protocol version of release 0.3.0, the first one.
 pub const PROTOCOL_0_3: u16 = 10;
 /// The newest protocol version that this build supports.
 pub const PROTOCOL_VERSION: u16 = PROTOCOL_0_3;

@@ -101,7 +101,7 @@ impl DataDir {
             StoreError::new(ErrorKind::DirectoryUnusable, format!("cannot {what} {}", dir.display()))
                 .because(error.to_string())
         };
-        format::check_released(dir)?;
+        format::check_supported(dir)?;
         create_private_dir_all(dir).map_err(|e| failed("create", e))?;
         let dir = real_path(dir).map_err(|e| failed("open", e))?;
         let mut lock =

@@ -66,8 +66,8 @@ pub enum ErrorKind {
     NewerFormat,
     /// A file has a format that a start converts.
     OlderFormat,
-    /// A file is from before the first release, and nothing converts it.
-    UnreleasedFormat,
+    /// A file has a format that is too old to convert.
+    UnsupportedFormat,
     /// A file that needs a conversion is a link.
     LinkNotConverted,
     NoRoomToConvert,
@@ -123,7 +123,7 @@ pub(crate) fn format_mismatch(file: &Path, found: u64, ours: u64) -> StoreError 
     } else if found >= FIRST_FORMAT {
         (ErrorKind::OlderFormat, "an older chinwag")
     } else {
-        (ErrorKind::UnreleasedFormat, "an older chinwag, 0.2.0 or earlier")
+        (ErrorKind::UnsupportedFormat, "an older chinwag")
     };
     StoreError::new(kind, format!("{} was written by {writer}", file.display()))
         .because(format!("its format is {found}, this build has {ours}"))

@@ -43,14 +43,14 @@ const COMMITTED_DIR: &str = "migration";
 /// it. A database that a daemon is using counts as having the format of the other files.
 /// Returns the files that need a conversion.
 pub fn check(dir: &Path) -> Result<Vec<PathBuf>, StoreError> {
-    check_released(dir)?;
+    check_supported(dir)?;
     Ok(outdated_files(dir, FORMAT)?.into_iter().map(|(file, _)| file).collect())
 }
 
-/// Refuses the data directory `dir` if it is from before the first release. Call it before anything is
+/// Refuses the data directory `dir` if its format is too old to convert. Call it before anything is
 /// written there, because the program that wrote the directory must still export its data.
 /// It opens no database, so it is quick and needs no lock.
-pub fn check_released(dir: &Path) -> Result<(), StoreError> {
+pub fn check_supported(dir: &Path) -> Result<(), StoreError> {
     for (name, _) in MARKERS {
         let file = dir.join(name);
         if let Some(found) = stated_format(&file).filter(|found| *found < FIRST_FORMAT) {

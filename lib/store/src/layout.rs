@@ -5,7 +5,7 @@ use std::cmp::Reverse;
 use std::fmt;
 use std::path::{Path, PathBuf};
 
-/// The format of release 0.3.0, the first one. Lower formats belong to unpublished builds, and are refused.
+/// The format of release 0.3.0, the first one. Lower formats are refused.
 pub(crate) const FIRST_FORMAT: u64 = 11;
 
 /// The prefix of the directory with the data of a member that has left.

@@ -1,4 +1,4 @@
-//! The data directories of all releases and of two unpublished versions, from `tests/releases/`,
+//! The data directories of all releases, from `tests/releases/`,
 //! and a restart into a program that would not start.
 
 use chinwag_harness::{TestEnv, eventually, repository};
@@ -7,9 +7,6 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
-
-/// The versions from before the first release, whose data directories are refused.
-const UNPUBLISHED: [&str; 2] = ["0.1.0", "0.2.0"];
 
 /// An environment with the contents of a version's archive.
 fn unpack(version: &str) -> TestEnv {
@@ -46,8 +43,7 @@ fn cells(export: &str) -> Vec<Value> {
 async fn the_data_directory_of_each_release_opens_with_all_that_it_had() {
     let files = fs::read_dir(repository().join("tests/releases")).unwrap();
     let names: Vec<_> = files.map(|entry| entry.unwrap().file_name().into_string().unwrap()).collect();
-    let versions = names.iter().filter_map(|name| name.strip_suffix(".tar.gz"));
-    let releases: Vec<_> = versions.filter(|version| !UNPUBLISHED.contains(version)).collect();
+    let releases: Vec<_> = names.iter().filter_map(|name| name.strip_suffix(".tar.gz")).collect();
     assert!(releases.contains(&"0.3.0"), "tests/releases/make makes the archive of the first release");
     for release in releases {
         let env = unpack(release);
@@ -88,61 +84,51 @@ async fn the_data_directory_of_each_release_opens_with_all_that_it_had() {
 }
 
 #[tokio::test]
-async fn the_data_directory_of_an_unpublished_version_is_refused_and_unchanged() {
-    for version in UNPUBLISHED {
-        let env = unpack(version);
-        let data = env.path().join("data");
-        let before = contents(&data);
-        let invite = fs::read_to_string(env.path().join("invite")).unwrap();
-        let join = format!("join {} --tags a=b", invite.trim());
-        let starts = ["daemon", "daemon --init home", "up --tags a=b", "init home --tags a=b", &join];
-        let others = ["doctor --store", "config set tags.a b", "config token", "config root-code"];
-        for command in starts.into_iter().chain(others) {
-            let output = env.run(&format!("{command} --data data")).await.exits(4);
-            assert!(!output.err.contains("damaged"), "{output:?}");
-            for text in ["0.2.0 or earlier", "data export", "file get", "init", "data import", "file put"] {
-                assert!(output.err.contains(text), "{command} doesn't say {text}: {output:?}");
-            }
+async fn a_data_directory_that_is_too_old_to_convert_is_refused_and_unchanged() {
+    let env = unpack("0.3.0");
+    let data = env.path().join("data");
+    let credentials = fs::read_to_string(data.join("overlay.toml")).unwrap();
+    fs::write(data.join("overlay.toml"), credentials.replace("format = 11", "format = 10")).unwrap();
+    let before = contents(&data);
+    let invite = fs::read_to_string(env.path().join("invite")).unwrap();
+    let join = format!("join {} --tags a=b", invite.trim());
+    let starts = ["daemon", "daemon --init home", "up --tags a=b", "init home --tags a=b", &join];
+    let others = ["doctor --store", "config set tags.a b", "config token", "config root-code"];
+    for command in starts.into_iter().chain(others) {
+        let output = env.run(&format!("{command} --data data")).await.exits(4);
+        assert!(!output.err.contains("damaged"), "{output:?}");
+        for text in
+            ["written by an older chinwag", "data export", "file get", "the old program", "data import"]
+        {
+            assert!(output.err.contains(text), "{command} doesn't say {text}: {output:?}");
         }
-        let doctor = env.run("doctor --data data").await.exits(1);
-        assert!(doctor.out.contains("0.2.0 or earlier") && !doctor.out.contains("damaged"), "{doctor:?}");
-        assert!(contents(&data) == before, "a file of {version} has changed");
     }
+    let doctor = env.run("doctor --data data").await.exits(1);
+    assert!(
+        doctor.out.contains("written by an older chinwag") && !doctor.out.contains("damaged"),
+        "{doctor:?}"
+    );
+    assert!(contents(&data) == before, "a file has changed");
 }
 
 #[tokio::test]
-async fn an_unpublished_version_in_the_default_directory_is_named_and_unchanged() {
-    let env = unpack("0.2.0");
-    let default = env.path().join(".local/share/chinwag");
-    fs::create_dir_all(default.parent().unwrap()).unwrap();
-    fs::rename(env.path().join("data"), &default).unwrap();
-    let before = contents(&default);
-    env.run("data export").await.exits(3).assert_stderr("0.2.0 or earlier").assert_stderr("the old program");
-    // The default directory usually gets a list of the others.
-    env.run("-n new init home --data new --listen 127.0.0.1:0").await.exits(0);
-    env.run("-n new down").await.exits(0);
-    assert!(contents(&default) == before);
-}
-
-#[tokio::test]
-async fn the_export_of_an_unpublished_version_is_imported() {
-    for version in UNPUBLISHED {
-        let env = unpack(version);
-        let _a = env.start_founder("a").await;
-        env.run("data import keys.jsonl").await.exits(0);
-        // The import writes the values anew, so their authors, times and versions differ.
-        let values = |export: &str| {
-            let mut cells = cells(export);
-            for cell in &mut cells {
-                let fields = cell.as_object_mut().unwrap();
-                fields.retain(|name, _| !["version", "siblings"].contains(&name.as_str()));
-            }
-            cells
-        };
-        let expected = values(&fs::read_to_string(env.path().join("keys.jsonl")).unwrap());
-        assert_eq!(values(&env.run("data export").await.exits(0).out), expected, "{version}");
-        assert_eq!(env.run("get leased").await.exits(0).out, "for ten years");
-    }
+async fn the_oldest_export_is_imported() {
+    let env = TestEnv::new();
+    fs::copy(repository().join("tests/releases/oldest-export.jsonl"), env.path().join("keys.jsonl")).unwrap();
+    let _a = env.start_founder("a").await;
+    env.run("data import keys.jsonl").await.exits(0);
+    // The import writes the values anew, so their authors, times and versions differ.
+    let values = |export: &str| {
+        let mut cells = cells(export);
+        for cell in &mut cells {
+            let fields = cell.as_object_mut().unwrap();
+            fields.retain(|name, _| !["version", "siblings"].contains(&name.as_str()));
+        }
+        cells
+    };
+    let expected = values(&fs::read_to_string(env.path().join("keys.jsonl")).unwrap());
+    assert_eq!(values(&env.run("data export").await.exits(0).out), expected);
+    assert_eq!(env.run("get leased").await.exits(0).out, "for ten years");
 }
 
 #[tokio::test]
@@ -166,7 +152,7 @@ async fn restart_keeps_the_daemon_if_the_installed_program_would_not_start() {
 
     let credentials = alpha.data.join("overlay.toml");
     let text = fs::read_to_string(&credentials).unwrap();
-    for (format, why) in [("1000", "written by a newer chinwag"), ("1", "0.2.0 or earlier")] {
+    for (format, why) in [("1000", "written by a newer chinwag"), ("1", "written by an older chinwag")] {
         fs::write(&credentials, format!("format = {format}\n{}", text.split_once('\n').unwrap().1)).unwrap();
         assert_kept(why).await;
     }

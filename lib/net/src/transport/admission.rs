@@ -15,9 +15,7 @@
 //! neither the overlay's id nor the inviter's key. Both sides prove that they know the invite's secret
 //! instead ([`chinwag_base::auth::invite`]).
 
-use chinwag_base::{
-    Grant, GrantError, InviteProof, NodeId, OverlayId, PROTOCOL_0_3, PROTOCOL_VERSION, Removal, WallTime,
-};
+use chinwag_base::{Grant, GrantError, InviteProof, NodeId, OverlayId, PROTOCOL_VERSION, Removal, WallTime};
 use futures::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 
@@ -91,11 +89,6 @@ pub enum RefusalReason {
 
 /// Explains that a peer with these protocol versions has none in common with this node, and what to do.
 fn describe_versions(min: u16, max: u16) -> String {
-    if max < PROTOCOL_0_3 {
-        return "it runs chinwag 0.2.0 or earlier, which can't be in an overlay with later versions: \
-                export its data, upgrade chinwag there, and let it join again"
-            .to_owned();
-    }
     let machine = if min > PROTOCOL_VERSION { "on this machine" } else { "there" };
     format!("it only supports protocol versions {min} to {max}: upgrade chinwag {machine}")
 }

@@ -109,7 +109,7 @@ fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Option<T> {
 }
 
 /// The oldest and the newest version in an encoded [`Hello`]. They are read before the rest, because a build
-/// from before the first release may encode that in another way, and must still be refused for its version.
+/// with another protocol version may encode that in another way, and must still be refused for its version.
 fn versions_in_hello(bytes: &[u8]) -> Option<(u16, u16)> {
     codec::decode_prefix(bytes.strip_prefix(MAGIC)?).map(|(versions, _)| versions)
 }

@@ -136,7 +136,7 @@ fn a_leave_erases_the_keys_even_if_no_file_can_be_archived() {
 }
 
 #[test]
-fn a_directory_from_before_the_first_release_is_refused_before_any_write() {
+fn a_directory_that_is_too_old_to_convert_is_refused_before_any_write() {
     for (name, marker) in MARKERS {
         let dir = first_release();
         fs::write(dir.path().join(name), format!("{marker}{}\n", FIRST_FORMAT - 1)).unwrap();
@@ -147,7 +147,7 @@ fn a_directory_from_before_the_first_release_is_refused_before_any_write() {
         for open in [DataDir::open, DataDir::open_unconverted] {
             let failure = open(dir.path()).unwrap_err();
             assert!(failure.message.contains(&format!("{name} was written by an older")), "{failure}");
-            assert_eq!(failure.kind, ErrorKind::UnreleasedFormat);
+            assert_eq!(failure.kind, ErrorKind::UnsupportedFormat);
         }
         assert!(contents(dir.path()) == before, "{name}");
     }

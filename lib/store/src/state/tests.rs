@@ -148,7 +148,7 @@ fn a_store_of_another_format_version_is_refused_and_left_unchanged() {
             [open(&path, NOW, 2).unwrap_err(), read_replica(&path).unwrap_err(), examine(&path).unwrap_err()]
         {
             assert!(error.message.contains(expected), "{error}");
-            let kind = if format < FORMAT { ErrorKind::UnreleasedFormat } else { ErrorKind::NewerFormat };
+            let kind = if format < FORMAT { ErrorKind::UnsupportedFormat } else { ErrorKind::NewerFormat };
             assert_eq!(error.kind, kind, "{error}");
         }
         assert!(files() == before);

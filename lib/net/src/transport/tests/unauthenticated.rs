@@ -118,19 +118,14 @@ async fn a_version_mismatch_is_reported_on_both_sides() {
 
 /// The daemon logs the reason as the field `why` of `grant.refused`.
 #[tokio::test]
-async fn a_daemon_from_before_the_first_release_is_refused_with_its_version() {
-    let hello_of_0_1 = "080800000000000000000000000000000000000171bc563cf49d72690210dda58da4018b3cfa51c58f982d00c99fb7ed727480e700";
-    // The versions of 0.2.0, and then a proof that this build can't decode.
-    let unreadable_hello = "0809ffffff";
-    for hello in [hello_of_0_1, unreadable_hello] {
-        let mut node = Node::start(1, &[TCP]).await;
-        let mut raw = RawPeer::connect(2, node.addresses[0]).await;
-        let message = [b"chinwag\x01".to_vec(), chinwag_base::hex::decode(hello).unwrap()].concat();
-        let framed = [&(message.len() as u32).to_be_bytes()[..], &message].concat();
-        let _stream = raw.open_with(&framed).await;
-        let (why, _) = tokio::join!(node.wait_for_event(refusal), raw.wait_until_closed());
-        assert!(why.to_string().starts_with("it runs chinwag 0.2.0 or earlier"), "{why}");
-    }
+async fn a_hello_of_another_version_is_refused_for_that_even_if_the_rest_is_unreadable() {
+    let mut node = Node::start(1, &[TCP]).await;
+    let mut raw = RawPeer::connect(2, node.addresses[0]).await;
+    let message = b"chinwag\x01\x08\x09\xff\xff\xff".to_vec();
+    let framed = [&(message.len() as u32).to_be_bytes()[..], &message].concat();
+    let _stream = raw.open_with(&framed).await;
+    let (why, _) = tokio::join!(node.wait_for_event(refusal), raw.wait_until_closed());
+    assert_eq!(why.to_string(), "it only supports protocol versions 8 to 9: upgrade chinwag there");
 }
 
 #[tokio::test]
