@@ -25,7 +25,7 @@
 //!   a suspended one gets the full time.
 //! - A claim that a connected member is down is checked before it is accepted (`view/claims`).
 //! - A process that didn't run discards the evidence it was collecting, and advertises repeated short stalls
-//!   (`stall`). If no member on another machine answers, this machine is probably offline (`isolation`).
+//!   (`stall`). It also reports when no member on another machine answers (`isolation`).
 //!
 //! **The view** (`view/`)
 //! - Only a member's own signature can announce, change or retire it, or refute an accusation (`record`,

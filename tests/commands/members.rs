@@ -61,10 +61,11 @@ async fn a_killed_member_is_explained() {
     let [_ada, mut bob] = env.overlay(["ada", "bob"]).await;
     wait_for_output(&env, "-n ada ip bob", "127.0.0.1").await;
     bob.kill_9();
-    wait_for_output(&env, "-n ada explain bob", "no daemon runs there").await;
+    wait_for_output(&env, "-n ada explain bob", ": its address refuses connections.").await;
     // The exit code also depends on the machine's disk and network.
     let doctor = env.run("-n ada doctor").await;
     assert!(doctor.out.contains("chinwag -n ada explain bob"), "{doctor:#?}");
+    assert!(doctor.out.contains("may be off, asleep or without its daemon"), "{doctor:#?}");
 }
 
 #[tokio::test]

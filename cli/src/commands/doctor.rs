@@ -126,7 +126,7 @@ fn no_daemon_finding(data: &Path, is_named: bool) -> Finding {
         return Finding::unknown("daemon", "no daemon is running");
     }
     let message =
-        format!("no daemon is running, so this machine is offline in overlay {overlay}; {unchecked}");
+        format!("no daemon is running, so this member is offline in overlay {overlay}; {unchecked}");
     let of = if is_named { format!(" --data {}", argument(data.as_os_str())) } else { String::new() };
     let Some((why, tries)) = stopped::last_failure(data) else {
         return Finding::bad("daemon", message, format!("chinwag up{of}"));

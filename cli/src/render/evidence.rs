@@ -4,7 +4,7 @@ use super::{text, time};
 use chinwag_api::{EvidenceEntry, EvidenceKind, Explanation, Member, MemberState, Silences, human};
 use chinwag_base::key::printable;
 
-/// Returns a sentence with the member's state, and with its cause as far as the evidence shows it.
+/// Returns a sentence with the member's state, and with the result of the latest dial.
 #[warn(clippy::wildcard_enum_match_arm)]
 pub(crate) fn conclusion(explained: &Explanation) -> String {
     let Explanation { member, phi_down, problems, evidence, .. } = explained;
@@ -15,7 +15,6 @@ pub(crate) fn conclusion(explained: &Explanation) -> String {
     if let Some(version) = problems.iter().find(|problem| problem.kind == "version") {
         return text::problem(version) + ".";
     }
-    let cause = cause(latest_incident(evidence));
     match member.state {
         _ if member.is_self => format!("{name} is this daemon."),
         MemberState::Stopped => {
@@ -24,40 +23,26 @@ pub(crate) fn conclusion(explained: &Explanation) -> String {
         _ if is_offline => {
             let last = last_seen(member).map(|when| format!("; it was last seen {when}"));
             let last = last.unwrap_or_default();
-            let place = if cause == SilenceCause::Rejected {
-                "behind a captive portal or a firewall"
-            } else {
-                "offline"
-            };
-            format!("This machine seems to be {place}, so it is not known whether {name} runs{last}.")
+            format!("This machine is offline, so it is not known whether {name} runs{last}.")
         }
         MemberState::Connecting => {
             format!("This daemon has just started or woken up, and is dialling {name}.")
         }
         MemberState::Alive => format!("{name} is alive{heard}.{phi}"),
         MemberState::Suspect => suspicion(member).unwrap_or_default() + &phi,
-        MemberState::Down => match cause {
-            SilenceCause::NoDaemon => format!(
-                "{name} is down{heard}: its machine answers, but no daemon runs there (stopped or crashed)."
-            ),
-            SilenceCause::Rejected => format!(
-                "{name} is down{heard}: connections to it are refused. Its daemon is not running, or a captive portal or a firewall is in the way."
-            ),
-            SilenceCause::WrongPeer => {
+        MemberState::Down => match latest_dial_result(latest_incident(evidence)) {
+            DialResult::Refused => format!("{name} is down{heard}: its address refuses connections."),
+            DialResult::WrongPeer => {
                 format!("{name} is down{heard}: another daemon answers at its last address.")
             }
-            SilenceCause::Denied => {
+            DialResult::Denied => {
                 format!("{name} counts as down{heard}: it runs, but refuses to admit this daemon.")
             }
-            // While no member answers, the daemon can't determine whether the member or this machine is cut
-            // off.
-            SilenceCause::NoAnswer if member.unverified && !problems.is_empty() => format!(
-                "{name} is down{heard}: nothing answers at its address, and no other member could check. It is switched off, asleep or without network, its daemon hangs, or this machine is offline."
-            ),
-            SilenceCause::NoAnswer => format!(
-                "{name} is down{heard}: nothing answers at its address (switched off, asleep, without network, or its daemon hangs)."
-            ),
-            SilenceCause::Unknown => suspicion(member).unwrap_or_else(|| format!("{name} is down{heard}.")),
+            DialResult::NoAnswer if member.unverified && !problems.is_empty() => {
+                format!("{name} is down{heard}: it does not answer, and no other member could check.")
+            }
+            DialResult::NoAnswer => format!("{name} is down{heard}: it does not answer."),
+            DialResult::Unknown => suspicion(member).unwrap_or_else(|| format!("{name} is down{heard}.")),
         },
         state => format!("{name} is {state}{heard}."),
     }
@@ -129,13 +114,11 @@ fn is_recovery(entry: &EvidenceEntry) -> bool {
     matches!(entry.what, EvidenceKind::Answered | EvidenceKind::Alive { .. } | EvidenceKind::ReportedAlive)
 }
 
-/// The likely cause of a member's silence. Of two equally recent findings, the earlier variant says more.
+/// What the dials of a member have shown. Of two equally recent findings, the earlier variant says more.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum SilenceCause {
-    /// The machine refuses connections to the daemon's port.
-    NoDaemon,
-    /// Connections are refused, and no member has answered across this network yet.
-    Rejected,
+enum DialResult {
+    /// The member's address refuses connections.
+    Refused,
     /// Another node answers at the member's address.
     WrongPeer,
     /// The member doesn't admit this daemon.
@@ -146,27 +129,26 @@ enum SilenceCause {
     Unknown,
 }
 
-fn cause(incident: &[EvidenceEntry]) -> SilenceCause {
+fn latest_dial_result(incident: &[EvidenceEntry]) -> DialResult {
     let is_void =
         |entry: &EvidenceEntry| matches!(entry.what, EvidenceKind::LocalStall | EvidenceKind::Offline);
     let incident = &incident[incident.iter().rposition(is_void).map_or(0, |void| void + 1)..];
     // The latest finding counts: a machine that has refused connections may have been switched off since.
     let findings = incident.iter().filter_map(|entry| Some((entry.last_ms, finding(&entry.what)?)));
-    findings.min().map_or(SilenceCause::Unknown, |(_, cause)| cause)
+    findings.min().map_or(DialResult::Unknown, |(_, result)| result)
 }
 
-/// The cause that one dial has shown, of this daemon or of a prober.
-fn finding(what: &EvidenceKind) -> Option<SilenceCause> {
+/// The result of one dial, of this daemon or of a prober.
+fn finding(what: &EvidenceKind) -> Option<DialResult> {
     match what {
         EvidenceKind::NotReached { why } => match why.as_str() {
-            "refused" => Some(SilenceCause::NoDaemon),
-            "rejected" => Some(SilenceCause::Rejected),
-            "wrong_peer" => Some(SilenceCause::WrongPeer),
-            "denied" => Some(SilenceCause::Denied),
-            "timed_out" => Some(SilenceCause::NoAnswer),
+            "refused" | "rejected" => Some(DialResult::Refused),
+            "wrong_peer" => Some(DialResult::WrongPeer),
+            "denied" => Some(DialResult::Denied),
+            "timed_out" => Some(DialResult::NoAnswer),
             _ => None,
         },
-        EvidenceKind::ProbeResult { found, .. } if found == "refused" => Some(SilenceCause::NoDaemon),
+        EvidenceKind::ProbeResult { found, .. } if found == "refused" => Some(DialResult::Refused),
         _ => None,
     }
 }
@@ -201,11 +183,12 @@ fn format_last_heard(member: &Member) -> String {
 
 pub(crate) fn describe_evidence(what: &EvidenceKind) -> String {
     match what {
-        EvidenceKind::Unanswered { rto_ms } => format!("did not answer a ping within {}", human::duration_ms(*rto_ms)),
+        EvidenceKind::Unanswered { rto_ms } => {
+            format!("did not answer a ping within {}", human::duration_ms(*rto_ms))
+        }
         EvidenceKind::Broken => "the connection broke".into(),
         EvidenceKind::NotReached { why } => match why.as_str() {
-            "refused" => "nothing listens at its address".into(),
-            "rejected" => "the connection was refused, by its machine or by this network".into(),
+            "refused" | "rejected" => "its address refuses connections".into(),
             "timed_out" => "its address does not answer".into(),
             "denied" => "refused to admit this daemon".into(),
             "busy" => "had no capacity for a connection".into(),
@@ -222,7 +205,7 @@ pub(crate) fn describe_evidence(what: &EvidenceKind) -> String {
             match found.as_str() {
                 "alive" => format!("{by} got an answer from it"),
                 "silent" => format!("{by} got no answer from it"),
-                "refused" => format!("{by} found that nothing listens at its address"),
+                "refused" => format!("{by} found that its address refuses connections"),
                 other => format!("{by} found: {}", printable(other)),
             }
         }
@@ -237,13 +220,16 @@ pub(crate) fn describe_evidence(what: &EvidenceKind) -> String {
             let silent = human::duration_ms(*silent_ms as f64);
             format!("declared down after {silent} of silence, which too few other members could check")
         }
-        EvidenceKind::LocalStall => "this daemon did not run for a while, so earlier evidence does not count".into(),
+        EvidenceKind::LocalStall => {
+            "this daemon did not run for a while, so earlier evidence does not count".into()
+        }
         EvidenceKind::Offline => {
-            "no member answered this daemon, as if this machine was offline, so earlier evidence is not passed on"
-                .into()
+            "no member answered this daemon, so earlier evidence is not passed on".into()
         }
         EvidenceKind::Answered => "answered".into(),
-        EvidenceKind::Alive { incarnation } => format!("confirmed that it is alive (incarnation {incarnation})"),
+        EvidenceKind::Alive { incarnation } => {
+            format!("confirmed that it is alive (incarnation {incarnation})")
+        }
         EvidenceKind::ReportedAlive => "other members report it alive".into(),
         EvidenceKind::Stopped => "stopped".into(),
         _ => "unknown evidence; is this program older than the daemon?".into(),
@@ -262,7 +248,7 @@ pub(crate) fn suspicion(member: &Member) -> Option<String> {
                 .map(|ms| format!("; down in {} unless it answers", human::duration_ms(ms as f64)));
             Some(format!("{name} is suspected{by}{}.", left.unwrap_or_default()))
         }
-        MemberState::Down if member.unverified => {
+        MemberState::Down if member.unverified && !member.incompatible => {
             Some(format!("{name} does not answer, and no other member could check whether it is down."))
         }
         _ => None,
@@ -286,37 +272,48 @@ mod tests {
     }
 
     #[test]
-    fn the_cause_of_an_outage_is_derived_from_the_latest_valid_evidence() {
+    fn the_result_of_the_dials_is_derived_from_the_latest_valid_evidence() {
         assert_eq!(
-            cause(&[entry(9, EvidenceKind::Broken), not_reached_entry(8, "refused"), down_entry(7)]),
-            SilenceCause::NoDaemon
+            latest_dial_result(&[
+                entry(9, EvidenceKind::Broken),
+                not_reached_entry(8, "refused"),
+                down_entry(7)
+            ]),
+            DialResult::Refused
         );
         let found =
             |found: &str| entry(8, EvidenceKind::ProbeResult { by: "beta".into(), found: found.into() });
-        assert_eq!(cause(&[found("silent"), found("refused")]), SilenceCause::NoDaemon);
+        assert_eq!(latest_dial_result(&[found("silent"), found("refused")]), DialResult::Refused);
         assert_eq!(
-            cause(&[entry(9, EvidenceKind::Unanswered { rto_ms: 50.0 }), found("silent")]),
-            SilenceCause::Unknown
+            latest_dial_result(&[entry(9, EvidenceKind::Unanswered { rto_ms: 50.0 }), found("silent")]),
+            DialResult::Unknown
         );
         assert_eq!(
-            cause(&[not_reached_entry(9, "refused"), not_reached_entry(1, "timed_out")]),
-            SilenceCause::NoAnswer
+            latest_dial_result(&[not_reached_entry(9, "refused"), not_reached_entry(1, "timed_out")]),
+            DialResult::NoAnswer
         );
         assert_eq!(
-            cause(&[not_reached_entry(9, "timed_out"), not_reached_entry(1, "refused")]),
-            SilenceCause::NoDaemon
+            latest_dial_result(&[not_reached_entry(9, "timed_out"), not_reached_entry(1, "refused")]),
+            DialResult::Refused
         );
         assert_eq!(
-            cause(&[not_reached_entry(9, "timed_out"), entry(5, EvidenceKind::Offline), down_entry(1)]),
-            SilenceCause::Unknown
+            latest_dial_result(&[
+                not_reached_entry(9, "timed_out"),
+                entry(5, EvidenceKind::Offline),
+                down_entry(1)
+            ]),
+            DialResult::Unknown
         );
-        assert_eq!(cause(&[down_entry(1)]), SilenceCause::Unknown);
+        assert_eq!(latest_dial_result(&[down_entry(1)]), DialResult::Unknown);
         for (why, expected) in [
-            ("rejected", SilenceCause::Rejected),
-            ("wrong_peer", SilenceCause::WrongPeer),
-            ("denied", SilenceCause::Denied),
+            ("rejected", DialResult::Refused),
+            ("wrong_peer", DialResult::WrongPeer),
+            ("denied", DialResult::Denied),
         ] {
-            assert_eq!(cause(&[not_reached_entry(9, "refused"), not_reached_entry(1, why)]), expected);
+            assert_eq!(
+                latest_dial_result(&[not_reached_entry(9, "refused"), not_reached_entry(1, why)]),
+                expected
+            );
         }
     }
 

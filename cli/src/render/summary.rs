@@ -15,7 +15,7 @@ use serde::Deserialize;
 const NAMES_MAX: usize = 3;
 /// Kinds of `chinwag_api::Problem` that keep the daemon from writing to its disk.
 const DISK_PROBLEMS: [&str; 3] = ["storage", "space", "disk"];
-/// The kind of `chinwag_api::Problem` that a daemon reports when its machine seems to be offline.
+/// The kind of `chinwag_api::Problem` that a daemon reports when its machine has no network.
 const OFFLINE: &str = "offline";
 
 /// The input of a summary: an overlay at one moment, as one of its members sees it.
@@ -150,10 +150,7 @@ fn summarize_live_view(view: &View) -> Summary {
         );
     }
     let mut members = if problems.iter().any(|problem| problem.kind == OFFLINE) {
-        Summary::new(
-            format!("{name} is offline."),
-            "No other member answers. Check this machine's network first.",
-        )
+        Summary::new(format!("{name} is offline."), "The system has no route to any member.")
     } else {
         MembersByHealth::new(view).summary()
     };

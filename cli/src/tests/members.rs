@@ -101,7 +101,7 @@ zoe\\u{1b}[31m  alive            –       –  127.0.0.1:7171    –       –
 #[tokio::test]
 async fn members_show_the_connected_address_and_remote_problems() {
     let in_use = Some("/ip4/192.168.1.5/tcp/7171".parse().unwrap());
-    let offline = "this machine seems to be offline: no member has answered for 12.0 s";
+    let offline = "this machine is offline: the system has no route to any member";
     let members = Members {
         former: vec![],
         members: vec![
@@ -167,8 +167,7 @@ gamma  down           –       –  127.0.0.1:7171  –    –  role=db x=\\u{1
 async fn members_with_the_first_flag_exits_with_0_only_on_the_live_member_whose_name_sorts_first() {
     let gone = Arc::new(Mutex::new(false));
     let is_gone = gone.clone();
-    let offline =
-        Problem { kind: "offline".into(), message: "this machine seems to be offline".into(), hint: None };
+    let offline = Problem { kind: "offline".into(), message: "this machine is offline".into(), hint: None };
     let env = TestEnv::with_daemon(move |_| {
         let is_gone = *is_gone.lock().unwrap();
         let state = if is_gone { MemberState::Down } else { MemberState::Suspect };
@@ -182,7 +181,7 @@ async fn members_with_the_first_flag_exits_with_0_only_on_the_live_member_whose_
     });
     assert_eq!(env.chinwag(&["members", "--first"]).await, output(1, "alpha\n", ""));
     *gone.lock().unwrap() = true;
-    let warning = "! this machine seems to be offline\n";
+    let warning = "! this machine is offline\n";
     assert_eq!(env.chinwag(&["members", "--first"]).await, output(0, "beta\n", warning));
     assert_eq!(env.chinwag(&["members", "--first", "--tag", "role=db"]).await, output(1, "", warning));
 }
@@ -250,7 +249,7 @@ gamma is suspected by beta; down in 1.8 s unless it answers. φ is 5.1; at 8 it 
 6.3 s to 2.1 s  did not answer a ping within 120 ms, 4 times
          6.2 s  beta and de\\u{1b}lta were asked to ping it
 6.1 s to 1.2 s  beta got no answer from it, 3 times
-         6.0 s  delta found that nothing listens at its address
+         6.0 s  delta found that its address refuses connections
          5.0 s  suspected by beta (φ 1.2)
         900 ms  declared down by beta (φ 8.0)
          20 ms  confirmed that it is alive (incarnation 4)
@@ -272,31 +271,26 @@ async fn an_explanation_begins_with_its_conclusion() {
             down.clone(),
             vec![],
             "refused",
-            "cy is down, last seen 2.1 s ago: its machine answers, but no daemon runs there (stopped or crashed).",
+            "cy is down, last seen 2.1 s ago: its address refuses connections.",
         ),
         (
             down.clone(),
             vec![],
             "rejected",
-            "cy is down, last seen 2.1 s ago: connections to it are refused. Its daemon is not running, or a captive portal or a firewall is in the way.",
+            "cy is down, last seen 2.1 s ago: its address refuses connections.",
         ),
         (
             down.clone(),
             vec![offline.clone()],
             "rejected",
-            "This machine seems to be behind a captive portal or a firewall, so it is not known whether cy runs; it was last seen 2.1 s ago.",
+            "This machine is offline, so it is not known whether cy runs; it was last seen 2.1 s ago.",
         ),
-        (
-            down,
-            vec![],
-            "timed_out",
-            "cy is down, last seen 2.1 s ago: nothing answers at its address (switched off, asleep, without network, or its daemon hangs).",
-        ),
+        (down, vec![], "timed_out", "cy is down, last seen 2.1 s ago: it does not answer."),
         (
             silent,
             vec![offline],
             "timed_out",
-            "This machine seems to be offline, so it is not known whether cy runs; it was last seen 15.1 s ago.",
+            "This machine is offline, so it is not known whether cy runs; it was last seen 15.1 s ago.",
         ),
         (
             member("cy", MemberState::Stopped),

@@ -160,10 +160,16 @@ async fn examine_member(state: &State, engine: &Engine, gauges: Gauges) -> Resul
             // and their hints would mislead.
             return Ok(findings);
         }
+        findings.push(members::causes_finding());
         clocks::examine(engine, &BTreeMap::new()).await
     } else {
         findings.extend(peers.iter().filter_map(members::health_tag_finding));
         findings.extend(members::down_members_findings(&peers));
+        let is_unexplained =
+            |peer: &Peer| peer.state == MemberState::Down && !gauges.refused_versions.contains_key(&peer.id);
+        if peers.iter().any(is_unexplained) {
+            findings.push(members::causes_finding());
+        }
         let (listen, udp, clock) = tokio::join!(
             ports::listener_findings(&addresses),
             ports::udp_findings(&peers, &gauges),

@@ -11,12 +11,13 @@ use chinwag_api::{
 use chinwag_base::{Address, Moment, NodeId, PROTOCOL_VERSION, address, tag};
 use chinwag_gossip::PeerView;
 use chinwag_membership::{self as membership, Isolation, Membership, Route};
+use chinwag_net::transport::Host;
 use chinwag_node::Node;
 use chinwag_os::clock;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// Problem kind: this machine seems to have no network.
+/// Problem kind: the system has no route to any member.
 pub(crate) const OFFLINE_PROBLEM: &str = "offline";
 /// Problem kind: a member doesn't respond, and the fault may be on either side.
 const SILENT_PROBLEM: &str = "silent";
@@ -79,38 +80,30 @@ pub(super) fn former_members(membership: &Membership, reporter: &Reporter) -> Ve
 
 /// Returns a problem if no member on another machine responds.
 pub(crate) fn isolation_problem(node: &Node, reporter: &Reporter, now: Moment) -> Option<Problem> {
-    let Isolation { silent, is_offline, is_rejected, missed, first } = node.membership().isolation(now)?;
+    let Isolation { silent, is_rejected, missed, first } = node.membership().isolation(now)?;
+    let others = node.membership().records().filter(|record| record.id() != node.membership().me());
+    if !Host::has_route(others.flat_map(|record| &record.statement().addresses)) {
+        let message = "this machine is offline: the system has no route to any member".to_owned();
+        return Some(Problem { kind: OFFLINE_PROBLEM.into(), message, hint: None });
+    }
+
     // The detector counts only from this daemon's start, and all other commands from the last sighting.
-    let last_seen = match (is_offline, missed) {
-        (false, 1) => reporter.last_seen().unix_ms(&first),
+    let last_seen = match missed {
+        1 => reporter.last_seen().unix_ms(&first),
         _ => node.membership().records().filter_map(|it| reporter.last_seen().unix_ms(&it.id())).max(),
     };
     let unseen_ms = last_seen.map_or(0, |seen| clock::wall().unix_ms().saturating_sub(seen));
     let silent = human::duration(silent.max(Duration::from_millis(unseen_ms)));
+
     let name = reporter.name(&first);
-    let message = match (is_rejected, is_offline, missed) {
-        (false, true, _) => format!("this machine seems to be offline: no member has answered for {silent}"),
-        (false, false, 1) => {
-            format!("{name} has not answered for at least {silent}: it is down, or this machine is offline")
-        }
-        (false, false, _) => {
-            format!(
-                "{missed} members have not answered for at least {silent}: they are down, or this machine is offline"
-            )
-        }
-        (true, true, _) => format!(
-            "this machine seems to be behind a captive portal or a firewall: all connections to members are refused, and none has answered for {silent}"
-        ),
-        (true, false, 1) => format!(
-            "connections to {name} are refused: its daemon is not running, or a captive portal or a firewall is in the way"
-        ),
-        (true, false, _) => format!(
-            "connections to {missed} members are refused: their daemons are not running, or a captive portal or a firewall is in the way"
-        ),
+    let message = match (is_rejected, missed) {
+        (false, 1) => format!("{name} does not answer (for at least {silent})"),
+        (false, _) => format!("{missed} members do not answer (for at least {silent})"),
+        (true, 1) => format!("the address of {name} refuses connections"),
+        (true, _) => format!("the addresses of {missed} members refuse connections"),
     };
-    let kind = if is_offline { OFFLINE_PROBLEM } else { SILENT_PROBLEM };
-    let hint = is_rejected.then(|| "if this network needs a login, open any web page".to_owned());
-    Some(Problem { kind: kind.into(), message, hint })
+    let hint = Some("`chinwag doctor` lists the possible causes".to_owned());
+    Some(Problem { kind: SILENT_PROBLEM.into(), message, hint })
 }
 
 /// Returns a problem if a member has no protocol version in common with this node, by its last greeting or

@@ -14,8 +14,8 @@ pub struct Members {
     /// With `all=true`, the nodes that are no longer members, sorted by name.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub former: Vec<FormerMember>,
-    /// Problems of this daemon that make the list unreliable. `offline` means that this machine seems to be
-    /// cut off; `silent` means that either this machine is cut off or the unresponsive members are down.
+    /// Problems of this daemon that make the list unreliable. `offline` means that the system has no route
+    /// to any member; `silent` means that no member on another machine answers, for an unknown reason.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub problems: Vec<Problem>,
     /// The fraction of this daemon's pings to live members that fail, as phi uses it: from 0.01 to 0.5.

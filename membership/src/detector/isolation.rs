@@ -1,9 +1,9 @@
-//! Isolation: detects that this machine has lost its network, as opposed to all other members having failed.
+//! Isolation: detects that no member on another machine answers.
 //!
-//! For example, a laptop loses its Wi-Fi, and sees all members go down. Its user should read that this
-//! machine is offline, so [`IsolationMonitor::check`] reports when *every* member on another machine is
-//! silent. That ends with a frame from one of them, or with a refused connection, which proves that the
-//! network works. Members on the same machine don't count, since they are reachable without a network.
+//! For example, a laptop loses its Wi-Fi, and sees all members go down. It would see the same if their lids
+//! had closed, so [`IsolationMonitor::check`] only reports the silence, and no cause. The silence ends with a
+//! frame from one of them, or with a refused connection, which proves that the network works. Members on the
+//! same machine don't count, since they are reachable without a network.
 //!
 //! A captive portal refuses connections too, in the name of every host behind it. So after a start, a sleep
 //! or a change of network, a refusal proves nothing until some member has answered across that network.
@@ -26,9 +26,6 @@ const ISOLATION_MARGIN_PERIODS: u32 = 2;
 pub struct Isolation {
     /// Duration of the silence, without the time in which this process was suspended.
     pub silent: Duration,
-    /// Whether this machine is the cause: several members fell silent at once, or it has only loopback
-    /// addresses. Otherwise the members may as well be down.
-    pub is_offline: bool,
     /// Whether all their dials are refused, which a captive portal or a firewall does too.
     pub is_rejected: bool,
     /// Number of members that should answer.
@@ -113,12 +110,9 @@ impl IsolationMonitor {
             }
         }
         let first = *missed.first()?;
-        // A member that was not heard since the start may have been down before.
-        let fell_silent = missed.iter().filter(|id| links.last_heard(id).is_some());
-        let is_offline = view.own_addresses().iter().all(is_without_network) || fell_silent.count() > 1;
         let is_rejected =
             missed.iter().all(|id| matches!(links.failed_dial(id), Some((_, DialFailure::Rejected))));
-        Some(Isolation { silent, is_offline, is_rejected, missed: missed.len(), first })
+        Some(Isolation { silent, is_rejected, missed: missed.len(), first })
     }
 
     /// The last proof that the network works, including frames from other machines.

@@ -2,7 +2,7 @@
 
 use crate::tests::network::{Nat, Network, World, ms, s};
 use crate::{DialFailure, DisconnectCause, Input, Isolation, Profile};
-use chinwag_base::{Address, MemberState};
+use chinwag_base::MemberState;
 
 impl Network {
     fn isolation(&self, n: usize) -> Option<Isolation> {
@@ -15,7 +15,7 @@ fn converged_network(count: usize) -> Network {
 }
 
 #[test]
-fn only_the_machine_whose_link_is_down_reports_itself_offline() {
+fn only_the_machine_whose_link_is_down_reports_isolation() {
     for count in [3, 4, 8] {
         let mut network = converged_network(count);
         assert!((0..count).all(|n| network.isolation(n).is_none()));
@@ -26,10 +26,10 @@ fn only_the_machine_whose_link_is_down_reports_itself_offline() {
             took > s(6),
             "{count} nodes: isolation was reported before a death could have been detected, after {took:?}"
         );
-        // Long after all peers count as down by silence, this machine is still reported as offline.
+        // Long after all peers count as down by silence, the isolation is still reported.
         for _ in 0..60 {
             let result = network.isolation(0).unwrap();
-            assert!(result.is_offline && result.missed == count - 1, "{result:?}");
+            assert!(result.missed == count - 1, "{result:?}");
             assert!(others.iter().all(|&n| network.isolation(n).is_none()));
             network.run(s(2));
         }
@@ -39,18 +39,12 @@ fn only_the_machine_whose_link_is_down_reports_itself_offline() {
 }
 
 #[test]
-fn with_one_silent_peer_a_machine_is_offline_only_if_it_has_no_network_address() {
+fn a_single_silent_peer_is_named() {
     let mut network = converged_network(2);
     network.unplug(1);
     network.run(s(12));
     let result = network.isolation(0).unwrap();
-    assert!(!result.is_offline && result.first == network.id(1) && result.silent > s(8), "{result:?}");
-    // If this machine has only a loopback address, it is the cause of the silence.
-    let loopback: Vec<Address> = vec!["/ip4/127.0.0.1/tcp/7171".parse().unwrap()];
-    network.handle(0, Input::Addresses(loopback));
-    assert!(network.isolation(0).unwrap().is_offline);
-    network.handle(0, Input::Addresses(vec!["/ip4/172.17.0.1/tcp/7171".parse().unwrap()]));
-    assert!(network.isolation(0).unwrap().is_offline, "a bridge to containers is no network");
+    assert!(result.first == network.id(1) && result.silent > s(8), "{result:?}");
 }
 
 #[test]

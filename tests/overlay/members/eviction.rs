@@ -207,7 +207,7 @@ async fn former_member_reports_its_removal_with_and_without_a_daemon() {
     assert!(status.out.lines().nth(1).is_some_and(|line| line.contains(why)), "{status:?}");
     assert!(status.out.contains(hint), "{status:?}");
     assert!(status.out.contains("from home by alpha "), "{status:?}");
-    assert!(!status.out.contains(" alive") && !status.out.contains("not answered"), "{status:?}");
+    assert!(!status.out.contains(" alive") && !status.out.contains("not answer"), "{status:?}");
     let live = env.run("-n beta doctor").await.exits(1);
     assert_eq!(live.out.matches(why).count(), 1, "{live:?}");
     assert!(!live.out.contains("this machine's network"), "{live:?}");

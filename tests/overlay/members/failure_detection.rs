@@ -62,9 +62,7 @@ async fn killed_member_is_declared_down_and_restarts_with_acknowledged_writes() 
     for name in ["alpha", "beta"] {
         let output = eventually("the cause is known", async || {
             let output = env.run(&format!("-n {name} explain gamma")).await.exits(0);
-            ensure(output.out.contains(": its machine answers, but no daemon runs there"), || {
-                format!("{output:?}")
-            })?;
+            ensure(output.out.contains(": its address refuses connections"), || format!("{output:?}"))?;
             Ok(output)
         })
         .await;

@@ -86,18 +86,44 @@ async fn a_captive_portal_is_not_taken_for_crashed_daemons() {
     lan.address(CLEO, "192.168.77.99/24");
     cleo.wait_for_state("pi", MemberState::Down).await;
 
-    eventually("the portal is named", async || {
-        let explained = env.run("-n cleo explain pi").await.exits(0).out;
-        assert!(!explained.contains("no daemon runs there"), "{explained}");
-        ensure(explained.starts_with("This machine seems to be behind a captive portal"), || {
-            explained.clone()
-        })
+    eventually("the refusals are reported", async || {
+        let members = env.run("-n cleo members").await.exits(0).err;
+        ensure(members.contains("the addresses of 2 members refuse connections"), || members.clone())
     })
     .await;
-    let members = env.run("-n cleo members").await.exits(0).err;
-    assert!(members.contains("captive portal") && members.contains("open any web page"), "{members}");
+    let explained = env.run("-n cleo explain pi").await.exits(0).out;
+    assert!(explained.contains(": its address refuses connections.\n"), "{explained}");
+    assert_eq!(cleo.client.explain("pi").await.unwrap().failed_dial.unwrap().why, "rejected");
+    let doctor = env.run("-n cleo doctor").await.out;
+    assert!(doctor.contains("open any web page"), "{doctor}");
 
     lan.machines[CLEO].run("nft flush ruleset").unwrap();
     lan.set_forwarding(CLEO, true);
     env.run("-n cleo set after login --wait all --timeout 50s").await.exits(0);
+}
+
+#[tokio::test]
+async fn a_machine_is_not_called_offline_when_all_other_lids_close_at_once() {
+    let Some(lan) = Lan::new(3) else { return };
+    let env = TestEnv::new();
+    let daemons = start_household(&env, &lan).await;
+    for laptop in [BOB, CLEO] {
+        lan.set_forwarding(laptop, false);
+        daemons[laptop].pause();
+    }
+    eventually("the silence is reported", async || {
+        let status = env.run("-n pi status").await.out;
+        ensure(status.contains("2 members do not answer"), || status.clone())
+    })
+    .await;
+
+    for command in ["top --once", "status", "members", "explain bob", "doctor"] {
+        let output = env.run(&format!("-n pi {command}")).await;
+        let text = output.out + &output.err;
+        for guess in ["is offline", "was offline", "while offline", "seems"] {
+            assert!(!text.contains(guess), "{command}: {text}");
+        }
+        let lists_of_causes = text.matches("asleep").count();
+        assert_eq!(lists_of_causes, usize::from(command == "doctor"), "{command}: {text}");
+    }
 }

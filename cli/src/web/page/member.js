@@ -13,8 +13,8 @@ const TOGETHER_MS = 2000;
 const back = { href: "#/", words: "Members" };
 
 const NOT_REACHED = {
-  refused: "nothing listens at its address",
-  rejected: "the connection was refused, by its machine or by this network",
+  refused: "its address refuses connections",
+  rejected: "its address refuses connections",
   timed_out: "its address does not answer",
   denied: "refused to admit this daemon",
   busy: "had no capacity for a connection",
@@ -23,7 +23,7 @@ const NOT_REACHED = {
 const FOUND = {
   alive: "got an answer from it",
   silent: "got no answer from it",
-  refused: "found that nothing listens at its address",
+  refused: "found that its address refuses connections",
 };
 const EVIDENCE = {
   unanswered: ({ rto_ms }) => `did not answer a ping within ${duration(rto_ms)}`,

@@ -49,7 +49,7 @@ pub(super) async fn unreachable_findings(
 fn firewall_finding(name: &str, addresses: &[Address], announced_ago: Duration) -> Finding {
     let port = addresses.iter().find(|at| !at.is_loopback()).map_or(PORT, |at| at.socket.port());
     let message = format!(
-        "{name} announced itself on the local network {} ago, but dials to it fail, probably at a firewall",
+        "{name} announced itself on the local network {} ago, but dials to it fail",
         human::duration(announced_ago)
     );
     Finding::warning("firewall", message, format!("allow TCP and UDP port {port} in the firewall of {name}"))

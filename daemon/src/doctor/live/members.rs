@@ -13,13 +13,22 @@ use std::collections::BTreeMap;
 /// A single timeout may just be a pause of the peer.
 const EXCHANGE_TIMEOUTS_MIN: u32 = 2;
 
-/// Builds the finding, with a hint, for the problem that no member on another machine responds.
+/// Builds the finding for the problem that no member on another machine responds.
 pub(super) fn isolation_finding(isolation: Problem) -> Finding {
-    let hint = match isolation.kind == OFFLINE_PROBLEM {
-        true => format!("check the cable, the Wi-Fi and the VPN: {}", chinwag_os::hints::SHOW_ADDRESSES),
-        false => "ping the other machine; on it: `chinwag status`".to_owned(),
-    };
-    Finding::info(&isolation.kind, isolation.message, isolation.hint.unwrap_or(hint))
+    let finding = Finding::new(&isolation.kind, CheckStatus::Info, isolation.message);
+    if isolation.kind != OFFLINE_PROBLEM {
+        return finding;
+    }
+    finding.hint(format!("check the cable, the Wi-Fi and the VPN: {}", chinwag_os::hints::SHOW_ADDRESSES))
+}
+
+/// Lists why a member may be out of reach. The daemon can't tell these causes apart, so no other text names
+/// one of them.
+pub(super) fn causes_finding() -> Finding {
+    let message = "a member may be off, asleep or without its daemon; \
+        or a network is down, needs a login, or has a firewall";
+    Finding::info("causes", message, on_member("that machine", "chinwag doctor"))
+        .hint("open any web page here, to see whether this network works or needs a login")
 }
 
 /// Reports a peer's `health` tag.

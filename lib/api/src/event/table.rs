@@ -83,8 +83,8 @@ events! {
         shared connection: Option<Word> [Measured],
     };
     /// A member is declared down after being `silent`; `unverified` if too few other members could confirm
-    /// that. With `connection=refused`, its machine has refused a connection of this daemon or of a prober,
-    /// so its process has ended, and phi rises without a wait.
+    /// that. With `connection=refused`, its address has refused a connection of this daemon or of a prober,
+    /// so phi rises without a wait.
     MemberDown = "member.down", Warn, Shared [RunsHook, CommonFact] {
         shared name: String [Subject],
         shared id: NodeId [Id],

@@ -28,6 +28,14 @@ impl Host {
         Host { defaults: default_sources(), interfaces: interface_addresses() }
     }
 
+    /// Whether the system has a default route now, or a route to one of the `addresses` of other machines.
+    /// This is quick, and no packet is sent.
+    pub fn has_route<'a>(addresses: impl Iterator<Item = &'a Address>) -> bool {
+        // Many machines have these addresses, so the route to one leads to this machine itself.
+        let mut remote = addresses.filter(|at| !matches!(at.network(), Network::Loopback | Network::Bridge));
+        !default_sources().is_empty() || remote.any(|at| source_for(at.socket.ip()).is_some())
+    }
+
     /// Reads the default routes again, and the interfaces only if one of `listening` is unknown. At start-up
     /// the listeners report each address of each interface separately, and a host of containers has hundreds.
     pub(super) fn refresh(&mut self, listening: &[Address]) {
