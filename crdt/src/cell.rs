@@ -132,10 +132,6 @@ impl Cell {
         self.rest.iter().flat_map(|rest| rest.leases.iter())
     }
 
-    pub(crate) fn lease_of(&self, dot: Dot) -> Option<Lease> {
-        self.rest.as_ref()?.leases.get(dot)
-    }
-
     fn other_kinds_mut(&mut self) -> &mut OtherKinds {
         self.rest.get_or_insert_default()
     }

@@ -30,10 +30,6 @@ impl Leases {
         self.0.contains_key(&dot)
     }
 
-    pub(crate) fn get(&self, dot: Dot) -> Option<Lease> {
-        self.0.get(&dot).copied()
-    }
-
     pub(crate) fn iter(&self) -> impl Iterator<Item = (Dot, Lease)> + '_ {
         self.0.iter().map(|(dot, lease)| (*dot, *lease))
     }

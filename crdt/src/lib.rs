@@ -78,7 +78,7 @@
 //! [`dot`], [`clock`], [`entry`], [`bundle`], then `compact_dot` (dots in memory) and the stores of the
 //! kinds, then `store` (all cells) and [`replica`]. State without its history: [`transfer`]. Refused entries,
 //! and what malicious writers can still do: `admission`. [`sketch`] (finding the difference of two sets) and
-//! [`packed`] (wire encoding) are independent of the rest. After a damaged disk: [`loss`] and [`restore`].
+//! [`packed`] (wire encoding) are independent of the rest. After a damaged disk: [`loss`].
 
 mod admission;
 mod cell;
@@ -120,7 +120,6 @@ pub mod loss;
 pub mod op;
 pub mod packed;
 pub mod replica;
-pub mod restore;
 pub mod sketch;
 pub mod transfer;
 
@@ -146,7 +145,6 @@ pub use op::{Op, OpError, Outcome};
 pub use part::{Part, PartId};
 pub use read::{KeyContent, Sibling};
 pub use replica::{Replica, Staged};
-pub use restore::{KeyRestore, Restore};
 pub use sketch::{Decoder, Difference, Sketch, SketchError, Symbol};
 pub use store::CellStoreBuilder;
 pub use transfer::{Cursor, Extent, Replaced, Session, Slice, TransferContext};

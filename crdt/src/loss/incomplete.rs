@@ -4,7 +4,7 @@
 //! log. If `motto` is absent now, it may be lost. Once she has set `motto` again, she can answer reads of
 //! that key.
 
-use crate::{Bundle, Dot, KeyContent, Replica, Row, Staged};
+use crate::{Bundle, Clock, Dot, KeyContent, Replica, Row, Staged};
 use chinwag_base::{Key, ReplicaId, WallTime};
 use std::sync::Arc;
 
@@ -18,6 +18,16 @@ impl Replica {
     /// Whether this node has made the write `dot` since it noticed its last loss.
     pub fn is_written_since_loss(&self, dot: Dot) -> bool {
         dot.replica.node == self.me().node && !self.loss().follows(dot)
+    }
+
+    /// The writes that this replica has applied, and those that it knows to be replaced or deleted. An export
+    /// of lost values leaves them all out.
+    pub fn applied_or_removed(&self) -> Clock {
+        let mut clock = self.clock().clone();
+        for (dot, _) in self.store().pending_removals().to_vec() {
+            clock.insert(dot);
+        }
+        clock
     }
 
     /// Only a register counts: its value replaces the lost ones, while a set or a counter adds to them.

@@ -29,7 +29,7 @@ fn kind(kind: &ErrorKind) -> Kind {
             Kind::Permission
         }
         ErrorKind::Locked => Kind::Taken,
-        ErrorKind::Damaged | ErrorKind::DamagedInUse | ErrorKind::SalvagedDamaged { .. } => Kind::Damaged,
+        ErrorKind::Damaged | ErrorKind::DamagedInUse | ErrorKind::SalvagedDamaged => Kind::Damaged,
         ErrorKind::Internal => Kind::Internal,
         _ => Kind::Storage,
     }
@@ -62,10 +62,7 @@ fn with_hints(failure: Failure, kind: ErrorKind) -> Failure {
         ErrorKind::DamagedAgain { marker } => failure
             .hint("check the disk, and copy the data directory to another one")
             .hint(format!("to repair it on this disk all the same: rm {}", quote(&marker))),
-        ErrorKind::SalvagedDamaged { keys: Some(keys) } => failure
-            .hint(format!("chinwag data import {}    writes its keys", quote(keys)))
-            .hint(disk::hint(DiskErrorKind::Other)),
-        ErrorKind::SalvagedDamaged { keys: None } => failure.hint(disk::hint(DiskErrorKind::Other)),
+        ErrorKind::SalvagedDamaged => failure.hint(disk::hint(DiskErrorKind::Other)),
         ErrorKind::NotReplaced => failure.hint(FULL_DISK_HINT),
         ErrorKind::DatabaseUnusable { path } => failure.hint(FULL_DISK_HINT).hint(move_aside_hint(&path)),
         ErrorKind::BlobsUnusable => {

@@ -147,13 +147,9 @@ fn unsent_finding(unsent: &Unsent) -> Finding {
     let file = &unsent.file;
     let command = unsent.command();
     let (message, hint) = match unsent.origin {
-        UnsentOrigin::Pending => (
-            format!("{file} has {keys} from a damaged store, which the overlay may not have"),
-            format!("start all members, then: {command}"),
-        ),
         UnsentOrigin::Salvaged => (
-            format!("{file} has {keys} from a damaged store, which the restore has left out"),
-            format!("to compare them with the present keys: {command}"),
+            format!("{file} has {keys} from a damaged store, which the overlay may not have"),
+            "start all members, then: chinwag data accept-loss    shows how to import it".to_owned(),
         ),
         _ => (
             format!("{file} has {keys} from before this machine's last init or join"),

@@ -28,8 +28,9 @@ pub(super) async fn examine(state: &State) -> Vec<Finding> {
 /// Names the files that a damaged store had, and that this member lacks now.
 async fn lost_name_findings(state: &State) -> Result<Vec<Finding>, Failure> {
     let finding = |FileVersion { name, hash, .. }| {
-        let message = format!("the file {name} lost its name with a damaged store; its hash is {hash}");
-        Finding::warning("names", message, "start all members, then: chinwag data accept-loss")
+        let message = format!("the file {name} lost its name with a damaged store");
+        Finding::warning("names", message, format!("chinwag file get {hash}    and put it again"))
+            .hint("if you need none of these files: chinwag data compact --chunks")
     };
     Ok(loss::list_lost_files(state).await?.into_iter().map(finding).collect())
 }

@@ -1,12 +1,10 @@
 //! The members that may return what a damaged disk has lost, and the step that ends the wait for them.
 
-use super::State;
 use crate::events::Reporter;
 use chinwag_api::status::AWAITED_PROBLEM;
 use chinwag_api::{Problem, on_member};
 use chinwag_base::{Moment, NodeId};
 use chinwag_node::Node;
-use chinwag_store::FileGroup;
 
 /// The hint for a member that has lost keys, or its list of members.
 pub(crate) const ACCEPT_LOSS_HINT: &str =
@@ -49,16 +47,4 @@ pub(crate) fn problem(node: &Node, reporter: &Reporter, _: Moment) -> Option<Pro
     let names = names(reporter, members(node)).filter(|_| integrity.may_read_all())?;
     let message = format!("{names} may have writes that this member's disk has lost");
     Some(Problem { kind: AWAITED_PROBLEM.into(), message, hint: Some(hint(node, reporter)) })
-}
-
-/// The reminder of a member whose saved keys or files wait for their restore.
-pub(crate) fn restore_problem(state: &State) -> Option<Problem> {
-    state.data_dir().list(FileGroup::Salvaged).first()?;
-    let message =
-        "keys or files may be missing: those that were saved from a damaged store are not restored yet";
-    Some(Problem {
-        kind: AWAITED_PROBLEM.into(),
-        message: message.into(),
-        hint: Some("chinwag data accept-loss".into()),
-    })
 }

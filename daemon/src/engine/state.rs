@@ -70,7 +70,7 @@ pub(crate) struct OperationLocks {
     pub(crate) check: Arc<tokio::sync::Mutex<()>>,
     /// Held while the data directory is examined.
     pub(crate) doctor: Arc<tokio::sync::Mutex<()>>,
-    /// Held while the files of unsent keys are reduced.
+    /// Held while the files of unsent keys are reduced, or a salvaged store is read or removed.
     pub(crate) unsent: tokio::sync::Mutex<()>,
     /// Held while a snapshot is taken.
     pub(crate) snapshot: tokio::sync::Mutex<()>,

@@ -169,11 +169,7 @@ pub(crate) async fn restore(
 }
 
 /// Reads each chunk of `file` and stores it with a new pin. The result is ready to be finished.
-pub(super) async fn put_again(
-    state: &Arc<State>,
-    file: &FileVersion,
-    query: FilePutQuery,
-) -> Result<Put, Failure> {
+async fn put_again(state: &Arc<State>, file: &FileVersion, query: FilePutQuery) -> Result<Put, Failure> {
     let FileAttributes { folder, mode, modified_unix_s } = file.attributes;
     let query = FilePutQuery { folder, mode, modified_unix_s, ..query };
     let from_start = FileGetQuery { offset: None, timeout_ms: query.timeout_ms };

@@ -15,7 +15,7 @@ pub(crate) use record::Record;
 
 use super::key::{parse_field, parse_pattern};
 use super::write::{self, Batch};
-use super::{read, reader, snapshots};
+use super::{loss, read, reader, snapshots};
 use crate::engine::{State, awaited};
 use crate::ops::undo::{self, UndoTarget};
 use bytes::Bytes;
@@ -96,14 +96,18 @@ pub(crate) async fn import(
 
 /// Refuses old state that this member has lost, and that another one may still have.
 async fn check_not_awaited(state: &State, is_snapshot: bool, file: Arc<File>) -> Result<(), Failure> {
-    let engine = state.engine().await?;
-    let awaited = engine.query(awaited::problem).await?;
-    let has_unsynced = engine.query(|node, _, _| reader::unchecked(node).loss().synced.is_some()).await?;
     let dir = state.data_dir().path().to_owned();
     let is_pending =
         spawn_blocking(move || pending::is_pending(&dir, &file)).await.map_err(io::Error::from).flatten();
     let is_pending = is_pending.map_err(|error| Failure::new(Kind::Storage, error.to_string()))?;
-    if !(is_pending || is_snapshot && (has_unsynced || awaited.is_some())) {
+    if !is_pending && !is_snapshot {
+        return Ok(());
+    }
+
+    let engine = state.engine().await?;
+    let has_unsynced = engine.query(|node, _, _| reader::unchecked(node).loss().synced.is_some()).await?;
+    let awaited = loss::find_awaited(state).await?;
+    if !has_unsynced && awaited.is_none() {
         return Ok(());
     }
     let mut failure = Failure::new(Kind::Refused, "another member may still have these keys")
@@ -111,11 +115,8 @@ async fn check_not_awaited(state: &State, is_snapshot: bool, file: Arc<File>) ->
     if let Some(awaited) = awaited {
         failure.because.push(awaited.message);
         failure.tries.extend(awaited.hint);
-    } else if is_pending {
-        failure = failure.hint("chinwag data accept-loss    restores the keys that no member has");
     } else {
-        failure =
-            failure.hint("review the keys with --dry-run; if no member has them: --force --existing skip");
+        failure = failure.hint(awaited::ACCEPT_LOSS_HINT);
     }
     Err(failure)
 }

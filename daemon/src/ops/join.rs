@@ -183,7 +183,7 @@ pub(crate) async fn review_unsent(state: &Arc<State>) -> Result<Vec<Unsent>, Fai
 
 fn overlay_clock(node: &Node, _: &Reporter, _: Moment) -> Clock {
     let replica = reader::unchecked(node);
-    let mut clock = replica.clock().clone();
+    let mut clock = replica.applied_or_removed();
     // A state transfer may still be running, but it sends its clock first.
     if let Some(session) = replica.session() {
         clock.merge(&session.clock);

@@ -1,85 +1,130 @@
-//! Lets an operator accept that keys, or the disk of the chunks, are lost, and restores what a damaged store
+//! Lets an operator accept that keys, or the disk of the chunks, are lost, and reports what a damaged store
 //! still had.
-
-mod restore;
-mod turn;
+//!
+//! Nothing here writes a saved value again. A person imports the export, and gets each file by its hash.
 
 use super::files::check_blob_disk;
-use super::reader;
+use super::join::review_unsent;
+use super::{reader, snapshots};
 use crate::data_dir::{disk, store_failure};
 use crate::engine::{Command, Engine, State, awaited};
 use crate::events::LogEvent;
-use chinwag_api::{AcceptLossQuery, Failure, Kind, LossAccepted};
+use chinwag_api::status::AWAITED_PROBLEM;
+use chinwag_api::{AcceptLossQuery, Failure, Kind, LossAccepted, Problem, SavedFile, UnsentOrigin};
+use chinwag_base::NodeId;
+use chinwag_crdt::Replica;
 use chinwag_node::files::{self, FileVersion};
 use chinwag_node::{Input, Node};
 use chinwag_store::{FileGroup, salvaged};
-use std::path::PathBuf;
+use std::collections::BTreeSet;
 use std::sync::Arc;
+use tokio::task::spawn_blocking;
 
-/// The files that a damaged store had named, and that wait for a restore.
-pub(crate) async fn list_lost_files(state: &State) -> Result<Vec<FileVersion>, Failure> {
-    let mut lost = Vec::new();
-    for store in state.data_dir().list(FileGroup::Salvaged) {
-        let saved =
-            Arc::new(restore::blocking(move || salvaged::read_state(&store).map_err(store_failure)).await?);
-        // The query gets a clone, so that the driver's task doesn't spend its time on dropping the state.
-        let shared = saved.clone();
-        let list = move |node: &Node, _: &_, _| files::list_lost(&shared, reader::unchecked(node));
-        lost.extend(state.engine().await?.query(list).await?);
-    }
-    Ok(lost)
-}
-
-/// Ends the incomplete state and restores the saved keys and files, or gives up the absent disk of the
-/// chunks.
+/// Ends the incomplete state, or gives up the absent disk of the chunks.
 ///
 /// # Errors
-/// If the disk or the daemon fails. A later request continues the restore.
+/// If the disk or the daemon fails.
 pub(crate) async fn accept(state: &Arc<State>, query: AcceptLossQuery) -> Result<LossAccepted, Failure> {
     if query.disk {
         return Ok(LossAccepted { accepted: give_up_disk(state).await?, ..LossAccepted::default() });
     }
-    // On a task of its own, so that the announcement of the restore ends even if the client disconnects.
-    let task = tokio::spawn(accept_and_restore(state.clone(), query));
-    task.await.map_err(|panic| Failure::new(Kind::Internal, panic.to_string()))?
-}
-
-async fn accept_and_restore(state: Arc<State>, query: AcceptLossQuery) -> Result<LossAccepted, Failure> {
-    let _guard = state.locks().unsent.lock().await;
     let engine = state.engine().await?;
+    // The next step makes a partial list count as whole.
     let knew_members = engine.query(|node, _, _| node.membership().knows_all_members()).await?;
-    let mut reply =
-        LossAccepted { accepted: accept_lost_keys(&engine, knew_members).await?, ..LossAccepted::default() };
-    let stores = state.data_dir().list(FileGroup::Salvaged);
-    if stores.is_empty() {
-        reply.awaited = engine.query(awaited::problem).await?;
-        return Ok(reply);
-    }
-    reply.awaited = match knew_members {
-        // This request may just have made a partial list count as whole.
-        false => Some(turn::members_lost()),
-        true if query.force => None,
-        true => turn::check_writers_known(&state, &stores).await?,
+    let accepted = accept_lost_keys(&engine, knew_members).await?;
+
+    let mut exports = review_unsent(state).await?;
+    exports.retain(|export| export.origin == UnsentOrigin::Salvaged);
+    let describe = |file: FileVersion| SavedFile {
+        name: file.name.to_string(),
+        hash: file.hash,
+        folder: file.attributes.folder,
     };
-    if reply.awaited.is_none() {
-        let restored = restore_in_turn(&state, stores, &mut reply).await;
-        let ended = turn::end_turn(&state).await;
-        restored.and(ended)?;
+    let files: Vec<SavedFile> = list_lost_files(state).await?.into_iter().map(describe).collect();
+    let has_loss = engine.query(|node, _, _| reader::unchecked(node).loss().noticed_by.is_some()).await?;
+    let keys_damaged = has_loss || !exports.is_empty() || !files.is_empty();
+
+    let mut awaited = find_awaited(state).await?;
+    if keys_damaged && !knew_members {
+        awaited = Some(unknown_members_problem("the list of members was lost too, so an unknown member"));
     }
-    reply.pending = reply.awaited.is_some();
-    Ok(reply)
+    let has_peer = engine.query(|node, _, _| node.membership().records().count() > 1).await?;
+    // Without its salvaged store, the writers of an export are unknown.
+    let has_one_export = exports.len() == 1 && !state.data_dir().list(FileGroup::Salvaged).is_empty();
+    let alone = accepted && has_one_export && !has_peer && awaited.is_none();
+
+    let snapshots = snapshots::list(state.data_dir().path()).unwrap_or_default();
+    let snapshot = snapshots.first().filter(|_| keys_damaged).map(|newest| newest.name.clone());
+    let damaged = state.data_dir().list(FileGroup::Damaged);
+    let mut names = damaged.iter().filter_map(|path| path.file_name()?.to_str());
+    let records_damaged = names.any(|name| name.starts_with("records"));
+    Ok(LossAccepted { accepted, keys_damaged, records_damaged, exports, alone, files, snapshot, awaited })
 }
 
-async fn restore_in_turn(
-    state: &Arc<State>,
-    stores: Vec<PathBuf>,
-    reply: &mut LossAccepted,
-) -> Result<(), Failure> {
-    reply.awaited = turn::wait_for_turn(state).await?;
-    if reply.awaited.is_none() {
-        reply.restored = Some(restore::restore_all(state, stores).await?);
+/// The wait for the members that may have writes which this one has lost.
+pub(crate) async fn find_awaited(state: &State) -> Result<Option<Problem>, Failure> {
+    if let Some(problem) = state.engine().await?.query(awaited::problem).await? {
+        return Ok(Some(problem));
+    }
+    let unknown = compare_salvaged(state, unknown_writers).await?;
+    Ok(unknown.first().map(|id| unknown_members_problem(&format!("the unknown member {}", id.short()))))
+}
+
+/// The writers of `saved` of which a member without peers has no record. Its list of members is outdated
+/// then, and no peer can correct it.
+fn unknown_writers(saved: &Replica, node: &Node) -> Vec<NodeId> {
+    let membership = node.membership();
+    if membership.records().count() > 1 {
+        return Vec::new();
+    }
+    let mut writers: BTreeSet<NodeId> = saved.clock().replicas().map(|writer| writer.node).collect();
+    for record in membership.records().chain(membership.former_records()) {
+        writers.remove(&record.id());
+    }
+    writers.into_iter().collect()
+}
+
+fn unknown_members_problem(subject: &str) -> Problem {
+    Problem {
+        kind: AWAITED_PROBLEM.into(),
+        message: format!("{subject} may have writes that this member's disk has lost"),
+        hint: Some("start all other members, if there are any".into()),
+    }
+}
+
+/// The files that a damaged store had named, and that the overlay lacks.
+pub(crate) async fn list_lost_files(state: &State) -> Result<Vec<FileVersion>, Failure> {
+    compare_salvaged(state, |saved, node| files::list_lost(saved, reader::unchecked(node))).await
+}
+
+/// Removes the salvaged stores, and with them the names of the lost files. The exports of their keys stay.
+pub(crate) async fn forget_lost_files(state: &State) -> Result<(), Failure> {
+    let _guard = state.locks().unsent.lock().await;
+    for store in state.data_dir().list(FileGroup::Salvaged) {
+        spawn_blocking(move || salvaged::remove(&store)).await.map_err(panicked)?.map_err(store_failure)?;
     }
     Ok(())
+}
+
+/// Calls `compare` with the state of each salvaged store, and joins the results.
+async fn compare_salvaged<T: Send + 'static>(
+    state: &State,
+    compare: fn(&Replica, &Node) -> Vec<T>,
+) -> Result<Vec<T>, Failure> {
+    let _guard = state.locks().unsent.lock().await;
+    let mut found = Vec::new();
+    for store in state.data_dir().list(FileGroup::Salvaged) {
+        let saved = spawn_blocking(move || salvaged::read_state(&store)).await.map_err(panicked)?;
+        let saved = Arc::new(saved.map_err(store_failure)?);
+        // The query gets a clone, so that the driver's task doesn't spend its time on dropping the state.
+        let shared = saved.clone();
+        found.extend(state.engine().await?.query(move |node, _, _| compare(&shared, node)).await?);
+    }
+    Ok(found)
+}
+
+fn panicked(panic: impl std::fmt::Display) -> Failure {
+    Failure::new(Kind::Internal, panic.to_string())
 }
 
 async fn accept_lost_keys(engine: &Engine, knew_members: bool) -> Result<bool, Failure> {

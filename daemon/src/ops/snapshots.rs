@@ -16,12 +16,13 @@ use crate::events::LogEvent;
 use crate::ops::read;
 use chinwag_api::export::ExportFile;
 use chinwag_api::export::{Damage, Verifier};
-use chinwag_api::{Cell, CellsQuery, Failure, Kind, SnapshotTaken};
+use chinwag_api::{Cell, CellsQuery, Failure, Kind, SnapshotTaken, UnsentOrigin};
 use chinwag_base::WallTime;
 use chinwag_base::key::printable;
 use chinwag_base::limits::{SNAPSHOT_FREE_BYTES_MIN, SNAPSHOTS_BYTES_MAX};
 use chinwag_os::clock;
 use chinwag_os::fs::{create_private_dir_all, free_bytes, sync_dir};
+use chinwag_store::unsent;
 use jiff::tz::TimeZone;
 use jiff::{Timestamp, Zoned};
 use serde::Serialize;
@@ -84,6 +85,11 @@ impl Snapshot {
         }
         verifier.finish().map_err(invalid)
     }
+}
+
+/// Whether a daemon's data directory has an export of a damaged store that is not imported yet.
+pub fn has_salvaged_keys(data: &Path) -> bool {
+    unsent::list(data).iter().any(|export| export.origin == UnsentOrigin::Salvaged)
 }
 
 /// The snapshots in a daemon's data directory, the newest first, and those dated in the future last.

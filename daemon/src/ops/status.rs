@@ -102,11 +102,7 @@ pub(crate) async fn status(state: &State) -> Result<Status, Failure> {
 /// its clients.
 async fn add_warnings(state: &State, engine: &Engine, problems: &mut Vec<Problem>) -> Result<(), Failure> {
     problems.extend(engine.query(eviction_problems).await?);
-    if let Some(problem) = engine.query(awaited::problem).await? {
-        problems.push(problem);
-    } else if !engine.is_incomplete() {
-        problems.extend(awaited::restore_problem(state));
-    }
+    problems.extend(engine.query(awaited::problem).await?);
     match problems.iter_mut().find(|problem| problem.kind == ProblemKind::Evicted.as_str()) {
         // The members refuse a former member, so their silence is no problem of its own.
         Some(removal) => {

@@ -11,7 +11,8 @@ use std::sync::Arc;
 /// Writes a checkpoint and shrinks the store's file.
 /// If asked, first deletes the chunks that belong to no file.
 pub(crate) async fn compact(state: &State, query: CompactQuery) -> Result<Compacted, Failure> {
-    let chunk_bytes = if query.chunks { Some(super::files::delete_unindexed(state).await?) } else { None };
+    let chunk_bytes =
+        if query.chunks { Some(super::files::delete_unindexed(state, query.force).await?) } else { None };
     let engine = state.engine().await?;
     let sizes = engine
         .request(Command::Compact)

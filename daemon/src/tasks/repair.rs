@@ -1,7 +1,7 @@
 //! Replaces a database that was deleted or damaged under the running daemon, and ends the repairs that a
 //! start has begun.
 
-use crate::engine::{Command, State};
+use crate::engine::{Command, State, awaited};
 use crate::ops::join::{review_unsent, wait_for_sync};
 use crate::ops::store::{is_database_missing, rewrite_databases};
 use chinwag_os::clock;
@@ -13,6 +13,8 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// The interval at which the store is verified on the disk, while its content is still in memory.
 const VERIFY_INTERVAL: Duration = Duration::from_secs(24 * 3_600);
 const COMPLETION_POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// Longer, because a member may stay away for weeks.
+const AWAITED_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(super) async fn watch_databases(state: Arc<State>) {
     let mut verified = clock::now();
@@ -37,7 +39,11 @@ pub(super) async fn finish(state: Arc<State>) {
         if !state.data_dir().list(FileGroup::Repairs).is_empty() {
             finish_repairs(&state).await;
         }
-        stopped.await;
+        tokio::pin!(stopped);
+        tokio::select! {
+            () = reduce_salvaged(&state) => drop(stopped.await),
+            _ = &mut stopped => {}
+        }
         // An engine that has failed stays in its place for a moment.
         tokio::time::sleep(COMPLETION_POLL_INTERVAL).await;
     }
@@ -62,5 +68,22 @@ async fn finish_repairs(state: &Arc<State>) {
     if state.engine().await.is_ok_and(|engine| !engine.is_incomplete()) {
         let state = state.clone();
         let _ = tokio::task::spawn_blocking(move || state.data_dir().end_repairs()).await;
+    }
+}
+
+/// Reduces the export of a damaged store once the last awaited member has returned its writes. Otherwise an
+/// import would bring back the keys which that member has deleted.
+async fn reduce_salvaged(state: &Arc<State>) {
+    let mut has_waited = false;
+    while !state.data_dir().list(FileGroup::Salvaged).is_empty()
+        && let Ok(engine) = state.engine().await
+        && let Ok(Some(_)) = engine.query(awaited::problem).await
+    {
+        drop(engine);
+        has_waited = true;
+        clock::tick(AWAITED_POLL_INTERVAL).await;
+    }
+    if has_waited {
+        let _ = review_unsent(state).await;
     }
 }

@@ -8,6 +8,9 @@ pub struct CompactQuery {
     /// Also delete the chunks that have no index entry and belong to no known file.
     #[serde(default, deserialize_with = "crate::paths::flag")]
     pub chunks: bool,
+    /// With `chunks`, also delete those of the files that have lost their names with a damaged store.
+    #[serde(default, deserialize_with = "crate::paths::flag")]
+    pub force: bool,
 }
 
 /// The reply to `POST /v1/compact`.

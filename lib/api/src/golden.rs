@@ -19,7 +19,7 @@ const REPLIES: &str = r#"{"schema":"chinwag.index/1","endpoints":[{"method":"GET
 {"schema":"chinwag.key_changes/1","changes":[{"key":"k","field":["f"],"what":"del","origin":"bob","at_unix_ms":7,"current":false,"concurrent":false,"was":"v"}],"more":0,"without_history":1,"recording":true,"cut":false}
 {"schema":"chinwag.past/1","key":"k","field":["f"],"writes":[{"what":"del","origin":null,"at_unix_ms":7,"current":false,"concurrent":false},{"back":1,"what":"set","value":"v","origin":"ada","at_unix_ms":5,"current":false,"concurrent":true}],"recording":true}
 {"schema":"chinwag.past_cleared/1","values":2}
-{"schema":"chinwag.loss_accepted/1","accepted":true,"restored":{"keys":2,"files":["film"],"undo_file":"/data/replaced-by-restore-1.jsonl","superseded":{"count":1,"keys":["k"]},"refused":{"count":0,"keys":[]},"expired":{"count":0,"keys":[]},"unsent":["/data/unsent-0a1b2c3d.salvaged.jsonl"],"superseded_files":[],"unavailable_files":[],"unreadable":{"count":1,"keys":["lost"]},"partial":{"count":0,"keys":[]},"pages_failed":false},"pending":false}
+{"schema":"chinwag.loss_accepted/1","accepted":true,"keys_damaged":true,"records_damaged":false,"exports":[{"keys":2,"file":"/data/unsent-0a1b2c3d.pending.jsonl","origin":"salvaged"}],"alone":true,"files":[],"snapshot":"2026-12-23-023713"}
 {"schema":"chinwag.compacted/1","before_bytes":9,"after_bytes":5,"log_entries":2,"log_for":["gamma"]}
 {"schema":"chinwag.snapshot/1","name":"2026-12-23-023713","keys":2,"bytes":104,"unchanged":false}
 {"schema":"chinwag.health/1","ok":true,"problems":[]}

@@ -161,7 +161,7 @@ pub use kad::{
 pub use lab::LabCut;
 pub use leave::{LeaveReply, LeaveRequest, PendingHandoff};
 pub use log::{LogPage, LogQuery};
-pub use loss::{AcceptLossQuery, LossAccepted, Restored, SavedFile};
+pub use loss::{AcceptLossQuery, LossAccepted, SavedFile};
 pub use member::{FormerMember, Member, MemberState, Members, MembersQuery, RemovalReason, Via};
 pub use overlay::{
     InitReply, InitRequest, InviteReply, InviteRequest, Inviter, JoinReply, JoinRequest, Overlay, StopReply,

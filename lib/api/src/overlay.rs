@@ -135,10 +135,7 @@ pub enum UnsentOrigin {
     /// An earlier membership.
     #[default]
     Join,
-    /// A damaged store. `chinwag data accept-loss` restores these keys. An import is refused, because another
-    /// member may still have their writes.
-    Pending,
-    /// A damaged store. Its restore has left these keys out, mostly because they had changed since.
+    /// A damaged store. An import is refused while another member may still have these writes.
     Salvaged,
 }
 
@@ -148,7 +145,6 @@ impl Unsent {
         let import = format!("chinwag data import {}", chinwag_os::hints::quote(&self.file));
         match self.origin {
             UnsentOrigin::Join => import,
-            UnsentOrigin::Pending => "chinwag data accept-loss".to_owned(),
             // An import would undo later writes, so the person sees those first.
             UnsentOrigin::Salvaged => import + " --existing overwrite --dry-run",
         }

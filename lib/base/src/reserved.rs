@@ -13,8 +13,8 @@ pub enum ReservedPrefix {
     Services,
     /// `_files/NAME/NONCE`: the versions of the shared files.
     Files,
-    /// `_chinwag/`: the daemon's own notes, such as the list of keys that were restored after damage. Later
-    /// releases add theirs here too, because an older member replicates these keys and leaves them alone.
+    /// `_chinwag/`: for the keys of later releases, because an older member replicates these keys and leaves
+    /// them alone.
     Extensions,
 }
 

@@ -41,8 +41,7 @@ pub use version::{FileVersion, FileWrite};
 
 use chinwag_base::limits::{BATCH_OPS_MAX, REPLACED_VERSIONS_MAX};
 use chinwag_base::{BlobHash, FileName, Key, Value};
-use chinwag_crdt::restore::has_lost_value;
-use chinwag_crdt::{Clock, Op, Replica, Restore};
+use chinwag_crdt::{Clock, Op, Replica};
 use std::collections::BTreeSet;
 use version::{PREFIX, Phase, StoredVersion, interrupted_prefix_of, name_in, prefix_of};
 
@@ -97,34 +96,13 @@ pub fn list_unsent(replica: &Replica, known: &Clock) -> Vec<FileVersion> {
 }
 
 /// The named files in the `saved` state of a damaged store that the overlay lacks, by name and the newest
-/// first. A version that a known write has removed is not among them.
+/// first. A file whose content was put again is not among them.
 pub fn list_lost(saved: &Replica, present: &Replica) -> Vec<FileVersion> {
-    let mut lost = Vec::new();
-    for version in shown(saved, PREFIX, false) {
-        let is_lost = has_lost_value(saved, present, version.key());
-        let file = version.into_file();
-        if is_lost && !has_named_content(present, &file) {
-            lost.push(file);
-        }
-    }
+    let stored: BTreeSet<BlobHash> =
+        StoredVersion::all(present, PREFIX).map(|version| version.hash()).collect();
+    let mut lost = list_unsent(saved, &present.applied_or_removed());
+    lost.retain(|file| !stored.contains(&file.hash));
     lost
-}
-
-/// Whether a restore must leave the name of the saved `file` alone, because a put or a removal of that name
-/// may be newer. An unfinished upload doesn't count: if it finishes, it replaces the restored version.
-pub fn is_superseded(restore: &Restore, present: &Replica, file: &FileVersion) -> bool {
-    let is_newer = |version: StoredVersion| {
-        // The search of a damaged file also finds versions that were replaced long ago.
-        let is_later_put = !version.is_removed() && version.added() > file.added;
-        is_later_put || restore.has_newer_write(present, version.key())
-    };
-    restore.was_changed(&key_of_name(&file.name))
-        || StoredVersion::all(present, &prefix_of(&file.name)).any(is_newer)
-}
-
-/// The key that stands for all versions of `name` in the record of a restore.
-pub fn key_of_name(name: &FileName) -> Key {
-    prefix_of(name).parse().expect("a key, because the key of each version is longer")
 }
 
 /// The versions that have this name, the newest first. Empty if there is no such file.

@@ -22,7 +22,7 @@
 //! | `ages` | how long the values that expire have been here | 0600 |
 //! | `scrub` | how far the check of the blobs has come | 0600 |
 //! | `*-damaged-*`, `*.repairing` | damaged databases, and the files of their repair: see `repair.rs` | 0600 |
-//! | `store-salvaged-*` | the state of a damaged store, until it is restored: see `state/salvaged.rs` | 0600 |
+//! | `store-salvaged-*` | the state of a damaged store, until the overlay has it: see `state/salvaged.rs` | 0600 |
 //! | `snapshots` | all keys as they were, a file a day | 0600 |
 //! | `replaced-*.jsonl` | values that a state transfer replaced; undo files | 0600 |
 //! | `left-*` | the data of a member that has left its overlay | 0700 |

@@ -50,10 +50,8 @@ pub enum ErrorKind {
     DamagedAgain {
         marker: PathBuf,
     },
-    /// The state that was saved from a damaged store is damaged too. `keys` is an export of its keys.
-    SalvagedDamaged {
-        keys: Option<PathBuf>,
-    },
+    /// The state that was saved from a damaged store is damaged too.
+    SalvagedDamaged,
     /// The disk has failed while a damaged database was replaced.
     NotReplaced,
     /// The disk, a permission or another process keeps this database from being used.

@@ -1,7 +1,6 @@
 //! The names of the files in a data directory. `data_dir.rs` has a table of their contents.
 
 use chinwag_base::WallTime;
-use std::cmp::Reverse;
 use std::fmt;
 use std::path::{Path, PathBuf};
 
@@ -88,8 +87,7 @@ pub enum FileGroup {
     Damaged,
     /// The markers of the repairs that wait for the peers to return what was lost.
     Repairs,
-    /// The states of damaged stores that wait for a restore. The newest is first, because its values are the
-    /// latest.
+    /// The states that could be read in damaged stores.
     Salvaged,
 }
 
@@ -104,11 +102,7 @@ impl FileGroup {
                 paths
             }
             FileGroup::Repairs => matching_paths(dir, "", &format!(".{REPAIRING}")),
-            FileGroup::Salvaged => {
-                let mut paths = matching_paths(dir, SALVAGED_PREFIX, ".redb");
-                paths.sort_by_key(|path| Reverse(path.metadata().and_then(|meta| meta.modified()).ok()));
-                paths
-            }
+            FileGroup::Salvaged => matching_paths(dir, SALVAGED_PREFIX, ".redb"),
         }
     }
 }

@@ -8,7 +8,6 @@
 //! | `checkpoint` | name, 0, 1, 2 … | the checkpoint's metadata, twice: see `tables` |
 //! | `invites` | the secret's key | the invite's role, expiry and joiners |
 //! | `acknowledged` | 0, 1, 2 … | a part of the union of the members' last acknowledged clocks, or of what one member lacks |
-//! | `unreadable` | 0, 1, 2 … | only in a [`salvaged`] store: a key whose row was damaged |
 //!
 //! A row is a CRC-32 and the encoded value. A commit appends all queued entries to the log with one fsync,
 //! and only then are they acknowledged. A checkpoint later writes the changed cells in bulk and truncates the
@@ -48,26 +47,21 @@ pub(crate) use invites::{JoinerProof, OpenInvite};
 pub use job::{Compacted, StorageEvent};
 pub(crate) use storage::{PendingWriter, StateStorage};
 
-use crate::database::schema::{CELLS, CHECKPOINT, INVITES, ROWS, UNREADABLE};
+use crate::database::schema::{CELLS, CHECKPOINT, INVITES, ROWS};
 use crate::database::{
-    self, META, ReadError, check_tables, close_database, create_filled, open_database, open_view,
-    read_guarded, unusable_database,
+    META, ReadError, check_tables, close_database, create_filled, open_database, open_view, read_guarded,
+    unusable_database,
 };
 use crate::error::StoreError;
 use crate::format::FORMAT;
 use crate::layout::{is_missing_or_empty, journal_path};
-use crate::rows::Checksummed as _;
-use chinwag_base::{Generation, Key, ReplicaId, WallTime};
+use chinwag_base::{Generation, ReplicaId, WallTime};
 use chinwag_crdt::{Checkpoint, Replica, Row};
 use chinwag_gossip::Recovered;
 use journal::{Journal, LostRow};
 use metrics::CommitMetrics;
 use redb::{Database, ReadableDatabase, ReadableTable, WriteTransaction};
-use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
-
-/// The row of [`META`] that exists if [`Unreadable::has_failed_pages`].
-const FAILED_PAGES: &str = "failed_pages";
 
 /// The tables that every store has, unless it is new.
 const TABLES: [&str; 5] = ["meta", "rows", "cells", "checkpoint", "invites"];
@@ -144,17 +138,6 @@ pub(crate) struct Content {
     pub(crate) acknowledged: acknowledged::Clocks,
     /// The next generation will be higher than this one.
     pub(crate) generation: Generation,
-    /// Only for a salvaged store.
-    pub(crate) unreadable: Unreadable,
-}
-
-/// What could not be read in the cells of a damaged store.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub(crate) struct Unreadable {
-    /// The keys and fields that have a damaged row.
-    pub(crate) keys: BTreeSet<Key>,
-    /// Whole pages have failed, so further keys may be lost or outdated.
-    pub(crate) has_failed_pages: bool,
 }
 
 /// Writes a new store to `path`, durably.
@@ -163,12 +146,6 @@ pub(crate) fn create(path: &Path, content: &Content) -> Result<(), StoreError> {
         write_generation(txn, content.generation)?;
         tables::write(txn, &content.checkpoint, 0)?;
         tables::append(txn, (content.rows_after + 1..).zip(&content.rows))?;
-        for (index, key) in (0..).zip(&content.unreadable.keys) {
-            txn.open_table(UNREADABLE)?.insert(index, key.to_row().as_slice())?;
-        }
-        if content.unreadable.has_failed_pages {
-            txn.open_table(META)?.insert(FAILED_PAGES, 1)?;
-        }
         acknowledged::write(txn, &content.acknowledged)
     })
 }
@@ -204,22 +181,6 @@ pub(crate) fn read_replica(path: &Path) -> Result<Replica, StoreError> {
         let txn = view.begin_read()?;
         let state = tables::read_verified(&txn, journal::Content::read(path, &txn)?.rows())?;
         Ok(Replica::recovered(ReplicaId::ZERO, state.checkpoint, state.rows))
-    })
-}
-
-/// See [`Content::unreadable`].
-pub(crate) fn read_unreadable(path: &Path) -> Result<Unreadable, StoreError> {
-    let view = open_view(path, FORMAT)?;
-    read_guarded(path, || {
-        let txn = view.begin_read()?;
-        let has_failed_pages = txn.open_table(META)?.get(FAILED_PAGES)?.is_some();
-        let mut keys = BTreeSet::new();
-        if let Some(table) = database::table(&txn, UNREADABLE)? {
-            for row in table.iter()? {
-                keys.insert(Key::from_row(row?.1.value()).map_err(ReadError::Damaged)?);
-            }
-        }
-        Ok(Unreadable { keys, has_failed_pages })
     })
 }
 

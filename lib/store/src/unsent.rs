@@ -8,8 +8,7 @@
 //! is reduced after it. An interrupted join leaves a file with more keys than necessary, never with fewer.
 //! The file's name depends only on the old store, so the next start or join finds the file, and reduces it.
 //!
-//! The keys of a damaged store wait for their restore in `unsent-DIGEST.pending.jsonl` (`state/salvaged.rs`).
-//! Those that the restore leaves out move to `unsent-DIGEST.salvaged.jsonl`.
+//! The keys of a damaged store are in `unsent-DIGEST.pending.jsonl` (`state/salvaged.rs`).
 
 use crate::error::{ErrorKind, StoreError};
 use crate::layout::matching_paths;
@@ -24,15 +23,14 @@ use std::fs::{self, File};
 use std::io::{self, BufRead as _, BufReader, Read as _, Seek as _};
 use std::path::{Path, PathBuf};
 
-const PREFIX: &str = "unsent-";
+pub(crate) const PREFIX: &str = "unsent-";
 const SUFFIX: &str = ".jsonl";
 /// The extension of a file that has been imported.
 const IMPORTED_EXTENSION: &str = "imported";
 
 fn suffix(origin: UnsentOrigin) -> &'static str {
     match origin {
-        UnsentOrigin::Pending => ".pending.jsonl",
-        UnsentOrigin::Salvaged => ".salvaged.jsonl",
+        UnsentOrigin::Salvaged => ".pending.jsonl",
         _ => SUFFIX,
     }
 }
@@ -73,38 +71,6 @@ pub(super) fn reduce(
     if unsent.len() < listed.len() { write(&file, &unsent) } else { Ok(()) }
 }
 
-/// The keys of `old` that its pending file lists.
-pub(super) fn pending_keys(dir: &Path, old: &Replica) -> Result<Vec<Key>, StoreError> {
-    let file = path(dir, old, UnsentOrigin::Pending);
-    let listed = match fs::read(&file) {
-        Ok(bytes) => keys_in(&String::from_utf8_lossy(&bytes)),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => BTreeSet::new(),
-        Err(error) => return Err(StoreError::disk(format!("cannot read {}", file.display()), error)),
-    };
-    Ok(old.keys().filter(|key| listed.contains(key.as_str())).collect())
-}
-
-/// Replaces the pending file of `old` by one with the keys `left`. Returns its path, unless there are none.
-pub(super) fn end_pending(dir: &Path, old: &Replica, left: &[Key]) -> Result<Option<PathBuf>, StoreError> {
-    let file = (!left.is_empty()).then(|| path(dir, old, UnsentOrigin::Salvaged));
-    if let Some(file) = &file {
-        write(file, &Vec::from_iter(left.iter().filter_map(|key| exported_cell(old, key))))?;
-    }
-    write(&path(dir, old, UnsentOrigin::Pending), &[])?;
-    Ok(file)
-}
-
-/// Makes the pending file with this `digest` one for an import. Returns its new path, if it exists.
-pub(super) fn abandon_pending(dir: &Path, digest: &str) -> Result<Option<PathBuf>, StoreError> {
-    let [from, to] = [UnsentOrigin::Pending, UnsentOrigin::Salvaged]
-        .map(|origin| dir.join(format!("{PREFIX}{digest}{}", suffix(origin))));
-    if from.exists() {
-        rename(&from, &to)
-            .map_err(|error| StoreError::disk(format!("cannot rename {}", from.display()), error))?;
-    }
-    Ok(to.exists().then_some(to))
-}
-
 fn keys_in(export: &str) -> BTreeSet<String> {
     export.lines().flat_map(serde_json::from_str::<Cell>).map(|cell| cell.key).collect()
 }
@@ -143,10 +109,10 @@ pub fn list(dir: &Path) -> Vec<Unsent> {
     let count = |file| BufReader::new(file).split(b'\n').map_while(Result::ok).count() as u64;
     let describe = |path: PathBuf| {
         let file = path.display().to_string();
-        let origin = [UnsentOrigin::Pending, UnsentOrigin::Salvaged]
-            .into_iter()
-            .find(|it| file.ends_with(suffix(*it)));
-        Unsent { keys: File::open(&path).map_or(0, count), file, origin: origin.unwrap_or_default() }
+        // Earlier builds have also left `.salvaged.jsonl` files.
+        let is_salvaged = file.ends_with(suffix(UnsentOrigin::Salvaged)) || file.ends_with(".salvaged.jsonl");
+        let origin = if is_salvaged { UnsentOrigin::Salvaged } else { UnsentOrigin::Join };
+        Unsent { keys: File::open(&path).map_or(0, count), file, origin }
     };
     matching_paths(dir, PREFIX, SUFFIX).into_iter().map(describe).collect()
 }

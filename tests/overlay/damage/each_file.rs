@@ -6,8 +6,8 @@
 //!
 //! `CHINWAG_SEED=N` is the first seed, and `CHINWAG_TRIALS=N` the number of trials on the databases.
 
+mod export;
 mod peers;
-mod restore;
 
 use crate::damage::lost_store::copy_dir;
 use crate::dht::records::random_bytes;

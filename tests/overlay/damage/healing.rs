@@ -54,6 +54,16 @@ pub(crate) async fn run_all(env: &TestEnv, name: &str, lines: &[&str]) {
     }
 }
 
+/// Accepts the loss of the only member, and runs the commands that this advises. Returns the advice.
+pub(crate) async fn accept_and_follow_hints(env: &TestEnv) -> String {
+    let advice = env.run("data accept-loss").await.exits(0).err;
+    assert!(advice.contains("writes may be lost, and deleted keys may be back"), "{advice}");
+    for hint in advice.lines().filter_map(|line| line.strip_prefix("  chinwag ")) {
+        env.run(hint).await.exits(0);
+    }
+    advice
+}
+
 /// Writes the local file `film`, which has two chunks and a manifest.
 fn film(env: &TestEnv) -> Vec<u8> {
     let bytes = random_bytes(CHUNK_BYTES + 1_000, 1);
@@ -182,7 +192,7 @@ async fn a_damaged_cell_makes_the_keys_inconclusive_also_in_consuls_api() {
     for path in ["cfg/lost", "cfg/?recurse", "cfg/kept", "none"] {
         assert_eq!(consul.status(&format!("/v1/kv/{path}")).await, 503, "{path}");
     }
-    env.run("data accept-loss").await.exits(0);
+    accept_and_follow_hints(&env).await;
     for (path, status) in [("cfg/kept", 200), ("none", 404)] {
         assert_eq!(consul.status(&format!("/v1/kv/{path}")).await, status, "{path}");
     }
@@ -263,10 +273,10 @@ async fn the_only_member_gets_its_keys_and_files_back_from_databases_without_hea
     ada.restart().await;
     env.run("get k").await.exits(7);
 
-    env.run("data accept-loss").await.exits(0).assert_stderr("data snapshots");
+    let advice = accept_and_follow_hints(&env).await;
+    assert!(advice.contains("The file film") && advice.contains("records.redb was damaged"), "{advice}");
     assert_eq!(ada.get("later").await, Ok(register(&"9".repeat(200))));
     assert_eq!(env.run("get k").await.out + &env.run("get s").await.out, "va\nb\n");
-    assert_gets(&env, "ada", "film", &film).await;
     assert_gets(&env, "ada", &hash, &film).await;
 }
 

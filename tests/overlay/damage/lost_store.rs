@@ -1,5 +1,6 @@
 //! How a daemon handles a damaged, lost or restored store.
 
+use super::healing::accept_and_follow_hints;
 use crate::files::storing::wait_for_output;
 use chinwag_api::{Content, Count, Kind};
 use chinwag_harness::settings::can_run;
@@ -63,7 +64,11 @@ async fn corrupt_store_is_set_aside_unchanged() {
         let mut alpha = env.start("alpha").await;
         assert_eq!(alpha.get("k49").await.unwrap_err().kind, Kind::Inconclusive);
         assert_eq!(fs::read(store.with_file_name(format!("store-damaged-{number}.redb"))).unwrap(), bytes);
-        env.run("-n alpha data accept-loss").await.exits(0);
+        if bytes == headless {
+            accept_and_follow_hints(&env).await;
+        } else {
+            env.run("-n alpha data accept-loss").await.exits(0);
+        }
         let marker = store.with_extension("repairing");
         eventually("the repair has ended", async || ensure(!marker.exists(), || alpha.log())).await;
         alpha.kill_9();

@@ -8,7 +8,6 @@
 //! - [`deltas`]: applying log entries in any order ([`chinwag_crdt::Replica`]).
 //! - [`cells`]: merging transferred cells between entries, in sessions that may be interrupted.
 //! - [`repairs`]: damaged disks, and the waits for their repair ([`chinwag_crdt::Integrity`]).
-//! - [`restores`]: writing the saved keys of a damaged store again ([`chinwag_crdt::restore`]).
 //! - [`access_list`]: evicting members by signed changes ([`chinwag_base::auth::access_list`]).
 //! - [`delivery`]: delivering writes in causal order, by pushes and from logs.
 //!
@@ -25,6 +24,5 @@ pub mod check;
 pub mod delivery;
 pub mod deltas;
 pub mod repairs;
-pub mod restores;
 pub mod rumours;
 pub mod signatures;

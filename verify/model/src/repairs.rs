@@ -3,7 +3,7 @@
 //! The decisions are the daemon's: [`Integrity`]. The state is abstract, a bit for each write, because
 //! [`cells`](crate::cells) checks the merge itself. Any two members may meet at any time while the third is
 //! absent, and any member may cut its log, after which its peers need a state transfer. The confirmed clock
-//! is saved at once. [`restores`](crate::restores) checks what becomes of the cells of a damaged store.
+//! is saved at once.
 
 use chinwag_base::Generation;
 use chinwag_crdt::{CaughtUp, Integrity};

@@ -14,11 +14,15 @@ pub(crate) struct CompactArgs {
     /// Also delete this member's chunks that belong to no known file; this cannot be undone
     #[arg(long)]
     chunks: bool,
+    /// Also delete the files that have lost their names with a damaged store; --chunks alone lists them
+    #[arg(long, requires = "chunks")]
+    force: bool,
 }
 
 impl CompactArgs {
     pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
-        let compacted = context.client()?.compact(&CompactQuery { chunks: self.chunks }).await?;
+        let compacted =
+            context.client()?.compact(&CompactQuery { chunks: self.chunks, force: self.force }).await?;
         if !context.out.json(&compacted)? {
             context.out.line(&summary(&compacted))?;
         }

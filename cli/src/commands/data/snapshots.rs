@@ -102,6 +102,13 @@ impl SnapshotsArgs {
                 context.out.note(&format!("don't restore yet; lost keys may still return: {status}"))?;
                 return Ok(Exit::Yes);
             }
+            if snapshots::has_salvaged_keys(&data) {
+                let accept = context.out.localize_hint("chinwag data accept-loss");
+                context
+                    .out
+                    .note(&format!("first import or delete the export of the damaged store: {accept}"))?;
+                return Ok(Exit::Yes);
+            }
             let restore = context.out.localize_hint("chinwag data restore --existing skip NAME PATTERN");
             context.out.note(&format!("to bring back deleted keys: {restore}"))?;
         }

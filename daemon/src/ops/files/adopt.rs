@@ -5,12 +5,13 @@
 //! been adopted for another file.
 
 use super::blobs::{FileLabel, FileSource, read_local};
-use crate::engine::{Command, Engine, State};
+use crate::engine::{Command, Engine, State, awaited};
 use crate::events::LogEvent;
 use crate::ops::loss;
 use crate::ops::reader;
+use crate::ops::snapshots::has_salvaged_keys;
 use chinwag_api::file::manifest::Manifest;
-use chinwag_api::{BlobHash, Failure, Kind};
+use chinwag_api::{BlobHash, Failure, Kind, Problem};
 use chinwag_crdt::Dot;
 use chinwag_dht::{Input, RecordKey};
 use chinwag_node::files::{self, FileVersion};
@@ -22,6 +23,8 @@ use std::time::Duration;
 
 /// Blobs that are adopted at a time, and so share a commit.
 const CONCURRENT_BLOBS: usize = 16;
+/// The number of lost files that an error names, so that it fits a screen.
+const NAMED_FILES_MAX: usize = 20;
 const DELETION_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Adopts the blobs of the files that earlier calls have not finished.
@@ -128,15 +131,21 @@ fn unindexed_bytes(node: &Node) -> u64 {
 
 /// Deletes the blobs that belong to no file, and returns their size. Those whose file has lost its name are
 /// only released, and the collection deletes them within seconds.
-pub(crate) async fn delete_unindexed(state: &State) -> Result<u64, Failure> {
+///
+/// # Errors
+/// Unless `is_forced`, if a damaged store had named files that the overlay lacks.
+pub(crate) async fn delete_unindexed(state: &State, is_forced: bool) -> Result<u64, Failure> {
     let engine = state.engine().await?;
     reader::check_complete(&engine).await?;
     super::check_blob_disk(&engine).await?;
-    if let Some(file) = loss::list_lost_files(state).await?.first() {
-        return Err(Failure::new(Kind::Refused, "some chunks may belong to files that wait for their names")
-            .because(format!("{} has lost its name with a damaged store", file.name))
-            .hint("chinwag data accept-loss    names such files again"));
+    let lost = loss::list_lost_files(state).await?;
+    if !lost.is_empty() {
+        let awaited = engine.query(awaited::problem).await?;
+        if !is_forced || awaited.is_some() {
+            return Err(lost_files_failure(&lost, awaited));
+        }
     }
+
     adopt(state).await?;
     let (released_bytes, _) = super::delayed_collection(&engine).await?.unwrap_or_default();
     if released_bytes > 0 && engine.query(|node, _, _| node.dht().store().is_collecting()).await? {
@@ -144,6 +153,9 @@ pub(crate) async fn delete_unindexed(state: &State) -> Result<u64, Failure> {
             .hint("try again in a moment"));
     }
     let bytes = released_bytes + engine.query(|node, _, _| unnamed_bytes(node)).await?;
+    if !lost.is_empty() || !has_salvaged_keys(state.data_dir().path()) {
+        loss::forget_lost_files(state).await?;
+    }
     engine.send(Command::Input(chinwag_gossip::Input::ForgetLoss.into()))?;
     // This waits until the lost pins are dropped, because the next process would take them for unknown ones.
     super::delayed_collection(&engine).await?;
@@ -161,4 +173,24 @@ pub(crate) async fn delete_unindexed(state: &State) -> Result<u64, Failure> {
             }
         }
     }
+}
+
+/// Names the files whose chunks would be deleted, while a person can still rescue them.
+fn lost_files_failure(lost: &[FileVersion], awaited: Option<Problem>) -> Failure {
+    let mut failure = Failure::new(
+        Kind::Refused,
+        "this would delete files that have lost their names with a damaged store",
+    )
+    .hint("chinwag file get HASH    rescues one");
+    for file in lost.iter().take(NAMED_FILES_MAX) {
+        failure.because.push(format!("{} has the hash {}", file.name, file.hash));
+    }
+    if lost.len() > NAMED_FILES_MAX {
+        failure.because.push(format!("`chinwag data accept-loss` lists all {}", lost.len()));
+    }
+    let Some(awaited) = awaited else {
+        return failure.hint("chinwag data compact --chunks --force    deletes them for good");
+    };
+    failure.tries.extend(awaited.hint);
+    failure.because(awaited.message)
 }

@@ -1,4 +1,4 @@
-//! Recognizes an import of keys that were saved from a damaged store, and that wait for their restore.
+//! Recognizes an import of keys that were saved from a damaged store.
 //!
 //! Another member may still have these keys. If an import wrote them again, a counter would count twice.
 
@@ -14,7 +14,7 @@ use std::path::Path;
 pub(super) fn is_pending(dir: &Path, mut imported: &File) -> io::Result<bool> {
     let mut pending = BTreeMap::new();
     for saved in unsent::list(dir) {
-        if saved.origin == UnsentOrigin::Pending
+        if saved.origin == UnsentOrigin::Salvaged
             && let Ok(file) = File::open(&saved.file)
         {
             pending.extend(cells_in(file).map(|cell| (cell.key, cell.content)));

@@ -38,13 +38,12 @@ impl Client {
     }
 
     /// Makes the daemon continue without the keys that it has lost, or without the absent disk of its chunks.
-    /// It also restores the keys and files that it has saved from a damaged store, which reads those files.
     ///
     /// # Errors
     /// `storage` if the disk is full, or a transport error.
     pub async fn accept_loss(&self, query: &AcceptLossQuery) -> Result<LossAccepted, Failure> {
         let path = paths::ACCEPT_LOSS.to_owned() + &paths::query(query);
-        self.post(&path, &serde_json::Map::new(), self.timeout.max(BLOBS_TIMEOUT)).await
+        self.post(&path, &serde_json::Map::new(), self.timeout.max(STORE_TIMEOUT)).await
     }
 
     /// Writes all keys to a snapshot in the daemon's data directory,

@@ -352,8 +352,6 @@ events! {
     StateIncomplete = "state.incomplete", Error, Shared { shared lost: Word };
     /// The incomplete state was ended `by` `peers` or `accept-loss`.
     StateComplete = "state.complete", Info, Shared [Ends(StateIncomplete)] { shared by: Word [Detail(1)] };
-    /// `accept-loss` has written `count` keys and named `files` files again, which only a damaged store had.
-    StateRestored = "state.restored", Info, Shared { shared count: u64, private files: usize };
     /// A state transfer from a peer was refused, and why.
     TransferRefused = "transfer.refused", Warn, Redacted { shared peer: String [Peer], private why: String };
     /// Two members have equal clocks and unequal digests: please report it.
@@ -669,7 +667,7 @@ events! {
     /// At a start, a join or the end of a repair: this file has keys from before `init` or `join`, or from a
     /// damaged store, that the overlay may not have.
     KeysUnsent = "keys.unsent", Warn, Redacted { private keys: u64, private file: String };
-    /// At a join or a restore: this machine had this file, and the overlay doesn't have it.
+    /// At a join: this machine had this file, and the overlay doesn't have it.
     FileUnsent = "file.unsent", Warn, Redacted [Unlimited] {
         private name: String [Subject, Keys],
         private hash: String,

@@ -158,10 +158,6 @@ impl StoredVersion {
         self.file.hash
     }
 
-    pub(super) fn added(&self) -> WallTime {
-        self.file.added
-    }
-
     /// The day on which the file was put, in UTC.
     pub(super) fn day(&self) -> u64 {
         self.file.added.unix_ms() / (24 * 3_600 * 1_000)

@@ -131,15 +131,16 @@ impl DataDir {
 
     /// Sets aside each salvaged store, which has the values that could be read from a damaged database.
     ///
-    /// `chinwag data accept-loss` would write those values again. But after a join they may be a thief's or
-    /// another overlay's, so they need a person's review first.
+    /// After a join they may be a thief's or another overlay's, so they count as those of an earlier
+    /// membership, which a person reviews first.
     fn set_salvaged_aside(&self) -> Result<(), StoreError> {
         for store in self.list(FileGroup::Salvaged) {
             let old = salvaged::read_state(&store)?;
-            let pending = unsent::path(self.path(), &old, UnsentOrigin::Pending);
+            let pending = unsent::path(self.path(), &old, UnsentOrigin::Salvaged);
             if pending.exists() {
                 self.rename(&pending, &unsent::path(self.path(), &old, UnsentOrigin::Join))?;
             }
+            salvaged::write_file_list(&store, &[])?;
             self.rename(&store, &self.unused_path(OLD_STORE))?;
         }
         Ok(())

@@ -8,7 +8,6 @@ pub(crate) const CELLS: TableDefinition<(&str, u32), &[u8]> = TableDefinition::n
 pub(crate) const CHECKPOINT: TableDefinition<(&str, u32), &[u8]> = TableDefinition::new("checkpoint");
 pub(crate) const INVITES: TableDefinition<&[u8], &[u8]> = TableDefinition::new("invites");
 pub(crate) const ACKNOWLEDGED: TableDefinition<u64, &[u8]> = TableDefinition::new("acknowledged");
-pub(crate) const UNREADABLE: TableDefinition<u64, &[u8]> = TableDefinition::new("unreadable");
 
 // The tables of `records.redb`.
 pub(crate) const INDEX: TableDefinition<&[u8], &[u8]> = TableDefinition::new("index");

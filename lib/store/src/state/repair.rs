@@ -26,12 +26,12 @@ pub(crate) fn salvage_store(path: &Path, grant: Option<&Grant>) -> Result<(PathB
     let own = state.clock().replicas().filter(|writer| grant.is_some_and(|it| it.node() == writer.node));
     let generation = own.map(|writer| writer.generation).fold(generation, Generation::max);
     let rows = salvage_log(bundles, clock::wall());
-    if !state.is_empty() || !unreadable.keys.is_empty() {
-        salvaged::save(dir_of(path), &state, unreadable.clone())?;
+    if !state.is_empty() {
+        salvaged::save(dir_of(path), &state)?;
     }
     let aside = replace(path, |new| create(new, &Content { rows, generation, ..Content::default() }))?;
     begin_repair(path);
-    Ok((aside, unreadable.keys.into_iter().collect()))
+    Ok((aside, unreadable.into_iter().collect()))
 }
 
 /// Replaces the closed store at `path` by one with the state of `gossip`. Open invites are lost.
@@ -49,7 +49,6 @@ pub(crate) fn rewrite_store(path: &Path, gossip: &Gossip) -> Result<PathBuf, Sto
         checkpoint,
         acknowledged: gossip.acknowledged(),
         generation: replica.me().generation,
-        ..Content::default()
     };
     replace(path, |new| create(new, &content))
 }

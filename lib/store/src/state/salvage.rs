@@ -5,14 +5,14 @@
 //! are applied to them. So a key whose cell is damaged still gets a value that was written after the
 //! checkpoint.
 
-use super::{Unreadable, journal, last_generation, tables};
+use super::{journal, last_generation, tables};
 use crate::database::scan::{DamagedFile, Scanned};
 use crate::database::schema::{CELLS, CHECKPOINT, ROWS};
 use crate::database::{META, read_guarded};
 use crate::error::StoreError;
 use chinwag_base::{Generation, Key, ReplicaId};
 use chinwag_crdt::{Bundle, Checkpoint, Clock, Part, Replica, Row};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 
@@ -23,7 +23,8 @@ pub(crate) struct Salvaged {
     /// The cells with the bundles applied. Its clock covers writes that may be missing, so this state must
     /// never be sent to a peer.
     pub(crate) state: Replica,
-    pub(crate) unreadable: Unreadable,
+    /// The keys and fields that have a damaged row. Those of a failed page are unknown.
+    pub(crate) unreadable: BTreeSet<Key>,
     /// The last generation, or zero if it can't be read.
     pub(crate) generation: Generation,
 }
@@ -95,16 +96,14 @@ fn read_clock(file: &DamagedFile<'_>) -> Result<Option<Clock>, StoreError> {
     Ok(None)
 }
 
-fn read_cells(file: &DamagedFile<'_>) -> Result<(Cells, Unreadable), StoreError> {
+fn read_cells(file: &DamagedFile<'_>) -> Result<(Cells, BTreeSet<Key>), StoreError> {
     type Piece = (Key, u32, Vec<Part>);
     let scanned = file.scan(CELLS, |(key, _)| Key::try_from(key).ok())?;
-    let mut unreadable = Unreadable::default();
+    let mut unreadable = BTreeSet::new();
     for run in scanned.split(Scanned::is_row) {
-        match run {
-            [] => {}
-            [Scanned::BadRow(Some(key))] => _ = unreadable.keys.insert(key.clone()),
-            // In a failed page the names are noise too.
-            _ => unreadable.has_failed_pages = true,
+        // Several bad rows in a run are a failed page, in which the names are noise too.
+        if let [Scanned::BadRow(Some(key))] = run {
+            unreadable.insert(key.clone());
         }
     }
     let mut pieces = file.with_carved(scanned, |(key, index, _): &Piece| (key.clone(), *index))?;

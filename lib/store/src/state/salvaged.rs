@@ -4,48 +4,36 @@
 //! | file | content |
 //! |---|---|
 //! | `store-salvaged-DIGEST.redb` | the cells with their dots, and the clock of the damaged store |
-//! | `unsent-DIGEST.pending.jsonl` | the keys among them that the overlay lacks, for a person to read |
+//! | `unsent-DIGEST.pending.jsonl` | the keys among them that the overlay lacks, for a person to import |
+//! | `unsent-DIGEST.files.txt` | the hash and the name of each file that the overlay lacks |
 //!
-//! Both files disappear when other members have returned everything, or when `chinwag data accept-loss` has
-//! restored the rest ([`chinwag_crdt::restore`]). Only the keys that the second file lists are restored, so a
-//! person can leave keys out by deleting their lines.
+//! The daemon never writes these values again by itself. It keeps the first file because only the dots show
+//! which values the other members have returned. All three disappear once that is everything.
 
 use crate::error::{ErrorKind, StoreError};
 use crate::layout::{SALVAGED_PREFIX, dir_of};
-use crate::state::{self, Content, Unreadable};
+use crate::state::{self, Content};
 use crate::unsent;
 use chinwag_api::UnsentOrigin;
-use chinwag_base::Key;
 use chinwag_crdt::{Clock, Replica};
-use chinwag_node::files::list_unsent;
-use chinwag_os::fs::{rename, sync_dir};
-use std::collections::BTreeSet;
+use chinwag_node::files::{FileVersion, list_unsent};
+use chinwag_os::fs::{rename, replace, sync_dir};
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
-/// What a salvaged store has left to restore, and what could not be read in the damaged one.
-#[derive(Debug)]
-pub struct Pending {
-    /// The keys that wait for the restore.
-    pub keys: Vec<Key>,
-    /// The keys and fields that had a damaged row.
-    pub unreadable: BTreeSet<Key>,
-    /// Whole pages had failed, so further keys may be lost or outdated.
-    pub has_failed_pages: bool,
-}
-
-/// Durably saves `state`, and what was `unreadable`, in the data directory `dir`. The names of the files
-/// depend only on `state`, so a start that repeats an interrupted salvage replaces them.
-pub(crate) fn save(dir: &Path, state: &Replica, unreadable: Unreadable) -> Result<(), StoreError> {
+/// Durably saves `state` in the data directory `dir`. The names of the files depend only on `state`, so a
+/// start that repeats an interrupted salvage replaces them.
+pub(crate) fn save(dir: &Path, state: &Replica) -> Result<(), StoreError> {
     let path = dir.join(format!("{SALVAGED_PREFIX}{}.redb", unsent::digest_of(state)));
     let unfinished = path.with_extension("building");
-    let content = Content { checkpoint: state.full_checkpoint(), unreadable, ..Content::default() };
+    let content = Content { checkpoint: state.full_checkpoint(), ..Content::default() };
     // A part of the file would keep a full disk full.
     state::create(&unfinished, &content).inspect_err(|_| drop(fs::remove_file(&unfinished)))?;
     rename(&unfinished, &path)
         .and_then(|()| sync_dir(dir))
         .map_err(|error| StoreError::disk(format!("cannot write {}", path.display()), error))?;
-    unsent::save(dir, state, UnsentOrigin::Pending)
+    write_file_list(&path, &list_unsent(state, &Clock::default()))?;
+    unsent::save(dir, state, UnsentOrigin::Salvaged)
 }
 
 /// Reads the salvaged store at `path`.
@@ -59,46 +47,46 @@ pub fn read_state(path: &Path) -> Result<Replica, StoreError> {
     }
 }
 
-/// Leaves the pending keys to an import. Returns the error that says so.
+/// Renames a salvaged store that is damaged. Returns the error that says so.
 fn set_aside(path: &Path) -> Result<StoreError, StoreError> {
-    let digest = path.file_stem().unwrap_or_default().to_string_lossy().replace(SALVAGED_PREFIX, "");
-    let keys = unsent::abandon_pending(dir_of(path), &digest)?;
     let aside = path.with_extension("damaged");
     rename(path, &aside)
         .and_then(|()| sync_dir(dir_of(path)))
         .map_err(|error| StoreError::disk(format!("cannot rename {}", path.display()), error))?;
     let message = "the state that was saved from a damaged store is damaged too";
-    let moved = format!(
-        "it was moved to {}, so its keys and the names of its files are not restored",
-        aside.display()
-    );
-    Ok(StoreError::new(ErrorKind::SalvagedDamaged { keys }, message).because(moved))
+    let moved = format!("it was moved to {}; the export of its keys stays", aside.display());
+    Ok(StoreError::new(ErrorKind::SalvagedDamaged, message).because(moved))
 }
 
-/// Reads what is left to restore. `state` is the result of [`read_state`].
-pub fn read_pending(path: &Path, state: &Replica) -> Result<Pending, StoreError> {
-    let keys = unsent::pending_keys(dir_of(path), state)?;
-    let unreadable = state::read_unreadable(path)?;
-    Ok(Pending { keys, unreadable: unreadable.keys, has_failed_pages: unreadable.has_failed_pages })
-}
-
-/// Forgets the keys whose writes `overlay` covers, and removes the store if no key or file remains.
+/// Forgets the keys and files whose writes `overlay` covers, and removes the store if none remains.
 pub(crate) fn reduce(path: &Path, overlay: &Clock) -> Result<(), StoreError> {
     let state = read_state(path)?;
-    unsent::reduce(dir_of(path), &state, overlay, UnsentOrigin::Pending)?;
-    if unsent::pending_keys(dir_of(path), &state)?.is_empty() && list_unsent(&state, overlay).is_empty() {
-        finish(path, &state, &[])?;
-    }
-    Ok(())
+    unsent::reduce(dir_of(path), &state, overlay, UnsentOrigin::Salvaged)?;
+    let has_export = unsent::path(dir_of(path), &state, UnsentOrigin::Salvaged).exists();
+    let files = list_unsent(&state, overlay);
+    if has_export || !files.is_empty() { write_file_list(path, &files) } else { remove(path) }
 }
 
-/// Ends the restore for good. The keys `left` move to a file for an import, whose path is returned.
-pub fn finish(path: &Path, state: &Replica, left: &[Key]) -> Result<Option<PathBuf>, StoreError> {
-    let file = unsent::end_pending(dir_of(path), state, left)?;
+/// Replaces the list of files beside the salvaged store at `path`, or removes it if there are none.
+pub(crate) fn write_file_list(path: &Path, files: &[FileVersion]) -> Result<(), StoreError> {
+    let name =
+        path.file_name().unwrap_or_default().to_string_lossy().replace(SALVAGED_PREFIX, unsent::PREFIX);
+    let list = path.with_file_name(name).with_extension("files.txt");
+    let text: String = files.iter().map(|file| format!("{}  {}\n", file.hash, file.name)).collect();
+    let written = match files {
+        [] if !list.exists() => Ok(()),
+        [] => fs::remove_file(&list),
+        _ => replace(&list, text.as_bytes()),
+    };
+    written.map_err(|error| StoreError::disk(format!("cannot write {}", list.display()), error))
+}
+
+/// Removes the salvaged store at `path` and its list of files. The export of its keys stays.
+pub fn remove(path: &Path) -> Result<(), StoreError> {
+    write_file_list(path, &[])?;
     fs::remove_file(path)
         .and_then(|()| sync_dir(dir_of(path)))
-        .map_err(|error| StoreError::disk(format!("cannot remove {}", path.display()), error))?;
-    Ok(file)
+        .map_err(|error| StoreError::disk(format!("cannot remove {}", path.display()), error))
 }
 
 #[cfg(test)]
@@ -114,7 +102,7 @@ mod tests {
         let mut state = Replica::new(ReplicaId::ZERO);
         state.stage_local(&[Op::Enable { key: "k".parse().unwrap() }], WallTime::from_unix_ms(1)).unwrap();
         state.commit();
-        save(dir.path(), &state, Unreadable::default()).unwrap();
+        save(dir.path(), &state).unwrap();
         let store = FileGroup::Salvaged.paths_in(dir.path()).remove(0);
         fs::write(&store, [7; 8_192]).unwrap();
 
@@ -122,6 +110,6 @@ mod tests {
         assert!(FileGroup::Salvaged.paths_in(dir.path()).is_empty());
         let [keys] = &unsent::list(dir.path())[..] else { panic!("one file") };
         assert_eq!((keys.keys, keys.origin), (1, UnsentOrigin::Salvaged));
-        assert_eq!(failure.kind, ErrorKind::SalvagedDamaged { keys: Some(PathBuf::from(&keys.file)) });
+        assert_eq!(failure.kind, ErrorKind::SalvagedDamaged);
     }
 }

@@ -34,16 +34,14 @@ async fn follow_hints(env: &TestEnv, member: &str, restores: bool) {
     let mut seen = BTreeSet::new();
     while let Some(line) = lines.pop() {
         let output = env.run(&format!("-n {member} {line}")).await;
-        // The restore of the saved keys says what it waits for, and is not done then.
-        let is_waiting = output.code == 1 && output.err.contains("are not restored yet");
-        assert!(!is_waiting || has_peer(env, member).await, "a lone member waits: {output:?}");
-        assert!(
-            output.code == 0 || is_waiting || !seen.contains(&line),
-            "the hint `{line}` fails: {output:?}"
-        );
-        // The list of snapshots suggests a restore only once the loss is accepted.
-        if line == "data accept-loss" {
-            seen.remove("data snapshots");
+        assert!(output.code == 0 || !seen.contains(&line), "the hint `{line}` fails: {output:?}");
+        // The list of snapshots suggests a restore only once the loss is accepted and the export imported.
+        if line == "data accept-loss" || line.starts_with("data import") {
+            lines.insert(0, "data snapshots".to_owned());
+        }
+        // The user agrees with what the dry run shows.
+        if let Some(import) = line.strip_suffix(" --dry-run") {
+            run_all(env, member, &[&format!("{import} --wait all")]).await;
         }
         for hint in hints.find_iter(&(output.out + &output.err)) {
             let hint = hint.as_str().replace("NAME PATTERN", "latest *");
@@ -54,10 +52,6 @@ async fn follow_hints(env: &TestEnv, member: &str, restores: bool) {
             }
         }
     }
-}
-
-async fn has_peer(env: &TestEnv, member: &str) -> bool {
-    env.run(&format!("-n {member} members")).await.out.contains("peer")
 }
 
 async fn values(env: &TestEnv, member: &str, keys: &str) -> String {
@@ -164,7 +158,7 @@ async fn trial(kind: Peer, fault: Fault) {
         let is_repaired = async || {
             let problems = member.status().await.problems;
             let is_pending =
-                super::files_in(&member.data).iter().any(|file| file.starts_with("store-salvaged"));
+                super::files_in(&member.data).iter().any(|file| file.ends_with(".pending.jsonl"));
             follow_hints(&env, &member.name, false).await;
             tokio::time::sleep(Duration::from_millis(500)).await;
             ensure(problems.is_empty() && !is_pending, || format!("{problems:?}"))

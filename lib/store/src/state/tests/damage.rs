@@ -3,6 +3,8 @@
 mod random;
 
 use super::*;
+use crate::database;
+use crate::rows::Checksummed as _;
 
 /// Salvages the damaged store at `path`, whose bundles are those of [`rows`].
 fn salvaged(path: &Path) -> salvage::Salvaged {
@@ -98,9 +100,8 @@ async fn a_flipped_bit_in_a_value_costs_that_key_and_brings_back_no_deleted_one(
     std::fs::write(&path, bytes).unwrap();
     refusal(&path);
     let found = salvaged(&path);
-    assert!(found.unreadable.keys.iter().map(|key| key.as_str()).eq(["k1", "k5"]));
-    assert!(found.state.keys().eq(whole.keys().filter(|key| !found.unreadable.keys.contains(key))));
-    assert!(!found.unreadable.has_failed_pages);
+    assert!(found.unreadable.iter().map(|key| key.as_str()).eq(["k1", "k5"]));
+    assert!(found.state.keys().eq(whole.keys().filter(|key| !found.unreadable.contains(key))));
     assert!(found.state.clock() == whole.clock() && found.generation.opened() == NOW);
 }
 
@@ -114,7 +115,6 @@ async fn the_file_is_searched_only_for_the_keys_of_a_failed_page() {
     bytes.chunks_mut(4_096).filter(has_key).for_each(|page| page[0] = 9);
     std::fs::write(&path, bytes).unwrap();
     refusal(&path);
-    assert!(salvaged(&path).unreadable.has_failed_pages);
     let found = salvaged(&path).state;
     let has = |key: &str| found.get(&key.parse().unwrap()).is_some();
     assert_eq!(["k0", "k9", "k40"].map(has), [true, true, false]);
@@ -251,7 +251,7 @@ async fn the_salvage_reads_damaged_metadata_from_its_second_copy() {
     corrupt(&path, CELLS, ("many", 2));
     let found = salvaged(&path);
     assert_eq!(found.state.clock(), &whole.clock);
-    assert!(found.unreadable.keys.iter().map(|key| key.as_str()).eq(["many"]));
+    assert!(found.unreadable.iter().map(|key| key.as_str()).eq(["many"]));
     let elements = found.state.set_len(&"many".parse().unwrap());
     assert!((150..200).contains(&elements) && found.state.len() == 4, "{elements} elements");
 
@@ -431,7 +431,7 @@ async fn a_large_store_is_read_by_several_threads() {
     let bad = ["app0/00003", "app0/map03000\u{1f}on", "app1/set01000", "app2/09998"];
     refusal(&path);
     let found = salvaged(&path);
-    assert!(found.unreadable.keys.iter().map(|key| key.as_str()).eq(bad));
+    assert!(found.unreadable.iter().map(|key| key.as_str()).eq(bad));
     // The set has further rows.
     assert_eq!(found.state.len(), replica.len() - 3);
 }

@@ -1,11 +1,11 @@
-//! `data accept-loss` restores what only a damaged store had, and harms no other member.
+//! What only a damaged store had is exported, and the hints for it harm no other member.
 
 use super::files_in;
-use crate::damage::healing::{flip, run_all, shut_down, zero_header};
+use crate::damage::healing::{accept_and_follow_hints, flip, run_all, shut_down, zero_header};
 use crate::dht::records::random_bytes;
 use crate::files::storing::wait_for_output;
 use chinwag_api::file::CHUNK_BYTES;
-use chinwag_harness::{Daemon, TestEnv, ensure, eventually, set, wait_converged};
+use chinwag_harness::{Daemon, TestEnv, ensure, eventually, repository, set, wait_converged};
 use std::fs;
 
 async fn write_keys(daemon: &Daemon, prefix: &str, count: usize) {
@@ -51,31 +51,33 @@ async fn pair(env: &TestEnv) -> [Daemon; 2] {
 }
 
 fn has_salvaged_store(daemon: &Daemon) -> bool {
-    files_in(&daemon.data).iter().any(|file| file.starts_with("store-salvaged") || file.contains(".pending."))
+    files_in(&daemon.data)
+        .iter()
+        .any(|file| file.starts_with("store-salvaged") || file.ends_with(".pending.jsonl"))
+}
+
+/// The path of the daemon's file whose name has this suffix.
+fn saved(daemon: &Daemon, suffix: &str) -> String {
+    let name = files_in(&daemon.data).into_iter().find(|file| file.ends_with(suffix)).expect(suffix);
+    daemon.data.join(name).display().to_string()
+}
+
+/// The hash of a lost file, from the list beside the export.
+fn listed_hash(daemon: &Daemon, name: &str) -> String {
+    let list = fs::read_to_string(saved(daemon, ".files.txt")).unwrap();
+    list.lines().find_map(|line| line.strip_suffix(&format!("  {name}"))).expect(&list).to_owned()
+}
+
+/// Accepts the loss, and checks that no hint writes. Returns the advice.
+async fn accept_without_import(env: &TestEnv, member: &str) -> String {
+    let advice = env.run(&format!("-n {member} data accept-loss")).await.exits(0).err;
+    let writes = |line: &str| line.contains("data import") && !line.contains("--dry-run");
+    assert!(!advice.lines().any(writes), "{advice}");
+    advice
 }
 
 #[tokio::test]
-async fn a_key_that_is_left_as_a_fragment_is_named() {
-    let env = TestEnv::new();
-    let [mut ada] = env.overlay(["ada"]).await;
-    run_all(
-        &env,
-        "ada",
-        &["set other v", "sadd friends easy-to-find", "data compact", "restart", "sadd friends dan"],
-    )
-    .await;
-    // A stop would move the last write from the log to the cell.
-    ada.kill_9();
-    flip(&ada.data.join("store.redb"), b"easy-to-find", 0);
-    ada.restart().await;
-    let output = env.run("data accept-loss").await.exits(0);
-    let text = output.out + &output.err;
-    assert!(text.contains("possibly outdated or partial, because of a damaged row: friends"), "{text}");
-    assert_eq!(value(&env, "ada", "friends").await, "dan");
-}
-
-#[tokio::test]
-async fn the_only_member_gets_its_keys_and_its_file_back_by_one_command() {
+async fn the_only_member_gets_its_keys_and_its_file_back_by_the_hints() {
     let env = TestEnv::new();
     let [mut ada] = env.overlay(["ada"]).await;
     let film = random_bytes(CHUNK_BYTES + 1_000, 1);
@@ -92,10 +94,10 @@ async fn the_only_member_gets_its_keys_and_its_file_back_by_one_command() {
     flip_cell(&ada, "key/0815", "key-value-0815");
     ada.restart().await;
 
-    let output = env.run("data accept-loss").await.exits(0);
-    let text = output.out + &output.err;
-    assert!(text.contains("2,001 keys and 1 file (film) restored"), "{text}");
-    assert!(text.contains("lost, because of a damaged row: key/0815"), "{text}");
+    accept_and_follow_hints(&env).await;
+    let hash = listed_hash(&ada, "film");
+    env.run("data compact --chunks").await.exits(4).assert_stderr(&format!("film has the hash {hash}"));
+    run_all(&env, "ada", &[&format!("file get {hash} -o rescued"), "file put rescued --as film"]).await;
     for _ in 0..2 {
         run_all(&env, "ada", &["data compact --chunks", "file get film -o copy"]).await;
         assert!(fs::read(env.path().join("copy")).unwrap() == film);
@@ -105,7 +107,7 @@ async fn the_only_member_gets_its_keys_and_its_file_back_by_one_command() {
         }
         ada.kill_9();
         ada.restart().await;
-        assert!(env.run("data accept-loss --json").await.exits(0).json()["restored"].is_null());
+        accept_without_import(&env, "ada").await;
     }
     assert!(!has_salvaged_store(&ada));
 
@@ -138,11 +140,11 @@ async fn a_member_that_was_away_for_2000_writes_repairs_a_flipped_bit_without_a_
         assert_eq!(env.run(&format!("-n {member} keys")).await.exits(0).out.lines().count(), 2_100);
         assert_eq!(value(&env, member, "key/0815").await, "key-value-0815");
     }
-    eventually("nothing waits for a restore", async || ensure(!has_salvaged_store(&ada), String::new)).await;
+    eventually("nothing is left to import", async || ensure(!has_salvaged_store(&ada), String::new)).await;
 }
 
 #[tokio::test]
-async fn a_restore_waits_for_each_member_and_leaves_its_writes_alone() {
+async fn an_import_waits_for_each_member_and_omits_what_they_return() {
     let env = TestEnv::new();
     let [mut ada, mut bob] = pair(&env).await;
     for (name, text) in [("mine", "of ada"), ("theirs", "of bob")] {
@@ -162,44 +164,62 @@ async fn a_restore_waits_for_each_member_and_leaves_its_writes_alone() {
     shut_down(&mut bob).await;
 
     ada.restart().await;
-    env.run("-n ada data accept-loss")
-        .await
-        .exits(1)
-        .assert_stderr("not restored yet")
-        .assert_stderr("start bob");
+    assert!(accept_without_import(&env, "ada").await.contains("start bob"));
+    let export = saved(&ada, ".pending.jsonl");
+    let import = format!("-n ada data import {export} --existing overwrite");
+    env.run(&import).await.exits(4).assert_stderr("start bob");
     assert_eq!(value(&env, "ada", "stock").await, "absent");
-    env.run("-n ada data compact --chunks").await.exits(4).assert_stderr("data accept-loss");
+    env.run("-n ada data compact --chunks --force").await.exits(4).assert_stderr("start bob");
+
     bob.restart().await;
     wait_converged(&[&ada, &bob]).await;
+    eventually("the export loses the key that bob has deleted", async || {
+        ensure(!fs::read_to_string(&export).unwrap().contains("token"), String::new)
+    })
+    .await;
+    assert_eq!(ada.status().await.problems, []);
     wait_for_output(&env, "-n ada doctor", "mine lost its name").await;
+    assert!(accept_without_import(&env, "ada").await.contains("--dry-run"));
+    let changes = env.run(&format!("{import} --dry-run")).await.exits(0).out;
+    assert!(changes.contains(r#"both: "of-bob" → "of-ada""#), "{changes}");
 
-    let restored = env.run("-n ada data accept-loss --json").await.exits(0).json()["restored"].take();
-    assert_eq!(restored["superseded"]["keys"], serde_json::json!(["both"]));
-    assert_eq!(restored["superseded_files"][0]["name"], "report");
-    assert!(fs::read_to_string(restored["unsent"][0].as_str().unwrap()).unwrap().contains("of-ada"));
-    wait_converged(&[&ada, &bob]).await;
-    let expected =
-        [("stock", "105"), ("host", "new"), ("token", "absent"), ("users", "joe"), ("both", "of-bob")];
-    for (key, expected) in expected {
+    env.run(&format!("{import} --wait all")).await.exits(0);
+    for (key, expected) in [("stock", "105"), ("host", "new"), ("token", "absent")] {
         assert_eq!(value(&env, "bob", key).await, expected, "{key}");
     }
-    for (name, text) in [("mine", "of ada"), ("report", "of bob")] {
-        assert_eq!(env.run(&format!("-n bob file get {name} -o -")).await.exits(0).out, text);
+    for (file, text) in [(&*listed_hash(&ada, "mine"), "of ada"), ("report", "of bob")] {
+        assert_eq!(env.run(&format!("-n ada file get {file} -o -")).await.exits(0).out, text);
     }
+}
 
-    // It restores once, also a key that it has left alone.
-    run_all(&env, "ada", &["del both", "del stock", "data accept-loss"]).await;
-    assert_eq!(value(&env, "ada", "both").await + &value(&env, "ada", "stock").await, "absentabsent");
-    let undo = restored["undo_file"].as_str().unwrap();
-    run_all(&env, "ada", &[&format!("data import {undo} --existing overwrite")]).await;
-    assert_eq!(value(&env, "ada", "host").await, "old");
+/// The archive has the directory of a lone member with `motto`, `stock` and the file `film`. Its store was
+/// replaced by a build that restored such keys by itself, and that wrote no list of files.
+#[tokio::test]
+async fn keys_that_an_earlier_build_has_saved_are_imported_and_its_file_is_rescued() {
+    let env = TestEnv::new();
+    let archive = repository().join("tests/overlay/damage/each_file/pending-restore.tar.gz");
+    assert!(env.command("tar").arg("-xzf").arg(archive).status().unwrap().success());
+    fs::rename(env.path().join("data"), env.data_dir("ada")).unwrap();
+    let ada = env.start("ada").await;
+
+    accept_and_follow_hints(&env).await;
+    assert_eq!(value(&env, "ada", "motto").await, "hello");
+    assert_eq!(value(&env, "ada", "stock").await, "101");
+    assert_eq!(ada.status().await.problems, []);
+    let get = format!("file get {} -o -", listed_hash(&ada, "film"));
+    env.run("data compact --chunks").await.exits(4).assert_stderr("film").assert_stderr("--force");
+    assert_eq!(env.run(&get).await.exits(0).out, "content\n");
+
+    run_all(&env, "ada", &["data compact --chunks --force"]).await;
+    assert!(!has_salvaged_store(&ada));
+    eventually("the chunks are deleted", async || ensure(env.run(&get).await.code == 1, String::new)).await;
 }
 
 /// Both members have saved the same keys, which are in no log.
 async fn damaged_pair(env: &TestEnv) -> [Daemon; 2] {
     let [mut ada, mut bob] = pair(env).await;
     fs::write(env.path().join("film"), "content").unwrap();
-    run_all(env, "ada", &["incr stock 100", "set later-deleted v", "file put film --wait all"]).await;
+    run_all(env, "ada", &["incr stock 100", "file put film --wait all"]).await;
     overflow_log(&ada).await;
     wait_converged(&[&ada, &bob]).await;
     damage(env, &mut ada).await;
@@ -210,22 +230,20 @@ async fn damaged_pair(env: &TestEnv) -> [Daemon; 2] {
 }
 
 #[tokio::test]
-async fn two_members_that_restore_at_the_same_time_double_no_counter() {
+async fn two_members_that_import_one_after_the_other_double_no_counter() {
     let env = TestEnv::new();
     let [ada, bob] = damaged_pair(&env).await;
     wait_converged(&[&ada, &bob]).await;
-    let outputs = tokio::join!(env.run("-n ada data accept-loss"), env.run("-n bob data accept-loss"));
-    for (member, output) in [("ada", outputs.0), ("bob", outputs.1)] {
-        // On a busy machine the other member's restore outlasts the wait.
-        if output.code != 0 {
-            output.exits(1).assert_stderr("is restoring");
-            run_all(&env, member, &["data accept-loss"]).await;
-        }
+    for member in [&ada, &bob] {
+        run_all(&env, &member.name, &["wait"]).await;
+        accept_without_import(&env, &member.name).await;
+        let import =
+            format!("data import {} --existing overwrite --wait all", saved(member, ".pending.jsonl"));
+        run_all(&env, &member.name, &[&import]).await;
     }
     wait_converged(&[&ada, &bob]).await;
     assert_eq!(value(&env, "bob", "stock").await, "100");
     assert_eq!(env.run("-n bob keys --conflicts").await.out, "");
-    assert_eq!(env.run("-n bob file ls --json").await.exits(0).json()["files"].as_array().unwrap().len(), 1);
 }
 
 #[tokio::test]
@@ -241,14 +259,10 @@ async fn an_outdated_list_of_members_doubles_no_counter() {
     fs::write(ada.data.join("members"), outdated).unwrap();
     ada.restart().await;
     for _ in 0..2 {
-        env.run("-n ada data accept-loss")
-            .await
-            .exits(1)
-            .assert_stderr("unknown member")
-            .assert_stderr("--force");
+        assert!(accept_without_import(&env, "ada").await.contains("unknown member"));
     }
-    let problems = ada.status().await.problems;
-    assert!(problems.iter().any(|it| it.message.contains("not restored yet")), "{problems:?}");
+    let import = format!("-n ada data import {}", saved(&ada, ".pending.jsonl"));
+    env.run(&import).await.exits(4).assert_stderr("unknown member").assert_stderr("--force");
     bob.restart().await;
     wait_converged(&[&ada, &bob]).await;
     run_all(&env, "ada", &["data accept-loss"]).await;
@@ -256,23 +270,7 @@ async fn an_outdated_list_of_members_doubles_no_counter() {
 }
 
 #[tokio::test]
-async fn a_second_restore_brings_back_nothing_that_was_deleted_after_the_first() {
-    let env = TestEnv::new();
-    let [ada, bob] = damaged_pair(&env).await;
-    wait_converged(&[&ada, &bob]).await;
-    run_all(&env, "ada", &["data accept-loss", "del later-deleted", "del stock", "file rm film --purge"])
-        .await;
-    env.run("-n bob data accept-loss").await.exits(0).assert_stderr("later-deleted and stock");
-    wait_converged(&[&ada, &bob]).await;
-    assert_eq!(
-        value(&env, "ada", "later-deleted").await + &value(&env, "ada", "stock").await,
-        "absentabsent"
-    );
-    env.run("-n ada file get film -o -").await.exits(1);
-}
-
-#[tokio::test]
-async fn a_list_of_members_that_the_command_itself_has_accepted_permits_no_restore() {
+async fn a_list_of_members_that_the_command_itself_has_accepted_leads_to_no_import() {
     let env = TestEnv::new();
     let [mut ada, mut bob] = pair(&env).await;
     run_all(&env, "ada", &["incr stock 100 --wait all"]).await;
@@ -281,7 +279,8 @@ async fn a_list_of_members_that_the_command_itself_has_accepted_permits_no_resto
     damage(&env, &mut ada).await;
     fs::remove_file(ada.data.join("members")).unwrap();
     ada.restart().await;
-    env.run("-n ada data accept-loss").await.exits(1).assert_stderr("the list of members was lost too");
+    assert!(accept_without_import(&env, "ada").await.contains("the list of members was lost too"));
+    accept_without_import(&env, "ada").await;
     bob.restart().await;
     wait_converged(&[&ada, &bob]).await;
     run_all(&env, "ada", &["data accept-loss"]).await;
@@ -289,24 +288,7 @@ async fn a_list_of_members_that_the_command_itself_has_accepted_permits_no_resto
 }
 
 #[tokio::test]
-async fn a_line_that_is_deleted_from_the_saved_keys_is_not_restored() {
-    let env = TestEnv::new();
-    let [mut ada] = env.overlay(["ada"]).await;
-    run_all(&env, "ada", &["set wanted v", "set unwanted v", "data compact"]).await;
-    // These rows overwrite the first ones in the journal.
-    write_keys(&ada, "key", 100).await;
-    damage(&env, &mut ada).await;
-    ada.restart().await;
-    let pending = files_in(&ada.data).into_iter().find(|file| file.ends_with(".pending.jsonl")).unwrap();
-    let text = fs::read_to_string(ada.data.join(&pending)).unwrap();
-    let kept: String = text.split_inclusive('\n').filter(|line| !line.contains("unwanted")).collect();
-    fs::write(ada.data.join(&pending), kept).unwrap();
-    run_all(&env, "ada", &["data accept-loss"]).await;
-    assert_eq!(value(&env, "ada", "wanted").await + &value(&env, "ada", "unwanted").await, "vabsent");
-}
-
-#[tokio::test]
-async fn keys_that_were_saved_before_a_join_are_not_restored_into_the_new_overlay() {
+async fn keys_that_were_saved_before_a_join_are_not_written_into_the_new_overlay() {
     let env = TestEnv::new();
     let [mut ada] = env.overlay(["ada"]).await;
     let bob = env.start_founder("bob").await;
@@ -319,6 +301,7 @@ async fn keys_that_were_saved_before_a_join_are_not_restored_into_the_new_overla
     ada.restart().await;
     let joined = env.run(&format!("-n ada join {}", bob.invite().await)).await.exits(0);
     joined.assert_stderr("data import");
-    run_all(&env, "ada", &["data accept-loss", "wait"]).await;
+    accept_without_import(&env, "ada").await;
+    run_all(&env, "ada", &["wait"]).await;
     assert_eq!(value(&env, "bob", "secret").await, "absent");
 }
