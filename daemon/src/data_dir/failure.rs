@@ -64,7 +64,9 @@ fn with_hints(failure: Failure, kind: ErrorKind) -> Failure {
             .hint(format!("to repair it on this disk all the same: rm {}", quote(&marker))),
         ErrorKind::SalvagedDamaged => failure.hint(disk::hint(DiskErrorKind::Other)),
         ErrorKind::NotReplaced => failure.hint(FULL_DISK_HINT),
-        ErrorKind::DatabaseUnusable { path } => failure.hint(FULL_DISK_HINT).hint(move_aside_hint(&path)),
+        ErrorKind::DatabaseUnusable { .. } => failure
+            .hint(FULL_DISK_HINT)
+            .hint("check that the disk is connected, and that this user may read and write the file"),
         ErrorKind::BlobsUnusable => {
             failure.hint("check its owner and permissions, and that its disk is mounted")
         }
@@ -91,12 +93,6 @@ fn lost_key_hint(file: DataFile) -> &'static str {
         DataFile::GatewayKey => "remove it: the gateway then gets a new id",
         _ => "remove it and overlay.toml, join the overlay again, and evict the old member",
     }
-}
-
-fn move_aside_hint(path: &Path) -> String {
-    let from = quote(path);
-    let to = quote(format!("{}.damaged", path.display()));
-    format!("if it is damaged, move it aside: mv {from} {to}; the other members will send its content again")
 }
 
 /// The error of a daemon that was superseded by a newer process with the same key.

@@ -196,6 +196,12 @@ pub fn drop_from_cache(file: &File) {
     imp::drop_from_cache(file);
 }
 
+/// Whether the device or a checksum of the file system has caused this error. The error doesn't show whether
+/// one block has failed, or the whole disk.
+pub fn is_device_error(error: &io::Error) -> bool {
+    imp::is_device_error(error)
+}
+
 /// Whether an open file has been removed from its directory.
 pub fn is_deleted(file: &File) -> bool {
     imp::is_deleted(file)

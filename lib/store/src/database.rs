@@ -5,8 +5,10 @@
 //! pages of that view, and then the checksum of each row is verified. Only a file that passes is opened for
 //! writing. The caller replaces any other one (`crate::repair`).
 //!
-//! Wrong bytes give [`ErrorKind::Damaged`], and all other errors [`ErrorKind::DatabaseUnusable`].
+//! Wrong bytes and bad [`blocks`] give [`ErrorKind::Damaged`], and all other errors
+//! [`ErrorKind::DatabaseUnusable`].
 
+pub(crate) mod blocks;
 mod copy_on_write;
 #[cfg(test)]
 pub(crate) mod faulty;
@@ -17,6 +19,7 @@ use crate::disk;
 use crate::error::{ErrorKind, StoreError, format_mismatch};
 use crate::layout::is_missing_or_empty;
 use crate::rows::checked_body;
+use blocks::BadBlocks;
 use chinwag_base::DiskError;
 use chinwag_os::fs::{drop_from_cache, open_private, real_path, rename, sync_dir};
 use copy_on_write::CopyOnWrite;
@@ -104,11 +107,13 @@ pub(crate) fn verify(path: &Path, format: u64) -> Result<(), StoreError> {
 fn verify_pages(path: &Path) -> Result<Database, ReadError> {
     let mut builder = redb::Builder::new();
     builder.set_cache_size(VIEW_CACHE_BYTES).set_check_integrity_on_open(true);
-    builder.create_with_backend(CopyOnWrite::open(path)?).map_err(|error| match error.into() {
-        redb::Error::Corrupted(why) => {
-            ReadError::Damaged(format!("its length or a page's checksum is wrong (redb: {why})"))
+    builder.create_with_backend(CopyOnWrite::open(path, BadBlocks::Fail)?).map_err(|error| {
+        match error.into() {
+            redb::Error::Corrupted(why) => {
+                ReadError::Damaged(format!("its length or a page's checksum is wrong (redb: {why})"))
+            }
+            error => ReadError::Disk(error),
         }
-        error => ReadError::Disk(error),
     })
 }
 
@@ -133,7 +138,7 @@ impl UncheckedView {
     pub(crate) fn open(path: &Path) -> Result<Self, StoreError> {
         const CACHE_BYTES: usize = 64 * 1024;
         read_guarded(path, || {
-            let file = CopyOnWrite::open(path)?;
+            let file = CopyOnWrite::open(path, BadBlocks::AsZeros)?;
             let db = redb::Builder::new().set_cache_size(CACHE_BYTES).create_with_backend(file.clone())?;
             Ok(UncheckedView { db: ManuallyDrop::new(db), file, path: path.to_owned() })
         })
@@ -258,7 +263,7 @@ pub(crate) fn read_guarded<T>(
 fn is_damage(error: &redb::Error) -> bool {
     use redb::Error;
     match error {
-        // redb makes these up for a file that is too short or has no header.
+        // redb makes these up for a file that is too short or has no header. A bad block gives the first.
         Error::Io(error) => matches!(error.kind(), io::ErrorKind::InvalidData | io::ErrorKind::UnexpectedEof),
         Error::Corrupted(_) | Error::UpgradeRequired(_) | Error::LockPoisoned(_) => true,
         Error::TableDoesNotExist(_) | Error::TableIsMultimap(_) | Error::TableTypeMismatch(_) => true,

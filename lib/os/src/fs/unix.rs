@@ -83,6 +83,10 @@ pub(super) fn drop_from_cache(file: &File) {
 #[cfg(not(target_os = "linux"))]
 pub(super) fn drop_from_cache(_: &File) {}
 
+pub(super) fn is_device_error(error: &io::Error) -> bool {
+    error.raw_os_error() == Some(rustix::io::Errno::IO.raw_os_error())
+}
+
 pub(super) fn is_deleted(file: &File) -> bool {
     file.metadata().is_ok_and(|metadata| metadata.nlink() == 0)
 }

@@ -1,5 +1,6 @@
 //! A redb backend that reads a file and keeps all writes in memory.
 
+use super::blocks::{BadBlocks, BlockReader};
 use chinwag_os::lock;
 use redb::backends::FileBackend;
 use redb::{BackendError, StorageBackend};
@@ -16,7 +17,9 @@ pub(super) struct CopyOnWrite(Arc<Mutex<Option<Content>>>);
 
 #[derive(Debug)]
 struct Content {
+    /// Holds the lock.
     file: FileBackend,
+    reader: BlockReader,
     file_len: u64,
     /// The length that redb has set.
     len: u64,
@@ -26,14 +29,15 @@ struct Content {
 
 impl CopyOnWrite {
     /// Opens the file, and locks it against writers, because their commits would look like damage.
-    pub(super) fn open(path: &Path) -> Result<Self, redb::Error> {
+    pub(super) fn open(path: &Path, bad_blocks: BadBlocks) -> Result<Self, redb::Error> {
         let file = FileBackend::new(File::open(path)?);
         // Where the file system has no locks, redb's own open does without them too.
         if matches!(file.try_lock_shared_range(Unbounded, Unbounded), Ok(false)) {
             return Err(redb::Error::DatabaseAlreadyOpen);
         }
         let len = file.len()?;
-        let content = Content { file, file_len: len, len, writes: Vec::new() };
+        let reader = BlockReader::open(path, bad_blocks)?;
+        let content = Content { file, reader, file_len: len, len, writes: Vec::new() };
         Ok(CopyOnWrite(Arc::new(Mutex::new(Some(content)))))
     }
 
@@ -50,13 +54,13 @@ impl CopyOnWrite {
 }
 
 impl Content {
-    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
+    fn read(&mut self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
         // A damaged page can point beyond the largest file that the file system allows. A read there fails,
         // which would look like a fault of the disk.
         let in_file = self.file_len.saturating_sub(offset).min(out.len() as u64) as usize;
         let (stored, beyond) = out.split_at_mut(in_file);
         if !stored.is_empty() {
-            self.file.read(offset, stored)?;
+            self.reader.read_at(offset, stored)?;
         }
         beyond.fill(0);
         for (at, bytes) in &self.writes {
@@ -104,7 +108,7 @@ mod tests {
     fn bytes_beyond_the_end_of_the_file_are_zeros_at_any_offset() {
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(&file, [1, 2]).unwrap();
-        let backend = CopyOnWrite::open(file.path()).unwrap();
+        let backend = CopyOnWrite::open(file.path(), BadBlocks::Fail).unwrap();
         for (offset, expected) in [(1, [2, 0]), (2, [0, 0]), (1 << 50, [0, 0]), (u64::MAX - 2, [0, 0])] {
             let mut read = [9; 2];
             backend.read(offset, &mut read).unwrap();

@@ -1,9 +1,12 @@
 //! Fault injection for tests: a file that fails on demand, and direct changes to a database.
 
+use chinwag_os::fs::{FileId, id_and_len};
 use redb::backends::FileBackend;
 use redb::{BackendError, Database, StorageBackend, WriteTransaction};
+use std::cell::RefCell;
 use std::fs::OpenOptions;
 use std::io;
+use std::ops::Range;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
 use std::sync::{Arc, Mutex};
@@ -14,6 +17,27 @@ pub(crate) fn alter(path: &Path, change: impl FnOnce(&WriteTransaction)) {
     let txn = db.begin_write().unwrap();
     change(&txn);
     txn.commit().unwrap();
+}
+
+thread_local! {
+    /// A file, its unreadable bytes, and the number of reads that will still fail.
+    static UNREADABLE: RefCell<Option<(FileId, Range<u64>, usize)>> = const { RefCell::new(None) };
+}
+
+/// Makes this thread's next `failures` reads of these `bytes` by a `BlockReader` fail. The fault follows the
+/// file through a rename, and replaces any earlier one.
+pub(crate) fn make_unreadable(path: &Path, bytes: Range<u64>, failures: usize) {
+    UNREADABLE.set(Some((id_and_len(path).unwrap().0, bytes, failures)));
+}
+
+pub(super) fn is_unreadable(path: &Path, read: Range<u64>) -> bool {
+    UNREADABLE.with_borrow_mut(|fault| {
+        let Some((file, bytes, failures @ 1..)) = fault else { return false };
+        let overlaps = read.start < bytes.end && bytes.start < read.end;
+        let fails = overlaps && id_and_len(path).is_ok_and(|(id, _)| id == *file);
+        *failures -= usize::from(fails);
+        fails
+    })
 }
 
 /// The active faults, shared with every database that was opened with them.

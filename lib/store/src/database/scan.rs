@@ -6,6 +6,7 @@
 //! of redb to be intact. Carving is the last resort, because it also finds rows in freed pages, which may
 //! have been overwritten or deleted.
 
+use super::blocks::{BadBlocks, BlockReader};
 use super::{ReadError, UncheckedView, read_guarded};
 use crate::error::{ErrorKind, StoreError};
 use crate::layout::is_missing_or_empty;
@@ -13,7 +14,6 @@ use crate::rows::{Checksummed, row_at};
 use chinwag_base::Key;
 use chinwag_base::limits::ROW_BYTES_MAX;
 use redb::{ReadTransaction, ReadableTable, ReadableTableMetadata, TableDefinition};
-use std::fs::File;
 use std::io::{self, Read as _};
 use std::path::Path;
 
@@ -169,10 +169,10 @@ fn unless_damaged<T>(result: Result<T, StoreError>) -> Result<Option<T>, StoreEr
 
 /// Passes each `T` with a right checksum in the file to `found`.
 fn carve<T: Checksummed>(path: &Path, mut found: impl FnMut(T)) -> io::Result<()> {
-    let file = File::open(path)?;
+    let mut file = BlockReader::open(path, BadBlocks::AsZeros)?;
     let mut window = Vec::new();
     loop {
-        let is_last = (&file).take(4 * ROW_BYTES_MAX as u64).read_to_end(&mut window)? == 0;
+        let is_last = (&mut file).take(4 * ROW_BYTES_MAX as u64).read_to_end(&mut window)? == 0;
         // A row that begins later may end in the next window.
         let end = if is_last { window.len() } else { window.len().saturating_sub(2 * ROW_BYTES_MAX) };
         let mut at = 0;

@@ -22,6 +22,7 @@
 //! power cut it may count too few.
 
 use super::tables::{self, Log};
+use crate::database::blocks::BlockReader;
 use crate::database::{META, table};
 use crate::layout::journal_path;
 use crate::rows::{Checksummed as _, to_row};
@@ -109,10 +110,10 @@ impl Journal {
     pub(super) fn open(store: &Path, ids: &[u64]) -> Result<Self, redb::Error> {
         let path = journal_path(store);
         let file = FileBackend::new(open_private(&path)?);
-        let mut bytes = std::fs::read(&path)?;
+        let mut bytes = read_blocks(store)?;
         let content = Content::parse(&bytes, ids).with_end_mark(&read_end_mark(store), ids);
         // Existing blocks are written again: the last process may have ended before its fsync,
-        // or because that failed.
+        // or because that failed. This also makes a bad block of the disk readable again.
         bytes.resize(JOURNAL_BYTES_MAX, 0);
         for (offset, page) in (0..).step_by(PAGE_BYTES).zip(bytes.chunks(PAGE_BYTES)) {
             match file.write(offset, page).map_err(redb::Error::from) {
@@ -223,7 +224,7 @@ pub(super) fn salvage(store: &Path, mut ids: Vec<u64>) -> io::Result<Log> {
 
 /// The bytes of the journal of the database at `store`; none if it is missing.
 fn read_blocks(store: &Path) -> io::Result<Vec<u8>> {
-    match std::fs::read(journal_path(store)) {
+    match BlockReader::read_filled(&journal_path(store)) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
         bytes => bytes,
     }

@@ -85,7 +85,6 @@ fn rewrite_if_damaged(
     rewrite: impl FnOnce(&Path) -> Result<PathBuf, StoreError>,
     report: &impl Fn(Notice),
 ) -> bool {
-    // A sector that can't be read counts too: the next start would refuse it.
     let Err(damage) = verify(&path, FORMAT) else { return false };
     match rewrite(&path) {
         Ok(aside) => {

@@ -4,6 +4,7 @@ mod random;
 
 use super::*;
 use crate::database;
+use crate::database::faulty::make_unreadable;
 use crate::rows::Checksummed as _;
 
 /// Salvages the damaged store at `path`, whose bundles are those of [`rows`].
@@ -119,6 +120,29 @@ async fn the_file_is_searched_only_for_the_keys_of_a_failed_page() {
     let has = |key: &str| found.get(&key.parse().unwrap()).is_some();
     assert_eq!(["k0", "k9", "k40"].map(has), [true, true, false]);
     assert!(found.len() >= 58);
+}
+
+#[tokio::test]
+async fn a_block_is_damaged_only_if_it_fails_again_while_another_is_readable() {
+    let (_dir, path) = temp_store();
+    store_with_deleted_keys(&path).await;
+    let before = std::fs::read(&path).unwrap();
+
+    make_unreadable(&path, 0..u64::MAX, usize::MAX);
+    let unusable = ErrorKind::DatabaseUnusable { path: path.clone() };
+    assert_eq!(open(&path, NOW, 2).map(drop).unwrap_err().kind, unusable);
+    assert_eq!(crate::state::repair::salvage_store(&path, None).unwrap_err().kind, unusable);
+    assert!(std::fs::read(&path).unwrap() == before);
+
+    make_unreadable(&path, 0..4_096, usize::MAX);
+    assert!(refusal(&path).contains("the block at byte 0 cannot be read"));
+    assert!(salvaged(&path).state.len() >= 58);
+
+    // The whole disk is away for a moment.
+    for failures in 1..4 {
+        make_unreadable(&path, 0..u64::MAX, failures);
+        open(&path, NOW, 2).unwrap();
+    }
 }
 
 /// Corruption gives an error or fewer entries, but never a panic or a wrong entry.

@@ -3,6 +3,7 @@
 use super::*;
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
+use std::ops::Range;
 
 const PAGE_BYTES: usize = 4_096;
 
@@ -15,20 +16,23 @@ enum Damage {
     /// The disk has lost a write.
     OutdatedPage,
     Truncation,
+    /// Each read of one block fails.
+    UnreadableBlock,
 }
 
 impl Damage {
-    const ALL: [Damage; 6] = [
+    const ALL: [Damage; 7] = [
         Damage::FlippedBit,
         Damage::FlippedBits,
         Damage::ZeroedBlock,
         Damage::PageOfNoise,
         Damage::OutdatedPage,
         Damage::Truncation,
+        Damage::UnreadableBlock,
     ];
 
-    /// `older` is an earlier content of the file.
-    fn apply(self, bytes: &mut Vec<u8>, older: &[u8], rng: &mut StdRng) {
+    /// `older` is an earlier content of the file. Returns the bytes that the disk refuses to read.
+    fn apply(self, bytes: &mut Vec<u8>, older: &[u8], rng: &mut StdRng) -> Range<usize> {
         // Much of a database is zeros that nothing reads.
         let mut used_byte = |bytes: &[u8]| loop {
             let at = rng.random_range(0..bytes.len());
@@ -52,7 +56,9 @@ impl Damage {
                 }
             }
             Damage::Truncation => bytes.truncate(places[0].max(1)),
+            Damage::UnreadableBlock => return page_at(places[0]),
         }
+        0..0
     }
 }
 
@@ -93,9 +99,10 @@ impl Samples {
 }
 
 /// Does what a daemon's start does. Returns whether the store was replaced.
-fn start_on(bytes: &[u8], digest: Digest, trial: &str) -> bool {
+fn start_on(bytes: &[u8], unreadable: Range<usize>, digest: Digest, trial: &str) -> bool {
     let (dir, path) = temp_store();
     std::fs::write(&path, bytes).unwrap();
+    make_unreadable(&path, unreadable.start as u64..unreadable.end as u64, usize::MAX);
     crate::format::check(dir.path()).unwrap_or_else(|why| panic!("{trial}: {why}"));
     let error = match open(&path, NOW, 10) {
         Ok(Loaded { state, .. }) => {
@@ -120,8 +127,8 @@ async fn run_trials(count: usize) {
     for (seed, damage) in (first_seed..).zip(Damage::ALL.into_iter().cycle()).take(count) {
         let mut rng = StdRng::seed_from_u64(seed);
         let mut bytes = samples.databases[rng.random_range(0..2)].clone();
-        damage.apply(&mut bytes, &samples.older, &mut rng);
-        let is_replaced = start_on(&bytes, samples.digest, &format!("{damage:?}, seed {seed}"));
+        let unreadable = damage.apply(&mut bytes, &samples.older, &mut rng);
+        let is_replaced = start_on(&bytes, unreadable, samples.digest, &format!("{damage:?}, seed {seed}"));
         *tally.entry((damage, is_replaced)).or_default() += 1;
     }
     println!("by damage, and whether the store was replaced: {tally:?}");
@@ -130,7 +137,7 @@ async fn run_trials(count: usize) {
 
 #[tokio::test]
 async fn a_sample_of_damaged_stores_is_replaced_or_has_its_digest() {
-    run_trials(6).await;
+    run_trials(Damage::ALL.len()).await;
 }
 
 #[tokio::test]
