@@ -382,10 +382,11 @@ impl Engine {
         self.tasks.shutdown().await;
         let threads = std::mem::take(&mut *lock(&self.threads));
         let storage = self.storage.clone();
-        let node = shutdown.node.try_recv().ok();
+        let mut node = shutdown.node.try_recv().ok();
+        let is_clean = matches!(reason, StopReason::Requested(_));
         let events = shutdown.events.clone();
         let report = move |notice| events.emit(recovery::notice_event(notice));
-        let close = move || storage.close(threads, node.as_deref(), report);
+        let close = move || storage.close(threads, node.as_deref_mut(), is_clean, report);
         shutdown.has_rewritten |= tokio::task::spawn_blocking(close).await.unwrap_or_default();
         reason
     }

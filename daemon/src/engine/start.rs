@@ -50,7 +50,7 @@ impl Engine {
             Err(failure) => {
                 // A task of the gateway may still have a handle, which would keep the files open.
                 let Stores { storage, threads, .. } = stores;
-                let _ = spawn_blocking(move || storage.close(threads, None, drop)).await;
+                let _ = spawn_blocking(move || storage.close(threads, None, false, drop)).await;
                 return Err(failure);
             }
         };

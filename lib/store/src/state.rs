@@ -50,7 +50,7 @@ pub(crate) use storage::{PendingWriter, StateStorage};
 use crate::database::schema::{CELLS, CHECKPOINT, INVITES, ROWS};
 use crate::database::{
     META, ReadError, check_tables, close_database, create_filled, open_database, open_view, read_guarded,
-    unusable_database,
+    reopen_database, unusable_database,
 };
 use crate::error::StoreError;
 use crate::format::FORMAT;
@@ -169,6 +169,31 @@ fn write_generation(txn: &WriteTransaction, generation: Generation) -> Result<()
 /// As [`open`].
 pub(crate) fn raise_generation(path: &Path, floor: Generation) -> Result<(), StoreError> {
     open(path, floor.opened(), 0).map(drop)
+}
+
+/// Writes the last checkpoint of the process `generation` to the closed store at `path`, which must have
+/// passed its check. The log is deleted up to the position `cut`.
+pub(crate) fn write_last_checkpoint(
+    path: &Path,
+    generation: Generation,
+    checkpoint: &Checkpoint,
+    cut: u64,
+) -> Result<(), StoreError> {
+    let db = reopen_database(path, CACHE_BYTES)?;
+    let written = read_guarded(path, || {
+        // A checkpoint has only the changed cells, so it fits no file that has taken the store's place. It
+        // must not be ahead of the log either, whose last rows stay in the journal if the disk is full.
+        let txn = db.begin_read()?;
+        let is_own = last_generation(&txn.open_table(META)?)? == Some(generation);
+        let has_rows = txn.open_table(ROWS)?.get(checkpoint.position)?.is_some();
+        drop(txn);
+        if is_own && has_rows {
+            writer::write_checkpoint(&db, checkpoint, cut, rand::random())?;
+        }
+        Ok(())
+    });
+    close_database(path, Some(db));
+    written
 }
 
 /// The replica in the store at `path`, which is empty if the store is missing. The store must not be open.

@@ -179,8 +179,15 @@ impl Storage {
     /// have returned. Then it verifies the databases, and writes each damaged or deleted one anew from
     /// `node`, which may have the only good copy. Returns whether it has replaced any. Blocks.
     ///
-    /// `node` must be `None` if it has not received its keys.
-    pub fn close(&self, threads: Vec<JoinHandle<()>>, node: Option<&Node>, report: impl Fn(Notice)) -> bool {
+    /// `node` must be `None` if it has not received its keys. If the stop `is_clean`, which means that no
+    /// failure has caused it, the store gets a last checkpoint.
+    pub fn close(
+        &self,
+        threads: Vec<JoinHandle<()>>,
+        node: Option<&mut Node>,
+        is_clean: bool,
+        report: impl Fn(Notice),
+    ) -> bool {
         // `Saver::finish` has already stopped the threads, unless the node's task has panicked.
         self.stop_threads();
         // Otherwise a failed write of the members would be retried after the directory's lock is released.
@@ -189,7 +196,7 @@ impl Storage {
         for thread in threads {
             let _ = thread.join();
         }
-        node.is_some_and(|node| repair::rewrite_damaged(&self.dir, node, &report))
+        node.is_some_and(|node| repair::finish_databases(&self.dir, node, is_clean, &report))
     }
 
     fn stop_threads(&self) {

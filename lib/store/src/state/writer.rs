@@ -425,7 +425,12 @@ fn append(
     journal.append(first, rows, report).map_err(disk::from_redb)
 }
 
-fn write_checkpoint(db: &Database, checkpoint: &Checkpoint, cut: u64, id: u64) -> Result<(), redb::Error> {
+pub(super) fn write_checkpoint(
+    db: &Database,
+    checkpoint: &Checkpoint,
+    cut: u64,
+    id: u64,
+) -> Result<(), redb::Error> {
     let mut txn = db.begin_write()?;
     txn.set_quick_repair(true);
     tables::write(&txn, checkpoint, cut)?;

@@ -254,7 +254,7 @@ mod tests {
         let mut opened = Storage::open(dir, NodeId::from_bytes([1; 32]), None, true, None, report).await?;
         let (_, writer) = opened.loader.load(report)?;
         opened.threads.push(writer);
-        opened.storage.close(opened.threads, None, report);
+        opened.storage.close(opened.threads, None, false, report);
         Ok(replaced.take())
     }
 

@@ -10,8 +10,9 @@ use crate::format::FORMAT;
 use crate::layout::DataFile;
 use crate::repair::check_not_repairing;
 use crate::{dht, state};
-use chinwag_base::Key;
-use chinwag_node::Node;
+use chinwag_base::{Core as _, Key};
+use chinwag_node::{Node, Output};
+use chinwag_os::clock;
 use std::path::{Path, PathBuf};
 use tokio::task::spawn_blocking;
 
@@ -68,25 +69,57 @@ pub(super) fn open_records(dir: &DataDir, report: &impl Fn(Notice)) -> Result<dh
 }
 
 /// Writes each closed database that is damaged or deleted anew from `node`. Returns whether there was any.
-pub(super) fn rewrite_damaged(dir: &DataDir, node: &Node, report: &impl Fn(Notice)) -> bool {
+/// If the stop `is_clean`, an intact store gets a checkpoint.
+pub(super) fn finish_databases(
+    dir: &DataDir,
+    node: &mut Node,
+    is_clean: bool,
+    report: &impl Fn(Notice),
+) -> bool {
     // The user has deleted or moved the whole directory, and may have started another daemon there.
     if dir.identity().is_ok_and(|key| key.is_none_or(|key| key.id() != node.membership().me())) {
         return false;
     }
-    let rewrite_store = |path: &Path| state::repair::rewrite_store(path, node.gossip());
-    let rewrite_records = |path: &Path| dht::rewrite(path, node.dht().store());
-    let has_new_store = rewrite_if_damaged(dir.file(DataFile::Store), rewrite_store, report);
-    let has_new_records = rewrite_if_damaged(dir.file(DataFile::Records), rewrite_records, report);
-    has_new_store || has_new_records
+
+    let mut has_rewritten = false;
+    let store = dir.file(DataFile::Store);
+    if let Err(damage) = verify(&store, FORMAT) {
+        let result = state::repair::rewrite_store(&store, node.gossip());
+        has_rewritten |= report_rewrite(store, &damage, result, report);
+    } else if is_clean {
+        write_last_checkpoint(&store, node);
+    }
+
+    let records = dir.file(DataFile::Records);
+    if let Err(damage) = verify(&records, FORMAT) {
+        let result = dht::rewrite(&records, node.dht().store());
+        has_rewritten |= report_rewrite(records, &damage, result, report);
+    }
+    has_rewritten
 }
 
-fn rewrite_if_damaged(
+/// Gives each changed key a row of its own, so that a flipped bit costs one key and not a whole row of the
+/// log. This follows the check, because a commit on damaged pages can abort the process, whose memory is then
+/// the only good copy.
+fn write_last_checkpoint(store: &Path, node: &mut Node) {
+    let generation = node.gossip().replica().me().generation;
+    node.handle(clock::now(), chinwag_gossip::Input::RequestCheckpoint.into());
+    while let Some(output) = node.poll_output() {
+        if let Output::Checkpoint { checkpoint, cut } = output {
+            // After a failure the log still has each write.
+            let _ = state::write_last_checkpoint(store, generation, &checkpoint, cut);
+        }
+    }
+}
+
+/// Returns whether the database was written anew.
+fn report_rewrite(
     path: PathBuf,
-    rewrite: impl FnOnce(&Path) -> Result<PathBuf, StoreError>,
+    damage: &StoreError,
+    result: Result<PathBuf, StoreError>,
     report: &impl Fn(Notice),
 ) -> bool {
-    let Err(damage) = verify(&path, FORMAT) else { return false };
-    match rewrite(&path) {
+    match result {
         Ok(aside) => {
             report(Notice::Rewritten { path, why: damage.why(), kept: if_exists(aside) });
             true

@@ -121,6 +121,28 @@ async fn the_only_member_gets_its_keys_and_its_file_back_by_the_hints() {
 }
 
 #[tokio::test]
+async fn after_a_clean_stop_a_flipped_bit_costs_the_only_member_one_key() {
+    let env = TestEnv::new();
+    let [mut ada] = env.overlay(["ada"]).await;
+    fs::write(env.path().join("film"), "content").unwrap();
+    run_all(&env, "ada", &["incr stock 100", "file put film"]).await;
+    write_keys(&ada, "key", 2_000).await;
+    run_all(&env, "ada", &["incr stock 1"]).await;
+    shut_down(&mut ada).await;
+    flip(&ada.data.join("store.redb"), b"key-value-0815", 0);
+    ada.restart().await;
+
+    let advice = accept_and_follow_hints(&env).await;
+    assert!(advice.contains("replaces what was written to these keys since the damage"), "{advice}");
+    assert_eq!(env.run("keys key/").await.exits(0).out.lines().count(), 1_999);
+    assert_eq!(value(&env, "ada", "stock").await, "101");
+    // The file keeps its name if the log still had that write.
+    let file = if advice.contains("The file film") { listed_hash(&ada, "film") } else { "film".to_owned() };
+    assert_eq!(env.run(&format!("file get {file} -o -")).await.exits(0).out, "content");
+    assert_eq!(ada.status().await.problems, []);
+}
+
+#[tokio::test]
 async fn a_member_that_was_away_for_2000_writes_repairs_a_flipped_bit_without_a_command() {
     let env = TestEnv::new();
     let [mut ada, mut bob] = env.overlay(["ada", "bob"]).await;
