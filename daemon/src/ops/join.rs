@@ -170,8 +170,11 @@ pub(crate) async fn review_unsent(state: &Arc<State>) -> Result<Vec<Unsent>, Fai
     }
     let _guard = state.locks().unsent.lock().await;
     let clock = state.engine().await?.query(overlay_clock).await?;
+    let received =
+        state.engine().await?.query(|node, _, _| reader::unchecked(node).applied_or_removed()).await?;
+
     // A file that can't be reduced keeps all keys, which is no reason to fail the join.
-    for error in state.with_data_dir(move |data_dir| Ok(data_dir.reduce_unsent(&clock))).await? {
+    for error in state.with_data_dir(move |data_dir| Ok(data_dir.reduce_unsent(&clock, &received))).await? {
         state.events().emit(LogEvent::StorageFailed { entries: None, why: store_failure(error).to_string() });
     }
     let files = unsent::list(dir);

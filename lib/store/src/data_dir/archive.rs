@@ -119,13 +119,16 @@ impl DataDir {
     }
 
     /// Removes from the exports of old values all that the clock of the `overlay` covers. Returns the errors.
-    pub fn reduce_unsent(&self, overlay: &Clock) -> Vec<StoreError> {
+    ///
+    /// For a damaged store only the writes count that this node has `received`, because the peer of a state
+    /// transfer may never finish it.
+    pub fn reduce_unsent(&self, overlay: &Clock, received: &Clock) -> Vec<StoreError> {
         let mut results = Vec::new();
         for store in self.old_databases(OLD_STORE) {
             let old = read_replica(&store);
             results.push(old.and_then(|old| unsent::reduce(self.path(), &old, overlay, UnsentOrigin::Join)));
         }
-        results.extend(self.list(FileGroup::Salvaged).iter().map(|store| salvaged::reduce(store, overlay)));
+        results.extend(self.list(FileGroup::Salvaged).iter().map(|store| salvaged::reduce(store, received)));
         results.into_iter().filter_map(Result::err).collect()
     }
 
