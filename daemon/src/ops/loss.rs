@@ -88,7 +88,9 @@ fn unknown_members_problem(subject: &str) -> Problem {
     Problem {
         kind: AWAITED_PROBLEM.into(),
         message: format!("{subject} may have writes that this member's disk has lost"),
-        hint: Some("start all other members, if there are any".into()),
+        hint: Some(
+            "start all other members; if none will ever return, import the export with --force".into(),
+        ),
     }
 }
 

@@ -140,7 +140,12 @@ pub(crate) async fn delete_unindexed(state: &State, is_forced: bool) -> Result<u
     super::check_blob_disk(&engine).await?;
     let lost = loss::list_lost_files(state).await?;
     if !lost.is_empty() {
-        let awaited = engine.query(awaited::problem).await?;
+        // Only the salvaged store knows the writers of its export, so it stays while an import waits for
+        // them.
+        let awaited = match has_salvaged_keys(state.data_dir().path()) {
+            true => loss::find_awaited(state).await?,
+            false => engine.query(awaited::problem).await?,
+        };
         if !is_forced || awaited.is_some() {
             return Err(lost_files_failure(&lost, awaited));
         }

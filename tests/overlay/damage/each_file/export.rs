@@ -281,7 +281,8 @@ async fn an_outdated_list_of_members_doubles_no_counter() {
     fs::write(ada.data.join("members"), outdated).unwrap();
     ada.restart().await;
     for _ in 0..2 {
-        assert!(accept_without_import(&env, "ada").await.contains("unknown member"));
+        let advice = accept_without_import(&env, "ada").await;
+        assert!(advice.contains("unknown member") && advice.contains("--force"), "{advice}");
     }
     let import = format!("-n ada data import {}", saved(&ada, ".pending.jsonl"));
     env.run(&import).await.exits(4).assert_stderr("unknown member").assert_stderr("--force");
