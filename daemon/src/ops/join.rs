@@ -168,6 +168,16 @@ pub(crate) async fn review_unsent(state: &Arc<State>) -> Result<Vec<Unsent>, Fai
     if unsent::list(dir).is_empty() && state.data_dir().list(FileGroup::Salvaged).is_empty() {
         return Ok(Vec::new());
     }
+    reduce_unsent(state).await?;
+    let files = unsent::list(dir);
+    for Unsent { keys, file, .. } in &files {
+        state.events().emit(LogEvent::KeysUnsent { keys: *keys, file: file.to_string() });
+    }
+    Ok(files)
+}
+
+/// Removes the keys that the overlay has from the files of unsent keys.
+pub(crate) async fn reduce_unsent(state: &Arc<State>) -> Result<(), Failure> {
     let _guard = state.locks().unsent.lock().await;
     let clock = state.engine().await?.query(overlay_clock).await?;
     let received =
@@ -177,11 +187,7 @@ pub(crate) async fn review_unsent(state: &Arc<State>) -> Result<Vec<Unsent>, Fai
     for error in state.with_data_dir(move |data_dir| Ok(data_dir.reduce_unsent(&clock, &received))).await? {
         state.events().emit(LogEvent::StorageFailed { entries: None, why: store_failure(error).to_string() });
     }
-    let files = unsent::list(dir);
-    for Unsent { keys, file, .. } in &files {
-        state.events().emit(LogEvent::KeysUnsent { keys: *keys, file: file.to_string() });
-    }
-    Ok(files)
+    Ok(())
 }
 
 fn overlay_clock(node: &Node, _: &Reporter, _: Moment) -> Clock {

@@ -61,6 +61,11 @@ pub(crate) async fn accept(state: &Arc<State>, query: AcceptLossQuery) -> Result
     Ok(LossAccepted { accepted, keys_damaged, records_damaged, exports, alone, files, snapshot, awaited })
 }
 
+/// Whether each member has returned what it had.
+pub(crate) async fn is_final(state: &State) -> Result<bool, Failure> {
+    Ok(state.engine().await?.query(|node, _, _| reader::unchecked(node).loss().is_final()).await?)
+}
+
 /// The wait for the members that may have writes which this one has lost.
 pub(crate) async fn find_awaited(state: &State) -> Result<Option<Problem>, Failure> {
     if let Some(problem) = state.engine().await?.query(awaited::problem).await? {

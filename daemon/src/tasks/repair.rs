@@ -1,8 +1,9 @@
 //! Replaces a database that was deleted or damaged under the running daemon, and ends the repairs that a
 //! start has begun.
 
-use crate::engine::{Command, State, awaited};
-use crate::ops::join::{review_unsent, wait_for_sync};
+use crate::engine::{Command, State};
+use crate::ops::join::{reduce_unsent, review_unsent, wait_for_sync};
+use crate::ops::loss;
 use crate::ops::store::{is_database_missing, rewrite_databases};
 use chinwag_os::clock;
 use chinwag_store::FileGroup;
@@ -74,16 +75,11 @@ async fn finish_repairs(state: &Arc<State>) {
 /// Reduces the export of a damaged store once the last awaited member has returned its writes. Otherwise an
 /// import would bring back the keys which that member has deleted.
 async fn reduce_salvaged(state: &Arc<State>) {
-    let mut has_waited = false;
-    while !state.data_dir().list(FileGroup::Salvaged).is_empty()
-        && let Ok(engine) = state.engine().await
-        && let Ok(Some(_)) = engine.query(awaited::problem).await
-    {
-        drop(engine);
-        has_waited = true;
+    while !state.data_dir().list(FileGroup::Salvaged).is_empty() {
+        if loss::is_final(state).await.unwrap_or(false) {
+            let _ = reduce_unsent(state).await;
+            return;
+        }
         clock::tick(AWAITED_POLL_INTERVAL).await;
-    }
-    if has_waited {
-        let _ = review_unsent(state).await;
     }
 }
