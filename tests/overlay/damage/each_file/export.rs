@@ -219,7 +219,7 @@ async fn an_import_waits_for_each_member_and_omits_what_they_return() {
 #[tokio::test]
 async fn keys_that_an_earlier_build_has_saved_are_imported_and_its_file_is_rescued() {
     let env = TestEnv::new();
-    let archive = repository().join("tests/overlay/damage/each_file/pending-restore.tar.gz");
+    let archive = repository().join("tests/releases/damaged/pending-restore.tar.gz");
     assert!(env.command("tar").arg("-xzf").arg(archive).status().unwrap().success());
     fs::rename(env.path().join("data"), env.data_dir("ada")).unwrap();
     let ada = env.start("ada").await;
