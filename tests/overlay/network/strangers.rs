@@ -5,7 +5,7 @@ use crate::network::unauthenticated::invalid_quic_initial;
 use chinwag_api::MemberState;
 use chinwag_base::address::Transport;
 use chinwag_base::auth::invite::Secret;
-use chinwag_base::limits::ADMISSIONS_MAX;
+use chinwag_base::limits::{ADMISSIONS_MAX, GATEWAY_CONNECTIONS_PER_IP_MAX};
 use chinwag_base::{Address, Invite, Keypair, NodeId};
 use chinwag_harness::namespace::Namespace;
 use chinwag_harness::settings::{has_ipv6, has_programs, is_machine_idle};
@@ -124,9 +124,12 @@ fn attack(service: &Service, members: [NodeId; 2], invite: &Invite, goes_on: imp
         }
 
         let mut idle = Vec::new();
-        for port in [7171, 7272] {
-            for number in 0..ADMISSIONS_MAX as u64 + 8 {
+        // This exceeds each limit only just, because more would test the speed of ada's processor.
+        for (port, limit) in [(7171, ADMISSIONS_MAX), (7272, GATEWAY_CONNECTIONS_PER_IP_MAX)] {
+            for _ in 0..=limit {
                 idle.extend(TcpStream::connect(("192.168.77.1", port)));
+            }
+            for number in 0..7 {
                 udp.send_to(&invalid_quic_initial(number), ("192.168.77.1", port)).unwrap();
             }
         }
