@@ -22,7 +22,7 @@
 use crate::backlog::Backlog;
 use crate::context::Context;
 use crate::exchange::Exchanges;
-use crate::peer::Comparison;
+use crate::peer::{Comparison, Peer};
 use crate::pull::{ChunkOutcome, FetchedBundles, Pull, Urgency, answer_want, latest_bundles};
 use crate::state::State;
 use crate::summaries::Summaries;
@@ -134,8 +134,11 @@ impl AntiEntropy {
             Comparison::Outdated => return,
             Comparison::OtherClock => {
                 // The peer may have entries that this node lacks,
-                // unless the peer's clock equals a recent local clock.
-                if !state.versions().had_recent_digest(theirs.clock) {
+                // unless the peer's clock equals a recent local clock, or a reported one that is only behind.
+                let reported = state.peers().get(&from).and_then(Peer::clock_of_summary);
+                let is_only_behind =
+                    || reported.is_some_and(|clock| state.replica().clock().contains_all(clock));
+                if !state.versions().had_recent_digest(theirs.clock) && !is_only_behind() {
                     self.exchanges.plan_for_difference(from, cx);
                 }
                 return;
@@ -182,8 +185,8 @@ impl AntiEntropy {
         if is_round {
             let differing = state.peers().iter().filter(|(_, peer)| !state.is_in_sync(peer));
             // A planned summary shows that writes are going on. Then each peer sends its summary in its own
-            // round, and needn't be asked for it.
-            let ask = self.summaries.next_deadline().is_none();
+            // round, and needn't be asked for it. The same holds while this node catches up.
+            let ask = self.summaries.next_deadline().is_none() && !self.is_catching_up();
             self.summaries.send(cx, state, differing.map(|(id, _)| *id), ask);
             if let Some(peer) = self.exchanges.pick_peer(cx) {
                 self.begin_exchange(cx, state, peer);
@@ -207,7 +210,7 @@ impl AntiEntropy {
             pull.plan(cx, state, backlog);
             transfer.plan(cx, state, |cx| pull.transfer_source(cx, state, backlog));
         }
-        if pull.is_catching_up() {
+        if pull.is_receiving() {
             // While this node catches up, every peer's clock differs, and further exchanges would find the
             // same missing entries.
             exchanges.postpone(cx);
@@ -383,6 +386,7 @@ fn count_entries(answer: &LogAnswer) -> usize {
 /// Notifications and queries from the other components of `Gossip`.
 impl AntiEntropy {
     pub(crate) fn on_peer_connected(&mut self, cx: &mut Context, state: &State, peer: NodeId) {
+        cx.pacing_mut().forget(peer);
         self.transfer.on_peer_connected(peer);
         self.pull.on_peer_connected(peer);
         let may_begin_now = self.exchanges.on_peer_connected(peer);
@@ -401,12 +405,19 @@ impl AntiEntropy {
         if let Some(peer) = state.peer_mut(peer) {
             peer.force_full_report();
         }
+        self.on_peer_connected(cx, state, peer);
         // The peer hasn't failed, so it gets no back-off, and the transfer resumes at once.
         let awaits_answer = self.transfer.next_deadline(cx).is_some();
         if awaits_answer && self.transfer.peer() == Some(peer) {
-            self.transfer.abandon();
+            self.transfer.repeat_request(cx);
         }
-        self.on_peer_connected(cx, state, peer);
+    }
+
+    /// Records that the first `bytes` of a bulk frame from `peer` have arrived.
+    pub(crate) fn on_partial_frame(&mut self, cx: &mut Context, peer: NodeId, bytes: usize) {
+        if bytes > 0 {
+            self.pull.on_partial_frame(cx, peer, bytes);
+        }
     }
 
     /// Plans an exchange with a member that seems to be in sync, if its summary may be older than an outage.
@@ -418,12 +429,13 @@ impl AntiEntropy {
     }
 
     pub(crate) fn on_peer_disconnected(&mut self, cx: &mut Context, state: &mut State, peer: NodeId) {
+        cx.pacing_mut().forget(peer);
         self.server.on_peer_disconnected(peer);
         if self.transfer.peer() == Some(peer) {
             self.abandon_transfer(cx, state, AbandonReason::PeerDown);
         }
         let had_exchange = self.exchanges.on_peer_disconnected(peer);
-        let had_request = self.pull.abandon(peer);
+        let had_request = self.pull.on_peer_disconnected(peer);
         if had_exchange || had_request {
             cx.event(Event::ExchangeAbandoned { peer, why: AbandonReason::PeerDown });
         }
@@ -511,7 +523,7 @@ impl AntiEntropy {
         if !state.is_alive(from) || !self.lacks_announced_entries(state, peer.known_clock(), backlog) {
             return true;
         }
-        self.pull.request_urgently(cx, state, backlog, from, Urgency::Announced)
+        self.request_urgently(cx, state, backlog, from, Urgency::Announced)
     }
 
     /// Fetches from a peer whose bundles are held back.
@@ -522,7 +534,24 @@ impl AntiEntropy {
         backlog: Backlog<'_>,
         from: NodeId,
     ) {
-        self.pull.request_urgently(cx, state, backlog, from, Urgency::Held);
+        self.request_urgently(cx, state, backlog, from, Urgency::Held);
+    }
+
+    fn request_urgently(
+        &mut self,
+        cx: &mut Context,
+        state: &State,
+        backlog: Backlog<'_>,
+        from: NodeId,
+        urgency: Urgency,
+    ) -> bool {
+        // Just after a return, each peer would answer with the oldest missed writes, so the peers take turns.
+        if self.exchanges.is_first_contact(from) {
+            self.pull.read_log_of(from);
+            self.pull.mark_planning_due();
+            return false;
+        }
+        self.pull.request_urgently(cx, state, backlog, from, urgency)
     }
 
     /// Whether an exchange with `peer` began after `since` and has completed.

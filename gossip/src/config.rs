@@ -37,9 +37,10 @@ pub struct Config {
     pub difference_timeout: Duration,
     /// Minimum time between two exchanges outside the regular anti-entropy rounds.
     pub exchange_spacing: Duration,
-    /// Timeout of a request to a peer. Like the next one, it restarts while bytes cross the peer's bulk lane.
+    /// Timeout of a request to a peer. It restarts while bytes cross the peer's bulk lane.
     pub exchange_timeout: Duration,
-    /// How long this node fetches from one peer while another one has missing writes too.
+    /// How long this node fetches from one peer while another one has missing writes too, and how long it
+    /// waits for the first bytes of an answer.
     pub turn_timeout: Duration,
     /// How long a peer gets no requests after it failed to deliver entries that its clock covers, or after
     /// its bulk lane was full.

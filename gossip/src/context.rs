@@ -8,6 +8,7 @@
 //! date, which stamps the writes and may jump. [`Uptime`] is the node's running time over all its restarts,
 //! which decides when an expired value is deleted.
 
+use crate::pacing::Pacing;
 use crate::state::State;
 use crate::{Config, Event, Message, Output, Refusal, Reply, RequestId, WriteError, Written};
 use chinwag_base::{BulkActivity, Moment, NodeId, ReplicaId, Uptime, UptimeClock, WallTime};
@@ -27,6 +28,7 @@ pub(crate) struct Context {
     uptime: UptimeClock,
     /// When bytes of a large message last moved to or from each peer.
     activity: BulkActivity,
+    pacing: Pacing,
     rng: ChaCha8Rng,
     outputs: VecDeque<Output>,
 }
@@ -42,6 +44,7 @@ impl Context {
             wall: None,
             uptime: UptimeClock::new(now, Uptime::ZERO),
             activity: BulkActivity::default(),
+            pacing: Pacing::default(),
             rng,
             outputs: VecDeque::new(),
         }
@@ -76,6 +79,14 @@ impl Context {
 
     pub(crate) fn activity_mut(&mut self) -> &mut BulkActivity {
         &mut self.activity
+    }
+
+    pub(crate) fn pacing(&self) -> &Pacing {
+        &self.pacing
+    }
+
+    pub(crate) fn pacing_mut(&mut self) -> &mut Pacing {
+        &mut self.pacing
     }
 
     /// The end of the `timeout` of a request to `peer`. It restarts while bytes cross the peer's bulk lane.

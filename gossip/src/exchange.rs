@@ -182,10 +182,13 @@ impl Exchanges {
     /// peers only the first is asked at once, because it may deliver the entries of the rest too.
     pub(crate) fn on_peer_connected(&mut self, peer: NodeId) -> bool {
         self.on_peer_disconnected(peer);
-        let is_new = |id: &NodeId| self.history.get(id).is_none_or(|history| !history.has_compared);
-        let is_busy = self.open.keys().any(is_new);
+        let is_busy = self.open.keys().any(|id| self.is_first_contact(*id));
         self.history.insert(peer, ExchangeHistory::default());
         !is_busy
+    }
+
+    pub(crate) fn is_first_contact(&self, peer: NodeId) -> bool {
+        self.history.get(&peer).is_none_or(|history| !history.has_compared)
     }
 
     /// Forgets a disconnected peer. Returns whether an exchange with the peer was open.

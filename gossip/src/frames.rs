@@ -33,6 +33,10 @@ impl FrameBudget {
         FrameBudget { bytes_max, bytes: 0, entries: 0 }
     }
 
+    pub(crate) fn at_most(self, bytes_max: usize) -> Self {
+        FrameBudget { bytes_max: self.bytes_max.min(bytes_max), ..self }
+    }
+
     /// Adds a bundle that [`fits`] the lane. Returns false if it needs the next frame.
     pub(crate) fn try_add(&mut self, bundle: &Bundle) -> bool {
         let is_first = self.entries == 0;

@@ -146,9 +146,10 @@ impl Core for Gossip {
                     self.traces.on_connection_replaced(cx, peer);
                 }
             }
-            Input::BulkProgress { peer } => {
+            Input::BulkProgress { peer, bytes } => {
                 if state.peers().contains_key(&peer) {
                     cx.activity_mut().record(peer, now);
+                    self.anti_entropy.on_partial_frame(cx, peer, bytes);
                 }
             }
             Input::PeerDown { peer } => self.on_peer_down(peer),

@@ -33,6 +33,8 @@ pub enum Input {
     /// A part of a bulk frame has arrived from this peer, or at it. Requests to the peer are not late yet.
     BulkProgress {
         peer: NodeId,
+        /// How much of the frame has arrived here; 0 for a frame to the peer.
+        bytes: usize,
     },
     /// A peer is connected and admitted. Its messages are accepted from now on.
     PeerUp {

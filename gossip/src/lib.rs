@@ -78,7 +78,8 @@
 //! # Flow control
 //!
 //! The side that *lacks* entries requests them, one chunk at a time ([`Message::Want`]), as long as its queue
-//! for the disk is short. The sender keeps no state.
+//! for the disk is short. It states the size, which follows the speed of the link (`pacing`). The sender
+//! keeps no state.
 //!
 //! # Retention
 //!
@@ -107,7 +108,7 @@
 //!
 //! [`Gossip`] owns the components. They never call each other: `Gossip::handle` changes one, then
 //! `Gossip::run_follow_up_work` lets all of them continue. Each changes its own fields, and adds outputs to
-//! the `Context` (time, settings, random numbers).
+//! the `Context` (time, settings, random numbers, the speed of each link).
 //!
 //! | component | owns | may also change | file |
 //! |---|---|---|---|
@@ -160,6 +161,7 @@ mod indirect_agreement;
 mod io;
 mod members;
 mod message;
+mod pacing;
 mod peer;
 mod peer_clock;
 mod pull;

@@ -128,12 +128,16 @@ pub enum Message {
         /// Keys that the sender has. The receiver returns its own cell for each key,
         /// even if the cell is empty.
         keys: BTreeSet<Key>,
+        /// The size of the answer. A single cell may exceed it.
+        bytes_max: u32,
     },
     /// Bulk lane, transfer of all cells: requests the next cells of the whole state.
     NextSlice {
         number: u32,
         /// The position in key order after which to continue; `None` for the beginning.
         after: Option<Cursor>,
+        /// The size of the answer. A single part of a cell may exceed it.
+        bytes_max: u32,
     },
     /// Bulk lane, state transfer: the answer to `NextSlice` or `Cells`, with as many cells as fit a chunk.
     Slice {
@@ -229,6 +233,8 @@ pub struct Want {
     pub position: u64,
     /// Whether the sender takes the remainder of a log that lacks some of its missing writes.
     pub accepts_gaps: bool,
+    /// The size of the answer. A single bundle may exceed it.
+    pub bytes_max: u32,
 }
 
 /// The answer to a [`Want`].

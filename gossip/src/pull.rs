@@ -21,11 +21,12 @@
 //!
 //! Suppose that cleo returns, and that ada and bob both have the writes that she lacks. They would answer
 //! with the same bundles, so cleo asks only ada, who then has the *turn*. A slow or silent peer must not
-//! delay her. So the turn passes to bob at ada's first answer after `turn_timeout`, or when one answer takes
-//! that long. A late answer of ada is still taken, because cleo still has all writes that it skips.
+//! delay her. So the turn passes to bob at ada's first answer after `turn_timeout`, or when an answer is
+//! overdue (`pacing`). A late answer of ada is still taken, even after its request has timed out, because
+//! cleo still has all writes that it skips.
 //!
 //! A write is *urgent* if a peer has announced it and it didn't arrive (`broadcast`), or if a pushed bundle
-//! waits for it (`held`). It is requested at once, without a turn.
+//! waits for it (`held`). It is requested at once, without a turn, unless an answer is already arriving.
 
 mod requests;
 mod server;
@@ -35,8 +36,9 @@ pub(crate) use server::{answer_want, latest_bundles};
 use crate::backlog::Backlog;
 use crate::backoff::Backoff;
 use crate::context::Context;
+use crate::pacing::PartialAnswer;
 use crate::state::State;
-use chinwag_base::limits::{CHUNK_ENTRIES_MAX, SLOW_REQUEST_MS_MAX, URGENT_REQUESTS_MAX};
+use chinwag_base::limits::{CHUNK_ENTRIES_MAX, URGENT_REQUESTS_MAX};
 use chinwag_base::{Moment, NodeId};
 use chinwag_crdt::{Bundle, Clock, Dot};
 use std::collections::BTreeMap;
@@ -64,8 +66,10 @@ pub(crate) struct Pull {
     /// At most one request is open to each peer.
     requests: BTreeMap<NodeId, Request>,
     next_number: u32,
-    /// During a fetch of several chunks: the sender of the last one, and how long it took.
-    last_chunk: Option<(NodeId, Duration)>,
+    /// The number of each peer's oldest abandoned request whose answer may still arrive.
+    abandoned: BTreeMap<NodeId, u32>,
+    /// Whether the last answer has announced a further chunk.
+    has_more_chunks: bool,
     /// The end of the last state transfer.
     transferred_at: Option<Moment>,
     refused: Backoff,
@@ -115,6 +119,9 @@ enum Progress {
 struct Request {
     number: u32,
     sent_at: Moment,
+    answer: PartialAnswer,
+    /// Whether the turn has passed to another peer because the answer is overdue.
+    is_repeated: bool,
     position: u64,
     accepts_gaps: bool,
     /// The writes that this node had when it sent the request.
@@ -139,7 +146,7 @@ enum Named {
 /// The result of handling a peer's answer to a request for entries.
 #[derive(Debug)]
 pub(crate) enum ChunkOutcome {
-    /// The chunk was unsolicited, or its request had already been abandoned.
+    /// The chunk was unsolicited, or its request has claimed writes that were dropped since.
     Ignored,
     Entries(FetchedBundles),
     /// The answer had nothing new, although the peer claims to have missing writes.
@@ -184,7 +191,8 @@ impl Pull {
             turn: None,
             requests: BTreeMap::new(),
             next_number: 1,
-            last_chunk: None,
+            abandoned: BTreeMap::new(),
+            has_more_chunks: false,
             transferred_at: None,
             refused: Backoff::default(),
             early: Backoff::default(),
@@ -209,6 +217,18 @@ impl Pull {
     /// Whether a fetch of more than one chunk is making progress.
     pub(crate) fn is_catching_up(&self) -> bool {
         self.turn.is_some_and(|turn| turn.progress == Progress::Long)
+    }
+
+    /// Whether this node is catching up, or bytes arrive from the peer that has the turn.
+    pub(crate) fn is_receiving(&self) -> bool {
+        let Some(turn) = self.turn else { return false };
+        match turn.progress {
+            Progress::Short => {
+                self.requests.get(&turn.peer).is_some_and(|request| request.answer.has_begun())
+            }
+            Progress::Long => true,
+            Progress::Overdue => false,
+        }
     }
 
     fn has_cut_source(&self) -> bool {
@@ -265,11 +285,12 @@ impl Pull {
         }
         self.turn = None;
         if !self.has_open_requests() {
-            self.last_chunk = None;
+            self.has_more_chunks = false;
         }
     }
 
-    /// Picks a random peer with missing writes, but the `last` holder of the turn only if there is no other.
+    /// Picks a random peer with missing writes. It prefers one that hasn't been slow, and then one that isn't
+    /// the `last` holder of the turn.
     fn next_holder(
         &mut self,
         cx: &mut Context,
@@ -285,7 +306,7 @@ impl Pull {
         peers.rotate_left(first);
         // `false` sorts first, so offline members go to the end. The sort is stable, and keeps the random
         // start.
-        peers.sort_by_key(|id| (!state.is_alive(*id), Some(*id) == last));
+        peers.sort_by_key(|id| (!state.is_alive(*id), cx.pacing().is_slow(*id, cx.now()), Some(*id) == last));
         for &peer in &peers {
             if self.is_worth_asking(peer, state, backlog) {
                 return Some(peer);
@@ -333,25 +354,7 @@ impl Pull {
 
     /// When the answer of `peer` is so late that another peer may take the turn.
     fn overdue_at(&self, cx: &Context, peer: NodeId) -> Option<Moment> {
-        let timeout = cx.config().turn_timeout;
-        let sent_at = self.requests.get(&peer)?.sent_at;
-        // This deadline moves on for as long as bytes of the answer arrive.
-        let silent_at = cx.deadline(&peer, sent_at, timeout);
-        // If the answer of another peer is still arriving too, the slow link is probably this node's own. A
-        // third peer would only send the same bytes through it, so only silence ends this turn.
-        let is_arriving = |(other, request): (&NodeId, &Request)| {
-            *other != peer && cx.deadline(other, request.sent_at, timeout) > sent_at + timeout
-        };
-        if self.requests.iter().any(is_arriving) {
-            return Some(silent_at);
-        }
-        // For the same reason, this chunk may take twice as long as the last one of another peer. The peer's
-        // own slow chunk doesn't count, or it could extend its turn at will.
-        let allowed = match self.last_chunk {
-            Some((sender, took)) if sender != peer => timeout.max(2 * took),
-            _ => timeout,
-        };
-        Some(silent_at.min(sent_at + allowed))
+        Some(self.requests.get(&peer)?.overdue_at(cx, peer))
     }
 
     /// Picks a peer for a state transfer, if missing entries are in no log any more. The other logs are tried
@@ -416,6 +419,9 @@ impl Pull {
         peer: NodeId,
         began: Moment,
     ) {
+        for (other, request) in &mut self.requests {
+            request.is_repeated |= request.overdue_at(cx, *other) <= cx.now();
+        }
         self.request(cx, state, backlog, peer, None);
         let progress = if self.is_long_fetch(peer, state) { Progress::Long } else { Progress::Short };
         self.turn = Some(Turn { peer, began, progress });
@@ -423,7 +429,7 @@ impl Pull {
 
     /// Whether the open request to the peer `id` belongs to a fetch of several chunks.
     fn is_long_fetch(&self, id: NodeId, state: &State) -> bool {
-        if self.last_chunk.is_some() {
+        if self.has_more_chunks {
             return true;
         }
         let Some(request) = self.requests.get(&id) else { return false };
@@ -442,7 +448,7 @@ impl Pull {
     ) -> bool {
         // During a long fetch, every pushed write arrives before those that it follows. Each peer would
         // answer with the chunk that is already on its way, so this peer is only noted for a later turn.
-        if self.is_catching_up() {
+        if self.is_receiving() {
             if urgency == Urgency::Held {
                 self.read_log_of(from);
             }
@@ -459,8 +465,23 @@ impl Pull {
         true
     }
 
+    /// Records that the first `bytes` of a frame from `peer` have arrived.
+    pub(crate) fn on_partial_frame(&mut self, cx: &mut Context, peer: NodeId, bytes: usize) {
+        let Some(request) = self.requests.get_mut(&peer) else { return };
+        request.answer.record(bytes, cx.now());
+        if std::mem::take(&mut request.is_repeated) {
+            cx.pacing_mut().on_spurious_timeout();
+        }
+
+        // An urgent or a late answer takes a free turn, so that no other peer is asked for the same bytes.
+        if self.turn.is_none() && cx.now() < request.overdue_at(cx, peer) {
+            let progress = if self.has_more_chunks { Progress::Long } else { Progress::Short };
+            self.turn = Some(Turn { peer, began: request.sent_at, progress });
+        }
+    }
+
     /// Handles the timers. Returns the peers whose request has timed out.
-    pub(crate) fn on_tick(&mut self, cx: &Context) -> Vec<NodeId> {
+    pub(crate) fn on_tick(&mut self, cx: &mut Context) -> Vec<NodeId> {
         self.is_due = true;
         if self.paused_until.is_some_and(|until| until <= cx.now()) {
             self.paused_until = None;
@@ -476,12 +497,8 @@ impl Pull {
         let mut timed_out = Vec::new();
         for (peer, request) in &self.requests {
             if request.timeout(cx, peer) <= cx.now() {
-                // Two chunks at once may have been too much for the link. With this time in `last_chunk`, the
-                // next peer's turn lasts long enough that its chunk has the link for itself.
-                let took = cx.now().since(request.sent_at);
-                if took >= Duration::from_millis(SLOW_REQUEST_MS_MAX) {
-                    self.last_chunk = Some((*peer, took));
-                }
+                let now = cx.now();
+                cx.pacing_mut().on_request_ended(*peer, request.sent_at, now, false);
                 timed_out.push(*peer);
             }
         }
@@ -490,6 +507,10 @@ impl Pull {
 }
 
 impl Request {
+    fn overdue_at(&self, cx: &Context, peer: NodeId) -> Moment {
+        cx.pacing().overdue_at(peer, self.answer, cx.config().turn_timeout)
+    }
+
     fn timeout(&self, cx: &Context, peer: &NodeId) -> Moment {
         cx.deadline(peer, self.sent_at, cx.config().exchange_timeout)
     }
@@ -512,7 +533,7 @@ impl Pull {
     }
 
     /// Gives `peer` a turn soon, even if it isn't known to have missing writes.
-    fn read_log_of(&mut self, peer: NodeId) {
+    pub(crate) fn read_log_of(&mut self, peer: NodeId) {
         let is_unread = matches!(self.sources.get(&peer), None | Some(Source::Reported));
         if is_unread && !self.requests.contains_key(&peer) {
             self.sources.insert(peer, FROM_THE_START);
@@ -532,7 +553,16 @@ impl Pull {
             self.turn = None;
         }
         self.is_due = true;
-        self.requests.remove(&peer).is_some()
+        let Some(request) = self.requests.remove(&peer) else { return false };
+        self.abandoned.entry(peer).or_insert(request.number);
+        true
+    }
+
+    /// Like [`Pull::abandon`], when no answer can arrive any more.
+    pub(crate) fn on_peer_disconnected(&mut self, peer: NodeId) -> bool {
+        let had_request = self.abandon(peer);
+        self.abandoned.remove(&peer);
+        had_request
     }
 
     /// Puts the dot of an entry that the replica refused into back-off,
@@ -558,6 +588,7 @@ impl Pull {
     /// The open requests and the positions have claimed those bundles, so the answers would skip them.
     pub(crate) fn on_queue_dropped(&mut self, now: Moment, state: &State) {
         self.requests.clear();
+        self.abandoned.clear();
         self.turn = None;
         self.reconsider_all_peers(state);
         self.paused_until = Some(now + RETRY_DELAY);
@@ -576,6 +607,8 @@ impl Pull {
 
     pub(crate) fn on_transfer_ended(&mut self, now: Moment, state: &State) {
         self.transferred_at = Some(now);
+        // These requests may have claimed the writes of a transfer that was aborted.
+        self.abandoned.clear();
         self.reconsider_all_peers(state);
     }
 

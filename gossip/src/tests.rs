@@ -3,6 +3,7 @@
 mod catch_up;
 mod cost;
 mod damage;
+mod downlink;
 mod durable;
 mod early_push;
 mod expiry;
@@ -17,6 +18,7 @@ mod push;
 mod random;
 mod replaced;
 mod reports;
+mod slow_links;
 mod transfer;
 mod tree;
 mod turns;

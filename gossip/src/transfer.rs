@@ -21,7 +21,7 @@
 //!
 //! Only one request is open at a time. Its answer becomes rows of the log (`answers`),
 //! [`Transfer::next_rows`] passes them to the disk, and [`Transfer::apply`] merges them and sends the next
-//! request.
+//! request. A request for cells states the size of the slice (`pacing`).
 
 mod answers;
 mod differing;
@@ -301,14 +301,29 @@ impl Transfer {
     /// Requests the next slice of all cells.
     fn request_by_range(&mut self, cx: &mut Context, replica: &Replica, peer: NodeId) {
         let after = replica.session().and_then(|session| session.done.clone());
-        self.send_request(cx, peer, TransferMethod::ByRange, |number| Message::NextSlice { number, after });
+        let bytes_max = cx.pacing().bytes_max(peer) as u32;
+        let next_slice = |number| Message::NextSlice { number, after, bytes_max };
+        self.send_request(cx, peer, TransferMethod::ByRange, next_slice);
     }
 
     /// Requests the next of the differing cells.
     fn request_by_key(&mut self, cx: &mut Context, peer: NodeId, mut differing: DifferingCells) {
-        let (ids, keys) = differing.take_next_request();
+        let bytes_max = cx.pacing().bytes_max(peer) as u32;
+        let (ids, keys) = differing.next_request(bytes_max as usize);
         let method = TransferMethod::ByKey { differing };
-        self.send_request(cx, peer, method, |number| Message::Cells { number, ids, keys });
+        self.send_request(cx, peer, method, |number| Message::Cells { number, ids, keys, bytes_max });
+    }
+
+    /// Repeats the open request, whose answer may be lost.
+    pub(crate) fn repeat_request(&mut self, cx: &mut Context) {
+        let Some(request) = &mut self.request else { return };
+        let peer = request.peer;
+        match std::mem::replace(&mut request.method, TransferMethod::ByRange) {
+            // A resumed session would request all cells.
+            TransferMethod::ByKey { differing } => self.request_by_key(cx, peer, differing),
+            // `Transfer::plan` resumes the session, or opens one.
+            _ => self.request = None,
+        }
     }
 
     /// Sends the next request, after the last answer has become durable.

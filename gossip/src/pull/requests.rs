@@ -11,6 +11,7 @@ use super::{ChunkOutcome, FetchedBundles, Named, Pull, Request, Source, Urgency,
 use crate::backlog::Backlog;
 use crate::context::Context;
 use crate::frames::split_clock;
+use crate::pacing::PartialAnswer;
 use crate::state::State;
 use crate::{LogAnswer, Message, Refusal, Want};
 use chinwag_base::limits::CLOCK_PART_BYTES_MAX;
@@ -55,12 +56,23 @@ impl Pull {
         let clock = parts.swap_remove(0);
         let number = self.next_number;
         self.next_number = number.wrapping_add(1);
-        cx.send(to, Message::Want(Want { number, clock, position, accepts_gaps }));
+        let bytes_max = cx.pacing().bytes_max(to) as u32;
+        cx.send(to, Message::Want(Want { number, clock, position, accepts_gaps, bytes_max }));
         // A log with gaps may lack any write, so no particular one is expected from it.
         let expected =
             if accepts_gaps { None } else { self.first_missing(peer.known_clock(), state, backlog) };
-        let request =
-            Request { number, sent_at: cx.now(), position, accepts_gaps, had, named, expected, urgency };
+        let request = Request {
+            number,
+            sent_at: cx.now(),
+            answer: PartialAnswer::new(cx.now()),
+            is_repeated: false,
+            position,
+            accepts_gaps,
+            had,
+            named,
+            expected,
+            urgency,
+        };
         self.requests.insert(to, request);
     }
 
@@ -83,13 +95,19 @@ impl Pull {
         answer: LogAnswer,
     ) -> ChunkOutcome {
         let Some(request) = self.take_request(from, number) else {
-            // A late answer to an abandoned request is no violation. Its entries are requested again.
-            if number >= self.next_number {
-                cx.refuse(from, Refusal::Unsolicited);
-            }
-            return ChunkOutcome::Ignored;
+            return self.on_late_answer(cx, from, number, answer);
         };
+        // A peer answers in order, so the answer to an earlier request is lost.
+        self.abandoned.remove(&from);
         self.is_due = true;
+
+        let now = cx.now();
+        let is_full = matches!(answer, LogAnswer::Bundles { next: Some(_), .. });
+        cx.pacing_mut().on_request_ended(from, request.sent_at, now, is_full);
+        if is_full && request.is_repeated {
+            cx.pacing_mut().on_spurious_timeout();
+        }
+
         let (bundles, next) = match answer {
             // This node doesn't need that write, or has asked for the rest of the log without it.
             LogAnswer::Cut { dot } if request.had.covers(dot) || request.accepts_gaps => {
@@ -110,7 +128,7 @@ impl Pull {
             if !has_new {
                 return self.on_useless_answer(state, from, &request);
             }
-            self.last_chunk = Some((from, cx.now().since(request.sent_at)));
+            self.has_more_chunks = true;
             self.sources.insert(from, Source::Reading { position, accepts_gaps: request.accepts_gaps });
         } else if request.expected.is_some_and(is_omitted) {
             // The log has ended without a write that the peer claims to have.
@@ -121,13 +139,36 @@ impl Pull {
             // fetch. So the log is read again from its start.
             self.sources.insert(from, Source::Reported);
         } else {
-            self.last_chunk = None;
+            self.has_more_chunks = false;
             // This node now has all that the peer had, so its earlier reports are dealt with.
             if matches!(self.sources.get(&from), Some(Source::Reported)) {
                 self.sources.remove(&from);
             }
         }
         ChunkOutcome::Entries(FetchedBundles { bundles, urgency: request.urgency })
+    }
+
+    /// Takes the bundles of an abandoned request, so that they needn't cross the link again.
+    fn on_late_answer(
+        &mut self,
+        cx: &mut Context,
+        from: NodeId,
+        number: u32,
+        answer: LogAnswer,
+    ) -> ChunkOutcome {
+        if number >= self.next_number {
+            cx.refuse(from, Refusal::Unsolicited);
+        }
+        if self.abandoned.get(&from) != Some(&number) {
+            return ChunkOutcome::Ignored;
+        }
+        self.abandoned.remove(&from);
+        match answer {
+            LogAnswer::Bundles { bundles, .. } => {
+                ChunkOutcome::Entries(FetchedBundles { bundles, urgency: None })
+            }
+            LogAnswer::Cut { .. } => ChunkOutcome::Ignored,
+        }
     }
 
     /// Handles an answer that doesn't fit this node's clock. An honest peer may have forgotten the reports

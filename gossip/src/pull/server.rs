@@ -11,8 +11,8 @@ use chinwag_base::Lane;
 use chinwag_crdt::{Bundle, Replica};
 use std::sync::Arc;
 
-/// Answers the request of `peer` with the next bundles of the log that the peer lacks, as many as fit a
-/// chunk.
+/// Answers the request of `peer` with the next bundles of the log that the peer lacks, as many as fit the
+/// requested size.
 pub(crate) fn answer_want(replica: &Replica, peer: &Peer, want: &Want) -> LogAnswer {
     // The request omits what the peer has reported before, and it may be older than an acknowledgement.
     let mut theirs = peer.known_clock().clone();
@@ -23,7 +23,7 @@ pub(crate) fn answer_want(replica: &Replica, peer: &Peer, want: &Want) -> LogAns
     {
         return LogAnswer::Cut { dot };
     }
-    let mut budget = FrameBudget::new(Lane::Bulk);
+    let mut budget = FrameBudget::new(Lane::Bulk).at_most(want.bytes_max as usize);
     let mut bundles = Vec::new();
     let start = want.position.max(peer.covered_log_position());
     for (position, bundle) in replica.bundles_after(start) {

@@ -69,8 +69,8 @@ fn keys_in_first_checkpoint(checkpoint_rows: u64) -> usize {
 #[test]
 fn a_catch_up_postpones_its_checkpoint_within_a_bound() {
     assert_eq!(keys_in_first_checkpoint(500), 3_500);
-    // A chunk has up to 1,024 writes.
-    assert!(keys_in_first_checkpoint(100) <= 1_024);
+    // It is due after 800 writes, and a chunk has up to 1,024.
+    assert!(keys_in_first_checkpoint(100) < 800 + 1_024);
 }
 
 /// Tells node 0 that all others have the first state, and the others that node 0 has the second.

@@ -72,7 +72,7 @@ fn each_invalid_message_is_refused_with_the_matching_reason() {
     receive(&mut world, Message::Ack { clock: clock_up_to(dot(0, 1, 2)) });
     receive(&mut world, report(900, clock_up_to(dot(0, 1, u64::MAX))));
     let keys = (0..=REQUESTED_CELLS_MAX).map(|n| format!("k{n}").parse().unwrap()).collect();
-    receive(&mut world, Message::Cells { number: 1, ids: Default::default(), keys });
+    receive(&mut world, Message::Cells { number: 1, ids: Default::default(), keys, bytes_max: u32::MAX });
     receive(&mut world, Message::Same { exchange: 4_000, unsettled: false });
     receive(&mut world, Message::WantClock);
     world.run(20 * MS);

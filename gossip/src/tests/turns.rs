@@ -8,7 +8,7 @@ const MS: Duration = Duration::from_millis(1);
 const SLOW: usize = 0;
 const FAST: usize = 1;
 const BEHIND: usize = 2;
-/// Four of these writes make a chunk.
+/// Four of these writes make the largest chunk. The first chunk from a peer has one.
 const WRITES: usize = 40;
 
 /// Two nodes have writes that the third has missed. It has just sent its first request to `SLOW`.
@@ -45,7 +45,7 @@ fn a_peer_that_answers_slowly_loses_the_turn_after_two_seconds() {
     let mut world = world_with_a_first_request(500 * MS);
     world.connect(FAST, BEHIND);
     world.run_until(2_300 * MS, "it has caught up", |w| w.is_settled());
-    assert_eq!((count_fetched_from(&world, SLOW), world.traffic.pulled), (16, WRITES));
+    assert_eq!((count_fetched_from(&world, SLOW), world.traffic.pulled), (5, WRITES));
 }
 
 #[test]
@@ -53,7 +53,7 @@ fn a_peer_whose_answer_trickles_in_loses_the_turn_too() {
     let mut world = world_with_a_first_request(60_000 * MS);
     world.connect(FAST, BEHIND);
     for _ in 0..9 {
-        world.handle(BEHIND, Input::BulkProgress { peer: id(SLOW) });
+        world.handle(BEHIND, Input::BulkProgress { peer: id(SLOW), bytes: 100 });
         world.run(250 * MS);
     }
     assert_eq!(count_fetched_from(&world, FAST), WRITES);
@@ -64,13 +64,13 @@ fn a_slow_answer_does_not_earn_its_sender_a_longer_turn() {
     let mut world = world_with_a_first_request(20_000 * MS);
     for step in 0..92 {
         if step == 82 {
-            assert_eq!(count_fetched_from(&world, SLOW), 4);
+            assert_eq!(count_fetched_from(&world, SLOW), 1);
             world.connect(FAST, BEHIND);
         }
-        world.handle(BEHIND, Input::BulkProgress { peer: id(SLOW) });
+        world.handle(BEHIND, Input::BulkProgress { peer: id(SLOW), bytes: 100 });
         world.run(250 * MS);
     }
-    assert_eq!(count_fetched_from(&world, FAST), WRITES - 4);
+    assert_eq!(count_fetched_from(&world, FAST), WRITES - 1);
 }
 
 #[test]
@@ -80,7 +80,7 @@ fn a_late_answer_is_still_taken() {
     world.run(1_000 * MS);
     world.stop(FAST);
     world.run(2_100 * MS);
-    assert_eq!(count_fetched_from(&world, SLOW), 4);
+    assert_eq!(count_fetched_from(&world, SLOW), 1);
 }
 
 /// If the slow link is the node's own, each further peer would only send the same chunk through it.
@@ -90,12 +90,48 @@ fn on_a_slow_link_only_the_first_chunk_is_requested_twice() {
     world.connect(FAST, BEHIND);
     world.run(500 * MS);
     world.conditions.detours.insert((FAST, BEHIND), 5_000 * MS);
-    for _ in 0..300 {
+    // Each answer is slow, so each chunk has one write.
+    for _ in 0..21 * WRITES {
         for peer in [SLOW, FAST] {
-            world.handle(BEHIND, Input::BulkProgress { peer: id(peer) });
+            world.handle(BEHIND, Input::BulkProgress { peer: id(peer), bytes: 100 });
         }
         world.run(250 * MS);
     }
     assert!(world.is_settled());
-    assert!(world.traffic.pulled <= WRITES + 4, "{}", world.traffic.pulled);
+    assert!(world.traffic.pulled <= WRITES + 1, "{}", world.traffic.pulled);
+}
+
+#[test]
+fn an_answer_is_taken_after_its_request_has_timed_out() {
+    let mut world = world_with_a_first_request(12_000 * MS);
+    world.run(12_100 * MS);
+    assert!(world.count(|event| matches!(event, Event::ExchangeAbandoned { .. })) > 0);
+    assert_eq!(count_fetched_from(&world, SLOW), 1);
+}
+
+#[test]
+fn a_timed_out_answer_is_ignored_if_the_writes_before_it_were_dropped() {
+    let mut world = world_with_a_first_request(50 * MS);
+    world.conditions.fsync_us = 11_000_000..=11_000_000;
+    world.set_disk_full(BEHIND, true);
+    world.run_until(100 * MS, "it has asked again", |w| w.traffic.by_name["want"] == 2);
+    world.conditions.detours.insert((SLOW, BEHIND), 11_500 * MS);
+    world.conditions.fsync_us = 1_000..=1_000;
+    world.run(11_100 * MS);
+    world.set_disk_full(BEHIND, false);
+    world.run(600 * MS);
+    assert_eq!(count_fetched_from(&world, SLOW), 0);
+}
+
+#[test]
+fn after_a_slow_answer_a_quick_peer_keeps_the_turn() {
+    let mut world = world_with_a_first_request(5_000 * MS);
+    world.conditions.detours.insert((FAST, BEHIND), 400 * MS);
+    world.connect(FAST, BEHIND);
+    for second in 1..=5 {
+        world.handle(BEHIND, Input::BulkProgress { peer: id(SLOW), bytes: second * 10_000 });
+        world.run(1_000 * MS);
+    }
+    world.run_until(6_000 * MS, "it has caught up", |w| w.is_settled());
+    assert_eq!((count_fetched_from(&world, SLOW), world.traffic.pulled), (1, WRITES));
 }

@@ -3,6 +3,7 @@
 //! The world checks the invariants of every run: frames fit their lanes and survive the codec, messages claim
 //! only what is durable at their sender, each request has one answer.
 
+use super::downlink::{Delivery, Downlink};
 use crate::{
     BatchId, Config, Event, Gossip, Input, Member, MemoryStore, Message, Output, RequestId, Summary, Trace,
     TraceError, Wait, WriteError, Written,
@@ -67,6 +68,8 @@ pub(super) enum SimEvent {
         connection: u64,
         message: Box<Message>,
     },
+    /// A packet has crossed the node's downlink.
+    Packet,
     /// A frame refused because the bulk lane was full.
     Refused {
         to: usize,
@@ -103,6 +106,8 @@ pub(super) struct Node {
     pub(super) cannot_save: bool,
     pub(super) generation: u64,
     pub(super) skew_ms: u64,
+    /// A node with a downlink must not crash or lose a connection while frames wait in it.
+    pub(super) downlink: Option<Downlink>,
     /// When the last queued frame has left through the uplink.
     uplink_free_at: Moment,
 }
@@ -438,6 +443,34 @@ impl World {
         *free_at
     }
 
+    /// Passes a frame to the node, or to its downlink if it has one.
+    fn arrive(&mut self, node: usize, from: usize, message: Message) {
+        let Some(downlink) = &mut self.nodes[node].downlink else {
+            return self.handle(node, Input::Message { from: id(from), message });
+        };
+        let len = codec::encode(&message).len();
+        if downlink.push(from, message, len) {
+            self.schedule_packet(node);
+        }
+    }
+
+    fn schedule_packet(&mut self, node: usize) {
+        if let Some(takes) = self.nodes[node].downlink.as_ref().and_then(Downlink::next_packet_time) {
+            self.hosts.put(self.hosts.now() + takes, node, SimEvent::Packet);
+        }
+    }
+
+    fn on_packet(&mut self, node: usize) {
+        let delivery = self.nodes[node].downlink.as_mut().and_then(Downlink::pass_packet);
+        self.schedule_packet(node);
+        let input = match delivery {
+            Some(Delivery::Whole { from, message }) => Input::Message { from: id(from), message: *message },
+            Some(Delivery::BulkPart { from, bytes }) => Input::BulkProgress { peer: id(from), bytes },
+            None => return,
+        };
+        self.handle(node, input);
+    }
+
     /// Checks that the message claims and contains only what is on the sender's disk.
     fn check_durable(&self, from: usize, message: &Message) {
         let durable = &self.nodes[from].durable;
@@ -613,9 +646,10 @@ impl chinwag_world::World for World {
         match event {
             SimEvent::Arrive { from, connection, message } => {
                 if self.connections.get(&ordered_pair(from, node)) == Some(&connection) {
-                    self.handle(node, Input::Message { from: id(from), message: *message });
+                    self.arrive(node, from, *message);
                 }
             }
+            SimEvent::Packet => self.on_packet(node),
             SimEvent::Refused { to, connection } => {
                 if self.connections.get(&ordered_pair(node, to)) == Some(&connection) {
                     self.handle(node, Input::SendRefused { to: id(to), lane: Lane::Bulk });

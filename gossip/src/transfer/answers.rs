@@ -180,7 +180,7 @@ impl Transfer {
                     self.request_by_range(cx, replica, from);
                     return Ok(());
                 }
-                let is_within = differing.record_answer(slice.cells.iter().map(|(key, _)| key), left);
+                let is_within = differing.record_answer(&slice, left);
                 (is_within, differing.is_empty())
             }
             _ => (false, false),
@@ -192,6 +192,8 @@ impl Transfer {
         if let Err(why) = replica.admit_slice(&slice) {
             return Err(self.refuse(cx, from, &why));
         }
+        let now = cx.now();
+        cx.pacing_mut().on_request_ended(from, request.sent_at, now, !is_last);
         request.cells += slice.cells.len();
         self.rows.push((from, Row::Slice(slice)));
         if is_last {

@@ -9,13 +9,15 @@
 use crate::state::State;
 use chinwag_base::limits::{CELL_SYMBOLS_MAX, REQUESTED_CELLS_MAX};
 use chinwag_base::{Key, NodeId};
-use chinwag_crdt::{CellId, Decoder, Replica, Symbol};
+use chinwag_crdt::{CellId, Decoder, Part, Replica, Slice, Symbol};
 use std::collections::BTreeSet;
 
 /// Symbols requested in addition to those for missing writes, because some other cells usually differ too.
 const SYMBOLS_MIN: usize = 8;
 /// The longest first request. Many writes may have changed few cells, and only the sketch shows how many.
 const FIRST_SYMBOLS_MAX: usize = 512;
+/// The size of a cell with a short key and value.
+const SMALL_CELL_BYTES: usize = 64;
 
 /// The cells that differ and are still to be requested: the peer's cells by id, and the local cells by key.
 #[derive(Debug)]
@@ -25,13 +27,17 @@ pub(crate) struct DifferingCells {
     /// Number of keys that the peer may still postpone because a slice was full.
     /// Bounds the number of requests.
     left_max: usize,
+    /// The open request names this many of the first ids, or of the first keys if no id is left.
+    requested: usize,
+    /// The average size of the cells in the last answer.
+    cell_bytes: usize,
 }
 
 impl DifferingCells {
     pub(crate) fn new(ids: BTreeSet<CellId>, keys: BTreeSet<Key>) -> Self {
         // Each request returns at least one cell.
         let left_max = (ids.len() + keys.len()).saturating_mul(REQUESTED_CELLS_MAX);
-        DifferingCells { ids, keys, left_max }
+        DifferingCells { ids, keys, left_max, requested: 0, cell_bytes: SMALL_CELL_BYTES }
     }
 
     /// Estimates the number of differing cells.
@@ -40,16 +46,22 @@ impl DifferingCells {
         self.ids.len().max(self.keys.len())
     }
 
-    /// Removes the received `cells`, and adds back the keys `left` that didn't fit the answer.
-    /// Returns false if the peer has postponed too many keys.
-    pub(crate) fn record_answer<'a>(
-        &mut self,
-        cells: impl Iterator<Item = &'a Key>,
-        left: BTreeSet<Key>,
-    ) -> bool {
-        for key in cells {
-            self.keys.remove(key);
+    /// Removes the requested and the received cells, and adds back the keys `left` that didn't fit the
+    /// answer. Returns false if the peer has postponed too many keys.
+    pub(crate) fn record_answer(&mut self, slice: &Slice, left: BTreeSet<Key>) -> bool {
+        if self.ids.is_empty() {
+            remove_first(&mut self.keys, self.requested);
+        } else {
+            remove_first(&mut self.ids, self.requested);
         }
+
+        let mut bytes = 0;
+        for (key, parts) in &slice.cells {
+            self.keys.remove(key);
+            bytes += key.as_str().len() + parts.iter().map(Part::weight).sum::<usize>();
+        }
+        self.cell_bytes = SMALL_CELL_BYTES.max(bytes / slice.cells.len().max(1));
+
         let is_within = left.len() <= self.left_max;
         self.left_max = self.left_max.saturating_sub(left.len());
         self.keys.extend(left);
@@ -60,26 +72,25 @@ impl DifferingCells {
         self.ids.is_empty() && self.keys.is_empty()
     }
 
-    /// Takes the ids or keys for one request.
+    /// The ids or keys to request for a slice of `bytes_max` bytes.
     /// Ids go first, because their answer usually covers most of the keys too.
-    pub(crate) fn take_next_request(&mut self) -> (BTreeSet<CellId>, BTreeSet<Key>) {
+    pub(crate) fn next_request(&mut self, bytes_max: usize) -> (BTreeSet<CellId>, BTreeSet<Key>) {
+        // Each key that doesn't fit returns in the answer, so a request names about as many as fit. It names
+        // more ids, because the peer scans all its cells for them, and an id returns only once, as a key.
+        let cell_bytes = if self.ids.is_empty() { self.cell_bytes } else { SMALL_CELL_BYTES };
+        self.requested = bytes_max.div_ceil(cell_bytes).min(REQUESTED_CELLS_MAX);
         if self.ids.is_empty() {
-            (BTreeSet::new(), take_one_request(&mut self.keys))
+            (BTreeSet::new(), self.keys.iter().take(self.requested).cloned().collect())
         } else {
-            (take_one_request(&mut self.ids), BTreeSet::new())
+            (self.ids.iter().take(self.requested).copied().collect(), BTreeSet::new())
         }
     }
 }
 
-/// Removes and returns the first elements of `set`, as many as one request may name.
-fn take_one_request<T: Ord>(set: &mut BTreeSet<T>) -> BTreeSet<T> {
-    let mut taken = BTreeSet::new();
-    while taken.len() < REQUESTED_CELLS_MAX
-        && let Some(first) = set.pop_first()
-    {
-        taken.insert(first);
+fn remove_first<T: Ord>(set: &mut BTreeSet<T>, count: usize) {
+    for _ in 0..count {
+        set.pop_first();
     }
-    taken
 }
 
 #[derive(Debug)]

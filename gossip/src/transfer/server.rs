@@ -67,8 +67,12 @@ impl CellServer {
                 let new_context = prepare_context(replica, with_margin(replica, symbols));
                 Ok(self.next_piece(from, number, new_context))
             }
-            Message::NextSlice { number, after } => Ok(next_slice(cx, replica, number, after.as_ref())),
-            Message::Cells { number, ids, keys } => answer_with_cells(cx, replica, number, &ids, keys),
+            Message::NextSlice { number, after, bytes_max } => {
+                Ok(next_slice(cx, replica, number, after.as_ref(), bytes_max))
+            }
+            Message::Cells { number, ids, keys, bytes_max } => {
+                answer_with_cells(cx, replica, number, &ids, keys, bytes_max)
+            }
             _ => Err(Refusal::Unsolicited),
         }
     }
@@ -140,8 +144,14 @@ fn with_margin(replica: &Replica, requested: u32) -> u32 {
 }
 
 /// Builds the answer with the next cells in key order after the cursor `after`.
-fn next_slice(cx: &Context, replica: &Replica, number: u32, after: Option<&Cursor>) -> Message {
-    let slice = replica.slice_after(after, slice_bytes_max(cx));
+fn next_slice(
+    cx: &Context,
+    replica: &Replica,
+    number: u32,
+    after: Option<&Cursor>,
+    bytes_max: u32,
+) -> Message {
+    let slice = replica.slice_after(after, slice_bytes_max(cx).min(bytes_max as usize));
     Message::Slice { number, slice, left: BTreeSet::new(), stale: false }
 }
 
@@ -152,13 +162,21 @@ fn answer_with_cells(
     number: u32,
     ids: &BTreeSet<CellId>,
     mut keys: BTreeSet<Key>,
+    bytes_max: u32,
 ) -> Result<Message, Refusal> {
     if ids.len() + keys.len() > REQUESTED_CELLS_MAX {
         return Err(Refusal::TooManyCells);
     }
     let (named, all_found) = replica.keys_of(ids);
     keys.extend(named);
-    let (slice, left) = replica.slice_for_keys(&keys, slice_bytes_max(cx));
+
+    let (mut slice, mut left) = replica.slice_for_keys(&keys, slice_bytes_max(cx).min(bytes_max as usize));
+    if slice.cells.is_empty() {
+        // Each cell exceeds the requested size. One is sent all the same, or the peer would request all
+        // cells.
+        (slice, _) = replica.slice_for_keys(left.first(), slice_bytes_max(cx));
+        left.drain(..slice.cells.len());
+    }
     Ok(Message::Slice { number, slice, left: left.into_iter().collect(), stale: !all_found })
 }
 

@@ -67,9 +67,9 @@ pub enum Input {
     },
     /// Like [`Input::Frame`], for a frame that another thread has decoded, because that hashes its blob.
     DecodedFrame { from: NodeId, lane: Lane, frame: Box<crate::wire::Frame> },
-    /// Bytes of a frame have arrived, and the rest has not. Repeat this input while more arrive, at most
+    /// The first `bytes` of a frame have arrived. Repeat this input while more arrive, at most
     /// every [`PARTIAL_FRAME_INTERVAL_MS`](chinwag_base::limits::PARTIAL_FRAME_INTERVAL_MS).
-    PartialFrame { from: NodeId, lane: Lane },
+    PartialFrame { from: NodeId, lane: Lane, bytes: usize },
     /// The first connection to a peer opened.
     Connected {
         peer: NodeId,

@@ -178,7 +178,7 @@ impl Core for Node {
                 self.on_frame(now, from, lane, wire::decode(lane, &bytes).map_err(FrameError::from))
             }
             Input::DecodedFrame { from, lane, frame } => self.on_frame(now, from, lane, Ok(*frame)),
-            Input::PartialFrame { from, lane } => self.on_partial_frame(now, from, lane),
+            Input::PartialFrame { from, lane, bytes } => self.on_partial_frame(now, from, lane, bytes),
             Input::Connected { peer, grant, version } => self.on_connected(now, peer, grant, version),
             Input::ConnectionReplaced { peer } => {
                 if self.admitted.contains(&peer) {
@@ -592,7 +592,7 @@ impl Node {
                 // The peer is still receiving a chunk. Gossip's requests wait behind that chunk on the same
                 // lane, so they must not time out either.
                 if message == chinwag_dht::Message::Progress {
-                    self.gossip.handle(now, chinwag_gossip::Input::BulkProgress { peer: from });
+                    self.gossip.handle(now, chinwag_gossip::Input::BulkProgress { peer: from, bytes: 0 });
                 }
                 self.pass_to_dht(now, chinwag_dht::Input::Message { from, message });
             }
@@ -621,13 +621,13 @@ impl Node {
         }
     }
 
-    fn on_partial_frame(&mut self, now: Moment, from: NodeId, lane: Lane) {
+    fn on_partial_frame(&mut self, now: Moment, from: NodeId, lane: Lane, bytes: usize) {
         if !self.admitted.contains(&from) {
             return;
         }
         self.membership.handle(now, chinwag_membership::Input::FrameReceived { peer: from });
         if lane == Lane::Bulk {
-            self.gossip.handle(now, chinwag_gossip::Input::BulkProgress { peer: from });
+            self.gossip.handle(now, chinwag_gossip::Input::BulkProgress { peer: from, bytes });
             self.dht.handle(now, chinwag_dht::Input::PartialFrame { from });
         }
     }

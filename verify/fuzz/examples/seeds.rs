@@ -341,7 +341,7 @@ fn write_rare_frame_seeds() {
     let messages = [
         Message::Push { bundles: bundles.clone(), after: After::Clock(clock.digest()) },
         Message::Relay { bundles: bundles.clone(), after: After::Writes(vec![dot.into()]) },
-        Message::Want(Want { number: 1, clock, position: 3, accepts_gaps: true }),
+        Message::Want(Want { number: 1, clock, position: 3, accepts_gaps: true, bytes_max: 16_384 }),
         Message::Chunk { number: 1, answer: LogAnswer::Bundles { bundles: bundles.clone(), next: Some(3) } },
         Message::Chunk { number: 1, answer: LogAnswer::Cut { dot } },
         Message::Latest { bundles },

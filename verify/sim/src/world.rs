@@ -328,7 +328,9 @@ impl World {
             SimEvent::Slice { connection, from, lane, bytes, left } => {
                 self.on_slice(connection, from, lane, bytes, left)
             }
-            SimEvent::PartialFrame { connection, to, lane } => self.partial_frame(connection, to, lane),
+            SimEvent::PartialFrame { connection, to, lane, bytes } => {
+                self.partial_frame(connection, to, lane, bytes)
+            }
             SimEvent::Retry { connection, from, stream } => self.on_retry(connection, from, stream),
             SimEvent::LinkFree { connection, from } => self.on_link_free(connection, from),
             SimEvent::Dialled { from, to, dial, attempt } => self.on_dialled(from, to, dial, attempt),

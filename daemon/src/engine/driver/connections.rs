@@ -106,7 +106,9 @@ impl Connections {
             NetEvent::DecodedFrame { peer, lane, frame, .. } => {
                 return vec![Input::DecodedFrame { from: peer, lane, frame }];
             }
-            NetEvent::PartialFrame { peer, lane } => return vec![Input::PartialFrame { from: peer, lane }],
+            NetEvent::PartialFrame { peer, lane, bytes } => {
+                return vec![Input::PartialFrame { from: peer, lane, bytes }];
+            }
             NetEvent::Connected { peer, path, grant, version } => {
                 let (address, relay) = address_and_relay(path, reporter);
                 reporter.emit(LogEvent::ConnectionOpened {

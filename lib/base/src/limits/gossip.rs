@@ -35,6 +35,11 @@ pub const DEFERRED_BYTES_MAX: usize = 16 * DEFERRED_PEER_BYTES_MAX;
 pub const CHUNK_ENTRIES_MAX: usize = 1_024;
 /// Bytes of entries in one chunk (a single entry may exceed it), so that a slow link transfers it in seconds.
 pub const CHUNK_BYTES_MAX: usize = 256 * 1024;
+/// Bytes that a node requests in its first chunk or slice from a peer, and after slow answers: two seconds at
+/// 64 kbit/s.
+pub const CHUNK_BYTES_MIN: usize = CHUNK_BYTES_MAX / 16;
+/// The rate below which a chunk is requested from a second peer: half of a throttled mobile plan's 64 kbit/s.
+pub const FETCH_BYTES_PER_SECOND_MIN: usize = 4_000;
 /// Entries that wait for the disk, beyond which no further chunk is requested. Half of the queue stays free
 /// for the chunks that are on their way.
 pub const PULL_ENTRIES_MAX: usize = STAGED_ENTRIES_MAX / 2;

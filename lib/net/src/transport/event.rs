@@ -156,8 +156,8 @@ pub enum NetEvent {
         /// The length of the encoded frame in bytes.
         len: usize,
     },
-    /// Bytes of a frame have arrived, and the rest has not. It is queued like a probe.
-    PartialFrame { peer: NodeId, lane: Lane },
+    /// The first `bytes` of a frame have arrived, and the rest has not. It is queued like a probe.
+    PartialFrame { peer: NodeId, lane: Lane, bytes: usize },
     /// This node refused an incoming connection. The event is dropped if the inbox is half full.
     Refused {
         /// The source of the connection.

@@ -114,7 +114,7 @@ impl OpenLane {
         let now = Instant::now();
         if now >= self.report_at && matches!(inbox.poll_ready(peer, Lane::Probe), Poll::Ready(Ok(()))) {
             self.report_at = now + Duration::from_millis(PARTIAL_FRAME_INTERVAL_MS);
-            inbox.put(NetEvent::PartialFrame { peer: peer.id(), lane });
+            inbox.put(NetEvent::PartialFrame { peer: peer.id(), lane, bytes: self.reader.partial_bytes() });
         }
     }
 }

@@ -228,11 +228,17 @@ impl World {
         self.feed(host, Input::Frame { from, lane, bytes });
     }
 
-    pub(super) fn partial_frame(&mut self, connection: ConnectionId, to: u8, lane: chinwag_base::Lane) {
+    pub(super) fn partial_frame(
+        &mut self,
+        connection: ConnectionId,
+        to: u8,
+        lane: chinwag_base::Lane,
+        bytes: usize,
+    ) {
         let Some((host, peer)) = self.hosts_at_ends(connection, to) else { return };
         if self.machines[host.index()].is_running() {
             self.observe(Fact::BytesArrived { host, from: peer });
-            self.feed(host, Input::PartialFrame { from: self.id_of(peer), lane });
+            self.feed(host, Input::PartialFrame { from: self.id_of(peer), lane, bytes });
         }
     }
 

@@ -235,10 +235,16 @@ impl Hostile {
                 )]
             }
             Attack::Flood => {
-                let whole_log = Want { number, clock: Clock::new(), position: 0, accepts_gaps: true };
+                let whole_log = Want {
+                    number,
+                    clock: Clock::new(),
+                    position: 0,
+                    accepts_gaps: true,
+                    bytes_max: u32::MAX,
+                };
                 let requests = [
                     Message::Open { number, symbols: 64 },
-                    Message::NextSlice { number, after: None },
+                    Message::NextSlice { number, after: None, bytes_max: u32::MAX },
                     Message::Want(whole_log),
                     Message::WantClock,
                 ];

@@ -300,7 +300,9 @@ impl World {
             left += SLICE_TIME;
         } else {
             let at = self.now + self.latency(sender, receiver);
-            self.queue.put(at, SimEvent::PartialFrame { connection: id, to: 1 - from, lane });
+            let unsent = self.plan.network.bytes_per_second.unwrap_or(0) * left.as_millis() as u64 / 1_000;
+            let bytes = bytes.len().saturating_sub(unsent as usize);
+            self.queue.put(at, SimEvent::PartialFrame { connection: id, to: 1 - from, lane, bytes });
         }
         self.transmit_rest(id, from, lane, bytes, left);
     }

@@ -52,6 +52,8 @@ pub(crate) enum SimEvent {
         connection: ConnectionId,
         to: u8,
         lane: Lane,
+        /// How much of the frame has arrived.
+        bytes: usize,
     },
     /// Retransmits a lost packet of a stream.
     Retry {

@@ -1,0 +1,193 @@
+//! A laptop returns behind one slow link, which all its peers share. Each missed byte must cross that link
+//! about once.
+
+use super::downlink::Downlink;
+use super::world::*;
+use crate::{Config, Event, Input};
+use chinwag_base::limits::VALUE_BYTES_MAX;
+use std::time::Duration;
+
+const MS: Duration = Duration::from_millis(1);
+const SECOND: Duration = Duration::from_secs(1);
+const LAPTOP: usize = 0;
+const WRITER: usize = 1;
+const PEER_COUNTS: [usize; 3] = [1, 3, 6];
+
+/// A connected overlay with round trips of 80 ms.
+fn overlay(peers: usize, config: Config) -> World {
+    let mut world = World::with(1 + peers, 1, config);
+    world.conditions.latency_us = 40_000..=40_000;
+    world.connect_all();
+    world.run(SECOND);
+    world
+}
+
+fn without_log() -> Config {
+    Config { log_bytes_max: 1_000, ..Config::default() }
+}
+
+/// Writes `count` keys, `batch` at a time. Returns the size of the keys and values, which is a little less
+/// than any message with them needs.
+fn import(world: &mut World, count: usize, value_bytes: usize, batch: usize) -> usize {
+    let value = "v".repeat(value_bytes);
+    let keys: Vec<String> = (0..count).map(|n| format!("settings/key-{n:05}")).collect();
+    for keys in keys.chunks(batch) {
+        world.write(WRITER, keys.iter().map(|key| set(key, &value)).collect());
+        world.run(10 * MS);
+    }
+    world.run(2 * SECOND);
+    count * (keys[0].len() + value_bytes)
+}
+
+/// Like [`import`], while the laptop is away.
+fn miss(world: &mut World, count: usize, value_bytes: usize, batch: usize) -> usize {
+    world.partition(&[LAPTOP]);
+    import(world, count, value_bytes, batch)
+}
+
+fn downlink(world: &World) -> &Downlink {
+    world.nodes[LAPTOP].downlink.as_ref().unwrap()
+}
+
+fn assert_catches_up(world: &mut World, link: Downlink, needed: usize) {
+    assert_catches_up_while(world, link, needed, |_, _| {});
+}
+
+/// Lets the laptop return. `each_second` gets the seconds since then.
+fn assert_catches_up_while(
+    world: &mut World,
+    link: Downlink,
+    needed: usize,
+    each_second: impl Fn(&mut World, u32),
+) {
+    let peers = world.nodes.len() - 1;
+    let time_max = link.time_for(needed).mul_f64(1.5);
+    let missed = world.gossip(WRITER).replica().clock().clone();
+    let old_state = world.gossip(LAPTOP).replica().digest();
+    world.nodes[LAPTOP].downlink = Some(link);
+    world.connect_all();
+
+    let mut seconds = 0;
+    while !world.gossip(LAPTOP).replica().clock().contains_all(&missed) {
+        each_second(world, seconds);
+        world.run(SECOND);
+        seconds += 1;
+        let has_a_key = world.gossip(LAPTOP).replica().digest() != old_state;
+        assert!(has_a_key || seconds < 25, "{peers} peers: no key after 25 s");
+        assert!(seconds * SECOND <= time_max, "{peers} peers: still behind after {time_max:?}");
+    }
+
+    // Copies that are still on their way count too.
+    world.run(20 * SECOND);
+    let copies = downlink(world).carried_bytes() as f64 / needed as f64;
+    let slowdown = (seconds * SECOND).div_duration_f64(downlink(world).time_for(needed));
+    println!("{peers} peers: {copies:.2} times the bytes, {slowdown:.2} times the link's time");
+    assert!(copies <= 1.3, "{peers} peers: {copies:.2} times the needed bytes");
+    assert_eq!(world.digests().len(), 1);
+}
+
+#[test]
+fn an_import_crosses_64_kbit_once() {
+    for peers in PEER_COUNTS {
+        let mut world = overlay(peers, Config::default());
+        let needed = miss(&mut world, 600, 1_000, 200);
+        assert_catches_up(&mut world, Downlink::new(64), needed);
+    }
+}
+
+#[test]
+fn small_bundles_cross_128_kbit_once() {
+    for peers in PEER_COUNTS {
+        let mut world = overlay(peers, Config::default());
+        let needed = miss(&mut world, 500, 2_000, 2);
+        assert_catches_up(&mut world, Downlink::new(128), needed);
+    }
+}
+
+#[test]
+fn the_largest_values_cross_128_kbit_once() {
+    for peers in PEER_COUNTS {
+        let mut world = overlay(peers, Config::default());
+        let needed = miss(&mut world, 16, VALUE_BYTES_MAX, 1);
+        assert_catches_up(&mut world, Downlink::new(128), needed);
+    }
+}
+
+/// Each record takes longer than `turn_timeout`, so every peer seems to be silent at first.
+#[test]
+fn bytes_that_arrive_in_bursts_cross_the_link_once() {
+    for peers in PEER_COUNTS {
+        let mut world = overlay(peers, Config::default());
+        let needed = miss(&mut world, 16, 60_000, 1);
+        assert_catches_up(&mut world, Downlink::new(64).with_records_of(16 * 1024), needed);
+    }
+}
+
+/// Each push is held back, which is a reason to ask its sender without a turn.
+#[test]
+fn peers_that_write_meanwhile_do_not_all_send_the_missed_writes() {
+    for peers in PEER_COUNTS {
+        let mut world = overlay(peers, Config::default());
+        let needed = miss(&mut world, 10, 60_000, 1);
+        assert_catches_up_while(&mut world, Downlink::new(64), needed, |world, second| {
+            if second % 10 == 0 {
+                for peer in 1..=peers {
+                    world.write(peer, vec![increment("beats", 1)]);
+                }
+            }
+        });
+    }
+}
+
+#[test]
+fn a_transfer_of_all_cells_crosses_a_slow_link_once() {
+    for (peers, kbit) in [(1, 128), (3, 128), (6, 128), (3, 64)] {
+        let mut world = overlay(peers, without_log());
+        let needed = miss(&mut world, 250, 4_000, 50);
+        assert_catches_up(&mut world, Downlink::new(kbit), needed);
+        assert!(world.traffic.by_name.contains_key("next-slice"));
+    }
+}
+
+/// The laptop has twice `count` keys, and misses a change of half of them.
+fn overlay_with_differing_cells(peers: usize, count: usize, value_bytes: usize) -> (World, usize) {
+    let mut world = overlay(peers, without_log());
+    let batch = count.div_ceil(16);
+    import(&mut world, 2 * count, value_bytes, batch);
+    let needed = miss(&mut world, count, value_bytes, batch);
+    (world, needed)
+}
+
+#[test]
+fn a_transfer_of_differing_cells_crosses_128_kbit_once() {
+    for (peers, count, value_bytes) in [(1, 1_000, 1_000), (3, 16, VALUE_BYTES_MAX), (6, 100, 10_000)] {
+        let (mut world, needed) = overlay_with_differing_cells(peers, count, value_bytes);
+        assert_catches_up(&mut world, Downlink::new(128), needed);
+        assert_eq!(world.count(|event| matches!(event, Event::TransferDone { .. })), 1);
+    }
+}
+
+/// A far peer's connection moves from TCP to QUIC soon after it has opened.
+#[test]
+fn a_transfer_of_differing_cells_continues_on_a_new_connection() {
+    let (mut world, needed) = overlay_with_differing_cells(1, 100, 10_000);
+    assert_catches_up_while(&mut world, Downlink::new(128), needed, |world, second| {
+        if second == 10 {
+            world.handle(LAPTOP, Input::ConnectionReplaced { peer: id(WRITER) });
+        }
+    });
+}
+
+#[test]
+fn the_small_first_request_hardly_delays_a_fast_link() {
+    // The times are those with chunks and slices of a fixed 256 KiB.
+    for (config, fixed_size_time) in [(Config::default(), 1_700 * MS), (without_log(), 2_060 * MS)] {
+        let mut world = overlay(3, config);
+        miss(&mut world, 400, 10_000, 1);
+        world.nodes[LAPTOP].downlink = Some(Downlink::new(100_000));
+        world.connect_all();
+        let took = world.run_until(5 * SECOND, "it has caught up", |w| w.is_settled());
+        println!("{took:?} instead of {fixed_size_time:?}");
+        assert!(took <= fixed_size_time.mul_f64(1.1));
+    }
+}
