@@ -164,8 +164,12 @@ impl AntiEntropy {
 /// Timers, and the requests of steps 2 and 3: entries, or else cells.
 impl AntiEntropy {
     pub(crate) fn next_deadline(&self, cx: &Context) -> Moment {
-        let others =
-            [self.summaries.next_deadline(), self.pull.next_deadline(cx), self.transfer.next_deadline(cx)];
+        let others = [
+            self.summaries.next_deadline(),
+            self.pull.next_deadline(cx),
+            self.transfer.next_deadline(cx),
+            self.transfer.retry_at(),
+        ];
         others.into_iter().flatten().fold(self.exchanges.next_deadline(cx), Moment::min)
     }
 
@@ -180,6 +184,7 @@ impl AntiEntropy {
         if self.transfer.next_deadline(cx).is_some_and(|at| at <= cx.now()) {
             self.abandon_transfer(cx, state, AbandonReason::Timeout);
         }
+        self.transfer.on_tick(cx.now());
         self.summaries.send_due(cx, state);
         let is_round = self.exchanges.is_round_due(cx);
         if is_round {
@@ -367,10 +372,7 @@ impl AntiEntropy {
             state.record_claimed_counter(counter);
         }
         if let Some(peer) = self.transfer.abandon() {
-            // A failure of the local disk is not the peer's fault.
-            if why != AbandonReason::Disk {
-                state.back_off(peer, cx.now() + cx.config().peer_backoff);
-            }
+            state.back_off(peer, cx.now() + cx.config().peer_backoff);
             cx.event(Event::ExchangeAbandoned { peer, why });
         }
     }
@@ -481,17 +483,6 @@ impl AntiEntropy {
     /// Whether the replica recently refused the entry `dot`.
     pub(crate) fn is_refused(&self, dot: Dot) -> bool {
         self.pull.is_refused(dot)
-    }
-
-    /// Pauses fetching after a failed disk write.
-    /// `transferred` means that the failed batch had rows of a state transfer.
-    pub(crate) fn disk_failed(&mut self, cx: &mut Context, state: &mut State, transferred: bool) {
-        if transferred {
-            // The transfer session resumes later from its last durable position.
-            self.transfer.on_write_failed();
-            self.abandon_transfer(cx, state, AbandonReason::Disk);
-        }
-        self.on_queue_dropped(cx, state);
     }
 
     /// Fetches the dropped bundles of the queue for the disk again, after a pause.
@@ -614,6 +605,10 @@ impl AntiEntropy {
 impl AntiEntropy {
     pub(crate) fn next_rows(&mut self, replica: &Replica) -> Option<TransferRows> {
         self.transfer.next_rows(replica)
+    }
+
+    pub(crate) fn on_transfer_rows_refused(&mut self, cx: &Context, rows: TransferRows) {
+        self.transfer.on_write_failed(cx, rows);
     }
 
     /// Applies durable transfer rows. Returns each change with its sender, and whether the session has ended,

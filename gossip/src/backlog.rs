@@ -10,6 +10,6 @@ use crate::spans::Spans;
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Backlog<'a> {
     pub(crate) dots: &'a Spans,
-    /// Whether the queue is short enough for requests of more entries.
+    /// Whether the queue is short enough for requests of more entries, and the disk takes them.
     pub(crate) has_room: bool,
 }

@@ -12,12 +12,13 @@
 
 use crate::backlog::Backlog;
 use crate::context::Context;
+use crate::disk_retry::DiskRetry;
 use crate::queue::{Batch, CommitDelay, Queue, ReceivedBundle, Write};
 use crate::spans::Spans;
 use crate::state::State;
 use crate::transfer::TransferRows;
 use crate::waits::Waits;
-use crate::{BatchId, Event, Output, RequestId, Wait, WriteError};
+use crate::{After, BatchId, Event, Output, RequestId, Wait, WriteError};
 use chinwag_base::limits::{
     BATCH_OPS_MAX, CHUNK_ENTRIES_MAX, COMMIT_BYTES_MAX, COMMIT_ENTRIES_MAX, PULL_BYTES_MAX, PULL_ENTRIES_MAX,
     UNTHROTTLED_GENERATIONS_MAX,
@@ -48,6 +49,7 @@ pub(crate) struct Commits {
     refused: Vec<(Dot, Refusal)>,
     /// Whether received bundles were dropped since the last [`Commits::take_has_dropped`].
     has_dropped: bool,
+    retry: DiskRetry,
     /// Expired values that this node should delete.
     expired: Vec<(Key, Dot)>,
     in_flight: Option<Batch>,
@@ -72,6 +74,7 @@ impl Commits {
             pending: Spans::default(),
             refused: Vec::new(),
             has_dropped: false,
+            retry: DiskRetry::Idle,
             expired: Vec::new(),
             in_flight: None,
             next_batch: 1,
@@ -87,12 +90,12 @@ impl Commits {
             Some(delay) if could_commit => Some(delay.until),
             _ => None,
         };
-        Moment::earliest(&[delay_ends, self.waits.next_deadline()])
+        Moment::earliest(&[delay_ends, self.retry.next_deadline(), self.waits.next_deadline()])
     }
 
     pub(crate) fn backlog(&self) -> Backlog<'_> {
-        let has_room = self.queue.entries() < PULL_ENTRIES_MAX && self.queue.bytes() < PULL_BYTES_MAX;
-        Backlog { dots: &self.pending, has_room }
+        let is_short = self.queue.entries() < PULL_ENTRIES_MAX && self.queue.bytes() < PULL_BYTES_MAX;
+        Backlog { dots: &self.pending, has_room: is_short && self.retry.is_idle() }
     }
 
     pub(crate) fn queue(&self) -> &Queue {
@@ -256,10 +259,24 @@ impl Commits {
         is_taken
     }
 
-    /// Drops all received bundles after a failed commit, because they may follow the failed ones.
-    pub(crate) fn drop_received(&mut self) {
+    /// Drops all received bundles after the commit of `failed`, because they may follow those in that batch.
+    /// The first is kept for a retry. Returns whether there were any.
+    pub(crate) fn drop_received(&mut self, failed: &Batch, now: Moment) -> bool {
+        let in_batch = failed.bundles.iter().find_map(|bundle| {
+            let path = *failed.paths.get(&bundle.first())?;
+            Some(ReceivedBundle { bundle: bundle.clone(), path, after: After::default() })
+        });
+        let Some(first) = in_batch.or_else(|| self.queue.pop_received(usize::MAX)) else { return false };
+        self.retry.keep(first, now);
+
         while self.queue.pop_received(usize::MAX).is_some() {}
         self.pending = Spans::default();
+        true
+    }
+
+    /// The bundle that the disk has refused, once it is time to queue it again.
+    pub(crate) fn take_due_retry(&mut self, now: Moment) -> Option<ReceivedBundle> {
+        self.retry.take_due(now)
     }
 
     pub(crate) fn is_disk_free(&self) -> bool {
@@ -287,6 +304,7 @@ impl Commits {
     /// Stages queued entries, up to the size of a commit, and sends them to the disk.
     /// Returns the batch only if it is already finished, because every entry was refused or a duplicate.
     pub(crate) fn commit(&mut self, cx: &mut Context, state: &mut State) -> Option<Batch> {
+        self.retry.finish_if_written(&self.pending);
         if self.queue.entries() == 0 && self.expired.is_empty() {
             return None;
         }

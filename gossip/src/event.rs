@@ -254,8 +254,6 @@ pub enum AbandonReason {
     LaneFull,
     /// The peer didn't deliver entries or cells that its clock covers.
     Undelivered,
-    /// The local disk failed to write the received data.
-    Disk,
 }
 
 /// Why a message was refused.

@@ -361,6 +361,7 @@ impl Gossip {
     }
 
     fn on_tick(&mut self) {
+        self.retry_refused_bundle();
         let Gossip { cx, state, commits, .. } = self;
         commits.expire_waits(cx, state);
         self.indirect_agreement.on_tick(cx, state);
@@ -586,8 +587,11 @@ impl Gossip {
             cx.reply_to_write(*request, Err(WriteError::Storage(why.clone())));
         }
         cx.event(Event::StorageFailed { entries, why: why.to_string() });
-        self.anti_entropy.disk_failed(cx, state, batch.transferred.is_some());
-        self.commits.drop_received();
+        if let Some(rows) = batch.transferred {
+            self.anti_entropy.on_transfer_rows_refused(cx, rows);
+        } else if self.commits.drop_received(&batch, cx.now()) {
+            self.anti_entropy.on_queue_dropped(cx, state);
+        }
     }
 }
 

@@ -32,6 +32,7 @@ pub(crate) use rows::TransferRows;
 pub(crate) use server::CellServer;
 
 use crate::context::Context;
+use crate::disk_retry::DISK_RETRY_DELAY;
 use crate::peer::Peer;
 use crate::state::State;
 use crate::{Event, Message};
@@ -63,6 +64,8 @@ pub(crate) struct Transfer {
     rows: Vec<(NodeId, Row)>,
     /// Whether rows are being written.
     is_writing: bool,
+    /// After the disk has refused rows, none is written or requested until this time.
+    retry_at: Option<Moment>,
     /// Peers that have had the local clock but a different state for too long.
     differing: BTreeSet<NodeId>,
     /// Peers for which `Corrupt` was emitted (same clock, different state), and whose pending removals are
@@ -136,6 +139,7 @@ impl Transfer {
             next_number: 1,
             rows: Vec::new(),
             is_writing: false,
+            retry_at: None,
             differing: BTreeSet::new(),
             corrupt: BTreeSet::new(),
             waits_since: None,
@@ -167,7 +171,7 @@ impl Transfer {
     }
 
     fn waits_for_disk(&self) -> bool {
-        self.is_writing || !self.rows.is_empty()
+        self.is_writing || self.retry_at.is_some() || !self.rows.is_empty()
     }
 
     #[cfg(test)]
@@ -385,7 +389,7 @@ impl Transfer {
 impl Transfer {
     /// The rows to be written next, if any. Answered by [`Transfer::apply`] or [`Transfer::on_write_failed`].
     pub(crate) fn next_rows(&mut self, replica: &Replica) -> Option<TransferRows> {
-        if self.rows.is_empty() {
+        if self.rows.is_empty() || self.retry_at.is_some() {
             return None;
         }
         self.is_writing = true;
@@ -404,10 +408,24 @@ impl Transfer {
         Some(TransferRows { rows, replaced })
     }
 
-    /// Handles a failed disk write of transfer rows.
-    /// The session resumes later from its last durable position.
-    pub(crate) fn on_write_failed(&mut self) {
+    /// Keeps the rows that the disk has refused for a retry, so that they don't cross the network again.
+    pub(crate) fn on_write_failed(&mut self, cx: &Context, refused: TransferRows) {
         self.is_writing = false;
+        self.retry_at = Some(cx.now() + DISK_RETRY_DELAY);
+        // Without a request the peer is gone, or the rows are this node's own and are planned again.
+        if let Some(request) = &mut self.request {
+            // The disk may have refused the replaced values too.
+            request.replaced = None;
+            self.rows = refused.rows;
+        }
+    }
+
+    pub(crate) fn retry_at(&self) -> Option<Moment> {
+        self.retry_at
+    }
+
+    pub(crate) fn on_tick(&mut self, now: Moment) {
+        self.retry_at.take_if(|at| *at <= now);
     }
 
     /// Applies durable rows. Returns the changes with their sender, and whether the session has ended.

@@ -218,6 +218,17 @@ impl Gossip {
         true
     }
 
+    /// Queues the bundle that the disk has refused, if that is due: see `disk_retry`.
+    pub(super) fn retry_refused_bundle(&mut self) {
+        if let Some(received) = self.commits.take_due_retry(self.cx.now())
+            && !self.is_known(&received.bundle)
+            && !self.is_unwanted(&received.bundle)
+        {
+            // If the queue is full, the bundle is fetched again with the other dropped ones.
+            self.enqueue(received);
+        }
+    }
+
     /// Queues a bundle for the disk. Returns false if the queue is full.
     fn enqueue(&mut self, received: ReceivedBundle) -> bool {
         let new: Vec<Dot> = self.missing_dots(&received.bundle).collect();

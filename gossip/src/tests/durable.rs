@@ -300,7 +300,7 @@ fn catching_up_survives_a_disk_that_was_full_meanwhile() {
     world.connect(0, 1);
     world.run(3_500 * MS);
     assert!(world.gossip(1).replica().is_empty());
-    assert!(world.traffic.pulled >= 2_048, "it did try");
+    assert!(world.count(|e| matches!(e, Event::StorageFailed { .. })) >= 3, "it did try");
     world.set_disk_full(1, false);
     world.run_until(2_000 * MS, "it has caught up, with no write of its own", |w| w.is_settled());
 }

@@ -191,3 +191,24 @@ fn the_small_first_request_hardly_delays_a_fast_link() {
         assert!(took <= fixed_size_time.mul_f64(1.1));
     }
 }
+
+#[test]
+fn a_member_with_a_full_disk_downloads_nothing_until_it_has_room() {
+    for config in [Config::default(), without_log()] {
+        let mut world = overlay(2, config);
+        miss(&mut world, 300, 10_000, 20);
+        world.connect_all();
+        world.run_until(5 * SECOND, "it has a key", |w| w.gossip(LAPTOP).replica().cells() > 0);
+        world.set_disk_full(LAPTOP, true);
+        world.run(5 * SECOND);
+
+        world.traffic = Traffic::default();
+        world.run(120 * SECOND);
+        for name in ["chunk", "context", "slice"] {
+            assert_eq!(world.traffic.by_name.get(name), None, "{name}");
+        }
+
+        world.set_disk_full(LAPTOP, false);
+        world.run_until(4 * SECOND, "it has caught up", |w| w.is_settled() && w.digests().len() == 1);
+    }
+}

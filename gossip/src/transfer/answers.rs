@@ -218,6 +218,10 @@ impl Transfer {
 
     /// Drops the open request, and returns the peer that it was sent to.
     pub(crate) fn abandon(&mut self) -> Option<NodeId> {
+        // Rows that the disk has refused could otherwise be applied long after their sender's eviction.
+        if self.retry_at.is_some() {
+            self.rows.clear();
+        }
         Some(self.request.take()?.peer)
     }
 }
