@@ -22,6 +22,7 @@
 use crate::backlog::Backlog;
 use crate::context::Context;
 use crate::exchange::Exchanges;
+use crate::held::HOLD_TIMEOUT;
 use crate::peer::{Comparison, Peer};
 use crate::pull::{ChunkOutcome, FetchedBundles, Pull, Urgency, answer_want, latest_bundles};
 use crate::state::State;
@@ -476,6 +477,27 @@ impl AntiEntropy {
         }
     }
 
+    /// Records that a pushed bundle of `author` didn't have to be held back.
+    pub(crate) fn on_push_in_order(&mut self, cx: &Context, state: &State, author: NodeId) {
+        // A member can make up authors.
+        if state.members().get(author).is_some() {
+            self.pull.on_push_in_order(author, cx.now());
+        }
+    }
+
+    pub(crate) fn on_held_released(&mut self, author: NodeId, now: Moment) {
+        self.pull.on_held_released(author, now);
+    }
+
+    pub(crate) fn on_pause_ended(&mut self, now: Moment) {
+        self.pull.on_pause_ended(now);
+    }
+
+    /// Whether this node has just ended a pause of the pushes, and fetches the last writes before them.
+    pub(crate) fn is_closing_gap(&self, now: Moment) -> bool {
+        self.pull.is_closing_gap(now)
+    }
+
     pub(crate) fn on_entry_refused(&mut self, cx: &Context, dot: Dot, why: &Refusal) {
         self.pull.back_off_refused_dot(dot, why, cx.now());
     }
@@ -574,6 +596,12 @@ impl AntiEntropy {
 
     pub(crate) fn is_catching_up(&self) -> bool {
         self.pull.is_catching_up() || self.transfer.peer().is_some()
+    }
+
+    /// Whether a held bundle from `sender` would probably time out before the running fetch ends.
+    pub(crate) fn is_far_behind(&self, sender: NodeId, now: Moment) -> bool {
+        !self.is_closing_gap(now)
+            && self.pull.fetching_since(sender).is_some_and(|since| since + HOLD_TIMEOUT / 2 <= now)
     }
 
     /// Whether this node is catching up from a peer's log, and not by a state transfer.

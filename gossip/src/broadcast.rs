@@ -35,6 +35,7 @@
 
 use crate::context::Context;
 use crate::frames::{fits, gossip_frames, split_clock};
+use crate::push_pauses::PAUSE_TIME;
 use crate::state::State;
 use crate::{After, Message, Path};
 use chinwag_base::limits::{ACK_BYTES_MAX, EAGER_PEERS_MAX, INITIAL_EAGER_PEERS, TREE_FIRST_SENDERS_MAX};
@@ -53,6 +54,8 @@ pub(crate) struct Broadcast {
     grafts: BTreeMap<NodeId, Moment>,
     /// When each peer last sent a graft.
     grafted: BTreeMap<NodeId, Moment>,
+    /// The peers that have asked for a pause of the pushes, and when it ends.
+    paused: BTreeMap<NodeId, Moment>,
     /// Until this time, duplicates along a second tree path aren't pruned.
     /// Set when a missing entry had to be fetched.
     dual_path_until: Option<Moment>,
@@ -88,7 +91,8 @@ impl Broadcast {
         if !can_push_to_all_members(cx, state) {
             return self.forward(cx, state, own, after, None);
         }
-        let all: Vec<NodeId> = state.live_peers().map(|(id, _)| id).collect();
+        let all: Vec<NodeId> =
+            state.live_peers().map(|(id, _)| id).filter(|id| !self.is_paused(cx, *id)).collect();
         for (bundles, after) in gossip_frames(own, after) {
             cx.send_all(all.clone(), Message::Push { bundles, after });
         }
@@ -106,11 +110,23 @@ impl Broadcast {
         for bundle in &bundles {
             self.record(bundle.first(), ReceivedCopies { first: from, count: 1 });
         }
-        let next: Vec<NodeId> =
-            self.eager.iter().copied().filter(|id| Some(*id) != from && state.is_alive(*id)).collect();
+        let is_next = |id: &NodeId| Some(*id) != from && state.is_alive(*id) && !self.is_paused(cx, *id);
+        let next: Vec<NodeId> = self.eager.iter().copied().filter(is_next).collect();
         for (bundles, after) in gossip_frames(bundles, after) {
             cx.send_all(next.clone(), Message::Relay { bundles, after });
         }
+    }
+
+    fn is_paused(&self, cx: &Context, peer: NodeId) -> bool {
+        self.paused.get(&peer).is_some_and(|until| cx.now() < *until)
+    }
+
+    pub(crate) fn on_pause(&mut self, cx: &Context, from: NodeId) {
+        self.paused.insert(from, cx.now() + PAUSE_TIME);
+    }
+
+    pub(crate) fn on_resume(&mut self, from: NodeId) {
+        self.paused.remove(&from);
     }
 
     fn record(&mut self, dot: Dot, copies: ReceivedCopies) {
@@ -176,7 +192,8 @@ impl Broadcast {
             }
         }
         if !relayed.is_empty() {
-            let lazy_peers = state.live_peers().filter(|(id, _)| !self.eager.contains(id));
+            let lazy_peers =
+                state.live_peers().filter(|(id, _)| !self.eager.contains(id) || self.is_paused(cx, *id));
             for (id, peer) in lazy_peers {
                 for dot in &relayed {
                     if !peer.covers(*dot) {
@@ -237,6 +254,7 @@ impl Broadcast {
         self.useful.remove(&peer);
         self.grafts.remove(&peer);
         self.grafted.remove(&peer);
+        self.paused.remove(&peer);
     }
 
     /// Makes a connection eager. Above the limit, prunes a connection to a dead member, or else the least

@@ -279,6 +279,10 @@ impl Commits {
         self.retry.take_due(now)
     }
 
+    pub(crate) fn is_disk_refusing(&self) -> bool {
+        !self.retry.is_idle()
+    }
+
     pub(crate) fn is_disk_free(&self) -> bool {
         self.in_flight.is_none()
     }

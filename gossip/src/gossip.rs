@@ -25,6 +25,7 @@ use crate::deferred::DeferredMessages;
 use crate::held::HeldBundles;
 use crate::indirect_agreement::IndirectAgreement;
 use crate::peer::Peer;
+use crate::push_pauses::PushPauses;
 use crate::queue::{Batch, Write};
 use crate::state::State;
 use crate::stuck::StuckSyncDetector;
@@ -48,6 +49,7 @@ pub struct Gossip {
     broadcast: Broadcast,
     frontier: Frontier,
     held: HeldBundles,
+    pauses: PushPauses,
     deferred: DeferredMessages,
     anti_entropy: AntiEntropy,
     agreement: Agreement,
@@ -90,6 +92,7 @@ impl Gossip {
             broadcast: Broadcast::default(),
             frontier: Frontier::new(replica, state.versions()),
             held: HeldBundles::default(),
+            pauses: PushPauses::default(),
             deferred: DeferredMessages::default(),
             anti_entropy: AntiEntropy::new(&mut cx),
             agreement,
@@ -243,6 +246,7 @@ impl Gossip {
         self.traces.answer_finished_traces(cx, state);
         // Anti-entropy may have rows for the disk.
         self.commit();
+        self.review_push_pauses();
         if !self.replica().integrity().may_read_all() && self.completion.check(&self.state) {
             self.end_loss(false);
         }
@@ -336,6 +340,7 @@ impl Gossip {
         }
         // Nothing is kept from an earlier connection, because the peer may have returned with another disk.
         state.connect(peer, Peer::default());
+        self.pauses.on_peer_disconnected(peer);
         self.deferred.on_peer_disconnected(peer);
         self.indirect_agreement.on_peer_disconnected(peer);
         self.completion.on_peer_disconnected(peer);
@@ -353,6 +358,7 @@ impl Gossip {
         if was_connected {
             self.broadcast.on_peer_disconnected(peer);
             self.held.on_peer_disconnected(peer);
+            self.pauses.on_peer_disconnected(peer);
             self.deferred.on_peer_disconnected(peer);
             self.indirect_agreement.on_peer_disconnected(peer);
             self.completion.on_peer_disconnected(peer);
@@ -370,6 +376,9 @@ impl Gossip {
                 // The peer can't be asked now, so its timer starts again.
                 self.broadcast.on_announcement(cx, peer);
             }
+        }
+        if !self.anti_entropy.is_closing_gap(cx.now()) {
+            self.held.drop_timed_out(cx.now());
         }
         for peer in self.held.take_overdue_senders(cx) {
             self.anti_entropy.request_past_of_held(cx, state, commits.backlog(), peer);
@@ -479,6 +488,8 @@ impl Gossip {
             }
             Message::Prune => self.broadcast.on_prune(from),
             Message::Graft => self.broadcast.on_graft(cx, state, from),
+            Message::PausePushes => self.broadcast.on_pause(cx, from),
+            Message::ResumePushes => self.broadcast.on_resume(from),
             Message::Ack { clock } => {
                 if let Err(why) = state.record_acknowledgement(from, &clock) {
                     return cx.refuse(from, why);

@@ -22,7 +22,7 @@ use std::time::Duration;
 
 /// Time after which a held bundle is dropped, because the fetches from its sender haven't brought it. The
 /// next exchange with any member that has the bundle will.
-const HOLD_TIMEOUT: Duration = Duration::from_secs(2);
+pub(crate) const HOLD_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Default)]
 pub(crate) struct HeldBundles {
@@ -118,12 +118,17 @@ impl HeldBundles {
         firsts.map(|held| held.fetch_at).min()
     }
 
+    pub(crate) fn drop_timed_out(&mut self, now: Moment) {
+        for stream in self.streams() {
+            while self.take_first_if(stream, |held| held.since + HOLD_TIMEOUT <= now).is_some() {}
+        }
+    }
+
     /// The peers to fetch from now. A peer is named again after each `gap_timeout`, because a relay may not
     /// have the missing write yet, until its bundles are released or have timed out.
     pub(crate) fn take_overdue_senders(&mut self, cx: &Context) -> Vec<NodeId> {
         let mut overdue = Vec::new();
         for stream in self.streams() {
-            while self.take_first_if(stream, |held| held.since + HOLD_TIMEOUT <= cx.now()).is_some() {}
             let Some(bundles) = self.streams.get_mut(&stream) else { continue };
             if let Some(held) = bundles.values_mut().next()
                 && held.fetch_at <= cx.now()

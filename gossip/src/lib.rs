@@ -79,7 +79,7 @@
 //!
 //! The side that *lacks* entries requests them, one chunk at a time ([`Message::Want`]), as long as its queue
 //! for the disk is short. It states the size, which follows the speed of the link (`pacing`). The sender
-//! keeps no state.
+//! keeps no state. A node that is far behind, or whose disk is full, pauses the pushes to it (`push_pauses`).
 //!
 //! # Retention
 //!
@@ -119,6 +119,7 @@
 //! | `Broadcast` | the tree on which new entries travel | | `broadcast.rs` |
 //! | `Frontier` | the writes that the next own write follows | | `after.rs` |
 //! | `HeldBundles` | pushed bundles that wait for a write that they follow | | `held.rs` |
+//! | `PushPauses` | the peers that were asked not to push for now | | `push_pauses.rs` |
 //! | `DeferredMessages` | messages that name an own write whose fsync is running | | `deferred.rs` |
 //! | `Agreement` | which members are in sync, and since when one lacks a write | `State`: records the clock of a peer in sync | `agreement.rs` |
 //! | `IndirectAgreement` | in a partial mesh, the peers' bitmaps of members in sync | `State`: records those members | `indirect_agreement.rs` |
@@ -167,6 +168,7 @@ mod pacing;
 mod peer;
 mod peer_clock;
 mod pull;
+mod push_pauses;
 mod queue;
 mod spans;
 mod state;

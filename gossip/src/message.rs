@@ -6,6 +6,7 @@
 //! | purpose | messages | explained in |
 //! |---|---|---|
 //! | spread new writes | `Push`, `Relay`, `Ack`, `Prune`, `Graft` | `broadcast` |
+//! | stop pushes that would be dropped | `PausePushes`, `ResumePushes` | `push_pauses` |
 //! | learn which members are in sync | `Summary`, `Agreeing` | `summaries`, `indirect_agreement` |
 //! | find a difference | `Compare`, `Same`, `Report`, `WantClock`, `Latest` | `anti_entropy` |
 //! | fetch missing writes | `Want`, `Chunk` | `pull` |
@@ -218,6 +219,10 @@ pub enum Message {
         #[serde(with = "packed::bundles")]
         bundles: Vec<Arc<Bundle>>,
     },
+    /// Bulk lane: the sender would drop a `Push` or a `Relay`, so it gets none for the next 30 s.
+    PausePushes,
+    /// Bulk lane: ends that pause.
+    ResumePushes,
 }
 
 /// A request for the next bundles of the receiver's log that the sender lacks.
@@ -328,6 +333,8 @@ impl Message {
             | Message::Same { .. }
             | Message::Report(_)
             | Message::WantClock
+            | Message::PausePushes
+            | Message::ResumePushes
             | Message::Want(_)
             | Message::Latest { .. }
             | Message::Chunk { .. }
@@ -390,6 +397,8 @@ impl Message {
             | Message::Compare { .. }
             | Message::Same { .. }
             | Message::WantClock
+            | Message::PausePushes
+            | Message::ResumePushes
             | Message::Open { .. }
             | Message::Context { context: None, .. }
             | Message::Cells { .. }
@@ -411,6 +420,8 @@ impl Message {
             Message::Relay { .. } => "relay",
             Message::Prune => "prune",
             Message::Graft => "graft",
+            Message::PausePushes => "pause-pushes",
+            Message::ResumePushes => "resume-pushes",
             Message::Ack { .. } => "ack",
             Message::Summary { .. } => "summary",
             Message::Agreeing { .. } => "agreeing",

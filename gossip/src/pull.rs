@@ -28,6 +28,7 @@
 //! A write is *urgent* if a peer has announced it and it didn't arrive (`broadcast`), or if a pushed bundle
 //! waits for it (`held`). It is requested at once, without a turn, unless an answer is already arriving.
 
+mod push_flow;
 mod requests;
 mod server;
 
@@ -41,6 +42,7 @@ use crate::state::State;
 use chinwag_base::limits::{CHUNK_ENTRIES_MAX, URGENT_REQUESTS_MAX};
 use chinwag_base::{Moment, NodeId};
 use chinwag_crdt::{Bundle, Clock, Dot};
+use push_flow::PushFlow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -68,10 +70,11 @@ pub(crate) struct Pull {
     next_number: u32,
     /// The number of each peer's oldest abandoned request whose answer may still arrive.
     abandoned: BTreeMap<NodeId, u32>,
-    /// Whether the last answer has announced a further chunk.
-    has_more_chunks: bool,
+    /// When the fetch began, if its last answer has announced a further chunk.
+    long_fetch_began: Option<Moment>,
     /// The end of the last state transfer.
     transferred_at: Option<Moment>,
+    pushes: PushFlow,
     refused: Backoff,
     /// Dots that are refused until the writes that they remove have arrived.
     early: Backoff,
@@ -192,8 +195,9 @@ impl Pull {
             requests: BTreeMap::new(),
             next_number: 1,
             abandoned: BTreeMap::new(),
-            has_more_chunks: false,
+            long_fetch_began: None,
             transferred_at: None,
+            pushes: PushFlow::default(),
             refused: Backoff::default(),
             early: Backoff::default(),
             paused_until: None,
@@ -207,7 +211,7 @@ impl Pull {
             Some(turn) if turn.progress != Progress::Overdue => self.overdue_at(cx, turn.peer),
             _ => None,
         };
-        Moment::earliest(&[timeouts.min(), overdue_at, self.paused_until])
+        Moment::earliest(&[timeouts.min(), overdue_at, self.paused_until, self.pushes.next_deadline()])
     }
 
     pub(crate) fn has_open_requests(&self) -> bool {
@@ -228,6 +232,17 @@ impl Pull {
             }
             Progress::Long => true,
             Progress::Overdue => false,
+        }
+    }
+
+    /// The start of the running fetch for which a held bundle from `sender` has to wait.
+    pub(crate) fn fetching_since(&self, sender: NodeId) -> Option<Moment> {
+        let sent_at = |peer: NodeId| self.requests.get(&peer).map(|request| request.sent_at);
+        match self.turn {
+            Some(turn) if self.is_receiving() => {
+                Moment::earliest(&[self.long_fetch_began, sent_at(turn.peer), sent_at(sender)])
+            }
+            _ => sent_at(sender),
         }
     }
 
@@ -276,7 +291,7 @@ impl Pull {
                 return;
             }
             let has_time_left = cx.now() < turn.began + cx.config().turn_timeout;
-            if !awaits_answer && has_time_left && self.is_worth_asking(turn.peer, state, backlog) {
+            if !awaits_answer && has_time_left && self.is_worth_asking(cx, turn.peer, state, backlog) {
                 return self.request_in_turn(cx, state, backlog, turn.peer, turn.began);
             }
         }
@@ -285,7 +300,7 @@ impl Pull {
         }
         self.turn = None;
         if !self.has_open_requests() {
-            self.has_more_chunks = false;
+            self.long_fetch_began = None;
         }
     }
 
@@ -308,7 +323,7 @@ impl Pull {
         // start.
         peers.sort_by_key(|id| (!state.is_alive(*id), cx.pacing().is_slow(*id, cx.now()), Some(*id) == last));
         for &peer in &peers {
-            if self.is_worth_asking(peer, state, backlog) {
+            if self.is_worth_asking(cx, peer, state, backlog) {
                 return Some(peer);
             }
         }
@@ -316,7 +331,8 @@ impl Pull {
         let may_serve_cells = |(id, source): (&NodeId, &Source)| {
             matches!(source, Source::Cut { .. }) && state.can_serve_cells(*id)
         };
-        if self.has_open_requests() || self.sources.iter().any(may_serve_cells) {
+        let is_postponed = self.pushes.next_deadline().is_some();
+        if self.has_open_requests() || is_postponed || self.sources.iter().any(may_serve_cells) {
             return None;
         }
         let has_remainder = |id: &NodeId| {
@@ -329,18 +345,20 @@ impl Pull {
 
     /// Whether the log of the peer `id` may have missing writes, and the peer may be asked now. Forgets a
     /// source that has none.
-    fn is_worth_asking(&mut self, id: NodeId, state: &State, backlog: Backlog<'_>) -> bool {
+    fn is_worth_asking(&mut self, cx: &Context, id: NodeId, state: &State, backlog: Backlog<'_>) -> bool {
         if !self.may_ask(id, state, backlog) {
             return false;
         }
         let Some(source) = self.sources.get(&id) else { return false };
         let Some(peer) = state.peers().get(&id) else { return false };
-        let is_worth_it = matches!(source, Source::Reading { .. })
-            || self.first_missing(peer.known_clock(), state, backlog).is_some();
-        if !is_worth_it {
-            self.sources.remove(&id);
+        if matches!(source, Source::Reading { .. }) {
+            return true;
         }
-        is_worth_it
+        let Some(missing) = self.first_missing(peer.known_clock(), state, backlog) else {
+            self.sources.remove(&id);
+            return false;
+        };
+        !self.pushes.postpones(missing.replica.node, cx.now())
     }
 
     fn may_ask(&self, id: NodeId, state: &State, backlog: Backlog<'_>) -> bool {
@@ -429,7 +447,7 @@ impl Pull {
 
     /// Whether the open request to the peer `id` belongs to a fetch of several chunks.
     fn is_long_fetch(&self, id: NodeId, state: &State) -> bool {
-        if self.has_more_chunks {
+        if self.long_fetch_began.is_some() {
             return true;
         }
         let Some(request) = self.requests.get(&id) else { return false };
@@ -475,7 +493,7 @@ impl Pull {
 
         // An urgent or a late answer takes a free turn, so that no other peer is asked for the same bytes.
         if self.turn.is_none() && cx.now() < request.overdue_at(cx, peer) {
-            let progress = if self.has_more_chunks { Progress::Long } else { Progress::Short };
+            let progress = if self.long_fetch_began.is_some() { Progress::Long } else { Progress::Short };
             self.turn = Some(Turn { peer, began: request.sent_at, progress });
         }
     }
@@ -486,6 +504,7 @@ impl Pull {
         if self.paused_until.is_some_and(|until| until <= cx.now()) {
             self.paused_until = None;
         }
+        self.pushes.on_tick(cx.now());
         self.refused.expire(cx.now());
         self.early.expire(cx.now());
         let overdue_at = self.turn.and_then(|turn| self.overdue_at(cx, turn.peer));
@@ -522,6 +541,31 @@ impl Pull {
     pub(crate) fn on_clock_report(&mut self, peer: NodeId) {
         self.sources.entry(peer).or_insert(Source::Reported);
         self.is_due = true;
+    }
+
+    pub(crate) fn on_push_in_order(&mut self, author: NodeId, now: Moment) {
+        self.pushes.on_push_in_order(author, now);
+    }
+
+    pub(crate) fn on_pause_ended(&mut self, now: Moment) {
+        self.pushes.on_pause_ended(now);
+    }
+
+    pub(crate) fn is_closing_gap(&self, now: Moment) -> bool {
+        self.pushes.is_closing_gap(now)
+    }
+
+    /// Stops reading the logs once the gap after a pause is closed, because the pushes bring the rest.
+    pub(crate) fn on_held_released(&mut self, author: NodeId, now: Moment) {
+        self.pushes.on_push_in_order(author, now);
+        if !self.is_closing_gap(now) {
+            return;
+        }
+        for source in self.sources.values_mut() {
+            if matches!(source, Source::Reading { accepts_gaps: false, .. }) {
+                *source = Source::Reported;
+            }
+        }
     }
 
     /// Starts anew with a peer on a new connection. If a log was cut, this peer's log is tried too.

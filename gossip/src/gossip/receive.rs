@@ -71,6 +71,11 @@ impl Gossip {
     ) {
         // The dots are known, but a malicious author may have signed other content for them.
         self.cx.report_fork(&self.state, &bundle);
+        self.anti_entropy.on_push_in_order(&self.cx, &self.state, bundle.author());
+        // A long fetch has overtaken the pushes, so each write crosses the link twice.
+        if self.anti_entropy.is_far_behind(from, self.cx.now()) {
+            self.pauses.request(&mut self.cx, from);
+        }
         // No commit follows that would acknowledge these entries, and their writer may be waiting for that.
         if bundle.author() == from && self.is_durable(&bundle) {
             outcome.to_acknowledge.insert(bundle.first().replica);
@@ -93,6 +98,10 @@ impl Gossip {
     ) {
         let bundle = received.bundle.clone();
         let is_ready = received.check_past(&self.state, self.commits.backlog());
+        let would_time_out = !is_ready && self.anti_entropy.is_far_behind(from, self.cx.now());
+        if would_time_out || self.commits.is_disk_refusing() {
+            self.pauses.request(&mut self.cx, from);
+        }
         // If this copy is ready while an earlier one is still held, the earlier one came with an invented
         // list of the writes that it follows. Then the tree needs this copy, and this connection.
         let replaces_held_copy = || is_ready && self.held.contains(bundle.first());
@@ -104,6 +113,7 @@ impl Gossip {
         // circulate forever.
         let is_forwarded = is_relayed && !is_duplicate && self.replica().would_accept(&bundle);
         if is_ready {
+            self.anti_entropy.on_push_in_order(&self.cx, &self.state, bundle.author());
             if !self.enqueue(received) {
                 outcome.dropped += bundle.entries().len();
                 return;
@@ -118,6 +128,15 @@ impl Gossip {
         outcome.has_new = true;
         if is_forwarded {
             outcome.to_forward.push(bundle);
+        }
+    }
+
+    /// Lets the peers push again, once this node can use their pushes.
+    pub(super) fn review_push_pauses(&mut self) {
+        let now = self.cx.now();
+        let is_needed = |peer| self.commits.is_disk_refusing() || self.anti_entropy.is_far_behind(peer, now);
+        if self.pauses.renew_or_end(&mut self.cx, is_needed) {
+            self.anti_entropy.on_pause_ended(now);
         }
     }
 
@@ -212,6 +231,9 @@ impl Gossip {
         let Some(received) = self.held.take_if_ready(stream, is_ready) else { return false };
         let entries = received.bundle.entries().len();
         let is_needed = !self.is_known(&received.bundle) && !self.is_unwanted(&received.bundle);
+        if is_needed {
+            self.anti_entropy.on_held_released(received.bundle.author(), self.cx.now());
+        }
         if is_needed && !self.enqueue(received) {
             self.anti_entropy.on_queue_overflow(&mut self.cx, stream.sender, entries);
         }

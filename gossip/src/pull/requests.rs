@@ -14,9 +14,12 @@ use crate::frames::split_clock;
 use crate::pacing::PartialAnswer;
 use crate::state::State;
 use crate::{LogAnswer, Message, Refusal, Want};
-use chinwag_base::limits::CLOCK_PART_BYTES_MAX;
+use chinwag_base::limits::{CHUNK_BYTES_MIN, CLOCK_PART_BYTES_MAX};
 use chinwag_base::{NodeId, ReplicaId};
 use chinwag_crdt::Dot;
+
+/// How many times smaller the chunks are that close the gap after a pause: see `push_flow`.
+const GAP_CHUNK_DIVISOR: usize = 4;
 
 impl Pull {
     /// Asks the peer `to` for the next chunk of its log.
@@ -56,7 +59,8 @@ impl Pull {
         let clock = parts.swap_remove(0);
         let number = self.next_number;
         self.next_number = number.wrapping_add(1);
-        let bytes_max = cx.pacing().bytes_max(to) as u32;
+        let divisor = if self.is_closing_gap(cx.now()) { GAP_CHUNK_DIVISOR } else { 1 };
+        let bytes_max = CHUNK_BYTES_MIN.max(cx.pacing().bytes_max(to) / divisor) as u32;
         cx.send(to, Message::Want(Want { number, clock, position, accepts_gaps, bytes_max }));
         // A log with gaps may lack any write, so no particular one is expected from it.
         let expected =
@@ -103,7 +107,7 @@ impl Pull {
 
         let now = cx.now();
         let is_full = matches!(answer, LogAnswer::Bundles { next: Some(_), .. });
-        cx.pacing_mut().on_request_ended(from, request.sent_at, now, is_full);
+        cx.pacing_mut().on_request_ended(from, request.sent_at, now, is_full && !self.is_closing_gap(now));
         if is_full && request.is_repeated {
             cx.pacing_mut().on_spurious_timeout();
         }
@@ -128,7 +132,7 @@ impl Pull {
             if !has_new {
                 return self.on_useless_answer(state, from, &request);
             }
-            self.has_more_chunks = true;
+            self.long_fetch_began.get_or_insert(request.sent_at);
             self.sources.insert(from, Source::Reading { position, accepts_gaps: request.accepts_gaps });
         } else if request.expected.is_some_and(is_omitted) {
             // The log has ended without a write that the peer claims to have.
@@ -139,7 +143,8 @@ impl Pull {
             // fetch. So the log is read again from its start.
             self.sources.insert(from, Source::Reported);
         } else {
-            self.has_more_chunks = false;
+            self.long_fetch_began = None;
+            self.pushes.on_fetch_ended(now.since(request.sent_at), now);
             // This node now has all that the peer had, so its earlier reports are dealt with.
             if matches!(self.sources.get(&from), Some(Source::Reported)) {
                 self.sources.remove(&from);

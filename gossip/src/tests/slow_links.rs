@@ -3,7 +3,7 @@
 
 use super::downlink::Downlink;
 use super::world::*;
-use crate::{Config, Event, Input};
+use crate::{Config, Event, Input, Message};
 use chinwag_base::limits::VALUE_BYTES_MAX;
 use std::time::Duration;
 
@@ -211,4 +211,84 @@ fn a_member_with_a_full_disk_downloads_nothing_until_it_has_room() {
         world.set_disk_full(LAPTOP, false);
         world.run_until(4 * SECOND, "it has caught up", |w| w.is_settled() && w.digests().len() == 1);
     }
+}
+
+/// Makes a write every `interval` for a second.
+fn write_for_a_second(world: &mut World, value_bytes: usize, interval: Duration) {
+    for _ in 0..SECOND.as_millis() / interval.as_millis() {
+        world.write(WRITER, vec![set("reading", &"v".repeat(value_bytes))]);
+        world.run(interval);
+    }
+}
+
+fn assert_overtakes_a_writer(peers: usize, interval: Duration) {
+    let mut world = overlay(peers, Config::default());
+    // The pushes take 70 % of the link, with their signatures and the headers of their packets.
+    let value_bytes = (87_500.0 * interval.as_secs_f64() / 1.05) as usize - 150;
+
+    world.partition(&[LAPTOP]);
+    for _ in 0..10 {
+        write_for_a_second(&mut world, value_bytes, interval);
+    }
+    world.nodes[LAPTOP].downlink = Some(Downlink::new(1_000));
+    world.connect_all();
+
+    // The spare 30 % carry the missed writes in 23 s. The laptop must be level after twice that time, and
+    // stay so.
+    let mut last_behind = 0;
+    for second in 1..=70 {
+        write_for_a_second(&mut world, value_bytes, interval);
+        let [ours, theirs] = [LAPTOP, WRITER].map(|node| world.gossip(node).replica().clock());
+        let lag = interval * theirs.count_minus(ours) as u32;
+        println!("{second} s: {lag:?} behind, {} writes fetched", world.traffic.pulled);
+        if lag > 500 * MS {
+            last_behind = second;
+        }
+    }
+    println!("{peers} peers, {value_bytes} bytes: level after {last_behind} s");
+    assert!(last_behind < 46, "{peers} peers");
+}
+
+#[test]
+fn a_member_overtakes_a_writer_that_takes_most_of_its_link() {
+    for peers in PEER_COUNTS {
+        assert_overtakes_a_writer(peers, 100 * MS);
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_member_overtakes_a_writer_of_small_values() {
+    for peers in PEER_COUNTS {
+        for interval in [10 * MS, 40 * MS] {
+            assert_overtakes_a_writer(peers, interval);
+        }
+    }
+}
+
+#[test]
+fn a_member_with_a_full_disk_gets_no_pushes_until_it_has_room() {
+    let mut world = overlay(1, Config::default());
+    world.set_disk_full(LAPTOP, true);
+    for _ in 0..70 {
+        write_for_a_second(&mut world, 100, 500 * MS);
+    }
+    assert_eq!(world.traffic.entries, 2);
+
+    world.set_disk_full(LAPTOP, false);
+    world.run_until(2 * SECOND, "it has caught up", |w| w.is_settled());
+    world.traffic = Traffic::default();
+    write_for_a_second(&mut world, 100, SECOND);
+    assert_eq!((world.traffic.entries, world.traffic.pulled), (1, 0));
+}
+
+#[test]
+fn a_pause_that_is_not_renewed_ends_and_hides_no_write() {
+    let mut world = overlay(1, Config::default());
+    world.handle(WRITER, Input::Message { from: id(LAPTOP), message: Message::PausePushes });
+    for _ in 0..35 {
+        write_for_a_second(&mut world, 100, SECOND);
+        assert!(world.is_settled());
+    }
+    assert_eq!(world.traffic.by_name["push"], 5);
 }

@@ -507,6 +507,7 @@ impl World {
                 assert!(context.clock == *durable || is_last_piece && durable.contains_all(&context.clock));
             }
             Message::Piece { piece, .. } => assert!(durable.contains_all(&piece.clock)),
+            Message::PausePushes | Message::ResumePushes => {}
             Message::NextPiece { .. } => {}
             Message::Same { .. } | Message::WantClock | Message::Want(_) => {}
             Message::Open { .. } | Message::Context { .. } | Message::Cells { .. } => {}

@@ -46,7 +46,7 @@ pub(crate) const DHT_SLOT: u8 = 1;
 pub(crate) const LOG_SLOT: u8 = u8::MAX;
 
 /// For each protocol version, oldest first, how many messages membership, gossip, the DHT and the log have.
-pub const MESSAGE_COUNTS: &[(u16, [u8; 4])] = &[(PROTOCOL_0_3, [19, 25, 16, 2])];
+pub const MESSAGE_COUNTS: &[(u16, [u8; 4])] = &[(PROTOCOL_0_3, [19, 27, 16, 2])];
 
 const VERSION: u8 = PROTOCOL_VERSION as u8;
 
