@@ -403,8 +403,12 @@ pub enum Fact {
         /// The versions with this chunk that the host itself names, or lists as restorable.
         listed: Vec<Key>,
     },
-    /// A step of a plan with files was executed: a command, a fault, or the end of a fault.
+    /// A step of a plan with files or a slow host was executed: a command, a fault, or the end of a fault.
     StepTaken,
+    /// A node sent writes from its log, or cells, in such a plan.
+    MissedWritesSent {
+        host: Host,
+    },
     /// A node sent the bytes of a chunk, in a run with files.
     ChunkSent {
         host: Host,

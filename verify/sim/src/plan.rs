@@ -145,6 +145,8 @@ pub struct NetworkPlan {
     pub reorder: f64,
     /// Bandwidth of a directed link in bytes per second; `None` for unlimited.
     pub bytes_per_second: Option<u64>,
+    /// If set, only the links to this host have that bandwidth, and their long frames share it.
+    pub slow_host: Option<Host>,
 }
 
 impl Default for NetworkPlan {
@@ -157,6 +159,7 @@ impl Default for NetworkPlan {
             duplicates: 0.0,
             reorder: 0.0,
             bytes_per_second: None,
+            slow_host: None,
         }
     }
 }
@@ -429,6 +432,8 @@ pub enum PlannedOp {
     ResetTally(u32),
     /// Write a new key under `ttl/`, with a ttl of this many milliseconds.
     Ttl(u64),
+    /// Write a new key under `large/`, with a value of this many bytes.
+    Large(usize),
 }
 
 impl Plan {
@@ -456,6 +461,11 @@ impl Plan {
             || self.network.bytes_per_second.is_some()
             || self.network.transport == Transport::Datagrams && self.network.duplicates > 0.0
             || self.has(|action| matches!(action, Action::Loss { .. }))
+    }
+
+    /// Whether the checker for endless work applies. It costs a second decoding of each bulk frame.
+    pub fn checks_endless_work(&self) -> bool {
+        self.files.is_some() || self.network.slow_host.is_some()
     }
 
     /// Whether `host` runs a hostile member.

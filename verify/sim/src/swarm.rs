@@ -5,6 +5,7 @@
 //! 2012). So each seed draws its kinds of fault, the size of the overlay,
 //! and the properties of network and clients.
 
+mod catch_up;
 mod files;
 mod households;
 mod lan;
@@ -88,6 +89,9 @@ pub fn draw(seed: u64, overrides: &Overrides) -> Plan {
     }
     if let Some(fault) = lan::LanFault::of_seed(seed).filter(|_| *overrides == Overrides::default()) {
         return lan::draw(seed, fault);
+    }
+    if catch_up::is_drawn_by(seed) && *overrides == Overrides::default() {
+        return catch_up::draw(seed);
     }
     // The world's generator has the same seed, so draw the plan from a different stream.
     let mut rng = ChaCha8Rng::seed_from_u64(seed);
@@ -281,6 +285,7 @@ fn draw_network(rng: &mut ChaCha8Rng, overrides: &Overrides) -> NetworkPlan {
         duplicates: if rng.random_bool(0.5) { 0.05 } else { 0.0 },
         reorder: if rng.random_bool(0.5) { 0.05 } else { 0.0 },
         bytes_per_second: rng.random_bool(0.2).then(|| rng.random_range(50_000..2_000_000)),
+        slow_host: None,
     };
     if overrides.quiet {
         network.loss = 0.0;

@@ -1,5 +1,5 @@
-//! An overlay that is left alone stops sending chunks, also while a disk is read-only, full or away. Once the
-//! disk works again, its member catches up within a minute.
+//! An overlay that is left alone stops sending chunks and missed writes, also while a disk is read-only, full
+//! or away. Once the disk works again, its member catches up within a minute.
 //!
 //! Each rule applies only if no command or fault intervenes, so it needs a plan with a long pause.
 
@@ -44,6 +44,10 @@ impl Checker for EndlessWork {
                 violations
                     .push(format!("{host} sends chunk {chunk} {seconds} s after the last command or fault"));
             }
+            Fact::MissedWritesSent { host } if idle > SETTLE_TIME => {
+                let seconds = idle.as_secs();
+                violations.push(format!("{host} sends writes {seconds} s after the last command or fault"));
+            }
             Fact::DiskRecovered { host, lacking, unneeded } if idle >= CATCH_UP_TIME => {
                 self.recoveries += 1;
                 let when = format!("a minute after the disk of {host} works again");
@@ -59,7 +63,7 @@ impl Checker for EndlessWork {
     }
 
     fn coverage(&self) -> Vec<(&'static str, u64)> {
-        vec![("idle periods with files", self.idle_periods), ("disks that caught up", self.recoveries)]
+        vec![("idle periods", self.idle_periods), ("disks that caught up", self.recoveries)]
     }
 }
 
@@ -81,6 +85,13 @@ mod tests {
     #[test]
     fn a_chunk_is_sent_only_in_the_minutes_after_a_step() {
         let sent = Fact::ChunkSent { host: Host(0), chunk: chunk() };
+        assert_eq!(violations([(10_000, Fact::StepTaken), (189_000, sent.clone())]), 0);
+        assert_eq!(violations([(10_000, Fact::StepTaken), (191_000, sent)]), 1);
+    }
+
+    #[test]
+    fn missed_writes_are_sent_only_in_the_minutes_after_a_step() {
+        let sent = Fact::MissedWritesSent { host: Host(0) };
         assert_eq!(violations([(10_000, Fact::StepTaken), (189_000, sent.clone())]), 0);
         assert_eq!(violations([(10_000, Fact::StepTaken), (191_000, sent)]), 1);
     }

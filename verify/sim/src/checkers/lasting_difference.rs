@@ -12,6 +12,8 @@ use std::time::Duration;
 const REPORTED_WITHIN: Duration = Duration::from_secs(70);
 /// A difference is observed once a second. After a gap longer than this, the checker counts a new difference.
 const GAP_MAX: Duration = Duration::from_millis(1_500);
+/// A host learns of the last progress by an exchange, which may wait behind long frames for this time.
+const LONG_FRAMES_MAX: Duration = Duration::from_secs(20);
 
 /// Tracks how long the states of connected hosts differ without progress.
 #[derive(Debug, Default)]
@@ -27,6 +29,8 @@ pub struct LastingDifference {
 struct Difference {
     states: Digest,
     since: Moment,
+    /// How long after `since` a long frame was still on its way between the two hosts.
+    delay: Duration,
     seen: Moment,
 }
 
@@ -41,13 +45,22 @@ impl Checker for LastingDifference {
             Fact::Started { host } => self.reported.retain(|(observer, _)| *observer != host),
             Fact::TimeSkipped { .. } => self.differences.clear(),
             Fact::DifferenceReported { host, peer } => _ = self.reported.insert((host, peer)),
+            Fact::BytesArrived { host, from } => {
+                for pair in [(host, from), (from, host)] {
+                    if let Some(difference) = self.differences.get_mut(&pair)
+                        && now.since(difference.since) <= LONG_FRAMES_MAX
+                    {
+                        difference.delay = now.since(difference.since);
+                    }
+                }
+            }
             Fact::Differs { host, peer, states } => {
-                let new = || Difference { states, since: now, seen: now };
+                let new = || Difference { states, since: now, delay: Duration::ZERO, seen: now };
                 let difference = self.differences.entry((host, peer)).or_insert_with(new);
                 if difference.states != states || now.since(difference.seen) > GAP_MAX {
                     *difference = new();
                 }
-                let due = difference.since + REPORTED_WITHIN;
+                let due = difference.since + difference.delay + REPORTED_WITHIN;
                 if std::mem::replace(&mut difference.seen, now) < due && due <= now {
                     self.checked += 1;
                     if !self.reported.contains(&(host, peer)) {

@@ -5,11 +5,12 @@ use crate::interceptor::Interceptor;
 use crate::observation::Host;
 use crate::plan::{Action, FileOp, FilePlan, NetworkPlan, Plan, PlannedOp, StatePlan, Step, WaitFor};
 use crate::run::run;
+use crate::swarm::{Overrides, draw};
 use chinwag_base::{Lane, NodeId};
 use chinwag_dht::{Id, Message};
 use chinwag_node::wire::{self, Frame};
-use chinwag_node::{Input, Output};
-use std::collections::BTreeSet;
+use chinwag_node::{Event, Input, Output};
+use std::collections::{BTreeMap, BTreeSet};
 
 const HOME: Host = Host(0);
 const PUT: Action =
@@ -125,4 +126,68 @@ fn a_leave_continues_while_its_bytes_arrive() {
     let outcome = run(&slow_plan(2, 40, 300_000, steps));
     assert!(outcome.failed.is_empty(), "{:#?}", outcome.failed);
     assert_eq!(outcome.exercised.get("leaves"), Some(&1));
+}
+
+/// The plans of the first seeds in which a laptop returns behind a slow link.
+fn catch_up_plans() -> impl Iterator<Item = Plan> {
+    (0..).map(|seed| draw(seed, &Overrides::default())).filter(|plan| plan.network.slow_host.is_some())
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_laptop_catches_up_behind_a_shared_slow_link() {
+    for plan in catch_up_plans().take(6) {
+        let outcome = run(&plan);
+        assert!(outcome.failed.is_empty(), "seed {}: {:#?}", plan.seed, outcome.failed);
+    }
+}
+
+/// A mutant that repeats its last request for writes whenever its disk has refused some.
+#[derive(Default)]
+struct FetchesForAFullDisk {
+    last_requests: BTreeMap<Host, (NodeId, u8, Vec<u8>)>,
+}
+
+impl Interceptor for FetchesForAFullDisk {
+    fn output(&mut self, host: Host, output: Output) -> Vec<Output> {
+        if let Output::Send { to, lane, slot, bytes } = &output
+            && let Ok(Frame::Gossip(chinwag_gossip::Message::Want(_))) = wire::decode(*lane, bytes)
+        {
+            self.last_requests.insert(host, (*to, *slot, bytes.clone()));
+        }
+        if let Output::Event(Event::Gossip(chinwag_gossip::Event::StorageFailed { .. })) = &output
+            && let Some((to, slot, bytes)) = self.last_requests.get(&host).cloned()
+        {
+            return vec![output, Output::Send { to, lane: Lane::Bulk, slot, bytes }];
+        }
+        vec![output]
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_member_that_keeps_fetching_for_a_full_disk_is_detected() {
+    let has_full_disk = |plan: &Plan| plan.has(|action| matches!(action, Action::FullDisk { .. }));
+    let plans: Vec<Plan> = catch_up_plans().filter(has_full_disk).take(3).collect();
+    assert_mutant_detected("endless-work", &plans, FetchesForAFullDisk::default);
+}
+
+/// A mutant that takes every long answer for too slow, and so asks further peers for the same writes.
+struct CountsNoBytes;
+
+impl Interceptor for CountsNoBytes {
+    fn input(&mut self, _: Host, mut input: Input) -> Option<Input> {
+        if let Input::PartialFrame { bytes, .. } = &mut input {
+            *bytes = 0;
+        }
+        Some(input)
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_member_that_asks_several_peers_for_the_same_writes_is_detected() {
+    let has_large_values = |action: &Action| matches!(action, Action::Write { ops, .. } if ops[..] == [PlannedOp::Large(60_000)]);
+    let plans = catch_up_plans().filter(|plan| plan.hosts > 3 && plan.has(has_large_values));
+    assert_mutant_detected("endless-work", &plans.take(6).collect::<Vec<_>>(), || CountsNoBytes);
 }

@@ -294,6 +294,11 @@ fn resolve_op(node: &Node, planned: PlannedOp, name: &str, draw: u64) -> Option<
             }
         }
         PlannedOp::Set(k) => Op::Set { key: key_or_map_field("reg", k), value: value(name) },
+        PlannedOp::Large(bytes) => {
+            let key = format!("large/{name}").parse().expect("a key, because it is short");
+            let padded = name.to_owned() + &".".repeat(bytes.saturating_sub(name.len()));
+            Op::Set { key, value: Value::new(padded.as_bytes()).ok()? }
+        }
         PlannedOp::Ttl(ms) => {
             let key = format!("{}/{name}", ttl::NAMESPACE).parse().expect("a key, because it is short");
             Op::Leased { term: LeaseDuration::Ms(ms), op: Box::new(Op::Set { key, value: value(name) }) }

@@ -9,7 +9,9 @@ use super::machine::ProcessState;
 use super::sim_event::{ConnectionId, ProcessId, SimEvent};
 use crate::observation::{Fact, Host};
 use crate::trace::LineKind;
-use chinwag_base::{Core, Moment};
+use chinwag_base::{Core, Lane, Moment};
+use chinwag_gossip::Message;
+use chinwag_node::wire::{self, Frame};
 use chinwag_node::{Input, Node, Output};
 use rand::RngExt;
 use std::time::Duration;
@@ -94,6 +96,7 @@ impl World {
         match output {
             Output::Send { to, lane, slot, bytes } => {
                 self.report_chunk_out(host, lane, &bytes);
+                self.report_writes_out(host, lane, &bytes);
                 self.send(host, to, lane, slot, bytes, node)
             }
             Output::Dial { peer, addresses } => self.dial(host, peer, &addresses),
@@ -206,13 +209,7 @@ impl World {
         }
     }
 
-    pub(super) fn frame(
-        &mut self,
-        connection: ConnectionId,
-        to: u8,
-        lane: chinwag_base::Lane,
-        bytes: Vec<u8>,
-    ) {
+    pub(super) fn frame(&mut self, connection: ConnectionId, to: u8, lane: Lane, bytes: Vec<u8>) {
         let Some((host, peer)) = self.hosts_at_ends(connection, to) else { return };
         let machine = &mut self.machines[host.index()];
         if matches!(machine.state, ProcessState::Paused(_)) {
@@ -228,13 +225,22 @@ impl World {
         self.feed(host, Input::Frame { from, lane, bytes });
     }
 
-    pub(super) fn partial_frame(
-        &mut self,
-        connection: ConnectionId,
-        to: u8,
-        lane: chinwag_base::Lane,
-        bytes: usize,
-    ) {
+    /// Reports a frame from `host` that answers a fetch with writes or cells.
+    fn report_writes_out(&mut self, host: Host, lane: Lane, bytes: &[u8]) {
+        if !self.plan.checks_endless_work() || lane != Lane::Bulk {
+            return;
+        }
+        let has_writes = match wire::decode(lane, bytes) {
+            Ok(Frame::Gossip(chunk @ Message::Chunk { .. })) => !chunk.bundles().is_empty(),
+            Ok(Frame::Gossip(Message::Slice { .. })) => true,
+            _ => false,
+        };
+        if has_writes {
+            self.observe(Fact::MissedWritesSent { host });
+        }
+    }
+
+    pub(super) fn partial_frame(&mut self, connection: ConnectionId, to: u8, lane: Lane, bytes: usize) {
         let Some((host, peer)) = self.hosts_at_ends(connection, to) else { return };
         if self.machines[host.index()].is_running() {
             self.observe(Fact::BytesArrived { host, from: peer });

@@ -19,7 +19,7 @@ use std::sync::Arc;
 impl World {
     /// Executes one step of the plan.
     pub(crate) fn run_action(&mut self, action: Action) {
-        if self.plan.files.is_some() {
+        if self.plan.checks_endless_work() {
             self.observe(Fact::StepTaken);
         }
         match action {

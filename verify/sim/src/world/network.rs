@@ -173,6 +173,13 @@ impl Network {
         self.get(id).is_some_and(|connection| connection.directions.iter().any(stalls))
     }
 
+    fn busy_links_to(&self, host: Host, now: Moment) -> u32 {
+        let is_busy = |it: &&Connection| {
+            (0..2).any(|from| it.hosts[1 - from] == host && it.directions[from].busy_until > now)
+        };
+        self.connections.iter().flatten().filter(is_busy).count() as u32
+    }
+
     pub(crate) fn is_cut(&self, from: Host, to: Host) -> bool {
         !self.cuts.is_empty() && self.cuts.contains_key(&(from, to))
     }
@@ -282,7 +289,9 @@ impl World {
     fn transmit(&mut self, id: ConnectionId, from: u8, lane: Lane, bytes: Vec<u8>) {
         let time_at =
             |rate| Duration::from_nanos((bytes.len() as u64 + OVERHEAD_BYTES) * 1_000_000_000 / rate);
-        let takes = self.plan.network.bytes_per_second.map_or(Duration::ZERO, time_at);
+        let receiver = self.network.get(id).map(|it| it.hosts[1 - from as usize]);
+        let is_limited = self.plan.network.slow_host.is_none_or(|host| Some(host) == receiver);
+        let takes = self.plan.network.bytes_per_second.filter(|_| is_limited).map_or(Duration::ZERO, time_at);
         self.transmit_rest(id, from, lane, bytes, takes);
     }
 
@@ -299,6 +308,10 @@ impl World {
         if self.is_blocked(id, from) {
             left += SLICE_TIME;
         } else {
+            if self.plan.network.slow_host.is_some() {
+                // This frame had only its share of the link during the slice.
+                left += SLICE_TIME - SLICE_TIME / self.network.busy_links_to(receiver, self.now).max(1);
+            }
             let at = self.now + self.latency(sender, receiver);
             let unsent = self.plan.network.bytes_per_second.unwrap_or(0) * left.as_millis() as u64 / 1_000;
             let bytes = bytes.len().saturating_sub(unsent as usize);

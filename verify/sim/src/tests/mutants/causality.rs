@@ -4,10 +4,9 @@ use super::{assert_mutant_detected, busy_plan, edit_gossip_frame};
 use crate::interceptor::Interceptor;
 use crate::observation::Host;
 use crate::plan::{Action, Plan, PlannedOp, Step, WaitFor};
-use chinwag_crdt::{Dot, Row};
 use chinwag_gossip::{After, LogAnswer, Message};
 use chinwag_node::{Input, Output};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 /// The host that only receives the writes, and has the faults.
 const READER: Host = Host(2);
@@ -104,34 +103,24 @@ fn bundles_from_a_cut_log_are_detected() {
 }
 
 /// A mutant whose queue goes on after a failed commit, so that the later bundles reach the disk before the
-/// failed ones. It is simulated by leaving the failed bundles out of the next answer to a fetch.
+/// dropped ones. It is simulated by leaving the first bundle out of the next answer to a fetch.
 #[derive(Default)]
 struct GoesOnAfterFailedCommit {
-    /// The first dots of the bundles in each host's latest commit.
-    committing: BTreeMap<Host, BTreeSet<Dot>>,
-    failed: BTreeMap<Host, BTreeSet<Dot>>,
+    failed: BTreeSet<Host>,
 }
 
 impl Interceptor for GoesOnAfterFailedCommit {
-    fn output(&mut self, host: Host, output: Output) -> Vec<Output> {
-        if let Output::Persist { rows, .. } = &output {
-            let first_dot =
-                |row: &Row| if let Row::Bundle(bundle) = row { Some(bundle.first()) } else { None };
-            self.committing.insert(host, rows.iter().filter_map(first_dot).collect());
-        }
-        vec![output]
-    }
-
     fn input(&mut self, host: Host, mut input: Input) -> Option<Input> {
         match &mut input {
             Input::Gossip(chinwag_gossip::Input::PersistFailed { .. }) => {
-                self.failed.insert(host, self.committing.remove(&host).unwrap_or_default());
+                self.failed.insert(host);
             }
             Input::Frame { lane, bytes, .. } => edit_gossip_frame(*lane, bytes, |message| {
                 if let Message::Chunk { answer: LogAnswer::Bundles { bundles, .. }, .. } = message
-                    && let Some(failed) = self.failed.remove(&host)
+                    && !bundles.is_empty()
+                    && self.failed.remove(&host)
                 {
-                    bundles.retain(|bundle| !failed.contains(&bundle.first()));
+                    bundles.remove(0);
                 }
             }),
             _ => {}
