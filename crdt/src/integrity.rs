@@ -14,7 +14,7 @@
 //!                 ▲                            │                                        │
 //!                 └── a settled peer agrees ───┴────────────── or each member has ──────┘
 //!
-//! loss         Complete ── a start finds a loss ──► Incomplete ── caught up or accepted ──► Complete
+//! loss         Complete ── a join, or a loss ─────► Incomplete ── caught up or accepted ──► Complete
 //! ```
 //!
 //! Callers don't combine these states. They ask one of the `may_…` questions of [`Integrity`].
@@ -61,7 +61,7 @@ pub enum CaughtUp {
 
 /// The questions.
 impl Integrity {
-    /// Whether no loss affects any key. Otherwise the replica is *incomplete*.
+    /// Whether no key may be missing after a join or a loss. Otherwise the replica is *incomplete*.
     pub fn may_read_all(&self) -> bool {
         !self.loss.is_incomplete
     }
@@ -85,9 +85,10 @@ impl Integrity {
     }
 
     /// Whether an incomplete replica has regained all that it can. If it lacks a write that a peer has
-    /// confirmed, a member may have that write, or may have passed it to one that was asked before.
+    /// confirmed, a member may have that write, or may have passed it to one that was asked before. A
+    /// newcomer has never had such a write, and so has none to regain.
     pub fn may_end_loss(&self, caught_up: CaughtUp, lacks_confirmed_writes: bool) -> bool {
-        caught_up == CaughtUp::WithAll || !lacks_confirmed_writes
+        self.loss.is_newcomer() || caught_up == CaughtUp::WithAll || !lacks_confirmed_writes
     }
 
     /// Whether `member` may have writes that this replica has lost. Until no member does, saved keys must not

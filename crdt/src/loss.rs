@@ -6,6 +6,9 @@
 //! A replica is *incomplete* from the start that notices a loss until it has caught up with its peers, which
 //! `gossip` decides, or an operator accepts the loss. Meanwhile an absent key may be a lost one, and a
 //! present one may be a fragment or an older value.
+//!
+//! A member that has just joined is incomplete too, because an absent key may still be on its way. But such a
+//! *newcomer* has lost nothing, so no trace remains once it has caught up.
 
 mod incomplete;
 
@@ -29,6 +32,19 @@ pub struct Loss {
 }
 
 impl Loss {
+    /// The state with which a join begins.
+    pub const NEWCOMER: Loss = Loss { is_incomplete: true, noticed_by: None, synced: None };
+
+    /// Whether the replica is incomplete only because it has just joined.
+    pub fn is_newcomer(&self) -> bool {
+        *self == Loss::NEWCOMER
+    }
+
+    /// Whether the replica is incomplete because of damage.
+    pub fn has_lost_writes(&self) -> bool {
+        self.is_incomplete && !self.is_newcomer()
+    }
+
     /// Whether each member has returned what it had, so that a write which is still missing is lost for good.
     pub fn is_final(&self) -> bool {
         !self.is_incomplete && self.synced.is_none()

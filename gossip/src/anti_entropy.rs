@@ -81,7 +81,7 @@ impl AntiEntropy {
         unsettled: bool,
     ) {
         // If the digests are equal, this is the peer's summary too, so it gets the peer's number and flag.
-        let ours = Summary { number, unsettled, ..state.summary() };
+        let ours = state.summary().of_equal_peer(number, unsettled);
         if both != ours.both() {
             return self.send_clock_report(cx, state, from, true);
         }

@@ -1,4 +1,4 @@
-//! Decides when a replica that has lost state is complete again (`chinwag_crdt::loss`).
+//! Decides when a replica is complete, after a loss of state or a join (`chinwag_crdt::loss`).
 //!
 //! Suppose that ada's disk was damaged. Her replica (see the [terms](crate#terms)) is then *incomplete*: she
 //! can't tell a key that never existed from one that she has lost. She is complete again once she has all
@@ -9,6 +9,9 @@
 //!
 //! ada also remembers which writes her peers had confirmed before the damage. While she lacks one of these,
 //! some member may still have it. So she stays incomplete until it arrives, or all members have her state.
+//!
+//! A newcomer follows the same rule, but any peer that answers reads will do. Under constant writes a peer
+//! that has itself joined by a state transfer may never become settled.
 //!
 //! A replica without other members never becomes complete by itself: nothing can return what it has lost.
 
@@ -29,7 +32,8 @@ pub(crate) struct Completion {
 #[derive(Debug)]
 struct Target {
     clock: Clock,
-    is_settled: bool,
+    /// Whether the writes of this peer alone make the replica complete.
+    is_sufficient: bool,
 }
 
 impl Completion {
@@ -46,28 +50,32 @@ impl Completion {
             return false;
         }
         let may_end = |caught_up| state.integrity().may_end_loss(caught_up, state.lacks_confirmed_writes());
+        let mut has_sufficient_peer = false;
         for (&id, peer) in state.peers() {
             let Some(summary) = peer.summary() else { continue };
-            let is_settled = !summary.unsettled;
+            let is_sufficient =
+                if replica.loss().is_newcomer() { !summary.incomplete } else { !summary.unsettled };
             if let Some(clock) = peer.clock_of_summary() {
-                self.targets.entry(id).or_insert_with(|| Target { clock: clock.clone(), is_settled });
+                self.targets.entry(id).or_insert_with(|| Target { clock: clock.clone(), is_sufficient });
             }
-            let was_settled = if state.is_in_sync(peer) {
-                is_settled
+            let was_sufficient = if state.is_in_sync(peer) {
+                is_sufficient
             } else if let Some(target) = self.targets.get(&id)
                 && replica.clock().contains_all(&target.clock)
             {
-                target.is_settled
+                target.is_sufficient
             } else {
                 continue;
             };
-            if was_settled && state.members().get(id).is_some() && may_end(CaughtUp::WithCompletePeer) {
-                return true;
-            }
+            has_sufficient_peer |= was_sufficient && state.members().get(id).is_some();
             // The peer may become complete first, and its next report is the next target.
             self.targets.remove(&id);
             self.reached.insert(id);
         }
+        if has_sufficient_peer && may_end(CaughtUp::WithCompletePeer) && !self.awaits_newer_peer(state) {
+            return true;
+        }
+
         let members = state.members();
         if !members.are_known() || members.count() <= 1 {
             return false;
@@ -78,5 +86,14 @@ impl Completion {
         }
         let do_all_agree = members.others().all(|member| state.agrees(member.node));
         may_end(if do_all_agree { CaughtUp::WithAll } else { CaughtUp::WithEach })
+    }
+
+    /// Whether a newcomer is still fetching what another peer has reported. The first peer that it has caught
+    /// up with may be a laptop that was off for a month.
+    fn awaits_newer_peer(&self, state: &State) -> bool {
+        let is_awaited = |(id, target): (&NodeId, &Target)| {
+            target.is_sufficient && !self.reached.contains(id) && !state.is_backed_off(*id)
+        };
+        state.replica().loss().is_newcomer() && self.targets.iter().any(is_awaited)
     }
 }

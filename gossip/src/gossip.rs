@@ -79,7 +79,7 @@ impl Gossip {
         let mut replica = Replica::recovered(me, recovered.checkpoint, recovered.rows);
         replica.cut_log_to(config.log_bytes_max);
         let mut cx = Context::new(config, me, signer, seed, now);
-        if !replica.integrity().may_read_all() {
+        if replica.loss().has_lost_writes() {
             cx.event(Event::Incomplete);
         }
         let acknowledged = AcknowledgedClocks::new(recovered.acknowledged, recovered.confirmed);
@@ -288,13 +288,16 @@ impl Gossip {
         true
     }
 
-    /// Makes a replica that has lost state complete again. `is_accepted` means that an operator has given up
-    /// the lost writes.
+    /// Makes an incomplete replica complete. `is_accepted` means that an operator has ended the wait.
     fn end_loss(&mut self, is_accepted: bool) {
-        if !self.replica().integrity().may_read_all() {
-            self.state.end_loss();
+        if self.replica().integrity().may_read_all() {
+            return;
+        }
+        // An ordinary join has reported no warning that would have to end.
+        if is_accepted || self.replica().loss().has_lost_writes() {
             self.cx.event(Event::Complete { is_accepted });
         }
+        self.state.end_loss();
     }
 
     /// Notifies the components of each peer whose known clock or state has changed.

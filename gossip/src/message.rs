@@ -36,9 +36,17 @@ pub struct Summary {
     /// Whether the state may contain writes that the clock doesn't cover, after a state transfer.
     /// Two replicas with equal clocks may then have different states.
     pub unsettled: bool,
+    /// Whether the sender may lack keys, after its join or a loss. It is then `unsettled` too.
+    pub incomplete: bool,
 }
 
 impl Summary {
+    /// The summary of a peer with the same digests. `Compare` and `Same` have only one flag, so an unsettled
+    /// peer may be incomplete.
+    pub(crate) fn of_equal_peer(self, number: u32, unsettled: bool) -> Summary {
+        Summary { number, unsettled, incomplete: unsettled, ..self }
+    }
+
     /// Clock and state digest combined.
     pub fn both(&self) -> Digest {
         Digest::of("chinwag summary", &[self.clock.to_bytes(), self.state.to_bytes()].concat())
@@ -459,7 +467,7 @@ mod tests {
     fn the_combined_digest_is_that_of_the_first_release() {
         let [clock, state] = [b"clock", b"state"].map(|bytes| Digest::of("test", bytes));
         assert_eq!(
-            Summary { number: 1, clock, state, unsettled: false }.both().to_string(),
+            Summary { number: 1, clock, state, unsettled: false, incomplete: false }.both().to_string(),
             "c3178ddf484c9cf4d04543c253bcecdf"
         );
     }

@@ -284,7 +284,7 @@ impl Peer {
     /// states are equal.
     pub(crate) fn record_equal_state(&mut self, ours: Summary, unsettled: bool) {
         let number = self.summary.map_or(0, |newest| newest.number);
-        self.summary = Some(Summary { number, unsettled, ..ours });
+        self.summary = Some(ours.of_equal_peer(number, unsettled));
         self.clock_at_outage = None;
     }
 

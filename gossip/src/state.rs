@@ -329,7 +329,9 @@ impl State {
     pub(crate) fn summary(&self) -> Summary {
         let clock = self.replica.clock_digest();
         let state = self.replica.digest();
-        Summary { number: 0, clock, state, unsettled: !self.integrity().may_settle_peer() }
+        let unsettled = !self.integrity().may_settle_peer();
+        let incomplete = !self.integrity().may_read_all();
+        Summary { number: 0, clock, state, unsettled, incomplete }
     }
 
     /// Whether `peer` is known to have exactly the local state.
@@ -509,7 +511,7 @@ impl State {
         }
         // A peer may have reported writes that never arrive, so only those count that this node has. But a
         // replica that has lost state must keep the others too, because it waits for them.
-        if self.integrity().may_read_all() { common_prefix(&confirmed, ours) } else { confirmed }
+        if self.replica.loss().has_lost_writes() { confirmed } else { common_prefix(&confirmed, ours) }
     }
 
     /// Whether the local clock lacks a write that a peer has confirmed on an earlier connection.

@@ -10,7 +10,7 @@
 
 use crate::Recovered;
 use chinwag_base::{Key, NodeId, WallTime};
-use chinwag_crdt::{CellStoreBuilder, Checkpoint, Clock, Part, Row, salvage_log};
+use chinwag_crdt::{CellStoreBuilder, Checkpoint, Clock, Loss, Part, Row, salvage_log};
 use std::collections::BTreeMap;
 
 /// An in-memory store for tests and simulations. Its behaviour is the reference for the stores on disk.
@@ -24,6 +24,12 @@ pub struct MemoryStore {
 }
 
 impl MemoryStore {
+    /// The store of a member that has just joined.
+    pub fn of_newcomer() -> Self {
+        let checkpoint = Checkpoint { loss: Loss::NEWCOMER, ..Checkpoint::default() };
+        MemoryStore { checkpoint, ..MemoryStore::default() }
+    }
+
     /// Appends rows atomically; the first one gets position `first`.
     pub fn commit(&mut self, first: u64, rows: &[Row]) {
         self.rows.extend((first..).zip(rows.iter().cloned()));

@@ -10,6 +10,7 @@ mod expiry;
 mod heal;
 mod hostile;
 mod limits;
+mod newcomers;
 mod offline;
 mod operating;
 mod order;

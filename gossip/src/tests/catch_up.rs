@@ -97,8 +97,13 @@ fn a_return_over_the_old_connection_is_a_catch_up_and_converges_once() {
         world.run(5 * SECOND);
         world.events.clear();
         let replica = world.gossip(1).replica();
-        let summary =
-            Summary { number: 0, clock: replica.clock_digest(), state: replica.digest(), unsettled: false };
+        let summary = Summary {
+            number: 0,
+            clock: replica.clock_digest(),
+            state: replica.digest(),
+            unsettled: false,
+            incomplete: false,
+        };
         // The connection holds its frames back during the cut.
         let latency_us = std::mem::replace(&mut world.conditions.latency_us, 1_000_000..=1_000_000);
         world.run(SECOND / 2);

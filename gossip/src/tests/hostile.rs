@@ -31,7 +31,8 @@ fn clock_up_to(dot: Dot) -> Clock {
 }
 
 fn report(number: u32, clock: Clock) -> Message {
-    let summary = Summary { number, clock: clock.digest(), state: Digest::EMPTY, unsettled: false };
+    let summary =
+        Summary { number, clock: clock.digest(), state: Digest::EMPTY, unsettled: false, incomplete: false };
     Message::Report(Report { summary, since: None, clock, more: false, ask: false })
 }
 
@@ -401,7 +402,13 @@ fn equal_clocks_with_unequal_states_are_reported_once() {
     world.run(1_000 * MS);
     let clock = world.gossip(0).replica().clock_digest();
     for number in 900..905 {
-        let summary = Summary { number, clock, state: Digest::of("another state", b""), unsettled: false };
+        let summary = Summary {
+            number,
+            clock,
+            state: Digest::of("another state", b""),
+            unsettled: false,
+            incomplete: false,
+        };
         receive(&mut world, Message::Summary { summary, ask: false });
     }
     assert_eq!(world.count(|e| matches!(e, Event::Corrupt { .. })), 1);

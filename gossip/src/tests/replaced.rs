@@ -60,7 +60,13 @@ fn forge_empty_state_transfer_with(world: &mut World, clock: Clock) {
 /// Makes node 0 begin a transfer from node 3 with `clock`, which must cover the first write of node 3.
 pub(super) fn forge_context(world: &mut World, clock: Clock) {
     world.connect_impostor(0, 3);
-    let summary = Summary { number: 900, clock: clock.digest(), state: Digest::EMPTY, unsettled: false };
+    let summary = Summary {
+        number: 900,
+        clock: clock.digest(),
+        state: Digest::EMPTY,
+        unsettled: false,
+        incomplete: false,
+    };
     let reported = clock.clone();
     receive(
         world,
@@ -113,7 +119,13 @@ fn values_deleted_by_a_transfer_context_are_saved() {
     world.connect_impostor(0, 3);
     let mut more = clock.clone();
     more.insert(dot(3, 1, 1));
-    let summary = Summary { number: 900, clock: more.digest(), state: Digest::EMPTY, unsettled: false };
+    let summary = Summary {
+        number: 900,
+        clock: more.digest(),
+        state: Digest::EMPTY,
+        unsettled: false,
+        incomplete: false,
+    };
     receive(
         &mut world,
         Message::Report(Report { summary, since: None, clock: more, more: false, ask: false }),
@@ -197,7 +209,13 @@ fn members_converge_after_a_forged_transfer_context_without_cells() {
     clock.insert(world.written(request).token[0]);
 
     world.connect_impostor(0, 3);
-    let summary = Summary { number: 900, clock: clock.digest(), state: Digest::EMPTY, unsettled: false };
+    let summary = Summary {
+        number: 900,
+        clock: clock.digest(),
+        state: Digest::EMPTY,
+        unsettled: false,
+        incomplete: false,
+    };
     let report = Report { summary, since: None, clock: clock.clone(), more: false, ask: false };
     receive(&mut world, Message::Report(report));
     let (number, _) = world.gossip(0).last_request_numbers();

@@ -499,7 +499,8 @@ impl World {
                 let state = self.gossip(from).replica().digest();
                 let number = *number;
                 let unsettled = *unsettled;
-                let summary = Summary { number, clock: durable.digest(), state, unsettled };
+                let summary =
+                    Summary { number, clock: durable.digest(), state, unsettled, incomplete: unsettled };
                 assert_eq!(*both, summary.both());
             }
             Message::Context { context: Some(context), .. } => {

@@ -96,7 +96,13 @@ impl World {
         let ours = self.node(to).gossip().replica().clock();
         let (writer, counters) = clock.minus(ours).next().expect("the clock claims a missing write");
         let dot = Dot::new(writer, *counters.start());
-        let summary = Summary { number: 900, clock: clock.digest(), state: Digest::EMPTY, unsettled: true };
+        let summary = Summary {
+            number: 900,
+            clock: clock.digest(),
+            state: Digest::EMPTY,
+            unsettled: true,
+            incomplete: false,
+        };
         self.send_message(
             to,
             from,

@@ -101,6 +101,9 @@ impl World {
         if machine.is_up() || machine.left.is_some() || lacks_inviter {
             return;
         }
+        if before == ProcessState::NotStarted && self.plan.laptops.is_newcomer(host) {
+            self.begin_as_newcomer(host);
+        }
         if let Some(how) = damage {
             self.damage(host, how);
         }

@@ -1,8 +1,10 @@
-//! The oracle for hosts that have lost state and know it.
+//! The oracle for hosts that have just joined, or have lost state and know it.
 
 use super::World;
 use super::disk::Disk;
+use super::machine::ProcessState;
 use crate::observation::{Damage, Fact, Host};
+use chinwag_gossip::MemoryStore;
 use chinwag_node::Node;
 
 impl World {
@@ -22,6 +24,26 @@ impl World {
             before.holds(*dot) && self.hosts().all(is_as_expected)
         });
         self.machines[host.index()].lost_writes = lost.collect();
+    }
+
+    /// Gives `host` the disk of a join. It must deny no write that each member before it has.
+    pub(super) fn begin_as_newcomer(&mut self, host: Host) {
+        self.machines[host.index()].disk.state = MemoryStore::of_newcomer();
+        if !self.plan.hostile.is_empty() {
+            return;
+        }
+
+        let is_everywhere = |dot| {
+            self.hosts().all(|other| {
+                let machine = &self.machines[other.index()];
+                let joins_later =
+                    machine.state == ProcessState::NotStarted && self.plan.laptops.is_newcomer(other);
+                joins_later || machine.disk.holds(dot)
+            })
+        };
+        let awaited = self.archive.values().filter(|entry| is_everywhere(entry.dot));
+        self.machines[host.index()].lost_writes =
+            awaited.map(|entry| (entry.dot, entry.key.clone())).collect();
     }
 
     /// Reads each key of which the host still lacks a lost write, as a client would.
