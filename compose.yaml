@@ -21,7 +21,7 @@ x-daemon: &daemon
   tmpfs: [/tmp]
   # The daemon says goodbye and ends within two seconds.
   stop_grace_period: 5s
-  # Fails if this daemon doesn't work, not if other members are offline.
+  # Fails if this daemon doesn't work or still waits for its first keys, not if other members are offline.
   healthcheck:
     test: [CMD, chinwag, status]
     interval: 10s

@@ -263,9 +263,16 @@ impl Engine {
         std::mem::take(&mut lock(&self.gauges).received_chunks)
     }
 
-    /// Whether the node has lost state, and has neither caught up with its peers nor accepted the loss.
+    /// Whether the node is new or has lost state, and has neither caught up nor accepted the loss.
     pub(crate) fn is_incomplete(&self) -> bool {
-        lock(&self.gauges).loss.is_some()
+        let gauges = lock(&self.gauges);
+        gauges.loss.is_some() || gauges.joining.is_some()
+    }
+
+    /// The wait of a new member for the overlay's keys. It leaves the daemon healthy, because a restart would
+    /// not help, and the tag `health` would run the hook of each member.
+    pub(crate) fn joining_problem(&self) -> Option<chinwag_api::Problem> {
+        lock(&self.gauges).joining.clone()
     }
 
     /// Whether the member list is complete, and a peer has confirmed it since the start.

@@ -71,6 +71,7 @@ mod members {
     mod counted_while_offline;
     pub(crate) mod eviction;
     mod failure_detection;
+    mod newcomers;
     mod paused_or_connecting;
     mod removal;
     mod replaced_laptop;

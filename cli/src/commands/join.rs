@@ -48,6 +48,8 @@ struct Joined {
     reply: JoinReply,
     /// Whether the node has only reconnected.
     was_member: bool,
+    /// Whether the overlay's keys have arrived.
+    is_ready: bool,
 }
 
 /// Names the files with keys that the overlay lacks, and the command that imports each.
@@ -80,7 +82,7 @@ impl JoinArgs {
         if joined.is_err() {
             saved.undo().await;
         }
-        let (Joined { reply, was_member }, client) = joined?;
+        let (Joined { reply, was_member, is_ready }, client) = joined?;
         saved.report(&mut context.out)?;
         if !context.out.json(&reply)? {
             context.out.done(&summary(&reply, was_member))?;
@@ -97,6 +99,12 @@ impl JoinArgs {
                 let records = text::names(&reply.unsent_records);
                 context.out.note(&format!("These DHT records of this machine are left behind: {records}"))?;
             }
+        }
+        if !is_ready {
+            let wait = context.out.localize_hint("chinwag wait");
+            context
+                .out
+                .note(&format!("! Not all keys have arrived, so reads are still refused. Next: {wait}"))?;
         }
         self.autostart.offer(context, &client).await?;
         Ok(Exit::Yes)
@@ -126,7 +134,11 @@ async fn join(context: &Context, client: &Client, token: String) -> Result<Joine
     reply.members = after.in_sync.of;
     reply.keys = after.keys;
     // An evicted node has joined anew, with another identity key.
-    Ok(Joined { reply, was_member: before.overlay.is_some() && after.id == before.id })
+    Ok(Joined {
+        reply,
+        was_member: before.overlay.is_some() && after.id == before.id,
+        is_ready: !after.is_joining(),
+    })
 }
 
 /// Joins, and waits until the new member is in sync with another member, or until no cell has arrived for
@@ -156,7 +168,8 @@ async fn join_and_catch_up(
         if transfer_bar.update(context, &status) {
             last_progress = Instant::now();
         }
-        if status.in_sync.members > 1 || last_progress.elapsed() >= CATCH_UP_IDLE_TIMEOUT {
+        let is_in_sync = status.in_sync.members > 1 && !status.is_joining();
+        if is_in_sync || last_progress.elapsed() >= CATCH_UP_IDLE_TIMEOUT {
             return Ok((reply, status));
         }
         tokio::time::sleep(POLL_INTERVAL).await;

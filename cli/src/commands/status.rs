@@ -14,7 +14,7 @@ pub(super) const REMOVAL_PROBLEM: &str = "evicted";
 
 /// Show the daemon's health, version, members, keys and traffic
 ///
-/// Exits with 1 if the daemon is not healthy.
+/// Exits with 1 if the daemon is not healthy, or is a new member that still waits for the overlay's keys.
 /// A daemon that reaches no other member reports that, but is healthy.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
@@ -25,11 +25,12 @@ pub(crate) struct StatusArgs {}
 impl StatusArgs {
     pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
         let status = context.client()?.status().await?;
-        let exit = if status.healthy { Exit::Yes } else { Exit::No };
+        let exit = if status.healthy && !status.is_joining() { Exit::Yes } else { Exit::No };
         if context.out.json(&status)? {
             return Ok(exit);
         }
         let (health, problem_tone) = match status.healthy {
+            true if status.is_joining() => (context.out.paint(Tone::Warning, "not ready"), Tone::Warning),
             true => (context.out.paint(Tone::Good, "healthy"), Tone::Warning),
             false => (context.out.paint(Tone::Bad, "not healthy"), Tone::Bad),
         };

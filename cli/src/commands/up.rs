@@ -5,7 +5,7 @@ use crate::exit::Abort;
 use crate::lab::restart;
 use crate::start::{self, Started};
 use crate::stopped;
-use chinwag_api::status::INCOMPLETE_PROBLEM;
+use chinwag_api::status::{INCOMPLETE_PROBLEM, JOINING_PROBLEM};
 use chinwag_api::{Exit, Failure, Kind, Schema, Status};
 use chinwag_base::key::printable;
 use chinwag_base::{Name, OverlayName};
@@ -225,10 +225,10 @@ async fn print_problems(context: &mut Context, started: &Started) -> Result<(), 
         let status = context.out.localize_hint("chinwag status");
         context.out.line(&format!("! It is not a member: {}. See {status}", failure.message))?;
     }
-    // An address that can't be bound, lost keys and an absent disk don't stop the start, so they would go
+    // An address that can't be bound, missing keys and an absent disk don't stop the start, so they would go
     // unnoticed. The start has succeeded, even if this request fails.
     let problems = started.client().status().await.map(|status| status.problems).unwrap_or_default();
-    let kinds = ["address", INCOMPLETE_PROBLEM, "blobs"];
+    let kinds = ["address", INCOMPLETE_PROBLEM, JOINING_PROBLEM, "blobs"];
     for problem in problems.iter().filter(|problem| kinds.contains(&problem.kind.as_str())) {
         context.out.note(&format!("! {}", printable(&problem.message)))?;
     }

@@ -320,10 +320,10 @@ pub(crate) fn format_outcome(outcome: &Outcome, operation: &Operation, is_inconc
         Outcome::Del { changed: true, .. } => format!("{key} deleted"),
         Outcome::Del { .. } => format!("{key} does not exist"),
         Outcome::Incr { by, .. } if is_inconclusive => {
-            format!("{key} {by:+} · its sum is unknown after a loss")
+            format!("{key} {by:+} · its sum is not known yet")
         }
         Outcome::Add { .. } if is_inconclusive => {
-            format!("{key} + {} · its size is unknown after a loss", elements(op))
+            format!("{key} + {} · its size is not known yet", elements(op))
         }
         Outcome::Incr { count, .. } => format!("{key} = {count}"),
         Outcome::Add { added, size, .. } => {

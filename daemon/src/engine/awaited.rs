@@ -1,7 +1,7 @@
-//! The members that may return what a damaged disk has lost, and the step that ends the wait for them.
+//! The members whose keys a new or a damaged member awaits, and the step that ends the wait for them.
 
 use crate::events::Reporter;
-use chinwag_api::status::AWAITED_PROBLEM;
+use chinwag_api::status::{AWAITED_PROBLEM, JOINING_PROBLEM};
 use chinwag_api::{Problem, on_member};
 use chinwag_base::{Moment, NodeId};
 use chinwag_node::Node;
@@ -9,6 +9,9 @@ use chinwag_node::Node;
 /// The hint for a member that has lost keys, or its list of members.
 pub(crate) const ACCEPT_LOSS_HINT: &str =
     "start another member, which sends what is lost; if none will: chinwag data accept-loss";
+
+/// Any one member ends the wait of a new member, so its message needn't list a large overlay.
+const NAMED_MEMBERS_MAX: usize = 4;
 
 fn members(node: &Node) -> impl Iterator<Item = NodeId> {
     let others =
@@ -38,6 +41,36 @@ pub(crate) fn hint(node: &Node, reporter: &Reporter) -> String {
         format!("chinwag wait    and if this lasts: {last_resort}")
     } else {
         format!("no other member can send what is lost: {last_resort}")
+    }
+}
+
+/// The wait of a new member for the overlay's keys, while it knows no other member.
+pub(crate) fn inviter_problem() -> Problem {
+    joining_problem_for("its inviter")
+}
+
+/// The wait of a new member for the overlay's keys; `None` for any other member.
+pub(crate) fn joining_problem(node: &Node, reporter: &Reporter) -> Option<Problem> {
+    if !node.gossip().replica().loss().is_newcomer() {
+        return None;
+    }
+    let Some(names) = names(reporter, members(node).take(NAMED_MEMBERS_MAX)) else {
+        return Some(inviter_problem());
+    };
+    Some(joining_problem_for(&match members(node).count() {
+        1 => names,
+        2..=NAMED_MEMBERS_MAX => format!("one of {names}"),
+        _ => format!("{names} or another member"),
+    }))
+}
+
+fn joining_problem_for(senders: &str) -> Problem {
+    Problem {
+        kind: JOINING_PROBLEM.into(),
+        message: format!("this member is new, and refuses reads until it has the keys of {senders}"),
+        hint: Some(
+            "chinwag wait    and if the other members are gone for good: chinwag data accept-loss".into(),
+        ),
     }
 }
 

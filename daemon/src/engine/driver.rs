@@ -224,6 +224,7 @@ impl Driver {
     async fn housekeeping(&mut self, now: Moment) {
         self.handle(now, Input::Wall(clock::wall()));
         self.update_gauges(now);
+        self.update_joining();
         self.recorder.sample(now, clock::wall(), &self.node);
         self.reporter.on_second(now, clock::wall(), &self.node);
         self.cancel_abandoned_requests(now);
@@ -250,6 +251,21 @@ impl Driver {
         }
         gauges.stuck_peers = stuck.collect();
         gauges.members_partial_since = is_partial.then_some(gauges.members_partial_since.unwrap_or(now));
+    }
+
+    /// Updates the wait of a new member. It ends only with the checkpoint that records its end, so that a
+    /// member which was ready is also ready after a crash.
+    fn update_joining(&mut self) {
+        let mut gauges = lock(&self.gauges);
+        if gauges.joining.is_none() || !self.node.is_recovered() {
+            return;
+        }
+        if let Some(problem) = awaited::joining_problem(&self.node, &self.reporter) {
+            gauges.joining = Some(problem);
+        } else if self.node.gossip().is_checkpoint_done() {
+            gauges.joining = None;
+            self.services.invalidate_keys();
+        }
     }
 
     /// Cancels the requests of clients that have disconnected.
@@ -401,6 +417,7 @@ impl Driver {
             Ok(None) => {}
             Err(why) => self.exit.failure = Some(why),
         }
+        self.update_joining();
     }
 
     fn on_command(&mut self, command: Command) {

@@ -21,7 +21,9 @@ pub(crate) struct Gauges {
     pub(crate) records_fault: Option<DiskError>,
     /// Why the disk of the blobs takes none.
     pub(crate) blobs_fault: Option<DiskError>,
-    /// The problem of an incomplete node.
+    /// The wait of a new member for the overlay's keys.
+    pub(crate) joining: Option<chinwag_api::Problem>,
+    /// The problem of a node that has lost writes.
     pub(crate) loss: Option<Problem>,
     /// The time since which the member list has been incomplete.
     pub(crate) members_partial_since: Option<Moment>,

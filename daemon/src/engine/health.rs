@@ -29,6 +29,7 @@ pub(crate) async fn findings(state: &State) -> Vec<Finding> {
     let problems = state.problems().await.into_iter();
     let mut warnings = state.deferred().problems();
     if let Some(engine) = state.try_engine().filter(|engine| engine.check_responsive().is_ok()) {
+        warnings.extend(engine.joining_problem());
         warnings.extend(engine.query(super::awaited::problem).await.unwrap_or_default());
     }
     problems
@@ -91,11 +92,11 @@ pub(super) fn fault_problems(gauges: &Gauges, now: Moment) -> Vec<Problem> {
     problems
 }
 
-/// The problem of an incomplete replica; `None` for a complete one.
+/// The problem of a replica that is incomplete after damage; `None` for any other.
 pub(super) fn loss_problem(loss: &Loss, hint: impl FnOnce() -> String) -> Option<Problem> {
     let message =
         "this member has lost writes to unknown keys, and refuses to read any key that wasn't set afterwards";
-    loss.is_incomplete.then(|| Problem::new(ProblemKind::Incomplete, message, hint()))
+    loss.has_lost_writes().then(|| Problem::new(ProblemKind::Incomplete, message, hint()))
 }
 
 /// The problem of stalled anti-entropy, given each peer's name and the time since its last progress.

@@ -58,7 +58,7 @@ impl ProblemKind {
             Self::Invite => "invite",
             Self::Join => "join",
             Self::Leaving => "leaving",
-            Self::Members => "members",
+            Self::Members => chinwag_api::status::MEMBERS_PROBLEM,
             Self::Network => "network",
             Self::Node => "node",
             Self::Records => "records",

@@ -14,7 +14,7 @@ use chinwag_store::{DataDir, DataFile};
 use serde::Deserialize;
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use tokio::sync::{Mutex, Notify, OwnedMutexGuard, watch};
 
 pub(crate) type RegistryGuard = OwnedMutexGuard<Registry>;
@@ -27,8 +27,6 @@ pub(crate) struct Services {
     wakeup: Notify,
     /// The number of running leaves, during which no service is published.
     withdrawals: AtomicUsize,
-    /// Whether this daemon has joined an overlay, and has derived no catalog since.
-    is_newcomer: AtomicBool,
     /// Counts the events that may have changed the catalog.
     version: watch::Sender<u64>,
     catalog: Mutex<Option<(u64, Arc<Catalog>)>>,
@@ -75,7 +73,6 @@ impl Services {
             registry: Arc::new(Mutex::new(registry)),
             wakeup: Notify::new(),
             withdrawals: AtomicUsize::new(0),
-            is_newcomer: AtomicBool::new(false),
             version: watch::Sender::new(0),
             catalog: Mutex::default(),
         })
@@ -150,15 +147,6 @@ impl Services {
         let catalog = Arc::new(derive.await?);
         *cached = Some((version, catalog.clone()));
         Ok(catalog)
-    }
-
-    /// Whether an empty replica may only mean that the overlay's state hasn't arrived yet.
-    pub(crate) fn is_newcomer(&self) -> bool {
-        self.is_newcomer.load(Ordering::SeqCst)
-    }
-
-    pub(crate) fn set_newcomer(&self, is_newcomer: bool) {
-        self.is_newcomer.store(is_newcomer, Ordering::SeqCst);
     }
 
     /// Subscribes to the calls of [`Services::invalidate_catalog`].

@@ -1,7 +1,7 @@
 //! The start of an [`Engine`]: identity, storage, sockets, driver, and last the replicated state.
 
 use super::authorizer::Authorizer;
-use super::awaited::ACCEPT_LOSS_HINT;
+use super::awaited::{ACCEPT_LOSS_HINT, inviter_problem};
 use super::blob_store::OverlayBlobStore;
 use super::driver::{self, Connections, Disks, DriverResources};
 use super::recovery::{self, notice_event};
@@ -96,6 +96,7 @@ impl Engine {
         let gossip = spawn_blocking(move || Box::new(build(state))).await.map_err(panicked)?;
         lock(&self.gauges).loss =
             health::loss_problem(gossip.replica().loss(), || ACCEPT_LOSS_HINT.to_owned());
+        lock(&self.gauges).joining = gossip.replica().loss().is_newcomer().then(inviter_problem);
         // If the driver has stopped meanwhile, `stopped` reports the reason, so the send error is ignored.
         let _ = self.commands.send(Command::Recover(gossip, damage)).await;
         Ok(())

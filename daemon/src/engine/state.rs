@@ -338,7 +338,6 @@ impl State {
 
     async fn start_engine(&self, seed: Option<Seed>) -> Result<Arc<Engine>, Failure> {
         let config = Config { tags: self.all_tags(), ..self.config.clone() };
-        self.services().set_newcomer(seed.is_some());
         let mut damage = None;
         loop {
             match Engine::start(self, &config, seed.clone(), self.addresses.clone(), damage.clone()).await {

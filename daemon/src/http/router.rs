@@ -46,7 +46,7 @@ fn daemon_routes() -> Router<Api> {
         .route(paths::VERSION, get(async || Json(status::version())))
         .route(paths::STATUS, get(async |d: Daemon| json(status::status(&d).await)))
         .route(paths::HEALTHZ, get(health))
-        .route(paths::READYZ, get(health))
+        .route(paths::READYZ, get(readiness))
         .route(paths::METRICS, get(metrics::metrics))
         .route(paths::EVENTS, get(sse::events))
         .route(paths::CONFIG, get(async |d: Daemon| Json(ops::config::list(&d).await)))
@@ -112,7 +112,14 @@ async fn index() -> Json<Index> {
 }
 
 pub(super) async fn health(daemon: Daemon) -> Response {
-    let health = status::health(&daemon).await;
+    health_response(status::health(&daemon).await)
+}
+
+pub(super) async fn readiness(daemon: Daemon) -> Response {
+    health_response(status::readiness(&daemon).await)
+}
+
+fn health_response(health: chinwag_api::Health) -> Response {
     (if health.ok { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE }, Json(health)).into_response()
 }
 

@@ -90,10 +90,10 @@ async fn admit(extract::State(turn): extract::State<Slots<1>>, request: Request,
     next.run(request).await
 }
 
-/// Like `/healthz`, but also fails while a new member waits for the overlay's state.
+/// Like the socket's `/readyz`, but also fails while this daemon has no catalog.
 async fn readiness(daemon: Daemon) -> Result<Response, ConsulError> {
     consul::current_catalog(&daemon).await?;
-    Ok(router::health(daemon).await)
+    Ok(router::readiness(daemon).await)
 }
 
 /// Lists the instances that have a port, in the format of Prometheus's `http_sd`.

@@ -52,8 +52,8 @@ impl Builder {
 
     /// Joins an overlay with an invite, unless the data directory already belongs to that overlay.
     ///
-    /// The first start returns when this node has the inviter's keys,
-    /// or ten seconds after the inviter has admitted it.
+    /// The start returns when this node has the overlay's keys, or when none has arrived for ten seconds. In
+    /// that case reads fail with `inconclusive` until they have.
     pub fn join(mut self, invite: impl Into<String>) -> Self {
         self.invite = Some(invite.into());
         self
@@ -101,7 +101,7 @@ impl Builder {
         let node = Node::new(Handle::start(config).await?);
         let opened = match first_invite {
             Some(invite) => node.join(invite).await,
-            None => node.handle().opened().await,
+            None => node.opened().await,
         };
         if let Err(error) = opened {
             node.stop().await;

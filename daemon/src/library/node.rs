@@ -40,6 +40,7 @@ impl Node {
         Node { handle }
     }
 
+    #[cfg(test)]
     pub(crate) fn handle(&self) -> &Handle {
         &self.handle
     }
@@ -313,7 +314,13 @@ impl Node {
     pub async fn join(&self, invite: impl Into<String>) -> Result<()> {
         let request = JoinRequest { token: invite.into(), timeout_ms: None };
         ops::join::join(self.state(), request).await?;
-        self.handle.opened().await
+        self.opened().await
+    }
+
+    /// Waits for the sockets, and on a new member for the overlay's keys.
+    pub(super) async fn opened(&self) -> Result<()> {
+        self.handle.opened().await?;
+        ops::join::wait_until_ready(self.state()).await
     }
 
     /// Waits until all members, online or not, have confirmed that they have the same keys as this node, and

@@ -16,7 +16,6 @@ use chinwag_api::{
 };
 use chinwag_base::limits::{CATALOG_INSTANCES_MAX, MEMBER_SERVICES_MAX};
 use chinwag_base::{Key, Moment, Value, tag};
-use chinwag_gossip::Convergence;
 use chinwag_node::Node;
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -26,7 +25,7 @@ use tokio::sync::watch;
 ///
 /// # Errors
 /// `not_member` on a former member, `no_overlay` before `init` and `join`, `leaving` during the shutdown, and
-/// `busy` while a new member waits for the overlay's state, or `inconclusive` while a damaged one does.
+/// `inconclusive` or `busy` while this member waits for the overlay's state.
 /// None of them may be mistaken for an empty catalog.
 pub(crate) async fn current(state: &State) -> Result<Arc<Catalog>, Failure> {
     state.overlay_engine().await?;
@@ -90,7 +89,6 @@ async fn derive(state: &State) -> Result<Catalog, Failure> {
         return Err(Failure::new(Kind::Busy, "this daemon hasn't received the overlay's services yet")
             .hint("chinwag status"));
     }
-    state.services().set_newcomer(false);
     Ok(catalog)
 }
 
@@ -98,17 +96,14 @@ async fn derive(state: &State) -> Result<Catalog, Failure> {
 async fn assemble(state: &State) -> Result<(Catalog, bool), Failure> {
     let engine = state.member_engine().await?;
     let gauges = engine.gauges();
-    let is_newcomer = state.services().is_newcomer();
-    let read = engine.query(move |node, reporter, now| {
-        (publishers(node, reporter, now, &gauges), is_loading(node, is_newcomer))
-    });
+    let read =
+        engine.query(move |node, reporter, now| (publishers(node, reporter, now, &gauges), is_loading(node)));
     let (mut publishers, is_loading) = read.await?;
     publishers.sort_by(|a, b| a.member.name.cmp(&b.member.name));
     let mut instances: Vec<Instance> =
         publishers.iter().flat_map(Publisher::instances).take(CATALOG_INSTANCES_MAX).collect();
-    // A newcomer may have services of its own.
-    // Any other member keeps answering from its state during a transfer.
-    let is_partial = is_loading && (is_newcomer || instances.is_empty());
+    // A member that knows services keeps answering from its state during a transfer.
+    let is_partial = is_loading && instances.is_empty();
     // The sort is stable, and keeps the order of members and ids.
     instances.sort_by(|a, b| a.service.name.cmp(&b.service.name));
     let catalog = Catalog {
@@ -120,16 +115,8 @@ async fn assemble(state: &State) -> Result<(Catalog, bool), Failure> {
 }
 
 /// Whether the members or the keys of the overlay are still arriving.
-fn is_loading(node: &Node, is_newcomer: bool) -> bool {
-    let gossip = node.gossip();
-    let clock = reader::unchecked(node).clock();
-    let me = node.membership().me();
-    // A newcomer can learn the members a round trip before its state transfer begins.
-    let awaits_first_sync = is_newcomer
-        && clock.replicas().all(|replica| replica.node == me || clock.last(replica) == 0)
-        && !gossip.peers().any(|peer| peer.in_sync)
-        && matches!(gossip.convergence(), Convergence::Differing { .. });
-    awaits_first_sync || !node.membership().knows_all_members() || reader::unchecked(node).session().is_some()
+fn is_loading(node: &Node) -> bool {
+    !node.membership().knows_all_members() || reader::unchecked(node).session().is_some()
 }
 
 /// Copies what the catalog needs from the node. Values are parsed later, because this blocks the driver.

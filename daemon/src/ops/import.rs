@@ -54,7 +54,7 @@ pub(crate) async fn import(
         write_nothing(state, &query, Some(0)).await.map_err(|mut failure| {
             if failure.kind == Kind::Inconclusive {
                 failure.message =
-                    "this member may have lost keys that the import would write a second time".into();
+                    "this member may lack keys that the import would write a second time".into();
             }
             failure
         })?;

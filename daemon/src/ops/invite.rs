@@ -119,7 +119,10 @@ async fn check_may_invite(engine: &Engine, credentials: &Credentials) -> Result<
             .hint(ACCEPT_LOSS_HINT));
     }
     // The invitee would take this node's keys for all, and this node would then count as repaired.
-    reader::check_complete(engine).await?;
+    // A new member has no such repair, and its invitee waits for the same keys.
+    if engine.joining_problem().is_none() {
+        reader::check_complete(engine).await?;
+    }
     if !engine.authorizer().access_list().has_capacity() {
         return Err(Failure::new(Kind::Refused, format!("{} can't take more members", credentials.name))
             .because("its list of former members is full")

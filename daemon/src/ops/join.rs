@@ -155,7 +155,26 @@ pub(crate) async fn wait_for_sync(state: &State, peer: Option<NodeId>) -> Result
             && node.gossip().peers().any(|p| peer.is_none_or(|peer| p.peer == peer) && p.in_sync)
     };
     let deadline = Instant::now() + SYNC_TIMEOUT;
-    while Instant::now() < deadline && !state.overlay_engine().await?.query(is_in_sync).await? {
+    while Instant::now() < deadline {
+        let engine = state.overlay_engine().await?;
+        if engine.joining_problem().is_none() && engine.query(is_in_sync).await? {
+            break;
+        }
+        drop(engine);
+        sleep(SYNC_POLL_INTERVAL).await;
+    }
+    Ok(())
+}
+
+/// Waits until a new member answers reads, or no key has arrived for [`SYNC_TIMEOUT`].
+pub(crate) async fn wait_until_ready(state: &State) -> Result<(), Failure> {
+    let mut last_digest = None;
+    let mut last_change = Instant::now();
+    while state.engine().await?.joining_problem().is_some() && last_change.elapsed() < SYNC_TIMEOUT {
+        let digest = state.engine().await?.query(|node, _, _| reader::unchecked(node).digest()).await?;
+        if last_digest.replace(digest) != Some(digest) {
+            last_change = Instant::now();
+        }
         sleep(SYNC_POLL_INTERVAL).await;
     }
     Ok(())

@@ -1,5 +1,5 @@
 //! The only way from an operation to the keys. A read states what its answer depends on, and is refused if
-//! this member may have lost that ([`chinwag_crdt::loss`]).
+//! this member may have lost that, or has just joined and may not have it yet ([`chinwag_crdt::loss`]).
 
 use crate::engine::{Engine, awaited};
 use crate::events::Reporter;
@@ -22,7 +22,7 @@ pub(super) enum Scope<'a> {
 /// The replica, for reads within `scope`.
 ///
 /// # Errors
-/// `inconclusive` if a loss may affect them.
+/// `inconclusive` if keys within that scope may be missing.
 pub(super) fn read<'a>(
     node: &'a Node,
     reporter: &Reporter,
@@ -30,6 +30,11 @@ pub(super) fn read<'a>(
 ) -> Result<&'a Replica, Failure> {
     let replica = unchecked(node);
     let Some(lost) = lost_within(replica, scope) else { return Ok(replica) };
+    if let Some(joining) = awaited::joining_problem(node, reporter) {
+        let mut failure = Failure::new(Kind::Inconclusive, format!("{lost} may not have arrived here yet"));
+        failure.tries.extend(joining.hint);
+        return Err(failure.because(joining.message));
+    }
     Err(Failure::new(Kind::Inconclusive, format!("this member may have lost {lost}"))
         .because("its disk was damaged, and other members have not returned what it had")
         .hint(awaited::hint(node, reporter)))

@@ -42,6 +42,13 @@ pub(crate) async fn health(state: &State) -> Health {
     Health { ok: problems.is_empty(), problems }
 }
 
+/// Like [`health`], but also fails while a new member waits for the overlay's keys.
+pub(crate) async fn readiness(state: &State) -> Health {
+    let mut problems = health(state).await.problems;
+    problems.extend(state.try_engine().and_then(|engine| engine.joining_problem()));
+    Health { ok: problems.is_empty(), problems }
+}
+
 /// Returns everything that `chinwag status` prints.
 pub(crate) async fn status(state: &State) -> Result<Status, Failure> {
     let engine = state.engine().await?;
@@ -98,9 +105,9 @@ pub(crate) async fn status(state: &State) -> Result<Status, Failure> {
     })
 }
 
-/// Adds the problems that are shown, but don't make the daemon unhealthy: a daemon that has them still serves
-/// its clients.
+/// Adds the problems that are shown, but don't make the daemon unhealthy, because nothing in it has failed.
 async fn add_warnings(state: &State, engine: &Engine, problems: &mut Vec<Problem>) -> Result<(), Failure> {
+    problems.extend(engine.joining_problem());
     problems.extend(engine.query(eviction_problems).await?);
     problems.extend(engine.query(awaited::problem).await?);
     match problems.iter_mut().find(|problem| problem.kind == ProblemKind::Evicted.as_str()) {

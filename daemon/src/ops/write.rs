@@ -104,7 +104,7 @@ fn name_older_members(failure: Failure) -> impl FnOnce(&Node, &Reporter, Moment)
     }
 }
 
-/// Refuses a condition or a removal on a key that this member may have lost: it would act on a fragment.
+/// Refuses a condition or a removal on a key that this member may lack: it would act on a fragment.
 /// Returns whether a sum or a size in the reply is that of a fragment.
 async fn check_reads(engine: &Engine, ops: &[Op]) -> Result<bool, Failure> {
     // The copy and the query would slow down each write.

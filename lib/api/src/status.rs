@@ -25,6 +25,11 @@ pub const CONFLICTS_COUNTED_MAX: u64 = 1_000;
 
 /// The kind of the [`Problem`] of a daemon that has lost keys, and refuses to read them.
 pub const INCOMPLETE_PROBLEM: &str = "incomplete";
+/// The kind of the [`Problem`] of a new member that refuses reads until the overlay's keys have arrived. It
+/// is healthy, but not ready.
+pub const JOINING_PROBLEM: &str = "joining";
+/// The kind of the [`Problem`] of a daemon that may not know all members.
+pub const MEMBERS_PROBLEM: &str = "members";
 /// The kind of the [`Problem`] of a daemon that serves its keys, while a member may have some that it has
 /// lost.
 pub const AWAITED_PROBLEM: &str = "awaited";
@@ -115,6 +120,13 @@ pub struct Status {
     pub socket: PathBuf,
     /// The data directory.
     pub data: PathBuf,
+}
+
+impl Status {
+    /// Whether the daemon is a new member that refuses reads until the overlay's keys have arrived.
+    pub fn is_joining(&self) -> bool {
+        self.problems.iter().any(|problem| problem.kind == JOINING_PROBLEM)
+    }
 }
 
 /// A member that is down or stopped, with those fields of [`Member`](crate::Member).

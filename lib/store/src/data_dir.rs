@@ -29,6 +29,7 @@
 //! | `unsent-*` | keys from before `init`, `join` or a repair that the overlay lacks | 0600 |
 //! | `config.toml` | settings, optional | |
 //! | `name` | the name under which the member joined | 0600 |
+//! | `joining` | marks a join, until the new store records that it awaits the keys | 0600 |
 //! | `port` | the last listening port | 0600 |
 //! | `other-directories` | the CLI's list of the user's other data directories | 0600 |
 //! | `superseded` | the node's id, if a copy of this directory has taken its place | 0600 |

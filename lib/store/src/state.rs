@@ -56,7 +56,7 @@ use crate::error::StoreError;
 use crate::format::FORMAT;
 use crate::layout::{is_missing_or_empty, journal_path};
 use chinwag_base::{Generation, ReplicaId, WallTime};
-use chinwag_crdt::{Checkpoint, Replica, Row};
+use chinwag_crdt::{Checkpoint, Loss, Replica, Row};
 use chinwag_gossip::Recovered;
 use journal::{Journal, LostRow};
 use metrics::CommitMetrics;
@@ -223,6 +223,19 @@ fn generation_checksum(generation: Generation) -> u64 {
 }
 
 impl StateFiles {
+    /// Records that the overlay's keys have yet to arrive. A store that has a checkpoint stays as it is.
+    pub(crate) fn begin_as_newcomer(&self) -> Result<(), StoreError> {
+        read_guarded(&self.path, || {
+            let stored = tables::read_head(&self.db()?.begin_read()?)?;
+            if stored == Checkpoint::default() {
+                let checkpoint =
+                    Checkpoint { loss: Loss::NEWCOMER, ..Replica::new(ReplicaId::ZERO).checkpoint() };
+                writer::write_checkpoint(self.db()?, &checkpoint, 0, rand::random())?;
+            }
+            Ok(())
+        })
+    }
+
     /// Reads the replicated state. Returns it with the rows that the journal has lost, which are reported
     /// only once. Call this before the first commit.
     ///

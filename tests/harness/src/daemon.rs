@@ -94,6 +94,15 @@ impl Daemon {
         }
     }
 
+    /// Waits until a new member has the overlay's keys.
+    pub async fn wait_joined(&self) {
+        let has_keys = async || {
+            let status = self.status().await;
+            ensure(!status.is_joining(), || format!("{:?}", status.problems))
+        };
+        eventually("a new member has the overlay's keys", has_keys).await;
+    }
+
     /// Restarts the daemon with the same data directory, after it has exited.
     pub async fn restart(&mut self) {
         self.respawn();

@@ -236,6 +236,7 @@ impl TestEnv {
     pub async fn start_with(&self, name: &str, flags: &[&str], first_start_flags: &[&str]) -> Daemon {
         let mut daemon = self.spawn(name, flags, first_start_flags);
         daemon.expect_ready().await;
+        daemon.wait_joined().await;
         daemon
     }
 
@@ -247,15 +248,26 @@ impl TestEnv {
         flags: &[&str],
         first_start_flags: &[&str],
     ) -> Daemon {
-        let mut daemon =
-            self.spawn_command(self.daemon_command_under(program, name), name, flags, first_start_flags);
+        let mut daemon = self.spawn_under(program, name, flags, first_start_flags);
         daemon.expect_ready().await;
+        daemon.wait_joined().await;
         daemon
     }
 
     /// Starts a daemon without waiting for it.
     pub fn spawn(&self, name: &str, flags: &[&str], first_start_flags: &[&str]) -> Daemon {
         self.spawn_command(self.daemon_command(name), name, flags, first_start_flags)
+    }
+
+    /// Like [`TestEnv::start_under`], without waiting for the daemon.
+    pub fn spawn_under(
+        &self,
+        program: &[&str],
+        name: &str,
+        flags: &[&str],
+        first_start_flags: &[&str],
+    ) -> Daemon {
+        self.spawn_command(self.daemon_command_under(program, name), name, flags, first_start_flags)
     }
 
     fn spawn_command(
@@ -289,12 +301,6 @@ impl TestEnv {
             daemons.push(self.start_with(name, flags, &["--join", &token]).await);
         }
         wait_converged(&daemons.iter().collect::<Vec<_>>()).await;
-        // Empty replicas have equal digests before a newcomer has compared them,
-        // and until then it has no catalog.
-        for daemon in &daemons {
-            let has_catalog = async || daemon.client.services().await.map(drop).map_err(|e| e.to_string());
-            eventually("a newcomer has the overlay's state", has_catalog).await;
-        }
         daemons.try_into().unwrap()
     }
 }

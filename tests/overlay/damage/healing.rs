@@ -156,7 +156,7 @@ async fn a_member_that_has_lost_its_store_denies_nothing_and_runs_no_watch() {
         }
         for line in ["incr count", "sadd set z"] {
             let reply = env.run(&format!("-n bob {line}")).await.exits(0).out;
-            assert!(reply.contains("is unknown after a loss"), "{reply}");
+            assert!(reply.contains("is not known yet"), "{reply}");
         }
         bob.kill_9();
         bob.restart().await;

@@ -71,6 +71,12 @@ impl Lan {
         self.switch.run(&format!("ip link set port{machine} {master}")).unwrap();
     }
 
+    /// Limits all packets to a machine together, as a throttled mobile plan does.
+    pub(crate) fn limit_downlink(&self, machine: usize, kbit: u64) {
+        let limit = format!("tbf rate {kbit}kbit burst 3200 limit 18000");
+        self.switch.run(&format!("tc qdisc replace dev port{machine} root {limit}")).unwrap();
+    }
+
     /// Keeps a machine from reaching other isolated ones, like a client of a hotel's Wi-Fi.
     pub(crate) fn isolate(&self, machine: usize) {
         self.switch.run(&format!("bridge link set dev port{machine} isolated on")).unwrap();

@@ -27,7 +27,7 @@ pub(crate) async fn start(
 }
 
 /// Two machines, 192.168.77.1 and 192.168.77.2.
-fn home_network() -> Option<Lan> {
+pub(crate) fn home_network() -> Option<Lan> {
     let lan = Lan::new(2)?;
     lan.address(0, "192.168.77.1/24");
     lan.address(1, "192.168.77.2/24");

@@ -9,7 +9,7 @@ use chinwag_os::hints::quote;
 ///
 /// A member that has lost keys refuses to read them, with exit code 7, until another member has returned
 /// them. If no other member will, this command ends the wait. A member that comes back later still returns
-/// what it has.
+/// what it has. The same holds for a new member that has not received the overlay's keys.
 ///
 /// What only this machine had was exported as far as it could be read, and may be incomplete or outdated.
 /// The command names that export, the newest snapshot and the hashes of the files that have lost their names.
@@ -43,7 +43,9 @@ impl AcceptLossArgs {
 
 fn print_keys(context: &mut Context, reply: &LossAccepted) -> Result<(), Abort> {
     let out = &mut context.out;
-    if reply.accepted {
+    if reply.accepted && !reply.keys_damaged {
+        out.done("this member no longer waits, and serves the keys that it has")?;
+    } else if reply.accepted {
         out.done("the loss is accepted; this member serves the keys that it has")?;
     } else {
         out.done("no loss waits to be accepted; to give up an absent disk, add --disk")?;

@@ -142,7 +142,7 @@ impl WatchAction {
     /// Subscribes to the changes.
     ///
     /// # Errors
-    /// `inconclusive` while the daemon may have lost some of the keys. A command would take them for deleted.
+    /// `inconclusive` while the daemon may lack some of the keys. A command would take them for deleted.
     async fn connect(&self, context: &Context) -> Result<(Client, Watch), Failure> {
         let client = context.client()?;
         client
@@ -276,7 +276,6 @@ impl WatchAction {
         let failure = self.last_failure.insert(failure);
         let text = match failure.kind {
             Kind::Gone => return outage::note_stopped(&mut context.out),
-            Kind::Inconclusive => format!("! {}; waiting until it is repaired", failure.message),
             _ => format!("! {}; waiting", failure.message),
         };
         let text = context.out.paint_message(Tone::Warning, &text);

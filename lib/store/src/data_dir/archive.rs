@@ -29,6 +29,8 @@ use std::path::{Path, PathBuf};
 const UNFINISHED: &str = "new";
 /// The file with the time of the last `init` or `join`.
 const JOINED: &str = "joined";
+/// An empty file that exists from a join until the new member's store is first opened.
+const JOINING: &str = "joining";
 /// The prefixes of the databases of an earlier membership.
 const OLD_STORE: &str = "store-before-join";
 const OLD_RECORDS: &str = "records-before-join";
@@ -71,8 +73,8 @@ impl DataDir {
         let old = read_replica(&self.file(DataFile::Store))?;
         let is_same_key = self.identity()?.is_some_and(|old| old.id() == key.id());
         let has_writes = *old.clock() != Clock::default();
-        let has_lost_writes = !old.integrity().may_read_all();
-        let was_member = has_writes || has_lost_writes || self.file(DataFile::Members).exists();
+        let is_incomplete = !old.integrity().may_read_all();
+        let was_member = has_writes || is_incomplete || self.file(DataFile::Members).exists();
         if was_member {
             unsent::save(self.path(), &old, UnsentOrigin::Join)?;
             self.set_databases_aside(is_same_key, credentials)?;
@@ -91,9 +93,23 @@ impl DataDir {
         }
         self.write("name", name.as_str().as_bytes())?;
         self.write(JOINED, clock::wall().unix_ms().to_string().as_bytes())?;
+        if credentials.grant.is_by_root() {
+            // A founder awaits no keys. The marker would be that of an interrupted join.
+            self.remove_join_marker()?;
+        } else {
+            self.write(JOINING, b"")?;
+        }
         // The credentials are written last. Otherwise a crash would leave a member that replicates the old
         // store.
         self.save_credentials(credentials)
+    }
+
+    pub(crate) fn has_join_marker(&self) -> bool {
+        self.path().join(JOINING).exists()
+    }
+
+    pub(crate) fn remove_join_marker(&self) -> Result<(), StoreError> {
+        if self.has_join_marker() { self.remove(JOINING) } else { Ok(()) }
     }
 
     fn set_databases_aside(&self, is_same_key: bool, credentials: &Credentials) -> Result<(), StoreError> {

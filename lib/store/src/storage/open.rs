@@ -124,6 +124,10 @@ impl Files {
             let why = format!("the files of {count} blobs are gone; their other owners send them again");
             report(Notice::Missing { path: dir.path().join("blobs"), why });
         }
+        if is_member && dir.has_join_marker() {
+            state.store.begin_as_newcomer()?;
+            dir.remove_join_marker()?;
+        }
         let members = match overlay {
             Some(overlay) => open_members(dir, overlay, report)?,
             None => StoredMembers::default(),

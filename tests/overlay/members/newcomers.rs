@@ -1,0 +1,79 @@
+//! A member that joins unattended over a slow link doesn't take "not here yet" for "doesn't exist".
+
+use crate::damage::healing::run_all;
+use crate::network::lan::Lan;
+use crate::network::slow_links_and_vpns::{home_network, start};
+use chinwag_harness::{Daemon, TestEnv, register, set, wait_converged};
+
+/// Starts ada with the user's choice behind other keys, and then bob, whose link needs a minute for them.
+async fn begin_slow_join(env: &TestEnv, lan: &Lan) -> [Daemon; 2] {
+    let ada = start(env, lan.command_prefix(0), "ada", None, &[]).await;
+    for n in 0..20 {
+        ada.write(vec![set(format!("cfg/{n}"), &"v".repeat(50_000))]).await.unwrap();
+    }
+    ada.write(vec![set("theme", "choice")]).await.unwrap();
+
+    lan.limit_downlink(1, 128);
+    let flags = ["--mdns=off", "--port-mapping=off"];
+    let mut bob = env.spawn_under(&lan.command_prefix(1), "bob", &flags, &["--join", &ada.invite().await]);
+    bob.expect_ready().await;
+    run_all(env, "bob", &["set mine v --wait 2 --timeout 20", "get mine"]).await;
+    [ada, bob]
+}
+
+async fn assert_bob_is_not_ready(env: &TestEnv) {
+    assert!(env.run("-n bob status").await.exits(1).out.contains("not ready"));
+    for line in
+        ["get theme", "set theme default --if absent", "keys", "data export", "watch --current", "services"]
+    {
+        let refusal = env.run(&format!("-n bob {line}")).await.exits(7);
+        refusal.assert_stderr("the keys of ada").assert_stderr("data accept-loss");
+    }
+}
+
+#[tokio::test]
+async fn a_newcomer_denies_no_key_until_it_has_caught_up() {
+    let Some(lan) = home_network() else { return };
+    let env = TestEnv::new();
+    let [mut ada, mut bob] = begin_slow_join(&env, &lan).await;
+    assert_bob_is_not_ready(&env).await;
+    bob.kill_9();
+    bob.restart().await;
+    run_all(&env, "bob", &["set mine again --wait 2 --timeout 20"]).await;
+    assert_bob_is_not_ready(&env).await;
+    assert!(bob.status().await.healthy, "a problem of its health would change its tags");
+
+    lan.limit_downlink(1, 100_000);
+    run_all(&env, "bob", &["wait", "status"]).await;
+    env.run("-n bob set theme default --if absent").await.exits(6);
+    assert_eq!(ada.get("theme").await, Ok(register("choice")));
+
+    // A return shuts nothing, even without a peer.
+    ada.kill_9();
+    bob.kill_9();
+    bob.restart().await;
+    env.run("-n bob get other").await.exits(1);
+    assert!(bob.events("state.incomplete").is_empty() && bob.events("daemon.unhealthy").is_empty());
+}
+
+#[tokio::test]
+async fn a_newcomer_whose_members_are_gone_stops_waiting_on_request_and_records_no_loss() {
+    let Some(lan) = home_network() else { return };
+    let env = TestEnv::new();
+    let [mut ada, bob] = begin_slow_join(&env, &lan).await;
+    ada.kill_9();
+    assert_bob_is_not_ready(&env).await;
+
+    let accepted = env.run("-n bob data accept-loss").await.exits(0);
+    assert!(!accepted.err.contains("damaged"), "{accepted:?}");
+    env.run("-n bob get theme").await.exits(1);
+    std::fs::write(env.path().join("export"), "{\"key\":\"k\",\"kind\":\"register\",\"value\":\"v\"}\n")
+        .unwrap();
+    run_all(&env, "bob", &["status", "data import export"]).await;
+    assert!(bob.status().await.problems.iter().all(|problem| problem.kind != "awaited"));
+
+    lan.limit_downlink(1, 100_000);
+    ada.restart().await;
+    wait_converged(&[&ada, &bob]).await;
+    assert_eq!(bob.get("theme").await, Ok(register("choice")));
+}
