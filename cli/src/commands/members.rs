@@ -4,6 +4,7 @@ use crate::context::Context;
 use crate::exit::Abort;
 use crate::render::output::Tone;
 use crate::render::{evidence, text};
+use chinwag_api::status::MEMBERS_PROBLEM;
 use chinwag_api::{Client, Exit, Failure, GrantRow, Kind, Member, MemberState, Members, Schema};
 use chinwag_base::key::printable;
 use chinwag_base::{Role, Tag};
@@ -42,7 +43,7 @@ pub(crate) struct MembersArgs {
     ///
     /// This lets a cron job that is installed on every machine run on only one. It is not a lock: during a
     /// partition each side has a first member, and a machine that is offline is its own first member after
-    /// half a minute, and prints a warning.
+    /// half a minute, and prints a warning. A daemon that doesn't know all members yet exits with 7.
     #[arg(long, conflicts_with_all = ["state", "long"])]
     first: bool,
 }
@@ -198,6 +199,12 @@ fn warn_if_list_is_unreliable(context: &mut Context, members: &Members) -> std::
 /// suspect counts as live, because it may still be running the job that `--first` guards, and so does a
 /// member for a while after a verdict that no other member has confirmed.
 fn print_first_live_member(context: &mut Context, mut members: Members) -> Result<Exit, Abort> {
+    if let Some(partial) = members.problems.iter().find(|problem| problem.kind == MEMBERS_PROBLEM) {
+        let mut failure = Failure::new(Kind::Inconclusive, &partial.message);
+        failure.tries.extend(partial.hint.clone());
+        return Err(failure.into());
+    }
+
     const UNVERIFIED_MS_MIN: u64 = 30_000;
     let may_run = |member: &Member| member.unverified && member.offline_ms < Some(UNVERIFIED_MS_MIN);
     members.members.retain(|member| member.state.is_online() || may_run(member));

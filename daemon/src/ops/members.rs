@@ -33,11 +33,22 @@ pub(crate) async fn list(state: &State, query: MembersQuery) -> Result<Members, 
             members.map(|m| describe(node, reporter, &peers, &gauges, m)).collect();
         members.sort_by(|a, b| (!a.is_self, &a.name, a.id).cmp(&(!b.is_self, &b.name, b.id)));
         let versions = members.iter().filter_map(|m| version_problem(node, reporter, &gauges, &m.id));
-        let problems = versions.chain(isolation_problem(node, reporter, now)).collect();
+        let problems = versions
+            .chain(isolation_problem(node, reporter, now))
+            .chain(partial_list_problem(node))
+            .collect();
         let former = if query.all { former_members(node.membership(), reporter) } else { Vec::new() };
         Members { members, former, problems, probe_loss: Some(node.membership().loss()) }
     };
     Ok(engine.query(list).await?)
+}
+
+fn partial_list_problem(node: &Node) -> Option<Problem> {
+    (!node.membership().knows_all_members()).then(|| Problem {
+        kind: chinwag_api::status::MEMBERS_PROBLEM.into(),
+        message: "this daemon doesn't have the whole list of members yet".into(),
+        hint: Some("chinwag wait".into()),
+    })
 }
 
 /// Waits until no member is connecting, which takes three seconds at most.

@@ -77,3 +77,14 @@ async fn a_newcomer_whose_members_are_gone_stops_waiting_on_request_and_records_
     wait_converged(&[&ada, &bob]).await;
     assert_eq!(bob.get("theme").await, Ok(register("choice")));
 }
+
+#[tokio::test]
+async fn a_member_without_the_whole_list_does_not_take_itself_for_the_first() {
+    let env = TestEnv::new();
+    let [mut ada, mut bob] = env.overlay(["ada", "bob"]).await;
+    ada.kill_9();
+    bob.kill_9();
+    std::fs::remove_file(bob.data.join("members")).unwrap();
+    bob.restart().await;
+    env.run("-n bob members --first").await.exits(7);
+}
