@@ -31,7 +31,7 @@ mod daemon {
 
 /// Damaged and lost files of the data directory, and their repair.
 mod damage {
-    mod bad_blocks;
+    pub(crate) mod bad_blocks;
     mod each_file;
     pub(crate) mod healing;
     pub(crate) mod lost_store;

@@ -42,6 +42,7 @@ fn with_hints(failure: Failure, kind: ErrorKind) -> Failure {
             failure.hint("chinwag status").hint("another data directory for a second daemon: --data DIR")
         }
         ErrorKind::Unreadable => failure.hint(UNREADABLE_HINT),
+        ErrorKind::DiskFull => failure.hint("free some space, and repeat the command"),
         ErrorKind::Disk(kind) => failure.hint(disk::hint(kind)),
 
         ErrorKind::IdentityMissing => {
@@ -64,9 +65,9 @@ fn with_hints(failure: Failure, kind: ErrorKind) -> Failure {
             .hint(format!("to repair it on this disk all the same: rm {}", quote(&marker))),
         ErrorKind::SalvagedDamaged => failure.hint(disk::hint(DiskErrorKind::Other)),
         ErrorKind::NotReplaced => failure.hint(FULL_DISK_HINT),
-        ErrorKind::DatabaseUnusable { .. } => failure
-            .hint(FULL_DISK_HINT)
-            .hint("check that the disk is connected, and that this user may read and write the file"),
+        ErrorKind::DatabaseUnusable { .. } => {
+            failure.hint("check that the disk is connected, and that this user may read and write the file")
+        }
         ErrorKind::BlobsUnusable => {
             failure.hint("check its owner and permissions, and that its disk is mounted")
         }

@@ -51,7 +51,7 @@ pub(crate) mod missing;
 pub use credentials::Credentials;
 pub use group_access::restrict_to_owner;
 
-use crate::error::{ErrorKind, StoreError, write_failed};
+use crate::error::{ErrorKind, StoreError, disk_full, is_disk_full, write_failed};
 use crate::format::{self, FORMAT};
 use crate::layout::{DataFile, FileGroup};
 use crate::{dht, members, repair, state};
@@ -99,6 +99,9 @@ impl DataDir {
 
     fn open_after(dir: &Path, prepare: fn(&Path) -> Result<(), StoreError>) -> Result<Self, StoreError> {
         let failed = |what: &str, error: std::io::Error| {
+            if is_disk_full(&error) {
+                return disk_full(dir, &error);
+            }
             StoreError::new(ErrorKind::DirectoryUnusable, format!("cannot {what} {}", dir.display()))
                 .because(error.to_string())
         };

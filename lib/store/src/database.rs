@@ -5,19 +5,22 @@
 //! pages of that view, and then the checksum of each row is verified. Only a file that passes is opened for
 //! writing. The caller replaces any other one (`crate::repair`).
 //!
-//! Wrong bytes and bad [`blocks`] give [`ErrorKind::Damaged`], and all other errors
-//! [`ErrorKind::DatabaseUnusable`].
+//! Wrong bytes and bad [`blocks`] give [`ErrorKind::Damaged`], a full disk [`ErrorKind::DiskFull`], and all
+//! other errors [`ErrorKind::DatabaseUnusable`].
 
 pub(crate) mod blocks;
 mod copy_on_write;
 #[cfg(test)]
 pub(crate) mod faulty;
+mod handle;
 pub(crate) mod scan;
 pub(crate) mod schema;
 
+pub(crate) use handle::DatabaseHandle;
+
 use crate::disk;
-use crate::error::{ErrorKind, StoreError, format_mismatch};
-use crate::layout::is_missing_or_empty;
+use crate::error::{ErrorKind, StoreError, disk_full, format_mismatch, is_disk_full};
+use crate::layout::{dir_of, is_missing_or_empty};
 use crate::rows::checked_body;
 use blocks::BadBlocks;
 use chinwag_base::DiskError;
@@ -44,7 +47,7 @@ const VIEW_CACHE_BYTES: usize = 1024 * 1024;
 /// # Errors
 /// If the file is unreadable or damaged, or has another format than `format`. The file is left unchanged.
 pub(crate) fn open_database(path: &Path, cache_bytes: usize, format: u64) -> Result<Database, StoreError> {
-    let file = open_private(path).map_err(|e| unusable_database(path, &e.to_string()))?;
+    let file = open_private(path).map_err(|error| access_failed(path, error.into()))?;
     let is_new = file.metadata().is_ok_and(|meta| meta.len() == 0);
     // Windows may refuse to replace a file that is open.
     drop(file);
@@ -59,6 +62,8 @@ pub(crate) fn open_database(path: &Path, cache_bytes: usize, format: u64) -> Res
 /// Opens a database for writing that this process has verified before.
 pub(crate) fn reopen_database(path: &Path, cache_bytes: usize) -> Result<Database, StoreError> {
     read_guarded(path, || {
+        #[cfg(test)]
+        faulty::check_room_to_open(path)?;
         let file = FileBackend::new(open_private(path)?);
         Ok(redb::Builder::new().set_cache_size(cache_bytes).create_with_backend(file)?)
     })
@@ -252,7 +257,7 @@ pub(crate) fn read_guarded<T>(
     let why = match catch_damage(path, read) {
         Ok(Ok(found)) => return Ok(found),
         Ok(Err(ReadError::Disk(error))) if is_damage(&error) => error.to_string(),
-        Ok(Err(ReadError::Disk(error))) => return Err(unusable_database(path, &error.to_string())),
+        Ok(Err(ReadError::Disk(error))) => return Err(access_failed(path, error)),
         Ok(Err(ReadError::Damaged(why))) => why,
         Err(_panic) => "its pages are inconsistent".to_owned(),
     };
@@ -290,9 +295,18 @@ pub(crate) fn catch_damage<T>(path: &Path, work: impl FnOnce() -> T) -> Result<T
 
 /// Closes a database whose pages may have been damaged since its check. redb's close commits, so it can
 /// panic.
-pub(crate) fn close_database(path: &Path, db: Option<Database>) {
+pub(crate) fn close_database(path: &Path, db: Option<DatabaseHandle>) {
     // The commits before this one are durable, and a check of the file follows.
     let _ = catch_damage(path, || drop(db));
+}
+
+/// The error for a file of a database that can't be read or written, although its bytes may be right.
+pub(crate) fn access_failed(path: &Path, error: redb::Error) -> StoreError {
+    match error {
+        redb::Error::Io(error) if is_disk_full(&error) => disk_full(dir_of(path), &error),
+        redb::Error::Io(error) => unusable_database(path, &error.to_string()),
+        error => unusable_database(path, &error.to_string()),
+    }
 }
 
 pub(crate) fn unusable_database(path: &Path, why: &str) -> StoreError {

@@ -36,7 +36,8 @@ pub use threads::RecordStorageEvent;
 
 use crate::database::schema::{INDEX, LOST};
 use crate::database::{
-    META, check_tables, corrupted, create_filled, open_database, read_guarded, scan, unusable_database,
+    DatabaseHandle, META, check_tables, corrupted, create_filled, open_database, read_guarded, scan,
+    unusable_database,
 };
 use crate::error::{ErrorKind, StoreError};
 use crate::format::FORMAT;
@@ -168,7 +169,7 @@ fn opener(path: &Path) -> Opener {
         if is_missing_or_empty(&path) {
             return Err(disk::damaged(format!("{} has been deleted", path.display())));
         }
-        open_database(&path, CACHE_BYTES, FORMAT).map_err(disk::from_store)
+        DatabaseHandle::or_view(&path, open_database(&path, CACHE_BYTES, FORMAT)).map_err(disk::from_store)
     })
 }
 

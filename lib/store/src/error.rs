@@ -3,7 +3,7 @@
 //! An example is "store.redb is damaged", because "the checksum is wrong". An error names no remedy, because
 //! that depends on the program. The daemon chooses one by the [`ErrorKind`].
 
-use crate::layout::{DataFile, FIRST_FORMAT};
+use crate::layout::{DataFile, FIRST_FORMAT, dir_of};
 use chinwag_base::{DiskError, DiskErrorKind};
 use chinwag_os::fs::Access;
 use std::fmt;
@@ -28,6 +28,8 @@ pub enum ErrorKind {
     Unreadable,
     /// The disk has refused a read or a write.
     Disk(DiskErrorKind),
+    /// The disk or a quota has no room for a file that a start needs.
+    DiskFull,
 
     /// A member's directory has no `identity.key`.
     IdentityMissing,
@@ -110,7 +112,19 @@ impl fmt::Display for StoreError {
 
 impl std::error::Error for StoreError {}
 
+pub(crate) fn is_disk_full(error: &std::io::Error) -> bool {
+    matches!(error.kind(), std::io::ErrorKind::StorageFull | std::io::ErrorKind::QuotaExceeded)
+}
+
+pub(crate) fn disk_full(dir: &Path, error: &std::io::Error) -> StoreError {
+    StoreError::new(ErrorKind::DiskFull, format!("the disk of {} is full", dir.display()))
+        .because(error.to_string())
+}
+
 pub(crate) fn write_failed(path: &Path, error: &std::io::Error) -> StoreError {
+    if is_disk_full(error) {
+        return disk_full(dir_of(path), error);
+    }
     StoreError::new(ErrorKind::Other, format!("cannot write {}", path.display())).because(error.to_string())
 }
 

@@ -39,7 +39,11 @@ pub(crate) fn replace(
         let _ = fs::remove_file(&new);
         // The error must not send the user to the file that was just removed.
         let names_new_file = error.kind == ErrorKind::DatabaseUnusable { path: new };
-        return Err(if names_new_file { not_replaced(path, &error.why()) } else { error });
+        return Err(if names_new_file || error.kind == ErrorKind::DiskFull {
+            not_replaced(path, &error.why())
+        } else {
+            error
+        });
     }
     rename(&new, aside.with_extension(COMMITTED)).map_err(|error| not_replaced(path, &error))?;
     finish(dir_of(path))?;

@@ -49,8 +49,8 @@ pub(crate) use storage::{PendingWriter, StateStorage};
 
 use crate::database::schema::{CELLS, CHECKPOINT, INVITES, ROWS};
 use crate::database::{
-    META, ReadError, check_tables, close_database, create_filled, open_database, open_view, read_guarded,
-    reopen_database, unusable_database,
+    DatabaseHandle, META, ReadError, access_failed, check_tables, close_database, create_filled,
+    open_database, open_view, read_guarded, reopen_database,
 };
 use crate::error::StoreError;
 use crate::format::FORMAT;
@@ -88,7 +88,7 @@ pub(crate) struct Opened {
 pub(crate) struct StateFiles {
     path: PathBuf,
     /// `None` after a check has found damage, because nothing may write to the file then.
-    db: Option<Database>,
+    db: Option<DatabaseHandle>,
     journal: Journal,
 }
 
@@ -100,10 +100,9 @@ pub(crate) fn open(path: &Path, now: WallTime, entropy: u32) -> Result<Opened, S
     let db = open_database(path, CACHE_BYTES, FORMAT)?;
     read_guarded(path, || check_tables(&db, &TABLES))?;
     let ids = read_guarded(path, || Ok(journal::ids(&db.begin_read()?)?))?;
-    let mut journal =
-        Journal::open(path, &ids).map_err(|e| unusable_database(&journal_path(path), &e.to_string()))?;
+    let mut journal = Journal::open(path, &ids).map_err(|error| access_failed(&journal_path(path), error))?;
     let generation = read_guarded(path, || begin_generation(&db, &mut journal, now, entropy))?;
-    Ok(Opened { store: StateFiles { path: path.to_owned(), db: Some(db), journal }, generation })
+    Ok(Opened { store: StateFiles { path: path.to_owned(), db: Some(db.into()), journal }, generation })
 }
 
 /// Stores a new generation in one transaction.
@@ -192,7 +191,7 @@ pub(crate) fn write_last_checkpoint(
         }
         Ok(())
     });
-    close_database(path, Some(db));
+    close_database(path, Some(db.into()));
     written
 }
 
@@ -230,7 +229,7 @@ impl StateFiles {
             if stored == Checkpoint::default() {
                 let checkpoint =
                     Checkpoint { loss: Loss::NEWCOMER, ..Replica::new(ReplicaId::ZERO).checkpoint() };
-                writer::write_checkpoint(self.db()?, &checkpoint, 0, rand::random())?;
+                writer::write_checkpoint(self.db()?.writable()?, &checkpoint, 0, rand::random())?;
             }
             Ok(())
         })
@@ -248,7 +247,7 @@ impl StateFiles {
             let lost_rows = self.journal.content().lost_rows().to_vec();
             if !lost_rows.is_empty() {
                 // The log in the database then has a `Row::Lost` for each.
-                let mut txn = self.db()?.begin_write()?;
+                let mut txn = self.db()?.writable()?.begin_write()?;
                 txn.set_quick_repair(true);
                 self.journal.drain(txn)?;
             }
@@ -256,7 +255,7 @@ impl StateFiles {
         })
     }
 
-    fn db(&self) -> Result<&Database, redb::Error> {
+    fn db(&self) -> Result<&DatabaseHandle, redb::Error> {
         self.db.as_ref().ok_or(redb::Error::DatabaseClosed)
     }
 

@@ -6,16 +6,29 @@ use chinwag_harness::{TestEnv, process, set};
 use std::path::PathBuf;
 
 /// A data directory on btrfs, which is unmounted on drop.
-struct Btrfs(PathBuf);
+pub(crate) struct Btrfs(PathBuf);
 
 impl Btrfs {
-    fn mount(at: PathBuf) -> Option<Self> {
+    pub(crate) fn mount(at: PathBuf) -> Option<Self> {
         let dir = at.display();
         let script = format!(
             "mkdir {dir}; truncate -s 32M {dir}.image; mkfs.btrfs -q --mixed -d single -m single {dir}.image
             mount -o loop {dir}.image {dir}; chmod 700 {dir}"
         );
         can_run(&script).then(|| Btrfs(at))
+    }
+
+    /// Takes all room with the file `filler`. Each sync returns some room that btrfs had reserved.
+    pub(crate) fn fill(&self) {
+        let script = "for _ in 1 2 3; do dd if=/dev/zero bs=4k >>filler 2>/dev/null; sync -f .; done";
+        assert!(process::command("sh").args(["-c", script]).current_dir(&self.0).status().unwrap().success());
+    }
+
+    pub(crate) fn make_room(&self) {
+        let script = "rm filler; sync -f .";
+        assert!(
+            process::command("sh").args(["-ec", script]).current_dir(&self.0).status().unwrap().success()
+        );
     }
 
     /// Changes each copy of `text` beneath the file system.

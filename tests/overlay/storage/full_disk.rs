@@ -1,5 +1,7 @@
 //! A disk that is full for a while.
 
+use crate::damage::bad_blocks::Btrfs;
+use crate::damage::healing::{run_all, shut_down};
 use chinwag_api::{Kind, MemberState};
 use chinwag_harness::settings::skip;
 use chinwag_harness::{KillOnDrop, TestEnv, ensure, eventually, process, register, set, wait_converged};
@@ -136,4 +138,66 @@ async fn a_start_that_cannot_log_its_error_names_the_full_disk() {
     std::fs::write(data.join("members"), "damaged").unwrap();
     std::fs::write(data.join("filler"), vec![0; 4 * 1024 * 1024]).unwrap_err();
     env.run("up --data ada").await.exits(4).assert_stderr("is full").assert_stderr("free some space");
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn a_daemon_outlasts_a_full_disk_that_needs_room_to_overwrite() {
+    let env = TestEnv::new();
+    let Some(disk) = Btrfs::mount(env.data_dir("ada")) else { return };
+    let [mut ada, mut bob, mut cleo] = env.overlay(["ada", "bob", "cleo"]).await;
+    run_all(&env, "ada", &["grant bob --role admin", "dht put record v"]).await;
+    shut_down(&mut bob).await;
+    shut_down(&mut cleo).await;
+    run_all(&env, "ada", &["set unsent v"]).await;
+
+    let value = "v".repeat(60_000);
+    for _ in 0..3 {
+        for command in ["set", "dht put"] {
+            disk.fill();
+            env.run(&format!("-n ada {command} refused {value}"))
+                .await
+                .exits(4)
+                .assert_stderr("No space left");
+        }
+    }
+    run_all(&env, "ada", &["get unsent", "dht get record"]).await;
+
+    // A peer still gets ada's write, and she obeys an eviction that she can't store.
+    bob.restart().await;
+    wait_converged(&[&ada, &bob]).await;
+    env.run("-n bob evict cleo --yes").await;
+    ada.wait_for_events("member.evicted", 1).await;
+    shut_down(&mut bob).await;
+    cleo.restart().await;
+    eventually("cleo is refused", async || {
+        let problems = cleo.status().await.problems;
+        ensure(problems.iter().any(|problem| problem.kind == "evicted"), || format!("{problems:?}"))
+    })
+    .await;
+
+    disk.make_room();
+    run_all(&env, "ada", &["set later v", "doctor --store"]).await;
+    ada.kill_9();
+    ada.restart().await;
+    run_all(&env, "ada", &["get later", "get unsent"]).await;
+    env.run("-n ada get refused").await.exits(1);
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn a_stop_needs_no_room_for_its_checkpoint_and_a_start_names_the_full_disk() {
+    let env = TestEnv::new();
+    let Some(disk) = Btrfs::mount(env.data_dir("ada")) else { return };
+    let [mut ada] = env.overlay(["ada"]).await;
+    run_all(&env, "ada", &["set last v"]).await;
+    disk.fill();
+    ada.terminate();
+    assert!(ada.wait_exit().await.success(), "{}", ada.log());
+
+    disk.fill();
+    env.run_daemon("ada", &[]).await.exits(4).assert_stderr("ada is full");
+    disk.make_room();
+    ada.restart().await;
+    run_all(&env, "ada", &["get last", "doctor --store"]).await;
 }

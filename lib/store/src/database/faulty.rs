@@ -40,6 +40,16 @@ pub(super) fn is_unreadable(path: &Path, read: Range<u64>) -> bool {
     })
 }
 
+/// Makes the database at `path` need room to open, as on btrfs, and takes or returns that room.
+pub(crate) fn set_room_to_open(path: &Path, has_room: bool) {
+    let marker = path.with_extension("full");
+    if has_room { std::fs::remove_file(marker) } else { std::fs::write(marker, "") }.unwrap();
+}
+
+pub(super) fn check_room_to_open(path: &Path) -> io::Result<()> {
+    if path.with_extension("full").exists() { Err(io::ErrorKind::StorageFull.into()) } else { Ok(()) }
+}
+
 /// The active faults, shared with every database that was opened with them.
 #[derive(Debug, Default)]
 pub(crate) struct Faults {

@@ -31,7 +31,7 @@ pub(crate) fn examine(path: &Path, blobs: bool) -> Result<Option<ExaminedRecords
         return Ok(None);
     }
     let file = path.to_owned();
-    let reopen = Box::new(move || open_view(&file, FORMAT).map_err(disk::from_store));
+    let reopen = Box::new(move || open_view(&file, FORMAT).map(Into::into).map_err(disk::from_store));
     let reader = RecordReader {
         db: SharedDatabase::new(open_view(path, FORMAT)?, path, reopen),
         files: BlobFiles::beside(path),

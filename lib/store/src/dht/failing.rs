@@ -3,7 +3,7 @@
 use super::shared::SharedDatabase;
 use super::tests::{Harness, blob_of};
 use super::*;
-use crate::database::faulty::Faults;
+use crate::database::faulty::{Faults, set_room_to_open};
 use chinwag_dht::{BatchId, Change};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;
@@ -19,8 +19,11 @@ async fn faulty_store(dir: &Path, records: Vec<(Id, Change)>) -> (RecordFiles, A
     let db = faults.open(&path).unwrap();
     let files = BlobFiles::beside(&path);
     let reopened = path.clone();
-    let db =
-        SharedDatabase::new(db, &path, Box::new(move || again.open(&reopened).map_err(crate::disk::other)));
+    let db = SharedDatabase::new(
+        db,
+        &path,
+        Box::new(move || again.open(&reopened).map(Into::into).map_err(crate::disk::other)),
+    );
     (RecordFiles { db, path, commits: 1, files, witness: Default::default() }, faults)
 }
 
@@ -133,4 +136,27 @@ async fn a_writer_that_ends_before_its_commit_has_marked_the_files_of_its_batch(
     faults.panics.store(false, SeqCst);
     harness.close();
     assert!([old.0, new.0].iter().all(|id| dir.path().join(format!("blobs/{id}.pending")).exists()));
+}
+
+#[tokio::test]
+async fn a_database_without_room_to_open_is_read_and_takes_commits_once_it_has_some() {
+    let dir = tempfile::tempdir().unwrap();
+    let old = blob_of(b"old");
+    let (mut store, faults) = faulty_store(dir.path(), vec![old.clone()]).await;
+    let path = store.path.clone();
+    store.db.close();
+    store.db = SharedDatabase::new(faults.open(&path).unwrap(), &path, opener(&path));
+    let mut harness = Harness::start(store);
+
+    faults.is_full.store(true, SeqCst);
+    set_room_to_open(&path, false);
+    for _ in 0..2 {
+        assert!(matches!(harness.commit(vec![blob_of(b"refused")]).await, RecordStorageEvent::Failed(..)));
+        assert!(harness.storage.reader().get(&old.0).unwrap().is_some());
+    }
+
+    set_room_to_open(&path, true);
+    assert!(matches!(harness.commit(vec![blob_of(b"accepted")]).await, RecordStorageEvent::Persisted(_)));
+    harness.close();
+    assert_eq!(open(&path).unwrap().records.len(), 2);
 }

@@ -4,17 +4,17 @@
 //! reopens it and retries once. Reopening waits for all running calls, and an epoch number ensures that one
 //! error causes only one reopening.
 
-use crate::database::{catch_damage, close_database};
+use crate::database::{DatabaseHandle, catch_damage, close_database};
 use crate::disk;
 use chinwag_base::DiskError;
-use redb::{Database, ReadTransaction, ReadableDatabase};
+use redb::{Database, ReadTransaction};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, RwLock, RwLockReadGuard};
 
 const UNPOISONED: &str = "unpoisoned, because nothing panics while it holds this lock";
 
 /// A function that verifies and opens the database file, called again after each I/O error.
-pub(super) type Opener = Box<dyn Fn() -> Result<Database, DiskError> + Send + Sync>;
+pub(super) type Opener = Box<dyn Fn() -> Result<DatabaseHandle, DiskError> + Send + Sync>;
 
 /// A handle on the database. Cheap to clone.
 #[derive(Clone)]
@@ -28,7 +28,7 @@ struct ReopenableDatabase {
 
 struct Slot {
     /// `None` after reopening has failed; the next call retries.
-    db: Option<Database>,
+    db: Option<DatabaseHandle>,
     /// The number of times that the database has been opened, so that one error causes only one reopening.
     epoch: u64,
     /// Set when the node stops. The file is never reopened then.
@@ -49,7 +49,7 @@ impl std::fmt::Debug for SharedDatabase {
 
 impl SharedDatabase {
     pub(super) fn new(db: Database, path: &Path, opener: Opener) -> Self {
-        let slot = RwLock::new(Slot { db: Some(db), epoch: 1, is_closed: false });
+        let slot = RwLock::new(Slot { db: Some(db.into()), epoch: 1, is_closed: false });
         SharedDatabase(Arc::new(ReopenableDatabase { slot, path: path.to_owned(), opener }))
     }
 
@@ -59,7 +59,7 @@ impl SharedDatabase {
     /// If the database is not open and cannot be opened.
     pub(super) fn with<T>(
         &self,
-        work: impl FnOnce(&Database) -> Result<T, redb::Error>,
+        work: impl FnOnce(&DatabaseHandle) -> Result<T, redb::Error>,
     ) -> Result<DatabaseAttempt<T>, DiskError> {
         let mut slot = self.0.slot.read().expect(UNPOISONED);
         if slot.db.is_none() {
@@ -80,7 +80,7 @@ impl SharedDatabase {
         &self,
         read: impl Fn(&ReadTransaction) -> Result<T, redb::Error>,
     ) -> Result<T, DiskError> {
-        let read_once = |db: &Database| Ok(read_catching_panic(&self.0.path, db, &read));
+        let read_once = |db: &DatabaseHandle| Ok(read_catching_panic(&self.0.path, db, &read));
         let first = self.with(read_once)?;
         match first.result.map_err(disk::from_redb).and_then(|read| read) {
             Ok(found) => Ok(found),
@@ -120,6 +120,20 @@ impl SharedDatabase {
         Ok(())
     }
 
+    /// Reopens a database that the disk had no room to open.
+    ///
+    /// # Errors
+    /// If it still can't be opened for writing.
+    pub(super) fn make_writable(&self) -> Result<(), DiskError> {
+        let check = || self.with(|db| db.writable().map(drop));
+        let before = check()?;
+        if before.result.is_ok() {
+            return Ok(());
+        }
+        self.reopen(before.epoch)?;
+        check()?.result.map_err(disk::from_redb)
+    }
+
     /// Runs `work` while the file is closed. The next call opens it again, unless it is damaged.
     pub(super) fn while_closed<T>(&self, work: impl FnOnce() -> T) -> T {
         let mut slot = self.0.slot.write().expect(UNPOISONED);
@@ -144,7 +158,7 @@ impl SharedDatabase {
 
 fn read_catching_panic<T>(
     path: &Path,
-    db: &Database,
+    db: &DatabaseHandle,
     read: impl Fn(&ReadTransaction) -> Result<T, redb::Error>,
 ) -> Result<T, DiskError> {
     // A panic affects only this transaction.

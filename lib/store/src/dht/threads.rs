@@ -309,7 +309,7 @@ impl Writer {
         self.progress.begin(COMMIT_STUCK_MS);
         // A database that a check has found damaged stays closed. The node keeps running, because its memory
         // may be the only good copy.
-        let mut attempt = match self.transaction(changes) {
+        let mut attempt = match self.store.db.make_writable().and_then(|()| self.transaction(changes)) {
             Ok(attempt) => attempt,
             Err(closed) => return Ok(Some(closed)),
         };
@@ -334,7 +334,7 @@ impl Writer {
     }
 
     fn transaction(&self, changes: &[(Id, Change)]) -> Result<DatabaseAttempt<()>, DiskError> {
-        self.store.db.with(|db| commit(db, changes, self.store.commits + 1))
+        self.store.db.with(|db| commit(db.writable()?, changes, self.store.commits + 1))
     }
 
     fn commits(&self) -> Result<u64, DiskError> {

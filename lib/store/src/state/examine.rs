@@ -5,14 +5,14 @@
 //! the next start would replace.
 
 use super::{CELLS, CHECKPOINT, FORMAT, INVITES, journal, read_guarded, tables};
-use crate::database::{ReadError, open_view, table};
+use crate::database::{DatabaseHandle, ReadError, open_view, table};
 use crate::error::StoreError;
 use crate::layout::is_missing_or_empty;
 use chinwag_api::CheckedStore;
 use chinwag_base::ReplicaId;
 use chinwag_crdt::{Audit, Replica};
 use chinwag_gossip::Recovered;
-use redb::{Database, ReadTransaction, ReadableDatabase, ReadableTableMetadata};
+use redb::{ReadTransaction, ReadableTableMetadata};
 use std::ops::RangeInclusive;
 use std::path::Path;
 use std::sync::Arc;
@@ -41,7 +41,7 @@ pub struct ExaminedStore {
 
 impl Snapshot {
     /// Takes a snapshot of the store at `path`. No commit may run during this call.
-    pub(super) fn take(db: &Database, path: &Path, readers: Arc<()>) -> Result<Self, redb::Error> {
+    pub(super) fn take(db: &DatabaseHandle, path: &Path, readers: Arc<()>) -> Result<Self, redb::Error> {
         let txn = db.begin_read()?;
         Ok(Snapshot { journal: Box::new(journal::Content::read(path, &txn)?), txn, readers })
     }
@@ -73,6 +73,7 @@ pub(crate) fn examine(path: &Path) -> Result<Option<ExaminedStore>, StoreError> 
     }
     let view = open_view(path, FORMAT)?;
     read_guarded(path, || super::check_tables(&view, &super::TABLES))?;
+    let view = DatabaseHandle::from(view);
     read_guarded(path, || Ok(Snapshot::take(&view, path, Arc::new(()))?))?.examine(path).map(Some)
 }
 

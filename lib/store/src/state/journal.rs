@@ -304,8 +304,7 @@ impl Batch<'_> {
 }
 
 fn is_disk_full(error: &redb::Error) -> bool {
-    use std::io::ErrorKind::{QuotaExceeded, StorageFull};
-    matches!(error, redb::Error::Io(e) if matches!(e.kind(), StorageFull | QuotaExceeded))
+    matches!(error, redb::Error::Io(error) if crate::error::is_disk_full(error))
 }
 
 #[cfg(test)]

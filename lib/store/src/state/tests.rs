@@ -63,7 +63,7 @@ pub(super) fn open(path: &Path, now: WallTime, entropy: u32) -> Result<Loaded, S
 pub(super) fn faulty_store(path: &Path, faults: &Arc<Faults>) -> StateFiles {
     let mut store = open(path, NOW, 2).unwrap().store;
     store.close();
-    store.db = Some(faults.open(path).unwrap());
+    store.db = Some(faults.open(path).unwrap().into());
     StateFiles { journal: store.journal.with_faults(faults), ..store }
 }
 
@@ -160,7 +160,7 @@ fn a_store_of_another_format_version_is_refused_and_left_unchanged() {
 fn a_store_of_another_format_is_not_repaired_after_a_crash() {
     let (dir, path) = temp_store();
     let running = open(&path, NOW, 1).unwrap();
-    let txn = running.store.db().unwrap().begin_write().unwrap();
+    let txn = running.store.db().unwrap().writable().unwrap().begin_write().unwrap();
     txn.open_table(META).unwrap().insert("format", FORMAT - 1).unwrap();
     txn.commit().unwrap();
     let crashed = dir.path().join("crashed.redb");

@@ -10,7 +10,7 @@ use super::{
     CACHE_BYTES, CommitMetrics, Compacted, Snapshot, StateFiles, acknowledged, confirmed, journal, replaced,
     tables,
 };
-use crate::database::{META, catch_damage, reopen_database, verify};
+use crate::database::{DatabaseHandle, META, catch_damage, reopen_database, verify};
 use crate::disk;
 use crate::format::FORMAT;
 use crate::layout::is_missing_or_empty;
@@ -20,7 +20,7 @@ use chinwag_base::{DiskError, DiskErrorKind, NodeId};
 use chinwag_crdt::{Checkpoint, Row};
 use chinwag_gossip::BatchId;
 use chinwag_os::{Progress, clock};
-use redb::{CompactionError, CompactionMode, Database, ReadableDatabase, ReadableTable as _};
+use redb::{CompactionError, CompactionMode, Database, ReadableTable as _};
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
@@ -212,13 +212,16 @@ impl Writer {
         {
             return Ok(Ok(()));
         }
+        if let Err(no_room) = self.make_writable()? {
+            return Ok(Err(no_room));
+        }
         let Err(error) = self.transaction(jobs) else { return Ok(Ok(())) };
         // Each transaction with rows replaces the journal's id.
         self.recover_from(error, |store| Ok(store.journal.has_id(&journal::ids(&store.db()?.begin_read()?)?)))
     }
 
     fn transaction(&mut self, jobs: &mut [Job]) -> Result<(), redb::Error> {
-        let mut txn = self.store.db()?.begin_write()?;
+        let mut txn = self.store.db()?.writable()?.begin_write()?;
         txn.set_quick_repair(true);
         for job in &mut *jobs {
             match job {
@@ -260,7 +263,7 @@ impl Writer {
         let id = rand::random();
         let started = Instant::now();
         let written = thread::scope(|scope| {
-            let write = || catch_damage(path, || write_checkpoint(db, checkpoint, cut, id));
+            let write = || catch_damage(path, || write_checkpoint(db.writable()?, checkpoint, cut, id));
             let Ok(writing) = thread::Builder::new().name("checkpoint".into()).spawn_scoped(scope, write)
             else {
                 // The process is at its limit of threads, so commits must wait.
@@ -316,6 +319,15 @@ impl Writer {
         }
     }
 
+    /// Reopens a database that the disk had no room to open. The errors are those of [`Writer::commit`].
+    fn make_writable(&mut self) -> Result<Result<(), DiskError>, DiskError> {
+        let no_room = |store: &StateFiles| store.db.as_ref()?.no_room().cloned();
+        if let Some(why) = no_room(&self.store) {
+            self.reopen(why)?;
+        }
+        Ok(no_room(&self.store).map_or(Ok(()), Err))
+    }
+
     /// Reopens the database: after an I/O error redb refuses all calls until then.
     fn reopen(&mut self, why: impl std::fmt::Display) -> Result<(), DiskError> {
         self.wait_for_readers();
@@ -324,7 +336,8 @@ impl Writer {
         if is_missing_or_empty(&self.store.path) {
             return Err(disk::damaged(format!("{why}; and {} has been deleted", self.store.path.display())));
         }
-        let db = reopen_database(&self.store.path, CACHE_BYTES)
+        let opened = reopen_database(&self.store.path, CACHE_BYTES);
+        let db = DatabaseHandle::or_view(&self.store.path, opened)
             .map_err(|e| disk::from_store(e).context(format!("{why}; and it cannot be opened again")))?;
         self.store.db = Some(db);
         Ok(())
@@ -369,6 +382,9 @@ impl Writer {
         if Arc::strong_count(&self.readers) > 1 {
             return Ok(Err(disk::other("a check is reading the store; try again in a moment")));
         }
+        if let Err(no_room) = self.make_writable()? {
+            return Ok(Err(no_room));
+        }
         let before = self.file_len();
         match self.try_compact(cut) {
             Ok(()) => Ok(Ok(Compacted { before, after: self.file_len() })),
@@ -386,12 +402,12 @@ impl Writer {
     }
 
     fn try_compact(&mut self, cut: u64) -> Result<(), redb::Error> {
-        let mut txn = self.store.db()?.begin_write()?;
+        let mut txn = self.store.db()?.writable()?.begin_write()?;
         txn.set_quick_repair(true);
         tables::cut(&txn, cut)?;
         txn.commit()?;
         let db = self.store.db.as_mut().ok_or(redb::Error::DatabaseClosed)?;
-        match db.compact(CompactionMode::Balanced) {
+        match db.writable_mut()?.compact(CompactionMode::Balanced) {
             Ok(_) => Ok(()),
             Err(CompactionError::Storage(error)) => Err(error.into()),
             // Unreachable: only this thread writes, there are no savepoints,
@@ -440,9 +456,11 @@ pub(super) fn write_checkpoint(
 
 #[cfg(test)]
 mod tests {
-    use super::super::tests::{NOW, entries, faulty_store, logged, open, rows, start, temp_store};
+    use super::super::tests::{
+        NOW, entries, faulty_store, logged, next_result, open, rows, start, temp_store,
+    };
     use super::*;
-    use crate::database::faulty::Faults;
+    use crate::database::faulty::{Faults, set_room_to_open};
     use chinwag_base::ReplicaId;
     use chinwag_crdt::Replica;
     use std::sync::atomic::Ordering::SeqCst;
@@ -489,5 +507,34 @@ mod tests {
         assert!(matches!(result, (StorageEvent::CheckpointFailed(_), 0)), "{result:?}");
         let result = commit_during_checkpoint(|faults| faults.panics.store(true, SeqCst));
         assert!(matches!(result, (StorageEvent::Fatal(_), 0)), "{result:?}");
+    }
+
+    #[tokio::test]
+    async fn a_database_without_room_to_open_refuses_commits_until_it_has_some() {
+        let (_dir, path) = temp_store();
+        let faults = Arc::new(Faults::default());
+        let (storage, thread, mut events) = start(faulty_store(&path, &faults));
+        let entries = entries(3);
+        storage.commit(BatchId(1), 1, rows(&entries[..1]), Vec::new());
+        assert!(matches!(next_result(&mut events).await, Some(StorageEvent::Persisted(_))));
+
+        faults.is_full.store(true, SeqCst);
+        set_room_to_open(&path, false);
+        for batch in 2..4 {
+            storage.commit(BatchId(batch), 2, rows(&entries[1..]), Vec::new());
+            let result = next_result(&mut events).await;
+            let Some(StorageEvent::Failed(_, why)) = result else { panic!("{result:?}") };
+            assert_eq!(why.kind(), DiskErrorKind::Full);
+        }
+        // A check must not take the store for damaged.
+        storage.snapshot();
+        assert!(matches!(next_result(&mut events).await, Some(StorageEvent::Snapshot(Ok(_)))));
+
+        set_room_to_open(&path, true);
+        storage.commit(BatchId(4), 2, rows(&entries[1..2]), Vec::new());
+        assert!(matches!(next_result(&mut events).await, Some(StorageEvent::Persisted(_))));
+        drop(storage);
+        thread.join().unwrap();
+        assert_eq!(logged(&open(&path, NOW, 3).unwrap()), entries[..2]);
     }
 }
