@@ -258,6 +258,15 @@ impl Engine {
         }
     }
 
+    /// Forgets that a full disk has refused writes, because an idle daemon makes none that would show its
+    /// end.
+    pub(crate) fn on_room_freed(&self) {
+        let gauges = &mut *lock(&self.gauges);
+        for fault in [&mut gauges.storage_fault, &mut gauges.records_fault] {
+            fault.take_if(|why| why.kind() == chinwag_base::DiskErrorKind::Full);
+        }
+    }
+
     /// Takes [`Gauges::received_chunks`].
     pub(crate) fn take_received_chunks(&self) -> BTreeMap<chinwag_crdt::Dot, u64> {
         std::mem::take(&mut lock(&self.gauges).received_chunks)

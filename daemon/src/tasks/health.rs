@@ -21,11 +21,17 @@ const RECURRENCE_TIME: Duration = Duration::from_millis(2 * SYNC_STUCK_MS);
 /// Checks the disk and the data directory, and logs when the daemon becomes unhealthy or healthy.
 pub(super) async fn check(state: Arc<State>) {
     let disk = FreeSpaceThread::start(state.data_dir().path().to_owned());
+    let mut last_free_bytes = None;
     loop {
-        check_free_space(&state, &disk).await;
+        let free_bytes = check_free_space(&state, &disk).await;
         if let Ok(engine) = state.engine().await {
             check_files(&state, engine.credentials().is_some());
+            if last_free_bytes.zip(free_bytes).is_some_and(|(last, now)| now >= last + FREE_BYTES_MIN) {
+                engine.on_room_freed();
+            }
         }
+        last_free_bytes = free_bytes;
+
         if state.uptime() > RECURRENCE_TIME {
             state.reported_problems().adopt_warning(state.events());
         }
@@ -103,12 +109,14 @@ impl FreeSpaceThread {
     }
 }
 
-async fn check_free_space(state: &State, disk: &FreeSpaceThread) {
+/// Reports a full disk, and returns the free bytes if they are known.
+async fn check_free_space(state: &State, disk: &FreeSpaceThread) -> Option<u64> {
     let problems = state.reported_problems();
     problems.disk_probe().begin(DISK_QUERY_STUCK_MS);
     let free = disk.free_bytes().await;
     problems.disk_probe().end();
     problems.set(ProblemKind::Space, free.and_then(disk_full_problem));
+    free
 }
 
 fn check_files(state: &State, is_member: bool) {

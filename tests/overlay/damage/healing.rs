@@ -84,7 +84,7 @@ fn chunks(daemon: &Daemon) -> Vec<PathBuf> {
 }
 
 /// Waits until the kinds of the daemon's problems that make it unhealthy are these.
-async fn wait_for_problem(daemon: &Daemon, kind: Option<&str>) {
+pub(crate) async fn wait_for_problem(daemon: &Daemon, kind: Option<&str>) {
     eventually(&format!("{} has the problem {kind:?}", daemon.name), async || {
         let status = daemon.status().await;
         let is_met = kind.map_or(status.healthy, |kind| status.problems.iter().any(|it| it.kind == kind));

@@ -1,7 +1,7 @@
 //! A disk that is full for a while.
 
 use crate::damage::bad_blocks::Btrfs;
-use crate::damage::healing::{run_all, shut_down};
+use crate::damage::healing::{run_all, shut_down, wait_for_problem};
 use chinwag_api::{Kind, MemberState};
 use chinwag_harness::settings::skip;
 use chinwag_harness::{KillOnDrop, TestEnv, ensure, eventually, process, register, set, wait_converged};
@@ -176,7 +176,11 @@ async fn a_daemon_outlasts_a_full_disk_that_needs_room_to_overwrite() {
     })
     .await;
 
+    // The daemon measures the free space every five seconds, and must have seen the disk full.
+    wait_for_problem(&ada, Some("storage")).await;
+    tokio::time::sleep(std::time::Duration::from_secs(6)).await;
     disk.make_room();
+    wait_for_problem(&ada, None).await;
     run_all(&env, "ada", &["set later v", "doctor --store"]).await;
     ada.kill_9();
     ada.restart().await;
