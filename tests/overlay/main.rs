@@ -91,6 +91,7 @@ mod monitoring {
 
 /// How members find and reach each other.
 mod network {
+    mod catch_up;
     mod dns_names;
     mod dropouts_and_cuts;
     mod first_connections;

@@ -35,15 +35,19 @@ impl Net {
     ///
     /// If the network can't be created although the test must not be skipped: as root in CI.
     pub(crate) fn new(seed: u64) -> Option<Self> {
-        let made = Self::build(seed);
-        made.inspect_err(|why| skip(why)).ok()
+        Self::with_machines(MACHINES, seed)
     }
 
-    fn build(seed: u64) -> Result<Self, String> {
+    /// Like [`Net::new`], with another number of machines.
+    pub(crate) fn with_machines(count: usize, seed: u64) -> Option<Self> {
+        Self::build(count, seed).inspect_err(|why| skip(why)).ok()
+    }
+
+    fn build(count: usize, seed: u64) -> Result<Self, String> {
         let mut machines = Vec::new();
         let mut devices = Vec::new();
-        for (n, name) in NAMES.into_iter().enumerate() {
-            let machine = Namespace::new(name)?;
+        for n in 0..count {
+            let machine = Namespace::new("machine")?;
             devices.push(attach_tun(&machine, Self::address(n))?);
             machines.push(machine);
         }
@@ -60,7 +64,12 @@ impl Net {
     }
 
     pub(crate) fn change_all(&self, change: impl Fn(&mut Link)) {
-        self.change(&ALL, &ALL, change);
+        let all = Vec::from_iter(0..self.machines.len());
+        self.change(&all, &all, change);
+    }
+
+    pub(crate) fn limit_downlink(&self, machine: usize, kbit: u32) {
+        self.router.limit_downlink(machine, kbit);
     }
 
     /// Cuts the links from each machine in `from` to each in `to`.

@@ -1,4 +1,4 @@
-//! The router between the five machines of a [`Net`](super::net::Net). It determines when each packet
+//! The router between the machines of a [`Net`](super::net::Net). It determines when each packet
 //! arrives, and whether it does.
 //!
 //! Each machine's TUN device transfers whole IPv4 packets. The destination address identifies the receiving
@@ -23,6 +23,8 @@ pub(crate) const MTU: usize = 1_400;
 const IN_FLIGHT_MAX: usize = 4_096;
 /// Maximum time until the router's thread notices that it should stop.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// The packets that may wait for a slow downlink: about a second at 128 kbit/s.
+const DOWNLINK_QUEUE_BYTES: u32 = 18_000;
 const TCP: u8 = 6;
 const UDP: u8 = 17;
 
@@ -83,18 +85,38 @@ impl LinkState {
     }
 }
 
+/// A slow line that all packets to one machine share.
+#[derive(Debug)]
+struct Downlink {
+    machine: usize,
+    byte_time: Duration,
+    busy_until: Instant,
+}
+
+impl Downlink {
+    /// Returns when a packet has crossed the line, or `None` if its queue is full.
+    fn carry(&mut self, bytes: usize, now: Instant) -> Option<Instant> {
+        if self.busy_until > now + self.byte_time * DOWNLINK_QUEUE_BYTES {
+            return None;
+        }
+        self.busy_until = self.busy_until.max(now) + self.byte_time * bytes as u32;
+        Some(self.busy_until)
+    }
+}
+
 /// All links between the machines.
 #[derive(Debug)]
 struct Topology {
     machines: usize,
     link_states: Vec<LinkState>,
+    downlink: Option<Downlink>,
     stats: Stats,
 }
 
 impl Topology {
     fn new(machines: usize, seed: u64) -> Self {
         let link_states = (0..machines * machines).map(|n| LinkState::new(seed + n as u64)).collect();
-        Topology { machines, link_states, stats: Stats::default() }
+        Topology { machines, link_states, downlink: None, stats: Stats::default() }
     }
 
     fn link_state(&mut self, from: usize, to: usize) -> &mut LinkState {
@@ -109,8 +131,12 @@ impl Topology {
             UDP => self.stats.udp += 1,
             _ => {}
         }
-        let Topology { machines, link_states, stats } = self;
-        let due = link_states[from * *machines + to].schedule(now, stats)?;
+        let Topology { machines, link_states, downlink, stats } = self;
+        let sent = match downlink {
+            Some(downlink) if downlink.machine == to => downlink.carry(packet.len(), now)?,
+            _ => now,
+        };
+        let due = link_states[from * *machines + to].schedule(sent, stats)?;
         Some((to, due))
     }
 }
@@ -164,6 +190,12 @@ impl Router {
     /// Changes the link from one machine to another.
     pub(crate) fn change(&self, from: usize, to: usize, change: impl FnOnce(&mut Link)) {
         change(&mut self.topology().link_state(from, to).link);
+    }
+
+    /// Makes all packets to `machine` share one line of this speed.
+    pub(crate) fn limit_downlink(&self, machine: usize, kbit: u32) {
+        let byte_time = Duration::from_millis(8) / kbit;
+        self.topology().downlink = Some(Downlink { machine, byte_time, busy_until: Instant::now() });
     }
 
     /// The router's packet counters so far.

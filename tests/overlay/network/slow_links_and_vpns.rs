@@ -49,10 +49,15 @@ fn write_file(env: &TestEnv, name: &str, chunks: usize) -> u64 {
 
 /// The bytes that an interface of the daemon's machine has received and sent.
 fn traffic(daemon: &Daemon, interface: &str) -> u64 {
+    let (received, sent) = received_and_sent(daemon, interface);
+    received + sent
+}
+
+pub(crate) fn received_and_sent(daemon: &Daemon, interface: &str) -> (u64, u64) {
     let devices = std::fs::read_to_string(format!("/proc/{}/net/dev", daemon.pid())).unwrap();
     let line = devices.lines().find_map(|line| line.trim().strip_prefix(&format!("{interface}:"))).unwrap();
     let counters: Vec<u64> = line.split_whitespace().map(|counter| counter.parse().unwrap()).collect();
-    counters[0] + counters[8]
+    (counters[0], counters[8])
 }
 
 /// Waits until the daemon has had a connection whose address contains `text`.

@@ -1,0 +1,129 @@
+//! A laptop returns behind one slow link with a round trip of 80 ms. Each missed byte must cross that link
+//! about once. `gossip/src/tests/slow_links.rs` has the same situations in virtual time, with bounds on the
+//! time too.
+
+use super::slow_links_and_vpns::{home_network, received_and_sent, start};
+use crate::damage::healing::{shut_down, wait_for_problem};
+use crate::faults::net::Net;
+use crate::storage::full_disk::Disk;
+use chinwag_base::limits::VALUE_BYTES_MAX;
+use chinwag_harness::{Daemon, TestEnv, set, wait_converged};
+use std::time::{Duration, Instant};
+
+const LAPTOP: usize = 0;
+
+#[derive(Debug, Clone, Copy)]
+struct Absence {
+    kbit: u32,
+    keys: usize,
+    value_bytes: usize,
+    /// Whether the peers have dropped the missed writes from their logs.
+    needs_transfer: bool,
+}
+
+const IMPORT: Absence = Absence { kbit: 128, keys: 1_000, value_bytes: 1_000, needs_transfer: false };
+
+/// Returns the size of the keys and values, which is a little less than any message with them needs.
+async fn import(daemon: &Daemon, keys: usize, value_bytes: usize) -> usize {
+    let value = "v".repeat(value_bytes);
+    let keys: Vec<String> = (0..keys).map(|n| format!("settings/key-{n:05}")).collect();
+    for batch in keys.chunks(200_000 / value_bytes) {
+        daemon.write(batch.iter().map(|key| set(key, &value)).collect()).await.unwrap();
+    }
+    keys.len() * (keys[0].len() + value_bytes)
+}
+
+async fn assert_catches_up(peer_count: usize, absence: Absence) {
+    let Some(net) = Net::with_machines(1 + peer_count, 1) else { return };
+    let env = TestEnv::new();
+    let flags: &[&str] = if absence.needs_transfer { &["--history-max", "64KiB"] } else { &[] };
+    let mut peers = Vec::new();
+    for machine in 1..=peer_count {
+        peers.push(
+            start(&env, net.command_prefix(machine), &format!("peer{machine}"), peers.first(), flags).await,
+        );
+    }
+    let mut laptop = start(&env, net.command_prefix(LAPTOP), "laptop", peers.first(), flags).await;
+    laptop.write_everywhere(vec![set("before", "v")]).await;
+
+    let (received_before, _) = received_and_sent(&laptop, "wan");
+    shut_down(&mut laptop).await;
+    let needed = import(&peers[0], absence.keys, absence.value_bytes).await;
+    env.run("-n peer1 wait --online").await.exits(0);
+    net.change_all(|link| link.delay = Duration::from_millis(40));
+    net.limit_downlink(LAPTOP, absence.kbit);
+
+    let link_time = Duration::from_millis(8) * needed as u32 / absence.kbit;
+    let returned = Instant::now();
+    laptop.clear_log();
+    laptop.restart().await;
+    let wait_for_keys = async |missed: usize| {
+        while laptop.status().await.keys <= missed as u64 {
+            assert!(returned.elapsed() < 4 * link_time, "{}", laptop.log());
+            tokio::time::sleep(Duration::from_millis(500)).await;
+        }
+        returned.elapsed()
+    };
+    let first_key = wait_for_keys(1).await;
+    let slowdown = wait_for_keys(absence.keys).await.div_duration_f64(link_time);
+
+    // Copies that are still on their way count too.
+    tokio::time::sleep(Duration::from_secs(5)).await;
+    let copies = (received_and_sent(&laptop, "wan").0 - received_before) as f64 / needed as f64;
+    eprintln!(
+        "{peer_count} peers, {absence:?}: {copies:.2} times the bytes, {slowdown:.2} times the time, a key after {first_key:.1?}"
+    );
+    assert!(copies <= 1.3, "{}", laptop.log());
+    assert_eq!(laptop.events("transfer.done").len(), usize::from(absence.needs_transfer));
+}
+
+async fn assert_catches_up_from_any_number_of_peers(absence: Absence) {
+    tokio::join!(assert_catches_up(1, absence), assert_catches_up(3, absence), assert_catches_up(6, absence));
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn an_import_crosses_64_kbit_once() {
+    assert_catches_up(3, Absence { kbit: 64, keys: 600, ..IMPORT }).await;
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn an_import_crosses_128_kbit_once() {
+    assert_catches_up_from_any_number_of_peers(IMPORT).await;
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn the_largest_values_cross_128_kbit_once() {
+    assert_catches_up_from_any_number_of_peers(Absence { keys: 16, value_bytes: VALUE_BYTES_MAX, ..IMPORT })
+        .await;
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn a_state_transfer_crosses_128_kbit_once() {
+    assert_catches_up_from_any_number_of_peers(Absence { needs_transfer: true, ..IMPORT }).await;
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn a_member_with_a_full_disk_downloads_nothing_until_it_has_room() {
+    let Some(lan) = home_network() else { return };
+    let env = TestEnv::new();
+    let Some(_disk) = Disk::mount(&env.data_dir("laptop"), "64m") else { return };
+    let home = start(&env, lan.command_prefix(0), "home", None, &[]).await;
+    let laptop = start(&env, lan.command_prefix(1), "laptop", Some(&home), &[]).await;
+    let filler = laptop.data.join("filler");
+    std::fs::write(&filler, vec![0; 64 << 20]).unwrap_err();
+
+    let (received_before, _) = received_and_sent(&laptop, "eth0");
+    let needed = import(&home, 3_000, 1_000).await as u64;
+    wait_for_problem(&laptop, Some("storage")).await;
+    tokio::time::sleep(Duration::from_secs(30)).await;
+    let received = received_and_sent(&laptop, "eth0").0 - received_before;
+    assert!(received < needed * 13 / 10, "{received} bytes for {needed}");
+
+    std::fs::remove_file(filler).unwrap();
+    wait_converged(&[&home, &laptop]).await;
+}
