@@ -134,8 +134,11 @@ pub(crate) fn version_problem(
     }
     let name = reporter.name(id);
     let older = if min > own_max { "this machine" } else { &name };
+    // A member that has not connected may have been upgraded since its record.
+    let observed =
+        if gauges.refused_versions.contains_key(id) { "is refused: it has" } else { "last ran with" };
     let message = format!(
-        "{name} is refused: it has protocol versions {min} to {max}, and this machine {own_min} to {own_max}"
+        "{name} {observed} protocol versions {min} to {max}, and this machine has {own_min} to {own_max}"
     );
     Some(Problem { kind: "version".into(), message, hint: Some(format!("upgrade chinwag on {older}")) })
 }
