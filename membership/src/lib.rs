@@ -18,8 +18,8 @@
 //!   so two members detect a failure as fast as ten. But the result is gossiped only if the other members
 //!   have failed too, so a node that was itself cut off accuses no member.
 //! - Phi is `-log10(p^n + S(t))`, from the measured loss, the subject's history of silences and the
-//!   pauses that it advertises (`phi`). Each silence has one owner: the subject, this machine or the link
-//!   (`silences`).
+//!   pauses that it advertises (`phi`). A silence counts for the link to the subject, unless this machine
+//!   has dropped out (`silences`).
 //! - A refused connection is evidence of a dead process: the host answers that nothing listens, which it
 //!   doesn't do for a suspended one. A killed process is down within a second;
 //!   a suspended one gets the full time.
