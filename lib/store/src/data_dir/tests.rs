@@ -2,7 +2,10 @@ use super::*;
 use crate::format::tests::{contents, first_release};
 use crate::format::{MARKERS, UNCOMMITTED_DIR};
 use crate::layout::FIRST_FORMAT;
-use chinwag_base::{Keypair, Role};
+use crate::state::salvaged;
+use crate::unsent;
+use chinwag_base::{Keypair, ReplicaId, Role, WallTime};
+use chinwag_crdt::{Clock, Op, Replica};
 use chinwag_os::fs::Access;
 
 fn entropy() -> impl FnMut() -> [u8; 32] {
@@ -151,4 +154,19 @@ fn a_directory_that_is_too_old_to_convert_is_refused_before_any_write() {
         }
         assert!(contents(dir.path()) == before, "{name}");
     }
+}
+
+#[test]
+fn a_key_stays_in_the_export_while_a_state_transfer_only_promises_it() {
+    let dir = tempfile::tempdir().unwrap();
+    let data_dir = DataDir::open(dir.path()).unwrap();
+    let mut state = Replica::new(ReplicaId::ZERO);
+    state.stage_local(&[Op::Enable { key: "k".parse().unwrap() }], WallTime::from_unix_ms(1)).unwrap();
+    state.commit();
+    salvaged::save(dir.path(), &state).unwrap();
+
+    assert_eq!(data_dir.reduce_unsent(state.clock(), &Clock::new()), []);
+    assert_eq!(unsent::list(dir.path()).len(), 1);
+    assert_eq!(data_dir.reduce_unsent(state.clock(), state.clock()), []);
+    assert!(unsent::list(dir.path()).is_empty());
 }

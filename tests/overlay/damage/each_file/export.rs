@@ -272,7 +272,8 @@ async fn two_members_that_import_one_after_the_other_double_no_counter() {
 async fn an_outdated_list_of_members_doubles_no_counter() {
     let env = TestEnv::new();
     let [mut ada] = env.overlay(["ada"]).await;
-    run_all(&env, "ada", &["incr stock 5", "restart"]).await;
+    fs::write(env.path().join("notes"), "text").unwrap();
+    run_all(&env, "ada", &["incr stock 5", "file put notes", "restart"]).await;
     let outdated = fs::read(ada.data.join("members")).unwrap();
     let mut bob = env.start_with("bob", &["--listen", "127.0.0.1:0"], &["--join", &ada.invite().await]).await;
     run_all(&env, "bob", &["incr stock 2", "wait"]).await;
@@ -286,6 +287,7 @@ async fn an_outdated_list_of_members_doubles_no_counter() {
     }
     let import = format!("-n ada data import {}", saved(&ada, ".pending.jsonl"));
     env.run(&import).await.exits(4).assert_stderr("unknown member").assert_stderr("--force");
+    env.run("-n ada data compact --chunks --force").await.exits(4).assert_stderr("unknown member");
     bob.restart().await;
     wait_converged(&[&ada, &bob]).await;
     run_all(&env, "ada", &["data accept-loss"]).await;
