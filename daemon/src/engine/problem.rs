@@ -112,7 +112,9 @@ impl Problem {
 
     /// The value of the tag `health` that other members see; `None` for a transient problem.
     fn health_tag(&self) -> Option<&'static str> {
-        use ProblemKind::{Blobs, Disk, Leaving, Network, Node, Records, Restarting, Space, Storage, Sync};
+        use ProblemKind::{
+            Blobs, Disk, Join, Leaving, Network, Node, Records, Restarting, Space, Storage, Sync,
+        };
         Some(match self.kind {
             Space => "disk_full",
             Blobs => "disk_absent",
@@ -122,7 +124,9 @@ impl Problem {
             Records => "records_refused",
             Node | Network => "stuck",
             Sync => "sync_stuck",
-            Restarting | Leaving => return None,
+            // A late joiner would announce the tag of its wait for the inviter or the members, only to
+            // withdraw it again.
+            Join | ProblemKind::Members | Restarting | Leaving => return None,
             kind => kind.as_str(),
         })
     }
@@ -225,14 +229,14 @@ fn unhealthy_event(problems: &[Problem]) -> LogEvent {
 
 #[cfg(test)]
 mod tests {
-    use super::ProblemKind::{Config, Invite, Leaving, Space, Storage};
+    use super::ProblemKind::{Config, Invite, Join, Leaving, Space, Storage};
     use super::*;
 
     #[test]
     fn the_health_tag_names_the_most_important_problem() {
         let of = |kind| Problem::new(kind, "", "");
         assert_eq!(health_tag(&[]), None);
-        assert_eq!(health_tag(&[of(Leaving)]), None);
+        assert_eq!(health_tag(&[of(Join), of(ProblemKind::Members), of(Leaving)]), None);
         assert_eq!(health_tag(&[of(Storage), of(Space)]), Some("disk_full"));
         assert_eq!(health_tag(&[Problem { is_stuck: true, ..of(Storage) }, of(Invite)]), Some("disk_stuck"));
         assert_eq!(health_tag(&[of(Storage)]), Some("writes_refused"));
