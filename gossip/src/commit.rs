@@ -260,22 +260,26 @@ impl Commits {
     }
 
     /// Drops all received bundles after the commit of `failed`, because they may follow those in that batch.
-    /// The first is kept for a retry. Returns whether there were any.
+    /// The first ones are kept for a retry. Returns whether there were any.
     pub(crate) fn drop_received(&mut self, failed: &Batch, now: Moment) -> bool {
-        let in_batch = failed.bundles.iter().find_map(|bundle| {
+        let in_batch = failed.bundles.iter().filter_map(|bundle| {
             let path = *failed.paths.get(&bundle.first())?;
             Some(ReceivedBundle { bundle: bundle.clone(), path, after: After::default() })
         });
-        let Some(first) = in_batch.or_else(|| self.queue.pop_received(usize::MAX)) else { return false };
-        self.retry.keep(first, now);
+        let mut kept: Vec<ReceivedBundle> = in_batch.collect();
+        if kept.is_empty() {
+            let Some(first) = self.queue.pop_received(usize::MAX) else { return false };
+            kept.push(first);
+        }
+        self.retry.keep(kept, now);
 
         while self.queue.pop_received(usize::MAX).is_some() {}
         self.pending = Spans::default();
         true
     }
 
-    /// The bundle that the disk has refused, once it is time to queue it again.
-    pub(crate) fn take_due_retry(&mut self, now: Moment) -> Option<ReceivedBundle> {
+    /// The bundles that the disk has refused, once it is time to queue them again.
+    pub(crate) fn take_due_retry(&mut self, now: Moment) -> Vec<ReceivedBundle> {
         self.retry.take_due(now)
     }
 

@@ -1,8 +1,9 @@
 //! Finds out when a full disk has room again, without using the network.
 //!
-//! Suppose that cleo lacks 3 MB of writes, and her disk refuses the first chunk. She drops all received
-//! bundles (see the [terms](crate#terms)) but the first, which follows none of the others. She offers that
-//! bundle to the disk once a second, and fetches no other until the disk has taken it.
+//! Suppose that cleo lacks 3 MB of writes, and her disk refuses the first chunk. She keeps the received
+//! bundles (see the [terms](crate#terms)) of that commit, and drops the later ones. She offers them to the
+//! disk once a second, and fetches nothing until it has taken them. One bundle would not do as a test,
+//! because a nearly full disk may take that and refuse the next chunk.
 
 use crate::queue::ReceivedBundle;
 use crate::spans::Spans;
@@ -18,10 +19,10 @@ pub(crate) enum DiskRetry {
     #[default]
     Idle,
     Waiting {
-        received: ReceivedBundle,
+        bundles: Vec<ReceivedBundle>,
         until: Moment,
     },
-    /// The bundle that begins with this dot is on its way to the disk again.
+    /// The bundles are on their way to the disk again. The last one begins with this dot.
     Writing(Dot),
 }
 
@@ -37,27 +38,29 @@ impl DiskRetry {
         }
     }
 
-    /// Keeps the first of the dropped bundles, unless an earlier one is waiting.
-    pub(crate) fn keep(&mut self, received: ReceivedBundle, now: Moment) {
+    /// Keeps refused bundles, unless earlier ones are waiting.
+    pub(crate) fn keep(&mut self, bundles: Vec<ReceivedBundle>, now: Moment) {
         if !matches!(self, DiskRetry::Waiting { .. }) {
-            *self = DiskRetry::Waiting { received, until: now + DISK_RETRY_DELAY };
+            *self = DiskRetry::Waiting { bundles, until: now + DISK_RETRY_DELAY };
         }
     }
 
-    pub(crate) fn take_due(&mut self, now: Moment) -> Option<ReceivedBundle> {
+    pub(crate) fn take_due(&mut self, now: Moment) -> Vec<ReceivedBundle> {
         match std::mem::take(self) {
-            DiskRetry::Waiting { received, until } if until <= now => {
-                *self = DiskRetry::Writing(received.bundle.first());
-                Some(received)
+            DiskRetry::Waiting { bundles, until } if until <= now => {
+                if let Some(last) = bundles.last() {
+                    *self = DiskRetry::Writing(last.bundle.first());
+                }
+                bundles
             }
             unchanged => {
                 *self = unchanged;
-                None
+                Vec::new()
             }
         }
     }
 
-    /// Ends the retry once its bundle has left the `queued` ones without another failure.
+    /// Ends the retry once its bundles have left the `queued` ones without another failure.
     pub(crate) fn finish_if_written(&mut self, queued: &Spans) {
         if matches!(self, DiskRetry::Writing(dot) if !queued.contains(*dot)) {
             *self = DiskRetry::Idle;

@@ -370,7 +370,7 @@ impl Gossip {
     }
 
     fn on_tick(&mut self) {
-        self.retry_refused_bundle();
+        self.retry_refused_bundles();
         let Gossip { cx, state, commits, .. } = self;
         commits.expire_waits(cx, state);
         self.indirect_agreement.on_tick(cx, state);

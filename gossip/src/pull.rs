@@ -56,7 +56,7 @@ const REFUSED_BACKOFF: Duration = Duration::from_secs(60);
 /// The shorter back-off for an entry that arrived too early: it depends on missing entries, or on counters
 /// that this node must skip first.
 const EARLY_ENTRY_BACKOFF: Duration = Duration::from_secs(1);
-/// Delay before the bundles of a dropped queue are requested again. A full disk stays full for a while.
+/// Delay before the bundles of a dropped queue are requested again, because the cause may still be there.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// The peers that may have missing writes, the open requests, and the dots in back-off.

@@ -240,14 +240,19 @@ impl Gossip {
         true
     }
 
-    /// Queues the bundle that the disk has refused, if that is due: see `disk_retry`.
-    pub(super) fn retry_refused_bundle(&mut self) {
-        if let Some(received) = self.commits.take_due_retry(self.cx.now())
-            && !self.is_known(&received.bundle)
-            && !self.is_unwanted(&received.bundle)
-        {
-            // If the queue is full, the bundle is fetched again with the other dropped ones.
-            self.enqueue(received);
+    /// Queues the bundles that the disk has refused, if that is due: see `disk_retry`.
+    pub(super) fn retry_refused_bundles(&mut self) {
+        for received in self.commits.take_due_retry(self.cx.now()) {
+            if self.is_known(&received.bundle) {
+                continue;
+            }
+            // The sender may have been evicted hours ago.
+            let is_from_member =
+                received.path.peer().is_some_and(|id| self.state.members().get(id).is_some());
+            // The later bundles may follow this one, so they are fetched again with it.
+            if !is_from_member || self.is_unwanted(&received.bundle) || !self.enqueue(received) {
+                return;
+            }
         }
     }
 

@@ -292,3 +292,31 @@ fn a_pause_that_is_not_renewed_ends_and_hides_no_write() {
     }
     assert_eq!(world.traffic.by_name["push"], 5);
 }
+
+#[test]
+fn a_disk_that_takes_only_small_commits_causes_no_further_download() {
+    let mut world = overlay(1, Config::default());
+    miss(&mut world, 100, 1_000, 1);
+    world.set_disk_full(LAPTOP, true);
+    world.nodes[LAPTOP].fitting_rows = 1;
+    world.connect_all();
+    world.run(5 * SECOND);
+
+    world.traffic = Traffic::default();
+    world.run(30 * SECOND);
+    assert_eq!(world.traffic.by_name.get("chunk"), None);
+}
+
+#[test]
+fn a_refused_write_is_not_applied_after_the_eviction_of_its_sender() {
+    let mut world = overlay(1, Config::default());
+    world.set_disk_full(LAPTOP, true);
+    write_for_a_second(&mut world, 100, SECOND);
+    world.cut(LAPTOP, WRITER);
+    world.evict(WRITER);
+    world.run(2 * SECOND);
+
+    world.set_disk_full(LAPTOP, false);
+    world.run(5 * SECOND);
+    assert!(world.read(LAPTOP, "reading").is_none());
+}

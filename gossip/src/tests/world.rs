@@ -100,6 +100,8 @@ pub(super) struct Node {
     /// All writes that the disk has ever taken, also if a power cut has lost them.
     ever_written: Clock,
     pub(super) disk_is_full: bool,
+    /// The full disk still takes a commit of so many rows, as the journal does.
+    pub(super) fitting_rows: usize,
     /// The values saved before a state transfer deleted or overwrote them.
     pub(super) replaced: Vec<Replaced>,
     /// Whether saving the values that a transfer replaces fails.
@@ -660,7 +662,7 @@ impl chinwag_world::World for World {
             SimEvent::Written { batch } => {
                 let state = &mut self.nodes[node];
                 let (_, _, rows) = state.in_flight.as_ref().expect("a batch is at the disk");
-                if state.disk_is_full {
+                if state.disk_is_full && rows.len() > state.fitting_rows {
                     return;
                 }
                 for row in rows {
@@ -676,7 +678,7 @@ impl chinwag_world::World for World {
                 let (in_flight, first, rows) = state.in_flight.take().expect("a batch is at the disk");
                 assert_eq!(in_flight, batch);
                 let is_written = std::mem::take(&mut state.is_written);
-                if state.disk_is_full && !is_written {
+                if state.disk_is_full && rows.len() > state.fitting_rows && !is_written {
                     return self.handle(node, Input::PersistFailed { batch, why: why() });
                 }
                 state.persist(first, &rows);
