@@ -373,6 +373,8 @@ impl AntiEntropy {
             state.record_claimed_counter(counter);
         }
         if let Some(peer) = self.transfer.abandon() {
+            // The link may have become too slow for a slice of the last size.
+            cx.pacing_mut().forget(peer);
             state.back_off(peer, cx.now() + cx.config().peer_backoff);
             cx.event(Event::ExchangeAbandoned { peer, why });
         }

@@ -75,13 +75,13 @@ impl DifferingCells {
     /// The ids or keys to request for a slice of `bytes_max` bytes.
     /// Ids go first, because their answer usually covers most of the keys too.
     pub(crate) fn next_request(&mut self, bytes_max: usize) -> (BTreeSet<CellId>, BTreeSet<Key>) {
-        // Each key that doesn't fit returns in the answer, so a request names about as many as fit. It names
-        // more ids, because the peer scans all its cells for them, and an id returns only once, as a key.
-        let cell_bytes = if self.ids.is_empty() { self.cell_bytes } else { SMALL_CELL_BYTES };
-        self.requested = bytes_max.div_ceil(cell_bytes).min(REQUESTED_CELLS_MAX);
         if self.ids.is_empty() {
+            // Each key that doesn't fit returns in the answer, so a request names about as many as fit.
+            self.requested = bytes_max.div_ceil(self.cell_bytes).min(REQUESTED_CELLS_MAX);
             (BTreeSet::new(), self.keys.iter().take(self.requested).cloned().collect())
         } else {
+            // An id is void once its cell changes, so the ids are exchanged for keys as soon as possible.
+            self.requested = REQUESTED_CELLS_MAX;
             (self.ids.iter().take(self.requested).copied().collect(), BTreeSet::new())
         }
     }
