@@ -456,7 +456,12 @@ impl Transfer {
                     let _ = state.record_acknowledgement(from, &piece.clock);
                     state.replica_mut().apply_context_piece(&piece)
                 }
-                Row::Slice(slice) => replica.join(&slice),
+                Row::Slice(slice) => {
+                    if let Some(request) = &mut self.request {
+                        request.cells += slice.cells.len();
+                    }
+                    replica.join(&slice)
+                }
                 Row::TransferCompleted => {
                     is_over = true;
                     // Only now may the clock cover the session's writes, because all their effects are in the

@@ -194,7 +194,6 @@ impl Transfer {
         }
         let now = cx.now();
         cx.pacing_mut().on_request_ended(from, request.sent_at, now, !is_last);
-        request.cells += slice.cells.len();
         self.rows.push((from, Row::Slice(slice)));
         if is_last {
             self.rows.push((from, Row::TransferCompleted));
