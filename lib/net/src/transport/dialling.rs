@@ -3,7 +3,7 @@
 //! TCP first between addresses of one machine, one LAN or one VPN, because it shows refusals and resets at
 //! once, which QUIC hides; QUIC first elsewhere. Within each transport the order of [`address::sort`]
 //! decides. Each next address starts when all earlier ones have failed, or a quarter of a second after the
-//! one before it (Happy Eyeballs, RFC 8305; later on loopback), and the first connection wins. Where TCP was
+//! one before it (Happy Eyeballs, RFC 8305; not on loopback), and the first connection wins. Where TCP was
 //! refused or cut off, QUIC at the same IP address is not waited for: the process is gone, or overloaded.
 //! But a firewall may refuse TCP too, so QUIC gets a dial of its own afterwards ([`remote_quic`]).
 //! That dial repeats its packets for seconds, so it also reaches a daemon that restarts in that time. If it
@@ -25,9 +25,6 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout_at};
-
-/// TCP on loopback is slow only on a busy machine, where a second handshake would make it slower.
-const LOOPBACK_STAGGER_MS: u64 = 2_000;
 
 /// Sorts a peer's addresses into the order in which to dial them, and removes duplicates, unusable addresses
 /// and this node's `own`. Loopback comes last for a peer that seems to be on another machine.
@@ -247,12 +244,11 @@ impl DialSlot {
     /// Waits until all earlier attempts have failed, or the stagger delay has passed.
     async fn wait(&self) {
         let mut progress = self.progress.subscribe();
-        let is_spare = self.rank > 0 && self.follows_loopback && self.address.is_loopback();
-        let delay_ms =
-            (DIAL_STAGGER_MS * self.rank as u64).max(if is_spare { LOOPBACK_STAGGER_MS } else { 0 });
+        // TCP on loopback is slow only on a busy machine, where a second handshake would make it slower.
+        let is_spare = self.follows_loopback && self.address.is_loopback();
         tokio::select! {
             _ = progress.wait_for(|progress| progress.failed >= self.rank) => {}
-            () = sleep(Duration::from_millis(delay_ms)) => {}
+            () = sleep(Duration::from_millis(DIAL_STAGGER_MS * self.rank as u64)), if !is_spare => {}
         }
     }
 
@@ -345,15 +341,16 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn the_next_address_is_dialled_after_a_longer_delay_on_loopback() {
-        for (ip, ms) in [("127.0.0.1", LOOPBACK_STAGGER_MS), ("192.168.1.2", DIAL_STAGGER_MS)] {
+    async fn the_next_address_is_dialled_after_a_delay_except_on_loopback() {
+        for (ip, ms) in [("127.0.0.1", 60_000), ("192.168.1.2", DIAL_STAGGER_MS)] {
             let dial_plans = DialPlans::default();
             let peer = PeerId::random();
             let start_time = tokio::time::Instant::now();
             let order = ["tcp/1", "udp/1/quic-v1"]
                 .map(|rest| format!("/ip4/{ip}/{rest}").parse::<Multiaddr>().unwrap());
             dial_plans.register(peer, &order, None);
-            dial_plans.take(&order[1].clone().with_p2p(peer).unwrap()).unwrap().wait().await;
+            let second = dial_plans.take(&order[1].clone().with_p2p(peer).unwrap()).unwrap();
+            let _elapsed = tokio::time::timeout(Duration::from_secs(60), second.wait()).await;
             assert_eq!(start_time.elapsed(), Duration::from_millis(ms));
         }
     }

@@ -231,14 +231,17 @@ async fn first_answer_from_addresses<'a, T>(
         let request = &request;
         let transport = Arc::downgrade(&transport);
         tries.push(async move {
-            let dial = async { Ok(connect(&transport, to_multiaddr(&address), opts)?.await?) };
-            let answer = async {
-                let (peer, muxer) = DialSlot::run(Some(slot), dial).await?;
+            // The request is part of the attempt, because the next address may wait for its failure.
+            let attempt = async {
+                let (peer, muxer) = connect(&transport, to_multiaddr(&address), opts)?.await?;
                 let other_key = || DialFailure::Other("its key has an unsupported type".to_owned());
                 let node = to_node(&peer).ok_or_else(other_key)?;
-                request(node, muxer).await
+                match request(node, muxer).await {
+                    Err(RedeemError::Failed(failure)) => Err(failure),
+                    answer => Ok(answer),
+                }
             };
-            (address, answer.await)
+            (address, DialSlot::run(Some(slot), attempt).await.map_err(RedeemError::Failed).flatten())
         });
     }
     let first = async {
