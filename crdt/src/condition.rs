@@ -154,4 +154,19 @@ mod tests {
         let wrong = world.write(0, with_condition(Condition::Version(version), set("k", "x"))).unwrap_err();
         assert!(matches!(wrong, OpError::WrongKind { .. }), "{wrong}");
     }
+
+    #[test]
+    fn equal_concurrent_values_meet_a_value_condition_and_last_as_long_as_the_longest() {
+        let mut world = World::new(2);
+        world.write(0, set("k", "a")).unwrap();
+        let term = crate::LeaseDuration::Ms(3_600_000);
+        world.write(1, crate::Op::Leased { term, op: Box::new(set("k", "a")) }).unwrap();
+        world.converge();
+        assert_eq!(world.replicas[0].expiries(&key("k")), []);
+        assert!(world.replicas[0].next_expiry().is_some(), "the value with the ttl is still stored");
+
+        let one = Some(ActualContent::Register(1));
+        assert_eq!(content_if_unmet(&mut world, 0, Condition::Absent), one);
+        assert_eq!(content_if_unmet(&mut world, 0, Condition::Value(value("a"))), None);
+    }
 }

@@ -14,7 +14,7 @@ use chinwag_base::Key;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Conflict {
     /// A register's concurrent values, starting with the value that readers see.
-    /// At least two of the values differ.
+    /// There are at least two, and all differ.
     Values(Vec<Sibling>),
     /// Two or more kinds.
     Kinds(Vec<Kind>),
@@ -62,11 +62,11 @@ impl Replica {
         if kinds.len() > 1 {
             return Some(Conflict::Kinds(kinds));
         }
-        let crate::KeyContent::Register { value, siblings } = self.store().shown(key).register.read()? else {
+        let crate::KeyContent::Register { siblings, .. } = self.store().shown(key).register.read()? else {
             return None;
         };
-        // Concurrent writes of the same value are not a conflict.
-        siblings.iter().any(|sibling| sibling.value != value).then_some(Conflict::Values(siblings))
+        let values = Vec::from_iter(Sibling::distinct(&siblings).into_iter().cloned());
+        (values.len() > 1).then_some(Conflict::Values(values))
     }
 }
 

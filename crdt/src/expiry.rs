@@ -27,7 +27,7 @@ pub struct Expiry {
 impl Replica {
     /// The visible values with a lease under a key, including those of its fields.
     ///
-    /// Of a register, only the value that readers see counts. An element or a flag that was written
+    /// Of a register, only the value that readers see counts. A value, element or flag that was written
     /// concurrently lasts as long as the longest of its writes; a lease with an end counts as longer than one
     /// that is bound to a process.
     pub fn expiries(&self, key: &Key) -> Vec<Expiry> {
@@ -82,14 +82,16 @@ pub(crate) fn of_cell(key: &Key, cell: &Cell, lease_index: &LeaseIndex) -> Vec<E
     if leases.is_empty() {
         return Vec::new();
     }
-    let value = cell.register.winner().map(|winner| ((Kind::Register, None), winner.dot()));
+    let shown = cell.register.winner().map(|winner| &winner.value);
+    let values = cell.register.stored().iter().filter(|stored| Some(&stored.value) == shown);
+    let values = values.map(|stored| ((Kind::Register, None), stored.dot()));
     let elements = cell.set().into_iter().flat_map(|set| set.iter());
     let elements = elements.map(|(dot, element)| ((Kind::Set, Some(element)), dot));
     let flags = cell.flag_dots().map(|dot| ((Kind::Flag, None), dot));
-    // After concurrent writes an element or a flag has several dots, and is visible until the last of them
-    // ends.
+    // After concurrent writes a value, an element or a flag has several dots, and lasts until the last of
+    // them ends.
     let mut longest: BTreeMap<(Kind, Option<&Value>), Option<Lease>> = BTreeMap::new();
-    for (part, dot) in value.into_iter().chain(elements).chain(flags) {
+    for (part, dot) in values.chain(elements).chain(flags) {
         let lease = leases.get(&dot).copied();
         let so_far = longest.entry(part).or_insert(lease);
         *so_far = longer_lease(*so_far, lease);

@@ -5,7 +5,7 @@
 
 use crate::{Dot, Hlc, Kind};
 use chinwag_base::Value;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The visible content of a key, as a read returns it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -59,4 +59,15 @@ pub struct Sibling {
     /// When the value was written, by the writer's clock.
     pub hlc: Hlc,
     pub dot: Dot,
+}
+
+impl Sibling {
+    /// The first sibling with each value. A register is in conflict if there are several.
+    ///
+    /// Siblings with equal values all stay stored, because each has its own lease, and a delete may have seen
+    /// only one of them.
+    pub fn distinct(siblings: &[Sibling]) -> Vec<&Sibling> {
+        let mut seen = BTreeSet::new();
+        siblings.iter().filter(|sibling| seen.insert(&sibling.value)).collect()
+    }
 }

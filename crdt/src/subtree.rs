@@ -3,7 +3,7 @@
 //! Each field of a map is a cell of its own (`map.rs`), so a key's own cell can't decide a condition. For
 //! example, if `user` has the field `name`, its own cell is empty, but "`user` is absent" must be false.
 
-use crate::{ActualContent, Cell, Condition, KeyContent, Kind, OpError};
+use crate::{ActualContent, Cell, Condition, KeyContent, Kind, OpError, Sibling};
 use chinwag_base::{Digest, Key};
 use std::ops::Add as _;
 
@@ -54,9 +54,8 @@ impl Condition {
         let holds = match self {
             Condition::Absent => subtree.kinds().is_empty(),
             Condition::Value(value) => {
-                let register = &subtree.cell.register;
-                let only_register = subtree.kinds() == [Kind::Register] && !register.has_siblings();
-                only_register && register.winner().is_some_and(|it| it.value == *value)
+                let stored = subtree.cell.register.stored();
+                subtree.kinds() == [Kind::Register] && stored.iter().all(|it| it.value == *value)
             }
             Condition::Version(version) => subtree.version(key) == Some(*version),
         };
@@ -74,7 +73,9 @@ impl ActualContent {
             (None, _) => ActualContent::Nothing,
             (Some(Kind::Set), None) => ActualContent::Set(cell.set().map_or(0, |set| set.len())),
             (Some(_), None) => match cell.read() {
-                Some(KeyContent::Register { siblings, .. }) => ActualContent::Register(siblings.len()),
+                Some(KeyContent::Register { siblings, .. }) => {
+                    ActualContent::Register(Sibling::distinct(&siblings).len())
+                }
                 Some(KeyContent::Counter(_)) => ActualContent::Counter,
                 Some(KeyContent::Flag) => ActualContent::Flag,
                 _ => ActualContent::Nothing,

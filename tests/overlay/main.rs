@@ -56,6 +56,7 @@ mod files {
 mod keys {
     mod causal_order;
     mod deleting;
+    mod equal_values;
     mod history;
     mod linearizability;
     mod reads_and_writes;

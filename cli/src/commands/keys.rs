@@ -25,7 +25,7 @@ pub(crate) struct KeysArgs {
     /// On a terminal, a value is cut at the end of its row. A pipe gets all of it.
     #[arg(long, short)]
     long: bool,
-    /// List only keys in conflict: concurrent writes have left several values or types
+    /// List only keys in conflict: concurrent writes have left different values or types
     #[arg(long)]
     conflicts: bool,
     /// Show at most this many keys

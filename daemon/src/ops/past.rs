@@ -30,7 +30,8 @@ pub(crate) async fn list(state: &State, key: &str, field: &[String]) -> Result<P
         let replica = reader::read(node, reporter, Scope::Key(&key))?;
         let content = replica.get(&key);
         let current = content.as_ref().map_or(&[][..], siblings);
-        let mut writes = current_writes(current, reporter);
+        let current = Vec::from_iter(Sibling::distinct(current).into_iter().cloned());
+        let mut writes = current_writes(&current, reporter);
         let earlier = past.timed_writes(&key, clock::wall(), |id| reporter.name(id));
         writes.extend(earlier.into_iter().map(|timed| timed.write));
         if writes.is_empty() {
@@ -50,13 +51,14 @@ pub(crate) async fn list(state: &State, key: &str, field: &[String]) -> Result<P
 }
 
 pub(super) fn current_writes(current: &[Sibling], reporter: &Reporter) -> Vec<PastWrite> {
+    let is_conflict = Sibling::distinct(current).len() > 1;
     let describe = |sibling: &Sibling| PastWrite {
         back: None,
         what: AppliedOp::Set { value: (&sibling.value).into() },
         origin: Some(reporter.name(&sibling.dot.replica.node)),
         at_unix_ms: sibling.hlc.millis(),
         current: true,
-        concurrent: current.len() > 1,
+        concurrent: is_conflict,
         transferred: false,
     };
     current.iter().map(describe).collect()

@@ -25,20 +25,18 @@ pub fn to_api_cell(key: &Key, content: Content, expiries: &[chinwag_crdt::Expiry
 /// Converts a CRDT value to its API form. `author` returns the name of the member that wrote a dot.
 pub fn content(read: &KeyContent, siblings: bool, author: &dyn Fn(&Dot) -> String) -> Content {
     match read {
-        KeyContent::Register { value, siblings: all } => Content::Register {
-            value: value.into(),
-            siblings: all
-                .iter()
-                // Concurrent values are listed even without `siblings`.
-                .filter(|_| siblings || all.len() > 1)
-                .map(|s| Sibling {
-                    value: Bytes::from(&s.value),
-                    origin: author(&s.dot),
-                    at_unix_ms: s.hlc.millis(),
-                    dot: dot_text(&s.dot),
-                })
-                .collect(),
-        },
+        KeyContent::Register { value, siblings: all } => {
+            // The values of a conflict are listed even without `siblings`.
+            let is_listed = siblings || all.iter().any(|sibling| sibling.value != *value);
+            let listed = if is_listed { chinwag_crdt::Sibling::distinct(all) } else { Vec::new() };
+            let listed = listed.into_iter().map(|s| Sibling {
+                value: Bytes::from(&s.value),
+                origin: author(&s.dot),
+                at_unix_ms: s.hlc.millis(),
+                dot: dot_text(&s.dot),
+            });
+            Content::Register { value: value.into(), siblings: listed.collect() }
+        }
         KeyContent::Counter(sum) => Content::Counter { count: Count(*sum) },
         KeyContent::Set(elements) => Content::Set { elements: elements.iter().map(Bytes::from).collect() },
         KeyContent::Flag => Content::Flag { on: true },

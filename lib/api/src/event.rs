@@ -142,7 +142,7 @@ pub struct Change {
     /// The values that this write replaced, and concurrent values that lost. A long list is truncated.
     #[serde(default)]
     pub was: Vec<Bytes>,
-    /// Whether the write was concurrent with another write to the key.
+    /// Whether the key has different concurrent values after this change.
     #[serde(default)]
     pub concurrent: bool,
     /// Concurrently written types that the key or field still has. Content of any other type is deleted.

@@ -41,11 +41,12 @@ function row({ name, hash, bytes, by, copies, held_by = [] }, isConcurrent) {
 }
 
 function table(files) {
-  const hasName = (n, name) => files[n]?.name === name;
+  const differs = ({ name, hash }, n) => files[n - 1]?.name === name && files[n - 1].hash !== hash;
+  const conflicts = new Set(files.filter(differs).map(({ name }) => name));
   return h(
     "table.listing.files",
     h("thead", h("tr", ["File", "Size", "Online", "Holders", "Put"].map((title) => h("th", { scope: "col" }, title)))),
-    h("tbody", files.map((file, n) => row(file, hasName(n - 1, file.name) || hasName(n + 1, file.name)))),
+    h("tbody", files.map((file) => row(file, conflicts.has(file.name)))),
   );
 }
 

@@ -65,21 +65,19 @@ fn convert(
         return steps.iter().flat_map(|step| convert(at, step, path, age_ms, replica, names)).collect();
     }
     let mut was: Vec<Bytes> = Vec::new();
-    let mut is_concurrent = false;
+    let is_conflict = change.siblings.windows(2).any(|pair| pair[0] != pair[1]);
     let mut deleted = None;
     let effects = match &change.what {
-        From::Set { value, was: replaced, concurrent: false, .. } => {
+        From::Set { value, was: replaced, concurrent, .. } if !concurrent || !is_conflict => {
             was = replaced.iter().map(Bytes::from).collect();
             vec![AppliedOp::Set { value: value.into() }]
         }
         // The written value may have lost to a concurrent one, and a watch must show what a read returns.
         From::Set { value, was: replaced, .. } => {
-            is_concurrent = true;
             vec![winning_value(&change.siblings, replaced.iter().chain([value]), &mut was)]
         }
         // A concurrent value has survived the delete, so the key still exists.
         From::Deleted { kind: Kind::Register, was: removed, survives: true } => {
-            is_concurrent = true;
             vec![winning_value(&change.siblings, removed, &mut was)]
         }
         // Concurrently added elements remain. After a `del`, a client would drop those too.
@@ -131,7 +129,7 @@ fn convert(
         age_ms,
         // Only the first of several changes lists the previous values.
         was: std::mem::take(&mut was),
-        concurrent: is_concurrent,
+        concurrent: is_conflict,
         position: None,
     };
     effects.into_iter().map(to_change).collect()

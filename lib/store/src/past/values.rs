@@ -83,12 +83,17 @@ impl PastValues {
         let deleter = change.dot.zip(change.hlc).filter(|_| change.overwritten.is_none());
         let (new, is_deletion, is_concurrent) = match change.visible() {
             // The concurrent values of a transfer have replaced the old one, and have never met it.
-            ChangeKind::Set { value, was, concurrent, .. } => {
-                (Some(value), false, *concurrent && !is_transferred || was.len() > 1)
+            ChangeKind::Set { value, was, .. } if is_transferred => (Some(value), false, differ(was.iter())),
+            ChangeKind::Set { value, was, .. } => {
+                let mut older = Vec::from_iter(&change.siblings);
+                if let Some(new) = older.iter().position(|sibling| *sibling == value) {
+                    older.remove(new);
+                }
+                (Some(value), false, differ(was.iter().chain(older)))
             }
             // Without a known delete, the surviving value may be the one that has replaced the old one.
             ChangeKind::Deleted { was, survives, .. } => {
-                (None, deleter.is_some() || !survives, *survives || was.len() > 1)
+                (None, deleter.is_some() || !survives, differ(was.iter().chain(&change.siblings)))
             }
             _ => (None, true, false),
         };
@@ -241,4 +246,10 @@ impl PastValues {
     pub(super) fn is_crowded(&self) -> bool {
         self.bytes > PAST_BYTES_MAX / 2
     }
+}
+
+/// Whether values that a register has had at the same time were a conflict.
+fn differ<'a>(mut values: impl Iterator<Item = &'a Value>) -> bool {
+    let first = values.next();
+    values.any(|value| Some(value) != first)
 }

@@ -235,6 +235,12 @@ fn each_write_of_a_commit_is_shown_after_a_hidden_value() {
 }
 
 #[test]
+fn an_equal_concurrent_value_is_a_plain_set() {
+    let [mut ada, mut bob, mut watched] = [1, 2, 3].map(WatchedReplica::new);
+    assert_eq!(watched.receive(&[&ada.write(set("same")), &bob.write(set("same"))]), ["set same"; 2]);
+}
+
+#[test]
 fn a_set_that_arrives_after_its_deletion_is_shown_as_a_set() {
     let [mut writer, mut watched] = [1, 2].map(WatchedReplica::new);
     let one = writer.write(set("one"));
