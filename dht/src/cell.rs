@@ -157,11 +157,22 @@ impl Cell {
         Cell { items, removals: self.removals.clone() }
     }
 
-    /// The register that readers see; `None` if nothing is live.
+    /// The register with all stored values, also expired ones; `None` if nothing is live.
     pub fn read(&self) -> Option<KeyContent> {
+        self.read_items(|_| true)
+    }
+
+    /// The register that readers see. A cell is kept until its last value expires, so it may have others that
+    /// have expired already.
+    pub fn read_at(&self, now: WallTime) -> Option<KeyContent> {
+        self.read_items(|item| item.expires.is_none_or(|expires| now < expires))
+    }
+
+    fn read_items(&self, is_shown: impl Fn(&Item) -> bool) -> Option<KeyContent> {
         let sibling =
             |(dot, item): (&Dot, &Item)| Sibling { value: item.value.clone(), hlc: item.hlc, dot: *dot };
-        let mut siblings: Vec<Sibling> = self.items.iter().map(sibling).collect();
+        let shown = self.items.iter().filter(|(_, item)| is_shown(item));
+        let mut siblings: Vec<Sibling> = shown.map(sibling).collect();
         siblings.sort_by_key(|sibling| std::cmp::Reverse((sibling.hlc, sibling.dot)));
         let value = siblings.first()?.value.clone();
         Some(KeyContent::Register { value, siblings })

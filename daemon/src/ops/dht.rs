@@ -85,7 +85,7 @@ pub(crate) async fn cell(state: &State, key: &str, query: DhtCellQuery) -> Resul
     let replies = ask_routed(&engine, ask, routing).await?;
     let found = match replies.outcome()? {
         Outcome::Found(Some(Record { content: Content::Cell(cell), expires, .. })) => {
-            cell.read().map(|read| (read, expires))
+            cell.read_at(clock::wall()).map(|read| (read, expires))
         }
         _ => None,
     };

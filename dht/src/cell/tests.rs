@@ -175,3 +175,14 @@ proptest! {
         prop_assert_eq!(codec::decode::<100_000, Cell>(&bytes).unwrap(), all);
     }
 }
+
+#[test]
+fn an_expired_value_is_hidden_beside_a_concurrent_one() {
+    let end = NOW.plus_ms(1);
+    let lasting = Cell::new().plan(&Edit::Set(value("lasting")), dot(1, 1), hlc_at(1), None).unwrap();
+    let brief = Cell::new().plan(&Edit::Set(value("brief")), dot(2, 1), hlc_at(2), Some(end)).unwrap();
+    let both = joined_with(&lasting, &[&brief]);
+    assert_eq!(both.read_at(NOW), both.read());
+    assert_eq!(both.read_at(end), lasting.read());
+    assert_eq!(brief.read_at(end), None);
+}

@@ -131,6 +131,6 @@ pub(super) fn is_record_resolved(key: &Key, at: WallTime, node: &Node) -> bool {
 /// The conflicting values in this node's copy of a record.
 fn conflict(key: &Key, at: WallTime, node: &Node) -> Option<Vec<Sibling>> {
     let cell = node.dht().store().get(&RecordKey::Cell(key.clone()).id(), at)?.cell()?;
-    let Some(KeyContent::Register { value, siblings }) = cell.read() else { return None };
+    let Some(KeyContent::Register { value, siblings }) = cell.read_at(at) else { return None };
     siblings.iter().any(|sibling| sibling.value != value).then_some(siblings)
 }
