@@ -1,4 +1,4 @@
-//! The members' recorded health from `GET /v1/history`, and the incidents derived from it.
+//! The members' recorded health from `GET /v1/timeline`, and the incidents derived from it.
 
 use chinwag_api::{FormerMember, History, HistoryRows, Member};
 use chinwag_base::{HealthKind, MemberHealth, NodeId};
@@ -36,7 +36,7 @@ pub(super) struct Incident {
 }
 
 impl Timeline {
-    /// Applies a reply of `GET /v1/history`, and drops samples older than [`SPAN_S`].
+    /// Applies a reply of `GET /v1/timeline`, and drops samples older than [`SPAN_S`].
     pub(super) fn update(&mut self, history: History) {
         match history {
             History::Whole(whole) => {

@@ -22,7 +22,7 @@ const REPLY_BYTES_MAX: usize = 16 * 1024 * 1024;
 const FORWARDED_READ_PATHS: [&str; 10] = [
     paths::STATUS,
     paths::MEMBERS,
-    paths::HISTORY,
+    paths::TIMELINE,
     paths::WRITES,
     paths::KEYS,
     paths::REACH,

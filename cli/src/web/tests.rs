@@ -177,7 +177,7 @@ async fn the_proxy_forwards_only_allowed_read_endpoints() {
     let stale = [
         "/v1/status",
         "/v1/members",
-        "/v1/history",
+        "/v1/timeline",
         "/v1/writes",
         "/v1/explain/NAME",
         "/v1/reach",

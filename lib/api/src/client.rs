@@ -140,7 +140,7 @@ impl Client {
     pub async fn history(&self, since: Option<(u64, u64)>) -> Result<History, Failure> {
         let (since_unix_s, rows) = since.unzip();
         let query = paths::query(&HistoryQuery { since_unix_s, rows });
-        self.get(&(paths::HISTORY.to_owned() + &query), self.timeout).await
+        self.get(&(paths::TIMELINE.to_owned() + &query), self.timeout).await
     }
 
     /// Returns the latest changes to keys, newest first, and which members have each change.

@@ -5,7 +5,7 @@ use crate::event::AppliedOp;
 use chinwag_base::{Generation, NodeId};
 use serde::{Deserialize, Serialize};
 
-/// The query of `GET /v1/history`. Without a query, the reply is the full history.
+/// The query of `GET /v1/timeline`. Without a query, the reply is the full history.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct HistoryQuery {
@@ -18,7 +18,7 @@ pub struct HistoryQuery {
     pub rows: Option<u64>,
 }
 
-/// `GET /v1/history`: the state of each member in each of the last 900 seconds and 1,440 minutes, as this
+/// `GET /v1/timeline`: the state of each member in each of the last 900 seconds and 1,440 minutes, as this
 /// daemon saw it. A state is one byte, a `chinwag_base::MemberHealth`: `0x00` nothing recorded, `0x10`
 /// stopped, `0x20` alive according to other members, `0x30` in sync, `0x31` to `0x3f` behind, `0x40` not
 /// heard, `0x50` suspected, `0x60` down.

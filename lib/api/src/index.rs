@@ -31,7 +31,7 @@ const ENDPOINTS: &[(&str, &str, &str, &str)] = &[
     ("GET", paths::MEMBERS, "", "the members, and which of them are alive"),
     ("GET", paths::EXPLAIN, "/NAME", "the evidence for a member's state"),
     ("GET", paths::REACH, "", "which members answer, and which of them reach each other"),
-    ("GET", paths::HISTORY, "", "the state of each member, by second and by minute"),
+    ("GET", paths::TIMELINE, "", "the state of each member, by second and by minute"),
     ("GET", paths::WRITES, "", "the latest writes, and which members have them"),
     ("GET", paths::KEYS, "", "the keys, in pages; with ?values also their values"),
     ("GET", paths::KEYS, "/KEY", "the value of a key; with ?json also its type and version"),

@@ -21,7 +21,7 @@
 //! | `GET /v1/members` | [`Members`] |
 //! | `GET /v1/explain/NAME`, with a member's name, id, or the beginning of its id | [`Explanation`] |
 //! | `GET /v1/reach` | [`Reach`] |
-//! | `GET /v1/history?since_unix_s=&rows=REV` | [`History`] |
+//! | `GET /v1/timeline?since_unix_s=&rows=REV` | [`History`] |
 //! | `GET /v1/writes?limit=` | [`Writes`] |
 //! | `GET /v1/keys/KEY?json&field=&siblings&token=` | [`Cell`] |
 //! | `GET /v1/keys?values&pattern=&conflicts&siblings&limit=&cursor=&token=` | [`Cells`] |

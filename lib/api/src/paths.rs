@@ -25,7 +25,7 @@ pub const EXPLAIN: &str = "/v1/explain";
 /// `GET`: [`Reach`](crate::Reach).
 pub const REACH: &str = "/v1/reach";
 /// `GET`: [`History`](crate::History).
-pub const HISTORY: &str = "/v1/history";
+pub const TIMELINE: &str = "/v1/timeline";
 /// `GET`: [`Writes`](crate::Writes).
 pub const WRITES: &str = "/v1/writes";
 /// `GET`: [`Keys`](crate::Keys), or with `?values` [`Cells`](crate::Cells).

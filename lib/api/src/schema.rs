@@ -100,7 +100,7 @@ schemas! {
     crate::Members => "chinwag.members/1",
     crate::Explanation => "chinwag.explain/1",
     crate::Reach => "chinwag.reach/1",
-    crate::History => "chinwag.history/1",
+    crate::History => "chinwag.timeline/1",
     crate::Writes => "chinwag.writes/1",
     crate::Cell => "chinwag.cell/1",
     crate::Cells => "chinwag.cells/1",

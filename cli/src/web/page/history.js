@@ -78,7 +78,7 @@ class Series {
   }
 }
 
-/** The accumulated replies of `GET /v1/history`. */
+/** The accumulated replies of `GET /v1/timeline`. */
 export class History {
   constructor(whole, me) {
     this.name = whole.name;

@@ -167,7 +167,7 @@ const path = (page, what) => `/v1/${what}/${encodeURIComponent(page.argument)}`;
 export const member = {
   hasPast: true,
   reads(page) {
-    const reads = { history: `/v1/history${History.query(page.history)}`, explain: path(page, "explain") };
+    const reads = { history: `/v1/timeline${History.query(page.history)}`, explain: path(page, "explain") };
     // The daemon knows what a member lacks while they are connected.
     const known = page.reply("explain", reads.explain)?.member ?? page.member(page.argument);
     if (known && !known.self && known.heard_ms != null && ["alive", "suspect"].includes(known.state))

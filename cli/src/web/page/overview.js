@@ -105,7 +105,7 @@ function latest(page) {
 export function reads({ history, replies, at }) {
   const writes = `/v1/writes?limit=${at == null ? LINES : WRITES_KEPT}`;
   const isKept = at != null && replies.writes?.path === writes;
-  return { history: `/v1/history${History.query(history)}`, members: "/v1/members?all=true", ...(!isKept && { writes }) };
+  return { history: `/v1/timeline${History.query(history)}`, members: "/v1/members?all=true", ...(!isKept && { writes }) };
 }
 
 /** The lists of faults and of the latest writes. */
