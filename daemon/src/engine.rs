@@ -22,7 +22,7 @@ mod start;
 mod state;
 mod supervisor;
 
-pub(crate) use command::{Command, EngineError, ReplicaSummary, StopMode, StopReason, stopping};
+pub(crate) use command::{Command, EngineError, KeyReader, ReplicaSummary, StopMode, StopReason, stopping};
 pub(crate) use deferred::DeferredAddresses;
 pub(crate) use recovery::{check_files, check_grant};
 pub(crate) use slots::Slots;

@@ -73,7 +73,7 @@ pub fn record_row(id: &[u8], row: &[u8]) -> Option<Vec<u8>> {
 /// The lines that `chinwag logs --all` prints for the events in a member's page.
 pub fn log_page(events: &str, ahead_ms: i64) -> Vec<String> {
     use crate::events::log::{Style, line};
-    let page = chinwag_node::logs::EventPage { events: events.to_owned(), ..Default::default() };
+    let page = chinwag_node::queries::EventPage { events: events.to_owned(), ..Default::default() };
     let page = crate::ops::logs::shift(page, ahead_ms, chinwag_base::WallTime::from_unix_ms(1 << 40));
     page.events.iter().map(|event| line(event, Style::default())).collect()
 }

@@ -98,7 +98,9 @@ impl Handle {
             None => StartupJoin::WasMember,
         };
         let socket = claim.as_ref().map(|claim| claim.socket().to_owned());
-        let state = State::start(config, data_dir, claim, events, deferred, joined.seed()).await?;
+        let state =
+            State::start(config, data_dir, claim, events, deferred, joined.seed(), ops::answers::read)
+                .await?;
         // The socket appears only now, when the state is loaded, so that no client sees an empty state.
         let mut listener = match socket.as_deref().map(http::bind).transpose() {
             Ok(listener) => listener,

@@ -15,6 +15,7 @@
 //! [`State::engine`]: crate::engine::State::engine
 
 mod admins;
+pub(crate) mod answers;
 pub(crate) mod catalog;
 pub(crate) mod config;
 pub(crate) mod convergence;

@@ -3,7 +3,8 @@
 use crate::events::{LogEvent, Reporter};
 use chinwag_api::{Failure, Kind};
 use chinwag_base::DiskError;
-use chinwag_base::{Digest, Generation, Moment, RequestId};
+use chinwag_base::{Digest, Generation, Key, Moment, RequestId};
+use chinwag_node::queries::KeyAnswer;
 use chinwag_node::{Input, Node, Reply};
 use chinwag_store::{Compacted, Snapshot};
 use tokio::sync::oneshot;
@@ -40,6 +41,9 @@ pub(crate) struct ReplicaSummary {
 
 /// A closure that reads the node's state, and runs on the driver's task.
 pub(crate) type Query = Box<dyn FnOnce(&Node, &Reporter, Moment) + Send>;
+
+/// Answers a peer's query for a key. The rules for reads are in a higher layer, which passes this function.
+pub(crate) type KeyReader = fn(&Node, &Reporter, &Key) -> KeyAnswer;
 
 /// The kind of a requested shutdown. In each case the daemon notifies its peers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]

@@ -15,7 +15,7 @@ pub(super) use disks::Disks;
 use super::authorizer::Authorizer;
 use super::gauges::Gauges;
 use super::services::Services;
-use super::{Command, StopMode, StopReason, awaited, health};
+use super::{Command, KeyReader, StopMode, StopReason, awaited, health};
 use crate::events::history::Recorder;
 use crate::events::{EventSink, Reporter};
 use chinwag_base::DiskError;
@@ -63,6 +63,7 @@ pub(super) struct DriverResources {
     pub(super) reporter: Reporter,
     pub(super) recorder: Recorder,
     pub(super) past: Past,
+    pub(super) key_reader: KeyReader,
     pub(super) events: EventSink,
     pub(super) gauges: Arc<Mutex<Gauges>>,
     pub(super) services: Arc<Services>,
@@ -82,6 +83,7 @@ pub(super) async fn run(parts: DriverResources) -> (StopReason, Option<Node>) {
         reporter: parts.reporter,
         recorder: parts.recorder,
         past: parts.past,
+        key_reader: parts.key_reader,
         events: parts.events,
         gauges: parts.gauges,
         services: parts.services,
@@ -105,6 +107,7 @@ struct Driver {
     reporter: Reporter,
     recorder: Recorder,
     past: Past,
+    key_reader: KeyReader,
     events: EventSink,
     gauges: Arc<Mutex<Gauges>>,
     services: Arc<Services>,
@@ -540,6 +543,10 @@ impl Driver {
             }
             Output::MeasureBlob { load, id } => self.disks.submit(Request::MeasureBlob { load, id }),
             Output::LoadBlob { load, id } => self.disks.submit(Request::LoadBlob { load, id }),
+            Output::ReadKey { peer, number, key } => {
+                let answer = (self.key_reader)(&self.node, &self.reporter, &key);
+                return Some(Input::KeyRead { peer, number, answer });
+            }
             Output::ReadLog { peer, number, start } => {
                 return Some(Input::LogRead { peer, number, page: self.events.page(start) });
             }

@@ -272,6 +272,7 @@ impl<'a> Startup<'a> {
             member_results: stores.member_results,
             authorizer: sockets.authorizer.clone(),
             commands: queue,
+            key_reader: state.key_reader(),
             reporter,
             recorder: Recorder::new(state.history().clone(), clock::now()),
             past: past.clone(),

@@ -4,7 +4,9 @@ use super::problem::{Problem, ProblemKind, Problems};
 use super::registration::Registration;
 use super::services::Services;
 use super::slots::Slots;
-use super::{Command, DeferredAddresses, Engine, Seed, StopMode, StopReason, Supervisor, stopping};
+use super::{
+    Command, DeferredAddresses, Engine, KeyReader, Seed, StopMode, StopReason, Supervisor, stopping,
+};
 use crate::config::Config;
 use crate::data_dir::store_failure;
 use crate::events::bus::EventBus;
@@ -44,6 +46,7 @@ pub(crate) struct State {
     history: History,
     services: Arc<Services>,
     locks: OperationLocks,
+    key_reader: KeyReader,
     /// The current engine. It is write-locked during a restart, and `None` after the shutdown.
     engine: RwLock<Option<Arc<Engine>>>,
     registration: Registration,
@@ -96,6 +99,7 @@ impl State {
         events: EventSink,
         deferred: DeferredAddresses,
         seed: Option<Seed>,
+        key_reader: KeyReader,
     ) -> Result<Arc<Self>, Failure> {
         let me = data_dir.keypair(DataFile::IdentityKey, clock::entropy).map_err(store_failure)?.id();
         let mut state = State {
@@ -111,6 +115,7 @@ impl State {
             started: clock::now(),
             events,
             locks: OperationLocks::default(),
+            key_reader,
             engine: RwLock::default(),
             registration: Registration::new(claim),
             addresses: watch::Sender::default(),
@@ -167,6 +172,10 @@ impl State {
 
     pub(crate) fn locks(&self) -> &OperationLocks {
         &self.locks
+    }
+
+    pub(super) fn key_reader(&self) -> KeyReader {
+        self.key_reader
     }
 
     pub(crate) fn registration(&self) -> &Registration {

@@ -21,7 +21,7 @@ use chinwag_base::WallTime;
 use chinwag_base::limits::{
     BACKLOG_BYTES_MAX, BACKLOG_DEBUG_BYTES_MAX, BACKLOG_WARNING_BYTES_MAX, LOG_PAGE_BYTES_MAX,
 };
-use chinwag_node::logs::{Cursor, EventPage, PageStart};
+use chinwag_node::queries::{Cursor, EventPage, PageStart};
 use chinwag_store::plain_file;
 use order::{in_order, moved_to};
 use std::collections::VecDeque;

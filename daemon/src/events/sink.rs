@@ -8,7 +8,7 @@ use crate::events::rate_limit::RateLimit;
 use chinwag_api::NodeEvent;
 use chinwag_api::event::{EventKind, Level};
 use chinwag_base::{NodeId, OverlayId, WallTime, codec};
-use chinwag_node::logs::{EventPage, PageStart};
+use chinwag_node::queries::{EventPage, PageStart};
 use chinwag_os::{clock, lock};
 use serde_json::json;
 use std::collections::BTreeMap;

@@ -29,6 +29,7 @@ pub(super) fn routes() -> Router<Api> {
         .route(paths::WATCH, get(sse::watch))
         .route(paths::WRITES, get(async |d: Daemon, Query(q)| json(history::latest_writes(&d, q).await)))
         .route(&format!("{}/{{*key}}", paths::TRACE), get(trace))
+        .route(&format!("{}/{{*key}}", paths::ANSWERS), get(answers))
         .route(&format!("{}/{{*key}}", paths::PAST), get(past).delete(clear_past))
         .route(paths::PAST, get(async |d: Daemon, Query(q)| json(key_changes::list(&d, q).await)))
 }
@@ -93,6 +94,10 @@ async fn import(daemon: Daemon, Query(query): Query<ImportQuery>, body: axum::bo
     let imported = ops::import::import(&daemon, query, (&mut body).map_err(budget::incomplete_body)).await;
     let imported = imported.inspect_err(|_| budget::discard(body))?;
     Ok(offload(true, || (write_status(imported.is_complete()), Json(imported)).into_response()).await?)
+}
+
+async fn answers(daemon: Daemon, Segment(key): Segment, uri: Uri) -> ApiResult {
+    json(ops::answers::ask_all(&daemon, &key, &only_field(&uri)?).await)
 }
 
 async fn trace(daemon: Daemon, Segment(key): Segment, uri: Uri) -> ApiResult {

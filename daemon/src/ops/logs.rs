@@ -7,7 +7,7 @@ use crate::events::{Reporter, shared};
 use chinwag_api::{Failure, Kind, LogPage, LogQuery, NodeEvent, ReachMember};
 use chinwag_base::limits::WAIT_DEFAULT_MS;
 use chinwag_base::{NodeId, WallTime};
-use chinwag_node::logs::{Cursor, EventPage, PageStart, TooManyQueries};
+use chinwag_node::queries::{Cursor, EventPage, PageStart, TooManyQueries};
 use chinwag_node::{Input, Node, Reply};
 use chinwag_os::clock;
 use std::time::Duration;

@@ -39,6 +39,7 @@ const ENDPOINTS: &[(&str, &str, &str, &str)] = &[
     ("DELETE", paths::KEYS, "/KEY", "deletes a key"),
     ("POST", paths::WRITE, "", "writes, all of them or none"),
     ("POST", paths::IMPORT, "", "writes the keys of an export or of a snapshot"),
+    ("GET", paths::ANSWERS, "/KEY", "the value of a key on each member"),
     ("GET", paths::TRACE, "/KEY", "how the last write to a key reached each member"),
     ("GET", paths::PAST, "", "the latest writes to many keys"),
     ("GET", paths::PAST, "/KEY", "the earlier values of a key"),

@@ -53,6 +53,7 @@
 //! | `POST /v1/evict` [`EvictRequest`] | [`Evicted`] |
 //! | `GET /v1/convergence?online&keys&began=&timeout_ms=` | [`Convergence`] |
 //! | `GET /v1/diff/NAME`, with a member's name, id, or the beginning of its id | [`Diff`] |
+//! | `GET /v1/answers/KEY?field=` | [`Answers`] |
 //! | `GET /v1/trace/KEY?field=` | [`Trace`] |
 //! | `GET /v1/past` | [`KeyChanges`] |
 //! | `GET /v1/past/KEY?field=` | [`Past`] |
@@ -75,6 +76,7 @@
 
 #![warn(missing_docs)]
 
+pub mod answers;
 pub mod bytes;
 pub mod cell;
 pub mod check;
@@ -123,6 +125,7 @@ pub mod write;
 #[cfg(test)]
 mod golden;
 
+pub use answers::{Answer, Answers, AnswersResult, MemberAnswer};
 pub use bytes::{Base64, Bytes};
 pub use cell::{
     Cell, CellQuery, Cells, CellsQuery, Content, Count, Expiry, KeyQuery, KeyRow, Keys, KeysQuery,

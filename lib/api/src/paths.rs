@@ -1,6 +1,6 @@
 //! The API's paths, and percent-encoding for their segments and queries.
 //!
-//! All that follows [`KEYS`], [`TRACE`] or [`PAST`] in a path is the key, with its slashes. A field of a map
+//! All that follows a route for keys, such as [`KEYS`], is the key, with its slashes. A field of a map
 //! is in the query, with one `field` for each level: `/v1/keys/user/7?field=address&field=city`.
 
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
@@ -72,6 +72,8 @@ pub const EVICT: &str = "/v1/evict";
 pub const DIFF: &str = "/v1/diff";
 /// `GET`, followed by a slash and the key: [`Trace`](crate::Trace).
 pub const TRACE: &str = "/v1/trace";
+/// `GET`, followed by a slash and the key: [`Answers`](crate::Answers).
+pub const ANSWERS: &str = "/v1/answers";
 /// Followed by a slash and the key: [`Past`](crate::Past) for `GET`,
 /// and [`PastCleared`](crate::PastCleared) for `DELETE`.
 pub const PAST: &str = "/v1/past";
@@ -134,6 +136,11 @@ pub fn file(name: &str) -> String {
 /// The path and query of the trace of a key, or of one of its fields.
 pub fn trace(key: &str, field: &[String]) -> String {
     format!("{TRACE}/{}{}", escape(key), join(&field_parameters(field)))
+}
+
+/// The path and query of the members' answers about a key, or about one of its fields.
+pub fn answers(key: &str, field: &[String]) -> String {
+    format!("{ANSWERS}/{}{}", escape(key), join(&field_parameters(field)))
 }
 
 /// The path and query of the past of a key, or of one of its fields.

@@ -88,6 +88,7 @@ schemas! {
     crate::Evicted => "chinwag.evicted/1",
     crate::GrantRow => "chinwag.grant/1",
     crate::Grants => "chinwag.grants/1",
+    crate::Answers => "chinwag.answers/1",
     crate::Trace => "chinwag.trace/1",
     crate::Past => "chinwag.past/1",
     crate::KeyChanges => "chinwag.key_changes/1",

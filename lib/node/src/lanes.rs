@@ -12,7 +12,7 @@
 //!
 //! The queues do no I/O, so the daemon and the simulator share them.
 
-use crate::wire::{DHT_SLOT, LOG_SLOT};
+use crate::wire::{DHT_SLOT, QUERY_SLOT};
 use chinwag_base::Lane;
 use chinwag_base::limits::{
     BULK_QUEUE_BYTES_MAX, BULK_QUEUE_FRAMES_MAX, GOSSIP_QUEUE_BYTES_MAX, GOSSIP_QUEUE_FRAMES_MAX,
@@ -28,8 +28,8 @@ pub struct LaneQueues {
     /// The bulk frames of membership and gossip. They overtake the others, so no write waits for a file or
     /// a log.
     bulk: Queue,
-    /// The pages of logs, and their queries. They overtake `records`, so that a transfer can be watched.
-    logs: Queue,
+    /// Queries and their answers. They overtake `records`, so that a transfer can be watched in the logs.
+    queries: Queue,
     /// The bulk frames of the DHT.
     records: Queue,
 }
@@ -80,7 +80,7 @@ impl LaneQueues {
             Lane::Bulk => {
                 let queue = match slot {
                     DHT_SLOT => &mut self.records,
-                    LOG_SLOT => &mut self.logs,
+                    QUERY_SLOT => &mut self.queries,
                     _ => &mut self.bulk,
                 };
                 if queue.frames.len() >= BULK_QUEUE_FRAMES_MAX
@@ -100,7 +100,7 @@ impl LaneQueues {
             Lane::Probe => self.probe.pop_front().map(|(_, frame)| frame),
             Lane::Gossip => self.gossip.pop(),
             Lane::Bulk => {
-                [&mut self.bulk, &mut self.logs, &mut self.records].into_iter().find_map(Queue::pop)
+                [&mut self.bulk, &mut self.queries, &mut self.records].into_iter().find_map(Queue::pop)
             }
         }
     }
@@ -110,7 +110,7 @@ impl LaneQueues {
         match lane {
             Lane::Probe => self.probe.front().map(|(_, frame)| frame.len()),
             Lane::Gossip => self.gossip.frames.front().map(Vec::len),
-            Lane::Bulk => [&self.bulk, &self.logs, &self.records]
+            Lane::Bulk => [&self.bulk, &self.queries, &self.records]
                 .into_iter()
                 .find_map(|queue| queue.frames.front().map(Vec::len)),
         }
@@ -173,7 +173,7 @@ mod tests {
     fn a_frame_of_gossip_overtakes_a_log_and_both_a_full_queue_of_chunks() {
         let mut queues = LaneQueues::default();
         while queues.push(Lane::Bulk, DHT_SLOT, vec![1; 512 * 1024]).is_ok() {}
-        queues.push(Lane::Bulk, LOG_SLOT, vec![3]).unwrap();
+        queues.push(Lane::Bulk, QUERY_SLOT, vec![3]).unwrap();
         queues.push(Lane::Bulk, crate::wire::GOSSIP_SLOT, vec![2]).unwrap();
         assert_eq!([(); 2].map(|()| queues.pop(Lane::Bulk)), [Some(vec![2]), Some(vec![3])]);
     }

@@ -29,10 +29,10 @@ pub mod files;
 mod io;
 pub mod lanes;
 mod leave;
-pub mod logs;
 mod member_feed;
 mod node;
 mod pending_reads;
+pub mod queries;
 pub mod wire;
 
 pub use event::{Event, FrameError};

@@ -13,10 +13,10 @@ use crate::event::{Event, FrameError};
 use crate::files::{self, FileVersion, Manifests, PinReview};
 use crate::io::{Ages, Config, Identity, Input, Output, Recovered, Reply};
 use crate::leave::{Leave, LeaveError, Left, SoleCopies, Step};
-use crate::logs::{self, LogQueries, ReceivedQuery, TooManyQueries};
 use crate::member_feed::MemberFeed;
 use crate::pending_reads::PendingReads;
-use crate::wire::{self, DHT_SLOT, Frame, LOG_SLOT};
+use crate::queries::{self, Queries, Question, ReceivedQuery, TooManyQueries};
+use crate::wire::{self, DHT_SLOT, Frame, QUERY_SLOT};
 use chinwag_base::limits::BAD_FRAMES_MAX;
 use chinwag_base::{
     Core, Grant, Lane, Moment, NodeId, OverlayId, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN, ReplicaId,
@@ -38,7 +38,7 @@ pub struct Node {
     admitted: AdmittedPeers,
     protocol_min: u16,
     pending_reads: PendingReads,
-    log_queries: LogQueries,
+    queries: Queries,
     feed: MemberFeed,
     /// Since when a client may have waited for other members.
     awaited_since: Option<Moment>,
@@ -88,7 +88,7 @@ impl Node {
             admitted: AdmittedPeers::default(),
             protocol_min: PROTOCOL_VERSION_MIN,
             pending_reads: PendingReads::default(),
-            log_queries: LogQueries::default(),
+            queries: Queries::default(),
             feed: MemberFeed::new(),
             awaited_since: None,
             pins: PinReview::new(config.decode_manifest),
@@ -171,7 +171,7 @@ impl Core for Node {
                 self.gossip.handle(now, chinwag_gossip::Input::Tick);
                 self.dht.handle(now, chinwag_dht::Input::Tick);
                 self.outputs.extend(self.pending_reads.expire(now));
-                self.read_log_if_due(now);
+                self.answer_query_if_due(now);
                 self.probe_awaited_members(now);
             }
             Input::Frame { from, lane, bytes } => {
@@ -196,7 +196,7 @@ impl Core for Node {
                 self.dht.handle(now, chinwag_dht::Input::SendRefused { to });
             }
             // The client's request times out.
-            Input::SendRefused { lane: Lane::Bulk, slot: LOG_SLOT, .. } => {}
+            Input::SendRefused { lane: Lane::Bulk, slot: QUERY_SLOT, .. } => {}
             Input::SendRefused { to, lane, .. } => {
                 self.gossip.handle(now, chinwag_gossip::Input::SendRefused { to, lane });
             }
@@ -225,9 +225,17 @@ impl Core for Node {
                 let refusal = chinwag_gossip::Reply::Written(Err(chinwag_gossip::WriteError::Leaving));
                 self.outputs.push_back(Output::Reply { request, reply: Reply::Gossip(refusal) });
             }
-            Input::QueryLog { request, member, start } => self.on_log_request(now, request, member, start),
+            Input::QueryLog { request, member, start } => {
+                self.ask_member(now, request, member, Question::Log(start))
+            }
+            Input::QueryKey { request, member, key } => {
+                self.ask_member(now, request, member, Question::Key(key))
+            }
+            Input::KeyRead { peer, number, answer } => {
+                self.send([peer], Lane::Bulk, &Frame::Query(queries::Message::KeyAnswer { number, answer }));
+            }
             Input::LogRead { peer, number, page } => {
-                self.send([peer], Lane::Bulk, &Frame::Log(logs::Message::Page { number, page }));
+                self.send([peer], Lane::Bulk, &Frame::Query(queries::Message::Page { number, page }));
             }
             Input::Cancel { request } => self.cancel(now, request),
             Input::AcceptLoss => self.accept_loss(now),
@@ -264,7 +272,7 @@ impl Core for Node {
             self.dht.next_deadline(),
             self.leave.as_ref().and_then(Leave::deadline),
             self.pending_reads.next_deadline(),
-            self.log_queries.next_deadline(),
+            self.queries.next_deadline(),
             self.awaited_since.map(|since| since + AWAITED_PROBE_DELAY),
         ];
         Moment::earliest(&deadlines)
@@ -325,7 +333,7 @@ impl Node {
         }
         // The id doesn't show which part has the request. The others ignore it.
         self.pending_reads.cancel(request);
-        self.log_queries.cancel(request);
+        self.queries.cancel(request);
         self.gossip.handle(now, chinwag_gossip::Input::Cancel { request });
         self.dht.handle(now, chinwag_dht::Input::Cancel { request });
     }
@@ -392,41 +400,60 @@ impl Node {
     }
 }
 
-/// Queries for the logs of members: see [`logs`].
+/// Queries for the logs and the keys of members: see [`queries`].
 impl Node {
-    fn on_log_request(&mut self, now: Moment, request: RequestId, member: NodeId, start: logs::PageStart) {
-        if !self.log_queries.add_request(request, member, start) {
-            return self.outputs.push_back(Output::Reply { request, reply: Reply::Log(Err(TooManyQueries)) });
+    fn ask_member(&mut self, now: Moment, request: RequestId, member: NodeId, question: Question) {
+        if !self.queries.add_request(request, member, question.clone()) {
+            let reply = match question {
+                Question::Log(_) => Reply::Log(Err(TooManyQueries)),
+                Question::Key(_) => Reply::Key(Err(TooManyQueries)),
+            };
+            return self.outputs.push_back(Output::Reply { request, reply });
         }
         // A partial mesh connects the member, and stays connected while the client polls.
         self.membership.handle(now, chinwag_membership::Input::ConnectionNeeded { peer: member });
-        self.send_log_query(request, member, start);
+        self.send_query(request, member, question);
     }
 
-    fn on_log_message(&mut self, now: Moment, from: NodeId, message: logs::Message) {
+    fn on_query_message(&mut self, now: Moment, from: NodeId, message: queries::Message) {
         match message {
-            logs::Message::Query { number, start } => {
-                self.log_queries.on_query(ReceivedQuery { peer: from, number, start })
+            queries::Message::LogQuery { number, start } => {
+                self.queries.on_query(ReceivedQuery { peer: from, number, question: Question::Log(start) })
             }
-            logs::Message::Page { number, page } => {
-                if let Some(request) = self.log_queries.on_page(from, number, &page) {
+            queries::Message::KeyQuery { number, key } => {
+                self.queries.on_query(ReceivedQuery { peer: from, number, question: Question::Key(key) })
+            }
+            queries::Message::KeyAnswer { number, answer } => {
+                if let Some(request) = self.queries.on_key_answer(from, number, &answer) {
+                    self.outputs.push_back(Output::Reply { request, reply: Reply::Key(Ok(answer)) });
+                }
+            }
+            queries::Message::Page { number, page } => {
+                if let Some(request) = self.queries.on_page(from, number, &page) {
                     self.outputs.push_back(Output::Reply { request, reply: Reply::Log(Ok(page)) });
                 }
             }
         }
-        self.read_log_if_due(now);
+        self.answer_query_if_due(now);
     }
 
-    fn read_log_if_due(&mut self, now: Moment) {
-        if let Some(ReceivedQuery { peer, number, start }) = self.log_queries.take_due_query(now) {
-            self.outputs.push_back(Output::ReadLog { peer, number, start });
+    fn answer_query_if_due(&mut self, now: Moment) {
+        if let Some(ReceivedQuery { peer, number, question }) = self.queries.take_due_query(now) {
+            self.outputs.push_back(match question {
+                Question::Log(start) => Output::ReadLog { peer, number, start },
+                Question::Key(key) => Output::ReadKey { peer, number, key },
+            });
         }
     }
 
     /// Does nothing until the member is connected.
-    fn send_log_query(&mut self, request: RequestId, member: NodeId, start: logs::PageStart) {
+    fn send_query(&mut self, request: RequestId, member: NodeId, question: Question) {
         if self.admitted.version(&member).is_some() {
-            self.send([member], Lane::Bulk, &Frame::Log(logs::Message::Query { number: request.0, start }));
+            let message = match question {
+                Question::Log(start) => queries::Message::LogQuery { number: request.0, start },
+                Question::Key(key) => queries::Message::KeyQuery { number: request.0, key },
+            };
+            self.send([member], Lane::Bulk, &Frame::Query(message));
         }
     }
 }
@@ -517,7 +544,7 @@ impl Node {
             self.gossip.handle(now, chinwag_gossip::Input::PeerUp { peer });
         }
         self.dht.handle(now, chinwag_dht::Input::PeerUp { peer });
-        self.repeat_log_queries(peer);
+        self.repeat_queries(peer);
     }
 
     /// Repeats what was in flight on a replaced connection.
@@ -529,12 +556,12 @@ impl Node {
         self.membership.handle(now, chinwag_membership::Input::ConnectionReplaced { peer });
         self.gossip.handle(now, chinwag_gossip::Input::ConnectionReplaced { peer });
         self.dht.handle(now, chinwag_dht::Input::ConnectionReplaced { peer });
-        self.repeat_log_queries(peer);
+        self.repeat_queries(peer);
     }
 
-    fn repeat_log_queries(&mut self, peer: NodeId) {
-        for (request, start) in self.log_queries.requests_to(peer) {
-            self.send_log_query(request, peer, start);
+    fn repeat_queries(&mut self, peer: NodeId) {
+        for (request, question) in self.queries.requests_to(peer) {
+            self.send_query(request, peer, question);
         }
     }
 
@@ -544,7 +571,7 @@ impl Node {
         }
         self.gossip.handle(now, chinwag_gossip::Input::PeerDown { peer });
         self.dht.handle(now, chinwag_dht::Input::PeerDown { peer });
-        self.log_queries.on_peer_down(peer);
+        self.queries.on_peer_down(peer);
     }
 
     /// Applies a change of the access list, or of the oldest protocol version, to the open connections.
@@ -582,7 +609,7 @@ impl Node {
             }
             // Gossip and the DHT accept any author's writes from a peer, so this check alone keeps out a
             // removed member. Its frames may still arrive after its connection has closed.
-            Frame::Gossip(_) | Frame::Dht(_) | Frame::Log(_) if !self.admitted.contains(&from) => {}
+            Frame::Gossip(_) | Frame::Dht(_) | Frame::Query(_) if !self.admitted.contains(&from) => {}
             Frame::Gossip(message) => {
                 self.membership.handle(now, chinwag_membership::Input::FrameReceived { peer: from });
                 self.on_gossip_message(now, from, message);
@@ -596,7 +623,7 @@ impl Node {
                 }
                 self.pass_to_dht(now, chinwag_dht::Input::Message { from, message });
             }
-            Frame::Log(message) => self.on_log_message(now, from, message),
+            Frame::Query(message) => self.on_query_message(now, from, message),
         }
     }
 

@@ -27,8 +27,8 @@ mod absent_members;
 mod examples;
 mod files;
 mod leave;
-mod logs;
 mod misbehaviour;
+mod queries;
 mod records;
 mod recovery;
 mod replaced_connections;
@@ -325,6 +325,9 @@ impl chinwag_world::World for World {
             }
             Output::LoadBlob { load, id: record } => {
                 self.input(id, Dht::Loaded { load, blob: Ok(self.blobs.get(&record).cloned()) });
+            }
+            Output::ReadKey { peer, number, .. } => {
+                self.input(id, Input::KeyRead { peer, number, answer: crate::queries::KeyAnswer::NoSuchKey });
             }
             Output::ReadLog { peer, number, .. } => {
                 self.log_reads.push(self.now());

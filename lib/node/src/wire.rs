@@ -22,7 +22,8 @@ pub enum Frame {
     /// A message of the replication protocol.
     Gossip(chinwag_gossip::Message),
     Dht(chinwag_dht::Message),
-    Log(crate::logs::Message),
+    /// A query for a member's log or for its value of a key, or the answer.
+    Query(crate::queries::Message),
 }
 
 /// The reason why a frame can't be decoded.
@@ -42,11 +43,11 @@ pub enum WireError {
 pub(crate) const GOSSIP_SLOT: u8 = 0;
 /// The send-queue slot number that marks a frame as sent by the DHT.
 pub(crate) const DHT_SLOT: u8 = 1;
-/// The send-queue slot number that marks a frame as a query for a log, or as its answer.
-pub(crate) const LOG_SLOT: u8 = u8::MAX;
+/// The send-queue slot number that marks a frame as a query for a log or a key, or as its answer.
+pub(crate) const QUERY_SLOT: u8 = u8::MAX;
 
-/// For each protocol version, oldest first, how many messages membership, gossip, the DHT and the log have.
-pub const MESSAGE_COUNTS: &[(u16, [u8; 4])] = &[(PROTOCOL_0_3, [19, 27, 16, 2])];
+/// For each protocol version, oldest first, how many messages membership, gossip, the DHT and queries have.
+pub const MESSAGE_COUNTS: &[(u16, [u8; 4])] = &[(PROTOCOL_0_3, [19, 27, 16, 4])];
 
 const VERSION: u8 = PROTOCOL_VERSION as u8;
 
@@ -116,7 +117,7 @@ impl Frame {
             Frame::Membership(message) => message.slot(),
             Frame::Gossip(_) => GOSSIP_SLOT,
             Frame::Dht(_) => DHT_SLOT,
-            Frame::Log(_) => LOG_SLOT,
+            Frame::Query(_) => QUERY_SLOT,
         }
     }
 
@@ -132,7 +133,7 @@ impl Frame {
         match self {
             Frame::Gossip(message) => verifier.verify_all(message.bundles(), overlay),
             Frame::Dht(message) => message.record().is_none_or(|record| record.verify(verifier, overlay)),
-            Frame::Membership(_) | Frame::Log(_) => true,
+            Frame::Membership(_) | Frame::Query(_) => true,
         }
     }
 
@@ -144,7 +145,7 @@ impl Frame {
             }
             Frame::Membership(_) => lane != Lane::Probe,
             Frame::Gossip(message) => lane == message.lane(),
-            Frame::Dht(_) | Frame::Log(_) => lane == Lane::Bulk,
+            Frame::Dht(_) | Frame::Query(_) => lane == Lane::Bulk,
         }
     }
 }

@@ -313,7 +313,7 @@ fn frame_kind_name(lane: Lane, bytes: &[u8]) -> String {
         wire::Frame::Membership(message) => format!("membership-{message:?}"),
         wire::Frame::Gossip(message) => format!("gossip-{}", message.name()),
         wire::Frame::Dht(message) => format!("dht-{message:?}"),
-        wire::Frame::Log(message) => format!("log-{message:?}"),
+        wire::Frame::Query(message) => format!("query-{message:?}"),
     };
     shown.chars().take_while(|c| c.is_ascii_alphanumeric() || *c == '-').collect::<String>().to_lowercase()
 }

@@ -456,6 +456,9 @@ impl World {
                     Dht::Loaded { load, blob: Err(DiskError::new(DiskErrorKind::Other, "unreadable")) },
                 )
             }
+            Output::ReadKey { peer, number, .. } => {
+                Some(Input::KeyRead { peer, number, answer: chinwag_node::queries::KeyAnswer::NoSuchKey })
+            }
             Output::ReadLog { peer, number, .. } => {
                 Some(Input::LogRead { peer, number, page: Default::default() })
             }

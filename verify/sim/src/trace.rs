@@ -49,7 +49,7 @@ pub(crate) fn frame_kind(lane: chinwag_base::Lane, bytes: &[u8]) -> Option<&'sta
         },
         Frame::Gossip(message) => message.name(),
         Frame::Dht(_) => "record",
-        Frame::Log(_) => "log",
+        Frame::Query(_) => "query",
     })
 }
 
@@ -157,7 +157,7 @@ fn describe_frame(hosts: &HostsById, frame: &Frame) -> String {
             Dht::Receiving(_) => "receiving a file",
         }
         .to_owned(),
-        Frame::Log(_) => "log".into(),
+        Frame::Query(_) => "query".into(),
     }
 }
 

@@ -212,7 +212,7 @@ fn unknown_endpoint(method: &str, path: &str) -> ConsulError {
         ["connect", ..] | [_, "connect" | "ingress", ..] => (error::NO_MESH, 3),
         // A key or a token may follow, and the subject is logged.
         ["kv" | "acl", ..] => (error::NOT_IMPLEMENTED, 2),
-        ["keys" | "write" | "watch" | "past" | "trace", ..] => (error::KEYS_ELSEWHERE, 2),
+        ["keys" | "write" | "watch" | "past" | "trace" | "answers", ..] => (error::KEYS_ELSEWHERE, 2),
         _ => (error::NOT_IMPLEMENTED, 3),
     };
     ConsulError::refused(reason, &format!("{method} /{}", parts[..shown.min(parts.len())].join("/")))

@@ -36,6 +36,7 @@ async fn in_every_route_a_slash_belongs_to_the_key_and_the_query_names_the_field
         ("/v1/keys?values=false&pattern=a/", r#"[{"key":"a/b","kind":"register"}]"#),
         ("/v1/past/a/b", r#""value":"key""#),
         ("/v1/past/a?field=b&field=c+%26", r#""value":"field""#),
+        ("/v1/answers/a?field=b", r#""preview":"{c &: \"field\"}""#),
         ("/v1/trace/a/b", r#""key":"a/b""#),
     ] {
         let (status, body) = http(&ada, "GET", path, "").await;

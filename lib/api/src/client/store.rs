@@ -2,9 +2,9 @@
 
 use super::Client;
 use crate::{
-    AcceptLossQuery, Check, CheckQuery, CompactQuery, Compacted, Diff, EvictRequest, Evicted, Failure,
-    GrantRequest, GrantRow, Grants, ImportQuery, Imported, KeyChanges, KeyChangesQuery, LabCut, LogPage,
-    LogQuery, LossAccepted, Past, PastCleared, Settings, SnapshotTaken, Trace, paths,
+    AcceptLossQuery, Answers, Check, CheckQuery, CompactQuery, Compacted, Diff, EvictRequest, Evicted,
+    Failure, GrantRequest, GrantRow, Grants, ImportQuery, Imported, KeyChanges, KeyChangesQuery, LabCut,
+    LogPage, LogQuery, LossAccepted, Past, PastCleared, Settings, SnapshotTaken, Trace, paths,
 };
 use chinwag_base::NodeId;
 use hyper::Method;
@@ -136,6 +136,14 @@ impl Client {
     /// `no_such_key` if the daemon remembers no write to the key, `busy`, or a transport error.
     pub async fn trace(&self, key: &str, field: &[String]) -> Result<Trace, Failure> {
         self.get(&paths::trace(key, field), self.timeout).await
+    }
+
+    /// Asks each member for its value of a key or field.
+    ///
+    /// # Errors
+    /// `not_member`, `busy`, or a transport error.
+    pub async fn answers(&self, key: &str, field: &[String]) -> Result<Answers, Failure> {
+        self.get(&paths::answers(key, field), self.timeout).await
     }
 
     /// Reads a page of the log of a member, given by name or id.

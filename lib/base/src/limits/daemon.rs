@@ -65,10 +65,12 @@ pub const BACKLOG_DEBUG_BYTES_MAX: usize = 256 * 1024;
 /// Bytes of events in one page of a log that another member reads: about 200 events, which a slow link
 /// carries in a tenth of a second.
 pub const LOG_PAGE_BYTES_MAX: usize = 32 * 1024;
-/// Time between two such pages, for all peers together. The driver needs about a millisecond for one.
-pub const LOG_PAGE_SPACING_MS: u64 = 20;
-/// Queries for pages that wait for one peer: one for each of its clients. Further ones are dropped.
-pub const LOG_QUERIES_PER_PEER_MAX: usize = 8;
+/// Bytes of text in a member's answer about a key: a row of a terminal, in any script.
+pub const ANSWER_TEXT_BYTES_MAX: usize = 512;
+/// Time between two such pages or answers, for all peers together. A page takes about a millisecond.
+pub const PEER_QUERY_SPACING_MS: u64 = 20;
+/// Queries that wait for one peer: one for each of its clients. Further ones are dropped.
+pub const QUERIES_PER_PEER_MAX: usize = 8;
 /// Earlier values that a daemon keeps of one key, for `chinwag history`: the edits of a few days.
 pub const PAST_VALUES_MAX: usize = 10;
 /// How long an earlier value is kept after it was replaced or deleted: longer than a holiday.

@@ -36,7 +36,7 @@ fn add_frame(variants: &mut Variants, frame: &Frame) -> bool {
         Frame::Gossip(chinwag_gossip::Message::Slice { slice, .. }) => variants.add(slice),
         Frame::Gossip(message) => variants.add(&message.bundles().to_vec()),
         Frame::Dht(message) => message.record().is_some_and(|record| variants.add(&record.content)),
-        Frame::Membership(_) | Frame::Log(_) => false,
+        Frame::Membership(_) | Frame::Query(_) => false,
     };
     variants.add(frame) | packed
 }

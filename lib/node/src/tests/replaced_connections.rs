@@ -1,7 +1,7 @@
 //! A new connection takes over from a silent one, in which frames are stuck.
 
 use super::*;
-use crate::logs::{Cursor, PageStart};
+use crate::queries::{Cursor, PageStart};
 use chinwag_dht::{Edit, Quorum, RecordOp};
 use chinwag_gossip::{Event as GossipEvent, TraceStatus};
 

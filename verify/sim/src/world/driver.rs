@@ -132,7 +132,9 @@ impl World {
                 let at = self.now + self.draw_fsync_duration(host);
                 self.queue.put(at, SimEvent::Loaded { host, process, load, id });
             }
-            Output::ReadLog { .. } => unreachable!("no simulated client reads a log"),
+            Output::ReadLog { .. } | Output::ReadKey { .. } => {
+                unreachable!("no simulated client queries another member")
+            }
             Output::Store { serial, members } => {
                 let stored = members.members.iter().filter_map(|member| self.index.get(&member.record.id()));
                 self.machines[host.index()].disk.known_members.extend(stored);

@@ -1,23 +1,26 @@
-//! Queries for the log of another member, for `chinwag logs --all`.
+//! Queries to another member: for its log (`chinwag logs --all`), or for a key (`chinwag get --all`).
 //!
-//! Suppose that a client of ada wants bob's events. Its *request* becomes one [`Message::Query`], and bob
+//! Suppose that a client of ada wants bob's events. Its *request* becomes one [`Message::LogQuery`], and bob
 //! answers with one [`EventPage`]. The page ends with a [`Cursor`], from which the client's next request
 //! continues. So bob keeps no state for ada between two pages, and nothing is sent while no client asks.
 //!
-//! The node itself has no log. It queues the queries of its peers, and lets its driver (see the
-//! [terms](crate#terms)) read at most one page in [`LOG_PAGE_SPACING_MS`].
+//! A [`Message::KeyQuery`] takes the same way, and bob answers it with a [`KeyAnswer`].
+//!
+//! The node answers neither. It queues the queries of its peers, and lets its driver (see the
+//! [terms](crate#terms)) answer at most one in [`PEER_QUERY_SPACING_MS`].
 
 use chinwag_base::limits::{
-    CONNECTIONS_ON_DEMAND_MAX, LOG_PAGE_BYTES_MAX, LOG_PAGE_SPACING_MS, LOG_QUERIES_PER_PEER_MAX,
+    ANSWER_TEXT_BYTES_MAX, CONNECTIONS_ON_DEMAND_MAX, LOG_PAGE_BYTES_MAX, PEER_QUERY_SPACING_MS,
+    QUERIES_PER_PEER_MAX,
 };
-use chinwag_base::{Moment, NodeId, RequestId, WallTime};
+use chinwag_base::{Digest, Key, Moment, NodeId, RequestId, WallTime};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Message {
-    Query {
+    LogQuery {
         number: u64,
         start: PageStart,
     },
@@ -26,6 +29,37 @@ pub enum Message {
         number: u64,
         page: EventPage,
     },
+    KeyQuery {
+        number: u64,
+        key: Key,
+    },
+    KeyAnswer {
+        number: u64,
+        answer: KeyAnswer,
+    },
+}
+
+/// What a read of a key returns on a member. The texts are untrusted, and have at most
+/// [`ANSWER_TEXT_BYTES_MAX`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum KeyAnswer {
+    /// The `digest` covers the whole value, and the `preview` is its beginning.
+    Value {
+        digest: Digest,
+        preview: String,
+    },
+    NoSuchKey,
+    /// The member refuses to read the key for now.
+    NotReady {
+        why: String,
+    },
+}
+
+/// What a query asks for.
+#[derive(Debug, Clone)]
+pub(crate) enum Question {
+    Log(PageStart),
+    Key(Key),
 }
 
 /// The first event of a page. Times are ages, because the two clocks may differ.
@@ -65,30 +99,30 @@ pub struct EventPage {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct TooManyQueries;
 
-/// A peer's query for a page of this member's log.
+/// A peer's query to this member.
 #[derive(Debug)]
 pub(crate) struct ReceivedQuery {
     pub(crate) peer: NodeId,
     pub(crate) number: u64,
-    pub(crate) start: PageStart,
+    pub(crate) question: Question,
 }
 
 /// The requests of this node's clients, and the queries of its peers.
 #[derive(Debug, Default)]
-pub(crate) struct LogQueries {
+pub(crate) struct Queries {
     /// A request stays until it is answered or cancelled. Its id is the number of its query.
-    requests: BTreeMap<RequestId, (NodeId, PageStart)>,
+    requests: BTreeMap<RequestId, (NodeId, Question)>,
     received: VecDeque<ReceivedQuery>,
     next_read: Moment,
 }
 
-impl LogQueries {
+impl Queries {
     /// Returns false if too many requests are open.
-    pub(crate) fn add_request(&mut self, request: RequestId, member: NodeId, start: PageStart) -> bool {
+    pub(crate) fn add_request(&mut self, request: RequestId, member: NodeId, question: Question) -> bool {
         if self.requests.len() >= CONNECTIONS_ON_DEMAND_MAX {
             return false;
         }
-        self.requests.insert(request, (member, start));
+        self.requests.insert(request, (member, question));
         true
     }
 
@@ -97,15 +131,15 @@ impl LogQueries {
     }
 
     /// The open requests to `member`, which a new connection must send again.
-    pub(crate) fn requests_to(&self, member: NodeId) -> Vec<(RequestId, PageStart)> {
+    pub(crate) fn requests_to(&self, member: NodeId) -> Vec<(RequestId, Question)> {
         let requests = self.requests.iter().filter(|(_, (asked, _))| *asked == member);
-        requests.map(|(request, (_, start))| (*request, *start)).collect()
+        requests.map(|(request, (_, question))| (*request, question.clone())).collect()
     }
 
     /// Queues a peer's query, unless too many of that peer are waiting.
     pub(crate) fn on_query(&mut self, query: ReceivedQuery) {
         let waiting = self.received.iter().filter(|earlier| earlier.peer == query.peer).count();
-        if waiting < LOG_QUERIES_PER_PEER_MAX {
+        if waiting < QUERIES_PER_PEER_MAX {
             self.received.push_back(query);
         }
     }
@@ -114,8 +148,28 @@ impl LogQueries {
     /// or if the peer `from` wasn't asked for it.
     pub(crate) fn on_page(&mut self, from: NodeId, number: u64, page: &EventPage) -> Option<RequestId> {
         let request = RequestId(number);
-        let (asked, _) = self.requests.get(&request)?;
+        let (asked, Question::Log(_)) = self.requests.get(&request)? else { return None };
         if *asked != from || page.events.len() > LOG_PAGE_BYTES_MAX {
+            return None;
+        }
+        self.requests.remove(&request);
+        Some(request)
+    }
+
+    /// Like [`Self::on_page`], for the answer about a key.
+    pub(crate) fn on_key_answer(
+        &mut self,
+        from: NodeId,
+        number: u64,
+        answer: &KeyAnswer,
+    ) -> Option<RequestId> {
+        let request = RequestId(number);
+        let (asked, Question::Key(_)) = self.requests.get(&request)? else { return None };
+        let text_bytes = match answer {
+            KeyAnswer::Value { preview: text, .. } | KeyAnswer::NotReady { why: text } => text.len(),
+            KeyAnswer::NoSuchKey => 0,
+        };
+        if *asked != from || text_bytes > ANSWER_TEXT_BYTES_MAX {
             return None;
         }
         self.requests.remove(&request);
@@ -127,13 +181,13 @@ impl LogQueries {
         self.received.retain(|query| query.peer != peer);
     }
 
-    /// Takes the next query, if the driver may read another page now.
+    /// Takes the next query, if the driver may answer another one now.
     pub(crate) fn take_due_query(&mut self, now: Moment) -> Option<ReceivedQuery> {
         if now < self.next_read {
             return None;
         }
         let query = self.received.pop_front()?;
-        self.next_read = now + Duration::from_millis(LOG_PAGE_SPACING_MS);
+        self.next_read = now + Duration::from_millis(PEER_QUERY_SPACING_MS);
         Some(query)
     }
 

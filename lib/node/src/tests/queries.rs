@@ -1,8 +1,10 @@
-//! Queries for the log of another member.
+//! Queries for the log or a key of another member.
 
 use super::*;
-use crate::logs::{Cursor, EventPage, Message, PageStart};
-use chinwag_base::limits::{LOG_PAGE_BYTES_MAX, LOG_PAGE_SPACING_MS, LOG_QUERIES_PER_PEER_MAX};
+use crate::queries::{Cursor, EventPage, KeyAnswer, Message, PageStart};
+use chinwag_base::limits::{
+    ANSWER_TEXT_BYTES_MAX, LOG_PAGE_BYTES_MAX, PEER_QUERY_SPACING_MS, QUERIES_PER_PEER_MAX,
+};
 
 const START: PageStart = PageStart::After(Cursor { at: WALL, rank: 0 });
 const SECOND: Duration = Duration::from_secs(1);
@@ -12,7 +14,7 @@ fn ask(world: &mut World, at: NodeId, member: NodeId) {
 }
 
 fn deliver(world: &mut World, to: NodeId, from: NodeId, message: Message) {
-    let bytes = wire::encode(&wire::Frame::Log(message));
+    let bytes = wire::encode(&wire::Frame::Query(message));
     world.input(to, Input::Frame { from, lane: Lane::Bulk, bytes });
 }
 
@@ -68,12 +70,12 @@ fn a_flood_of_queries_is_answered_slowly_and_starves_no_other_peer() {
     let (mut world, a, b) = pair();
     let flooder = keypair(7).id();
     world.admit(a, flooder, Role::Member);
-    (0..1_000).for_each(|number| deliver(&mut world, a, flooder, Message::Query { number, start: START }));
+    (0..1_000).for_each(|number| deliver(&mut world, a, flooder, Message::LogQuery { number, start: START }));
     ask(&mut world, b, a);
     world.run(SECOND);
     assert!(world.replies.contains_key(&(b, RequestId(1))));
-    assert_eq!(world.log_reads.len(), 1 + LOG_QUERIES_PER_PEER_MAX + 1);
-    let spacing = Duration::from_millis(LOG_PAGE_SPACING_MS);
+    assert_eq!(world.log_reads.len(), 1 + QUERIES_PER_PEER_MAX + 1);
+    let spacing = Duration::from_millis(PEER_QUERY_SPACING_MS);
     assert!(world.log_reads.windows(2).all(|pair| pair[1].since(pair[0]) >= spacing));
 }
 
@@ -84,7 +86,36 @@ fn a_removed_member_gets_no_page() {
     world.admit(a, peer, Role::Member);
     let eviction = chinwag_base::Removal::by_root(&world.root, peer, "n7".parse().unwrap(), WALL);
     world.input(a, Membership::AccessChanges(vec![Arc::new(chinwag_base::AccessChange::Removal(eviction))]));
-    deliver(&mut world, a, peer, Message::Query { number: 1, start: START });
+    deliver(&mut world, a, peer, Message::LogQuery { number: 1, start: START });
     world.run(SECOND);
     assert_eq!(world.log_reads, []);
+}
+
+#[test]
+fn a_query_for_a_key_waits_for_a_connection() {
+    let (mut world, a, b) = pair();
+    world.disconnect(a, b);
+    world.input(a, Input::QueryKey { request: RequestId(1), member: b, key: "k".parse().unwrap() });
+    world.run(5 * SECOND);
+    assert_eq!(world.replies[&(a, RequestId(1))], Reply::Key(Ok(KeyAnswer::NoSuchKey)));
+}
+
+#[test]
+fn an_answer_must_be_short_and_fit_its_question() {
+    let (mut world, a, b) = pair();
+    let asked = keypair(7).id();
+    world.admit(a, asked, Role::Member);
+    ask(&mut world, a, asked);
+    world.input(a, Input::QueryKey { request: RequestId(2), member: asked, key: "k".parse().unwrap() });
+    let answer =
+        |number, bytes| Message::KeyAnswer { number, answer: KeyAnswer::NotReady { why: "x".repeat(bytes) } };
+
+    deliver(&mut world, a, asked, answer(1, 1));
+    deliver(&mut world, a, asked, Message::Page { number: 2, page: EventPage::default() });
+    deliver(&mut world, a, asked, answer(2, ANSWER_TEXT_BYTES_MAX + 1));
+    deliver(&mut world, a, b, answer(2, 1));
+    assert!(world.replies.is_empty());
+
+    deliver(&mut world, a, asked, answer(2, ANSWER_TEXT_BYTES_MAX));
+    assert_eq!(world.replies.len(), 1);
 }
