@@ -69,7 +69,6 @@ pub(crate) enum Command {
     Web(commands::web::WebArgs),
     Wait(commands::wait::WaitArgs),
     Explain(commands::explain::ExplainArgs),
-    Trace(commands::trace::TraceArgs),
     Doctor(commands::doctor::DoctorArgs),
     #[command(alias = "start")]
     Up(Box<commands::up::UpArgs>),
@@ -97,7 +96,7 @@ pub(crate) enum Command {
 const GROUPS: [(&str, &[&str]); 5] = [
     ("Keys and files", &["set", "get", "del", "keys", "watch", "history", "incr", "sadd", "srem", "file"]),
     ("Overlay", &["init", "invite", "join", "leave", "grant", "evict"]),
-    ("Observe", &["status", "members", "ip", "logs", "top", "web", "wait", "explain", "trace", "doctor"]),
+    ("Observe", &["status", "members", "ip", "logs", "top", "web", "wait", "explain", "doctor"]),
     ("Daemon", &["up", "down", "restart", "daemon", "autostart", "config", "lab"]),
     ("More", &["services", "dht", "data", "completions"]),
 ];

@@ -35,7 +35,6 @@ pub(crate) mod set;
 pub(crate) mod srem;
 pub(crate) mod status;
 pub(crate) mod top;
-pub(crate) mod trace;
 pub(crate) mod up;
 pub(crate) mod wait;
 pub(crate) mod watch;

@@ -75,7 +75,6 @@ pub(crate) async fn dispatch(command: Command, context: &mut Context) -> Result<
         Command::Explain(args) => args.run(context).await,
         Command::Web(args) => args.run(context).await,
         Command::Doctor(args) => args.run(context).await,
-        Command::Trace(args) => args.run(context).await,
         Command::Evict(args) => args.run(context).await,
         Command::Grant(args) => args.run(context).await,
         Command::Set(args) => args.run(context).await,

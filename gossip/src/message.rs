@@ -13,7 +13,7 @@
 //! | begin a state transfer | `Open`, `Context`, `NextPiece`, `Piece` | `transfer` |
 //! | find the cells that differ | `MoreSymbols`, `Symbols` | `transfer` |
 //! | copy cells | `Cells`, `NextSlice`, `Slice` | `transfer` |
-//! | answer `chinwag trace` | `Trace`, `Traced` | `trace` |
+//! | answer `GET /v1/trace` | `Trace`, `Traced` | `trace` |
 
 use crate::{After, AgreementBitmap, Arrival};
 use chinwag_base::{Digest, Key, Lane, ReplicaId};
@@ -160,7 +160,7 @@ pub enum Message {
         /// Whether some requested cell ids are unknown to the sender. Then all cells must be sent.
         stale: bool,
     },
-    /// Bulk lane: asks how and when a write arrived at the receiver, for `chinwag trace`.
+    /// Bulk lane: asks how and when a write arrived at the receiver, for `GET /v1/trace`.
     Trace { number: u32, dot: Dot },
     /// Bulk lane: the answer to a `Trace`.
     Traced {

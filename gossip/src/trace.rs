@@ -1,7 +1,7 @@
 //! Tracing writes: each replica records how and when its latest writes arrived,
 //! and answers requests for these records.
 //!
-//! For `chinwag trace color`, this node looks up the dot of the last write to `color` (see the
+//! For `GET /v1/trace/color`, this node looks up the dot of the last write to `color` (see the
 //! [terms](crate#terms)), and asks each peer for its record of that dot. It replies when all have answered,
 //! or after two seconds.
 //!

@@ -1,4 +1,4 @@
-//! The answer to `chinwag trace KEY`: how and when the last write to a key reached each member.
+//! The answer to `GET /v1/trace/KEY`: how and when the last write to a key reached each member.
 //!
 //! For example, a [`Trace`] may say that ada made the write, that she pushed it to bob, who stored it 3 ms
 //! after its arrival, and that cleo is offline and doesn't have it. `trace` collects these facts.

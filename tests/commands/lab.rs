@@ -40,7 +40,8 @@ async fn the_tour_shows_each_algorithm_as_the_readme_says() {
         (2, "SWIM", "self.refuted"),
         (2, "phi-accrual", "member.down"),
         (4, "anti-entropy", "by=anti-entropy"),
-        (4, "CRDTs", "get guests\n5\n"),
+        (4, "CRDTs", "\nbeta    5 "),
+        (4, "CRDTs", "All 3 members agree."),
         (6, "Kademlia", "2^"),
     ] {
         let (title, body) = steps[step].split_once('\n').unwrap();

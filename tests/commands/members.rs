@@ -51,7 +51,7 @@ async fn a_write_shows_in_each_view_of_another_member() {
     )
     .await;
     wait_for_output(&env, "-n bob logs --all --key k", "write.local").await;
-    wait_for_output(&env, "-n bob trace k", "written").await;
+    wait_for_output(&env, "-n bob get k --all", "Both members agree.").await;
     wait_for_output(&env, "-n bob top --once", "ada").await;
 }
 

@@ -54,6 +54,7 @@ mod files {
 
 /// The keys that all members replicate.
 mod keys {
+    mod asking_all;
     mod causal_order;
     mod deleting;
     mod equal_values;

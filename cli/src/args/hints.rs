@@ -36,6 +36,7 @@ const COMMANDS: &Guesses = &[
         "chinwag get KEY --siblings    shows a conflict, and chinwag set KEY VALUE ends it\n   \
          or: chinwag ip MEMBER    prints a member's address",
     ),
+    (&["trace", "ask", "query"], "chinwag get KEY --all"),
     (&["diff", "why"], "chinwag explain MEMBER"),
     (&["check", "verify", "fsck"], "chinwag doctor    or: chinwag doctor --store"),
     (&["ping", "reach", "netcheck", "test"], "chinwag doctor --reach"),

@@ -1,3 +1,5 @@
+mod all;
+
 use super::after::AfterArgs;
 use super::history::{earlier_cell, with_deletion};
 use super::write::{FieldArgs, with_key_hint};
@@ -19,6 +21,7 @@ use std::path::{Path, PathBuf};
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   chinwag get greeting
+  chinwag get greeting --all
   chinwag get user --field city
   chinwag get logo -o logo.png
   chinwag get notes --back 1")]
@@ -26,6 +29,12 @@ pub(crate) struct GetArgs {
     /// The key
     #[arg(add = complete::keys())]
     key: String,
+    /// Ask each member for its value, and compare the answers
+    ///
+    /// Exits with 0 if all members have answered and agree, with 1 if answers differ, and otherwise with 7.
+    /// If this daemon remembers the last write, each row says when and how it arrived, by the member's clock.
+    #[arg(long, short, conflicts_with_all = ["siblings", "back", "after", "raw", "output"])]
+    all: bool,
     /// Show all values of a conflict with their writers and times, the winner first
     #[arg(long)]
     siblings: bool,
@@ -50,6 +59,11 @@ pub(crate) struct GetArgs {
 impl GetArgs {
     pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
         let client = context.client()?;
+        if self.all {
+            let answers = client.answers(&self.key, &self.field.field).await?;
+            return Ok(all::print(&mut context.out, &answers)?);
+        }
+
         let (token, timeout_ms) = self.after.query();
         let output = self.output.as_deref().filter(|path| *path != Path::new("-"));
         let query = CellQuery { siblings: self.siblings || output.is_some(), token, timeout_ms };

@@ -198,7 +198,7 @@ impl Tour<'_> {
         self.wait_until_all_log(EventKind::Conflict).await?;
         self.wait_until_logged_in_sync(all).await?;
         self.session.print_log()?;
-        self.session.run_and_expect(&format!("-n {beta} get guests"), &["5"]).await?;
+        self.session.run_and_expect(&format!("-n {beta} get guests --all"), &[" 5 ", "agree"]).await?;
         self.session.run_and_expect(&format!("-n {beta} get lunch --siblings"), &["pizza", "sushi"]).await?;
         Ok("Anti-entropy fetched what each side had missed, and CRDTs merged it without a loss: the \
              counter is 3 + 2, and both lunches are kept."

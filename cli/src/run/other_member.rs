@@ -37,9 +37,8 @@ pub(super) async fn failure(context: &Context) -> Option<Failure> {
             return None;
         }
         let mut failure = Failure::new(Kind::Unreachable, format!("{name} is a member on another machine"))
-            .because(format!(
-                "-n selects a daemon on this machine; for {name}'s own view, run the command there"
-            ));
+            .because("-n selects a daemon on this machine, which can ask the other members")
+            .hint(format!("chinwag -n {} get KEY --all", entry.name));
         for command in ["explain", "logs --member", "history --member"] {
             failure = failure.hint(format!("chinwag -n {} {command} {name}", entry.name));
         }

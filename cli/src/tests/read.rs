@@ -131,3 +131,38 @@ async fn the_keys_command_stops_at_an_empty_page() {
     let env = TestEnv::with_daemon(|_| FakeResponse::ok(&Keys { next: Some("z".into()), ..keys(&[]) }));
     assert_eq!(env.chinwag(&["keys"]).await, output(0, "", ""));
 }
+
+#[tokio::test]
+async fn get_all_tells_equal_previews_apart_and_says_why_a_value_is_unknown() {
+    let digests = [b"a", b"b"].map(|value| Digest::of("test", value));
+    let env = TestEnv::with_daemon(move |_| {
+        let members = [
+            ("ada", Answer::Value { digest: digests[0], preview: "long…".into() }),
+            ("bob", Answer::Value { digest: digests[1], preview: "long…".into() }),
+            ("cleo", Answer::NotReady { why: "lost\u{1b}".into() }),
+            ("dan", Answer::NotConnected),
+        ];
+        let members = members.map(|(name, answer)| MemberAnswer {
+            name: name.into(),
+            id: id(),
+            state: MemberState::Alive,
+            answer,
+        });
+        FakeResponse::ok(&Answers {
+            key: "k".into(),
+            result: AnswersResult::Differ,
+            members: members.into(),
+            trace: None,
+        })
+    });
+    let [one, other] = digests;
+    let expected = format!(
+        "MEMBER  VALUE\n\
+         ada     long… (digest {one:#})\n\
+         bob     long… (digest {other:#})\n\
+         cleo    (not ready: lost\\u{{1b}})\n\
+         dan     (not connected)\n\
+         The members give 2 different answers; the value on cleo and dan is unknown.\n"
+    );
+    assert_eq!(env.chinwag(&["get", "k", "--all"]).await, output(1, &expected, ""));
+}

@@ -151,9 +151,11 @@ async fn a_member_that_has_lost_its_store_denies_nothing_and_runs_no_watch() {
         assert!(env.run("-n bob doctor").await.exits(1).out.contains("data accept-loss"));
         run_all(&env, "bob", &["set new v", "get new", "keys new", "sadd set y", "del new", "set new v"])
             .await;
-        for line in ["get set", "srem set y", "del set", "trace set"] {
+        for line in ["get set", "srem set y", "del set"] {
             env.run(&format!("-n bob {line}")).await.exits(7);
         }
+        let asked = env.run("-n bob get set --all").await.exits(7);
+        assert!(asked.out.contains("(not ready: this member may have lost set)"), "{asked:?}");
         for line in ["incr count", "sadd set z"] {
             let reply = env.run(&format!("-n bob {line}")).await.exits(0).out;
             assert!(reply.contains("is not known yet"), "{reply}");

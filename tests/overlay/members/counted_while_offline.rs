@@ -1,5 +1,5 @@
-//! Offline members still count: in writes that wait for other members, `status`, `top`, `trace`, the web
-//! page's data and the metrics.
+//! Offline members still count: in writes that wait for other members, `status`, `top`, `get --all`, the
+//! web page's data and the metrics.
 
 use crate::daemon::invalid_requests::{get, post, send_request};
 use chinwag_api::MemberState;
@@ -83,8 +83,9 @@ async fn check_counts(env: &TestEnv, ada: &Daemon) {
         &["bob and cleo are stopped.", "1 of 3 online", "2 writes may be only on this machine"],
     )
     .await;
-    assert_shows("-n ada trace k", 1, &["bob", "cleo", "offline, and has not confirmed it"]).await;
-    assert_shows("-n ada trace shared", 0, &["offline, but has it"]).await;
+    assert_shows("-n ada get k --all", 7, &["bob", "cleo", "(stopped, last seen ", "has not confirmed it"])
+        .await;
+    assert_shows("-n ada get shared --all", 7, &["has it"]).await;
     let doctor = env.run("-n ada doctor").await;
     assert!(doctor.out.contains("1 of 3 members online; 2 writes may be only on this machine"), "{doctor:?}");
     assert!(doctor.out.contains("all other members were shut down"), "{doctor:?}");

@@ -253,7 +253,7 @@ async fn evicted_daemon_refuses_overlay_queries() {
     })
     .await;
     for command in
-        ["get greeting", "keys", "members", "explain alpha", "trace greeting", "dht get x", "invite"]
+        ["get greeting", "keys", "members", "explain alpha", "get greeting --all", "dht get x", "invite"]
     {
         env.run(&format!("-n beta {command}")).await.exits(4).assert_stderr("was evicted from home");
     }

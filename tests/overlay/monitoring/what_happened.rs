@@ -186,7 +186,12 @@ async fn the_name_of_a_member_on_another_machine_leads_to_commands_that_work() {
     let [ada] = here.overlay(["ada"]).await;
     let bob = there.start_with("bob", &["--listen", "127.0.0.1:0"], &["--join", &ada.invite().await]).await;
     wait_converged(&[&ada, &bob]).await;
-    let output = here.run("-n bob trace note --json").await.exits(3).assert_stderr("on another machine");
+    let output = here
+        .run("-n bob get note --json")
+        .await
+        .exits(3)
+        .assert_stderr("get KEY --all")
+        .assert_stderr("on another machine");
     for hint in serde_json::from_str::<chinwag_api::Failure>(&output.err).unwrap().tries {
         here.run(hint.strip_prefix("chinwag ").unwrap()).await.exits(0);
     }

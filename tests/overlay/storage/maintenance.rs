@@ -27,25 +27,22 @@ async fn the_check_compact_trace_and_diff_commands_match_their_transcript() {
         the store [..]; [..]
         $ chinwag --json data compact
         {"schema":"chinwag.compacted/1","before_bytes":[..],"after_bytes":[..],"log_entries":[..],"log_for":[]}
-        $ chinwag trace greeting
-        MEMBER AFTER HOW
-        alpha [..] ms written
-        ! Written [..] by alpha. Each time is by that member's own clock.
-        $ chinwag --json trace greeting
-        {"schema":"chinwag.trace/1","key":"greeting","dot":"12D3[..]:1","writer":"alpha","writer_id":"12D3KooW[..]","written_unix_ms":[..],"members":[{"name":"alpha","id":"12D3KooW[..]","path":"local","from":null,"from_id":null,"arrived_unix_ms":[..],"durable_unix_ms":[..]}]}
-        $ chinwag trace nothing
-        ! error: there is no trace of nothing
-        !   a daemon traces only the last 4096 writes since its start
-        !   try: chinwag logs --all --key nothing
-        ? 1
+        $ chinwag get greeting --all
+        MEMBER VALUE LAST WRITE, BY alpha
+        alpha "[..]" [..] written
+        This is the only member.
+        $ chinwag get nothing --all
+        MEMBER VALUE
+        alpha (no such key)
+        This is the only member.
         $ chinwag set ada --field city london
         ada[city] = "london" · on 1 of 1 member after [..]
-        $ chinwag trace ada --field city
-        MEMBER AFTER HOW
-        alpha [..] ms written
-        ! Written [..] by alpha. Each time is by that member's own clock.
-        $ chinwag --json trace ada
-        {"schema":"chinwag.trace/1","key":"ada[city]",[..]}
+        $ chinwag get ada --field city --all
+        MEMBER VALUE LAST WRITE, BY alpha
+        alpha "london" [..] written
+        This is the only member.
+        $ chinwag --json get ada --all
+        {"schema":"chinwag.answers/1","key":"ada","result":"agree","members":[[..]],"trace":{"key":"ada[city]",[..]}}
         $ chinwag explain nobody
         ! error: no member has the name or id nobody
         !   try: chinwag members
@@ -283,11 +280,11 @@ async fn trace_follows_a_write_and_diff_lists_missing_keys() {
             assert!(member.durable_unix_ms >= member.arrived_unix_ms && member.from.is_some());
         }
     }
-    let output = env.cli(["-n", "beta", "trace", "greeting"]).await.exits(0);
+    let output = env.cli(["-n", "beta", "get", "greeting", "--all"]).await.exits(0);
     assert!(
         output.out.contains("alpha") && output.out.contains("written") && output.out.contains("by alpha")
     );
-    assert!(output.err.contains("Each time is by that member's own clock"), "{output:?}");
+    assert!(output.out.ends_with("All 3 members agree.\n"), "{output:?}");
 
     eventually("alpha knows that gamma holds the same", async || {
         let diff = alpha.client.diff("gamma").await.unwrap();
@@ -305,7 +302,11 @@ async fn trace_follows_a_write_and_diff_lists_missing_keys() {
     assert_eq!((diff.they_lack, keys, diff.beyond_log), (3, vec![("a", 2), ("b", 1)], 0));
     let output = env.cli(["-n", "alpha", "explain", "gamma"]).await.exits(0);
     assert!(output.out.contains("gamma may be missing 3 writes"), "{output:?}");
-    let output = env.cli(["-n", "alpha", "trace", "a"]).await.exits(1);
+    eventually("beta has the writes", async || {
+        ensure(beta.get("a").await == Ok(chinwag_harness::register("2")), String::new)
+    })
+    .await;
+    let output = env.run("-n alpha get a --all").await.exits(7);
     assert!(output.out.contains("gamma") && output.out.contains("does not answer"), "{output:?}");
     gamma.resume();
     wait_converged(&[&alpha, &beta, &gamma]).await;

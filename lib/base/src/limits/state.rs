@@ -123,7 +123,7 @@ pub const CLOCK_AHEAD_MS_MAX: u64 = 500;
 /// Dots that one read may wait for: the tokens of a few writes of maximum size,
 /// or of thousands of small ones.
 pub const AWAITED_DOTS_MAX: usize = 2 * BATCH_OPS_MAX;
-/// Writes whose arrival a daemon records for `chinwag trace`: about a megabyte.
+/// Writes whose arrival a daemon records for `GET /v1/trace`: about a megabyte.
 pub const TRACED_WRITES_MAX: usize = 4_096;
 /// Concurrent traces; each waits up to two seconds for the members' answers.
 pub const TRACES_OPEN_MAX: usize = 16;
