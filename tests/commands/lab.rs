@@ -37,7 +37,7 @@ async fn the_tour_shows_each_algorithm_as_the_readme_says() {
 
     let steps = Vec::from_iter(tour.split("\n── "));
     for (step, algorithm, evidence) in [
-        (2, "SWIM", "self.refuted"),
+        (2, "SWIM", "member.alive gamma"),
         (2, "phi-accrual", "member.down"),
         (4, "anti-entropy", "by=anti-entropy"),
         (4, "CRDTs", "\nbeta    5 "),

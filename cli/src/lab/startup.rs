@@ -8,7 +8,7 @@ use chinwag_api::{NodeEvent, from_json};
 
 /// The events that a start still causes after the members agree. Those after `converged` occur on a busy
 /// machine, or with the data of an earlier lab.
-const START_EVENTS: [EventKind; 12] = [
+const START_EVENTS: [EventKind; 10] = [
     EventKind::DaemonStarted,
     EventKind::SelfJoined,
     EventKind::MemberJoined,
@@ -16,11 +16,9 @@ const START_EVENTS: [EventKind; 12] = [
     EventKind::SyncPartial,
     EventKind::Converged,
     EventKind::SelfStalled,
-    EventKind::SelfRefuted,
     EventKind::DaemonHealthy,
     EventKind::MemberTagged,
     EventKind::SyncDone,
-    EventKind::HandoffDone,
 ];
 /// Later, such an event has another cause, such as a tag that the user has set.
 const START_EVENTS_WINDOW_MS: u64 = 60_000;

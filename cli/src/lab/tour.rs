@@ -119,7 +119,7 @@ impl Tour<'_> {
         self.session.print_log()?;
 
         self.session.resume_daemon(GAMMA).await?;
-        self.session.wait_for_log(|log| log.check_event(gamma, EventKind::SelfRefuted)).await?;
+        self.session.wait_for_log(|log| log.check_event(alpha, EventKind::MemberAlive)).await?;
         self.wait_until_logged_in_sync(all).await?;
         self.session.print_log()?;
         Ok(format!(

@@ -545,19 +545,16 @@ mod tests {
         let path = dir.path().join("events.jsonl");
         let sink = EventSink::open(EventBus::new(1), path.clone());
         for n in 0..100 {
-            sink.emit(LogEvent::SnapshotTaken {
-                name: "x".repeat(BACKLOG_BYTES_MAX / 10),
-                keys: n,
-                bytes: 0,
-            });
+            sink.emit(LogEvent::FileReceived { name: "x".repeat(BACKLOG_BYTES_MAX / 10), bytes: n });
             sink.save();
             assert!(
                 std::fs::metadata(&path).unwrap().len()
                     <= (BACKLOG_BYTES_MAX * 9 / 8 + BACKLOG_WARNING_BYTES_MAX) as u64
             );
         }
-        let numbers =
-            |events: Vec<NodeEvent>| events[1..].iter().map(|e| e.fields["keys"].clone()).collect::<Vec<_>>();
+        let numbers = |events: Vec<NodeEvent>| {
+            events[1..].iter().map(|e| e.fields["bytes"].clone()).collect::<Vec<_>>()
+        };
         assert_eq!(numbers(sink.backlog(Level::Info)), (91..100).collect::<Vec<_>>());
         assert_eq!(
             numbers(EventSink::open(EventBus::new(1), path).backlog(Level::Info)),

@@ -67,11 +67,15 @@ async fn check_log_after_a_sleep(needs_state_transfer: bool) {
     for n in 0..20 {
         wait_for_lines(&bob, &[&format!(r"({event} key=|writes .* keys=\S*)k{n:02}")]).await;
     }
-    let handoff = r"handoff.done to=bob records=\d+ size=1.4MiB after=";
-    wait_for_lines(&ada, &["record.put key=motto", "file.put name=photo size=1.4MiB\n", handoff]).await;
+    wait_for_lines(&ada, &["record.put key=motto", "file.put name=photo size=1.4MiB\n"]).await;
     assert_eq!(bob.log().matches("name=photo").count(), 2, "{}", bob.log());
     for log in [ada.log(), bob.log()] {
-        assert!(["_files/", "secret", "conflict"].iter().all(|text| !log.contains(text)), "{log}");
+        assert!(
+            ["_files/", "secret", "conflict", "handoff", "refuted", "snapshot"]
+                .iter()
+                .all(|text| !log.contains(text)),
+            "{log}"
+        );
     }
 }
 

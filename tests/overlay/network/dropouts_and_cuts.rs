@@ -77,9 +77,9 @@ async fn cut_and_restore(addresses: [&str; 3], cuts: &[(usize, usize)]) {
     wait_for_route(&bob, &cleo, None).await;
     bob.write_everywhere(vec![set("after", "cut")]).await;
     cleo.wait_for_events("connection.direct", 1).await;
-    let log = env.run("-n cleo logs").await.exits(0).out;
-    let lines: Vec<&str> = log.lines().filter(|line| line.contains("connection.")).collect();
-    assert!(matches!(lines[..], [relayed, _] if relayed.contains("bob") && relayed.contains("ada")), "{log}");
+    let relayed = cleo.events("connection.relayed");
+    assert_eq!([relayed.len(), cleo.events("connection.direct").len()], [1, 1]);
+    assert_eq!([relayed[0].field("peer"), relayed[0].field("relay")], ["bob", "ada"]);
 }
 
 #[tokio::test]

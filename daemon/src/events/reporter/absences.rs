@@ -133,7 +133,6 @@ impl Absences {
             LogEvent::MemberDown { id, silent_ms, .. } => {
                 *silent_ms = Some(self.begin_absence(now, id, membership))
             }
-            LogEvent::SelfRefuted { unstable, .. } => *unstable = is_routine,
             _ => {}
         }
         if is_routine || is_repeated { LogLine::at(Level::Debug, line) } else { line.into() }
@@ -144,7 +143,6 @@ impl Absences {
         match event {
             Event::Suspect { id, .. } => membership.is_link_unstable(id) && self.unlogged.insert(*id),
             Event::Alive { id, .. } => self.unlogged.remove(id),
-            Event::SelfRefuted { .. } => membership.is_link_unstable(&membership.me()),
             Event::Down { id, .. }
             | Event::Stopped { id, .. }
             | Event::Left { id, .. }

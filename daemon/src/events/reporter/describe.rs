@@ -154,7 +154,7 @@ impl<'a> Describer<'a> {
             }
             Membership::Left { id, .. } => LogEvent::MemberLeft { name: self.name(id) },
             Membership::SelfRefuted { incarnation } => {
-                LogEvent::SelfRefuted { incarnation: incarnation.get(), unstable: false }
+                LogEvent::SelfRefuted { incarnation: incarnation.get() }
             }
             Membership::SelfStalled { ms, is_sleep: true } => LogEvent::SelfSlept { lasted_ms: *ms },
             Membership::SelfStalled { ms, is_sleep: false } => LogEvent::SelfStalled { lasted_ms: *ms },

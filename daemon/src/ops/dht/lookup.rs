@@ -166,7 +166,7 @@ fn log_event(
     let steps = lookup.map_or(&[][..], |lookup| &lookup.steps);
     let new = steps.iter().filter(|step| step.answered && !listed.contains(&step.id));
     let found = Vec::from_iter(new.map(|step| step.name.clone()));
-    let level = if cause == LookupCause::Requested || !found.is_empty() { Level::Info } else { Level::Debug };
+    let level = if cause == LookupCause::Requested { Level::Info } else { Level::Debug };
     let event = LogEvent::RecordLookup {
         key,
         cause: cause.to_string(),

@@ -167,10 +167,7 @@ events! {
     /// This daemon has joined an `overlay`, with this `role`.
     SelfJoined = "self.joined", Info, Private { private overlay: String, private role: Role };
     /// Other members suspected this daemon, and it has refuted that.
-    SelfRefuted = "self.refuted", Info | Debug, Shared {
-        private incarnation: u64 [Measured],
-        private unstable: bool [Routine, IfSet],
-    };
+    SelfRefuted = "self.refuted", Debug, Private { private incarnation: u64 [Measured] };
     /// This process did not run for a while.
     SelfStalled = "self.stalled", Info, Shared { shared lasted_ms: u64 };
     /// This machine was suspended, or this process did not run for more than 30 s.
@@ -444,11 +441,11 @@ events! {
     };
     /// An owner has stored the records and chunks that it needed: the owner (`to`), their number and `size`,
     /// and the time.
-    HandoffDone = "handoff.done", Info, Shared {
-        shared to: String [Peer],
-        shared records: usize,
-        shared bytes: usize,
-        shared after_ms: Duration [Detail(1)],
+    HandoffDone = "handoff.done", Debug, Private {
+        private to: String [Peer],
+        private records: usize,
+        private bytes: usize,
+        private after_ms: Duration [Detail(1)],
     };
     /// A record of the DHT was refused, and why.
     RecordRefused = "record.refused", Warn, Redacted {
@@ -467,8 +464,8 @@ events! {
     };
     /// No other owner had the record.
     RecordIrreparable = "record.irreparable", Error, Shared { shared key: String [Subject, Keys] };
-    /// A Kademlia lookup has `asked` each `peer`; `debug` unless it was requested, or has `found` new
-    /// members.
+    /// A Kademlia lookup has `asked` each `peer`; `debug` unless it was requested.
+    /// It may have `found` new members.
     RecordLookup = "record.lookup", Info | Debug, Shared {
         shared key: String [Subject, Keys],
         shared cause: String,
@@ -522,9 +519,9 @@ events! {
     };
     /// The connection to `peer` has gone through this `relay` for ten seconds; logged again only if the route
     /// changes.
-    ConnectionRelayed = "connection.relayed", Info, Shared { shared peer: String, shared relay: String };
+    ConnectionRelayed = "connection.relayed", Debug, Private { private peer: String, private relay: String };
     /// That member has been connected directly again for ten seconds.
-    ConnectionDirect = "connection.direct", Info, Shared { shared peer: String };
+    ConnectionDirect = "connection.direct", Debug, Private { private peer: String };
     /// A member without a direct connection was asked to dial this one.
     HolepunchSent = "holepunch.sent", Debug, Private { private peer: String };
     /// An interface has gained or lost an address; members are dialled anew.
@@ -575,11 +572,11 @@ events! {
         private enabled: bool,
     };
     /// This many `keys` of this member's services differed from `services.json`, and were corrected.
-    ServiceRepublished = "service.republished", Info, Private { private keys: usize };
+    ServiceRepublished = "service.republished", Debug, Private { private keys: usize };
     /// These keys can't be written, so members see an old status; the daemon keeps trying.
     ServiceUnpublished = "service.unpublished", Warn, Redacted { private why: String };
     /// All keys were written to a snapshot.
-    SnapshotTaken = "snapshot.taken", Info, Private {
+    SnapshotTaken = "snapshot.taken", Debug, Private {
         private name: String [Subject],
         private keys: u64,
         private bytes: u64,
@@ -617,7 +614,7 @@ events! {
     /// The daemon cannot write its entry in the runtime directory.
     RuntimeUnwritable = "runtime.unwritable", Warn | Debug, Redacted { private why: String };
     /// The socket of the API was deleted, and is now here: `socket`.
-    RuntimeMoved = "runtime.moved", Info, Private { private socket: PathBuf };
+    RuntimeMoved = "runtime.moved", Debug, Private { private socket: PathBuf };
     /// A group had access to the keys in the data directory, and the daemon has taken it away.
     DataRestricted = "data.restricted", Warn, Redacted { private path: PathBuf, private why: Word };
     /// The file with the recorded minutes is damaged, another daemon's, or from a newer release, and why; it
