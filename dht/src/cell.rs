@@ -33,8 +33,8 @@ mod signatures;
 pub use causal_context::CausalContext;
 pub use edit::{CellError, Edit};
 
-use chinwag_base::WallTime;
 use chinwag_base::limits::{CELL_REMOVALS_MAX, JOINED_CELL_BYTES_MAX, RECORD_BYTES_MAX};
+use chinwag_base::{NodeId, WallTime};
 use chinwag_crdt::{Dot, Hlc, KeyContent, Sibling};
 use item::Item;
 use removals::Removals;
@@ -211,6 +211,12 @@ impl Cell {
     /// The latest timestamp of a live value.
     pub fn latest(&self) -> Option<Hlc> {
         self.items.values().map(|item| item.hlc).max()
+    }
+
+    /// The writer of the latest value that the `old` state of this cell lacks.
+    pub(crate) fn latest_writer_since(&self, old: Option<&Cell>) -> Option<NodeId> {
+        let new = self.items.iter().filter(|(dot, _)| old.is_none_or(|old| !old.items.contains_key(dot)));
+        new.max_by_key(|(_, item)| item.hlc).map(|(dot, _)| dot.replica.node)
     }
 
     /// Approximate size of the cell in bytes, in memory and encoded.

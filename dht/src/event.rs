@@ -13,7 +13,7 @@ use std::time::Duration;
 #[derive(Debug, Clone, PartialEq)]
 pub enum Event {
     /// A change of a cell is durable on this node.
-    /// `from` is the member that sent it; `None` for a client of this node.
+    /// `from` is the writer of its new value, or else its sender; `None` for a client of this node.
     Stored { key: Key, is_deleted: bool, from: Option<NodeId> },
     /// A blob that another member has sent is durable on this node, and is new for the file with this pin.
     ChunkReceived { pin: Dot, bytes: usize },

@@ -186,3 +186,13 @@ fn an_expired_value_is_hidden_beside_a_concurrent_one() {
     assert_eq!(both.read_at(end), lasting.read());
     assert_eq!(brief.read_at(end), None);
 }
+
+#[test]
+fn a_change_is_by_the_writer_of_the_new_value_even_if_that_loses() {
+    let [early, late] =
+        [1, 2].map(|n| Cell::new().plan(&Edit::Set(value("v")), dot(n, 1), hlc_at(n.into()), None).unwrap());
+    let both = joined_with(&early, &[&late]);
+    assert_eq!(both.latest_writer_since(Some(&late)), Some(replica(1).node));
+    assert_eq!(both.latest_writer_since(None), Some(replica(2).node));
+    assert_eq!(both.latest_writer_since(Some(&both)), None);
+}

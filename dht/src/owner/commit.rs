@@ -218,6 +218,10 @@ fn report(cx: &mut Context, store: &Store, change: &Change, puts: &[Waiter]) {
         PutSource::Local(_) | PutSource::BlobRepair | PutSource::Adoption(_) => None,
     };
     if let RecordKey::Cell(key) = &entry.key {
+        // After a cut, any owner may pass a value on, but a reader of the log looks for its writer.
+        let old = store.get(&entry.key.id(), cx.wall()).and_then(|old| old.cell());
+        let writer = entry.cell().and_then(|cell| cell.latest_writer_since(old));
+        let from = from.map(|sender| writer.unwrap_or(sender));
         cx.event(Event::Stored { key: key.clone(), is_deleted: entry.is_tombstone(), from });
     } else if from.is_some() {
         let old = store.get(&entry.key.id(), cx.wall());

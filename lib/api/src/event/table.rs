@@ -416,7 +416,7 @@ events! {
     ChunkReceived = "chunk.received", Trace, Private;
     /// This daemon has stored a record for its own client; only owners store and log a record.
     RecordPut = "record.put", Info, Shared [LoggedByAuthor] { shared key: String [Subject, Keys] };
-    /// This daemon has stored a change of a record that came `from` another member.
+    /// This daemon has stored a record that another member has sent; its new value is `from` this writer.
     RecordReceived = "record.received", Info, Shared [ReceiptOf(RecordPut)] {
         shared key: String [Subject, Keys],
         shared from: String [Author],
