@@ -9,7 +9,7 @@ pub(crate) use chinwag_daemon::data_dir::{
     HttpTokens, TokenScope, check_utf8, create_checked, default_dir, overlay_of,
 };
 pub(crate) use chinwag_daemon::doctor::check_data_dir;
-pub(crate) use chinwag_daemon::log::{Style, line, line_parts, shorten_list, stored_events};
+pub(crate) use chinwag_daemon::log::{Style, line, line_parts, shorten_list, stored_events, width, wrap};
 pub(crate) use chinwag_daemon::{
     Background, DaemonArgs, check_supported, failure_in_log, last_failure, log_file, program, run,
 };

@@ -343,7 +343,7 @@ fn member(status: &Status) -> LabMember {
 /// Other output, such as an error message, is only escaped.
 fn format_log_line(line: &str) -> String {
     match from_json::<NodeEvent>(line.as_bytes()) {
-        Ok(event) => daemon::line(&event, daemon::Style { local_time: true, ..Default::default() }),
+        Ok(event) => daemon::line(&event, daemon::Style { for_terminal: true, ..Default::default() }),
         Err(_) => printable(line).into_owned(),
     }
 }

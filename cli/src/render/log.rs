@@ -1,14 +1,15 @@
 //! The lines of a log, for `logs` and `lab`.
 
 use super::fold::Folded;
-use crate::daemon::{Style, line_parts, shorten_list};
+use crate::daemon::{Style, line_parts, shorten_list, width, wrap};
 use chinwag_api::NodeEvent;
-use chinwag_api::event::{EventRule, FieldRole, Level};
+use chinwag_api::event::{EventRule, Field, FieldRole};
 use chinwag_base::key::printable;
-use ratatui::text::Span;
 
 /// The width that a folded line should keep to, unless the terminal is wider.
 const FOLDED_COLUMNS: usize = 80;
+/// The most members that a line names. More would need a row of their own.
+const NAMED_MEMBERS_MAX: usize = 4;
 
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct LogFormat {
@@ -20,8 +21,8 @@ pub(crate) struct LogFormat {
 }
 
 impl LogFormat {
-    pub(crate) fn new(local_time: bool, color: bool, columns: Option<usize>) -> Self {
-        LogFormat { style: Style { local_time, color, ..Style::default() }, columns, has_all_keys: false }
+    pub(crate) fn new(for_terminal: bool, color: bool, columns: Option<usize>) -> Self {
+        LogFormat { style: Style { for_terminal, color, ..Style::default() }, columns, has_all_keys: false }
     }
 
     pub(crate) fn with_all_keys(self, has_all_keys: bool) -> Self {
@@ -30,22 +31,33 @@ impl LogFormat {
 
     /// The line of one event, after `prefix`.
     pub(crate) fn event(self, prefix: &str, event: &NodeEvent) -> String {
-        let mut event = event.clone();
+        wrap(&self.parts(prefix, event.clone()), self.columns)
+    }
+
+    /// Like [`Self::event`], for an event that `member` has shared.
+    pub(crate) fn shared_event(self, prefix: &str, member: &str, mut event: NodeEvent) -> String {
+        let has_details = self.take_private_fields(&mut event);
+        let mut parts = self.parts(prefix, event);
+        parts.extend(has_details.then(|| format!("details on {}", printable(member))));
+        wrap(&parts, self.columns)
+    }
+
+    fn parts(self, prefix: &str, mut event: NodeEvent) -> Vec<String> {
         self.fit_keys(&mut event, self.style, width(prefix));
         let mut parts = line_parts(&event, self.style);
         parts[0].insert_str(0, prefix);
-        self.join(&parts)
+        parts
     }
 
     /// `members` has the names of all members, by their numbers.
     pub(crate) fn folded(self, line: &Folded, members: &[&str]) -> String {
         let mut event = line.summary();
-        let reporters = reporters(line, &event, members);
+        let relation = if self.take_private_fields(&mut event) { "details on" } else { relation(&event) };
+        let mut reporters = format!(" {relation} {}", reporters(line, members));
         let style = Style { compact: true, upper_bounds: line.has_several_events(), ..self.style };
-        let parts = |event: &NodeEvent| [line_parts(event, style), vec![reporters.clone()]].concat();
-        let fits = |event: &NodeEvent| {
+        let fits = |event: &NodeEvent, reporters: &str| {
             let text = line_parts(event, Style { compact: true, ..Style::default() }).join(" ");
-            width(text.trim_start_matches(|c| c != ' ')) + 1 + width(&reporters)
+            width(text.trim_start_matches(|c| c != ' ')) + 1 + width(reporters)
                 <= self.columns.unwrap_or(0).max(FOLDED_COLUMNS) - "00:00:00".len()
         };
         event.remove(FieldRole::Redundant);
@@ -53,13 +65,21 @@ impl LogFormat {
             let Some(field) = event.field(detail) else { break };
             // Without an author, only the detour shows that the reporter hasn't made the change itself.
             let is_needed = field.has(FieldRole::Detour) && event.get(FieldRole::Author).is_none();
-            if is_needed || fits(&event) {
+            if is_needed || fits(&event, &reporters) {
                 break;
             }
             event.remove(detail);
         }
+
+        // A write names its author, so the names of its many receivers aren't worth a second row.
+        let count = line.reporters().len();
+        let counted = format!(" {relation} {count} members");
+        let may_count = count > 2 && event.get(FieldRole::Author).is_some();
+        if may_count && !fits(&event, &reporters) && fits(&event, &counted) {
+            reporters = counted;
+        }
         self.fit_keys(&mut event, style, 1 + width(&reporters));
-        self.join(&parts(&event))
+        wrap(&[line_parts(&event, style), vec![reporters]].concat(), self.columns)
     }
 
     /// Keeps as many keys of a summary as fit a row of the terminal, of which other text has `taken` columns.
@@ -71,37 +91,30 @@ impl LogFormat {
         }
     }
 
-    /// Joins the parts of a line, and breaks it between them.
-    fn join(self, parts: &[String]) -> String {
-        let mut rows = vec![parts[0].clone()];
-        for part in &parts[1..] {
-            match rows.last_mut().filter(|row| self.columns.is_none_or(|max| width(row) + width(part) < max))
-            {
-                Some(row) => *row += &format!(" {part}"),
-                None => rows.push(format!("    {}", part.trim_start())),
-            }
-        }
-        rows.join("\n").trim_end().to_owned()
+    /// On a terminal, removes the list of the fields that a member hasn't shared. Returns whether it has.
+    fn take_private_fields(self, event: &mut NodeEvent) -> bool {
+        self.style.for_terminal && event.fields.shift_remove(Field::PRIVATE.name()).is_some()
     }
 }
 
-/// Formats the members of a line: `seen by alpha +3`, or `on bob` if the event is about them.
-fn reporters(line: &Folded, event: &NodeEvent, members: &[&str]) -> String {
-    let names = Vec::from_iter(line.reporters().iter().map(|at| printable(members[*at])));
+/// The words before the members of a line: `seen by`, or `on` if the event is about them.
+fn relation(event: &NodeEvent) -> &'static str {
     let is_shared_fact = event.has(EventRule::CommonFact)
         || event.get(FieldRole::Author).is_some()
         || event.get(FieldRole::State).is_some();
-    let names = match names.len() {
-        count if count > 1 && count == members.len() => "all".to_owned(),
-        // Each member with a fault of its own is named.
-        count if count > 2 && (is_shared_fact || event.level <= Level::Info) => {
-            format!("{} +{}", names[0], count - 1)
-        }
-        _ => names.join(","),
-    };
-    format!(" {} {names}", if is_shared_fact { "seen by" } else { "on" })
+    if is_shared_fact { "seen by" } else { "on" }
 }
 
-fn width(text: &str) -> usize {
-    anstream::adapter::strip_str(text).map(|plain| Span::raw(plain).width()).sum()
+/// Formats the members of a line: `all`, `ada,bob`, `all but dan` or `7 members`.
+fn reporters(line: &Folded, members: &[&str]) -> String {
+    let (reporters, others): (Vec<_>, Vec<_>) =
+        (0..members.len()).partition(|at| line.reporters().contains(at));
+    let names =
+        |numbers: &[usize]| Vec::from_iter(numbers.iter().map(|at| printable(members[*at]))).join(",");
+    match (reporters.len(), others.len()) {
+        (2.., 0) => "all".to_owned(),
+        (..=NAMED_MEMBERS_MAX, _) => names(&reporters),
+        (_, ..=NAMED_MEMBERS_MAX) => format!("all but {}", names(&others)),
+        (count, _) => format!("{count} members"),
+    }
 }

@@ -7,7 +7,7 @@
 
 mod line;
 
-pub use line::{Style, line, line_parts, shorten_list};
+pub use line::{Style, line, line_parts, shorten_list, width, wrap};
 
 use crate::config::{Config, LogFormat};
 use crate::events::backlog;
@@ -162,7 +162,7 @@ impl Formatter {
         match format {
             LogFormat::Json => Formatter::Json,
             LogFormat::Text => Formatter::Text(Style {
-                local_time: is_terminal,
+                for_terminal: is_terminal,
                 color: is_terminal && wants_color,
                 ..Style::default()
             }),
@@ -193,10 +193,11 @@ where
         match self {
             Formatter::Json => writeln!(out, "{}", json!(event)),
             Formatter::Text(style) => {
-                if let Some((Width(columns), _)) = terminal_size_of(io::stderr()) {
-                    shorten_list(&mut event, *style, columns.into());
+                let columns = terminal_size_of(io::stderr()).map(|(Width(columns), _)| usize::from(columns));
+                if let Some(columns) = columns {
+                    shorten_list(&mut event, *style, columns);
                 }
-                writeln!(out, "{}", line(&event, *style))
+                writeln!(out, "{}", wrap(&line_parts(&event, *style), columns))
             }
         }
     }

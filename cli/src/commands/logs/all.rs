@@ -246,7 +246,7 @@ impl<'a> MergedLog<'a> {
         } else if self.args.unfold || !self.selected.is_empty() {
             let width = self.logs.iter().map(|log| log.name().chars().count()).max().unwrap_or(0);
             let name = out.paint(Tone::Source(at), &format!("{:<width$}  ", printable(log.name())));
-            self.args.format(out).event(&name, &event)
+            self.args.format(out).shared_event(&name, log.name(), event)
         } else {
             let ended = self.burst.push(at, log.name(), event);
             return self.print_folded(out, &ended);

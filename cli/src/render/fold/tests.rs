@@ -43,7 +43,7 @@ fn both_sides_of_a_cut_have_one_line() {
     assert_eq!(
         texts(&reports),
         [
-            "member.down  dan,eve silent≤6.2s  seen by ada +2",
+            "member.down  dan,eve silent≤6.2s  seen by ada,bob,cleo",
             "member.down  ada,bob,cleo silent≤6.4s  seen by dan,eve"
         ]
     );
@@ -225,4 +225,29 @@ fn a_member_converges_after_the_summary_of_its_writes() {
     let lines = fold(&[(0, converged.clone()), (1, writes), (1, converged)]);
     let of_bob = lines.iter().filter(|line| line.reporters().contains(&1));
     assert_eq!(Vec::from_iter(of_bob.map(|line| line.summary().event)), ["writes", "converged"]);
+}
+
+#[test]
+fn a_line_names_a_few_members_or_the_few_others_and_says_where_its_details_are() {
+    let members = ["a", "b", "c", "d", "e", "f", "g", "h", "i", "j"];
+    let failed = event(0, "hook.failed", json!({"private": ["why"]}));
+    let format = LogFormat::new(true, false, None);
+    for (count, expected) in [(1, "a"), (4, "a,b,c,d"), (5, "5 members"), (9, "all but j"), (10, "all")] {
+        let mut burst = Burst::default();
+        for (number, name) in members.iter().enumerate().take(count) {
+            burst.push(number, name, failed.clone());
+        }
+        let line = format.folded(&burst.take()[0], &members);
+        assert!(line.ends_with(&format!("hook.failed   details on {expected}")), "{line}");
+    }
+    assert!(format.shared_event("", "bob", failed).ends_with("  details on bob"));
+}
+
+#[test]
+fn the_receivers_of_a_write_are_counted_if_that_saves_a_row() {
+    for (key, expected) in [("short", "ada,bob,cleo,dan"), ("a/much/longer/key/name", "4 members")] {
+        let received = event(0, "write.received", json!({"key": key, "from": "eve"}));
+        let reports = Vec::from_iter((0..4).map(|member| (member, received.clone())));
+        assert_eq!(texts(&reports), [format!("write.received {key} from=eve  seen by {expected}")]);
+    }
 }

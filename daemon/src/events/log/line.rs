@@ -10,6 +10,8 @@
 //! | `"from":["ada","cleo"]` | `from=ada,cleo` |
 //! | `"id":"12D3KooW…"` | left out, because the name is there |
 //! | `"after_ms":73060,"took_ms":60` | `took=60ms`, because the rest was an absence |
+//!
+//! A terminal also gets words for the fields that are about the log itself, such as `and 94 more`.
 
 use chinwag_api::event::{EventKind, Field, FieldRole, Level};
 use chinwag_api::{NodeEvent, human};
@@ -26,8 +28,9 @@ const COMPACT_NAME_WIDTH: usize = 12;
 /// The style of a log line. The default suits files and pipes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Style {
-    /// Whether to show local time, with the date unless it is today's. Otherwise times are RFC 3339 in UTC.
-    pub local_time: bool,
+    /// Whether to use plain words, and local time with the date unless it is today's. Otherwise each field is
+    /// `name=value`, and times are RFC 3339 in UTC.
+    pub for_terminal: bool,
     /// Whether to use ANSI colours.
     pub color: bool,
     /// Whether to leave out the milliseconds and some padding.
@@ -71,7 +74,7 @@ pub fn line_parts(event: &NodeEvent, style: Style) -> Vec<String> {
         Level::Warn => ("33", "1;33"),
         Level::Error => ("31", "1;31"),
     };
-    let at = format_time(event.at_unix_ms, style.local_time.then(Zoned::now).as_ref());
+    let at = format_time(event.at_unix_ms, style.for_terminal.then(Zoned::now).as_ref());
     let (at, level_width, name_width) = match at.rsplit_once('.').filter(|_| style.compact) {
         Some((seconds, rest)) => {
             (seconds.to_owned() + rest.trim_start_matches(char::is_numeric), 4, COMPACT_NAME_WIDTH)
@@ -83,9 +86,16 @@ pub fn line_parts(event: &NodeEvent, style: Style) -> Vec<String> {
     let mut parts =
         vec![format!("{} {} {}", paint(ANSI_FAINT, &at), paint(of_level, &level), paint(of_name, &name))];
     for (field, value) in &event.fields {
+        if style.for_terminal
+            && let Some(words) = plain_words(event, field, value)
+        {
+            parts.extend(words);
+            continue;
+        }
         let sign = if style.upper_bounds && field.ends_with("_ms") { '≤' } else { '=' };
         let (field, value) = match (field.as_str(), field.strip_suffix("_ms").zip(value.as_f64())) {
             ("id", _) => continue,
+            ("missing", _) if style.for_terminal => ("offline", format_value(value)),
             ("after_ms", _) if event.fields.contains_key("took_ms") => continue,
             ("of", _) if value.is_number() => {
                 *parts.last_mut().expect("at least the head") += &format!("/{value}");
@@ -103,6 +113,47 @@ pub fn line_parts(event: &NodeEvent, style: Style) -> Vec<String> {
         parts.push(label + &value);
     }
     parts
+}
+
+/// The parts that stand for a field on a terminal; `None` if the field keeps its usual form.
+fn plain_words(event: &NodeEvent, field: &str, value: &Value) -> Option<Vec<String>> {
+    let has = |field: &str| event.fields.contains_key(field);
+    let words = match (field, value.as_str()) {
+        // This list follows its count.
+        ("more", _) if has("suppressed") => return Some(Vec::new()),
+        ("suppressed", _) if has("more") => {
+            return Some(vec![format!("and {} more:", value.as_u64()?), format_value(&event.fields["more"])]);
+        }
+        ("suppressed" | "others", _) => format!("and {} more", value.as_u64()?),
+        ("before_start", _) => "(last seen before this start)".to_owned(),
+        ("time", Some("earlier")) if has("before_start") => return Some(Vec::new()),
+        ("time", Some("earlier")) => "(happened earlier)".to_owned(),
+        ("time", Some("guessed")) => "(the time is a guess)".to_owned(),
+        _ => return None,
+    };
+    Some(vec![words])
+}
+
+/// Joins the parts of a line, and breaks it between them where a row would exceed `columns`.
+pub fn wrap(parts: &[String], columns: Option<usize>) -> String {
+    let mut rows: Vec<String> = Vec::new();
+    for part in parts {
+        match rows.last_mut() {
+            None => rows.push(part.clone()),
+            Some(row) if columns.is_none_or(|max| width(row) + width(part) < max) => {
+                *row += &format!(" {part}")
+            }
+            Some(_) => rows.push(format!("    {}", part.trim_start())),
+        }
+    }
+    rows.join("\n").trim_end().to_owned()
+}
+
+/// The columns of a text on a terminal, without its colour codes.
+pub fn width(text: &str) -> usize {
+    let mut pieces = text.split('\x1b');
+    let first = pieces.next().unwrap_or_default().width();
+    first + pieces.map(|piece| piece.split_once('m').map_or(0, |(_, shown)| shown.width())).sum::<usize>()
 }
 
 /// Formats a field's value, quoted if it would run into the next field.
@@ -210,8 +261,32 @@ mod tests {
         assert_eq!(format_time(AT_MS, Some(&now(AT_MS as i64))), "23:13:21.234");
         assert_eq!(format_time(AT_MS, Some(&now(AT_MS as i64 + 86_400_000))), "14 Nov 23:13:21.234");
         assert!(format_time(u64::MAX, None).starts_with("9999-12-"));
-        let colored =
-            line(&event("converged", json!({})), Style { local_time: true, color: true, ..Style::default() });
+        let colored = line(
+            &event("converged", json!({})),
+            Style { for_terminal: true, color: true, ..Style::default() },
+        );
         assert!(colored.contains("\x1b[1;32mconverged"), "{colored}");
+    }
+
+    #[test]
+    fn only_a_terminal_gets_words_for_what_the_log_has_left_out() {
+        for (fields, in_file, on_terminal) in [
+            (r#"{"more":["b","c"],"suppressed":94}"#, "more=b,c suppressed=94", "and 94 more: b,c"),
+            (r#"{"missing":["dan"],"others":2}"#, "missing=dan others=2", "offline=dan and 2 more"),
+            (r#"{"time":"earlier"}"#, "time=earlier", "(happened earlier)"),
+        ] {
+            let fields = serde_json::from_str(fields).unwrap();
+            let event = NodeEvent { at_unix_ms: 0, level: Level::Info, event: "any".into(), fields };
+            let text =
+                |for_terminal| line_parts(&event, Style { for_terminal, ..Style::default() })[1..].join(" ");
+            assert_eq!([text(false), text(true)], [in_file, on_terminal]);
+        }
+    }
+
+    #[test]
+    fn a_line_breaks_between_its_parts_and_colours_take_no_room() {
+        let parts = ["\x1b[2mhead\x1b[0m", "a=1", "b=2"].map(String::from);
+        assert_eq!(wrap(&parts, Some(8)), "\x1b[2mhead\x1b[0m a=1\n    b=2");
+        assert_eq!(wrap(&parts, None), parts.join(" "));
     }
 }
