@@ -36,6 +36,8 @@ pub struct Change {
     pub kinds: Vec<Kind>,
     /// Whether this replica made the write.
     pub local: bool,
+    /// Whether the write has only removed values that had expired already.
+    pub is_expiry: bool,
 }
 
 impl Change {
@@ -52,6 +54,7 @@ impl Change {
             siblings: Vec::new(),
             kinds: Vec::new(),
             local: false,
+            is_expiry: false,
         }
     }
 

@@ -5,7 +5,7 @@
 //! lists it once it may be deleted.
 
 use crate::lease::LeaseIndex;
-use crate::{Cell, Dot, KeyContent, Kind, Lease, LeaseAges, Replica};
+use crate::{Cell, Dot, Effect, Entry, KeyContent, Kind, Lease, LeaseAges, Replica};
 use chinwag_base::{Digest, Key, Uptime, Value, WallTime};
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -52,6 +52,21 @@ impl Replica {
     /// The digest of one cell, including values that are hidden because their lease is over.
     pub fn cell_digest(&self, key: &Key) -> Digest {
         self.store().cell(key).sum
+    }
+
+    /// Whether `entry` deletes only values that have expired. An entry doesn't say why it deletes.
+    pub(crate) fn removes_only_expired(&self, entry: &Entry) -> bool {
+        if !matches!(entry.effect, Effect::Delete) {
+            return false;
+        }
+        let cell = self.store().cell(&entry.key);
+        let is_over = |(dot, lease): &(Dot, Lease)| {
+            // The deleter's clock counts too, because this replica's may be behind.
+            matches!(lease, Lease::Until { unix_ms, .. } if *unix_ms <= entry.hlc.millis())
+                || self.store().lease_index().is_lease_over(*dot, *lease)
+        };
+        let expired = cell.leases().filter(|(dot, _)| entry.removed.contains(*dot)).filter(is_over).count();
+        expired > 0 && expired == entry.removed.iter().count()
     }
 
     /// When the next lease ends by the wall clock.

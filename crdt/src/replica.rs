@@ -372,6 +372,7 @@ impl Replica {
         for dot in entry.removed.iter() {
             self.cells.add_pending_removal(&self.clock, &entry.key, dot);
         }
+        change.is_expiry = self.removes_only_expired(entry);
         self.cells.alter(&entry.key, |cell, delta| {
             change.replaced = cell.unleased_siblings(|dot| entry.removed.contains(dot));
             change.what = cell.apply(entry, is_removed, delta);

@@ -161,7 +161,7 @@ impl LeaseIndex {
         self.present.get(&writer.node) == Some(&writer.generation)
     }
 
-    fn is_lease_over(&self, dot: Dot, lease: Lease) -> bool {
+    pub(crate) fn is_lease_over(&self, dot: Dot, lease: Lease) -> bool {
         match lease {
             Lease::Until { unix_ms, .. } => unix_ms <= self.now || self.elapsed.contains(&dot),
             Lease::Ephemeral => !self.is_present(dot.replica),

@@ -29,6 +29,10 @@ impl LogLine {
         LogLine { event, level, suppressed: 0, more: Subjects::default() }
     }
 
+    pub(crate) fn with_level(self, level: Level) -> Self {
+        LogLine { level, ..self }
+    }
+
     pub(crate) fn level(&self) -> Level {
         self.level
     }

@@ -25,6 +25,7 @@ use chinwag_api::Writes;
 use chinwag_api::event::{EventKind, Level};
 use chinwag_base::limits::LOG_LINES_PER_SECOND_MAX;
 use chinwag_base::{Address, Digest, Lane, Moment, Name, NodeId, ReservedPrefix, WallTime};
+use chinwag_crdt::ChangeKind;
 use chinwag_gossip::{Event as Gossip, Gossip as Replication};
 use chinwag_membership::Event as Membership;
 use chinwag_net::transport::admission::RefusalReason;
@@ -155,6 +156,10 @@ impl Reporter {
                     let written = changes.iter().filter(|seen| !seen.origin.is_empty());
                     written.for_each(|seen| self.latest.push(dot, seen, &change.what, *age_ms));
                 }
+                // A state transfer has no entries, so an expiry shows only as a removal that no reader sees.
+                let is_unseen_removal = changes.is_empty()
+                    && matches!(change.what, ChangeKind::Deleted { .. } | ChangeKind::Removed { .. });
+                let is_expiry = change.is_expiry || change.dot.is_none() && is_unseen_removal;
                 self.events.bus().publish_changes(changes);
                 // Without debug logging the event is only counted, because building it takes longer than
                 // applying the write.
@@ -163,6 +168,10 @@ impl Reporter {
                 } else {
                     self.events.count(EventKind::WriteApplied);
                 }
+                if is_expiry {
+                    return self.writes.on_expiry();
+                }
+                self.writes.on_news();
                 if is_before_join {
                     return;
                 }
@@ -201,6 +210,9 @@ impl Reporter {
                 self.events.count_refusal(why);
             }
             Event::Membership(membership) => {
+                if let Membership::Alive { .. } = membership {
+                    self.writes.on_news();
+                }
                 if let Membership::Alive { id, .. } = membership {
                     let seen = self.last_seen.unix_ms(id).unwrap_or(u64::MAX);
                     self.absences.lengthen(now, id, Duration::from_millis(at.unix_ms().saturating_sub(seen)));

@@ -131,7 +131,7 @@ pub struct Change {
     #[serde(flatten)]
     pub what: AppliedOp,
     /// The writer's name. It is empty if the writer is unknown, as for a removal that a state transfer has
-    /// brought. A value that expires, or stops being expired, names this daemon.
+    /// brought. It is also empty for a value that expires, or stops being expired.
     pub origin: String,
     /// The sending peer, if the change came by a state transfer. Such a change is the result of any number
     /// of writes, which aren't reported, and it is not in the order of the writes.

@@ -34,7 +34,7 @@ impl ChangeFeed {
     }
 
     /// The changes that watching clients receive when the lease of a key's values expires, which hides them,
-    /// or becomes valid again. Each member evaluates leases locally, so this member is named as the origin.
+    /// or becomes valid again. Each member evaluates leases locally, and no member has made the change.
     pub(super) fn on_visibility_changed(
         &mut self,
         at: WallTime,
@@ -44,8 +44,7 @@ impl ChangeFeed {
         names: &Names,
     ) -> Vec<Change> {
         let visible = self.hidden.on_visibility_changed(key, stored, replica);
-        let changes = visible.iter().flat_map(|change| convert(at, change, Path::Local, 0, replica, names));
-        changes.map(|change| Change { origin: names.label(&replica.me().node), ..change }).collect()
+        visible.iter().flat_map(|change| convert(at, change, Path::Local, 0, replica, names)).collect()
     }
 }
 
@@ -108,7 +107,8 @@ fn convert(
         budget = budget.saturating_sub(value.as_bytes().len());
         fits
     });
-    let origin = change.dot.map(|dot| names.label(&dot.replica.node)).unwrap_or_default();
+    let write = change.dot.filter(|_| !change.is_expiry);
+    let origin = write.map(|dot| names.label(&dot.replica.node)).unwrap_or_default();
     let transferred_from =
         if let Path::Transferred { from } = path { Some(names.label(&from)) } else { None };
     let mut kinds = replica.kinds(&change.key);

@@ -202,6 +202,7 @@ impl<'a> Describer<'a> {
                     path,
                     op: op(change),
                     unchanged: change.what == ChangeKind::NoEffect,
+                    expired: change.is_expiry,
                     overwritten: change.overwritten.is_some(),
                     effect: self.is_private.then(|| Box::new(effect(&change.what))),
                     from: from.map(|peer| self.name(&peer)),

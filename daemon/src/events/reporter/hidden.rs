@@ -45,7 +45,7 @@ impl HiddenCells {
                 return Some(vec![Change { what, ..change.clone() }]);
             }
         }
-        let dot = change.dot.filter(|_| change.overwritten.is_none());
+        let dot = change.dot.filter(|_| change.overwritten.is_none() && !change.is_expiry);
         let visible = self.on_visibility_changed(&change.key, &[], replica).into_iter();
         Some(visible.map(|one| Change { dot, hlc: change.hlc, local: change.local, ..one }).collect())
     }

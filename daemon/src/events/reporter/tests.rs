@@ -633,3 +633,24 @@ fn only_a_lasting_refusal_of_a_member_gets_a_line_of_its_own() {
     assert_eq!(counts[&EventKind::PeersRefused], 4);
     assert_eq!(counts[&EventKind::GrantRefused], 1);
 }
+
+#[test]
+fn the_removal_of_an_expired_element_is_not_logged_but_a_delete_before_the_expiry_is() {
+    let mut world = World::new();
+    let key = || "list".parse().unwrap();
+    for (element, ttl_ms) in [("milk", 3_000), ("salt", 3_600_000)] {
+        let add = Op::Add { key: key(), element: element.as_bytes().to_vec().try_into().unwrap() };
+        world.write(0, vec![Op::Leased { term: chinwag_crdt::LeaseDuration::Ms(ttl_ms), op: Box::new(add) }]);
+    }
+    world.run(2 * SECOND);
+    let since = world.wall();
+    world.run(20 * SECOND);
+    for host in 0..NAMES.len() {
+        assert_eq!(world.hosts.core(host).unwrap().gossip().replica().expired().count(), 0);
+        assert_eq!(world.lines(host, since), [""; 0]);
+    }
+
+    world.write(0, vec![Op::Delete { key: key(), kind: None }]);
+    world.run(2 * SECOND);
+    world.assert_logs(CLEO, since, &["write.received key=list op=del from=ada", "converged"]);
+}

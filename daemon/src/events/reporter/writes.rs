@@ -35,6 +35,17 @@ pub(super) struct WriteLog {
     /// The number of new conflicts that didn't fit into `conflicts`,
     /// which has at most [`LOG_PENDING_MAX`] keys.
     more_conflicts: u64,
+    since_agreement: SinceAgreement,
+}
+
+/// What has happened since the last line about the members' agreement.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum SinceAgreement {
+    Nothing,
+    /// Only expired values were removed. The default log has no line for that, so it needs none for the
+    /// agreement that follows.
+    Expiry,
+    News,
 }
 
 impl WriteLog {
@@ -45,6 +56,19 @@ impl WriteLog {
             is_catching_up: false,
             conflicts: BTreeSet::new(),
             more_conflicts: 0,
+            since_agreement: SinceAgreement::News,
+        }
+    }
+
+    /// Records a write or a member's return, after which a reader waits for the members to agree.
+    pub(super) fn on_news(&mut self) {
+        self.since_agreement = SinceAgreement::News;
+    }
+
+    pub(super) fn on_expiry(&mut self) {
+        // Under load the last agreement may still be deferred, and the next one then replaces it.
+        if self.since_agreement == SinceAgreement::Nothing && self.throttle.next_deadline().is_none() {
+            self.since_agreement = SinceAgreement::Expiry;
         }
     }
 
@@ -85,7 +109,14 @@ impl WriteLog {
     }
 
     /// Logs `line` for a gossip event other than an applied write, subject to the rate limit.
-    pub(super) fn event(&mut self, now: Now, event: &Event, line: LogLine, replica: &Replica, names: &Names) {
+    pub(super) fn event(
+        &mut self,
+        now: Now,
+        event: &Event,
+        mut line: LogLine,
+        replica: &Replica,
+        names: &Names,
+    ) {
         let priority = match event {
             Event::CaughtUp { .. } => Priority::Urgent,
             Event::Converged { after, .. } if *after >= LONG_DIVERGENCE => Priority::Urgent,
@@ -97,6 +128,10 @@ impl WriteLog {
             Event::CaughtUp { .. } => self.is_catching_up = false,
             Event::Diverged { .. } => self.throttle.drop_convergence_line(),
             Event::Converged { .. } | Event::Partial { .. } => {
+                if self.since_agreement == SinceAgreement::Expiry {
+                    line = line.with_level(Level::Debug);
+                }
+                self.since_agreement = SinceAgreement::Nothing;
                 self.throttle.drop_convergence_line();
                 if !self.is_catching_up {
                     self.log_conflicts(now, replica, names);

@@ -238,7 +238,8 @@ events! {
         shared from: MemberNames [Author],
         shared keys: Vec<String> [Keys],
     };
-    /// Each write, also under load, with the `path` that it took.
+    /// Each write, also under load, with the `path` that it took; the only line for a removal of `expired`
+    /// values.
     WriteApplied = "write.applied", Debug, Private {
         private key: String [Subject, Keys],
         private origin: Option<String>,
@@ -250,6 +251,7 @@ events! {
         private effect: Option<Box<LoggedEffect>>,
         private from: Option<String> [Author],
         private unchanged: bool [IfSet],
+        private expired: bool [IfSet],
     };
     /// Concurrent writes have left several values on a key, the one `shown` and `also` others, or several
     /// `types`.
@@ -279,8 +281,8 @@ events! {
     /// Values of a key may have been hidden or shown again, because of a lease.
     LeaseToggled = "lease.toggled", Trace, Private { private key: String [Subject, Keys] };
     /// All members are known to hold the same state; `took` is the time since all were reachable, and in JSON
-    /// `after_ms` that since the first write that one of them was missing.
-    Converged = "converged", Info, Shared {
+    /// `after_ms` that since the first write that one of them was missing; `debug` after a mere expiry.
+    Converged = "converged", Info | Debug, Shared {
         shared members: usize,
         shared of: usize,
         shared keys: usize [Redundant],
@@ -288,8 +290,8 @@ events! {
         shared after_ms: Duration [Detail(1)],
         shared took_ms: Duration,
     };
-    /// The online members hold the same state, and these members are missing.
-    SyncPartial = "sync.partial", Info, Shared {
+    /// The online members hold the same state, and the `missing` ones are offline.
+    SyncPartial = "sync.partial", Info | Debug, Shared {
         shared members: usize,
         shared of: usize,
         shared missing: MemberNames,

@@ -250,6 +250,16 @@ fn a_set_that_arrives_after_its_deletion_is_shown_as_a_set() {
     assert_eq!(watched.receive(&[&two]), ["set two was one", "del was two by an unknown writer"]);
 }
 
+#[test]
+fn an_expiry_names_no_member() {
+    let mut watched = WatchedReplica::new(1);
+    watched.write(Op::Leased { term: LeaseDuration::Ms(1_000), op: Box::new(set("brief")) });
+    watched.replica.pass_time(NOW.plus_ms(60_000));
+    let (key, stored) = watched.replica.take_keys_hidden_or_shown_by_leases().into_iter().next().unwrap();
+    let seen = watched.feed.on_visibility_changed(NOW, &key, &stored, &watched.replica, &Names::default());
+    assert_eq!(Vec::from_iter(seen.iter().map(describe)), ["del was brief by an unknown writer"]);
+}
+
 const NOW: WallTime = WallTime::from_unix_ms(1_700_000_000_000);
 
 #[derive(Debug, Clone)]
