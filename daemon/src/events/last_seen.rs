@@ -2,14 +2,14 @@
 //! limits the age of an absence that a peer has reported. No protocol reads it. The time at which a member
 //! was first listed stands for its join, because a grant has no date.
 //!
-//! The file `last-seen` has two JSON objects with Unix milliseconds by member id. It is never synced, and a
-//! missing or damaged one loses only those times.
+//! The file `last-seen` has two JSON objects with Unix milliseconds by member id, and the members whose
+//! absence is logged. It is never synced. A missing or damaged one loses those times, and may repeat a line.
 
 use chinwag_base::{MemberState, Moment, NodeId, WallTime};
 use chinwag_membership::Membership;
 use chinwag_store::plain_file;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -26,6 +26,8 @@ const CONTACT_AGE_MAX: Duration = Duration::from_secs(3);
 struct Times {
     first_listed: BTreeMap<NodeId, u64>,
     last_seen: BTreeMap<NodeId, u64>,
+    #[serde(default)]
+    logged_offline: BTreeSet<NodeId>,
 }
 
 #[derive(Debug, Default)]
@@ -36,6 +38,7 @@ pub(crate) struct LastSeen {
     /// The time of the last save, and the members that were alive then.
     saved: (Moment, Vec<NodeId>),
     has_write_since_save: bool,
+    has_unsaved_absence: bool,
     writer: Option<JoinHandle<()>>,
 }
 
@@ -57,6 +60,16 @@ impl LastSeen {
     /// Whether the member may have gone long before `now`, because this node was asleep or cut off.
     pub(crate) fn is_long_ago(&self, member: &NodeId, now: WallTime) -> bool {
         self.unix_ms(member).is_some_and(|seen| now.unix_ms().saturating_sub(seen) > 60_000)
+    }
+
+    /// Whether the log's last word on the member, in any process, is that it is down or stopped.
+    pub(crate) fn is_logged_offline(&self, member: &NodeId) -> bool {
+        self.times.logged_offline.contains(member)
+    }
+
+    pub(crate) fn set_logged_offline(&mut self, member: NodeId, is_offline: bool) {
+        let members = &mut self.times.logged_offline;
+        self.has_unsaved_absence |= if is_offline { members.insert(member) } else { members.remove(&member) };
     }
 
     /// Records that the node has stored a write.
@@ -86,10 +99,14 @@ impl LastSeen {
         }
         let (saved_at, saved_alive) = &self.saved;
         let interval = if self.has_write_since_save { BUSY_SAVE_INTERVAL } else { IDLE_SAVE_INTERVAL };
-        let is_due = alive != *saved_alive || !alive.is_empty() && now.since(*saved_at) > interval;
+        let is_due = self.has_unsaved_absence
+            || alive != *saved_alive
+            || !alive.is_empty() && now.since(*saved_at) > interval;
         if is_due && self.writer.as_ref().is_none_or(JoinHandle::is_finished) {
             self.times.last_seen.retain(|id, _| membership.is_member(id));
             self.times.first_listed.retain(|id, _| membership.is_member(id));
+            self.times.logged_offline.retain(|id| membership.is_member(id));
+            self.has_unsaved_absence = false;
             self.saved = (now, alive);
             self.has_write_since_save = false;
             self.writer = self.save();

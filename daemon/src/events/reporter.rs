@@ -85,7 +85,7 @@ impl Reporter {
 
     /// Records the members that a starting node has stored, so that they aren't logged as new.
     pub(crate) fn start(&mut self, now: Moment, membership: &chinwag_membership::Membership) {
-        self.absences = Absences::new(now, membership);
+        self.absences = Absences::new(now, membership, &self.last_seen);
     }
 
     pub(crate) fn set_join_time(&mut self, join_time: JoinTime) {
@@ -209,25 +209,7 @@ impl Reporter {
             Event::Membership(Membership::Denied { peer, why }) if !is_or_was_member(node, peer) => {
                 self.events.count_refusal(why);
             }
-            Event::Membership(membership) => {
-                if let Membership::Alive { .. } = membership {
-                    self.writes.on_news();
-                }
-                if let Membership::Alive { id, .. } = membership {
-                    let seen = self.last_seen.unix_ms(id).unwrap_or(u64::MAX);
-                    self.absences.lengthen(now, id, Duration::from_millis(at.unix_ms().saturating_sub(seen)));
-                }
-                let mut line =
-                    Describer::new(&self.names, self.is_private).membership_event(membership, node);
-                if let LogEvent::MemberStopped { id, time, .. } | LogEvent::MemberDown { id, time, .. } =
-                    &mut line
-                {
-                    self.last_seen.sample(now, at, node.membership());
-                    *time = self.last_seen.is_long_ago(id, at).then_some(EARLIER);
-                }
-                let line = self.absences.describe(now, membership, line, node.membership(), &self.names);
-                self.events.emit_at(at, line);
-            }
+            Event::Membership(membership) => self.on_membership_event(now, at, membership, node),
             Event::Dht(record) => {
                 self.records.on_event((now, at), record, node);
                 // Lines about records share the rate limit of the writes.
@@ -238,6 +220,42 @@ impl Reporter {
         if let Event::Gossip(Gossip::Converged { .. } | Gossip::Partial { .. }) = event {
             self.absences.on_members_known(node.membership());
         }
+    }
+
+    fn on_membership_event(&mut self, now: Moment, at: WallTime, event: &Membership, node: &Node) {
+        if let Membership::Alive { id, .. } = event {
+            self.writes.on_news();
+            if let Some(seen) = self.last_seen.unix_ms(id) {
+                self.absences.lengthen(now, id, Duration::from_millis(at.unix_ms().saturating_sub(seen)));
+            }
+        }
+
+        let mut line = Describer::new(&self.names, self.is_private).membership_event(event, node);
+        if let LogEvent::MemberStopped { id, time, .. } | LogEvent::MemberDown { id, time, .. } = &mut line {
+            self.last_seen.sample(now, at, node.membership());
+            *time = self.last_seen.is_long_ago(id, at).then_some(EARLIER);
+        }
+        let line = self.absences.describe(now, event, line, node.membership(), &self.names);
+        self.log_member_line(at, line);
+    }
+
+    /// Logs one `member.down` for one absence, although a verdict may arrive again, as after a restart.
+    fn log_member_line(&mut self, at: WallTime, mut line: LogLine) {
+        match *line.event() {
+            LogEvent::MemberDown { id, .. } if self.last_seen.is_logged_offline(&id) => {
+                line = line.with_level(Level::Debug);
+            }
+            LogEvent::MemberDown { id, .. } | LogEvent::MemberStopped { id, .. } => {
+                self.last_seen.set_logged_offline(id, true);
+            }
+            LogEvent::MemberAlive { id, .. }
+            | LogEvent::MemberJoined { id, .. }
+            | LogEvent::MemberSuspect { id, .. } => {
+                self.last_seen.set_logged_offline(id, false);
+            }
+            _ => {}
+        }
+        self.events.emit_at(at, line);
     }
 
     /// Traces a frame that this node sends or receives. It isn't counted, because the count would depend on
@@ -256,6 +274,9 @@ impl Reporter {
         self.last_seen.sample(now, at, node.membership());
         if let Some(line) = self.absences.unreached_line(now, node.membership(), &self.names) {
             self.events.emit_at(at, line);
+        }
+        for line in self.absences.lines_of_expected_members(now, node.membership(), &self.names) {
+            self.log_member_line(at, line.into());
         }
         let open = self.events.open_warnings().into_iter();
         let ends = open.filter_map(|warning| self.warnings.line(at, warning, node, &self.names));

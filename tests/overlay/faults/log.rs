@@ -158,6 +158,8 @@ impl Reader<'_> {
         let fact = match entry.event.as_str() {
             "member.joined" | "member.alive" => self.member_fact(entry, State::Alive)?,
             "member.suspect" => self.member_fact(entry, State::Suspect)?,
+            // The detector has given no verdict on such a member.
+            "member.down" if bool_field(entry, "before_start") => return None,
             "member.down" => self.member_fact(entry, State::Down)?,
             "member.stopped" => self.member_fact(entry, State::Stopped)?,
             "member.left" | "member.evicted" => {

@@ -213,3 +213,27 @@ async fn overlay_recovers_all_writes_after_all_members_are_killed() {
         assert_eq!(elements.len(), 3);
     }
 }
+
+#[tokio::test]
+async fn the_hook_learns_of_a_member_that_does_not_return_from_a_power_cut() {
+    let env = TestEnv::new();
+    let file = env.path().join("hooked");
+    let hook = format!("echo $CHINWAG_NAME $CHINWAG_EVENT $CHINWAG_MEMBER >> {}", file.display());
+    let mut daemons =
+        env.overlay_with(["ada", "bob", "cleo"], &["--listen", "127.0.0.1:0", "--on-member", &hook]).await;
+    for daemon in &daemons {
+        daemon.pause();
+    }
+    for daemon in &mut daemons {
+        daemon.kill_9();
+    }
+    for daemon in &mut daemons[..2] {
+        daemon.restart().await;
+    }
+
+    chinwag_harness::eventually_with_timeout(3 * chinwag_harness::TIMEOUT, "the hook runs", async || {
+        let lines = std::fs::read_to_string(&file).unwrap_or_default();
+        ensure(lines.contains("ada member.down cleo"), || lines)
+    })
+    .await;
+}

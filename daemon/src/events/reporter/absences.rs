@@ -1,5 +1,6 @@
 //! Adds context to membership events: whether a member is new, and for how long it was missing.
 
+use crate::events::last_seen::LastSeen;
 use crate::events::names::Names;
 use crate::events::{LogEvent, LogLine};
 use chinwag_api::event::Level;
@@ -11,9 +12,12 @@ use std::time::Duration;
 /// The `time` of a line about something that has happened before this daemon could see it.
 pub(super) const EARLIER: &str = "earlier";
 
-/// A member loaded from disk that has been offline for less than this counts as online when this node
-/// stopped.
-const OFFLINE_AT_START_MIN: Duration = Duration::from_secs(1);
+/// How long other members must have answered after a start, until a member that hasn't is logged as down. The
+/// first connection makes this node dial all members again, and brings the peer's view of them.
+const START_GRACE: Duration = Duration::from_secs(10);
+
+/// No verdict follows a shorter silence, so such a figure has measured something else.
+const SILENCE_MIN: Duration = Duration::from_millis(100);
 
 /// How long after a member was found by its earlier record its current record may take to arrive.
 const CURRENT_RECORD_DELAY_MAX: Duration = Duration::from_secs(10);
@@ -25,8 +29,11 @@ pub(super) struct Absences {
     known: BTreeSet<NodeId>,
     /// Whether this node has just joined, so that the members it finds aren't new.
     is_newcomer: bool,
-    /// For each missing member: when its absence was noticed, and for how long it had been silent by then.
-    since: BTreeMap<NodeId, (Moment, Duration)>,
+    since: BTreeMap<NodeId, Absence>,
+    /// The stored members that were online when this node last ran, and have had no event since.
+    expected: BTreeSet<NodeId>,
+    /// Since when another member has been alive, while members are `expected`.
+    in_contact_since: Option<Moment>,
     /// The members that were loaded from disk, and have had no event since.
     unheard: BTreeSet<NodeId>,
     /// Whether the first attempt to connect to those members has ended.
@@ -37,15 +44,42 @@ pub(super) struct Absences {
     unlogged: BTreeSet<NodeId>,
 }
 
+/// The time in which a member doesn't answer.
+#[derive(Debug, Clone, Copy)]
+struct Absence {
+    noticed: Moment,
+    /// For how long the member had been silent by then, if this node knows that.
+    silent_before: Option<Duration>,
+    /// Whether this node has seen the member go. Otherwise it may have gone at any time before this start.
+    is_dated: bool,
+}
+
+impl Absence {
+    fn length(self, now: Moment) -> Option<Duration> {
+        Some(self.silent_before.filter(|_| self.is_dated)? + now.since(self.noticed))
+    }
+}
+
 impl Absences {
-    pub(super) fn new(now: Moment, membership: &Membership) -> Self {
+    pub(super) fn new(now: Moment, membership: &Membership, last_seen: &LastSeen) -> Self {
         let known: BTreeSet<NodeId> = membership.records().map(|record| record.id()).collect();
         let is_founder = membership.record().grant().is_by_root();
         let is_newcomer = !is_founder && known.iter().all(|id| *id == membership.me());
-        let offline =
-            membership.members(now).filter_map(|member| Some((member.id, (now, member.offline_for?))));
-        let since = offline.filter(|(_, (_, offline))| *offline >= OFFLINE_AT_START_MIN).collect();
-        Absences { unheard: known.clone(), known, is_newcomer, since, ..Absences::default() }
+        let mut absences = Absences { unheard: known.clone(), known, is_newcomer, ..Absences::default() };
+        for &id in absences.known.iter().filter(|id| **id != membership.me()) {
+            // Without the file of `last_seen`, nothing is listed, and each member may have been online.
+            let was_never_seen =
+                last_seen.first_listed_unix_ms(&id).is_some() && last_seen.unix_ms(&id).is_none();
+            if was_never_seen {
+                continue;
+            }
+            if last_seen.is_logged_offline(&id) {
+                absences.since.insert(id, Absence { noticed: now, silent_before: None, is_dated: true });
+            } else {
+                absences.expected.insert(id);
+            }
+        }
+        absences
     }
 
     /// Marks all current members as known after a join. Call this when this node has converged, and so has
@@ -56,8 +90,42 @@ impl Absences {
         }
     }
 
-    /// Returns the line about the stored members that this node's start has not reached, once. They get no
-    /// `member.down`, because the detector gives verdicts only on members that were online.
+    /// Returns `member.down` for each member that went while this node didn't run, as in a power cut. The
+    /// detector gives no verdict on a member that this process has never heard, so only the log has this.
+    pub(super) fn lines_of_expected_members(
+        &mut self,
+        now: Moment,
+        membership: &Membership,
+        names: &Names,
+    ) -> Vec<LogEvent> {
+        // If no member answers, this node's own network may have failed.
+        if self.expected.is_empty() || membership.alive_peers().next().is_none() {
+            self.in_contact_since = None;
+            return Vec::new();
+        }
+        if now.since(*self.in_contact_since.get_or_insert(now)) < START_GRACE {
+            return Vec::new();
+        }
+
+        let expected = std::mem::take(&mut self.expected).into_iter();
+        let down = expected.filter(|id| membership.state(id) == Some(MemberState::Down));
+        let line = |id| LogEvent::MemberDown {
+            name: names.label(&id),
+            id,
+            incarnation: None,
+            generation: None,
+            phi: None,
+            silent_ms: None,
+            by: None,
+            unverified: false,
+            time: Some(EARLIER),
+            before_start: true,
+            connection: None,
+        };
+        down.map(line).collect()
+    }
+
+    /// Returns the line about a start that has reached no member, once.
     pub(super) fn unreached_line(
         &mut self,
         now: Moment,
@@ -76,7 +144,7 @@ impl Absences {
             }
         }
         self.has_tried_all = true;
-        if missing.is_empty() {
+        if missing.is_empty() || membership.alive_peers().next().is_some() {
             return None;
         }
         Some(LogEvent::MemberUnreached { missing: names.labels(&missing) })
@@ -131,7 +199,7 @@ impl Absences {
             }
             LogEvent::MemberStopped { id, .. } => _ = self.begin_absence(now, id, membership),
             LogEvent::MemberDown { id, silent_ms, .. } => {
-                *silent_ms = Some(self.begin_absence(now, id, membership))
+                *silent_ms = self.begin_absence(now, id, membership)
             }
             _ => {}
         }
@@ -159,6 +227,7 @@ impl Absences {
     /// A member that has restarted unseen is found twice: by its first frame, while this node still has the
     /// record of the old process, and then by its current record.
     fn is_found_again(&mut self, now: Moment, id: &NodeId) -> bool {
+        self.expected.remove(id);
         if self.unheard.remove(id) || self.since.contains_key(id) {
             self.found.insert(*id, now);
             return false;
@@ -166,28 +235,33 @@ impl Absences {
         self.found.remove(id).is_some_and(|found| now.since(found) <= CURRENT_RECORD_DELAY_MAX)
     }
 
-    /// Marks a member as missing, and returns for how long it has been silent.
-    fn begin_absence(&mut self, now: Moment, id: &NodeId, membership: &Membership) -> Duration {
+    /// Marks a member as missing, and returns for how long it has been silent, if that is known.
+    fn begin_absence(&mut self, now: Moment, id: &NodeId, membership: &Membership) -> Option<Duration> {
+        let is_dated = self.known.contains(id) && !self.unheard.contains(id);
+        self.expected.remove(id);
         self.known.insert(*id);
         self.unheard.remove(id);
         self.found.remove(id);
         // In a large overlay a live member that this node doesn't probe may be silent for long.
         let heard =
             membership.member(now, id).filter(|member| member.observed).and_then(|member| member.heard);
-        let (at, silent) = *self.since.entry(*id).or_insert((now, heard.unwrap_or_default()));
-        silent + now.since(at)
+        let absence =
+            self.since.entry(*id).or_insert(Absence { noticed: now, silent_before: heard, is_dated });
+        // After a pause of this node, the member's old frames arrive together with the verdict.
+        absence.length(now).filter(|silent| *silent >= SILENCE_MIN)
     }
 
     /// Extends a member's absence to the time for which it was `unseen`, which includes this node's downtime.
     pub(super) fn lengthen(&mut self, now: Moment, id: &NodeId, unseen: Duration) {
-        self.since
-            .entry(*id)
-            .and_modify(|(at, silent)| *silent = unseen.saturating_sub(now.since(*at)).max(*silent));
+        if let Some(absence) = self.since.get_mut(id) {
+            let before = unseen.saturating_sub(now.since(absence.noticed));
+            absence.silent_before = absence.silent_before.max(Some(before));
+        }
     }
 
     /// Marks a member as no longer missing, and returns the length of its absence.
     fn end_absence(&mut self, now: Moment, id: &NodeId) -> Option<Duration> {
-        self.since.remove(id).map(|(at, silent)| silent + now.since(at))
+        self.since.remove(id)?.length(now)
     }
 }
 

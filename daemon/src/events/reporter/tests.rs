@@ -96,23 +96,26 @@ impl World {
         world
     }
 
-    /// Kills cleo, and starts her again with the stored records of the others.
-    fn restart_cleo(&mut self) {
+    /// Kills a host, and starts it again with the stored records of the others.
+    fn restart(&mut self, host: usize) {
+        let old = self.hosts.core(host).unwrap().membership();
         let mut recovered = Recovered::default();
-        for host in 0..CLEO {
-            let record = self.hosts.core(CLEO).unwrap().membership().record_of(&self.hosts.id(host));
-            let stored = StoredMember { record: record.unwrap().clone(), offline_for: Duration::ZERO };
-            recovered.members.members.push(stored);
-            self.links.remove(&(CLEO, host));
+        for other in (0..NAMES.len()).filter(|other| *other != host) {
+            let record = old.record_of(&self.hosts.id(other)).unwrap().clone();
+            // The file isn't written at each return, so this time may be out of date.
+            recovered.members.members.push(StoredMember { record, offline_for: 2 * SECOND });
+            self.links.remove(&(host, other));
         }
-        let (config, mut me) = settings(CLEO);
-        me.generation = Generation::new(2);
-        self.reporters[CLEO] = Reporter::new(me.keypair.id(), me.name.clone(), EventSink::in_memory(), false);
+        let (config, mut me) = settings(host);
+        me.generation = Generation::new(self.hosts.now().as_millis());
+        let mut reporter = Reporter::new(me.keypair.id(), me.name.clone(), EventSink::in_memory(), false);
+        reporter.last_seen = std::mem::take(&mut self.reporters[host].last_seen);
         let node = Node::new(config, me, recovered, 0, self.hosts.now());
-        self.reporters[CLEO].start(self.hosts.now(), node.membership());
-        self.reporters[CLEO].learn_names(node.membership());
-        self.start(CLEO, node);
-        self.on_event(CLEO, ScheduledEvent::Second);
+        reporter.start(self.hosts.now(), node.membership());
+        reporter.learn_names(node.membership());
+        self.reporters[host] = reporter;
+        self.start(host, node);
+        self.on_event(host, ScheduledEvent::Second);
     }
 
     fn wall(&self) -> WallTime {
@@ -592,10 +595,10 @@ fn a_start_logs_the_members_that_it_does_not_reach_once() {
     for (is_cut, expected) in [(false, vec![]), (true, vec!["member.unreached missing=ada,bob"])] {
         let mut world = World::new();
         world.is_cut = is_cut;
-        world.restart_cleo();
+        world.restart(CLEO);
         world.run(20 * SECOND);
         let mut lines = world.lines(CLEO, WallTime::default());
-        lines.retain(|line| line.starts_with("member.unreached"));
+        lines.retain(|line| line.starts_with("member.unreached") || line.starts_with("member.down"));
         assert_eq!(lines, expected);
     }
 }
@@ -653,4 +656,46 @@ fn the_removal_of_an_expired_element_is_not_logged_but_a_delete_before_the_expir
     world.write(0, vec![Op::Delete { key: key(), kind: None }]);
     world.run(2 * SECOND);
     world.assert_logs(CLEO, since, &["write.received key=list op=del from=ada", "converged"]);
+}
+
+#[test]
+fn a_member_that_a_power_cut_has_ended_is_down_once_and_no_figure_is_invented() {
+    let mut world = World::new();
+    let member_lines = |world: &World| {
+        let lines = world.lines(0, WallTime::default()).into_iter();
+        Vec::from_iter(lines.filter(|line| line.starts_with("member.")))
+    };
+    world.is_cut = true;
+    world.restart(0);
+    world.restart(1);
+    world.run(60 * SECOND);
+    let down = "member.down name=cleo time=earlier before_start=true";
+    assert_eq!(member_lines(&world), ["member.alive name=bob", down]);
+
+    world.restart(0);
+    world.run(60 * SECOND);
+    assert_eq!(member_lines(&world), ["member.alive name=bob"]);
+}
+
+#[test]
+fn each_absence_has_one_line_however_many_verdicts_arrive() {
+    let mut world = World::new();
+    for _ in 0..2 {
+        let since = world.wall();
+        world.is_cut = true;
+        world.run(20 * SECOND);
+        let again = Membership::Down {
+            id: world.hosts.id(CLEO),
+            name: "cleo".parse().unwrap(),
+            generation: Generation::new(1),
+            incarnation: chinwag_base::Incarnation::new(9),
+            by: world.hosts.id(1),
+            phi: 8.0,
+            unverified: false,
+        };
+        world.perform(0, Output::Event(Event::Membership(again)));
+        world.is_cut = false;
+        world.run(60 * SECOND);
+        assert_eq!(world.lines(0, since).concat().matches("member.down").count(), 1);
+    }
 }

@@ -61,7 +61,7 @@ events! {
         private unstable: bool [Routine, IfSet],
         shared away_ms: Option<Duration> [Detail(1)],
     };
-    /// This daemon has started, and the `missing` members have not answered, though they hadn't stopped.
+    /// This daemon has started, and no member has answered, though the `missing` ones hadn't stopped.
     MemberUnreached = "member.unreached", Info, Shared { shared missing: MemberNames };
     /// A member has other tags.
     MemberTagged = "member.tagged", Info, Private [RunsHook, CommonFact] {
@@ -84,17 +84,19 @@ events! {
     };
     /// A member is declared down after being `silent`; `unverified` if too few other members could confirm
     /// that. With `connection=refused`, its address has refused a connection of this daemon or of a prober,
-    /// so phi rises without a wait.
-    MemberDown = "member.down", Warn, Shared [RunsHook, CommonFact] {
+    /// so phi rises without a wait. With `before_start`, it was online when this daemon last ran, and has not
+    /// answered since, while others have. `debug` if this absence was logged already.
+    MemberDown = "member.down", Warn | Debug, Shared [RunsHook, CommonFact] {
         shared name: String [Subject],
         shared id: NodeId [Id],
         private incarnation: Option<u64> [Measured],
         private generation: Option<Generation>,
-        shared phi: f64 [Measured, Detail(2)],
+        shared phi: Option<f64> [Measured, Detail(2)],
         shared silent_ms: Option<Duration> [Detail(3)],
-        shared by: String [Measured, Detail(1)],
+        shared by: Option<String> [Measured, Detail(1)],
         shared unverified: bool [IfSet],
         shared time: Option<Word>,
+        shared before_start: bool [IfSet],
         shared connection: Option<Word>,
     };
     /// The link to a member was silent `count` times in ten minutes, for `mean` on average; the member is now
