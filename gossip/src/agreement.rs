@@ -7,6 +7,9 @@
 //!
 //! An offline member never counts as agreeing, even if it has acknowledged all local writes: it may have
 //! unsent writes of its own.
+//!
+//! After a pause, a node first reads the writes and summaries that have waited in its connections. They may
+//! show an agreement that has long ended. So it reports none until it has completed a new exchange.
 
 use crate::Event;
 use crate::context::Context;
@@ -58,6 +61,8 @@ pub(crate) struct Agreement {
     fewest_agreeing: usize,
     /// The earliest time of the next `Partial` event.
     partial_from: Moment,
+    /// The end of a pause of this process, until an exchange that began after it has completed.
+    resumed_at: Option<Moment>,
 }
 
 /// The result of the last comparison of the members' states with the local state.
@@ -100,6 +105,7 @@ impl Agreement {
             has_unreported_change: false,
             fewest_agreeing: 1,
             partial_from: now,
+            resumed_at: None,
         }
     }
 
@@ -144,6 +150,19 @@ impl Agreement {
         has_grown
     }
 
+    pub(crate) fn on_resumed(&mut self, now: Moment) {
+        self.resumed_at = Some(now);
+        self.reachable_at = now;
+    }
+
+    pub(crate) fn resumed_at(&self) -> Option<Moment> {
+        self.resumed_at
+    }
+
+    pub(crate) fn on_exchanged_after_pause(&mut self) {
+        self.resumed_at = None;
+    }
+
     pub(crate) fn on_member_reachable(&mut self, now: Moment) {
         self.reachable_at = now;
     }
@@ -169,8 +188,10 @@ impl Agreement {
         let agreeing = self.in_sync.len() + 1;
         let online = members.alive_others() + 1;
         let since = if let Status::Differing { since } = before { since } else { now };
+        let would_be_news = has_changed || self.is_differing() || agreeing > self.fewest_agreeing;
+        let may_be_outdated = self.resumed_at.is_some() && online > 1 && would_be_news;
         // An online member whose state is unknown counts as different.
-        self.status = if !members.are_known() || agreeing < online {
+        self.status = if !members.are_known() || agreeing < online || may_be_outdated {
             Status::Differing { since }
         } else if members.count() == 1 {
             Status::Alone

@@ -142,6 +142,7 @@ impl Core for Gossip {
         match input {
             Input::Tick => self.on_tick(),
             Input::Message { from, message } => self.on_message(from, message),
+            Input::Resumed => self.agreement.on_resumed(cx.now()),
             Input::PeerUp { peer } => self.on_peer_up(peer),
             Input::ConnectionReplaced { peer } => {
                 if state.peers().contains_key(&peer) {
@@ -253,6 +254,11 @@ impl Gossip {
         let has_changed = self.propagate_local_change();
         let Gossip { cx, state, .. } = self;
         self.catch_up.finish_if_over(cx, state);
+        if let Some(resumed) = self.agreement.resumed_at()
+            && state.peers().keys().any(|peer| self.anti_entropy.has_exchanged_since(*peer, resumed))
+        {
+            self.agreement.on_exchanged_after_pause();
+        }
         self.agreement.update_status(cx, state, has_changed);
         self.checkpoints.write_due(cx, state.replica_mut(), self.anti_entropy.is_fetching_log());
         let by_leases = state.replica_mut().take_keys_hidden_or_shown_by_leases();

@@ -40,6 +40,8 @@ pub enum Input {
     PeerUp {
         peer: NodeId,
     },
+    /// This process has not run for a while, so the messages that now arrive may be old.
+    Resumed,
     /// Another connection to a connected peer has taken over, so the messages in flight may be lost or late.
     /// The peer is still the same process, and its known clock remains valid.
     ConnectionReplaced {

@@ -229,6 +229,9 @@ impl Reporter {
                 self.absences.lengthen(now, id, Duration::from_millis(at.unix_ms().saturating_sub(seen)));
             }
         }
+        if let Membership::SelfStalled { ms, .. } = event {
+            self.writes.on_resumed(Duration::from_millis(*ms));
+        }
 
         let mut line = Describer::new(&self.names, self.is_private).membership_event(event, node);
         if let LogEvent::MemberStopped { id, time, .. } | LogEvent::MemberDown { id, time, .. } = &mut line {

@@ -216,3 +216,28 @@ fn convergence_since_requires_a_fresh_exchange_with_each_member() {
     assert_eq!(world.gossip(0).convergence_since(since), Convergence::All);
     assert!(world.read(0, "k").is_some());
 }
+
+#[test]
+fn frames_that_have_waited_during_a_pause_prove_no_convergence() {
+    let mut world = World::new(2, 1);
+    world.run(5 * SECOND);
+    world.stop(1);
+    world.write(0, vec![set("early", "v")]);
+    world.run(3 * SECOND);
+    // The next write is still on its way when the first one is read.
+    let latency_us = std::mem::replace(&mut world.conditions.latency_us, 1_000_000..=1_000_000);
+    world.write(0, vec![set("late", "v")]);
+    world.run(SECOND / 10);
+
+    world.events.clear();
+    world.hosts.feed(1, Input::Resumed);
+    world.resume(1);
+    world.run(SECOND / 2);
+    let is_converged = |event: &Event| matches!(event, Event::Converged { .. });
+    assert!(world.read(1, "early").is_some() && world.read(1, "late").is_none());
+    assert_eq!(world.count(is_converged), 0);
+
+    world.conditions.latency_us = latency_us;
+    world.run(10 * SECOND);
+    assert_eq!(world.count(is_converged), 2);
+}

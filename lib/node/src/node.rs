@@ -59,6 +59,9 @@ pub struct Node {
 /// Time after which a member that keeps a client waiting is probed, or dialled if it is absent.
 /// The turn of its next observer may be seconds away.
 const AWAITED_PROBE_DELAY: Duration = Duration::from_millis(500);
+/// After such a pause of this process, the waiting frames count as old. A shorter one is like a delay of the
+/// network, and on a busy machine it would keep postponing the report of convergence.
+const OUTDATING_PAUSE_MS_MIN: u64 = 1_000;
 /// Mixed into gossip's random seed, so that gossip and membership don't draw the same jitter.
 const GOSSIP_SEED_MASK: u64 = 0x9e37_79b9_7f4a_7c15;
 
@@ -670,7 +673,7 @@ impl Node {
             while let Some(output) = self.membership.poll_output() {
                 is_idle = false;
                 let has_access_changed = matches!(output, chinwag_membership::Output::AccessChanged);
-                self.membership_output(output);
+                self.membership_output(now, output);
                 if has_access_changed {
                     self.review_peers(now);
                 }
@@ -696,7 +699,7 @@ impl Node {
         }
     }
 
-    fn membership_output(&mut self, output: chinwag_membership::Output) {
+    fn membership_output(&mut self, now: Moment, output: chinwag_membership::Output) {
         use chinwag_membership::Output as From;
         let output = match output {
             From::Send { to, lane, message } => return self.send([to], lane, &Frame::Membership(message)),
@@ -711,7 +714,14 @@ impl Node {
             From::AccessChanged => Output::AccessChanged,
             From::ShutdownReady => Output::ShutdownReady,
             From::Reply { request, reply } => Output::Reply { request, reply: Reply::Membership(reply) },
-            From::Event(event) => Output::Event(Event::Membership(event)),
+            From::Event(event) => {
+                if let chinwag_membership::Event::SelfStalled { ms, .. } = event
+                    && ms >= OUTDATING_PAUSE_MS_MIN
+                {
+                    self.gossip.handle(now, chinwag_gossip::Input::Resumed);
+                }
+                Output::Event(Event::Membership(event))
+            }
         };
         self.outputs.push_back(output);
     }

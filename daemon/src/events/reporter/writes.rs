@@ -65,6 +65,15 @@ impl WriteLog {
         self.since_agreement = SinceAgreement::News;
     }
 
+    /// Drops a deferred line about an agreement, if a `pause` of this process has made it old.
+    pub(super) fn on_resumed(&mut self, pause: Duration) {
+        // The rate limit itself delays a line by a second or two.
+        const HARMLESS_PAUSE_MAX: Duration = Duration::from_secs(2);
+        if pause > HARMLESS_PAUSE_MAX {
+            self.throttle.drop_convergence_line();
+        }
+    }
+
     pub(super) fn on_expiry(&mut self) {
         // Under load the last agreement may still be deferred, and the next one then replaces it.
         if self.since_agreement == SinceAgreement::Nothing && self.throttle.next_deadline().is_none() {
