@@ -27,9 +27,11 @@ pub(crate) static VERSION: OnceLock<&str> = OnceLock::new();
 Exit codes:
     0  success                  5  timed out
     1  no, or --wait not met    6  --if not met, or the key exists
-    2  usage error              7  not found, but members are offline
-    3  no daemon is reachable  70  internal error
-    4  refused                130  interrupted")]
+    2  usage error              7  unknown: members are offline or not ready
+    3  no daemon answers       70  internal error
+    4  refused                130  interrupted
+
+A refused write is not stored. After 3, 5 or 130, a write may be stored.")]
 pub(crate) struct Cli {
     #[command(flatten)]
     pub(crate) global: Global,

@@ -186,6 +186,18 @@ impl Engine {
         self.request(|reply| Command::Call(Box::new(move |request| build_input(request).into()), reply)).await
     }
 
+    /// Like [`Engine::call`], for a write. Once the driver has it, a missing reply is no refusal.
+    pub(crate) async fn call_write<I: Into<Input>>(
+        &self,
+        build_input: impl FnOnce(RequestId) -> I + Send + 'static,
+    ) -> Result<Reply, Failure> {
+        let (reply, receiver) = oneshot::channel();
+        self.send(Command::Call(Box::new(move |request| build_input(request).into()), reply))?;
+        receiver
+            .await
+            .map_err(|_| Failure::new(Kind::Gone, "the daemon stopped before it answered").after_write())
+    }
+
     /// Sends a command that has a reply channel, and waits for the reply.
     pub(crate) async fn request<T>(
         &self,
@@ -234,6 +246,19 @@ impl Engine {
             tokio::time::sleep(STORED_POLL_INTERVAL).await;
         }
         Ok(())
+    }
+
+    /// Like [`Engine::persist_members`], after a change of the access list. The change applies and spreads
+    /// even if this fails, so the error is no refusal.
+    pub(crate) async fn persist_access_change(&self, unstored: &str) -> Result<(), Failure> {
+        let Err(failure) = self.persist_members(unstored).await else { return Ok(()) };
+        if failure.kind != Kind::Storage {
+            return Err(failure.after_write());
+        }
+        let mut unmet = Failure::new(Kind::WaitNotMet, failure.message);
+        unmet.because = failure.because;
+        unmet.tries = failure.tries;
+        Err(unmet)
     }
 
     /// Waits until `peers` have stored this member and its access list, for `timeout` at most.

@@ -186,14 +186,20 @@ impl DelArgs {
             _ if self.no_undo => failure,
             Kind::Storage | Kind::Busy => failure.hint("add --no-undo to delete without saving"),
             // Without a reply, the daemon may have applied the write.
-            Kind::Gone | Kind::Timeout | Kind::Interrupted | Kind::Leaving => {
+            Kind::Gone | Kind::Timeout | Kind::Interrupted => {
                 failure.hint("chinwag data snapshots    lists the undo, if anything was deleted")
             }
             _ => failure,
         };
         Err(match keys.len() {
             0 | 1 => failure,
-            _ => failure.because(format!("{} may be left", text::count(left.len() as u64, "key"))),
+            all => {
+                let deleted = text::thousands((all - left.len()) as u64);
+                failure.because(format!(
+                    "{deleted} deleted; {} may be left",
+                    text::count(left.len() as u64, "key")
+                ))
+            }
         })
     }
 

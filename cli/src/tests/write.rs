@@ -69,3 +69,40 @@ async fn a_flag_key_accepts_on_or_off_and_a_ttl_only_with_on() {
     assert_eq!(env.chinwag(&["set", "k", "off", "--flag", "--ttl", "1m"]).await.exit, "2");
     assert!(env.fakes[0].requests().is_empty());
 }
+
+#[tokio::test]
+async fn no_command_calls_a_write_refused_whose_answer_is_lost_or_unreadable() {
+    for answer in ["", "HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\n{}"] {
+        let env = TestEnv::with_daemon(move |_| FakeResponse::Raw(answer.into()));
+        let file = env.dir.path().join("input");
+        std::fs::write(&file, r#"{"op":"incr","key":"n","by":1}"#).unwrap();
+        for line in [
+            "set k v",
+            "incr n",
+            "sadd s a",
+            "srem s a",
+            "del k",
+            "history k --clear",
+            "data batch FILE",
+            "data import FILE",
+            "data restore latest k",
+            "dht put k v",
+            "dht del k",
+            "file put FILE",
+            "file rm f",
+            "file restore f",
+            "services add web --port 80",
+            "services rm web",
+            "grant bob --role admin",
+            "evict bob --yes",
+        ] {
+            let words =
+                line.split(' ').map(|word| if word == "FILE" { file.to_str().unwrap() } else { word });
+            let result = env.chinwag(&Vec::from_iter(words)).await;
+            assert!(
+                result.exit == "3" && result.err.contains("the write may be stored"),
+                "{line}: {result:?}"
+            );
+        }
+    }
+}

@@ -424,3 +424,25 @@ async fn every_endpoint_that_writes_refuses_a_precondition_header() {
     let large = "x".repeat(4 << 20);
     assert_eq!(http_with_header(&ada, "PUT", "/v1/files/large", "If-None-Match: *", &large).await.0, 400);
 }
+
+#[tokio::test]
+async fn a_stop_during_a_wait_is_no_refusal_for_the_library_or_over_http() {
+    let dir = tempfile::tempdir().unwrap();
+    let (ada, bob) = start_pair(&dir).await;
+    bob.stop().await;
+    let library = async { ada.incr("visits", 1).wait(Wait::All).timeout(MINUTE).await.err() };
+    let key = http_error(&ada, "PUT", "/v1/keys/k?wait=all&timeout_ms=60000", "v");
+    let put = r#"{"op":"set","key":"r","value":"v","wait":2,"timeout_ms":60000}"#;
+    let record = http_error(&ada, "POST", chinwag_api::paths::DHT_WRITE, put);
+    let stop = async {
+        wait_until(async || ada.keys("*").await.unwrap().len() == 2).await;
+        wait_until(async || http(&ada, "GET", "/v1/dht/records", "").await.1.contains(r#""key":"r""#)).await;
+        ada.state().engine().await.unwrap().stop(crate::engine::StopMode::Stop).await;
+    };
+
+    let (library, key, record, ()) = tokio::join!(library, key, record, stop);
+    for error in [library, key, record].map(Option::unwrap) {
+        assert!(error.kind == ErrorKind::Gone && error.to_string().contains("may be stored"), "{error:?}");
+    }
+    ada.stop().await;
+}

@@ -13,7 +13,7 @@ use std::time::Duration;
 ///
 /// # Errors
 /// After `wait_not_met` the write **is applied**, but fewer members have confirmed it than
-/// [`wait`](Self::wait) requires. It keeps spreading, so don't repeat it. After `leaving`, the node has
+/// [`wait`](Self::wait) requires. It keeps spreading, so don't repeat it. After `gone`, the node has
 /// stopped during the write, which may be applied.
 ///
 /// After any other error nothing is written: `wrong_kind` if the key has another type, `condition_failed`,

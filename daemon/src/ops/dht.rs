@@ -52,8 +52,8 @@ pub(crate) async fn write(state: &State, request: DhtWrite) -> Result<DhtWritten
     let ask = RecordOp::Put { key, edit, expires, quorum: owners.quorum(request.wait, request.timeout_ms)? };
     let replies = ask_routed(&engine, ask, routing).await?;
     // Members may have returned, or gone offline, during the wait.
-    let owners = Owners::of(&engine, replies.key.clone()).await?;
-    let (changed, holders, met) = match replies.stored() {
+    let owners = Owners::of(&engine, replies.key.clone()).await.map_err(Failure::after_write)?;
+    let (changed, holders, met) = match replies.written() {
         Ok((holders, has_quorum)) => (true, holders, has_quorum),
         // The key to delete is absent, and all members that may hold it were asked.
         Err(failure) if failure.kind == Kind::NoSuchKey => (false, 0, true),
@@ -188,7 +188,7 @@ pub(crate) async fn put_blob(state: &State, bytes: &[u8], query: DhtBlobQuery) -
     let quorum = owners.quorum_for_blob(query.wait, query.timeout_ms)?;
     let ask = RecordOp::PutBlob { bytes: blob, expires, quorum };
     let replies = ask_routed(&engine, ask, routing).await?;
-    let (holders, has_quorum) = replies.stored()?;
+    let (holders, has_quorum) = replies.written()?;
     if !has_quorum {
         let holders = owners.stored_count(holders);
         let message = format!("the blob {hash} is saved, but on {holders} of {} owners", owners.full_count());

@@ -61,12 +61,17 @@ pub(crate) async fn evict(state: &State, request: EvictRequest) -> Result<Evicte
         engine.send(Command::Input(Input::AccessChanges(changes).into()))?;
     }
     let peers = move |membership: &Membership| membership.connected().filter(|peer| *peer != id).collect();
-    let (informed, connected) =
-        engine.await_receipts(peers, if dry_run { Duration::ZERO } else { ACK_TIMEOUT }).await?;
+    let (informed, connected) = if dry_run {
+        engine.await_receipts(peers, Duration::ZERO).await?
+    } else {
+        engine.await_receipts(peers, ACK_TIMEOUT).await.map_err(|error| Failure::from(error).after_write())?
+    };
     let after_ms = started.elapsed().as_millis() as u64;
     if !dry_run {
         engine
-            .persist_members(&format!("{name} is evicted, but this machine could not store the eviction"))
+            .persist_access_change(&format!(
+                "{name} is evicted, but this machine could not store the eviction"
+            ))
             .await?;
         // The catalog ignores the keys of a former member, so the eviction is complete even if this daemon
         // can't write.

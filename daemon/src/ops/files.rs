@@ -114,9 +114,10 @@ pub(crate) async fn remove(
             };
             Ok::<_, Failure>((plan(replica, &wanted), offline_names(node, reporter)))
         });
-        let (ops, mut offline) = planned.await??;
+        let failed = move |failure: Failure| if has_removed { failure.after_write() } else { failure };
+        let (ops, mut offline) = planned.await.map_err(|error| failed(error.into()))??;
         if !ops.is_empty() {
-            lacking = commit(state, ops, Wait::Online, Some(NAME_TIMEOUT)).await?.lacking;
+            lacking = commit(state, ops, Wait::Online, Some(NAME_TIMEOUT)).await.map_err(failed)?.lacking;
             has_removed = true;
         } else if has_removed {
             offline.extend(
@@ -125,7 +126,7 @@ pub(crate) async fn remove(
             offline.sort();
             offline.dedup();
             let until = (!query.purge).then(|| clock::wall().plus_ms(REMOVED_FILE_TTL_MS).unix_ms());
-            let delay = if query.purge { delayed_collection(&engine).await? } else { None };
+            let delay = if query.purge { delayed_collection(&engine).await.map_err(failed)? } else { None };
             let delayed_by = delay.map(|(_, names)| names).unwrap_or_default();
             return Ok(FileRemoved {
                 name: name.into(),

@@ -100,12 +100,16 @@ pub(crate) async fn grant(state: &State, request: GrantRequest) -> Result<GrantR
             .hint(format!("chinwag evict {name}, and then chinwag invite")));
     }
     engine.send(Command::Input(Input::AccessChanges(access_changes).into()))?;
-    engine.send(Command::Input(Input::Wanted(vec![id]).into()))?;
+    // Without this dial, the member only learns of its grant later.
+    let _full = engine.send(Command::Input(Input::Wanted(vec![id]).into()));
     engine
-        .persist_members(&format!("the change for {name} applies, but this machine could not store it"))
+        .persist_access_change(&format!("the change for {name} applies, but this machine could not store it"))
         .await?;
     let signer = grant.signer();
-    let by = engine.query(move |_, reporter, _| reporter.name(&signer)).await?;
+    let by = engine
+        .query(move |_, reporter, _| reporter.name(&signer))
+        .await
+        .map_err(|error| Failure::from(error).after_write())?;
     Ok(grant_row(name, &grant, by))
 }
 

@@ -296,7 +296,7 @@ impl<'a> Import<'a> {
             let at = positions[failure.op.unwrap_or(0)];
             if failure.kind != Kind::ConditionFailed || self.query.existing == Existing::Fail {
                 let mut failure = batch[at].refusal(failure);
-                if batch.len() > 1 {
+                if batch.len() > 1 && !matches!(failure.kind, Kind::Gone | Kind::Timeout) {
                     failure.because.push(format!("lines {} to {} were not written", first.line, last.line));
                 }
                 return Err(failure);

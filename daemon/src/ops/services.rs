@@ -53,13 +53,16 @@ pub(crate) async fn probe_and_register(
         .collect();
     let results: Vec<CheckResult> = join_all(probes).await.into_iter().flatten().collect();
     store_registration(state, &id, registration, results).await?;
-    let me = state.engine().await?.id();
-    let catalog = catalog::current_or_partial(state).await?;
+    let me = state.engine().await.map_err(Failure::after_write)?.id();
+    let catalog = catalog::current_or_partial(state).await.map_err(Failure::after_write)?;
     let instance =
         catalog.instances.iter().find(|instance| instance.member_id == me && instance.service.id == id);
     instance.cloned().ok_or_else(|| {
-        Failure::new(Kind::Busy, format!("{id} was registered, but another request has removed it at once"))
-            .hint("chinwag services")
+        Failure::new(
+            Kind::NoSuchService,
+            format!("{id} was registered, but another request has removed it at once"),
+        )
+        .hint("chinwag services")
     })
 }
 
@@ -130,9 +133,12 @@ async fn change(
     state.events().emit(event);
     changes.into_iter().for_each(|change| log_status(state, change));
     publish(state, &registry).await.map(drop).map_err(|failure| {
-        failure.because(
-            "the change is saved on this machine, but no member sees it yet; the daemon keeps trying",
-        )
+        // The registry has the change, so this is no refusal.
+        let message =
+            "the change is saved on this machine, but is not published yet; the daemon keeps trying";
+        let mut unpublished = Failure::new(Kind::WaitNotMet, message).because(failure.message);
+        unpublished.tries = failure.tries;
+        unpublished
     })
 }
 

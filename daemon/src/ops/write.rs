@@ -25,7 +25,7 @@ use std::time::Duration;
 ///
 /// # Errors
 /// If the write is refused; nothing is written then. A wait that times out is not an error: see
-/// [`WriteReply::met`].
+/// [`WriteReply::met`]. After `gone`, the write may be stored.
 pub(crate) async fn write(state: &State, batch: Batch) -> Result<WriteReply, Failure> {
     let Batch { ops, wait, timeout, has_undo, undo_file, requested } = batch;
     let with_requested_index = |mut failure: Failure| {
@@ -69,7 +69,7 @@ pub(crate) async fn commit(
     }
     let wait_until = timeout.map(|timeout| clock::now() + timeout);
     let input = move |request| gossip::Input::Write { request, ops, wait, wait_until };
-    let Reply::Gossip(gossip::Reply::Written(result)) = engine.call(input).await? else {
+    let Reply::Gossip(gossip::Reply::Written(result)) = engine.call_write(input).await? else {
         unreachable!("`Write` is answered by `Written`")
     };
     match result.map_err(write_failure) {

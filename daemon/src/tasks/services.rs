@@ -68,7 +68,7 @@ impl Repairs {
             Err(failure) => {
                 self.not_before = Instant::now() + RETRY_DELAY;
                 self.due = Some(self.not_before);
-                if !was_failing && failure.kind != Kind::Leaving {
+                if !was_failing && !matches!(failure.kind, Kind::Leaving | Kind::Gone) {
                     state.events().emit(LogEvent::ServiceUnpublished { why: failure.message });
                 }
             }

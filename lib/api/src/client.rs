@@ -194,7 +194,7 @@ impl Client {
     /// After an error reply, nothing is written. After a transport error, the write may have been applied.
     pub async fn write(&self, request: &WriteRequest) -> Result<WriteReply, Failure> {
         let wait_ms = request.timeout_ms.or(request.wait.map(|_| chinwag_base::limits::WAIT_DEFAULT_MS));
-        self.post(paths::WRITE, request, self.timeout_for(wait_ms)).await
+        self.post_write(paths::WRITE, request, self.timeout_for(wait_ms)).await
     }
 
     /// Creates an overlay.

@@ -15,11 +15,11 @@ pub enum Exit {
     /// The command line, the request or the daemon's configuration is invalid.
     /// A service manager must not restart the daemon.
     Usage = 2,
-    /// No daemon could be reached.
+    /// No daemon could be reached, or it ended before it answered. In that case a write may be stored.
     Unreachable = 3,
-    /// The daemon refused the request.
+    /// The daemon refused the request. A refused write was not stored.
     Refused = 4,
-    /// The request timed out.
+    /// The request timed out. A write may be stored.
     Timeout = 5,
     /// The condition of a conditional write is false, so nothing was written.
     Unmet = 6,
@@ -240,6 +240,19 @@ impl Failure {
         };
         Failure::new(Kind::Inconclusive, format!("{what}: not found here; {names} could not be asked"))
             .hint("chinwag members")
+    }
+
+    /// Marks an error that came after a write was passed on, so that the write may be stored. Such an error
+    /// is never a refusal, because a client may repeat a refused write.
+    #[must_use]
+    pub fn after_write(mut self) -> Self {
+        const NOTE: &str = "the write may be stored, so check that before you repeat it";
+        if self.exit() == Exit::Refused {
+            self.kind = if self.kind == Kind::Busy { Kind::Timeout } else { Kind::Gone };
+            self.exit = self.kind.exit().code();
+            self.tries.retain(|hint| !hint.starts_with("try again"));
+        }
+        if self.because.iter().any(|why| why == NOTE) { self } else { self.because(NOTE) }
     }
 
     /// Sets the index of the failed operation.

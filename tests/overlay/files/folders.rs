@@ -176,6 +176,7 @@ async fn several_files_keep_their_modes_and_times() {
         c.sh 4 B · on 1 of 1 member after [..]
         ! error: cannot put missing
         ! No such file or directory (os error 2)
+        ! 3 of 4 files stored.
         ? 2
         $ chinwag file get *.sh -o new
         ! error: 2 files need a directory, and new is none
@@ -187,6 +188,7 @@ async fn several_files_keep_their_modes_and_times() {
         ! error: out/b.sh exists already
         ! try: chinwag file get b.sh -o out/b.sh replaces it
         ! out/c.sh 4 B after [..]
+        ! 2 of 3 files fetched.
         ? 4
         $ chinwag file put in/.hidden
         .hidden 7 B · on 1 of 1 member after [..]

@@ -102,3 +102,23 @@ async fn each_write_stands_although_its_wait_has_timed_out() {
     env.run("-n laptop file get film -o copy").await.exits(0);
     assert_eq!(env.run("-n laptop dht get motto").await.exits(0).out, "hi");
 }
+
+#[tokio::test]
+async fn an_increment_whose_daemon_stops_during_the_wait_is_not_called_refused() {
+    let env = TestEnv::new();
+    let [mut ada, mut bob] = env.overlay(["ada", "bob"]).await;
+    bob.kill_9();
+    let stop = async {
+        chinwag_harness::eventually("it is stored", async || {
+            ada.get("n").await.map_err(|why| why.to_string())
+        })
+        .await;
+        ada.terminate();
+    };
+    let (output, ()) = tokio::join!(env.run("-n ada incr n --wait all --timeout 60"), stop);
+    output.exits(3).assert_stderr("the write may be stored");
+
+    ada.wait_exit().await;
+    ada.restart().await;
+    assert_eq!(env.run("-n ada get n").await.exits(0).out, "1\n");
+}

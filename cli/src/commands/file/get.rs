@@ -56,7 +56,8 @@ impl GetArgs {
             let message = format!("{} files need a directory, and {} is none", names.len(), output.display());
             return Err(Failure::new(Kind::BadRequest, message).into());
         }
-        selection::for_each(context, &names, async |context, name| self.get(context, name).await).await
+        selection::for_each(context, &names, "fetched", async |context, name| self.get(context, name).await)
+            .await
     }
 
     async fn get(&self, context: &mut Context, name: &str) -> Result<Exit, Abort> {

@@ -55,7 +55,8 @@ impl PutArgs {
             }
             files.push((path, name));
         }
-        for_each(context, &files, async |context, (path, name)| self.put(context, path, name).await).await
+        for_each(context, &files, "stored", async |context, (path, name)| self.put(context, path, name).await)
+            .await
     }
 
     async fn put(&self, context: &mut Context, path: &Path, name: &FileName) -> Result<Exit, Abort> {

@@ -24,7 +24,10 @@ pub(super) struct RmArgs {
 impl RmArgs {
     pub(super) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
         let names = selection::names(&context.client()?, &self.files, self.purge).await?;
-        selection::for_each(context, &names, async |context, name| self.remove(context, name).await).await
+        selection::for_each(context, &names, "removed", async |context, name| {
+            self.remove(context, name).await
+        })
+        .await
     }
 
     async fn remove(&self, context: &mut Context, name: &str) -> Result<Exit, Abort> {

@@ -39,23 +39,36 @@ pub(super) async fn names(
 }
 
 /// Runs `action` on each item. A failure is printed and decides the exit code; the other items follow, unless
-/// they would fail too.
+/// they would fail too. The last line then counts the items that have had the `outcome`, such as "stored".
 pub(super) async fn for_each<T>(
     context: &mut Context,
     items: &[T],
+    outcome: &str,
     action: impl AsyncFn(&mut Context, &T) -> Result<Exit, Abort>,
 ) -> Result<Exit, Abort> {
     let mut exit = Exit::Yes;
+    let mut done = 0;
     for item in items {
-        exit = exit.max(match action(context, item).await {
-            Err(Abort::Failure(failure))
-                if !matches!(failure.exit(), Exit::Unreachable | Exit::Interrupted) =>
-            {
-                context.out.failure(&failure)?;
-                failure.exit()
+        match action(context, item).await {
+            Ok(ended) => {
+                done += 1;
+                exit = exit.max(ended);
             }
-            result => result?,
-        });
+            Err(Abort::Failure(failure)) => {
+                context.out.failure(&failure)?;
+                done += usize::from(failure.kind == Kind::WaitNotMet);
+                if matches!(failure.exit(), Exit::Unreachable | Exit::Interrupted) {
+                    exit = failure.exit();
+                    break;
+                }
+                exit = exit.max(failure.exit());
+            }
+            Err(abort) => return Err(abort),
+        }
+    }
+
+    if items.len() > 1 && done < items.len() {
+        context.out.note(&format!("{done} of {} files {outcome}.", items.len()))?;
     }
     Ok(exit)
 }

@@ -62,6 +62,8 @@ impl IntoResponse for ConsulError {
             ConsulError::Refused { .. } => 501,
             // 403 would tell the client that its token is wrong.
             ConsulError::Failed(failure) if matches!(failure.kind, Kind::NoOverlay | Kind::NotMember) => 503,
+            // Consul's clients repeat a registration only after a server's error.
+            ConsulError::Failed(failure) if failure.kind == Kind::WaitNotMet => 503,
             ConsulError::Failed(failure) => failure.kind.http_status(),
         };
         (StatusCode::from_u16(status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR), self.to_string())

@@ -46,6 +46,8 @@ pub(super) async fn ask_routed(
     mut routing: Routing,
 ) -> Result<OwnerReplies, Failure> {
     let is_find = matches!(ask, RecordOp::Find { .. });
+    let is_write = is_write(&ask);
+    let unanswered = |failure: Failure| if is_write { failure.after_write() } else { failure };
     let mut reply = send(engine, ask.clone(), routing.deadline()).await?;
     // A removal that misses has written nothing, so it can be repeated like a get.
     if is_miss(&reply) && routing.look_up_after_miss(engine).await? {
@@ -53,7 +55,7 @@ pub(super) async fn ask_routed(
     }
     // A repetition should find the members that were missing. Lists and dashboards only find, and dial none.
     if !is_find && (!reply.unasked.is_empty() || matches!(reply.result, Err(DhtError::Timeout { .. }))) {
-        dial_offline_members(engine).await?;
+        dial_offline_members(engine).await.map_err(unanswered)?;
     }
     let after_ms = routing.elapsed().as_secs_f64() * 1_000.0;
     let (key, lookup) = routing.into_parts();
@@ -81,7 +83,12 @@ pub(super) async fn ask_routed(
             lookup,
         }
     });
-    Ok(replies.await?)
+    replies.await.map_err(|error| unanswered(error.into()))
+}
+
+/// Whether the request is a client's write. A chunk isn't, because its file is stored only with its name.
+fn is_write(op: &RecordOp) -> bool {
+    matches!(op, RecordOp::Put { .. } | RecordOp::PutBlob { .. })
 }
 
 /// Dials the offline members outside their budget, because a client's request has needed them.
@@ -92,8 +99,10 @@ pub(super) async fn dial_offline_members(engine: &Engine) -> Result<(), Failure>
 }
 
 async fn send(engine: &Engine, op: RecordOp, until: Moment) -> Result<chinwag_dht::Reply, Failure> {
+    let is_write = is_write(&op);
     let input = move |request| chinwag_dht::Input::Request { request, op, until };
-    let Reply::Dht(reply) = engine.call(input).await? else { unreachable!("the DHT has one reply") };
+    let reply = if is_write { engine.call_write(input).await? } else { engine.call(input).await? };
+    let Reply::Dht(reply) = reply else { unreachable!("the DHT has one reply") };
     Ok(reply)
 }
 
@@ -128,6 +137,21 @@ impl OwnerReplies {
             (Err(failure), 0) => Err(failure),
             (Err(_), holders) => Ok((holders, false)),
         }
+    }
+
+    /// Like [`Self::stored`], for a client's write, which an owner that hasn't answered may have stored.
+    pub(super) fn written(&self) -> Result<(usize, bool), Failure> {
+        let is_open =
+            |asked: &DhtTraceEntry| matches!(asked.response, DhtResponse::Waiting | DhtResponse::Late);
+        self.stored().map_err(|failure| match self.result {
+            Err(DhtError::Timeout { .. }) => failure.after_write(),
+            Err(DhtError::Refused { .. }) if self.trace.iter().any(is_open) => {
+                Failure::new(Kind::Timeout, "an owner has not answered")
+                    .because(failure.message)
+                    .after_write()
+            }
+            _ => failure,
+        })
     }
 
     /// The names of the members that have answered a find with the record.

@@ -215,7 +215,9 @@ impl Put {
             // The chunks have met --wait, but the name hasn't. A write that changes nothing waits for all
             // earlier writes, so it continues the wait for the name.
             let rest = timeout.map(|timeout| timeout.saturating_sub(written.after));
-            written = commit(&self.state, vec![no_change()], Wait::Count(needed), rest).await?;
+            written = commit(&self.state, vec![no_change()], Wait::Count(needed), rest)
+                .await
+                .map_err(Failure::after_write)?;
         }
         // A file is only as safe as its least copied part, and that includes its name.
         let copies = owners.stored_count(self.fewest_copies.min(written.holders));
@@ -236,7 +238,7 @@ impl Put {
         let lacking =
             summarize_members(&self.state, written.lacking).await.into_iter().map(|member| member.name);
         self.silent_members.extend(lacking);
-        let mut no_room = room::reasons(&engine, &self.full_members).await?;
+        let mut no_room = room::reasons(&engine, &self.full_members).await.map_err(Failure::after_write)?;
         no_room.0.retain(|name, _| self.full_members.contains(name));
         Ok(FileStored {
             name: self.name.to_string(),

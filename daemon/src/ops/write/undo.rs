@@ -55,7 +55,7 @@ pub(super) async fn commit(
             Err(failure) => failure,
         };
         // A daemon that stops may have applied the write, and then the saved values are needed.
-        let may_be_applied = matches!(failure.kind, Kind::Leaving | Kind::Timeout | Kind::Internal);
+        let may_be_applied = matches!(failure.kind, Kind::Gone | Kind::Timeout | Kind::Internal);
         if !may_be_applied && let Some(file) = file {
             file.roll_back();
         }

@@ -24,7 +24,7 @@ impl Client {
     /// `timeout` if no owner confirmed the write in time (some may have it); an error reply;
     /// or a transport error.
     pub async fn dht_write(&self, request: &DhtWrite) -> Result<DhtWritten, Failure> {
-        self.post(paths::DHT_WRITE, request, self.timeout_for(request.timeout_ms)).await
+        self.post_write(paths::DHT_WRITE, request, self.timeout_for(request.timeout_ms)).await
     }
 
     /// Reads a DHT cell from a quorum of its owners.
@@ -75,7 +75,7 @@ impl Client {
         query: &DhtBlobQuery,
     ) -> Result<DhtBlob, Failure> {
         let path = paths::DHT_BLOBS.to_owned() + &paths::query(query);
-        self.call(Method::POST, &path, bytes.into(), BLOB, self.timeout_for(query.timeout_ms)).await
+        self.send_write(Method::POST, &path, bytes.into(), BLOB, self.timeout_for(query.timeout_ms)).await
     }
 
     /// Fetches a blob, and verifies its hash.

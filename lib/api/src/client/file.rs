@@ -1,8 +1,8 @@
 //! Client methods for files. The daemon cuts, hashes and verifies them,
 //! so a file is one stream on one connection.
 
-use super::request::{JSON, connection_lost, parse, read_body, with_timeout};
-use super::{Client, REPLY_BYTES_MAX};
+use super::Client;
+use super::request::{JSON, connection_lost, read_write_reply, with_timeout, with_write_timeout};
 use crate::failure::{Failure, Kind};
 use crate::file::manifest::{Child, ManifestError};
 use crate::file::tree::{Seek, TreeCursor};
@@ -71,10 +71,8 @@ impl Client {
         mut progress: impl FnMut(u64),
     ) -> Result<T, Failure> {
         let (sender, pieces) = mpsc::channel(1);
-        let mut reply = pin!(async {
-            let body = self.send_body(method, path, UploadBody { pieces }, Some(OCTETS), JSON).await?;
-            parse::<T>(&read_body(body, REPLY_BYTES_MAX).await?)
-        });
+        let response = self.send_body(method, path, UploadBody { pieces }, Some(OCTETS), JSON);
+        let mut reply = pin!(read_write_reply(response));
         let send = async move {
             let mut read = read_in_background(reader);
             let mut sent = 0;
@@ -94,7 +92,7 @@ impl Client {
             sent = send => sent?,
             early = &mut reply => return early,
         }
-        with_timeout(stall, reply).await
+        with_write_timeout(stall, reply).await
     }
 
     /// Starts to fetch the file with this hash from `offset` on.
@@ -178,7 +176,7 @@ impl Client {
     /// `no_such_key`, another error reply, or a transport error.
     pub async fn remove_file(&self, name: &str, query: FileRemoveQuery) -> Result<FileRemoved, Failure> {
         let path = paths::file(name) + &paths::query(&query);
-        self.call(Method::DELETE, &path, Bytes::new(), JSON, self.timeout).await
+        self.send_write(Method::DELETE, &path, Bytes::new(), JSON, self.timeout).await
     }
 
     /// Brings back the file of this name that was removed last, or the removed file with this hash.
@@ -190,7 +188,7 @@ impl Client {
         // The daemon itself ends a restore that makes no progress.
         const RESTORE_TIMEOUT: Duration = Duration::from_secs(7 * 24 * 3_600);
         let path = format!("{}/restore{}", paths::file(name), paths::query(query));
-        self.call(Method::POST, &path, Bytes::new(), JSON, RESTORE_TIMEOUT).await
+        self.send_write(Method::POST, &path, Bytes::new(), JSON, RESTORE_TIMEOUT).await
     }
 
     /// The time after which a transfer without progress has failed. The daemon tries each chunk twice, and

@@ -45,13 +45,28 @@ impl Client {
     where
         T: Schema + DeserializeOwned,
     {
-        let body = serde_json::to_vec(body)
-            .expect("a request encodes, because its maps have text for keys and its types never fail");
-        self.call(Method::POST, path, body.into(), JSON, timeout).await
+        let body = encode(body);
+        let reply = async {
+            read_body(self.send(Method::POST, path, body, JSON, JSON).await?, REPLY_BYTES_MAX).await
+        };
+        parse(&with_timeout(timeout, reply).await?)
     }
 
-    /// Sends a request with a body of this content type, and parses the reply.
-    pub(super) async fn call<T>(
+    /// Like `post`, for a request that stores something.
+    pub(super) async fn post_write<T>(
+        &self,
+        path: &str,
+        body: &impl Serialize,
+        timeout: Duration,
+    ) -> Result<T, Failure>
+    where
+        T: Schema + DeserializeOwned,
+    {
+        self.send_write(Method::POST, path, encode(body), JSON, timeout).await
+    }
+
+    /// Sends a request that stores something, with a body of this content type, and parses the reply.
+    pub(super) async fn send_write<T>(
         &self,
         method: Method,
         path: &str,
@@ -62,9 +77,7 @@ impl Client {
     where
         T: Schema + DeserializeOwned,
     {
-        let reply =
-            async { read_body(self.send(method, path, body, content, JSON).await?, REPLY_BYTES_MAX).await };
-        parse(&with_timeout(timeout, reply).await?)
+        with_write_timeout(timeout, read_write_reply(self.send(method, path, body, content, JSON))).await
     }
 
     /// Gets an unparsed body of at most `bytes_max` bytes.
@@ -136,6 +149,33 @@ impl Client {
             Err(error_reply(response).await)
         }
     }
+}
+
+fn encode(body: &impl Serialize) -> Bytes {
+    serde_json::to_vec(body)
+        .expect("a request encodes, because its maps have text for keys and its types never fail")
+        .into()
+}
+
+/// Reads the reply to a write. If it is lost or unreadable, the error says that the write may be stored.
+pub(super) async fn read_write_reply<T: Schema + DeserializeOwned>(
+    response: impl Future<Output = Result<Incoming, Failure>>,
+) -> Result<T, Failure> {
+    match response.await {
+        Ok(body) => {
+            read_body(body, REPLY_BYTES_MAX).await.and_then(|body| parse(&body)).map_err(Failure::after_write)
+        }
+        Err(failure) if failure.kind == Kind::Gone => Err(failure.after_write()),
+        Err(failure) => Err(failure),
+    }
+}
+
+/// Like [`with_timeout`], for the reply to a write.
+pub(super) async fn with_write_timeout<T>(
+    timeout: Duration,
+    reply: impl Future<Output = Result<T, Failure>>,
+) -> Result<T, Failure> {
+    with_timeout(timeout, async { Ok(reply.await) }).await.map_err(Failure::after_write)?
 }
 
 /// Builds the failure for a daemon that exited, or closed the connection, before it answered.

@@ -24,7 +24,7 @@ impl Client {
     /// `bad_request`, `too_large`, `not_member`, `storage`, or a transport error.
     pub async fn register_service(&self, id: &str, registration: &Registration) -> Result<Instance, Failure> {
         let body = serde_json::to_vec(registration).expect("JSON, because its maps have text for keys");
-        self.call(Method::PUT, &service_path(id), body.into(), JSON, self.timeout).await
+        self.send_write(Method::PUT, &service_path(id), body.into(), JSON, self.timeout).await
     }
 
     /// Removes a service of this daemon.
@@ -32,7 +32,7 @@ impl Client {
     /// # Errors
     /// `no_such_service`, `storage`, or a transport error.
     pub async fn deregister_service(&self, id: &str) -> Result<Deregistered, Failure> {
-        self.call(Method::DELETE, &service_path(id), Bytes::new(), JSON, self.timeout).await
+        self.send_write(Method::DELETE, &service_path(id), Bytes::new(), JSON, self.timeout).await
     }
 }
 

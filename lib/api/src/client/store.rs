@@ -111,7 +111,7 @@ impl Client {
     /// # Errors
     /// `not_admin`, `no_such_member`, or a transport error.
     pub async fn grant(&self, request: &GrantRequest) -> Result<GrantRow, Failure> {
-        self.post(paths::GRANTS, request, self.timeout).await
+        self.post_write(paths::GRANTS, request, self.timeout).await
     }
 
     /// Evicts a member permanently.
@@ -119,7 +119,7 @@ impl Client {
     /// # Errors
     /// `not_admin` (also if the member ranks above this node), `no_such_member`, or a transport error.
     pub async fn evict(&self, request: &EvictRequest) -> Result<Evicted, Failure> {
-        self.post(paths::EVICT, request, self.timeout).await
+        self.post_write(paths::EVICT, request, self.timeout).await
     }
 
     /// Compares the daemon's vector clock with that of a member, given by name or id.
@@ -178,6 +178,6 @@ impl Client {
     /// `storage` if they may still be on the disk, or a transport error.
     pub async fn clear_past(&self, key: &str, field: &[String]) -> Result<PastCleared, Failure> {
         let path = paths::past(key, field);
-        self.call(Method::DELETE, &path, Default::default(), super::request::JSON, self.timeout).await
+        self.send_write(Method::DELETE, &path, Default::default(), super::request::JSON, self.timeout).await
     }
 }
