@@ -14,8 +14,9 @@ impl From<std::io::Error> for Abort {
     fn from(error: std::io::Error) -> Self {
         match error.kind() {
             std::io::ErrorKind::BrokenPipe => Abort::BrokenPipe,
+            // As for an input that can't be read: the daemon has refused nothing.
             _ => Abort::Failure(
-                Failure::new(chinwag_api::Kind::Permission, "the output cannot be written")
+                Failure::new(chinwag_api::Kind::BadRequest, "the output cannot be written")
                     .because(error.to_string()),
             ),
         }

@@ -109,6 +109,9 @@ impl DelArgs {
         }
         let mut done = None;
         let result = self.send(&client, &selection, &mut done).await;
+        if done.is_some() {
+            context.out.on_stored();
+        }
         let undo_file = done.as_mut().and_then(|reply| reply.undo_file.take());
         let command = undo_file.as_ref().map(|file| undo::format_command(&context.out, file));
         if let Some(reply) = &done

@@ -90,6 +90,7 @@ impl EvictArgs {
         }
         request.dry_run = false;
         let evicted = client.evict(&request).await?;
+        context.out.on_stored();
         if context.out.json(&evicted)? {
             return Ok(Exit::Yes);
         }

@@ -31,6 +31,7 @@ impl GrantArgs {
         let request =
             GrantRequest { member: self.member, role: self.role.map(Into::into), pardon: self.pardon };
         let grant = context.client()?.grant(&request).await?;
+        context.out.on_stored();
         if !context.out.json(&grant)? {
             let role = grant.role.map(|role| role.to_string()).unwrap_or_default();
             let what = if self.pardon { "pardoned" } else { &role };

@@ -69,6 +69,7 @@ impl HistoryArgs {
         let is_pattern = self.field.field.is_empty() && looks_like_pattern(key);
         if self.clear {
             let cleared = client.clear_past(key, &self.field.field).await?;
+            out.on_stored();
             if is_pattern && cleared.values == 0 && client.past(key, &[]).await.is_err() {
                 return Err(Failure::new(Kind::BadRequest, "--clear needs one key, not a pattern").into());
             }

@@ -50,6 +50,7 @@ impl LeaveArgs {
             never = show_progress(&client, &bar) => match never {},
         };
         bar.finish_and_clear();
+        context.out.on_stored();
         process::wait_for_exit(&chinwag_api::StopReply { name: reply.name.clone(), pid: reply.pid }).await?;
         if reply.archive.with_file_name("identity.key").exists() {
             let message = format!("{} has left, but could not erase its key", printable(&reply.name));

@@ -189,6 +189,7 @@ impl AddArgs {
             ..Registration::default()
         };
         let instance = context.client()?.register_service(&id, &registration).await?;
+        context.out.on_stored();
         if !context.out.json(&instance)? {
             let problem = instance.problem().map(|why| format!(": {why}")).unwrap_or_default();
             let unchecked = if registration.checks.is_empty() { " · no check" } else { "" };
@@ -217,6 +218,7 @@ impl AddArgs {
 impl RmArgs {
     async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
         let removed = context.client()?.deregister_service(&self.id).await?;
+        context.out.on_stored();
         if !context.out.json(&removed)? {
             context.out.line(&format!("{} removed", printable(&removed.id)))?;
         }

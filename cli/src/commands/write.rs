@@ -225,6 +225,7 @@ pub(crate) async fn run_one(
     let request = wait.request(vec![operation.clone()]);
     let client = context.client()?;
     let reply = send(&client, &request).await?;
+    context.out.on_stored();
     if !context.out.json(&reply)? {
         let replication = wait.format_replication(&client, &reply).await;
         for result in &reply.results {

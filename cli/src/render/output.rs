@@ -61,6 +61,14 @@ impl Tone {
     }
 }
 
+/// What follows if the output can't be written.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum OnError {
+    Fail,
+    Warn,
+    Ignore,
+}
+
 pub(crate) struct Output {
     data: Box<dyn Write + Send>,
     message: Box<dyn Write + Send>,
@@ -69,7 +77,7 @@ pub(crate) struct Output {
     is_terminal: bool,
     /// Whether `data` is the process's standard output.
     is_standard: bool,
-    ignores_errors: bool,
+    on_error: OnError,
     json: bool,
     invocation: Invocation,
 }
@@ -89,7 +97,7 @@ impl Output {
             color_message: colored(message.is_terminal(), anstream::AutoStream::choice(&message)),
             is_terminal: data.is_terminal(),
             is_standard: true,
-            ignores_errors: false,
+            on_error: OnError::Fail,
             data: Box::new(data),
             message: Box::new(message),
             json,
@@ -110,7 +118,7 @@ impl Output {
             color_message: false,
             is_terminal: true,
             is_standard: false,
-            ignores_errors: false,
+            on_error: OnError::Fail,
             json,
             invocation: Invocation::default(),
         }
@@ -152,12 +160,27 @@ impl Output {
 
     /// Makes every later write succeed, for a command that must outlast a full disk and its reader.
     pub(crate) fn ignore_errors(&mut self) {
-        self.ignores_errors = true;
+        self.on_error = OnError::Ignore;
     }
 
-    fn check(&self, written: io::Result<()>) -> io::Result<()> {
+    /// Call this once a write is stored. The exit code must then be that of the write, and further writes of
+    /// the command must follow, even if nothing can be printed.
+    pub(crate) fn on_stored(&mut self) {
+        if self.on_error == OnError::Fail {
+            self.on_error = OnError::Warn;
+        }
+    }
+
+    fn check(&mut self, written: io::Result<()>) -> io::Result<()> {
         match written {
-            Err(error) if self.ignores_errors => {
+            Err(error) if self.on_error == OnError::Warn => {
+                if error.kind() == io::ErrorKind::BrokenPipe {
+                    return Ok(());
+                }
+                self.on_error = OnError::Ignore;
+                self.note(&format!("! The write is stored, but the output cannot be written: {error}"))
+            }
+            Err(error) if self.on_error == OnError::Ignore => {
                 // A child process would inherit the pipe, and die at its first write.
                 if self.is_standard && error.kind() == io::ErrorKind::BrokenPipe {
                     discard_output();

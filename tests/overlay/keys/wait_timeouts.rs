@@ -122,3 +122,35 @@ async fn an_increment_whose_daemon_stops_during_the_wait_is_not_called_refused()
     ada.restart().await;
     assert_eq!(env.run("-n ada get n").await.exits(0).out, "1\n");
 }
+
+#[tokio::test]
+async fn the_exit_code_is_that_of_the_write_if_only_the_printing_fails() {
+    let env = TestEnv::new();
+    let _ada = env.start_founder("ada").await;
+    std::fs::write(env.path().join("a"), r#"{"op":"incr","key":"n","by":1}"#).unwrap();
+    std::fs::write(env.path().join("b"), "b").unwrap();
+    let run = async |line: &str| {
+        let mut command = env.command("/bin/sh");
+        command.args(["-c", &format!("\"$0\" {line} > /dev/full")]).arg(chinwag_harness::program());
+        chinwag_harness::run_to_exit(command).await
+    };
+    for line in [
+        "set k v",
+        "incr n",
+        "sadd s a",
+        "srem s a",
+        "del k",
+        "data batch a",
+        "dht put k v",
+        "dht del k",
+        "file put a b",
+        "file rm a b",
+        "file restore b",
+        "services add web --port 80",
+        "services rm web",
+    ] {
+        run(line).await.exits(0).assert_stderr("The write is stored, but the output cannot be written");
+    }
+    run("get n").await.exits(2).assert_stderr("the output cannot be written");
+    env.run("file put a nothing b").await.exits(2).assert_stderr("2 of 3 files stored.");
+}

@@ -57,6 +57,7 @@ impl BatchArgs {
             Some(number) => at_line(*number, failure).because("nothing was written"),
             None => failure,
         })?;
+        context.out.on_stored();
         if !context.out.json(&reply)? {
             for (result, op) in reply.results.iter().zip(&ops) {
                 context.out.line(&write::format_outcome(result, op, reply.inconclusive))?;

@@ -83,6 +83,9 @@ impl ImportArgs {
         };
         let input = input::lines(self.file.as_deref(), CELL_JSON_BYTES_MAX, &mut context.out)?.into_input();
         let done = client.import(input, &query).await.map_err(|failure| self.with_hints(failure))?;
+        if !query.dry_run {
+            context.out.on_stored();
+        }
         report(context, &client, &self.wait, &done).await
     }
 

@@ -69,6 +69,9 @@ impl RestoreArgs {
             ..import::query(&self.wait)
         };
         let done = client.import(std::io::empty(), &query).await?;
+        if !query.dry_run {
+            context.out.on_stored();
+        }
         import::report(context, &client, &self.wait, &done).await
     }
 }

@@ -22,6 +22,7 @@ impl DelArgs {
         let request =
             DhtWrite { wait: self.wait.wait(), timeout_ms, ..DhtWrite::new(self.key, DhtOp::Del {}) };
         let reply = context.client()?.dht_write(&request).await?;
+        context.out.on_stored();
         if !reply.changed && !context.out.is_json() {
             context.out.line(&format!("{key} does not exist · nothing changed"))?;
             return Ok(Exit::Yes);

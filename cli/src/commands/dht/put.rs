@@ -45,6 +45,7 @@ impl PutArgs {
             ..DhtWrite::new(self.key, DhtOp::Set { value })
         };
         let reply = context.client()?.dht_write(&request).await?;
+        context.out.on_stored();
         print_written(context, &what, &reply)
     }
 }

@@ -76,6 +76,7 @@ impl PutArgs {
         let stored = client.put_file(name.as_str(), reader, &query, |bytes| bar.set_position(bytes)).await;
         drop(bar);
         let stored = stored?;
+        context.out.on_stored();
         let sign = context.out.paint_message(Tone::Warning, "!");
         for omission in omitted.try_iter() {
             context.out.note(&format!("{sign} left out {}", printable(&omission)))?;

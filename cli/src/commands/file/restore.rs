@@ -21,6 +21,7 @@ pub(super) struct RestoreArgs {
 impl RestoreArgs {
     pub(super) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
         let stored = context.client()?.restore_file(&self.file, &self.store.query()).await?;
+        context.out.on_stored();
         print_stored(context, &stored)
     }
 }

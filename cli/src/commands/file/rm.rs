@@ -32,6 +32,7 @@ impl RmArgs {
 
     async fn remove(&self, context: &mut Context, name: &str) -> Result<Exit, Abort> {
         let removed = context.client()?.remove_file(name, FileRemoveQuery { purge: self.purge }).await?;
+        context.out.on_stored();
         let out = &mut context.out;
         if out.json(&removed)? {
             return Ok(Exit::Yes);
