@@ -7,6 +7,7 @@ use crate::invocation::Invocation;
 use crate::select::Selector;
 use crate::{commands, complete};
 use chinwag_api::{Failure, Kind, to_json};
+use clap::error::ErrorKind;
 use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use std::ffi::OsString;
 use std::io::{self, Write as _};
@@ -103,42 +104,59 @@ const GROUPS: [(&str, &[&str]); 5] = [
     ("More", &["services", "dht", "data", "completions"]),
 ];
 
-const FIRST_STEPS: &str = "Examples:
-  chinwag lab --tour          # see three daemons at work on this machine
-  chinwag init home           # create an overlay on the first machine
-  chinwag invite              # prints the command to run on the next one
-  chinwag set greeting hello
-  chinwag get greeting        # on any member
+/// The commands that `-h` lists, in the order in which a new user needs them.
+const FIRST_COMMANDS: [&str; 12] =
+    ["init", "invite", "join", "set", "get", "keys", "members", "status", "logs", "doctor", "up", "down"];
 
-`chinwag --help` describes the commands, and each has its own --help.";
+const FIRST_STEPS: &str = "Examples:
+  chinwag lab --tour  # see three daemons at work on this machine
+  chinwag init home   # create an overlay on the first machine
+
+`chinwag --help` lists all commands, and each has its own --help.";
 
 impl Cli {
     /// Parses the process's arguments. A usage error ends the process with exit code 2, help with 0.
     pub(crate) fn from_process() -> Self {
-        let command = if std::env::args_os().len() > 1 {
-            Cli::command_with_grouped_help()
-        } else {
-            Cli::command_with_overview()
-        };
-        let matches = command
-            .try_get_matches_from(without_list(std::env::args_os().collect()))
-            .unwrap_or_else(|error| {
-                let line: Vec<String> = std::env::args_os().map(|word| word.display().to_string()).collect();
-                let Selector { name, overlay, socket, .. } = complete::typed_selector(&line);
-                let invocation = Invocation::selecting(name, overlay, socket, Command::has_subcommand);
-                exit_with(&hints::with_hint(error, &invocation))
-            });
+        let words = without_list(std::env::args_os().collect());
+        let matches = Cli::match_words(&words).unwrap_or_else(|error| {
+            let line: Vec<String> = std::env::args_os().map(|word| word.display().to_string()).collect();
+            let Selector { name, overlay, socket, .. } = complete::typed_selector(&line);
+            let invocation = Invocation::selecting(name, overlay, socket, Command::has_subcommand);
+            exit_with(&hints::with_hint(error, &invocation))
+        });
         let mut cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| exit_with(&error));
         cli.global.invocation = Invocation::new(&matches, Command::has_subcommand);
         cli
     }
 
+    /// Parses a command line. A request for help is an error that has its text.
+    fn match_words(words: &[OsString]) -> Result<clap::ArgMatches, clap::Error> {
+        let is_brief = words.len() == 1 || words.iter().any(|word| word == "-h");
+        let command = if is_brief { Cli::command_with_overview() } else { Cli::command_with_grouped_help() };
+        let about = command.get_about().map(ToString::to_string).unwrap_or_default();
+        let error = match command.try_get_matches_from(words) {
+            Ok(matches) => return Ok(matches),
+            Err(error) => error,
+        };
+
+        // clap hides a global option in all commands or in none, so a subcommand's help needs a second pass.
+        let is_help = matches!(
+            error.kind(),
+            ErrorKind::DisplayHelp | ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand
+        );
+        if is_help && !error.to_string().starts_with(&about) {
+            return Cli::command().mut_args(|global| global.hide(true)).try_get_matches_from(words);
+        }
+        Err(error)
+    }
+
     /// Builds the clap command, with a help text that fits a terminal of 80 by 24.
     fn command_with_overview() -> clap::Command {
-        let groups = GROUPS.map(|(title, names)| format!("  {title:<15} {}\n", names.join(" "))).concat();
-        let template =
-            format!("{{about-with-newline}}\n{{usage-heading}} {{usage}}\n\n{groups}\n{FIRST_STEPS}");
-        Cli::command().help_template(template)
+        let command = Cli::command();
+        let list = list_commands(&command, &FIRST_COMMANDS);
+        command.help_template(format!(
+            "{{about-with-newline}}\n{{usage-heading}} {{usage}}\n\n{list}\n{FIRST_STEPS}"
+        ))
     }
 
     /// Builds the clap command, with a help text that lists the subcommands under the headings of [`GROUPS`].
@@ -146,16 +164,22 @@ impl Cli {
         let command = Cli::command();
         let mut groups = String::new();
         for (title, names) in GROUPS {
-            groups += &format!("\n{title}:\n");
-            for name in names {
-                let about = command.find_subcommand(name).and_then(clap::Command::get_about);
-                groups += &format!("  {name:<11} {}\n", about.map(ToString::to_string).unwrap_or_default());
-            }
+            groups += &format!("\n{title}:\n{}", list_commands(&command, names));
         }
         command.help_template(format!(
             "{{about-with-newline}}\n{{usage-heading}} {{usage}}\n{groups}\n{HEADING}:\n{{options}}{{after-help}}"
         ))
     }
+}
+
+/// A line for each of these subcommands, with its summary.
+fn list_commands(command: &clap::Command, names: &[&str]) -> String {
+    let mut lines = String::new();
+    for name in names {
+        let about = command.find_subcommand(name).and_then(clap::Command::get_about);
+        lines += &format!("  {name:<11} {}\n", about.map(ToString::to_string).unwrap_or_default());
+    }
+    lines
 }
 
 /// Prints the help or a usage error, and ends the process.
@@ -291,5 +315,20 @@ mod tests {
         let Command::Incr(incr) = cli.command else { panic!("{:?}", cli.command) };
         assert_eq!(incr.by, -3);
         assert!(parse("chinwag set temperature -3").is_ok());
+    }
+
+    #[test]
+    fn the_short_help_fits_a_screen_and_only_the_full_help_has_the_global_options() {
+        let help = |line: &str| {
+            Cli::match_words(&Vec::from_iter(line.split(' ').map(OsString::from))).unwrap_err().to_string()
+        };
+        let short = help("chinwag -h");
+        assert!(short.lines().count() < 24 && short.lines().all(|line| line.len() <= 80), "{short}");
+        assert!(FIRST_COMMANDS.into_iter().all(Command::has_subcommand));
+
+        assert!(help("chinwag --help").contains(HEADING));
+        for line in ["chinwag get -h", "chinwag help get", "chinwag dht put --help"] {
+            assert!(!help(line).contains(HEADING), "{}", help(line));
+        }
     }
 }

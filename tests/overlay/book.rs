@@ -348,13 +348,7 @@ fn generate_cli_reference() -> String {
         "# Commands\n\nThis page is generated from `--help`. The global options are listed once, under `chinwag`.\n".to_owned();
     let mut waiting = vec![vec!["chinwag".to_owned()]];
     while let Some(words) = waiting.pop() {
-        let mut help = help_text(&words);
-        if let (true, Some(start)) = (words.len() > 1, help.find("Global options:")) {
-            help.replace_range(
-                start..help.rfind("Examples:").filter(|end| *end > start).unwrap_or(help.len()),
-                "",
-            );
-        }
+        let help = help_text(&words);
         let help = help.replace("  -h, --help\n          Print help (see a summary with '-h')\n\n", "");
         let help = help.replace("Options:\nExamples:", "Examples:");
         page += &format!("\n## {}\n\n```text\n{}\n```\n", words.join(" "), help.trim_end());

@@ -12,6 +12,7 @@ use std::path::PathBuf;
 /// Create an overlay, with this machine as its first member
 ///
 /// Starts the daemon in the background, unless it is already running, and offers to start it at each login.
+/// A new member has the name of its machine, or that of `-n NAME`.
 ///
 /// Also takes the settings of `chinwag daemon --help`, such as --listen, and saves them for later starts.
 #[derive(Debug, clap::Args)]

@@ -22,6 +22,7 @@ const CATCH_UP_IDLE_TIMEOUT: Duration = Duration::from_secs(3);
 /// Join an overlay with an invite
 ///
 /// Starts the daemon in the background, unless it is already running, and offers to start it at each login.
+/// A new member has the name of its machine, or that of `-n NAME`.
 ///
 /// A member can also use an invite to find the others again after all their addresses have changed.
 ///
