@@ -87,8 +87,6 @@ async fn text_output_matches_its_transcript() {
         members  1 alive · 0 suspect · 0 down
         state    3 keys · digest [..] · no other members to sync with
         dht      1 member can own records · 0 records here · 0 B
-        gossip   [..]queue 0/8192
-        address  [..]
         "#,
     )
     .await;
@@ -172,7 +170,7 @@ async fn three_member_output_matches_its_transcript() {
         v
         $ chinwag -n beta set k w --wait all
         k = "w" · on 3 of 3 members after [..]
-        $ chinwag -n beta status
+        $ chinwag -n beta status --verbose
         beta     healthy · up [..] · overlay home · chinwag 0.3.0, protocol 11
         members  3 alive · 0 suspect · 0 down[..]
         state    1 key · digest [..] · [..] of 3 members in sync

@@ -13,21 +13,23 @@ use serde::Serialize;
 
 /// Show why and since when a member is down, and what it missed
 ///
-/// The first line is the conclusion. The evidence of the latest incident follows, oldest first: which members
-/// could not reach the member, which were asked to check, and what they found.
-/// Another daemon may have more evidence than this one. A member that isn't connected is dialled first.
-///
-/// The last lines show the writes that either side was missing when the two last
-/// compared.
+/// The first line is the conclusion. The last lines show the writes that either side was missing when the two
+/// last compared. A member that isn't connected is dialled first.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   chinwag explain bob
-  chinwag explain bob --all")]
+  chinwag explain bob --verbose")]
 pub(crate) struct ExplainArgs {
     /// The member's name or id, or a unique part of it
     #[arg(value_name = "MEMBER", add = complete::members(), value_parser = NonEmptyStringValueParser::new())]
     member: String,
-    /// Include earlier incidents since this daemon's start
+    /// Also show the evidence of the latest incident
+    ///
+    /// It lists which members could not reach the member, which were asked to check, and what they found.
+    /// Another daemon may have more evidence than this one.
+    #[arg(long, short)]
+    verbose: bool,
+    /// Show the evidence of all incidents since this daemon's start
     #[arg(long)]
     all: bool,
 }
@@ -61,7 +63,9 @@ impl ExplainArgs {
             if let Some(learned) = learned(&explained.explanation) {
                 context.out.line(&learned)?;
             }
-            self.print_evidence(&mut context.out, &explained.explanation)?;
+            if self.verbose || self.all {
+                self.print_evidence(&mut context.out, &explained.explanation)?;
+            }
             if let Some(diff) = &explained.sync {
                 sync::print(&mut context.out, diff)?;
             }

@@ -12,15 +12,20 @@ const OFFLINE_SHOWN_MAX: usize = 5;
 /// The kind of problem that a former member reports, whether it was evicted or has left.
 pub(super) const REMOVAL_PROBLEM: &str = "evicted";
 
-/// Show the daemon's health, version, members, keys and traffic
+/// Show the daemon's health, its members and its keys
 ///
 /// Exits with 1 if the daemon is not healthy, or is a new member that still waits for the overlay's keys.
 /// A daemon that reaches no other member reports that, but is healthy.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   chinwag status
+  chinwag status --verbose
   chinwag status --json")]
-pub(crate) struct StatusArgs {}
+pub(crate) struct StatusArgs {
+    /// Also show the traffic and the addresses
+    #[arg(long, short)]
+    verbose: bool,
+}
 
 impl StatusArgs {
     pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
@@ -34,7 +39,7 @@ impl StatusArgs {
             true => (context.out.paint(Tone::Good, "healthy"), Tone::Warning),
             false => (context.out.paint(Tone::Bad, "not healthy"), Tone::Bad),
         };
-        for line in lines(&status, &health, &context.out) {
+        for line in lines(&status, &health, self.verbose, &context.out) {
             context.out.line(&line)?;
         }
         for problem in status.problems.iter().filter(|problem| problem.kind != REMOVAL_PROBLEM) {
@@ -49,7 +54,7 @@ impl StatusArgs {
     }
 }
 
-fn lines(status: &Status, health: &str, out: &Output) -> Vec<String> {
+fn lines(status: &Status, health: &str, is_verbose: bool, out: &Output) -> Vec<String> {
     let overlay = status.overlay.as_ref().map_or("no overlay".into(), |o| format!("overlay {}", o.name));
     let uptime = human::duration_ms(status.uptime_ms as f64);
     let release = printable(&status.release);
@@ -73,8 +78,10 @@ fn lines(status: &Status, health: &str, out: &Output) -> Vec<String> {
     }
     lines.extend(state_lines(status, out));
     lines.extend(status.dht.as_ref().map(dht_line));
-    lines.push(gossip_line(&status.gossip));
-    lines.extend(network_lines(status));
+    if is_verbose {
+        lines.push(gossip_line(&status.gossip));
+    }
+    lines.extend(network_lines(status, is_verbose));
     lines
 }
 
@@ -161,17 +168,24 @@ fn gossip_line(gossip: &Gossip) -> String {
     format!("gossip   {}", parts.join(" · "))
 }
 
-fn network_lines(status: &Status) -> Vec<String> {
+/// Without `is_verbose`, an address is shown only if it needs attention.
+fn network_lines(status: &Status, is_verbose: bool) -> Vec<String> {
     let addresses = shown_addresses(&status.addresses);
-    let mut lines = vec![match addresses.is_empty() {
-        true => "address  none, so no member can connect to it".to_owned(),
-        false => format!("address  {}", addresses.join("  ")),
-    }];
+    let mut lines = Vec::new();
+    if addresses.is_empty() {
+        lines.push("address  none, so no member can connect to it".to_owned());
+    } else if is_verbose {
+        lines.push(format!("address  {}", addresses.join("  ")));
+    }
     lines.extend(status.reach.iter().map(|reach| format!("reach    {}", printable(&reach.message))));
-    if let Some(address) = status.http {
+    if let Some(address) = status.http.filter(|address| is_verbose || !address.ip().is_loopback()) {
         let warning = if address.ip().is_loopback() { "" } else { " · open to the network, without TLS" };
         lines.push(format!("http     {address}{warning}"));
     }
+    if !is_verbose {
+        return lines;
+    }
+
     lines.extend(status.dns.map(|address| format!("dns      {address}")));
     if let Some(gateway) = &status.gateway {
         let addresses: Vec<_> = gateway.addresses.iter().map(|address| printable(address)).collect();

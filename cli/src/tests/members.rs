@@ -254,7 +254,8 @@ gamma is suspected by beta; down in 1.8 s unless it answers. φ is 5.1; at 8 it 
         900 ms  declared down by beta (φ 8.0)
          20 ms  confirmed that it is alive (incarnation 4)
 ";
-    assert_eq!(env.chinwag(&["explain", "gam ma"]).await.out, out);
+    assert_eq!(env.chinwag(&["explain", "gam ma", "--verbose"]).await.out, out);
+    assert_eq!(env.chinwag(&["explain", "gam ma"]).await.out.lines().count(), 1);
 }
 
 #[tokio::test]
@@ -314,7 +315,7 @@ async fn an_explanation_begins_with_its_conclusion() {
             evidence,
         };
         let env = TestEnv::with_daemon(move |_| FakeResponse::ok(&explained));
-        let result = env.chinwag(&["explain", "cy"]).await;
+        let result = env.chinwag(&["explain", "cy", "--verbose"]).await;
         assert_eq!(result.out.lines().next(), Some(conclusion));
         assert_eq!(result.out.lines().count(), 4, "{}", result.out);
         assert_eq!(result.err, "--all includes earlier incidents.\n");

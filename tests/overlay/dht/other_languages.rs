@@ -46,7 +46,7 @@ async fn client_gets_a_blob_and_cannot_put(language: &str) {
     assert!(after.refused["read_only"] >= 1, "{after:?}");
     let refused = alpha.events("gateway.refused");
     assert!(refused.iter().any(|event| event.field("reason") == "read_only"), "{refused:?}");
-    let line = env.run("-n alpha status").await.exits(0).out;
+    let line = env.run("-n alpha status --verbose").await.exits(0).out;
     assert!(line.contains("gateway  /ip4/127.0.0.1/"), "{line}");
 
     // The peer id survives a restart.
