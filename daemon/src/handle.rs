@@ -214,10 +214,12 @@ impl Handle {
     /// Leaves the overlay if `--leave-on-terminate` is set. A failure is logged.
     /// The node stays a member if its handoff has failed.
     pub(crate) async fn leave_on_terminate(&self) {
+        // The last member stays, because a signal must not set aside the only copy of the data.
         if self.state.config().leave_on_terminate
             && let Ok(engine) = self.state.engine().await
             && engine.credentials().is_some()
-            && let Err(why) = ops::leave::leave(&self.state, false, Some(TERM_HANDOFF_TIMEOUT)).await
+            && let Err(why) =
+                ops::leave::hand_over_and_leave(&self.state, false, Some(TERM_HANDOFF_TIMEOUT)).await
         {
             let why = format!("{}: {}", why.message, why.because.join("; "));
             self.state.events().emit(LogEvent::LeaveFailed { why });

@@ -102,3 +102,18 @@ async fn a_name_is_not_guessed_from_its_beginning_or_from_another_case() {
         }
     }
 }
+
+#[tokio::test]
+async fn a_member_needs_force_to_leave_an_offline_member_but_not_to_leave_alone() {
+    let env = TestEnv::new();
+    let [mut ada, mut bob] = env.overlay(["ada", "bob"]).await;
+    bob.terminate();
+    bob.wait_exit().await;
+    env.run("-n ada set k v").await.exits(0);
+    env.run("-n ada leave").await.exits(4).assert_stderr("--force");
+
+    env.run("-n ada evict bob --yes").await.exits(0);
+    let (left, _) = tokio::join!(env.run("-n ada leave"), ada.wait_exit());
+    let left = left.exits(0).assert_stderr("the only copy of the data is in").assert_stderr("/left-");
+    assert_eq!(left.err.lines().count(), 1, "{left:?}");
+}

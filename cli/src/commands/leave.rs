@@ -18,7 +18,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 ///
 /// The daemon first hands over the writes and DHT records that only this machine has, which needs another
 /// member online. It then erases its identity, and moves its data to a directory named left-* in
-/// the data directory. Autostart is turned off.
+/// the data directory. Autostart is turned off. The only member of an overlay can leave at any time, and that
+/// directory then holds the only copy.
 ///
 /// Members that this machine invited stay in the overlay. Joining again needs a new invite.
 /// To go offline and stay a member, use `chinwag down`.
@@ -34,13 +35,23 @@ pub(crate) struct LeaveArgs {
 impl LeaveArgs {
     pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
         let client = context.client()?;
-        let Status { data, role, id, .. } = client.status().await?;
-        if client.pending_handoff().await?.is_last_admin {
+        let Status { data, role, id, overlay, .. } = client.status().await?;
+        let PendingHandoff { is_last_admin, is_only_member, .. } = client.pending_handoff().await?;
+        let may_ask = !self.force && context.is_interactive();
+        if is_only_member && overlay.is_some() && may_ask {
+            context.out.message(
+                "! This is the only member, so the overlay ends. A directory left-… will hold the only copy.",
+            )?;
+            if !context.confirm("Leave?")? {
+                return Ok(Exit::No);
+            }
+        }
+        if is_last_admin {
             context.out.message(
                 &format!("! This is the last admin. After it has left, only the root code can make another member an admin.\n  \
                  On that member: chinwag evict {id} --root"),
             )?;
-            if !self.force && context.is_interactive() && !context.confirm("Leave?")? {
+            if may_ask && !context.confirm("Leave?")? {
                 return Ok(Exit::No);
             }
         }
@@ -59,9 +70,9 @@ impl LeaveArgs {
                 .into());
         }
         if !context.out.json(&reply)? {
-            report(context, &reply)?;
+            report(context, &reply, is_only_member)?;
         }
-        if role == Some(Role::Admin) {
+        if role == Some(Role::Admin) && !is_only_member {
             context.out.note(&format!(
                 "! A copy of this admin's key, as in a backup, can invite and evict until the key is evicted.\n  \
                  On a higher admin, or with --root: chinwag evict {id}"
@@ -86,17 +97,17 @@ fn format_handoff_counts(writes: u64, records: u64) -> String {
     format!("{} and {}", text::count(writes, "write"), text::count(records, "DHT record"))
 }
 
-fn report(context: &mut Context, reply: &LeaveReply) -> std::io::Result<()> {
+fn report(context: &mut Context, reply: &LeaveReply, was_only_member: bool) -> std::io::Result<()> {
     let name = printable(&reply.name);
     let took = human::duration(context.started.elapsed());
     context.out.done(&format!("{name} has left and stopped after {took}"))?;
-    if reply.lost_writes + reply.lost_records > 0 {
+    if reply.lost_writes + reply.lost_records > 0 && !was_only_member {
         context.out.note(&format!(
             "! Not handed over: {}.",
             format_handoff_counts(reply.lost_writes, reply.lost_records)
         ))?;
     }
-    if !reply.confirmed {
+    if !reply.confirmed && !was_only_member {
         context.out.note(&format!("! No other member knows of the leave. An admin has to evict {name}."))?;
     }
     for path in ["blobs", "store.redb", "records.redb", "snapshots", "root.key"]
@@ -106,12 +117,11 @@ fn report(context: &mut Context, reply: &LeaveReply) -> std::io::Result<()> {
             context.out.note(&format!("! {} was not moved, and still has its data.", path.display()))?;
         }
     }
-    if reply.archive.join("root.key").exists() {
+    if reply.archive.join("root.key").exists() && !was_only_member {
         context.out.note(
             "! The copy below includes the overlay's root key, which can evict every member. Keep it safe.",
         )?;
     }
-    context
-        .out
-        .note(&format!("Its identity is erased. Its copy of the data is in {}", reply.archive.display()))
+    let copy = if was_only_member { "It was the only member, so the only copy" } else { "Its copy" };
+    context.out.note(&format!("Its identity is erased. {copy} of the data is in {}", reply.archive.display()))
 }

@@ -57,7 +57,7 @@ impl Node {
     }
 
     /// Hands over the data that only this node has, leaves the overlay permanently, erases the node's key,
-    /// and stops.
+    /// and stops. The only member leaves at once, and its data stays in a directory named `left-…`.
     ///
     /// # Errors
     /// If the handoff fails or doesn't finish within `timeout`. The node is stopped then, and still a member.

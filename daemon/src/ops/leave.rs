@@ -11,12 +11,23 @@ use std::time::Duration;
 
 const FORCE_HINT: &str = "to leave without a handoff: chinwag leave --force";
 
+/// Leaves at a client's request. The only member needs no `force`, because no member could take its data, or
+/// would go on counting it.
+pub(crate) async fn leave(
+    state: &State,
+    force: bool,
+    timeout: Option<Duration>,
+) -> Result<LeaveReply, Failure> {
+    let force = force || pending_handoff(state).await?.is_only_member;
+    hand_over_and_leave(state, force, timeout).await
+}
+
 /// Hands over the data that only this node has, and leaves the overlay, within `timeout` if given.
 /// On success the driver stops.
 ///
 /// # Errors
 /// If the daemon has no overlay, or the handoff fails without `force`. The daemon then keeps running.
-pub(crate) async fn leave(
+pub(crate) async fn hand_over_and_leave(
     state: &State,
     force: bool,
     timeout: Option<Duration>,
@@ -64,7 +75,10 @@ pub(crate) async fn pending_handoff(state: &State) -> Result<PendingHandoff, Fai
             membership.members(now).filter(|m| m.role == Some(Role::Admin)).map(|m| m.id).collect();
         let is_last_admin = admins == [membership.me()] && membership.records().count() > 1;
         let SoleCopies { writes, records } = node.sole_copies();
-        PendingHandoff { writes, records, is_last_admin }
+        let is_only_member = membership.knows_all_members()
+            && membership.eviction().is_none()
+            && membership.records().all(|record| record.id() == membership.me());
+        PendingHandoff { writes, records, is_last_admin, is_only_member }
     };
     Ok(state.engine().await?.query(count).await?)
 }

@@ -23,9 +23,9 @@ pub struct LeaveReply {
     /// Whether another member has stored this node's signed statement that it leaves.
     /// If not, the remaining members count this node as a member until an admin evicts it.
     pub confirmed: bool,
-    /// Writes that were not handed over; 0 without `force`.
+    /// Writes that were not handed over; 0 without `force`, unless this was the only member.
     pub lost_writes: u64,
-    /// DHT records that were not handed over; 0 without `force`.
+    /// DHT records that were not handed over; 0 without `force`, unless this was the only member.
     pub lost_records: u64,
     /// The directory to which the daemon moves this machine's copy of the data.
     pub archive: PathBuf,
@@ -41,4 +41,7 @@ pub struct PendingHandoff {
     pub records: u64,
     /// Whether other members remain, and none of those members is an admin.
     pub is_last_admin: bool,
+    /// Whether the overlay has no other member, online or offline. A leave then needs no `force`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_only_member: bool,
 }

@@ -135,7 +135,7 @@ async fn a_refused_leave_publishes_the_services_again() {
     wait_for_catalog(&bob, "ada/web passing").await;
     // A stopped member can't take over.
     bob.stop().await;
-    let refused = crate::ops::leave::leave(ada.state(), false, Some(MINUTE)).await;
+    let refused = crate::ops::leave::hand_over_and_leave(ada.state(), false, Some(MINUTE)).await;
     assert_eq!(refused.unwrap_err().kind, ErrorKind::Refused);
     wait_for_catalog(&ada, "ada/web passing").await;
     ada.stop().await;
