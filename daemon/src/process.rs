@@ -80,7 +80,7 @@ fn try_run(args: &DaemonArgs) -> Result<(), Failure> {
     let runtime = runtime.map_err(os_failure("the system refuses threads or sockets"))?;
     let result = runtime.block_on(serve::serve(args, config, log_file));
     runtime.shutdown_timeout(RUNTIME_SHUTDOWN_TIMEOUT);
-    match result? {
+    match result.map_err(|failure| background::with_running_daemon_hints(failure, args))? {
         StopMode::Stop | StopMode::Leave => Ok(()),
         // `exec` keeps the flags, the environment, the log and (except on Windows) the process id, and runs
         // an upgraded program.

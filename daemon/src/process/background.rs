@@ -131,6 +131,24 @@ fn find_running(runtime: &Runtime, data: &Path) -> Result<Option<Entry>, Failure
     }
 }
 
+/// Advises the user of a start that has failed because a daemon runs on the data directory. The hints name
+/// that daemon, because a plain `chinwag down` may stop another one.
+pub(super) fn with_running_daemon_hints(mut failure: Failure, args: &DaemonArgs) -> Failure {
+    let runtime = args.runtime_dir.as_ref().map_or_else(Runtime::of_user, Runtime::at);
+    if failure.kind == Kind::Taken
+        && let Ok(data) = args.data_dir()
+        && let Ok(Some(Entry { name, pid, .. })) = entry_at(&runtime, &data)
+        && pid != std::process::id()
+    {
+        failure.tries = vec![
+            format!("chinwag -n {name} logs -f    follows the log of that daemon"),
+            format!("chinwag -n {name} down    stops it, so that this one can start"),
+            "another data directory for a second daemon: --data DIR".to_owned(),
+        ];
+    }
+    failure
+}
+
 fn entry_at(runtime: &Runtime, data: &Path) -> Result<Option<Entry>, Failure> {
     let Ok(data) = real_path(data) else { return Ok(None) };
     Ok(runtime.list_all()?.into_iter().flatten().find(|entry| entry.data == data))

@@ -45,6 +45,8 @@ async fn second_daemon_on_a_data_directory_is_refused() {
     let output = env.run_daemon("alpha", &[]).await.exits(4);
     output
         .assert_stderr(&format!("is in use by the process with pid {}", alpha.pid()))
+        .assert_stderr("chinwag -n alpha logs -f")
+        .assert_stderr("chinwag -n alpha down")
         .assert_stderr("try: ");
     assert_eq!(alpha.status().await.name, "alpha", "the first daemon keeps running");
     // A daemon whose name is already in use gets a numeric suffix.
