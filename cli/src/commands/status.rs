@@ -92,7 +92,7 @@ fn is_offline(status: &Status) -> bool {
 fn members_line(status: &Status) -> String {
     // An offline daemon hears no member, so its counts and φ say nothing about the others.
     if is_offline(status) {
-        return format!("members  {} · state unknown while this machine is offline", status.in_sync.of);
+        return format!("members  {} · state unknown without a route to any member", status.in_sync.of);
     }
     let counts = &status.members;
     let mut members =
@@ -219,7 +219,7 @@ fn sync_state(status: &Status) -> String {
     }
     let mut parts = Vec::new();
     if is_offline(status) {
-        parts.push("not synced while offline".to_owned());
+        parts.push("not syncing".to_owned());
     } else if online < of {
         parts.push(format!("{online} of {of} online"));
     }

@@ -143,7 +143,7 @@ impl WaitArgs {
         };
         let others = members.into_iter().filter(|member| !member.is_self);
         let (online, offline): (Vec<_>, Vec<_>) =
-            others.partition(|member| matches!(member.state, MemberState::Connecting | MemberState::Alive));
+            others.partition(|member| !matches!(member.state, MemberState::Down | MemberState::Stopped));
         let names = |members: Vec<Member>| members.into_iter().map(|member| member.name).collect::<Vec<_>>();
         format!("saved here in {took}{}", format_recipients(&names(online), &names(offline)))
     }

@@ -290,7 +290,7 @@ impl Check<'_> {
         let begun = Instant::now();
         let reader = &self.lab.children[1];
         find_record(reader).await?;
-        let what = format!("the record found through {}, with an owner dead", reader.label());
+        let what = format!("the record found through {}, with an owner killed", reader.label());
         self.record_passed_step(what, begun.elapsed(), None)
     }
 

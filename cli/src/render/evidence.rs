@@ -23,7 +23,7 @@ pub(crate) fn conclusion(explained: &Explanation) -> String {
         _ if is_offline => {
             let last = last_seen(member).map(|when| format!("; it was last seen {when}"));
             let last = last.unwrap_or_default();
-            format!("This machine is offline, so it is not known whether {name} runs{last}.")
+            format!("This machine has no route to any member, so it is not known whether {name} runs{last}.")
         }
         MemberState::Connecting => {
             format!("This daemon has just started or woken up, and is dialling {name}.")

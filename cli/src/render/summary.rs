@@ -150,7 +150,7 @@ fn summarize_live_view(view: &View) -> Summary {
         );
     }
     let mut members = if problems.iter().any(|problem| problem.kind == OFFLINE) {
-        Summary::new(format!("{name} is offline."), "The system has no route to any member.")
+        Summary::new(format!("{name} is cut off."), "The system has no route to any member.")
     } else {
         MembersByHealth::new(view).summary()
     };

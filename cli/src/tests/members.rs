@@ -101,7 +101,7 @@ zoe\\u{1b}[31m  alive            –       –  127.0.0.1:7171    –       –
 #[tokio::test]
 async fn members_show_the_connected_address_and_remote_problems() {
     let in_use = Some("/ip4/192.168.1.5/tcp/7171".parse().unwrap());
-    let offline = "this machine is offline: the system has no route to any member";
+    let offline = "this machine has no route to any member";
     let members = Members {
         former: vec![],
         members: vec![
@@ -167,7 +167,7 @@ gamma  down           –       –  127.0.0.1:7171  –    –  role=db x=\\u{1
 async fn members_with_the_first_flag_exits_with_0_only_on_the_live_member_whose_name_sorts_first() {
     let gone = Arc::new(Mutex::new(false));
     let is_gone = gone.clone();
-    let offline = Problem { kind: "offline".into(), message: "this machine is offline".into(), hint: None };
+    let offline = Problem { kind: "offline".into(), message: "this machine has no route".into(), hint: None };
     let env = TestEnv::with_daemon(move |_| {
         let is_gone = *is_gone.lock().unwrap();
         let state = if is_gone { MemberState::Down } else { MemberState::Suspect };
@@ -181,7 +181,7 @@ async fn members_with_the_first_flag_exits_with_0_only_on_the_live_member_whose_
     });
     assert_eq!(env.chinwag(&["members", "--first"]).await, output(1, "alpha\n", ""));
     *gone.lock().unwrap() = true;
-    let warning = "! this machine is offline\n";
+    let warning = "! this machine has no route\n";
     assert_eq!(env.chinwag(&["members", "--first"]).await, output(0, "beta\n", warning));
     assert_eq!(env.chinwag(&["members", "--first", "--tag", "role=db"]).await, output(1, "", warning));
 }
@@ -284,14 +284,14 @@ async fn an_explanation_begins_with_its_conclusion() {
             down.clone(),
             vec![offline.clone()],
             "rejected",
-            "This machine is offline, so it is not known whether cy runs; it was last seen 2.1 s ago.",
+            "This machine has no route to any member, so it is not known whether cy runs; it was last seen 2.1 s ago.",
         ),
         (down, vec![], "timed_out", "cy is down, last seen 2.1 s ago: it does not answer."),
         (
             silent,
             vec![offline],
             "timed_out",
-            "This machine is offline, so it is not known whether cy runs; it was last seen 15.1 s ago.",
+            "This machine has no route to any member, so it is not known whether cy runs; it was last seen 15.1 s ago.",
         ),
         (
             member("cy", MemberState::Stopped),

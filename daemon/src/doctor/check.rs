@@ -142,7 +142,7 @@ fn build_report(
 /// because each record's other owners have copies.
 fn records_finding(dht: &RecordsResult) -> Finding {
     const REFETCH_HINT: &str =
-        "a running daemon fetches them from the other members; start those that are off";
+        "a running daemon fetches them from the other members; start those that are offline";
     match dht {
         Err(why) => {
             let hint = if why.kind() == DiskErrorKind::Damaged { RESTART_HINT } else { "chinwag status" };

@@ -94,7 +94,7 @@ pub(crate) fn isolation_problem(node: &Node, reporter: &Reporter, now: Moment) -
     let Isolation { silent, is_rejected, missed, first } = node.membership().isolation(now)?;
     let others = node.membership().records().filter(|record| record.id() != node.membership().me());
     if !Host::has_route(others.flat_map(|record| &record.statement().addresses)) {
-        let message = "this machine is offline: the system has no route to any member".to_owned();
+        let message = "this machine has no route to any member".to_owned();
         return Some(Problem { kind: OFFLINE_PROBLEM.into(), message, hint: None });
     }
 

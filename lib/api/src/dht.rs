@@ -256,7 +256,7 @@ impl DhtResponse {
 /// Writes the variant's name as it appears in JSON.
 impl fmt::Display for DhtResponse {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.serialize(f)
+        if *self == DhtResponse::Unreachable { f.write_str("not connected") } else { self.serialize(f) }
     }
 }
 

@@ -120,7 +120,7 @@ async fn a_machine_is_not_called_offline_when_all_other_lids_close_at_once() {
     for command in ["top --once", "status", "members", "explain bob", "doctor"] {
         let output = env.run(&format!("-n pi {command}")).await;
         let text = output.out + &output.err;
-        for guess in ["is offline", "was offline", "while offline", "seems"] {
+        for guess in ["is offline", "was offline", "while offline", "no route", "is cut off", "seems"] {
             assert!(!text.contains(guess), "{command}: {text}");
         }
         let lists_of_causes = text.matches("asleep").count();

@@ -41,13 +41,13 @@ async fn the_members_command_shows_lan_addresses_and_an_unplugged_machine_report
         ensure(offline(&status), || format!("{status:?}"))
     })
     .await;
-    let words = "this machine is offline: the system has no route to any member";
+    let words = "this machine has no route to any member";
     envs[2].run("members").await.exits(0).assert_stderr(words);
     let status = envs[2].run("status").await.exits(0).out;
     assert!(status.starts_with("gamma    healthy"), "{status}");
     assert!(status.contains(words) && status.contains("members  3 · state unknown"), "{status}");
     let output = envs[2].run("explain alpha").await.exits(0);
-    assert!(output.out.starts_with("This machine is offline"), "{output:#?}");
+    assert!(output.out.starts_with("This machine has no route to any member"), "{output:#?}");
     // Being offline isn't a stall, but a busy machine may cause a real one.
     let has_stalled = !gamma.events("self.stalled").is_empty();
     assert!(has_stalled || !output.out.contains("did not run for a while"), "{output:#?}");

@@ -31,7 +31,7 @@ fn row(step: &DhtLookupStep) -> Vec<String> {
         (false, true) => "",
         (true, true) => "dialled",
         (false, false) => "no answer",
-        (true, false) => "unreachable",
+        (true, false) => "no answer",
     };
     vec![
         printable(&step.name).into_owned(),
@@ -69,7 +69,7 @@ mod tests {
                 "ASKED  DISTANCE  AFTER  NOTE",
                 "gamma  2^253     11 ms",
                 "n31    2^253     11 ms  dialled",
-                "n04    2^253     11 ms  unreachable",
+                "n04    2^253     11 ms  no answer",
                 "owners: n31, gamma · the member list gave n04, n31",
             ]
         );

@@ -79,7 +79,7 @@ fn silent_member_rows(reach: &Reach) -> Vec<Vec<String>> {
         // In a large overlay only some members are connected to the silent member.
         let heard = match failing {
             n if n == all => "; no member reaches it".to_owned(),
-            0 => "; no other member reports it as unreachable".to_owned(),
+            0 => "; no other member has failed to reach it".to_owned(),
             1 => "; 1 member does not reach it".to_owned(),
             n => format!("; {n} members do not reach it"),
         };

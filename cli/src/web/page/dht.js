@@ -22,7 +22,7 @@ const COPY = {
   refused: ["refused", "is-suspect"],
   waiting: ["no answer", "is-suspect"],
   late: ["no answer", "is-suspect"],
-  unreachable: ["unreachable", "is-suspect"],
+  unreachable: ["not connected", "is-suspect"],
 };
 const holds = ({ response }) => response === "holds" || response === "stale";
 

@@ -7,7 +7,7 @@ const STATES = [
   { kind: "indirect", from: 0x20, height: 1, words: "alive, as others say" },
   { kind: "sync", from: 0x30, height: 1, words: "in sync" },
   { kind: "behind", from: 0x31, height: 0.78, words: "behind" },
-  { kind: "silent", from: 0x40, height: 0.5, words: "silent" },
+  { kind: "silent", from: 0x40, height: 0.5, words: "not answering" },
   { kind: "suspect", from: 0x50, height: 0.5, words: "suspected" },
   { kind: "down", from: 0x60, height: 0.12, words: "down" },
 ];

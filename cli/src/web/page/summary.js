@@ -43,7 +43,7 @@ function present(view) {
   if (view.no_overlay)
     return result(`${name} belongs to no overlay yet.`, "Type `chinwag init NAME`, or `chinwag join INVITE`.");
   let members = problems.includes("offline")
-    ? result(`${name} is offline.`, "The system has no route to any member.")
+    ? result(`${name} is cut off.`, "The system has no route to any member.")
     : new MembersByHealth(view, PRESENT).summary();
   // While all agree, such writes are merely on their way.
   if (view.only_here && !members.agreed) {
