@@ -20,7 +20,6 @@ pub(crate) fn value(argument: &str, out: &mut Output) -> Result<Bytes, Failure> 
     read.map_err(|e| read_failure("standard input", &e))?;
     if bytes.len() > VALUE_BYTES_MAX {
         return Err(Failure::new(Kind::TooLarge, format!("a value has at most {VALUE_BYTES_MAX} bytes"))
-            .because("every member keeps every value in memory")
             .hint("chinwag file put PATH"));
     }
     Ok(bytes.into())

@@ -120,7 +120,7 @@ pub struct Config {
     /// Keep the earlier values of keys, for `chinwag history`; off erases them
     #[arg(long, default_value = "on", help_heading = TUNING)]
     pub past: bool,
-    /// Keep this much history for offline members; one that needs more gets a state transfer.
+    /// Keep this much of the log for offline members; one that needs more gets a state transfer.
     /// K, M and G are powers of 1000; KiB, MiB and GiB of 1024
     #[arg(long, value_name = "BYTES", value_parser = amount::history_max, default_value = "32MiB", help_heading = TUNING)]
     #[serde(

@@ -1,4 +1,4 @@
-//! The distributed hash table: large records on a few owners each, chosen by XOR distance. Pure.
+//! The distributed hash table: records and chunks on a few owners each, chosen by XOR distance. Pure.
 //!
 //! For example, ada puts the record `motto` in an overlay of twenty members. She computes from her member
 //! list which five of them must store it, sends it to all five, and answers her client once three have it on

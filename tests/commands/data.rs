@@ -124,3 +124,13 @@ async fn a_lost_key_is_absent_only_once_the_loss_is_accepted() {
     env.run("data accept-loss").await.exits(0);
     env.run("get k").await.exits(1);
 }
+
+#[tokio::test]
+async fn a_record_is_as_large_as_its_help_says() {
+    let env = TestEnv::new();
+    let _ada = env.start_founder("ada").await;
+    assert!(env.run("dht --help").await.out.contains("64 KiB"));
+    let value = "v".repeat(64 * 1024);
+    env.cli(["dht", "put", "k", &value]).await.exits(0);
+    env.cli(["dht", "put", "k", &(value + "v")]).await.exits(4).assert_stderr("chinwag file put");
+}

@@ -51,7 +51,7 @@ pub(crate) struct DelArgs {
     /// List the keys that would be deleted, and delete nothing
     #[arg(long, conflicts_with_all = ["field", "kind", "condition"])]
     dry_run: bool,
-    /// Don't save the values, for example because they are secrets
+    /// Don't save the values for an undo; they still stay in `chinwag history` and in snapshots
     #[arg(long)]
     no_undo: bool,
     #[command(flatten)]

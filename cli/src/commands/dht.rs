@@ -17,7 +17,8 @@ use chinwag_api::Exit;
 /// Store records on a few members each
 ///
 /// Every member has every key. A record in the distributed hash table (DHT) is stored on only five members,
-/// its owners, so the DHT suits data that is too large to copy everywhere.
+/// its owners. Its value has at most 64 KiB, like that of a key. The DHT is the layer below `chinwag file`,
+/// which stores larger data.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   chinwag dht put motto hello

@@ -9,7 +9,7 @@ use chinwag_os::hints::quote;
 
 /// Stop the daemon; it stays a member of its overlay
 ///
-/// The other members see it as stopped at once, and keep the writes that it misses.
+/// Connected members see it as stopped at once, and keep the writes that it misses.
 /// `chinwag up` starts it again, and with autostart on so does the next login.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n  chinwag down\n  chinwag -n atwork down  # one of several daemons")]

@@ -23,8 +23,9 @@ const AFTER_ROOT_EVICTION: [&str; 7] = [
 
 /// Remove a member from the overlay permanently
 ///
-/// Use this for a machine that was lost, stolen or reinstalled, or should no longer have access. All members
-/// disconnect from it, including those that are offline now. Its copy of the data is not erased, and its
+/// Use this for a machine that was lost, stolen or reinstalled, or should no longer have access.
+/// Each member disconnects from it once it has learned of the eviction, which an offline one does later.
+/// Its copy of the data is not erased, and its
 /// earlier writes stay. All open invites are revoked.
 ///
 /// Only an admin can evict, and it cannot evict an admin with the same or a lower rank number (see

@@ -20,7 +20,7 @@ use serde::Serialize;
   chinwag explain bob
   chinwag explain bob --verbose")]
 pub(crate) struct ExplainArgs {
-    /// The member's name or id, or a unique part of it
+    /// The member's name, or its id or a unique part of that
     #[arg(value_name = "MEMBER", add = complete::members(), value_parser = NonEmptyStringValueParser::new())]
     member: String,
     /// Also show the evidence of the latest incident

@@ -20,7 +20,9 @@ const CHANGES_DEFAULT: u32 = 100;
 /// Show what has changed, when, and by which member
 ///
 /// With one key, lists its values. With a pattern or nothing, lists the latest writes to all those keys
-/// and files. On a terminal, a value is cut at the end of its row. A pipe gets all of it.
+/// and files.
+/// That list is sorted by the writers' clocks, so a wrong clock puts a write in the wrong place.
+/// On a terminal, a value is cut at the end of its row. A pipe gets all of it.
 ///
 /// Each member keeps the last 10 values that it has seen replaced or deleted, for 30 days. Counters, sets,
 /// and values with a --ttl or --ephemeral leave none. `chinwag get KEY --back N` prints a value exactly.

@@ -3,7 +3,9 @@ use crate::context::Context;
 use crate::exit::Abort;
 use chinwag_api::{Exit, WriteOp};
 
-/// Add to a counter, and print the new total
+/// Add to a counter
+///
+/// The printed line includes this member's new total. A script reads the total from --json, or with `get`.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   chinwag incr visits

@@ -44,7 +44,7 @@ pub(crate) struct LogsArgs {
     /// Merge the logs of all members
     #[arg(long, short, conflicts_with = "data")]
     all: bool,
-    /// With --all, print each member's own line, with all fields
+    /// With --all, print each member's own line, with all fields that it shares
     #[arg(long)]
     unfold: bool,
     /// Merge the logs of only these members; may be repeated

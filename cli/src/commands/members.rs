@@ -42,8 +42,9 @@ pub(crate) struct MembersArgs {
     /// Exit with 0 if this member's name sorts first among the live members, else with 1
     ///
     /// This lets a cron job that is installed on every machine run on only one. It is not a lock: during a
-    /// partition each side has a first member, and a machine that is offline is its own first member after
-    /// half a minute, and prints a warning. A daemon that doesn't know all members yet exits with 7.
+    /// partition each side has a first member, and a machine that reaches no other member becomes its own
+    /// first member after half a minute, and prints a warning. A daemon that doesn't know all members yet
+    /// exits with 7.
     #[arg(long, conflicts_with_all = ["state", "long"])]
     first: bool,
 }

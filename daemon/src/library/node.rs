@@ -251,7 +251,7 @@ impl Node {
         Files::new(self.state())
     }
 
-    /// The DHT, for records that are too large to be on every member.
+    /// The DHT, for records that only a few members store. Larger data belongs in files.
     pub fn dht(&self) -> Dht<'_> {
         Dht::new(self.state())
     }

@@ -5,7 +5,7 @@ use chinwag_api::{CompactQuery, Compacted, Exit, human};
 
 /// Reclaim disk space
 ///
-/// The store's file never shrinks by itself. This rewrites it, and keeps only the history that other members
+/// The store's file never shrinks by itself. This rewrites it, and keeps only the writes that other members
 /// still need. Writes wait until it is done.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
