@@ -16,6 +16,9 @@ pub(super) const EARLIER: &str = "earlier";
 /// first connection makes this node dial all members again, and brings the peer's view of them.
 const START_GRACE: Duration = Duration::from_secs(10);
 
+/// Shorter stalls are common on a busy machine, and seldom make another member suspect this one.
+const LOGGED_STALL_MS_MIN: u64 = 1_000;
+
 /// No verdict follows a shorter silence, so such a figure has measured something else.
 const SILENCE_MIN: Duration = Duration::from_millis(100);
 
@@ -203,7 +206,8 @@ impl Absences {
             }
             _ => {}
         }
-        if is_routine || is_repeated { LogLine::at(Level::Debug, line) } else { line.into() }
+        let is_brief = matches!(event, Event::SelfStalled { ms: ..LOGGED_STALL_MS_MIN, is_sleep: false });
+        if is_routine || is_repeated || is_brief { LogLine::at(Level::Debug, line) } else { line.into() }
     }
 
     /// Whether an earlier `link.unstable` stands for this event: a suspicion, or its end.

@@ -699,3 +699,13 @@ fn each_absence_has_one_line_however_many_verdicts_arrive() {
         assert_eq!(world.lines(0, since).concat().matches("member.down").count(), 1);
     }
 }
+
+#[test]
+fn a_brief_stall_is_not_in_the_default_log() {
+    let mut world = World::new();
+    let since = world.wall();
+    for ms in [400, 2_000] {
+        world.perform(0, Output::Event(Event::Membership(Membership::SelfStalled { ms, is_sleep: false })));
+    }
+    assert_eq!(world.lines(0, since), ["self.stalled lasted=2s"]);
+}

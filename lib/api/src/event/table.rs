@@ -170,8 +170,8 @@ events! {
     SelfJoined = "self.joined", Info, Private { private overlay: String, private role: Role };
     /// Other members suspected this daemon, and it has refuted that.
     SelfRefuted = "self.refuted", Debug, Private { private incarnation: u64 [Measured] };
-    /// This process did not run for a while.
-    SelfStalled = "self.stalled", Info, Shared { shared lasted_ms: u64 };
+    /// This process did not run for a while; `debug` below a second.
+    SelfStalled = "self.stalled", Info | Debug, Shared { shared lasted_ms: u64 };
     /// This machine was suspended, or this process did not run for more than 30 s.
     SelfSlept = "self.slept", Info, Shared { shared lasted_ms: u64 };
     /// Members remember a higher generation of this daemon, as after a restore; its node restarts above it.
