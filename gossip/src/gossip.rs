@@ -425,6 +425,9 @@ impl Gossip {
             let before = self.state.members().get(node).map(|before| before.state);
             self.catch_up.on_member(&mut self.cx, &self.state, &member);
             self.state.set_member(member);
+            if before.is_none() {
+                self.indirect_agreement.on_member_added(&self.cx);
+            }
             let may_have_returned =
                 after.is_online() && before != Some(after) && before != Some(MemberState::Alive);
             if may_have_returned {

@@ -19,12 +19,18 @@ use crate::{AgreementBitmap, Message};
 use chinwag_base::{Digest, Moment, NodeId};
 use std::collections::BTreeMap;
 
+/// Rounds without a new member before the next step. A bitmap is valid for one list of members, so in a crowd
+/// that starts together each bitmap would be void on its arrival.
+const JOIN_DELAY_ROUNDS: u32 = 2;
+
 /// Exchanges [`AgreementBitmap`]s with the peers, and records the result in [`State`].
 #[derive(Debug, Default)]
 pub(crate) struct IndirectAgreement {
     links: BTreeMap<NodeId, BitmapExchange>,
     /// When to merge and send next. The delay lets the bitmaps of many peers share one step.
     due: Option<Moment>,
+    /// No step is taken before this time, because more members may be about to join.
+    delayed_until: Moment,
     /// Whether the next step asks the peers for their bitmaps, because a message may have been lost.
     should_ask: bool,
 }
@@ -48,7 +54,11 @@ impl BitmapExchange {
 
 impl IndirectAgreement {
     pub(crate) fn next_deadline(&self) -> Option<Moment> {
-        self.due
+        self.due.map(|due| due.max(self.delayed_until))
+    }
+
+    pub(crate) fn on_member_added(&mut self, cx: &Context) {
+        self.delayed_until = cx.now() + cx.config().round * JOIN_DELAY_ROUNDS;
     }
 
     /// Schedules a step, because the local state, a member or a peer's state has changed.
@@ -93,7 +103,7 @@ impl IndirectAgreement {
     /// If a step is due: merges the peers' bitmaps into `state`,
     /// and sends the result to the peers that lack a part of it.
     pub(crate) fn on_tick(&mut self, cx: &mut Context, state: &mut State) {
-        let is_due = self.due.is_some_and(|due| due <= cx.now());
+        let is_due = self.next_deadline().is_some_and(|due| due <= cx.now());
         if !is_due {
             return;
         }

@@ -102,3 +102,19 @@ fn a_fresh_comparison_connects_to_all_members() {
     world.run(SECOND);
     assert_eq!(world.gossip(0).convergence_since(since), Convergence::All);
 }
+
+#[test]
+fn no_bitmap_is_sent_while_members_keep_joining() {
+    let mut world = ring();
+    let sent = bitmaps_sent(&world);
+    for node in NODES..NODES + 5 {
+        world.join();
+        world.handle(node, Input::PartialMesh(true));
+        world.connect(0, node);
+        world.run(SECOND);
+    }
+    assert_eq!(bitmaps_sent(&world), sent);
+
+    world.run(2 * SECOND);
+    assert!((0..NODES + 5).all(|node| world.gossip(node).is_converged()));
+}
