@@ -291,6 +291,10 @@ impl Membership {
     /// Starts a comparison of views that is due. A peer whose comparison is postponed is pinged instead,
     /// because its ack brings the current digest of its view.
     fn reconcile_views(&mut self) {
+        // The views then differ by updates that are merely late.
+        if self.dialer.is_overloaded_by_growth(&self.cx, self.detector.links()) {
+            return self.cx.set_timer(Timer::Reconcile, self.cx.now() + self.cx.period());
+        }
         loop {
             let is_broadcasting = self.broadcasts.is_active(&self.view);
             let postponed = self.view_sync.reconcile(&mut self.cx, &self.view, is_broadcasting);
@@ -395,6 +399,7 @@ impl Membership {
     fn on_stalled(&mut self, stall: Stall) {
         let Membership { cx, view, .. } = self;
         self.local.on_stalled(cx, view, stall);
+        self.dialer.on_stalled(cx);
         let floor = cx.config().profile.stall_floor();
         if stall.unreported() < floor {
             return;
@@ -437,7 +442,8 @@ impl Membership {
         self.detector.swim().check_pending_claims(cx, view);
         self.apply_effects();
         let is_overlay_growing = self.dialer.is_overlay_growing(&self.cx);
-        self.broadcasts.schedule_push(&mut self.cx, &self.view, is_overlay_growing);
+        let is_overloaded = self.dialer.is_overloaded_by_growth(&self.cx, self.detector.links());
+        self.broadcasts.schedule_push(&mut self.cx, &self.view, is_overlay_growing, is_overloaded);
         self.view_sync.set_overlay_growing(is_overlay_growing);
         self.dialer.schedule(&mut self.cx);
     }

@@ -175,6 +175,10 @@ impl Dialer {
         self.pace.on_online_count(cx.now(), view.online_count());
     }
 
+    pub(crate) fn on_stalled(&mut self, cx: &Context) {
+        self.pace.on_stalled(cx.now());
+    }
+
     /// Sets the timer for the next planned dial or timeout.
     pub(crate) fn schedule(&self, cx: &mut Context) {
         let mut next = self.running.values().map(|started| *started + DIAL_TIMEOUT).min();
@@ -396,6 +400,12 @@ impl Dialer {
     /// Whether members are coming online.
     pub(crate) fn is_overlay_growing(&self, cx: &Context) -> bool {
         cx.now() < self.pace.growing_until()
+    }
+
+    /// Whether many members are coming online, and this process can't keep up. That lasts half a minute at
+    /// most.
+    pub(crate) fn is_overloaded_by_growth(&self, cx: &Context, links: &Links) -> bool {
+        self.pace.is_crowd() && self.is_overlay_growing(cx) && links.is_overloaded(cx)
     }
 
     /// The time until which a new subject (a member that this node pings regularly) isn't dialled.

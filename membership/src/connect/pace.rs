@@ -24,6 +24,9 @@ const GROWTH_TIMEOUT: Duration = Duration::from_secs(1);
 const GROWTH_MAX: Duration = Duration::from_secs(30);
 /// Growth that resumes within this time still counts towards [`GROWTH_MAX`].
 const GROWTH_PAUSE_MAX: Duration = Duration::from_secs(5);
+/// With more online members than this, a full mesh has more connections than a partial one. Dials that begin
+/// before the growth has ended may then be in vain.
+const CROWD_MEMBERS_MIN: usize = 3 * RINGS;
 /// Minimum time between two paced dials.
 pub(super) const DIAL_SPACING: Duration = Duration::from_millis(200);
 
@@ -55,6 +58,21 @@ impl DialPace {
             _ => now,
         };
         self.last_growth = Some(Growth { began, ends: now + GROWTH_TIMEOUT });
+    }
+
+    /// Prolongs the growth of a crowd after this process has waited for a processor. The next members may be
+    /// just as late, and further handshakes would delay them more.
+    pub(super) fn on_stalled(&mut self, now: Moment) {
+        if self.is_crowd()
+            && let Some(growth) = &mut self.last_growth
+            && now < growth.ends + GROWTH_PAUSE_MAX
+        {
+            growth.ends = now + GROWTH_TIMEOUT;
+        }
+    }
+
+    pub(super) fn is_crowd(&self) -> bool {
+        self.online > CROWD_MEMBERS_MIN
     }
 
     pub(super) fn on_dial(&mut self, now: Moment) {
@@ -91,5 +109,19 @@ mod tests {
         assert!(pace.next_dial() <= later, "a member that goes offline delays no dial");
         pace.on_online_count(later, 40);
         assert_eq!(pace.next_dial(), later + GROWTH_TIMEOUT);
+    }
+
+    #[test]
+    fn stalls_prolong_only_the_growth_of_a_crowd_and_for_a_bounded_time() {
+        for online in [CROWD_MEMBERS_MIN, CROWD_MEMBERS_MIN + 1] {
+            let mut pace = DialPace::default();
+            pace.on_online_count(Moment::ZERO, online);
+            for step in 1..30 {
+                let now = Moment::ZERO + GROWTH_TIMEOUT * 2 * step;
+                pace.on_stalled(now);
+                let should_wait = online > CROWD_MEMBERS_MIN && now < Moment::ZERO + GROWTH_MAX;
+                assert_eq!(pace.next_dial() > now, should_wait, "{online} members, step {step}");
+            }
+        }
     }
 }

@@ -47,6 +47,9 @@ const PUSH_INTERVAL_MIN: Duration = Duration::from_millis(20);
 const GROWTH_PUSH_INTERVAL_PER_MEMBER: Duration = Duration::from_micros(2_500);
 /// The limit of that interval.
 const GROWTH_PUSH_INTERVAL_MAX: Duration = Duration::from_millis(250);
+/// The interval while the growth overloads this process. The joins are spread out then, and would take the
+/// more frames the later they are. It stays below the second after which peers take the growth for ended.
+const OVERLOAD_PUSH_INTERVAL: Duration = Duration::from_millis(750);
 /// Size of the smallest update, a bare version.
 const UPDATE_BYTES_MIN: usize = 1 + VERSION_BYTES;
 /// Updates too large for the rest of a frame that are skipped before giving up.
@@ -186,8 +189,16 @@ impl BroadcastQueue {
     }
 
     /// Schedules a push of new updates, together with those of the same burst of inputs.
-    pub(crate) fn schedule_push(&mut self, cx: &mut Context, view: &View, is_overlay_growing: bool) {
-        self.spacing = if is_overlay_growing {
+    pub(crate) fn schedule_push(
+        &mut self,
+        cx: &mut Context,
+        view: &View,
+        is_overlay_growing: bool,
+        is_overloaded: bool,
+    ) {
+        self.spacing = if is_overloaded {
+            OVERLOAD_PUSH_INTERVAL
+        } else if is_overlay_growing {
             let interval = GROWTH_PUSH_INTERVAL_PER_MEMBER * view.online_count() as u32;
             interval.clamp(PUSH_INTERVAL_MIN, GROWTH_PUSH_INTERVAL_MAX)
         } else {
