@@ -17,8 +17,9 @@ pub const ADMISSION_MS_MAX: u64 = 5_000;
 /// Time for a dial of one address that answers, until the connection carries frames. That takes up to six
 /// round trips, and a connection survives a congested link on which each takes three seconds.
 pub const DIAL_MS_MAX: u64 = 30_000;
-/// Connections in the admission exchange at the same time.
-pub const ADMISSIONS_MAX: usize = 32;
+/// Connections in the admission exchange at the same time. All members of a large overlay fit, because they
+/// may join together from one address, and each evicted handshake is repeated.
+pub const ADMISSIONS_MAX: usize = 100;
 /// Time for which a refused connection stays open, so that the peer receives the refusal.
 pub const ADMISSION_LINGER_MS: u64 = 1_000;
 /// Established connections in total; further members are reached through other members.
