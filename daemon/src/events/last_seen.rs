@@ -20,6 +20,9 @@ use tokio::task::{JoinHandle, spawn_blocking};
 const IDLE_SAVE_INTERVAL: Duration = Duration::from_secs(600);
 /// The interval after a write to a key, which has used the disk anyway.
 const BUSY_SAVE_INTERVAL: Duration = Duration::from_secs(5);
+/// The least time between two saves for each member, because a crowd that joins changes the file every
+/// second.
+const SAVE_INTERVAL_PER_MEMBER: Duration = Duration::from_millis(50);
 const CONTACT_AGE_MAX: Duration = Duration::from_secs(3);
 
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -99,8 +102,9 @@ impl LastSeen {
         }
         let (saved_at, saved_alive) = &self.saved;
         let interval = if self.has_write_since_save { BUSY_SAVE_INTERVAL } else { IDLE_SAVE_INTERVAL };
+        let is_too_soon = now.since(*saved_at) < SAVE_INTERVAL_PER_MEMBER * saved_alive.len() as u32;
         let is_due = self.has_unsaved_absence
-            || alive != *saved_alive
+            || alive != *saved_alive && !is_too_soon
             || !alive.is_empty() && now.since(*saved_at) > interval;
         if is_due && self.writer.as_ref().is_none_or(JoinHandle::is_finished) {
             self.times.last_seen.retain(|id, _| membership.is_member(id));
