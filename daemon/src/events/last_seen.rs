@@ -29,8 +29,8 @@ const CONTACT_AGE_MAX: Duration = Duration::from_secs(3);
 struct Times {
     first_listed: BTreeMap<NodeId, u64>,
     last_seen: BTreeMap<NodeId, u64>,
-    #[serde(default)]
-    logged_offline: BTreeSet<NodeId>,
+    /// Files of earlier builds lack this.
+    logged_offline: Option<BTreeSet<NodeId>>,
 }
 
 #[derive(Debug, Default)]
@@ -48,7 +48,10 @@ pub(crate) struct LastSeen {
 impl LastSeen {
     pub(crate) fn open(path: PathBuf) -> Self {
         let times = fs::read(&path).ok().and_then(|json| serde_json::from_slice(&json).ok());
-        LastSeen { path: Some(path), times: times.unwrap_or_default(), ..LastSeen::default() }
+        let mut times: Times = times.unwrap_or_default();
+        // Otherwise an upgrade would run the hook again for each member that has been down for weeks.
+        times.logged_offline.get_or_insert_with(|| times.last_seen.keys().copied().collect());
+        LastSeen { path: Some(path), times, ..LastSeen::default() }
     }
 
     pub(crate) fn unix_ms(&self, member: &NodeId) -> Option<u64> {
@@ -67,11 +70,11 @@ impl LastSeen {
 
     /// Whether the log's last word on the member, in any process, is that it is down or stopped.
     pub(crate) fn is_logged_offline(&self, member: &NodeId) -> bool {
-        self.times.logged_offline.contains(member)
+        self.times.logged_offline.as_ref().is_some_and(|members| members.contains(member))
     }
 
     pub(crate) fn set_logged_offline(&mut self, member: NodeId, is_offline: bool) {
-        let members = &mut self.times.logged_offline;
+        let members = self.times.logged_offline.get_or_insert_default();
         self.has_unsaved_absence |= if is_offline { members.insert(member) } else { members.remove(&member) };
     }
 
@@ -109,7 +112,7 @@ impl LastSeen {
         if is_due && self.writer.as_ref().is_none_or(JoinHandle::is_finished) {
             self.times.last_seen.retain(|id, _| membership.is_member(id));
             self.times.first_listed.retain(|id, _| membership.is_member(id));
-            self.times.logged_offline.retain(|id| membership.is_member(id));
+            self.times.logged_offline.get_or_insert_default().retain(|id| membership.is_member(id));
             self.has_unsaved_absence = false;
             self.saved = (now, alive);
             self.has_write_since_save = false;
@@ -134,5 +137,20 @@ impl LastSeen {
             // After a failure the file keeps its older times, and the next save tries again.
             let _ = plain_file::replace(&path, &[&json]);
         }))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_file_of_an_earlier_build_repeats_no_absence() {
+        let id = NodeId::from_bytes([1; 32]);
+        let file = tempfile::NamedTempFile::new().unwrap();
+        for (rest, is_logged) in [("", true), (r#","logged_offline":[]"#, false)] {
+            fs::write(&file, format!(r#"{{"first_listed":{{}},"last_seen":{{"{id}":1}}{rest}}}"#)).unwrap();
+            assert_eq!(LastSeen::open(file.path().to_owned()).is_logged_offline(&id), is_logged);
+        }
     }
 }
