@@ -256,7 +256,7 @@ async fn compact_frees_the_space_of_deleted_keys() {
     beta.kill_9();
     alpha.write(vec![set("more", "v")]).await.unwrap();
     let output = env.cli(["-n", "alpha", "data", "compact"]).await.exits(0);
-    assert!(output.out.contains("1 write of its log are kept for beta"), "{output:?}");
+    assert!(output.out.contains("its log keeps 1 write for beta"), "{output:?}");
 }
 
 #[tokio::test]

@@ -41,7 +41,7 @@ fn summary(compacted: &Compacted) -> String {
     let log = match (*log_entries, log_for.as_slice()) {
         (0, _) => "; its log is empty".to_owned(),
         (n, []) => format!("; {} of its log will be dropped in the next round", count(n, "write")),
-        (n, names) => format!("; {} of its log are kept for {}", count(n, "write"), list(names)),
+        (n, names) => format!("; its log keeps {} for {}", count(n, "write"), list(names)),
     };
     let chunks = chunk_bytes.map(|bytes| format!("; {} of chunks deleted", human::size(bytes)));
     size + &log + &chunks.unwrap_or_default()
@@ -63,7 +63,7 @@ mod tests {
         );
         assert_eq!(
             of(1 << 20, 1 << 20, 2, &["beta", "gamma"]),
-            "the store has 1.0 MiB, and nothing to free; 2 writes of its log are kept for beta and gamma"
+            "the store has 1.0 MiB, and nothing to free; its log keeps 2 writes for beta and gamma"
         );
     }
 }
