@@ -9,7 +9,8 @@
 //! unsent writes of its own.
 //!
 //! After a pause, a node first reads the writes and summaries that have waited in its connections. They may
-//! show an agreement that has long ended. So it reports none until it has completed a new exchange.
+//! show an agreement that has long ended. So it reports none until it has completed a new exchange with
+//! each peer.
 
 use crate::Event;
 use crate::context::Context;
@@ -61,7 +62,7 @@ pub(crate) struct Agreement {
     fewest_agreeing: usize,
     /// The earliest time of the next `Partial` event.
     partial_from: Moment,
-    /// The end of a pause of this process, until an exchange that began after it has completed.
+    /// The end of a pause of this process, until each peer has completed an exchange that began after it.
     resumed_at: Option<Moment>,
 }
 
@@ -157,6 +158,11 @@ impl Agreement {
 
     pub(crate) fn resumed_at(&self) -> Option<Moment> {
         self.resumed_at
+    }
+
+    /// Whether all online members seem to agree, and that is not reported yet.
+    pub(crate) fn lacks_only_confirmation(&self, state: &State) -> bool {
+        self.is_differing() && self.in_sync.len() >= state.members().alive_others()
     }
 
     pub(crate) fn on_exchanged_after_pause(&mut self) {

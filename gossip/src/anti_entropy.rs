@@ -584,6 +584,11 @@ impl AntiEntropy {
                 }
             }
         }
+        self.compare_peers(cx, state, since);
+    }
+
+    /// Like [`AntiEntropy::compare_all`], for the connected peers only.
+    pub(crate) fn compare_peers(&mut self, cx: &Context, state: &State, since: Moment) {
         for peer in state.peers().keys() {
             if !self.exchanges.has_exchanged_since(*peer, since) {
                 self.exchanges.plan(*peer, cx.now());

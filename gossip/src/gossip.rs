@@ -255,11 +255,16 @@ impl Gossip {
         let Gossip { cx, state, .. } = self;
         self.catch_up.finish_if_over(cx, state);
         if let Some(resumed) = self.agreement.resumed_at()
-            && state.peers().keys().any(|peer| self.anti_entropy.has_exchanged_since(*peer, resumed))
+            && state.live_peers().all(|(peer, _)| self.anti_entropy.has_exchanged_since(peer, resumed))
         {
             self.agreement.on_exchanged_after_pause();
         }
         self.agreement.update_status(cx, state, has_changed);
+        if let Some(resumed) = self.agreement.resumed_at()
+            && self.agreement.lacks_only_confirmation(state)
+        {
+            self.anti_entropy.compare_peers(cx, state, resumed);
+        }
         self.checkpoints.write_due(cx, state.replica_mut(), self.anti_entropy.is_fetching_log());
         let by_leases = state.replica_mut().take_keys_hidden_or_shown_by_leases();
         // The rounds stay short while they have work. Besides comparing states, a round repeats the dials for

@@ -241,3 +241,21 @@ fn frames_that_have_waited_during_a_pause_prove_no_convergence() {
     world.run(10 * SECOND);
     assert_eq!(world.count(is_converged), 2);
 }
+
+#[test]
+fn one_peer_does_not_confirm_what_another_has_sent_during_a_pause() {
+    let mut world = World::new(3, 1);
+    world.run(5 * SECOND);
+    world.stop(2);
+    world.write(0, vec![set("k", "v")]);
+    world.run(3 * SECOND);
+    world.stop(1);
+
+    world.hosts.feed(2, Input::Resumed);
+    world.resume(2);
+    world.run(3 * SECOND);
+    assert!(world.read(2, "k").is_some() && !world.gossip(2).is_converged());
+
+    world.resume(1);
+    world.run_until(SECOND, "node 1 has answered", |w| w.gossip(2).is_converged());
+}
