@@ -391,9 +391,13 @@ fn count_entries(answer: &LogAnswer) -> usize {
 /// Notifications and queries from the other components of `Gossip`.
 impl AntiEntropy {
     pub(crate) fn on_peer_connected(&mut self, cx: &mut Context, state: &State, peer: NodeId) {
+        self.pull.on_peer_connected(peer);
+        self.begin_on_new_connection(cx, state, peer);
+    }
+
+    fn begin_on_new_connection(&mut self, cx: &mut Context, state: &State, peer: NodeId) {
         cx.pacing_mut().forget(peer);
         self.transfer.on_peer_connected(peer);
-        self.pull.on_peer_connected(peer);
         let may_begin_now = self.exchanges.on_peer_connected(peer);
         if may_begin_now && !self.pull.has_open_requests() {
             return self.begin_exchange(cx, state, peer);
@@ -410,7 +414,8 @@ impl AntiEntropy {
         if let Some(peer) = state.peer_mut(peer) {
             peer.force_full_report();
         }
-        self.on_peer_connected(cx, state, peer);
+        self.pull.on_connection_replaced(cx, peer);
+        self.begin_on_new_connection(cx, state, peer);
         // The peer hasn't failed, so it gets no back-off, and the transfer resumes at once.
         let awaits_answer = self.transfer.next_deadline(cx).is_some();
         if awaits_answer && self.transfer.peer() == Some(peer) {

@@ -72,6 +72,11 @@ impl Pacing {
         self.peers.get(&peer).is_some_and(|pace| now < pace.slow_until)
     }
 
+    /// Whether the link may be too full for the first bytes of an answer to arrive in the usual time.
+    pub(crate) fn is_congested(&self) -> bool {
+        self.is_congested
+    }
+
     /// When a second peer may be asked for the bytes of `answer`. The first bytes may take `timeout`.
     pub(crate) fn overdue_at(&self, peer: NodeId, answer: PartialAnswer, timeout: Duration) -> Moment {
         let factor = if self.is_congested { CONGESTION_FACTOR } else { 1 };

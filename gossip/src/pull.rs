@@ -576,6 +576,18 @@ impl Pull {
         }
     }
 
+    /// Starts anew with a peer, unless its answer is arriving. The old connection finishes a frame that it
+    /// has begun, and on a slow link the move from TCP to QUIC always meets one.
+    pub(crate) fn on_connection_replaced(&mut self, cx: &Context, peer: NodeId) {
+        let is_arriving = |request: &Request| {
+            (request.answer.has_begun() || cx.pacing().is_congested())
+                && cx.now() < request.overdue_at(cx, peer)
+        };
+        if !self.requests.get(&peer).is_some_and(is_arriving) {
+            self.on_peer_connected(peer);
+        }
+    }
+
     /// Gives `peer` a turn soon, even if it isn't known to have missing writes.
     pub(crate) fn read_log_of(&mut self, peer: NodeId) {
         let is_unread = matches!(self.sources.get(&peer), None | Some(Source::Reported));

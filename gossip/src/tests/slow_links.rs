@@ -320,3 +320,14 @@ fn a_refused_write_is_not_applied_after_the_eviction_of_its_sender() {
     world.run(5 * SECOND);
     assert!(world.read(LAPTOP, "reading").is_none());
 }
+
+#[test]
+fn an_arriving_answer_is_not_requested_again_on_a_new_connection() {
+    let mut world = overlay(1, Config::default());
+    let needed = miss(&mut world, 8, 60_000, 1);
+    assert_catches_up_while(&mut world, Downlink::new(128), needed, |world, second| {
+        if [2, 6, 10, 14].contains(&second) {
+            world.handle(LAPTOP, Input::ConnectionReplaced { peer: id(WRITER) });
+        }
+    });
+}
