@@ -139,7 +139,9 @@ impl AntiEntropy {
                 let reported = state.peers().get(&from).and_then(Peer::clock_of_summary);
                 let is_only_behind =
                     || reported.is_some_and(|clock| state.replica().clock().contains_all(clock));
-                if !state.versions().had_recent_digest(theirs.clock) && !is_only_behind() {
+                // During a transfer the clocks differ until its end, and this one is known already.
+                let is_awaited = reported.is_some() && self.transfer.peer().is_some();
+                if !is_awaited && !state.versions().had_recent_digest(theirs.clock) && !is_only_behind() {
                     self.exchanges.plan_for_difference(from, cx);
                 }
                 return;
