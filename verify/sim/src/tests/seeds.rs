@@ -8,7 +8,8 @@ use crate::run::run;
 use crate::swarm::{Overrides, draw, keep_an_inviter};
 
 /// Seeds that have failed in the past, each with the cause.
-const REGRESSIONS: [(u64, &str); 19] = [
+const REGRESSIONS: [(u64, &str); 20] = [
+    (21, "a host learned of the last progress 12 s late, because its exchange waited behind its own chunk"),
     (91, "a wiped disk and a clock that is behind: the process stops and isn't restarted"),
     (962, "a stream that a cut has stalled is retried up to as late as the cut was long"),
     (1325, "a record that all owners held was not found: all were late, and stand-ins had never heard of it"),
