@@ -250,7 +250,7 @@ impl<'a> Startup<'a> {
     ) -> Engine {
         let Startup { state, config, credentials, mut reporter, gauges, tasks, .. } = self;
         let data_dir = state.data_dir();
-        reporter.start(clock::now(), node.membership());
+        reporter.start(node.membership());
         let external = Arc::new(Mutex::new(listen::announced_addresses(config)));
         let network = sockets.transport.as_ref().map(|(network, _)| network.clone());
         let mapper = network

@@ -84,8 +84,8 @@ impl Reporter {
     }
 
     /// Records the members that a starting node has stored, so that they aren't logged as new.
-    pub(crate) fn start(&mut self, now: Moment, membership: &chinwag_membership::Membership) {
-        self.absences = Absences::new(now, membership, &self.last_seen);
+    pub(crate) fn start(&mut self, membership: &chinwag_membership::Membership) {
+        self.absences = Absences::new(membership, &self.last_seen);
     }
 
     pub(crate) fn set_join_time(&mut self, join_time: JoinTime) {

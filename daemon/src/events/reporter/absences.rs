@@ -64,7 +64,7 @@ impl Absence {
 }
 
 impl Absences {
-    pub(super) fn new(now: Moment, membership: &Membership, last_seen: &LastSeen) -> Self {
+    pub(super) fn new(membership: &Membership, last_seen: &LastSeen) -> Self {
         let known: BTreeSet<NodeId> = membership.records().map(|record| record.id()).collect();
         let is_founder = membership.record().grant().is_by_root();
         let is_newcomer = !is_founder && known.iter().all(|id| *id == membership.me());
@@ -73,12 +73,7 @@ impl Absences {
             // Without the file of `last_seen`, nothing is listed, and each member may have been online.
             let was_never_seen =
                 last_seen.first_listed_unix_ms(&id).is_some() && last_seen.unix_ms(&id).is_none();
-            if was_never_seen {
-                continue;
-            }
-            if last_seen.is_logged_offline(&id) {
-                absences.since.insert(id, Absence { noticed: now, silent_before: None, is_dated: true });
-            } else {
+            if !was_never_seen && !last_seen.is_logged_offline(&id) {
                 absences.expected.insert(id);
             }
         }

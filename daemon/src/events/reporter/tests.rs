@@ -83,7 +83,7 @@ impl World {
             let name = me.name.clone();
             let node = Node::new(config, me, Default::default(), host as u64, world.hosts.now());
             let mut reporter = Reporter::new(id, name, EventSink::in_memory(), false);
-            reporter.start(world.hosts.now(), node.membership());
+            reporter.start(node.membership());
             world.reporters.push(reporter);
             world.hosts.add(id);
             world.start(host, node);
@@ -111,7 +111,7 @@ impl World {
         let mut reporter = Reporter::new(me.keypair.id(), me.name.clone(), EventSink::in_memory(), false);
         reporter.last_seen = std::mem::take(&mut self.reporters[host].last_seen);
         let node = Node::new(config, me, recovered, 0, self.hosts.now());
-        reporter.start(self.hosts.now(), node.membership());
+        reporter.start(node.membership());
         reporter.learn_names(node.membership());
         self.reporters[host] = reporter;
         self.start(host, node);
