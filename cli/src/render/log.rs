@@ -56,7 +56,10 @@ impl LogFormat {
         let mut reporters = format!(" {relation} {}", reporters(line, members));
         let style = Style { compact: true, upper_bounds: line.has_several_events(), ..self.style };
         let fits = |event: &NodeEvent, reporters: &str| {
-            let text = line_parts(event, Style { compact: true, ..Style::default() }).join(" ");
+            let mut parts = line_parts(event, Style { color: false, ..style });
+            // The head of a file's line is measured, because its time is always one word.
+            parts[0] = line_parts(event, Style { compact: true, ..Style::default() }).swap_remove(0);
+            let text = parts.join(" ");
             width(text.trim_start_matches(|c| c != ' ')) + 1 + width(reporters)
                 <= self.columns.unwrap_or(0).max(FOLDED_COLUMNS) - "00:00:00".len()
         };

@@ -25,6 +25,9 @@ use unicode_width::UnicodeWidthStr as _;
 const NAME_WIDTH: usize = 15;
 const COMPACT_NAME_WIDTH: usize = 12;
 
+const RECORD_WRITES: [EventKind; 3] =
+    [EventKind::RecordPut, EventKind::RecordReceived, EventKind::RecordRemoved];
+
 /// The style of a log line. The default suits files and pipes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Style {
@@ -96,7 +99,11 @@ pub fn line_parts(event: &NodeEvent, style: Style) -> Vec<String> {
         let (field, value) = match (field.as_str(), field.strip_suffix("_ms").zip(value.as_f64())) {
             ("id", _) => continue,
             ("missing", _) if style.for_terminal => ("offline", format_value(value)),
+            ("phi", _) if style.for_terminal => ("suspicion", format_value(value)),
             ("after_ms", _) if event.fields.contains_key("took_ms") => continue,
+            ("after_ms", Some((_, ms))) if style.for_terminal && event.is(EventKind::SyncDone) => {
+                ("took", format_duration(ms))
+            }
             ("of", _) if value.is_number() => {
                 *parts.last_mut().expect("at least the head") += &format!("/{value}");
                 continue;
@@ -111,6 +118,11 @@ pub fn line_parts(event: &NodeEvent, style: Style) -> Vec<String> {
             paint(ANSI_FAINT, &format!("{}{sign}", printable(field)))
         };
         parts.push(label + &value);
+    }
+
+    // Without the book, a record looks like a key that `converged` has missed.
+    if style.for_terminal && RECORD_WRITES.iter().any(|kind| event.is(*kind)) {
+        parts.push("(in the DHT)".to_owned());
     }
     parts
 }
@@ -273,6 +285,7 @@ mod tests {
         for (fields, in_file, on_terminal) in [
             (r#"{"more":["b","c"],"suppressed":94}"#, "more=b,c suppressed=94", "and 94 more: b,c"),
             (r#"{"missing":["dan"],"others":2}"#, "missing=dan others=2", "offline=dan and 2 more"),
+            (r#"{"phi":8.0}"#, "phi=8.0", "suspicion=8.0"),
             (r#"{"time":"earlier"}"#, "time=earlier", "(happened earlier)"),
         ] {
             let fields = serde_json::from_str(fields).unwrap();
