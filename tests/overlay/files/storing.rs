@@ -500,7 +500,8 @@ async fn a_machine_that_joins_again_brings_its_chunks_and_names_what_it_leaves_b
     wait_for_output(&env, "-n bob doctor", "data compact --chunks").await;
     env.run("-n bob data compact").await.exits(0);
     assert_eq!(blobs(&bob).len(), 7);
-    let compacted = env.run("-n bob data compact --chunks").await.exits(0);
+    env.run("-n bob data compact --chunks").await.exits(4).assert_stderr(hash);
+    let compacted = env.run("-n bob data compact --chunks --force").await.exits(0);
     assert!(compacted.out.contains("513.1 KiB of chunks deleted"), "{compacted:?}");
     assert_eq!(blobs(&bob).len(), 4);
     assert!(!env.run("-n bob doctor").await.out.contains("--chunks"));
@@ -578,4 +579,22 @@ async fn a_member_leaves_although_its_blobs_are_a_link_or_a_mount() {
         assert_eq!(blobs(&bob).len(), 3);
         assert_gets(&env, &ada.name, "scan", &scan).await;
     }
+}
+
+#[tokio::test]
+async fn the_files_of_an_earlier_membership_are_named_before_their_chunks_are_deleted() {
+    let env = TestEnv::new();
+    let [mut ada] = env.overlay(["ada"]).await;
+    std::fs::write(env.path().join("notes"), "the only copy").unwrap();
+    let hash = env.run("file put notes --json").await.exits(0).json()["hash"].as_str().unwrap().to_owned();
+    ada.kill_9();
+    std::fs::remove_file(ada.data.join("overlay.toml")).unwrap();
+    std::fs::remove_file(ada.data.join("members")).unwrap();
+    env.init("ada", "another").await;
+    ada.restart().await;
+
+    env.run("data compact --chunks").await.exits(4).assert_stderr(&format!("notes has the hash {hash}"));
+    assert_eq!(env.run(&format!("file get {hash} -o -")).await.exits(0).out, "the only copy");
+    env.run("data compact --chunks --force").await.exits(0);
+    env.run("data compact --chunks").await.exits(0);
 }

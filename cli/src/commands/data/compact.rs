@@ -14,7 +14,7 @@ pub(crate) struct CompactArgs {
     /// Also delete this member's chunks that belong to no known file; this cannot be undone
     #[arg(long)]
     chunks: bool,
-    /// Also delete the files that have lost their names with a damaged store; --chunks alone lists them
+    /// Also delete the files that have lost their names by damage, init or join; --chunks alone lists them
     #[arg(long, requires = "chunks")]
     force: bool,
 }

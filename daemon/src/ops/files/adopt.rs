@@ -5,6 +5,7 @@
 //! been adopted for another file.
 
 use super::blobs::{FileLabel, FileSource, read_local};
+use crate::data_dir::store_failure;
 use crate::engine::{Command, Engine, State, awaited};
 use crate::events::LogEvent;
 use crate::ops::loss;
@@ -17,6 +18,7 @@ use chinwag_dht::{Input, RecordKey};
 use chinwag_node::files::{self, FileVersion};
 use chinwag_node::{Node, Reply};
 use chinwag_os::clock;
+use chinwag_store::DataDir;
 use futures::future::try_join_all;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -133,7 +135,7 @@ fn unindexed_bytes(node: &Node) -> u64 {
 /// only released, and the collection deletes them within seconds.
 ///
 /// # Errors
-/// Unless `is_forced`, if a damaged store had named files that the overlay lacks.
+/// Unless `is_forced`, if a damaged store or an earlier membership had named files that the overlay lacks.
 pub(crate) async fn delete_unindexed(state: &State, is_forced: bool) -> Result<u64, Failure> {
     let engine = state.engine().await?;
     reader::check_complete(&engine).await?;
@@ -158,6 +160,13 @@ pub(crate) async fn delete_unindexed(state: &State, is_forced: bool) -> Result<u
             .hint("try again in a moment"));
     }
     let bytes = released_bytes + engine.query(|node, _, _| unnamed_bytes(node)).await?;
+    if !is_forced && bytes > released_bytes {
+        let earlier = list_files_of_earlier_memberships(state).await?;
+        if !earlier.is_empty() {
+            return Err(lost_files_failure(&earlier, None));
+        }
+    }
+
     if !lost.is_empty() || !has_salvaged_keys(state.data_dir().path()) {
         loss::forget_lost_files(state).await?;
     }
@@ -180,18 +189,32 @@ pub(crate) async fn delete_unindexed(state: &State, is_forced: bool) -> Result<u
     }
 }
 
+/// The files that this machine had before its last `init` or `join`, and that the overlay has never had.
+async fn list_files_of_earlier_memberships(state: &State) -> Result<Vec<FileVersion>, Failure> {
+    let engine = state.engine().await?;
+    let known = engine.query(|node, _, _| reader::unchecked(node).applied_or_removed()).await?;
+    let dir = DataDir::unlocked(state.data_dir().path());
+    let read = tokio::task::spawn_blocking(move || dir.read_old(&known)).await;
+    let (mut earlier, _) =
+        read.map_err(|panic| Failure::new(Kind::Internal, panic.to_string()))?.map_err(store_failure)?;
+
+    let named = engine.query(|node, _, _| files::list_stored(reader::unchecked(node), false)).await?;
+    earlier.retain(|file| named.iter().all(|named| named.hash != file.hash));
+    Ok(earlier)
+}
+
 /// Names the files whose chunks would be deleted, while a person can still rescue them.
 fn lost_files_failure(lost: &[FileVersion], awaited: Option<Problem>) -> Failure {
-    let mut failure = Failure::new(
-        Kind::Refused,
-        "this would delete files that have lost their names with a damaged store",
-    )
-    .hint("chinwag file get HASH    rescues one");
+    let mut failure = Failure::new(Kind::Refused, "this would delete files that have lost their names")
+        .hint("chinwag file get HASH    rescues one");
     for file in lost.iter().take(NAMED_FILES_MAX) {
         failure.because.push(format!("{} has the hash {}", file.name, file.hash));
     }
     if lost.len() > NAMED_FILES_MAX {
-        failure.because.push(format!("`chinwag data accept-loss` lists all {}", lost.len()));
+        failure.because.push(format!(
+            "and {} more; `chinwag data accept-loss` lists those of a damaged store",
+            lost.len() - NAMED_FILES_MAX
+        ));
     }
     let Some(awaited) = awaited else {
         return failure.hint("chinwag data compact --chunks --force    deletes them for good");
