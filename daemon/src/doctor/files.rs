@@ -29,8 +29,12 @@ pub(super) async fn examine(state: &State) -> Vec<Finding> {
 async fn lost_name_findings(state: &State) -> Result<Vec<Finding>, Failure> {
     let finding = |FileVersion { name, hash, .. }| {
         let message = format!("the file {name} lost its name with a damaged store");
-        Finding::warning("names", message, format!("chinwag file get {hash}    and put it again"))
-            .hint("if you need none of these files: chinwag data compact --chunks")
+        Finding::warning(
+            "names",
+            message,
+            format!("chinwag file get {hash}    and put it again with --as, unless you have put a newer one"),
+        )
+        .hint("if you need none of these files: chinwag data compact --chunks")
     };
     Ok(loss::list_lost_files(state).await?.into_iter().map(finding).collect())
 }

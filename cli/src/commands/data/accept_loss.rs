@@ -71,10 +71,11 @@ fn print_keys(context: &mut Context, reply: &LossAccepted) -> Result<(), Abort> 
     }
     for file in &reply.files {
         let name = printable(&file.name);
-        let (kind, form) = if file.folder { ("folder", " as a tar archive") } else { ("file", "") };
+        let (kind, form) = if file.folder { ("folder", ", unpack it with tar") } else { ("file", "") };
         let get = out.localize_hint(&format!("chinwag file get {}", file.hash));
         out.note(&format!(
-            "The {kind} {name} has lost its name. Get it by its hash{form}, and put it again:\n  {get}"
+            "The {kind} {name} has lost its name. Unless you have put a newer one, get it by its hash{form}, \
+             and put it again with --as {name}:\n  {get}"
         ))?;
     }
 
