@@ -11,11 +11,9 @@ use chinwag_harness::{Daemon, TestEnv, set, wait_converged};
 use std::time::{Duration, Instant};
 
 const LAPTOP: usize = 0;
-/// The goal for all bytes on the link, as a multiple of the missed ones.
+/// The bound for all bytes on the link, as a multiple of the missed ones. Several peers still exceed it, as
+/// the book's limits say.
 const COPIES_MAX: f64 = 1.3;
-/// Several peers miss that goal, as the book's limits say. This only shows that no second peer sends all
-/// again.
-const COPIES_FROM_SEVERAL_PEERS_MAX: f64 = 2.0;
 
 #[derive(Debug, Clone, Copy)]
 struct Absence {
@@ -78,8 +76,7 @@ async fn assert_catches_up(peer_count: usize, absence: Absence) {
     eprintln!(
         "{peer_count} peers, {absence:?}: {copies:.2} times the bytes, {slowdown:.2} times the time, a key after {first_key:.1?}"
     );
-    let copies_max = if peer_count == 1 { COPIES_MAX } else { COPIES_FROM_SEVERAL_PEERS_MAX };
-    assert!(copies <= copies_max, "{}", laptop.log());
+    assert!(copies <= COPIES_MAX, "{}", laptop.log());
     assert_eq!(laptop.events("transfer.done").len(), usize::from(absence.needs_transfer));
 }
 
