@@ -114,7 +114,7 @@
 //! |---|---|---|---|
 //! | `State` | the replica, the members, each one's known clock | | `state.rs`, `peer.rs`, `acknowledged.rs` |
 //! | `Commits` | queue for the disk, clients that wait for members | `State`: stages entries, records wrong clocks | `commit.rs` |
-//! | · `DiskRetry` | a received bundle that the disk has refused | | `disk_retry.rs` |
+//! | · `DiskRetry` | the received bundles that the disk has refused | | `disk_retry.rs` |
 //! | `Checkpoints` | when to write a checkpoint | the replica: marks its cells as written | `checkpoints.rs` |
 //! | `Broadcast` | the tree on which new entries travel | | `broadcast.rs` |
 //! | `Frontier` | the writes that the next own write follows | | `after.rs` |

@@ -28,9 +28,9 @@
 //! A write is *urgent* if a peer has announced it and it didn't arrive (`broadcast`), or if a pushed bundle
 //! waits for it (`held`). It is requested at once, without a turn, unless an answer is already arriving.
 
-mod push_flow;
 mod requests;
 mod server;
+mod suppression;
 
 pub(crate) use server::{answer_want, latest_bundles};
 
@@ -42,10 +42,10 @@ use crate::state::State;
 use chinwag_base::limits::{CHUNK_ENTRIES_MAX, URGENT_REQUESTS_MAX};
 use chinwag_base::{Moment, NodeId};
 use chinwag_crdt::{Bundle, Clock, Dot};
-use push_flow::PushFlow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
+use suppression::FetchSuppression;
 
 /// A state transfer that starts within this time after another one continues the same repair.
 const CONSECUTIVE_TRANSFER_TIME: Duration = Duration::from_secs(30);
@@ -74,7 +74,7 @@ pub(crate) struct Pull {
     long_fetch_began: Option<Moment>,
     /// The end of the last state transfer.
     transferred_at: Option<Moment>,
-    pushes: PushFlow,
+    suppression: FetchSuppression,
     refused: Backoff,
     /// Dots that are refused until the writes that they remove have arrived.
     early: Backoff,
@@ -197,7 +197,7 @@ impl Pull {
             abandoned: BTreeMap::new(),
             long_fetch_began: None,
             transferred_at: None,
-            pushes: PushFlow::default(),
+            suppression: FetchSuppression::default(),
             refused: Backoff::default(),
             early: Backoff::default(),
             paused_until: None,
@@ -211,7 +211,7 @@ impl Pull {
             Some(turn) if turn.progress != Progress::Overdue => self.overdue_at(cx, turn.peer),
             _ => None,
         };
-        Moment::earliest(&[timeouts.min(), overdue_at, self.paused_until, self.pushes.next_deadline()])
+        Moment::earliest(&[timeouts.min(), overdue_at, self.paused_until, self.suppression.next_deadline()])
     }
 
     pub(crate) fn has_open_requests(&self) -> bool {
@@ -331,7 +331,7 @@ impl Pull {
         let may_serve_cells = |(id, source): (&NodeId, &Source)| {
             matches!(source, Source::Cut { .. }) && state.can_serve_cells(*id)
         };
-        let is_postponed = self.pushes.next_deadline().is_some();
+        let is_postponed = self.suppression.next_deadline().is_some();
         if self.has_open_requests() || is_postponed || self.sources.iter().any(may_serve_cells) {
             return None;
         }
@@ -358,7 +358,7 @@ impl Pull {
             self.sources.remove(&id);
             return false;
         };
-        !self.pushes.postpones(missing.replica.node, cx.now())
+        !self.suppression.postpones(missing.replica.node, cx.now())
     }
 
     fn may_ask(&self, id: NodeId, state: &State, backlog: Backlog<'_>) -> bool {
@@ -504,7 +504,7 @@ impl Pull {
         if self.paused_until.is_some_and(|until| until <= cx.now()) {
             self.paused_until = None;
         }
-        self.pushes.on_tick(cx.now());
+        self.suppression.on_tick(cx.now());
         self.refused.expire(cx.now());
         self.early.expire(cx.now());
         let overdue_at = self.turn.and_then(|turn| self.overdue_at(cx, turn.peer));
@@ -544,20 +544,20 @@ impl Pull {
     }
 
     pub(crate) fn on_push_in_order(&mut self, author: NodeId, now: Moment) {
-        self.pushes.on_push_in_order(author, now);
+        self.suppression.on_push_in_order(author, now);
     }
 
     pub(crate) fn on_pause_ended(&mut self, now: Moment) {
-        self.pushes.on_pause_ended(now);
+        self.suppression.on_pause_ended(now);
     }
 
     pub(crate) fn is_closing_gap(&self, now: Moment) -> bool {
-        self.pushes.is_closing_gap(now)
+        self.suppression.is_closing_gap(now)
     }
 
     /// Stops reading the logs once the gap after a pause is closed, because the pushes bring the rest.
     pub(crate) fn on_held_released(&mut self, author: NodeId, now: Moment) {
-        self.pushes.on_push_in_order(author, now);
+        self.suppression.on_push_in_order(author, now);
         if !self.is_closing_gap(now) {
             return;
         }

@@ -18,7 +18,7 @@ use chinwag_base::limits::{CHUNK_BYTES_MIN, CLOCK_PART_BYTES_MAX};
 use chinwag_base::{NodeId, ReplicaId};
 use chinwag_crdt::Dot;
 
-/// How many times smaller the chunks are that close the gap after a pause: see `push_flow`.
+/// How many times smaller the chunks are that close the gap after a pause: see `suppression`.
 const GAP_CHUNK_DIVISOR: usize = 4;
 
 impl Pull {
@@ -144,7 +144,7 @@ impl Pull {
             self.sources.insert(from, Source::Reported);
         } else {
             self.long_fetch_began = None;
-            self.pushes.on_fetch_ended(now.since(request.sent_at), now);
+            self.suppression.on_fetch_ended(now.since(request.sent_at), now);
             // This node now has all that the peer had, so its earlier reports are dealt with.
             if matches!(self.sources.get(&from), Some(Source::Reported)) {
                 self.sources.remove(&from);

@@ -25,7 +25,7 @@ const SILENCE_MAX: Duration = Duration::from_secs(1);
 const GAP_TIME: Duration = Duration::from_secs(8);
 
 #[derive(Debug, Default)]
-pub(super) struct PushFlow {
+pub(super) struct FetchSuppression {
     /// When each member's last push has arrived that didn't have to be held back.
     pushed_at: BTreeMap<NodeId, Moment>,
     spaced_until: Moment,
@@ -36,7 +36,7 @@ pub(super) struct PushFlow {
     due: Option<Moment>,
 }
 
-impl PushFlow {
+impl FetchSuppression {
     pub(super) fn on_push_in_order(&mut self, author: NodeId, now: Moment) {
         self.pushed_at.insert(author, now);
     }
