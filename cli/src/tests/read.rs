@@ -150,7 +150,7 @@ async fn get_all_tells_equal_previews_apart_and_says_why_a_value_is_unknown() {
         });
         FakeResponse::ok(&Answers {
             key: "k".into(),
-            result: AnswersResult::Differ,
+            result: ValueComparison::Differ,
             members: members.into(),
             trace: None,
         })

@@ -7,7 +7,7 @@ use super::reader::{self, Scope};
 use super::{members, trace};
 use crate::engine::{Engine, State};
 use crate::events::Reporter;
-use chinwag_api::{Answer, Answers, AnswersResult, Failure, Kind, Member, MemberAnswer, MembersQuery};
+use chinwag_api::{Answer, Answers, Failure, Kind, Member, MemberAnswer, MembersQuery, ValueComparison};
 use chinwag_base::Key;
 use chinwag_base::key::printable;
 use chinwag_base::limits::{ANSWER_TEXT_BYTES_MAX, CONNECTIONS_ON_DEMAND_MAX, MEMBER_WAIT_MS};
@@ -35,11 +35,11 @@ pub(crate) async fn ask_all(state: &State, root: &str, field: &[String]) -> Resu
 
     let digests = Vec::from_iter(members.iter().filter_map(|member| member.answer.digest()));
     let result = if digests.windows(2).any(|pair| pair[0] != pair[1]) {
-        AnswersResult::Differ
+        ValueComparison::Differ
     } else if knows_all && digests.len() == members.len() {
-        AnswersResult::Agree
+        ValueComparison::Agree
     } else {
-        AnswersResult::Inconclusive
+        ValueComparison::Inconclusive
     };
     // Only recent writes have a trace, and the answers don't depend on it.
     Ok(Answers { key: key.to_string(), result, members, trace: trace.ok() })

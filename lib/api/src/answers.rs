@@ -10,7 +10,7 @@ pub struct Answers {
     /// The key or field.
     pub key: String,
     /// Whether the members agree.
-    pub result: AnswersResult,
+    pub result: ValueComparison,
     /// All members: the asking daemon first, then the others by name.
     pub members: Vec<MemberAnswer>,
     /// The way of the last write to the key that the asking daemon has seen, if it still remembers that.
@@ -21,7 +21,7 @@ pub struct Answers {
 /// The comparison of the members' answers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum AnswersResult {
+pub enum ValueComparison {
     /// All members have answered, and have the same value or no such key.
     Agree,
     /// At least two answers differ.

@@ -125,7 +125,7 @@ pub mod write;
 #[cfg(test)]
 mod golden;
 
-pub use answers::{Answer, Answers, AnswersResult, MemberAnswer};
+pub use answers::{Answer, Answers, MemberAnswer, ValueComparison};
 pub use bytes::{Base64, Bytes};
 pub use cell::{
     Cell, CellQuery, Cells, CellsQuery, Content, Count, Expiry, KeyQuery, KeyRow, Keys, KeysQuery,

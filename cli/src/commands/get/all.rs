@@ -3,15 +3,15 @@
 use crate::render::output::{Output, Tone};
 use crate::render::text::{self, Align, UNKNOWN};
 use crate::render::time::{past_moment, timestamp_ms};
-use chinwag_api::{Answer, Answers, AnswersResult, Exit, MemberAnswer, Trace, TracePath};
+use chinwag_api::{Answer, Answers, Exit, MemberAnswer, Trace, TracePath, ValueComparison};
 use chinwag_base::key::printable;
 use std::collections::BTreeSet;
 
 pub(super) fn print(out: &mut Output, answers: &Answers) -> std::io::Result<Exit> {
     let exit = match answers.result {
-        AnswersResult::Agree => Exit::Yes,
-        AnswersResult::Differ => Exit::No,
-        AnswersResult::Inconclusive => Exit::Inconclusive,
+        ValueComparison::Agree => Exit::Yes,
+        ValueComparison::Differ => Exit::No,
+        ValueComparison::Inconclusive => Exit::Inconclusive,
     };
     if out.json(answers)? {
         return Ok(exit);
@@ -81,10 +81,10 @@ fn conclusion(answers: &Answers) -> String {
     let answered = digests.len();
     let all = answers.members.len();
     let found = match (answers.result, answered) {
-        (AnswersResult::Agree, 1) => return "This is the only member.".to_owned(),
-        (AnswersResult::Agree, 2) => return "Both members agree.".to_owned(),
-        (AnswersResult::Agree, _) => return format!("All {all} members agree."),
-        (AnswersResult::Differ, _) => {
+        (ValueComparison::Agree, 1) => return "This is the only member.".to_owned(),
+        (ValueComparison::Agree, 2) => return "Both members agree.".to_owned(),
+        (ValueComparison::Agree, _) => return format!("All {all} members agree."),
+        (ValueComparison::Differ, _) => {
             format!("The members give {} different answers", BTreeSet::from_iter(digests).len())
         }
         _ if answered == all => return "This daemon has not received the list of members yet.".to_owned(),
