@@ -63,7 +63,7 @@ impl Tone {
 
 /// What follows if the output can't be written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum OnError {
+enum OnPrintError {
     Fail,
     Warn,
     Ignore,
@@ -77,7 +77,7 @@ pub(crate) struct Output {
     is_terminal: bool,
     /// Whether `data` is the process's standard output.
     is_standard: bool,
-    on_error: OnError,
+    on_error: OnPrintError,
     json: bool,
     invocation: Invocation,
 }
@@ -97,7 +97,7 @@ impl Output {
             color_message: colored(message.is_terminal(), anstream::AutoStream::choice(&message)),
             is_terminal: data.is_terminal(),
             is_standard: true,
-            on_error: OnError::Fail,
+            on_error: OnPrintError::Fail,
             data: Box::new(data),
             message: Box::new(message),
             json,
@@ -118,7 +118,7 @@ impl Output {
             color_message: false,
             is_terminal: true,
             is_standard: false,
-            on_error: OnError::Fail,
+            on_error: OnPrintError::Fail,
             json,
             invocation: Invocation::default(),
         }
@@ -160,27 +160,27 @@ impl Output {
 
     /// Makes every later write succeed, for a command that must outlast a full disk and its reader.
     pub(crate) fn ignore_errors(&mut self) {
-        self.on_error = OnError::Ignore;
+        self.on_error = OnPrintError::Ignore;
     }
 
     /// Call this once a write is stored. The exit code must then be that of the write, and further writes of
     /// the command must follow, even if nothing can be printed.
     pub(crate) fn on_stored(&mut self) {
-        if self.on_error == OnError::Fail {
-            self.on_error = OnError::Warn;
+        if self.on_error == OnPrintError::Fail {
+            self.on_error = OnPrintError::Warn;
         }
     }
 
     fn check(&mut self, written: io::Result<()>) -> io::Result<()> {
         match written {
-            Err(error) if self.on_error == OnError::Warn => {
+            Err(error) if self.on_error == OnPrintError::Warn => {
                 if error.kind() == io::ErrorKind::BrokenPipe {
                     return Ok(());
                 }
-                self.on_error = OnError::Ignore;
+                self.on_error = OnPrintError::Ignore;
                 self.note(&format!("! The write is stored, but the output cannot be written: {error}"))
             }
-            Err(error) if self.on_error == OnError::Ignore => {
+            Err(error) if self.on_error == OnPrintError::Ignore => {
                 // A child process would inherit the pipe, and die at its first write.
                 if self.is_standard && error.kind() == io::ErrorKind::BrokenPipe {
                     discard_output();
