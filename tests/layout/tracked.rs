@@ -43,7 +43,7 @@ fn repository_tracks_only_sources() {
 
 #[test]
 fn keys_databases_and_large_files_are_refused() {
-    assert_eq!(violation("lib/base/src/key.rs", &[0; FILE_BYTES_MAX]), None);
+    assert_eq!(violation("base/src/key.rs", &[0; FILE_BYTES_MAX]), None);
     assert_eq!(violation("tests/identity.key", b""), Some("a key"));
     assert_eq!(violation("tests/store.redb", b""), Some("a database"));
     assert_eq!(violation("tests/renamed", b"redb\x1a\x0a"), Some("a database"));

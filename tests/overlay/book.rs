@@ -241,9 +241,9 @@ fn every_file_and_every_limit_that_the_book_names_exists() {
             .unwrap();
     let limit = Regex::new(r"`([A-Z][A-Z0-9]+(?:_[A-Z0-9]+)+)`").unwrap();
     let topics =
-        std::fs::read_dir(repository().join("lib/base/src/limits")).unwrap().map(|it| it.unwrap().path());
+        std::fs::read_dir(repository().join("base/src/limits")).unwrap().map(|it| it.unwrap().path());
     let sources =
-        topics.chain(["lib/base/src/version.rs", "lib/node/src/wire.rs"].map(|path| repository().join(path)));
+        topics.chain(["base/src/version.rs", "lib/node/src/wire.rs"].map(|path| repository().join(path)));
     let limits: String = sources.map(|path| std::fs::read_to_string(path).unwrap()).collect();
     let mut files = 0;
     let mut named = 0;
