@@ -3,7 +3,7 @@
 
 use chinwag_base::limits::INVITE_TTL_S_MAX;
 use jiff::civil::{Date, DateTime, Time};
-use jiff::{SignedDuration, Span, SpanRelativeTo, Timestamp, Zoned};
+use jiff::{SignedDuration, Span, SpanRelativeTo, Timestamp, ZonedDateTime};
 use std::time::Duration;
 
 const DAY: Duration = Duration::from_secs(86_400);
@@ -28,12 +28,12 @@ pub(crate) fn parse(text: &str) -> Result<Duration, String> {
 /// Parses the value of `--since` to Unix milliseconds: an age, a local time of day, a date, a weekday, or
 /// `yesterday`.
 pub(crate) fn since(text: &str) -> Result<u64, String> {
-    let at = moment_before(&Zoned::now(), text.trim());
+    let at = moment_before(&ZonedDateTime::now(), text.trim());
     let at = at.ok_or("expected a past time such as 10m, 09:00, yesterday, friday or '2026-12-24 18:00'")?;
     Ok(u64::try_from(at.as_millisecond()).unwrap_or(0))
 }
 
-fn moment_before(now: &Zoned, text: &str) -> Option<Timestamp> {
+fn moment_before(now: &ZonedDateTime, text: &str) -> Option<Timestamp> {
     // Text with a colon is a time of day, although 09:00:00 would also parse as a duration.
     if !text.contains(':')
         && let Ok(age) = parse(text)
@@ -53,7 +53,7 @@ fn moment_before(now: &Zoned, text: &str) -> Option<Timestamp> {
 }
 
 /// Gives `9:00` or `yesterday 9:00` its date, as in `2026-03-01 09:00`. Returns other text unchanged.
-fn with_date(now: &Zoned, text: &str) -> Option<String> {
+fn with_date(now: &ZonedDateTime, text: &str) -> Option<String> {
     let today = now.date();
     let yesterday = today.yesterday().ok()?;
     // Text with a dash has its own date. A time such as 9:00 needs its leading zero.
@@ -171,7 +171,7 @@ mod tests {
 
     #[test]
     fn since_takes_an_age_a_time_of_day_and_a_date() {
-        let now: Zoned = "2026-12-31T10:00+01:00[+01:00]".parse().unwrap();
+        let now: ZonedDateTime = "2026-12-31T10:00+01:00[+01:00]".parse().unwrap();
         for (text, utc) in [
             ("90", "31 08:58"),
             ("1h", "31 08:00"),

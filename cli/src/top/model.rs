@@ -195,7 +195,9 @@ impl Model {
     /// Formats a Unix time in the local time zone, with a `strftime` format.
     pub(crate) fn clock(&self, unix_s: u64, format: &str) -> String {
         let timestamp = i64::try_from(unix_s).ok().and_then(|s| Timestamp::from_second(s).ok());
-        timestamp.map_or_else(String::new, |at| at.to_zoned(self.zone.clone()).strftime(format).to_string())
+        timestamp.map_or_else(String::new, |at| {
+            at.to_zoned_datetime(self.zone.clone()).strftime(format).to_string()
+        })
     }
 
     /// Formats the displayed time for the title bar.

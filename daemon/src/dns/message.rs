@@ -126,12 +126,6 @@ impl Query {
             // A reply without records fits, because a name has at most 255 bytes.
             if bytes.len() <= bytes_max || packet.answers.is_empty() {
                 bytes[self.name_end..self.name_end + 4].copy_from_slice(&self.type_and_class);
-                if packet.rcode() == RCODE::BADVERS {
-                    // The code's upper bits are the first byte of OPT's TTL (RFC 6891, 6.1.3).
-                    // simple-dns puts them last.
-                    let ttl = bytes.len() - 6;
-                    bytes.swap(ttl, ttl + 3);
-                }
                 return bytes;
             }
             if packet.additional_records.is_empty() {
@@ -151,7 +145,8 @@ impl Query {
             packet.set_flags(PacketFlag::RECURSION_DESIRED);
         }
         if self.edns_bytes.is_some() {
-            let opt = OPT { opt_codes: Vec::new(), udp_packet_size: DNS_DATAGRAM_BYTES_MAX, version: 0 };
+            let opt =
+                OPT { opt_codes: Vec::new(), udp_packet_size: DNS_DATAGRAM_BYTES_MAX, version: 0, flags: 0 };
             *packet.opt_mut() = Some(opt);
         }
         // `encode_reply` overwrites the type and the class.
@@ -183,8 +178,12 @@ fn decode_name(bytes: &[u8]) -> Option<(Name<'static>, usize)> {
 /// reply: two servers could answer each other for ever.
 pub(super) fn encode_error(bytes: &[u8], code: RCODE) -> Option<Vec<u8>> {
     let header = bytes.get(..HEADER_BYTES).filter(|header| header[2] & RESPONSE == 0)?;
-    let mut reply =
-        vec![header[0], header[1], RESPONSE | (header[2] & (OPCODE | RECURSION_DESIRED)), code as u8];
+    let mut reply = vec![
+        header[0],
+        header[1],
+        RESPONSE | (header[2] & (OPCODE | RECURSION_DESIRED)),
+        u16::from(code) as u8,
+    ];
     reply.resize(HEADER_BYTES, 0);
     Some(reply)
 }

@@ -178,16 +178,16 @@ fn malformed_queries_get_an_error_and_replies_get_nothing() {
     let code = |change: fn(&mut Vec<u8>)| {
         let mut bytes = query("web.service.consul", A);
         change(&mut bytes);
-        reply(&bytes, Transport::Udp, Some(&catalog())).map(|reply| reply[3])
+        reply(&bytes, Transport::Udp, Some(&catalog())).map(|reply| RCODE::from(u16::from(reply[3])))
     };
-    assert_eq!(code(|_| {}), Some(RCODE::NoError as u8));
-    assert_eq!(code(|bytes| bytes.truncate(20)), Some(RCODE::FormatError as u8));
-    assert_eq!(code(|bytes| bytes[5] = 2), Some(RCODE::FormatError as u8), "two questions");
-    assert_eq!(code(|bytes| bytes[12] = 0xc0), Some(RCODE::FormatError as u8), "a pointer");
-    assert_eq!(code(|bytes| bytes[2] = 5 << 3), Some(RCODE::NotImplemented as u8), "an update");
-    assert_eq!(code(|bytes| bytes[35] = 3), Some(RCODE::Refused as u8), "the class CH");
-    assert_eq!(code(|bytes| *bytes = query(&"a.".repeat(127), A)), Some(RCODE::Refused as u8), "255 bytes");
-    assert_eq!(code(|bytes| *bytes = query(&"a.".repeat(128), A)), Some(RCODE::FormatError as u8));
+    assert_eq!(code(|_| {}), Some(RCODE::NoError));
+    assert_eq!(code(|bytes| bytes.truncate(20)), Some(RCODE::FormatError));
+    assert_eq!(code(|bytes| bytes[5] = 2), Some(RCODE::FormatError), "two questions");
+    assert_eq!(code(|bytes| bytes[12] = 0xc0), Some(RCODE::FormatError), "a pointer");
+    assert_eq!(code(|bytes| bytes[2] = 5 << 3), Some(RCODE::NotImplemented), "an update");
+    assert_eq!(code(|bytes| bytes[35] = 3), Some(RCODE::Refused), "the class CH");
+    assert_eq!(code(|bytes| *bytes = query(&"a.".repeat(127), A)), Some(RCODE::Refused), "255 bytes");
+    assert_eq!(code(|bytes| *bytes = query(&"a.".repeat(128), A)), Some(RCODE::FormatError));
     assert_eq!(code(|bytes| bytes[2] |= 0x80), None);
     assert_eq!(code(|bytes| bytes.truncate(11)), None);
 }

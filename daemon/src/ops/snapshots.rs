@@ -24,7 +24,7 @@ use chinwag_os::clock;
 use chinwag_os::fs::{create_private_dir_all, free_bytes, sync_dir};
 use chinwag_store::unsent;
 use jiff::tz::TimeZone;
-use jiff::{Timestamp, Zoned};
+use jiff::{Timestamp, ZonedDateTime};
 use serde::Serialize;
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -131,13 +131,13 @@ pub(super) fn open(data: &Path, name: &str) -> Result<(File, String), Failure> {
             .because(FIRST_SNAPSHOT)
             .hint("chinwag data snapshots --take"));
     }
-    let snapshot = find(&snapshots, name, &Zoned::now())?;
+    let snapshot = find(&snapshots, name, &ZonedDateTime::now())?;
     Ok((File::open(&snapshot.path).map_err(failed)?, snapshot.name.clone()))
 }
 
 /// Returns the newest snapshot whose name begins with `wanted`. `latest` means the newest of all, and
 /// `yesterday` the newest from before today.
-fn find<'a>(snapshots: &'a [Snapshot], wanted: &str, now: &Zoned) -> Result<&'a Snapshot, Failure> {
+fn find<'a>(snapshots: &'a [Snapshot], wanted: &str, now: &ZonedDateTime) -> Result<&'a Snapshot, Failure> {
     let midnight = now.start_of_day().map_or(0, |midnight| midnight.timestamp().as_millisecond());
     let is_selected = |snapshot: &&Snapshot| match wanted {
         "latest" => true,
@@ -157,7 +157,8 @@ fn sort(snapshots: &mut [Snapshot], now: WallTime) {
 }
 
 fn taken_at(name: &str) -> Option<WallTime> {
-    let at = jiff::civil::DateTime::strptime(NAME_FORMAT, name).ok()?.to_zoned(TimeZone::UTC).ok()?;
+    let at =
+        jiff::civil::DateTime::strptime(NAME_FORMAT, name).ok()?.to_zoned_datetime(TimeZone::UTC).ok()?;
     Some(WallTime::from_unix_ms(at.timestamp().as_millisecond().try_into().ok()?))
 }
 
@@ -288,7 +289,7 @@ fn select_for_deletion(snapshots: &[Snapshot]) -> Vec<&Snapshot> {
     let mut weeks = BTreeSet::new();
     let mut kept = Vec::new();
     for (index, snapshot) in snapshots.iter().enumerate() {
-        let date = timestamp(snapshot.at).to_zoned(TimeZone::UTC).date();
+        let date = timestamp(snapshot.at).to_zoned_datetime(TimeZone::UTC).date();
         let week = date.iso_week_date();
         let age_ms = end.unix_ms().saturating_sub(snapshot.at.unix_ms());
         if days.len() < DAILY_SNAPSHOTS && days.insert(date) {
@@ -343,7 +344,7 @@ mod tests {
 
     #[test]
     fn a_snapshot_is_selected_by_prefix_or_by_day() {
-        let now: Zoned = "2026-12-23T09:00+01:00[Europe/Berlin]".parse().unwrap();
+        let now: ZonedDateTime = "2026-12-23T09:00+01:00[Europe/Berlin]".parse().unwrap();
         let at = |hours_ago: u64| {
             WallTime::from_unix_ms(now.timestamp().as_millisecond() as u64 - hours_ago * 3_600_000)
         };

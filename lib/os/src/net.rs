@@ -28,7 +28,7 @@ pub struct InterfaceAddress {
 /// files for each interface: don't call it per packet or per connection.
 pub fn interface_addresses() -> Vec<InterfaceAddress> {
     let mut all = Vec::new();
-    for interface in netdev::get_interfaces() {
+    for interface in netdev::interfaces() {
         let is_bridge = imp::is_bridge(&interface.name);
         let is_tunnel = interface.is_point_to_point();
         let address = |ip, prefix_len, is_temporary| InterfaceAddress {
@@ -54,7 +54,7 @@ pub fn interface_addresses() -> Vec<InterfaceAddress> {
 
 /// The IPv4 router of the default route, if there is one. This call is as slow as [`interface_addresses`].
 pub fn default_gateway() -> Option<Ipv4Addr> {
-    netdev::get_default_gateway().ok()?.ipv4.first().copied()
+    netdev::default_gateway().ok()?.ipv4.first().copied()
 }
 
 /// Binds a UDP socket so that it receives the multicasts to `group`, and shares the port with other programs.

@@ -17,7 +17,7 @@ use chinwag_api::event::{EventKind, Field, FieldRole, Level};
 use chinwag_api::{NodeEvent, human};
 use chinwag_base::key::printable;
 use chinwag_base::limits::LOG_NAMES_MAX;
-use jiff::{Timestamp, Zoned};
+use jiff::{Timestamp, ZonedDateTime};
 use serde_json::Value;
 use unicode_width::UnicodeWidthStr as _;
 
@@ -77,7 +77,7 @@ pub fn line_parts(event: &NodeEvent, style: Style) -> Vec<String> {
         Level::Warn => ("33", "1;33"),
         Level::Error => ("31", "1;31"),
     };
-    let at = format_time(event.at_unix_ms, style.for_terminal.then(Zoned::now).as_ref());
+    let at = format_time(event.at_unix_ms, style.for_terminal.then(ZonedDateTime::now).as_ref());
     let (at, level_width, name_width) = match at.rsplit_once('.').filter(|_| style.compact) {
         Some((seconds, rest)) => {
             (seconds.to_owned() + rest.trim_start_matches(char::is_numeric), 4, COMPACT_NAME_WIDTH)
@@ -209,11 +209,11 @@ fn format_duration(ms: f64) -> String {
 }
 
 /// Formats a time in the zone of `now`, or in UTC without it.
-fn format_time(unix_ms: u64, now: Option<&Zoned>) -> String {
+fn format_time(unix_ms: u64, now: Option<&ZonedDateTime>) -> String {
     let at = i64::try_from(unix_ms).ok().and_then(|ms| Timestamp::from_millisecond(ms).ok());
     let at = at.unwrap_or(Timestamp::MAX);
     let Some(now) = now else { return format!("{at:.3}") };
-    let at = at.to_zoned(now.time_zone().clone());
+    let at = at.to_zoned_datetime(now.time_zone().clone());
     let date = match (at.date() == now.date(), at.year() == now.year()) {
         (true, _) => "",
         (false, true) => "%-d %b ",
@@ -269,7 +269,7 @@ mod tests {
     #[test]
     fn a_terminal_gets_local_time_and_colour() {
         let zone = TimeZone::fixed(offset(1));
-        let now = |ms| Timestamp::from_millisecond(ms).unwrap().to_zoned(zone.clone());
+        let now = |ms| Timestamp::from_millisecond(ms).unwrap().to_zoned_datetime(zone.clone());
         assert_eq!(format_time(AT_MS, Some(&now(AT_MS as i64))), "23:13:21.234");
         assert_eq!(format_time(AT_MS, Some(&now(AT_MS as i64 + 86_400_000))), "14 Nov 23:13:21.234");
         assert!(format_time(u64::MAX, None).starts_with("9999-12-"));

@@ -14,7 +14,8 @@ use chinwag_base::limits::{LAN_ADDRESSES_MAX, LAN_RECORDS_MAX};
 use chinwag_base::{Address, Digest, NodeId, OverlayId};
 use simple_dns::rdata::{PTR, RData, TXT};
 use simple_dns::{
-    CLASS, Name, Packet, PacketFlag, QCLASS, QTYPE, Question, ResourceRecord, TYPE, header_buffer,
+    CLASS, Name, Packet, PacketFlag, ParsingOptions, QCLASS, QTYPE, Question, ResourceRecord, TYPE,
+    WritingOptions, header_buffer,
 };
 
 /// The TTL of an announcement in seconds, as RFC 6762, section 10, recommends for records that name a host.
@@ -83,7 +84,8 @@ pub fn announcement(service: &Service, instance: &str, announced: &Announcement)
 }
 
 fn bytes_of(packet: &Packet) -> Vec<u8> {
-    packet.build_bytes_vec().expect("bytes, because a vector takes all that is written")
+    let options = WritingOptions::new().mdns(true);
+    packet.build_bytes_vec_with(options).expect("bytes, because a vector takes all that is written")
 }
 
 /// Parses a packet. `None` if it is malformed or belongs to another service.
@@ -94,7 +96,8 @@ pub fn read(bytes: &[u8], service: &Service) -> Option<Message> {
     if counts.into_iter().flatten().map(usize::from).sum::<usize>() > LAN_RECORDS_MAX {
         return None;
     }
-    let packet = Packet::parse(bytes).ok()?;
+    let options = ParsingOptions::default().mdns(true).with_derived_budget(bytes.len());
+    let packet = Packet::parse_with(bytes, options).ok()?;
     if !packet.has_flags(PacketFlag::RESPONSE) {
         let is_ours = |question: &Question| {
             question.qname == service.0
