@@ -7,7 +7,7 @@ use crate::network::lan::Lan;
 use chinwag_api::event::{EventKind, EventRule, Field, Sharing};
 use chinwag_harness::book::{BookPage, Mode, Runner, is_blessing, run_page};
 use chinwag_harness::settings::has_programs;
-use chinwag_harness::{process, repository};
+use chinwag_harness::{process, program, repository};
 use regex_lite::Regex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -360,7 +360,7 @@ fn generate_cli_reference() -> String {
 
 /// The output of a command's `--help`.
 fn help_text(words: &[String]) -> String {
-    let mut command = process::command(env!("CARGO_BIN_EXE_chinwag"));
+    let mut command = process::command(program());
     command.args(&words[1..]).arg("--help");
     let output = command.output().unwrap();
     assert!(output.status.success(), "{words:?}: {output:?}");

@@ -29,7 +29,7 @@ impl Drop for KillOnDrop {
 /// `unshare` makes the daemon process 1 of a new namespace, as a container does.
 fn spawn_as_pid_1(env: &TestEnv, flags: &[&str]) -> KillOnDrop {
     let mut command = process::command("unshare");
-    command.args(["--pid", "--fork", "--kill-child", "--mount-proc", env!("CARGO_BIN_EXE_chinwag")]);
+    command.args(["--pid", "--fork", "--kill-child", "--mount-proc"]).arg(chinwag_harness::program());
     command
         .args(["daemon", "--listen", "127.0.0.1:0", "--name", "first", "--data"])
         .arg(env.data_dir("first"))
@@ -109,7 +109,7 @@ async fn sudo_reaches_the_calling_users_daemon() {
     // which then can't be run.
     let mut install = process::command("install");
     assert!(
-        install.args(["-m", "755", env!("CARGO_BIN_EXE_chinwag")]).arg(&program).status().unwrap().success()
+        install.args(["-m", "755"]).arg(chinwag_harness::program()).arg(&program).status().unwrap().success()
     );
     let mut command = process::command(program);
     command.env("HOME", &home).args(["daemon", "--name", "theirs"]).uid(USER).gid(USER);

@@ -2,14 +2,13 @@
 //! and the entries as the systems' own parsers read them.
 
 use chinwag_harness::settings::skip;
-use chinwag_harness::{KillOnDrop, TestEnv, ensure, eventually};
+use chinwag_harness::{KillOnDrop, TestEnv, ensure, eventually, program, repository};
 use chinwag_os::autostart::{Job, launchd, systemd};
 use serde_json::{Value, json};
 use std::fs;
 use std::os::unix::fs::symlink;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
-const CHINWAG: &str = env!("CARGO_BIN_EXE_chinwag");
 /// A directory's name with all that is special in a unit or in XML.
 const ODD_NAME: &str = r#"Zoë's "50%h" $HOME \ <&>"#;
 
@@ -22,7 +21,7 @@ struct Manager<'a> {
 impl<'a> Manager<'a> {
     fn install(env: &'a TestEnv) -> Self {
         fs::create_dir(env.stubs()).unwrap();
-        let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/harness/systemctl");
+        let script = repository().join("tests/harness/systemctl");
         symlink(script, env.stubs().join("systemctl")).unwrap();
         // The machine's own `loginctl` might report that the user lingers.
         symlink("/bin/false", env.stubs().join("loginctl")).unwrap();
@@ -173,7 +172,7 @@ async fn without_a_manager_nothing_is_changed_and_cron_is_suggested() {
     let manager = Manager::install(&env);
     manager.fail("show");
     for line in ["autostart on --data ada", "init home --data ada --autostart"] {
-        let cron = format!("@reboot {CHINWAG} up --data {}", env.data_dir("ada").display());
+        let cron = format!("@reboot {} up --data {}", program().display(), env.data_dir("ada").display());
         env.run(line).await.exits(4).assert_stderr("autostart needs systemd").assert_stderr(&cron);
         assert!(manager.units().is_empty() && !env.data_dir("ada").exists(), "{line}");
     }
@@ -215,7 +214,7 @@ async fn a_moved_program_is_reported_and_on_repairs_the_entry() {
     let manager = Manager::install(&env);
     init_ada(&env, "ada").await;
     let old = env.path().join("old place");
-    symlink(CHINWAG, &old).unwrap();
+    symlink(program(), &old).unwrap();
     let on = env.command(old.to_str().unwrap()).args(["autostart", "on", "--data", "ada"]).output().unwrap();
     assert!(on.status.success(), "{on:?}");
     fs::remove_file(&old).unwrap();
@@ -262,14 +261,14 @@ async fn under_launchd_a_failure_that_would_repeat_exits_with_0() {
 fn job_in(env: &TestEnv, name: &str) -> Job {
     let dir = env.path().join(name);
     fs::create_dir(&dir).unwrap();
-    symlink(CHINWAG, dir.join("chinwag")).unwrap();
+    symlink(program(), dir.join("chinwag")).unwrap();
     Job { program: dir.join("chinwag"), log: dir.join("log"), runtime_dir: Some(dir.join("run")), data: dir }
 }
 
 /// The book's unit for a watch.
 fn watch_unit(env: &TestEnv) -> String {
     fs::create_dir_all(env.path().join(".cargo/bin")).unwrap();
-    symlink(CHINWAG, env.path().join(".cargo/bin/chinwag")).unwrap();
+    symlink(program(), env.path().join(".cargo/bin/chinwag")).unwrap();
     let (_, rest) = include_str!("../../../docs/src/operating/autostart.md").split_once("```ini\n").unwrap();
     rest.split_once("```").unwrap().0.to_owned()
 }

@@ -1,7 +1,7 @@
 //! The daemon obeys no file that another user could have written. Skipped without root.
 
 use chinwag_harness::settings::can_run;
-use chinwag_harness::{CmdOutput, TestEnv, run_to_exit};
+use chinwag_harness::{CmdOutput, TestEnv, program, run_to_exit};
 use std::os::unix::fs::PermissionsExt as _;
 
 const REFUSAL: &str = "because another user could write to it";
@@ -34,7 +34,7 @@ impl Machine {
 
     async fn sh(&self, script: &str) -> CmdOutput {
         let mut command = self.0.command("sh");
-        command.args(["-ec", &format!("{USERS}\n{script}"), env!("CARGO_BIN_EXE_chinwag")]);
+        command.args(["-ec", &format!("{USERS}\n{script}")]).arg(program());
         command.current_dir(self.0.path());
         run_to_exit(command).await
     }

@@ -2,7 +2,7 @@
 //! session and program.
 
 use chinwag_harness::settings::can_run;
-use chinwag_harness::{TestEnv, ensure, eventually, process};
+use chinwag_harness::{TestEnv, ensure, eventually, process, program};
 use rustix::process::{Pid, Signal, kill_process};
 use std::ffi::OsStr;
 use std::fs;
@@ -11,7 +11,6 @@ use std::os::unix::fs::{PermissionsExt as _, symlink};
 use std::path::{Path, PathBuf};
 use std::process::Output;
 
-const CHINWAG: &str = env!("CARGO_BIN_EXE_chinwag");
 const UP: &str = "up --listen 127.0.0.1:0 --mdns off";
 
 /// Kills the daemon that runs on this data directory when the test ends.
@@ -91,10 +90,11 @@ async fn restart_runs_the_new_target_of_a_symlink() {
     sh(&env, "mkdir bin");
     let link = env.path().join("bin/chinwag");
     let upgrade = env.path().join("upgrade");
-    symlink(CHINWAG, &link).unwrap();
+    symlink(program(), &link).unwrap();
     sh(&env, &format!("PATH=$PWD/bin chinwag {UP} --name ada --data ada"));
 
-    fs::write(&upgrade, format!("#!/bin/sh\nexport UPGRADED=yes\nexec '{CHINWAG}' \"$@\"\n")).unwrap();
+    let script = format!("#!/bin/sh\nexport UPGRADED=yes\nexec '{}' \"$@\"\n", program().display());
+    fs::write(&upgrade, script).unwrap();
     fs::set_permissions(&upgrade, fs::Permissions::from_mode(0o755)).unwrap();
     sh(&env, "ln -sf ../upgrade bin/chinwag");
     env.run("restart").await.exits(0);
@@ -156,7 +156,7 @@ fn the_up_command_finds_the_daemon_of_an_earlier_login_session() {
         "-ec",
         script,
     ]);
-    let output: Output = command.arg(CHINWAG).output().unwrap();
+    let output: Output = command.arg(program()).output().unwrap();
     let out = String::from_utf8_lossy(&output.stdout);
     assert!(
         output.status.success() && out.contains("is already running") && out.ends_with("\nhello"),

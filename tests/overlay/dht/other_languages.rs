@@ -4,14 +4,13 @@
 
 use chinwag_api::KadGatewayStatus;
 use chinwag_harness::settings::can_run;
-use chinwag_harness::{Daemon, TestEnv, ensure, eventually, process, wait_converged};
-use std::path::Path;
+use chinwag_harness::{Daemon, TestEnv, ensure, eventually, process, repository, wait_converged};
 use tokio::process::Command;
 
 const FLAGS: [&str; 4] = ["--listen", "127.0.0.1:0", "--open", "127.0.0.1:0"];
 /// Runs the program for `language` against the Kademlia gateway at `address`, where it must find `blob` too.
 async fn run_client(language: &str, address: &str, blob: &str) {
-    let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/interop/run.sh");
+    let script = repository().join("tests/interop/run.sh");
     let mut command = Command::from(process::build_tool(script));
     command.args([language, env!("CARGO_TARGET_TMPDIR"), address, blob]).kill_on_drop(true);
     let output = command.output().await.unwrap();

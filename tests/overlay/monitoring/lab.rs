@@ -1,6 +1,6 @@
 //! The output of `chinwag lab` in a terminal.
 
-use chinwag_harness::{TIMEOUT, TestEnv, ensure, eventually, run_to_exit};
+use chinwag_harness::{TIMEOUT, TestEnv, ensure, eventually, program, run_to_exit};
 use rustix::process::{Pid, Signal, kill_process};
 use std::process::Stdio;
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
@@ -57,7 +57,7 @@ async fn check_first_screen(daemons: usize) -> String {
     let env = TestEnv::new();
     let mut command = Command::from(env.command("/bin/sh"));
     let script = format!(r#"exec "$0" lab {daemons} --web --profile wan 2>&1"#);
-    command.args(["-c", &script, env!("CARGO_BIN_EXE_chinwag")]);
+    command.args(["-c", &script]).arg(program());
     command.env("PATH", env.stubs()).env("TMPDIR", env.path());
     let mut lab = command.stdin(Stdio::null()).stdout(Stdio::piped()).kill_on_drop(true).spawn().unwrap();
     let mut lines = BufReader::new(lab.stdout.take().unwrap()).lines();

@@ -8,7 +8,7 @@ use chinwag_api::runtime::Runtime;
 use chinwag_api::{Registration, paths};
 use chinwag_base::limits::{KEY_BYTES_MAX, NAME_BYTES_MAX, VALUE_BYTES_MAX};
 use chinwag_fake::{Fake, FakeRequest, FakeResponse};
-use chinwag_harness::{Daemon, TIMEOUT, TestEnv, set};
+use chinwag_harness::{Daemon, TIMEOUT, TestEnv, repository, set};
 use driver::Browser;
 use rustix::process::{Pid, Signal, kill_process, test_kill_process};
 use serde_json::{Value, json};
@@ -332,7 +332,7 @@ fn forward(socket: &Path, request: &FakeRequest) -> (u16, String) {
 
 /// Checks that the page's summaries equal those of `chinwag top`, whose tests read the same cases.
 async fn check_summaries(browser: &mut Browser) {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("cli/src/web/page/summaries.json");
+    let path = repository().join("cli/src/web/page/summaries.json");
     let cases: Value = serde_json::from_slice(&std::fs::read(path).unwrap()).unwrap();
     let cases = cases.as_array().unwrap();
     assert!(cases.len() > 15, "{} cases", cases.len());

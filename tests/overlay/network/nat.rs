@@ -4,7 +4,7 @@
 //! `membership/src/tests/nat.rs` asserts times, in virtual time.
 //!
 //! ```text
-//! cargo test-slow --test overlay network::nat:: --no-capture
+//! cargo test-overlay-slow network::nat:: --no-capture
 //! ```
 
 mod direct;

@@ -8,12 +8,13 @@ use crate::network::lan::Lan;
 use chinwag_api::MemberState;
 use chinwag_harness::settings::{PROGRAM_DIRS, can_run, has_programs};
 use chinwag_harness::{
-    Daemon, TIMEOUT, TestEnv, ensure, eventually, eventually_with_timeout, process, wait_converged,
+    Daemon, TIMEOUT, TestEnv, ensure, eventually, eventually_with_timeout, process, program, repository,
+    wait_converged,
 };
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::fs::{self, File};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
@@ -109,7 +110,7 @@ impl Machines {
 
     /// Copies a file of `examples/services/` into the directory in which the programs run.
     fn copy_example(&self, name: &str) {
-        let examples = Path::new(env!("CARGO_MANIFEST_DIR")).join("examples/services");
+        let examples = repository().join("examples/services");
         fs::copy(examples.join(name), self.env.path().join(name)).unwrap();
     }
 
@@ -301,8 +302,8 @@ fn the_tests_of_py_consul_pass_within_the_served_subset() {
     if !can_run("python3 -c 'import venv'") {
         return;
     }
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/interop/consul");
-    let programs = Path::new(env!("CARGO_BIN_EXE_chinwag")).parent().unwrap();
+    let folder = repository().join("tests/interop/consul");
+    let programs = program().parent().unwrap();
     let output = process::build_tool(folder.join("run.sh"))
         .arg(env!("CARGO_TARGET_TMPDIR"))
         .arg(programs)

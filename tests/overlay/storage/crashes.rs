@@ -8,13 +8,12 @@
 mod disk;
 
 use chinwag_harness::settings::has_programs;
-use chinwag_harness::{TIMEOUT, TestEnv};
+use chinwag_harness::{TIMEOUT, TestEnv, repository};
 use disk::{Disk, Loss};
 use rustix::process::{Pid, Signal, kill_process};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::net::{Ipv4Addr, UdpSocket};
-use std::path::Path;
 use std::process::{Child, Stdio};
 use std::sync::Mutex;
 use std::thread;
@@ -66,7 +65,7 @@ struct Scene {
 }
 
 fn read_repository_file(path: &str) -> String {
-    fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join(path)).unwrap()
+    fs::read_to_string(repository().join(path)).unwrap()
 }
 
 impl Scenes {
@@ -192,7 +191,7 @@ impl<'a> Machines<'a> {
         if !cut_file.exists() {
             shell.env("CRASH_CUT_FILE", cut_file);
         }
-        shell.env("LIBRARY", disk::library()).env("REPOSITORY", env!("CARGO_MANIFEST_DIR"));
+        shell.env("LIBRARY", disk::library()).env("REPOSITORY", repository());
         shell.stdin(Stdio::null()).stdout(output.try_clone().unwrap()).stderr(output).spawn().unwrap()
     }
 

@@ -135,7 +135,7 @@ async fn the_oldest_export_is_imported() {
 async fn restart_keeps_the_daemon_if_the_installed_program_would_not_start() {
     let env = TestEnv::new();
     let program = env.path().join("installed");
-    std::os::unix::fs::symlink(env!("CARGO_BIN_EXE_chinwag"), &program).unwrap();
+    std::os::unix::fs::symlink(chinwag_harness::program(), &program).unwrap();
     let mut command = env.command(program.to_str().unwrap());
     command.args(
         "daemon --name alpha --init home --listen 127.0.0.1:0 --mdns off --port-mapping off".split(' '),
@@ -187,6 +187,6 @@ async fn restart_keeps_the_daemon_if_the_installed_program_would_not_start() {
     assert_kept("wrong architecture").await;
 
     fs::remove_file(&program).unwrap();
-    std::os::unix::fs::symlink(env!("CARGO_BIN_EXE_chinwag"), &program).unwrap();
+    std::os::unix::fs::symlink(chinwag_harness::program(), &program).unwrap();
     env.run("restart").await.exits(0);
 }

@@ -65,7 +65,7 @@ struct Entry {
 pub(super) fn library() -> &'static Path {
     static LIBRARY: OnceLock<PathBuf> = OnceLock::new();
     LIBRARY.get_or_init(|| {
-        let source = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/overlay/storage/crashes/fsync.c");
+        let source = concat!(env!("CARGO_MANIFEST_DIR"), "/storage/crashes/fsync.c");
         let library = Path::new(env!("CARGO_TARGET_TMPDIR")).join("fsync.so");
         // Another test process may be loading the library.
         let own = library.with_extension(std::process::id().to_string());
