@@ -79,6 +79,7 @@ impl Membership {
         let is_founder = !is_partial && stored.members.is_empty();
         let access = Access::new(me.grant, &stored.access_changes);
         me.grant = access.own_grant().clone();
+
         let mut this = Membership {
             cx: Context::new(config, id, seed, now),
             view: View::new(id, access, is_partial),
@@ -96,10 +97,12 @@ impl Membership {
             recovery: Recovery::default(),
             reach: ReachQueries::default(),
         };
+
         this.local.publish(&mut this.cx, &mut this.view);
         for member in stored.members {
             merge::restore(&mut this.cx, &mut this.view, member);
         }
+
         deadlines::begin_connecting(&mut this.cx, &mut this.view);
         this.cx.set_timer(Timer::Housekeeping, now + HOUSEKEEPING_INTERVAL);
         this.run_after_input();
@@ -114,12 +117,14 @@ impl Core for Membership {
 
     fn handle(&mut self, now: Moment, input: Input) {
         self.cx.set_now(now);
+
         // The driver's measurement is better than what late timers show.
         if !matches!(input, Input::Stalled { .. } | Input::Suspended { .. }) {
             self.detector.check_timer_lag(&mut self.cx, &self.view);
         }
         // A stall must void the evidence against other members before the input can lead to a verdict.
         self.apply_effects();
+
         let Membership { cx, view, .. } = self;
         match input {
             Input::Tick => {
@@ -223,6 +228,7 @@ impl Core for Membership {
                 }
             }
         }
+
         self.run_after_input();
     }
 
@@ -285,6 +291,7 @@ impl Membership {
                 cx.output(Output::ShutdownReady);
             }
         }
+
         self.apply_effects();
     }
 
@@ -342,31 +349,8 @@ impl Membership {
             Effect::RelayRestored => detector.discard_evidence(cx, &Evidence::LocalOutage),
 
             Effect::BeliefChanged(id) => self.broadcasts.enqueue(id),
-            Effect::RecordAccepted { id, is_new } => {
-                self.broadcasts.enqueue(id);
-                self.view_sync.on_record(&id);
-                // A new member counts in every majority, so it is stored sooner than a changed record.
-                if is_new {
-                    self.snapshots.on_added(cx, id);
-                } else {
-                    self.snapshots.on_changed(cx, false);
-                }
-                // Only the member itself can sign a newer record, which makes the evidence against it
-                // obsolete.
-                detector.on_record(cx, view, id);
-                // The record may have other addresses, so an offline member is dialled again soon.
-                if !view.is_online(&id) {
-                    dialer.plan_redial(cx, view, id);
-                }
-            }
-            Effect::OfflineRecordAccepted(id) => {
-                // The record of an offline member is not broadcast. Peers get it when they compare views.
-                self.broadcasts.remove(&id);
-                self.view_sync.on_record(&id);
-                self.snapshots.on_added(cx, id);
-                detector.on_offline_record(cx, view, id);
-                dialer.plan_redial(cx, view, id);
-            }
+            Effect::RecordAccepted { id, is_new } => self.on_record_accepted(id, is_new),
+            Effect::OfflineRecordAccepted(id) => self.on_offline_record_accepted(id),
             Effect::AnnouncedItself(id) => self.on_frame(id),
             Effect::Restored(id) => dialer.plan_now(cx, id),
             Effect::Online(id) => {
@@ -396,10 +380,42 @@ impl Membership {
         }
     }
 
+    fn on_record_accepted(&mut self, id: NodeId, is_new: bool) {
+        let Membership { cx, view, detector, dialer, .. } = self;
+        self.broadcasts.enqueue(id);
+        self.view_sync.on_record(&id);
+
+        // A new member counts in every majority, so it is stored sooner than a changed record.
+        if is_new {
+            self.snapshots.on_added(cx, id);
+        } else {
+            self.snapshots.on_changed(cx, false);
+        }
+
+        // Only the member itself can sign a newer record, which makes the evidence against it obsolete.
+        detector.on_record(cx, view, id);
+
+        // The record may have other addresses, so an offline member is dialled again soon.
+        if !view.is_online(&id) {
+            dialer.plan_redial(cx, view, id);
+        }
+    }
+
+    fn on_offline_record_accepted(&mut self, id: NodeId) {
+        let Membership { cx, view, detector, dialer, .. } = self;
+        // The record of an offline member is not broadcast. Peers get it when they compare views.
+        self.broadcasts.remove(&id);
+        self.view_sync.on_record(&id);
+        self.snapshots.on_added(cx, id);
+        detector.on_offline_record(cx, view, id);
+        dialer.plan_redial(cx, view, id);
+    }
+
     fn on_stalled(&mut self, stall: Stall) {
         let Membership { cx, view, .. } = self;
         self.local.on_stalled(cx, view, stall);
         self.dialer.on_stalled(cx);
+
         let floor = cx.config().profile.stall_floor();
         if stall.unreported() < floor {
             return;
@@ -409,22 +425,31 @@ impl Membership {
         if !stall.is_sleep() && stall.lasted() < verdict_time {
             return;
         }
+
         // Any member may have gone meanwhile, and peers may have declared this node down.
         view.unconfirm_all(cx.now());
         // The housekeeping investigates unconfirmed members, but peers confirm most of them before that.
         cx.set_timer(Timer::Housekeeping, cx.now() + HOUSEKEEPING_INTERVAL);
+
         if stall.is_sleep() {
-            // Peers and routers have dropped our connections meanwhile, and may not say so.
-            deadlines::begin_connecting(cx, view);
-            for peer in cx.peers() {
-                cx.connections_mut().set_stale(peer, true);
-                cx.output(Output::Close { peer });
-            }
-            self.announcements.clear();
-            self.dialer.on_network_changed(cx, view, self.detector.links());
+            self.reconnect_after_sleep();
         } else {
             self.dialer.reset_backoffs(cx);
         }
+    }
+
+    /// Closes all connections and dials again, because peers and routers have dropped the connections during
+    /// the sleep, and may not say so.
+    fn reconnect_after_sleep(&mut self) {
+        let Membership { cx, view, .. } = self;
+        deadlines::begin_connecting(cx, view);
+        for peer in cx.peers() {
+            cx.connections_mut().set_stale(peer, true);
+            cx.output(Output::Close { peer });
+        }
+
+        self.announcements.clear();
+        self.dialer.on_network_changed(cx, view, self.detector.links());
     }
 
     /// Runs after each input: updates the subjects (the members that this node pings) and the topology to
@@ -485,18 +510,22 @@ impl Membership {
         let was_offline = view.is_offline(&peer);
         cx.connections_mut().insert(peer, now, is_outbound);
         self.detector.on_connected(cx, peer);
+
         self.view_sync.send_hello(cx, view, peer);
         self.leaves.announce(cx, peer);
         self.on_frame(peer);
         // Measures the round trip, and sends the peer the version that we hold for it.
         self.ping(peer, Purpose::Check, None);
+
         let Membership { cx, view, .. } = self;
         self.detector.send_deferred_requests(cx, peer);
         self.detector.swim().on_probers_available(cx, view);
+
         // A member that we hold for down or stopped stays connecting until its newer record arrives.
         if view.is_online(&peer) {
             deadlines::end_connecting(view, &peer);
         }
+
         self.broadcasts.on_connected();
         if was_offline {
             self.dialer.on_member_found(cx, view);
@@ -569,7 +598,9 @@ impl Membership {
         if !message.is_within_bounds() {
             return self.cx.refuse_frame(from, "a list exceeds the limit of a frame");
         }
+
         self.on_frame(from);
+
         let Membership { cx, view, .. } = self;
         match message {
             Message::Ping(ping) => self.on_ping(from, ping),

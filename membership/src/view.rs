@@ -208,6 +208,7 @@ impl View {
         let (digest_before, name_before) = self.digest_and_online_name(id);
         change(&mut self.entries);
         let (digest, name) = self.digest_and_online_name(id);
+
         self.changed.insert(*id);
         self.digest -= digest_before;
         self.digest += digest;
@@ -216,6 +217,7 @@ impl View {
         } else {
             self.unverified_down.remove(id);
         }
+
         let was_online = name_before.is_some();
         let is_online = name.is_some();
         if was_online != is_online {

@@ -63,12 +63,14 @@ impl Announcements {
         mut addresses: Vec<Address>,
     ) {
         self.prune(cx, view);
+
         addresses.truncate(LAN_ADDRESSES_MAX);
         let now = cx.now();
         if let Some(same) = self.pending.iter_mut().find(|it| it.peer == peer && it.addresses == addresses) {
             same.announced = now;
             return;
         }
+
         if addresses.is_empty() || !is_wanted(cx, view, &peer) || !self.has_room(view, sender, &peer) {
             return;
         }

@@ -141,25 +141,31 @@ impl Dialer {
         if peer == cx.me() || cx.is_connected(&peer) || !view.should_dial(&peer) {
             return;
         }
+
         addresses.truncate(ADDRESSES_MAX);
         if self.seeds.get(&peer) == Some(&addresses) {
             return; // The daemon repeats its seeds, which must not reset the back-off.
         }
+
         if self.is_absent(view, &peer) {
             self.on_member_found(cx, view);
         }
-        if self.seeds.len() >= SEEDS_MAX
-            && !self.seeds.contains_key(&peer)
-            && let Some(worst) = self.seeds.keys().copied().max_by_key(|seed| self.failures(seed))
-        {
-            self.drop_seed(&worst);
-            // A stranger has no address now, so no dial would ever end its plan.
-            if !view.contains(&worst) {
-                self.drop_plan(&worst);
-            }
+
+        if self.seeds.len() >= SEEDS_MAX && !self.seeds.contains_key(&peer) {
+            self.drop_worst_seed(view);
         }
         self.seeds.insert(peer, addresses);
         self.plan_now(cx, peer);
+    }
+
+    /// Drops the seed whose dials have failed most often.
+    fn drop_worst_seed(&mut self, view: &View) {
+        let Some(worst) = self.seeds.keys().copied().max_by_key(|seed| self.failures(seed)) else { return };
+        self.drop_seed(&worst);
+        // A stranger has no address now, so no dial would ever end its plan.
+        if !view.contains(&worst) {
+            self.drop_plan(&worst);
+        }
     }
 
     pub(crate) fn drop_seed(&mut self, peer: &NodeId) {
@@ -321,6 +327,7 @@ impl Dialer {
         if !view.contains(&peer) && view.access().list().removal(&peer).is_some() {
             return self.drop_plan(&peer);
         }
+
         let mut addresses = self.known_addresses(cx, view, links, &peer);
         if addresses.is_empty() {
             addresses = fallback;
@@ -328,10 +335,12 @@ impl Dialer {
         if addresses.is_empty() {
             return; // The peer has to dial us.
         }
+
         cx.output(Output::Dial { peer, addresses });
         if cx.is_connected(&peer) {
             return; // The relayed connection stays if the dial fails.
         }
+
         cx.effect(Effect::TraverseNat(peer));
         self.running.insert(peer, cx.now());
         self.recent.insert(peer, cx.now());
@@ -357,26 +366,36 @@ impl Dialer {
         if cx.is_connected(&peer) {
             return;
         }
+
         if let DialFailure::Denied(why) = why {
             cx.event(Event::Denied { peer, why: why.clone() });
         }
+
         // A relay gets no back-off while members behind it have no other route.
         let is_relay = cx.connections().is_needed_as_relay(&peer, |id| view.is_online(id));
         let failures = if is_relay { 0 } else { self.failures(&peer) };
+        let due = Self::retry_time(cx, view, &peer, failures);
+
+        if self.should_retry(view, &peer) {
+            self.plans.set(peer, PlannedDial { due, failures: failures + 1 });
+        }
+    }
+
+    /// When to dial `peer` again after a failed dial. `failures` counts the failures before that one.
+    fn retry_time(cx: &mut Context, view: &View, peer: &NodeId, failures: u32) -> Moment {
         let is_removed = view.access().own_removal().is_some();
         let longest = if is_removed { BACKOFF_REMOVED_MAX } else { BACKOFF_MAX };
         let wait = (BACKOFF_MIN * (1 << failures.min(10))).min(longest);
         let mut due = cx.random_deadline(wait.mul_f64(0.75), wait.mul_f64(1.25));
+
         // After its first minute an offline member waits for its turn. That must not shorten the longer
         // back-off of a node that is no member any more.
         if failures + 1 >= absent::OWN_DIALS
-            && let Some(turn) = absent::next_turn(cx, view, &peer)
+            && let Some(turn) = absent::next_turn(cx, view, peer)
         {
             due = if is_removed { due.max(turn) } else { turn };
         }
-        if self.should_retry(view, &peer) {
-            self.plans.set(peer, PlannedDial { due, failures: failures + 1 });
-        }
+        due
     }
 }
 

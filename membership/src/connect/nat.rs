@@ -132,10 +132,12 @@ impl NatTraversal {
         if !cx.is_connected(&peer) {
             return;
         }
+
         self.set_route(cx, peer, route);
         if let Route::Relay(_) = route {
             return cx.set_timer_earlier(Timer::CheckRelays, cx.now() + CHECK_INTERVAL);
         }
+
         if cx.connections().is_needed_as_relay(&peer, |id| view.is_online(id)) {
             cx.effect(Effect::RelayRestored);
         }
@@ -224,14 +226,17 @@ impl NatTraversal {
         if cx.is_connected(&peer) || view.has_stopped() {
             return;
         }
+
         if view.is_online(&peer) && is_dialling {
             cx.set_timer(Timer::NatTraversal(peer), cx.now() + RETRY_INTERVAL);
         }
+
         let with_local = view.is_alive(&peer) && self.needs_relay(cx, &peer) && !links.is_overloaded(cx);
         let relays = choose_relays(cx, view, links, peer, with_local);
         if relays.is_empty() {
             return;
         }
+
         if cx.connections().last_relay(&peer).is_some() {
             self.replace_failed_relay(cx, view, peer, &relays);
         }
@@ -278,6 +283,7 @@ impl NatTraversal {
             return;
         }
         cx.set_timer(Timer::CheckRelays, cx.now() + CHECK_INTERVAL);
+
         let relays_in_use: BTreeSet<NodeId> = relayed.iter().map(|(_, relay)| *relay).collect();
         for relay in relays_in_use {
             cx.effect(Effect::KeepConnected(relay));
@@ -285,9 +291,11 @@ impl NatTraversal {
                 cx.effect(Effect::Ping(relay));
             }
         }
+
         for (peer, relay) in relayed {
             // The relayed connection carries the request, so it is sent to the peer itself.
             self.punch(cx, view, peer, &[peer]);
+
             let is_failing = links.is_overdue(&relay) || links.is_overdue(&peer);
             if self.traversal(peer).failing_for(cx.now(), is_failing) >= RELAY_TIMEOUT {
                 let mut relays = choose_relays(cx, view, links, peer, false);
@@ -356,6 +364,7 @@ impl NatTraversal {
             }
             return;
         }
+
         if !view.contains(&from) || cx.connections().is_direct(&from) || view.has_stopped() {
             return;
         }
@@ -363,6 +372,7 @@ impl NatTraversal {
         if !self.traversal(from).punch_dials.allow(cx.now(), 1) {
             return;
         }
+
         if self.punch_dials.allow(cx.now(), PUNCH_DIALS_MAX) {
             cx.effect(Effect::Dial(from));
         }

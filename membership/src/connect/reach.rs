@@ -239,6 +239,7 @@ impl ReachQueries {
         for to in cx.peers().into_iter().filter(|to| Some(*to) != via) {
             cx.send(to, Lane::Bulk, Message::ReachQuery(query));
         }
+
         let mut silent: BTreeSet<NodeId> =
             view.online_peers().filter(|id| expects_frames_from(cx, view, id)).collect();
         // The peer that forwarded the query counts as heard.
@@ -248,10 +249,12 @@ impl ReachQueries {
         {
             heard = 1;
         }
+
         // Unconnected peers are dialled only now, because each failure postpones the next planned dial.
         for peer in &silent {
             cx.effect(Effect::Probe(*peer, Purpose::Check));
         }
+
         self.queries.push(TrackedQuery {
             query,
             started: cx.now(),

@@ -75,16 +75,19 @@ impl Recovery {
         }
         let Some(entry) = view.get(&peer) else { return };
         let Some(confirmations) = self.silent.get_mut(&peer) else { return };
+
         cx.set_timer(Timer::Recovery(peer), cx.now() + CHECK_INTERVAL);
         if links.is_overloaded(cx) || view.has_stopped() {
             return;
         }
+
         // A suspect's process may only be paused. So just the members that investigate it dial it again, and
         // not all those that have pinged it for them.
         let is_suspect = entry.last_state() == MemberState::Suspect;
         if is_suspect && !is_investigating {
             return;
         }
+
         if links.was_confirmed_within(cx, &peer, CHECK_INTERVAL * 3 / 2) {
             *confirmations += 1;
         }
@@ -95,6 +98,7 @@ impl Recovery {
             cx.output(Output::Close { peer });
             return self.end(cx, peer);
         }
+
         if cx.connections().is_direct(&peer) && (is_suspect || *confirmations > 0) {
             cx.output(Output::Redial { peer, addresses: entry.addresses().to_vec() });
         }

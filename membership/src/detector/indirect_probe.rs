@@ -63,11 +63,13 @@ impl IndirectProbes {
         if subject == cx.me() {
             return reply(cx, from, subject, nonce, ProbeResult::Alive);
         }
+
         let is_running = view.state(&subject).is_some_and(|state| state != State::Stopped);
         let is_full = self.requests.values().map(Vec::len).sum::<usize>() >= INDIRECT_PROBES_MAX;
         if !is_running || is_full || subject == from {
             return;
         }
+
         let is_silence_inconclusive = links.are_missing_acks_inconclusive(cx);
         if !is_silence_inconclusive && was_just_closed_for_ping_timeout(cx, view, links, &subject) {
             return reply(cx, from, subject, nonce, ProbeResult::Silent);
@@ -76,13 +78,16 @@ impl IndirectProbes {
         if links.is_overloaded(cx) && !cx.is_connected(&subject) && !links.is_refused(&subject) {
             return;
         }
+
         let rto = links.rto(cx, &subject);
         let timeout = if cx.is_connected(&subject) { rto } else { rto * DIAL_TIMEOUT_RTOS };
         let received = cx.now();
         let request =
             OpenPingReq { from, nonce, received, deadline: received + timeout, is_silence_inconclusive };
         self.insert(cx, view, subject, request);
+
         cx.effect(Effect::Probe(subject, Purpose::Check));
+        // The subject's silence says nothing if its relay has failed, so the relay is probed too.
         if let Some(relay) = cx.connections().last_relay(&subject) {
             cx.effect(Effect::Probe(relay, Purpose::Check));
         }

@@ -63,6 +63,7 @@ impl IsolationMonitor {
         if !is_remote(cx, view, peer) {
             return true;
         }
+
         let is_across_internet = |id: &NodeId| cx.connections().last_route(id) == Route::Internet;
         let is_peer_on_our_lan = !is_across_internet(peer) && is_in_our_subnet(view, peer);
         for (id, heard) in links.last_heard_by_peer() {

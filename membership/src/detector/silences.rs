@@ -83,6 +83,7 @@ impl Silences {
         let peer =
             self.peers.entry(id).or_insert(Peer { generation, history: History::default(), returned: None });
         peer.generation = generation;
+
         if is_within(cx, self.woke, WAKING_TIME) || is_within(cx, peer.returned, WAKING_TIME) {
             return;
         }
@@ -96,8 +97,10 @@ impl Silences {
         if is_within(cx, peer.history.last_end(), suspicion_time(cx)) {
             return;
         }
+
         self.report_if_unstable(cx, view, cx.me());
         self.report_if_unstable(cx, view, id);
+
         // TCP's back-off keeps some connections silent for seconds after a dropout of ours has ended.
         if began_before(cx, links, &id, self.reconnected) || self.open.contains_key(&id) {
             return;
@@ -210,6 +213,7 @@ impl Silences {
     /// Forgets old silences, and reports the links that have had none since.
     pub(super) fn expire(&mut self, cx: &mut Context, view: &View) {
         self.own.expire(cx.now());
+
         self.absent.retain(|id| view.contains(id));
         self.open.retain(|id, silence| {
             let is_too_long = learned_length(cx, silence.suspected).is_none();
@@ -218,6 +222,7 @@ impl Silences {
             }
             !is_too_long
         });
+
         self.peers.retain(|id, peer| {
             peer.history.expire(cx.now());
             peer.history.summary().is_some()
@@ -225,6 +230,7 @@ impl Silences {
                 || self.absent.contains(id)
                 || is_within(cx, peer.returned, WAKING_TIME)
         });
+
         self.unstable.retain(|id| view.contains(id));
         let is_steady = |id: &NodeId| view.is_online(id) && self.summary(cx, id).is_none();
         let steady: Vec<NodeId> = self.unstable.iter().copied().filter(is_steady).collect();

@@ -58,6 +58,7 @@ impl<'a> Status<'a> {
         let Liveness { id, state, phi, heard, connected, observed, .. } = self.liveness(entry);
         let mut tags = entry.record().statement().tags.clone();
         tags.retain(|name, _| !tag::is_reserved(name));
+
         Member {
             id,
             name: entry.name().clone(),

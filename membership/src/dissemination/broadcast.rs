@@ -123,6 +123,7 @@ impl BroadcastQueue {
         pending_claim: impl Fn(&NodeId) -> Option<Claim>,
     ) -> Vec<Update> {
         let sends_max = sends_max(view);
+
         let mut selected = Vec::new();
         let mut sent = Vec::new();
         let mut finished = Vec::new();
@@ -134,6 +135,7 @@ impl BroadcastQueue {
             {
                 break;
             }
+
             if sends >= sends_max {
                 finished.push(id);
                 continue;
@@ -148,6 +150,7 @@ impl BroadcastQueue {
                 finished.push(id);
                 continue;
             };
+
             if update.weight() <= budget {
                 budget -= update.weight();
                 selected.push(update);
@@ -156,6 +159,7 @@ impl BroadcastQueue {
                 skips += 1;
             }
         }
+
         for (id, sends) in sent {
             self.sends.set(id, sends);
         }

@@ -42,6 +42,7 @@ fn members_reconnect_after_a_long_partition() {
             for (&l, &r) in left.iter().flat_map(|l| right.iter().map(move |r| (l, r))) {
                 assert_eq!([network.state(l, r), network.state(r, l)], [Some(MemberState::Down); 2]);
             }
+
             network.cut.clear();
             let back = network.wait_for(s(15 * 60), Network::is_complete);
             assert!(back <= s(13 * 60), "{back:?}");
@@ -110,6 +111,7 @@ fn a_newcomer_learns_of_offline_members_and_never_reports_them_as_alive() {
             network.restart(0, 0);
         }
         network.run(s(60));
+
         let newcomer = network.add_as(invitee(4));
         assert!(!network.membership(newcomer).knows_all_members());
         network.seed(newcomer, 0);
@@ -117,6 +119,7 @@ fn a_newcomer_learns_of_offline_members_and_never_reports_them_as_alive() {
         let states = [1, 2].map(|n| network.state(newcomer, n));
         assert_eq!(states, [Some(MemberState::Stopped), Some(MemberState::Down)]);
         assert_eq!(network.membership(newcomer).records().count(), 5);
+
         network.run(s(60));
         let offline = [network.id(1), network.id(2)];
         let is_sign_of_life = |(_, n, event): &(Moment, usize, Event)| {
@@ -227,6 +230,7 @@ fn the_stopped_state_of_peers_survives_a_restart() {
         network.run(s(3));
         network.kill(n);
     }
+
     network.kill(0);
     network.events.clear();
     network.restart(0, 0);
@@ -236,12 +240,15 @@ fn the_stopped_state_of_peers_survives_a_restart() {
         "{}",
         network.describe()
     );
+
     let frames = network.frames;
     network.run(s(300));
     assert_eq!(network.frames, frames);
     assert_eq!((network.accusations(1).len(), network.accusations(2).len()), (0, 0));
+
     network.inject(0, 2, Update::Record(record(1, 1, 1)));
     assert_eq!(network.state(0, 1), Some(MemberState::Stopped), "an old record does not bring it back");
+
     network.run(s(2 * HOUR));
     assert!(
         [1, 2].iter().all(|&n| network.state(0, n) == Some(MemberState::Stopped)),
@@ -357,10 +364,12 @@ fn member_record_changes_are_stored_once_a_second_and_before_shutdown() {
         Output::ShutdownReady => snapshots.push((at, 0)),
         _ => {}
     };
+
     let receive = |alone: &mut Membership, now, incarnation: u64| {
         let message = Message::Updates(vec![Update::Record(record(1, 1, incarnation))]);
         alone.handle(now, Input::Message { from, message });
     };
+
     alone.handle(now, Input::Connected { peer: from });
     for incarnation in 2..=302 {
         receive(&mut alone, now, incarnation);
@@ -369,10 +378,12 @@ fn member_record_changes_are_stored_once_a_second_and_before_shutdown() {
     }
     run(&mut alone, now, now + ms(1_200), |_, at, out| note(at, out));
     now += ms(1_200);
+
     // These last member records arrive just before the process exits.
     (303..=305).for_each(|incarnation| receive(&mut alone, now, incarnation));
     alone.handle(now, Input::Stop);
     run(&mut alone, now, now + ms(500), |_, at, out| note(at, out));
+
     let [rest @ .., (_, last), (_, 0)] = &snapshots[..] else { panic!("{snapshots:?}") };
     assert_eq!(*last, 305);
     assert!((4..=6).contains(&rest.len()), "{snapshots:?}");

@@ -102,6 +102,7 @@ fn sleeps_restarts_long_silences_and_partial_cuts_teach_nothing() {
             network.cut.clear();
         },
     ];
+
     for (number, absence) in absences.into_iter().enumerate() {
         let mut network = Network::converged(Profile::Lan, 1, 3, s(10));
         for _ in 0..4 {

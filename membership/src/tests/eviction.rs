@@ -87,16 +87,19 @@ fn an_evicted_member_is_removed_from_all_views_within_a_second_and_cannot_rejoin
                 .into_iter()
                 .all(|n| network.state(n, 7).is_none() && !network.membership(n).is_connected(&removed))
         };
+
         let took = network.wait_for(s(1), is_out);
         network.run(s(1) - took);
         assert_eq!(receipts(&mut network, 0).len(), network.membership(0).connected().count());
         network.run(s(30));
         assert!(network.membership(7).eviction().is_some(), "it knows");
+
         network.restart(7, 7);
         network.seed(7, 3);
         network.run(s(60));
         assert!(is_out(&network));
         assert_eq!(evictions(&network, 7), 30, "one event on each member, and one on the node itself");
+
         network.restart(3, 3);
         assert!(is_out(&network), "also after a restart");
     }

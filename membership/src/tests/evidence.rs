@@ -13,6 +13,7 @@ fn the_evidence_log_lists_the_probes_behind_a_verdict() {
     let mut network = Network::converged(Profile::Lan, 1, 5, s(10));
     network.unplug(2);
     network.run(s(15));
+
     let mut declared_down = 0;
     for n in [0, 1, 3, 4] {
         let me = network.id(n);
@@ -22,6 +23,7 @@ fn the_evidence_log_lists_the_probes_behind_a_verdict() {
         };
         let down = accused(State::Down).unwrap_or_else(|| panic!("{n}: {all:?}"));
         assert!(accused(State::Suspect).is_some_and(|suspect| suspect < down), "{n}: {all:?}");
+
         // A member that reached the verdict itself has asked three indirect probers and received their NACKs.
         if matches!(all[down], Evidence::Accused { by, .. } if *by == me) {
             declared_down += 1;
@@ -34,6 +36,7 @@ fn the_evidence_log_lists_the_probes_behind_a_verdict() {
         }
     }
     assert!(declared_down > 0);
+
     network.restart(2, 2);
     network.run(s(40));
     for n in [0, 1, 3, 4] {

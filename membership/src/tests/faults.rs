@@ -166,6 +166,7 @@ fn an_isolated_node_does_not_cause_healthy_members_to_be_declared_down() {
             "{}",
             network.describe()
         );
+
         network.cut.clear();
         let healed = network.wait_for(s(60), Network::is_complete);
         assert!(healed <= s(60), "{healed:?}");
@@ -202,6 +203,7 @@ fn silence_of_all_members_counts_as_a_local_outage() {
         // Node 0 sends but receives nothing. When it hears node 2 again, node 1 is unreachable for a moment.
         network.cut.extend([(1, 0), (2, 0)]);
         network.run(s(8));
+
         network.cut.clear();
         network.partition(&[1], &[0, 2]);
         network.run(s(2));
@@ -214,6 +216,7 @@ fn silence_of_all_members_counts_as_a_local_outage() {
             .collect();
         assert!(down.is_empty(), "seed {seed}: {down:?}");
         assert!(network.is_complete(), "{}", network.describe());
+
         // If nodes 1 and 2 are really gone and node 2 returns, the death of node 1 is still detected.
         network.unplug(1);
         network.kill(2);

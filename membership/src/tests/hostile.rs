@@ -169,6 +169,7 @@ fn a_messages_size_estimate_is_at_least_its_encoded_size() {
         by: id,
         phi_tenths: u16::MAX,
     };
+
     let updates = vec![
         Update::Record(record.clone()),
         Update::Claim(claim),
@@ -177,6 +178,7 @@ fn a_messages_size_estimate_is_at_least_its_encoded_size() {
     let digest = Digest::of("t", b"t");
     let sequence = u64::MAX;
     let nonce = u64::MAX;
+
     for message in [
         Message::Ping(Ping {
             sequence,

@@ -430,6 +430,7 @@ impl Network {
         if n == 0 {
             self.dialled.push((self.now(), peer));
         }
+
         let reachable = !self.cut.contains(&(n, peer)) && !self.cut.contains(&(peer, n));
         if !reachable && self.behind_portal.contains(&n) {
             return self.post_failure(n, peer, ms(2), DialFailure::Refused);
@@ -442,11 +443,13 @@ impl Network {
             let round_trip = self.latency() + self.latency();
             return self.post_failure(n, peer, round_trip, DialFailure::Refused);
         }
+
         self.handshakes += 1;
         if let Some(why) = self.incompatible.get(&(n.min(peer), n.max(peer))).cloned() {
             let four_round_trips = (0..8).map(|_| self.latency()).sum();
             return self.post_failure(n, peer, four_round_trips, why);
         }
+
         // Connection, encryption and admission take several round trips.
         let delay = (0..3).map(|_| self.latency()).sum();
         self.hosts.put(self.now() + delay, peer, Arrival::Dial { from: n });
@@ -560,6 +563,7 @@ impl World for Network {
                 if self.relays.get(&connection).is_some_and(|relay| !self.hosts.runs(*relay)) {
                     return;
                 }
+
                 self.frames += 1;
                 self.bytes += message.weight() as u64;
                 if lane != Lane::Bulk && self.hosts.rng().random_bool(self.loss) {

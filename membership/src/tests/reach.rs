@@ -172,12 +172,14 @@ fn tracked_reach_queries_are_bounded_and_expire() {
     let refused: Vec<_> =
         network.reach_results.iter().map(|(_, request, r)| (*request, r.is_none())).collect();
     assert_eq!(refused, [(RequestId(REACH_QUERIES_PER_PEER_MAX as u64), true)], "the limit is reached");
+
     network.run(s(1));
     let tracked = |network: &Network, n: usize| network.membership(n).reach_queries().0;
     assert_eq!(
         (tracked(&network, 0), tracked(&network, 1)),
         (REACH_QUERIES_PER_PEER_MAX, REACH_QUERIES_PER_PEER_MAX)
     );
+
     // Reports of unknown members, and more queries than the limit.
     let by = network.id(1);
     let report = ReachReport { by, heard: 0, unreachable: Vec::new(), more: 0 };
@@ -193,6 +195,7 @@ fn tracked_reach_queries_are_bounded_and_expire() {
         2 * REACH_QUERIES_PER_PEER_MAX,
         "two of ours, two of one member, none of a non-member"
     );
+
     network.run(s(10));
     assert_eq!((tracked(&network, 0), tracked(&network, 1)), (0, 0));
     assert!(!network.membership(0).reach_queries().1, "the timer is cancelled");

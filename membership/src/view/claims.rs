@@ -55,6 +55,7 @@ fn on_new_claim(cx: &mut Context, view: &mut View, links: &Links, from: NodeId, 
     if reject_if_heard(cx, links, from, id, claim.verdict.state()) {
         return;
     }
+
     let phi = f64::from(claim.phi_tenths) / 10.0;
     let accusation = Accusation { id, verdict: claim.verdict, by: claim.by, phi, basis: Basis::Verified };
     if claim.verdict == Verdict::Suspect {
@@ -72,6 +73,7 @@ fn on_new_claim(cx: &mut Context, view: &mut View, links: &Links, from: NodeId, 
         verdict::apply(cx, view, accusation);
         return;
     }
+
     // The member is suspect until our own check ends.
     if view.state(&id) == Some(State::Alive) {
         verdict::apply(cx, view, Accusation { verdict: Verdict::Suspect, ..accusation });

@@ -84,6 +84,7 @@ impl Entry {
             // The member has just announced its shutdown.
             None => Some(Absence { at: now, lasted: Duration::ZERO }),
         };
+
         Entry {
             record,
             role,

@@ -180,8 +180,10 @@ impl LocalMember {
         if view.has_stopped() {
             return false;
         }
+
         self.state = AnnouncedState::Stopped;
         self.publish_next(cx, view);
+
         let mut peers = cx.peers();
         if peers.len() > SHUTDOWN_PEERS_MAX {
             peers = cx.sample(peers, SHUTDOWN_RANDOM_PEERS);
@@ -194,6 +196,7 @@ impl LocalMember {
         for peer in peers {
             self.send_record(cx, view, peer);
         }
+
         cx.set_timer(Timer::Shutdown, cx.now() + SHUTDOWN_DELAY);
         true
     }
@@ -232,6 +235,7 @@ impl LocalMember {
         if belief.generation == self.identity.generation {
             self.is_known_to_peers = true;
         }
+
         match rumour::on_self(view.own_record().version(), belief) {
             SelfDecision::Ignore => {}
             SelfDecision::NewerGeneration => {

@@ -73,9 +73,11 @@ fn offline_record(
 ) {
     let id = record.id();
     let version = record.version();
+
     // The sender may have been cut off from the member for longer than we were.
     let unheard_for = links.last_heard(&id).map_or(Duration::MAX, |heard| cx.now().since(heard));
     let offline_for = offline_for.min(unheard_for);
+
     if rumour::on_record(view.version(&id), version) == RecordDecision::Accept {
         let record = match verify(cx, view, record) {
             Ok(record) => record,
@@ -86,19 +88,25 @@ fn offline_record(
         }
         if view.is_online(&id) {
             // Only a claim or our own probes make an online member offline.
-            let changes = RecordChanges::of(view, &record);
-            close_ended_connection(cx, view, &record);
-            view.replace_record(record.clone(), cx.now());
-            roles::update(cx, view, id, true);
-            changes.report(cx, view, &record);
+            replace_record_only(cx, view, &record);
         } else {
             insert(cx, view, record, Some(offline_for));
         }
         cx.effect(Effect::OfflineRecordAccepted(id));
     }
+
     if view.version(&id).is_some_and(|known| known.is_same_incarnation(&version)) {
         view.set_flag(&id, |entry| entry.date_absence(offline_for, cx.now()));
     }
+}
+
+/// Stores a verified, newer record of a known member, without taking it as a sign of life.
+fn replace_record_only(cx: &mut Context, view: &mut View, record: &Arc<Record>) {
+    let changes = RecordChanges::of(view, record);
+    close_ended_connection(cx, view, record);
+    view.replace_record(record.clone(), cx.now());
+    roles::update(cx, view, record.id(), true);
+    changes.report(cx, view, record);
 }
 
 /// Adds a node from disk, or a former member that a grant admits again.
@@ -170,13 +178,16 @@ fn accept(
         entry.last_state() == MemberState::Alive && entry.version().generation == version.generation
     });
     let changes = RecordChanges::of(view, &record);
+
     close_ended_connection(cx, view, &record);
     insert(cx, view, record.clone(), stopped_for);
     cx.effect(Effect::RecordAccepted { id, is_new });
+
     if version.state == State::Stopped {
         cx.log_evidence(id, Evidence::Stopped);
         return cx.event(Event::Stopped { id, name: record.statement().name.clone() });
     }
+
     if !was_alive {
         report_alive(cx, view, id, Evidence::Alive(version.incarnation));
         cx.effect(Effect::Online(id));

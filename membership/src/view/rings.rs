@@ -257,6 +257,7 @@ mod tests {
         let mut rings = Rings::new(me);
         let mut members = BTreeSet::new();
         let mut refills = 0;
+
         for step in 0..6_000 {
             let mut bytes = [0; 32];
             bytes[0] = rng.random_range(0..200);
@@ -272,9 +273,11 @@ mod tests {
                     refills += 1;
                 }
             }
+
             assert_eq!(rings.subjects(RINGS), whole.subjects(me));
             assert_eq!(rings.len(), members.len());
         }
+
         assert!((1..200).contains(&refills), "{refills}");
     }
 

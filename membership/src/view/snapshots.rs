@@ -67,6 +67,7 @@ impl Snapshots {
             is_partial: view.is_partial(),
             own_leave: self.own_leave.clone(),
         });
+
         self.serial += 1;
         self.members = view.len() as u32;
         self.added.clear();
