@@ -175,6 +175,7 @@ fn surplus_versions(replica: &Replica, name: &FileName, new: BlobHash) -> Vec<Ke
     // Equal content counts once, so that puts of an unchanged file displace no other version.
     let mut contents = BTreeSet::from([new]);
     contents.extend(shown(replica, &prefix, false).iter().map(StoredVersion::hash));
+
     let removed = shown(replica, &prefix, true);
     let mut latest = BTreeSet::new();
     for version in &removed {

@@ -236,6 +236,7 @@ impl Leave {
             // An earlier process has left without storing its leave first, or this node runs on a backup.
             return Step::Finish(Ok(Left { is_confirmed: true, lost }));
         }
+
         let are_keys_done = are_keys_handed_over(membership, gossip);
         if are_keys_done && lost.records == 0 {
             self.phase = Phase::Storing { until: now + STORE_TIMEOUT };
@@ -254,6 +255,7 @@ impl Leave {
         } else {
             return Step::Wait;
         };
+
         if !self.is_forced {
             return Step::Finish(Err(error));
         }

@@ -19,14 +19,15 @@ use crate::queries::{self, Queries, Question, ReceivedQuery, TooManyQueries};
 use crate::wire::{self, DHT_SLOT, Frame, QUERY_SLOT};
 use chinwag_base::limits::BAD_FRAMES_MAX;
 use chinwag_base::{
-    Core, Grant, Lane, Moment, NodeId, OverlayId, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN, ReplicaId,
-    RequestId, Tags, WallTime, tag,
+    AccessChange, Core, Grant, Lane, Moment, NodeId, OverlayId, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN,
+    ReplicaId, RequestId, Tags, WallTime, tag,
 };
 use chinwag_crdt::{Signer, Verifier};
 use chinwag_dht::Dht;
 use chinwag_gossip::{AbandonReason, Gossip, Message, Wait};
 use chinwag_membership::Membership;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// One node of the overlay: membership, replication and the DHT as a single state machine.
@@ -74,6 +75,7 @@ impl Node {
         // A machine that joins again with a new key keeps its stored members, and with them the leave of its
         // old key. That leave must not end the new membership.
         let own_leave = recovered.members.own_leave.clone().filter(|leave| leave.node() == replica.node);
+
         let mut node = Node {
             membership: Membership::new(config.membership, me, recovered.members, seed, now),
             gossip: Gossip::new(
@@ -101,12 +103,12 @@ impl Node {
             verifier: config.verifier,
             peers_before_recovery: None,
         };
+
         node.pins.start(node.gossip.replica(), &node.dht);
         if let Some(leave) = own_leave {
-            node.set_leave(now, Some(Leave::recovered()));
-            node.membership.handle(now, chinwag_membership::Input::StoreLeave(leave.clone()));
-            node.membership.handle(now, chinwag_membership::Input::Leave(leave));
+            node.resume_leave(now, leave);
         }
+
         node.pass_members(now);
         node.drain(now);
         node
@@ -259,6 +261,7 @@ impl Core for Node {
             }
             Input::Dht(input) => self.pass_to_dht(now, input),
         }
+
         self.drain(now);
         // Almost any input can complete a step of a leave, so the leave checks the cores after each one.
         self.advance_leave(now);
@@ -487,33 +490,47 @@ impl Node {
     fn advance_leave(&mut self, now: Moment) {
         let Some(leave) = &mut self.leave else { return };
         let request = leave.request();
+
         let signed = || self.membership.sign_leave(self.gossip.wall());
         match leave.advance(now, &self.membership, &self.gossip, &self.dht) {
             Step::Wait => return,
             Step::Store => self.membership.handle(now, chinwag_membership::Input::StoreLeave(signed())),
             Step::Send => self.membership.handle(now, chinwag_membership::Input::Leave(signed())),
-            Step::Finish(result) => {
-                if let Ok(Left { is_confirmed: false, .. }) = result {
-                    // No peer has confirmed this forced leave, so the node adds it to its access list itself.
-                    self.membership.handle(now, chinwag_membership::Input::AccessChanges(vec![signed()]));
-                }
-                if let Err(LeaveError::NoSuccessor(_)) = result {
-                    // The leave has failed without dialling the offline members. They are dialled now, so
-                    // that a second attempt finds one that has returned.
-                    let members = self.membership.records().map(|record| record.id()).collect();
-                    self.membership.handle(now, chinwag_membership::Input::Wanted(members));
-                }
-                // After a success, keep the cores in the leaving state, so that peers that ask still learn
-                // that this node is leaving.
-                match result {
-                    Ok(_) => self.leave = None,
-                    Err(LeaveError::Unconfirmed) => {}
-                    Err(_) => self.set_leave(now, None),
-                }
-                self.outputs.push_back(Output::Reply { request, reply: Reply::Left(result) });
-            }
+            Step::Finish(result) => self.finish_leave(now, request, result),
         }
         self.drain(now);
+    }
+
+    /// Ends an attempt to leave, and answers the client's `request`.
+    fn finish_leave(&mut self, now: Moment, request: RequestId, result: Result<Left, LeaveError>) {
+        if let Ok(Left { is_confirmed: false, .. }) = result {
+            // No peer has confirmed this forced leave, so the node adds it to its access list itself.
+            let leave = self.membership.sign_leave(self.gossip.wall());
+            self.membership.handle(now, chinwag_membership::Input::AccessChanges(vec![leave]));
+        }
+        if let Err(LeaveError::NoSuccessor(_)) = result {
+            // The leave has failed without dialling the offline members. They are dialled now, so
+            // that a second attempt finds one that has returned.
+            let members = self.membership.records().map(|record| record.id()).collect();
+            self.membership.handle(now, chinwag_membership::Input::Wanted(members));
+        }
+
+        // After a success, keep the cores in the leaving state, so that peers that ask still learn
+        // that this node is leaving.
+        match result {
+            Ok(_) => self.leave = None,
+            Err(LeaveError::Unconfirmed) => {}
+            Err(_) => self.set_leave(now, None),
+        }
+
+        self.outputs.push_back(Output::Reply { request, reply: Reply::Left(result) });
+    }
+
+    /// Continues the leave that an earlier process has stored.
+    fn resume_leave(&mut self, now: Moment, leave: Arc<AccessChange>) {
+        self.set_leave(now, Some(Leave::recovered()));
+        self.membership.handle(now, chinwag_membership::Input::StoreLeave(leave.clone()));
+        self.membership.handle(now, chinwag_membership::Input::Leave(leave));
     }
 
     /// Whether this node has sent its signed leave.
@@ -598,18 +615,9 @@ impl Node {
         if !frame.verify(&self.verifier, self.overlay) {
             return self.refuse_frame(from, lane, FrameError::Signature);
         }
+
         match frame {
-            Frame::Membership(message) => {
-                let before = self.membership.shortest_round_trip(&from);
-                self.membership.handle(now, chinwag_membership::Input::Message { from, message });
-                // The DHT tells near peers from far ones by the round trips that membership measures.
-                let after = self.membership.shortest_round_trip(&from);
-                if after != before
-                    && let Some(shortest) = after
-                {
-                    self.dht.handle(now, chinwag_dht::Input::RoundTrip { peer: from, shortest });
-                }
-            }
+            Frame::Membership(message) => self.on_membership_message(now, from, message),
             // Gossip and the DHT accept any author's writes from a peer, so this check alone keeps out a
             // removed member. Its frames may still arrive after its connection has closed.
             Frame::Gossip(_) | Frame::Dht(_) | Frame::Query(_) if !self.admitted.contains(&from) => {}
@@ -627,6 +635,19 @@ impl Node {
                 self.pass_to_dht(now, chinwag_dht::Input::Message { from, message });
             }
             Frame::Query(message) => self.on_query_message(now, from, message),
+        }
+    }
+
+    fn on_membership_message(&mut self, now: Moment, from: NodeId, message: chinwag_membership::Message) {
+        let before = self.membership.shortest_round_trip(&from);
+        self.membership.handle(now, chinwag_membership::Input::Message { from, message });
+
+        // The DHT tells near peers from far ones by the round trips that membership measures.
+        let after = self.membership.shortest_round_trip(&from);
+        if after != before
+            && let Some(shortest) = after
+        {
+            self.dht.handle(now, chinwag_dht::Input::RoundTrip { peer: from, shortest });
         }
     }
 
@@ -678,11 +699,14 @@ impl Node {
                     self.review_peers(now);
                 }
             }
+
             if self.protocol_min < self.gossip.replica().protocol_min() {
                 self.protocol_min = self.gossip.replica().protocol_min();
                 self.outputs.push_back(Output::AccessChanged);
                 self.review_peers(now);
             }
+
+            // Changes of the members are passed first, because they may cause outputs of the other cores.
             self.feed.pass_changes(now, &mut self.membership, &mut self.gossip, &mut self.dht);
             while let Some(output) = self.gossip.poll_output() {
                 is_idle = false;
@@ -692,6 +716,7 @@ impl Node {
                 is_idle = false;
                 self.dht_output(now, output);
             }
+
             self.outputs.extend(self.pending_reads.resolve(self.gossip.replica()));
             if is_idle {
                 return;

@@ -114,6 +114,7 @@ impl World {
         let overlay = OverlayId::of_root(&self.root.id());
         let grant = Grant::by_root(&self.root, id, role);
         self.grants.insert(id, grant.clone());
+
         let me = Identity {
             keypair,
             grant,
@@ -123,6 +124,7 @@ impl World {
             host: None,
             tags: BTreeMap::new(),
         };
+
         let config = Config {
             membership: chinwag_membership::Config::new(overlay),
             gossip: chinwag_gossip::Config::default(),
@@ -130,6 +132,7 @@ impl World {
             verifier: Verifier::default(),
             decode_manifest: files::decode_manifest,
         };
+
         let host = self.hosts.host_of(&id).unwrap_or_else(|| self.hosts.add(id));
         self.start(host, node(config, me, self.now()));
         self.input(id, Input::Wall(WALL));
@@ -285,6 +288,7 @@ impl chinwag_world::World for World {
                     frame => matches!(frame, wire::Frame::Dht(_)),
                 };
                 assert_eq!(wire::may_be_signed(&bytes), may_be_signed);
+
                 if let Some(stuck_frames) = &mut self.stuck_frames {
                     stuck_frames.push((to, Input::Frame { from: id, lane, bytes }));
                 } else if self.links.contains(&(id, to)) {
@@ -430,6 +434,7 @@ fn forged_bundles_are_refused_and_close_the_senders_connection() {
         after: chinwag_gossip::After::default(),
     }));
     assert!(wire::may_be_signed(&valid), "it would be checked ahead");
+
     let mut changed = valid.clone();
     *changed.iter_mut().rev().find(|byte| **byte == b'v').unwrap() = b'w';
     let elsewhere = Signer::new(Keypair::from_secret([3; 32]), OverlayId::from_bytes([7; 16]));
@@ -440,13 +445,16 @@ fn forged_bundles_are_refused_and_close_the_senders_connection() {
         world.signed(b, entry_by(a)),
         elsewhere.sign(&[Arc::new(entry.clone())]).remove(0),
     ];
+
     world.input(a, Input::Frame { from: b, lane: Lane::Gossip, bytes: changed.clone() });
     forged.into_iter().for_each(|bundle| world.send(a, b, bundle));
     let is_blamed = |event: &Event| matches!(event, Event::FrameRefused { from, why: FrameError::Signature, .. } if *from == b);
     assert_eq!(world.events.iter().filter(|(_, event)| is_blamed(event)).count(), 4);
     assert!(world.node(a).gossip().replica().clock().is_empty());
+
     world.input(a, Input::Frame { from: b, lane: Lane::Gossip, bytes: valid });
     assert!(world.node(a).gossip().replica().clock().covers(entry.dot));
+
     for _ in 4..BAD_FRAMES_MAX {
         world.input(a, Input::Frame { from: b, lane: Lane::Gossip, bytes: changed.clone() });
     }
@@ -465,6 +473,7 @@ fn the_longest_probe_frames_fit_their_lane() {
     let digest = chinwag_base::Digest::of("test", b"");
     let id = Keypair::from_secret([1; 32]).id();
     let max = Lane::Probe.frame_bytes_max();
+
     let mut longest = 0;
     for count in 0..30 {
         let updates = vec![Update::Version(MemberVersion { id, version }); count];
@@ -591,6 +600,7 @@ fn a_dht_record_is_readable_on_every_node_and_an_evicted_node_cannot_write_recor
         ids[..n].iter().for_each(|b| world.connect(*a, *b));
     }
     world.run(Duration::from_secs(1));
+
     let value: chinwag_base::Value = b"hello".to_vec().try_into().unwrap();
     let put = RecordOp::Put {
         key: "k".parse().unwrap(),
@@ -600,6 +610,7 @@ fn a_dht_record_is_readable_on_every_node_and_an_evicted_node_cannot_write_recor
     };
     let reply = world.request_record_op(ids[0], put.clone());
     assert!(matches!(reply.result, Ok(Outcome::Stored { holders: 3, owners: 3, .. })), "{reply:?}");
+
     let get = RecordOp::Get { key: RecordKey::Cell("k".parse().unwrap()), quorum: None };
     for id in ids {
         let reply = world.request_record_op(id, get.clone());
@@ -607,6 +618,7 @@ fn a_dht_record_is_readable_on_every_node_and_an_evicted_node_cannot_write_recor
         let chinwag_dht::Content::Cell(cell) = &record.content else { panic!("{record:?}") };
         assert!(matches!(cell.read(), Some(KeyContent::Register { value: stored, .. }) if stored == value));
     }
+
     [ids[2], ids[0]].into_iter().for_each(|at| world.evict(at, ids[2]));
     assert_eq!(world.request_record_op(ids[2], put).result, Err(DhtError::NoRole));
     assert!(!world.node(ids[2]).dht().owns(&RecordKey::Cell("k".parse().unwrap())));

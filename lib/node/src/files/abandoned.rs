@@ -60,14 +60,8 @@ impl AbandonedUploads {
         membership: &mut Membership,
         gossip: &mut Gossip,
     ) {
-        let replica = gossip.replica();
-        let mut pins = BTreeSet::new();
-        for &pin in uploads.keys() {
-            let began_before_damage = replica.loss().follows(pin);
-            if is_ours_to_end(now, pin, gossip, membership) && !began_before_damage {
-                pins.insert(pin);
-            }
-        }
+        let pins = Self::pins_to_end(now, uploads, membership, gossip);
+
         // The comparisons so far say nothing about a further upload. And a member that is gone may have
         // passed the finishing write to one that was in sync before. In both cases all members are compared
         // again.
@@ -77,6 +71,7 @@ impl AbandonedUploads {
             self.members.clear();
         }
         self.pins = pins;
+
         let knows_others = membership.knows_all_members() && membership.records().nth(1).is_some();
         if self.pins.is_empty() || !knows_others {
             return;
@@ -85,6 +80,7 @@ impl AbandonedUploads {
         if !have_all_synced {
             return;
         }
+
         // One batch for each upload, so that one that has just turned out to be finished doesn't block the
         // others.
         for key in self.pins.iter().filter_map(|pin| uploads.get(pin)).take(ABORTS_MAX) {
@@ -97,6 +93,24 @@ impl AbandonedUploads {
         }
     }
 
+    /// The pins of those `uploads` that this node ends, once all members have been in sync.
+    fn pins_to_end(
+        now: Moment,
+        uploads: &BTreeMap<Dot, Key>,
+        membership: &Membership,
+        gossip: &Gossip,
+    ) -> BTreeSet<Dot> {
+        let replica = gossip.replica();
+        let mut pins = BTreeSet::new();
+        for &pin in uploads.keys() {
+            let began_before_damage = replica.loss().follows(pin);
+            if is_ours_to_end(now, pin, gossip, membership) && !began_before_damage {
+                pins.insert(pin);
+            }
+        }
+        pins
+    }
+
     /// Advances each member's progress. Returns whether all members have been in sync.
     fn sync_all(&mut self, now: Moment, membership: &mut Membership, gossip: &mut Gossip) -> bool {
         let me = membership.me();
@@ -106,6 +120,7 @@ impl AbandonedUploads {
             if *progress == SyncProgress::InSync {
                 continue;
             }
+
             if !membership.is_connected(&member) {
                 *progress = SyncProgress::Unconnected;
                 continue;
@@ -120,19 +135,27 @@ impl AbandonedUploads {
                 needs_exchange = true;
             }
         }
+
         if needs_exchange {
             gossip.handle(now, chinwag_gossip::Input::CompareAll { since: now });
         }
+
+        self.connect_awaited(now, membership);
+        self.members.values().all(|progress| *progress == SyncProgress::InSync)
+    }
+
+    /// Asks for connections to some of the members that are alive and haven't been in sync yet.
+    fn connect_awaited(&self, now: Moment, membership: &mut Membership) {
         let mut awaited = Vec::new();
         for (member, progress) in &self.members {
             if *progress != SyncProgress::InSync && membership.is_alive(member) {
                 awaited.push(*member);
             }
         }
+
         for peer in awaited.into_iter().take(DIALS_MAX) {
             membership.handle(now, chinwag_membership::Input::ConnectionNeeded { peer });
         }
-        self.members.values().all(|progress| *progress == SyncProgress::InSync)
     }
 }
 

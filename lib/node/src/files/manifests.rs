@@ -189,8 +189,10 @@ impl Manifests {
             // Its version was deleted while the request was open.
             return;
         }
+
         let (pin, _) = manifest;
         self.unreachable.remove(&manifest);
+
         let is_absent =
             reply.unasked.is_empty() && reply.trace.iter().all(|asked| asked.status == AttemptStatus::Absent);
         match reply.result {

@@ -165,16 +165,20 @@ impl PinReview {
                         continue;
                     }
                 };
+
                 // Concurrent values may name the same pin. The state that keeps the chunks longest wins.
                 let strongest = present.entry(pin).or_insert(state);
                 *strongest = state.max(*strongest);
             }
         }
+
         self.manifests.set_versions(versions);
+
         self.lost.retain(|pin| !replica.clock().covers(*pin));
         for pin in &self.lost {
             present.entry(*pin).or_insert(state_of_lost_pins(replica.loss()));
         }
+
         self.next_scan = now + PAUSE_PER_VERSION * present.len() as u32;
         is_readable.then(|| PinStates::new(replica.clock().clone(), present))
     }

@@ -138,15 +138,18 @@ fn digests_of_the_first_release_are_unchanged() {
             replica.recover(bundle);
         }
     }
+
     let members = examples::read::<StoredMembers>(include_str!("examples/members.txt"));
     let members = members.into_iter().filter(|(format, _)| is_first(format));
     let members: Vec<_> = members.map(|(_, stored)| stored).collect();
     let changes: Vec<_> = members.iter().flat_map(|stored| stored.access_changes.clone()).collect();
     let access_list = AccessList::recovered(overlay(), &changes);
+
     let index = examples::read::<IndexEntry>(include_str!("examples/index.txt"));
     let index = index.iter().filter(|(format, _)| is_first(format));
     let ids_and_digests = index.map(|(_, entry)| format!("{} {}", entry.key.id(), entry.digest()));
     let records = Digest::of("records", ids_and_digests.collect::<String>().as_bytes());
+
     let keypair = Keypair::from_secret([100; 32]);
     let me = Identity {
         grant: Grant::by_root(&Keypair::from_secret([255; 32]), keypair.id(), Role::Member),
@@ -160,6 +163,7 @@ fn digests_of_the_first_release_are_unchanged() {
     let view =
         chinwag_membership::Membership::new(Config::new(overlay()), me, members[0].clone(), 0, Moment::ZERO);
     assert_eq!(view.records().count(), 2);
+
     let digests = [
         view.digest(),
         replica.digest(),

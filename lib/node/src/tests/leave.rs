@@ -96,6 +96,7 @@ fn a_leave_that_is_interrupted_after_its_handoff_is_finished_by_the_next_process
             assert!(world.node(b).membership().is_member(&a), "the leave is stored before it is sent");
             continue;
         }
+
         world.disconnect(a, b);
         world.hosts.stop(world.hosts.host_of(&a).unwrap());
         world.replies.clear();
@@ -103,6 +104,7 @@ fn a_leave_that_is_interrupted_after_its_handoff_is_finished_by_the_next_process
         world.write(a, 1, set("stranded", "v"), Wait::Local);
         assert!(!world.has_key(a, "stranded"));
         world.run(3 * S);
+
         // In the daemon, a peer shows the leave when it refuses the connection.
         let changes = world.node(b).membership().access_list().changes().cloned().collect();
         world.input(a, Membership::AccessChanges(changes));

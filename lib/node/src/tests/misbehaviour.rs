@@ -108,6 +108,7 @@ impl World {
             from,
             Message::Report(Report { summary, since: None, clock: clock.clone(), more: false, ask: false }),
         );
+
         let slice = Slice { extent: Extent::Range { after: None, until: None }, cells };
         for _ in 0..20 {
             for number in 1..6 {
@@ -222,6 +223,7 @@ fn a_relay_cannot_swap_the_grant_in_another_members_record() {
         let old = world.record_of(b).grant().clone();
         world.connect(a, b);
         world.change_access(a, AccessChange::Grant(Grant::by_root(&world.root, b, Role::Admin)));
+
         // The grant is the last field of a record.
         use chinwag_base::codec::{decode, encode};
         let valid = world.record_of(b);
@@ -230,11 +232,13 @@ fn a_relay_cannot_swap_the_grant_in_another_members_record() {
             bytes.truncate(bytes.len() - encode(valid.grant()).len());
             bytes.extend(encode(&old));
         }
+
         let returning = world.join(3);
         let relay = hostile_peer();
         world.admit(returning, relay, Role::Member);
         world.send_member_record(returning, relay, decode::<65_536, Record>(&bytes).unwrap());
         assert_eq!(world.node(returning).membership().is_member(&b), !is_swapped);
+
         world.connect(returning, a);
         world.connect(returning, b);
         world.run(3 * S);
@@ -291,6 +295,7 @@ fn a_member_cannot_use_up_another_members_dht_quota() {
         config.dht.limits.publisher_records_max = 20;
         Node::new(config, me, Recovered::default(), 1, now)
     });
+
     let edit = Edit::Set(Value::new(b"v".as_slice()).unwrap());
     let put = |key: &str| RecordOp::Put {
         key: key.parse().unwrap(),
@@ -299,6 +304,7 @@ fn a_member_cannot_use_up_another_members_dht_quota() {
         quorum: None,
     };
     assert!(world.request_record_op(a, put("before")).result.is_ok(), "control");
+
     let attacker = hostile_peer();
     world.admit(a, attacker, Role::Member);
     for n in 0..20 {
@@ -313,6 +319,7 @@ fn a_member_cannot_use_up_another_members_dht_quota() {
             },
         );
     }
+
     world.run(S);
     assert_eq!(world.node(a).dht().store().usage().records, 21, "control");
     world.request_record_op(a, put("after")).result.unwrap();

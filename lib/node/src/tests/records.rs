@@ -44,6 +44,7 @@ fn dht_changes_without_a_valid_signature_are_refused_even_from_an_owner() {
     let put = RecordOp::Put { key: key(), edit: write("by a"), expires: None, quorum: Some(Quorum::of(2)) };
     assert!(world.request_record_op(a, put).result.is_ok());
     let stored = world.read_cell(a).unwrap();
+
     let dot = |node| Dot::new(ReplicaId { node, generation: Generation::new(1) }, 99);
     let plan = |edit: &Edit, node| stored.plan(edit, dot(node), Hlc::new(1 << 40, 0), None).unwrap();
     let overlay = OverlayId::of_root(&world.root.id());
@@ -59,6 +60,7 @@ fn dht_changes_without_a_valid_signature_are_refused_even_from_an_owner() {
         signed(plan(&Edit::Delete, b), "other", overlay),
         signed(plan(&Edit::Delete, b), "k", OverlayId::from_bytes([7; 16])),
     ];
+
     let rpc = RpcId(1);
     for cell in forged {
         let record = Record::cell(key(), cell, WallTime::from_unix_ms(1_800_000_000_000));
@@ -77,6 +79,7 @@ fn dht_changes_without_a_valid_signature_are_refused_even_from_an_owner() {
     }
     world.run(Duration::from_secs(5));
     assert_eq!([world.read_cell(a), world.read_cell(b)], [Some(stored.clone()), Some(stored.clone())]);
+
     // A correctly signed write is accepted.
     let cell = signed(plan(&write("by b"), b), "k", overlay);
     let record = Record::cell(key(), cell, WallTime::from_unix_ms(1_800_000_000_000));

@@ -55,6 +55,7 @@ impl World {
             stuck_frames.into_iter().for_each(|(to, frame)| self.input(to, frame));
         }
         self.run(SOON);
+
         let is_failure = |(_, event): &&(NodeId, Event)| {
             matches!(
                 event,

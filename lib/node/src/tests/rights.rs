@@ -88,6 +88,7 @@ fn a_former_members_entries_are_accepted_from_a_member() {
     let former = world.join(3);
     world.connect(a, former);
     world.run(3 * S);
+
     // The log keeps entries for a member that is down.
     let host = world.hosts.host_of(&absent).unwrap();
     world.hosts.stop(host);
@@ -95,6 +96,7 @@ fn a_former_members_entries_are_accepted_from_a_member() {
     for peer in [a, former] {
         world.input(peer, Input::Disconnected { peer: absent, reason: DisconnectCause::Local });
     }
+
     world.write(former, 1, set("k", "v"), Wait::Local);
     world.run(S);
     [former, a].into_iter().for_each(|at| world.evict(at, former));
@@ -113,6 +115,7 @@ fn a_former_members_entries_are_accepted_from_a_member() {
     };
     let newcomer = world.join_as(4, Role::Member, Recovered { members, ..Recovered::default() });
     assert_eq!(world.role_of(newcomer, former), None);
+
     let write = world.token(former, 1)[0];
     let bundle = world.node(a).gossip().replica().bundle(write).unwrap().clone();
     world.connect(newcomer, a);
