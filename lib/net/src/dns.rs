@@ -74,6 +74,7 @@ impl Lookups {
         if running.len() >= DNS_LOOKUPS_MAX {
             return Err(LookupError::Busy);
         }
+
         let (sender, answer) = watch::channel(None);
         let lookups = self.0.clone();
         let key = name.clone();
@@ -86,6 +87,7 @@ impl Lookups {
         };
         let thread = std::thread::Builder::new().name("dns".into()).spawn(look_up);
         thread.map_err(|error| LookupError::Failed(error.to_string()))?;
+
         running.insert(name.clone(), answer.clone());
         Ok(answer)
     }

@@ -95,12 +95,15 @@ fn http_request(
         _ => return Err(INVALID.into()),
     };
     let target = target(authority, Some(80)).ok_or(INVALID)?;
+
     let query = url.query().map(|query| format!("?{query}")).unwrap_or_default();
     let mut request = Request::builder().method(method).uri(format!("{}{query}", url.path()));
     for (name, values) in headers {
         request = values.iter().fold(request, |request, value| request.header(name.as_str(), value.as_str()));
     }
     let mut request = request.body(body.to_owned()).map_err(|error| error.to_string())?;
+
+    // The check's own headers take precedence over these defaults.
     let host = authority.as_str();
     for (name, value) in [(HOST, host), (USER_AGENT, "chinwag"), (ACCEPT, "*/*"), (CONNECTION, "close")] {
         request.headers_mut().entry(name).or_insert(HeaderValue::from_str(value).map_err(|_| INVALID)?);
@@ -202,6 +205,7 @@ mod tests {
                 stream.write_all(response.as_bytes()).await.unwrap();
                 String::from_utf8(request).unwrap()
             };
+
             let probe = prepare(&http(&format!("http://{address}?full=1"), 60_000)).unwrap().unwrap();
             let (request, result) = tokio::join!(server, probe.run());
             assert!(result.0 == status && result.1.starts_with(output), "{response}: {result:?}");

@@ -253,6 +253,7 @@ impl NetworkBehaviour for NoDialKad {
             if let Some(event) = self.events.pop_front() {
                 return Poll::Ready(ToSwarm::GenerateEvent(event));
             }
+
             self.cancel_bootstraps();
             match std::task::ready!(self.kad.poll(cx)) {
                 ToSwarm::GenerateEvent(event) => self.on_kad_event(event),

@@ -90,6 +90,7 @@ impl<'a> Discovery<'a> {
             self.on_timers(now);
             let paused_until = self.reads_paused_until(now);
             let deadline = self.next_deadline();
+
             let read = async {
                 if let Some(until) = paused_until {
                     sleep_until(until).await;
@@ -100,6 +101,7 @@ impl<'a> Discovery<'a> {
                 () = sleep_until(deadline) => continue,
                 read = read => read,
             };
+
             self.next_link = index + 1;
             match received {
                 Ok((len, from)) => {

@@ -238,6 +238,7 @@ mod tests {
         ];
         let texts = texts.iter().fold(TXT::new(), |all, text| all.with_string(text).unwrap());
         let owner = format!("x.{}", service(1).name());
+
         let packet = |ttl_s| {
             let mut packet = Packet::new_reply(0);
             let owner = Name::new_unchecked(&owner);
@@ -245,6 +246,7 @@ mod tests {
             packet.answers.push(ResourceRecord::new(owner, CLASS::IN, ttl_s, texts));
             bytes_of(&packet)
         };
+
         let expected = Announcement { peer: me, addresses: vec!["/ip4/10.0.0.1/tcp/1".parse().unwrap()] };
         assert_eq!(read(&packet(TTL_S), &service(1)), Some(Message::Announcement(expected)));
         assert_eq!(read(&packet(0), &service(1)), None, "withdrawn");

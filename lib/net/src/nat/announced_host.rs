@@ -42,6 +42,7 @@ pub async fn track_announced_host(
                 (Vec::new(), Notification::HostUnresolved { host: host.clone(), why: why.to_string() }, delay)
             }
         };
+
         if logged.as_ref() != Some(&sockets) {
             notify(event);
             logged = Some(sockets);

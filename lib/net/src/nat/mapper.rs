@@ -143,23 +143,32 @@ impl Task {
             let refusal = self.request().await.err();
             let is_repeated = refusal == last_refusal;
             last_refusal = refusal.clone();
+
             if let Some(why) = refusal {
                 (self.notify)(Notification::PortRefused { why, is_repeated });
                 lock(&self.external_addresses).set_mapping(Mapping::Refused);
                 let _elapsed = timeout(REQUEST_INTERVAL_MAX, self.moved.notified()).await;
             }
-            while let Some(first) = self.ports.first() {
-                let mapped = self.ports.iter().map(MappedPort::external).collect();
-                lock(&self.external_addresses).set_mapping(Mapping::Granted(first.protocol(), mapped));
-                let interval = (first.lifetime() / 2).clamp(RENEW_INTERVAL_MIN, REQUEST_INTERVAL_MAX);
-                let _elapsed = timeout(interval, self.moved.notified()).await;
-                self.renew().await;
-                if !self.ports.is_empty() {
-                    // The request for one transport may have been lost, or a listener may have opened since.
-                    let _has_ports = self.request().await;
-                }
-            }
+
+            self.renew_while_mapped().await;
             lock(&self.external_addresses).set_mapping(Mapping::NotRequested);
+        }
+    }
+
+    /// Publishes the mapped ports and renews them, until none is left.
+    async fn renew_while_mapped(&mut self) {
+        while let Some(first) = self.ports.first() {
+            let mapped = self.ports.iter().map(MappedPort::external).collect();
+            lock(&self.external_addresses).set_mapping(Mapping::Granted(first.protocol(), mapped));
+
+            let interval = (first.lifetime() / 2).clamp(RENEW_INTERVAL_MIN, REQUEST_INTERVAL_MAX);
+            let _elapsed = timeout(interval, self.moved.notified()).await;
+
+            self.renew().await;
+            if !self.ports.is_empty() {
+                // The request for one transport may have been lost, or a listener may have opened since.
+                let _has_ports = self.request().await;
+            }
         }
     }
 
@@ -178,6 +187,7 @@ impl Task {
         let mut internal = self.listening();
         internal.retain(|own| Some(own.socket.ip()) == source);
         internal.retain(|own| self.ports.iter().all(|port| port.internal() != *own));
+
         let mut why = "the daemon doesn't listen on the router's network".to_owned();
         for result in join_all(internal.into_iter().map(|own| MappedPort::request(router, own))).await {
             match result {

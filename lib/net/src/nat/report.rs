@@ -44,6 +44,7 @@ impl NatReport {
             remote_down: Vec::new(),
             has_open_member: false,
         };
+
         let membership = node.membership();
         for member in membership.members(now).filter(|member| member.id != membership.me()) {
             let name = name_of(&member.id);
@@ -53,6 +54,7 @@ impl NatReport {
             // A mesh fills lazily, and a partial one never does, so a missing connection alone is no fault.
             let has_failed =
                 membership.should_dial(&member.id) && membership.has_direct_path_failed(&member.id);
+
             match (membership.route(&member.id), member.state) {
                 (Some(Route::Relay(relay)), _) => {
                     report.relayed.entry(name_of(&relay)).or_default().push(name)

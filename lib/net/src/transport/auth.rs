@@ -34,7 +34,7 @@ use std::sync::{Arc, Mutex, Weak};
 use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::sync::mpsc::WeakSender;
-use tokio::sync::watch;
+use tokio::sync::{oneshot, watch};
 use tokio::time::timeout;
 
 impl From<io::Error> for DialFailure {
@@ -192,12 +192,14 @@ impl Shared {
             self.report_refusal(&from, None, RefusalReason::Malformed);
             return Err(DialFailure::Denied(RefusalReason::Malformed));
         };
+
         let full = self.connections() >= CONNECTIONS_INBOUND_MAX;
         let exchange = async {
             self.wait_while_cut(&node).await;
             exchange::listen(&mut muxer, node, &*self.admission, self.instance(&node), full).await
         };
         let limit = Duration::from_millis(ADMISSION_MS_MAX);
+
         let refused = match timeout(limit, exchange).await {
             Ok(Ok((Outcome::Admitted(handshake), _stream))) => {
                 self.store_handshake(node, (peer, false, without_peer(&from)), handshake);
@@ -216,8 +218,36 @@ impl Shared {
             Err(_elapsed) if self.is_cut(&node) => return Err(DialFailure::TimedOut),
             Err(_elapsed) => RefusalReason::TooSlow,
         };
+
         self.report_refusal(&from, Some(node), refused);
         Err(DialFailure::Denied(refused))
+    }
+
+    /// Runs the handshake of an incoming connection, and then admission. `ticket` is the connection's slot
+    /// in the [`AdmissionQueue`], or `None` if the queue is full. It resolves when the connection is evicted.
+    async fn accept(
+        self: Arc<Self>,
+        ticket: Option<oneshot::Receiver<()>>,
+        upgrade: impl Future<Output = io::Result<Muxed>>,
+        from: Multiaddr,
+    ) -> Result<Muxed, AuthTransportError> {
+        let Some(mut ticket) = ticket else {
+            self.report_refusal(&from, None, RefusalReason::Busy);
+            return Err(DialFailure::Denied(RefusalReason::Busy).into());
+        };
+
+        let authenticate = async {
+            let (peer, muxer) =
+                timeout(handshake_timeout(&from), upgrade).await.map_err(|_| DialFailure::TimedOut)??;
+            self.clone().authenticate_inbound(peer, muxer, from.clone()).await
+        };
+        tokio::select! {
+            result = authenticate => Ok(result?),
+            _ = &mut ticket => {
+                self.report_refusal(&from, None, RefusalReason::TooSlow);
+                Err(DialFailure::Denied(RefusalReason::TooSlow).into())
+            }
+        }
     }
 
     /// Keeps a connection that is about to be dropped open in the background, so that the peer can read the
@@ -325,6 +355,7 @@ impl Transport for AuthTransport {
                 let (peer, muxer) = connect(&base, addr.clone(), opts)?.await?;
                 shared.authenticate_outbound(expected, peer, muxer, addr).await
             };
+
             // The base transport gives up much sooner if the address doesn't answer.
             let limit = Duration::from_millis(DIAL_MS_MAX - OPEN_LANES_MS_MAX);
             let attempt = async { timeout(limit, attempt).await.unwrap_or(Err(DialFailure::TimedOut)) };
@@ -343,26 +374,7 @@ impl Transport for AuthTransport {
                 let shared = self.shared.clone();
                 let from = send_back_addr.clone();
                 let ticket = shared.queue.enter(ConnectionSource::of(&from));
-                let upgrade = async move {
-                    let Some(mut ticket) = ticket else {
-                        shared.report_refusal(&from, None, RefusalReason::Busy);
-                        return Err(DialFailure::Denied(RefusalReason::Busy).into());
-                    };
-                    let authenticate = async {
-                        let (peer, muxer) = timeout(handshake_timeout(&from), upgrade)
-                            .await
-                            .map_err(|_| DialFailure::TimedOut)??;
-                        shared.clone().authenticate_inbound(peer, muxer, from.clone()).await
-                    };
-                    tokio::select! {
-                        result = authenticate => Ok(result?),
-                        _ = &mut ticket => {
-                            shared.report_refusal(&from, None, RefusalReason::TooSlow);
-                            Err(DialFailure::Denied(RefusalReason::TooSlow).into())
-                        }
-                    }
-                }
-                .boxed();
+                let upgrade = shared.accept(ticket, upgrade, from).boxed();
                 TransportEvent::Incoming { listener_id, upgrade, local_addr, send_back_addr }
             }
             other => other

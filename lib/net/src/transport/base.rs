@@ -98,11 +98,13 @@ fn tcp_and_quic(
     answer_timeout: Duration,
 ) -> Result<Boxed<Muxed>, NetworkError> {
     let keypair = libp2p_keypair(keypair)?;
+
     let tcp = SmallSegmentTcp::new(answer_timeout).map(|stream, _| {
         limit_unsent_bytes(&stream);
         BufReader::with_capacity(READ_BUFFER_BYTES, stream)
     });
     let tcp = with_noise_and_yamux(tcp, &keypair, tcp_streams_max, answer_timeout)?.map_err(IoErrorAsSource);
+
     let mut config = quic::Config::new(&keypair);
     // The first answer to a dial completes the handshake.
     config.handshake_timeout = Duration::from_millis(HANDSHAKE_MS_MAX);
@@ -114,6 +116,7 @@ fn tcp_and_quic(
     let quic = Quic::new(config)
         .map_err(|error| IoErrorAsSource(quic_to_io_error(error)))
         .map(|(peer, muxer), _| (peer, StreamMuxerBox::new(muxer)));
+
     Ok(tcp.or_transport(quic).map(|either, _| either.into_inner()).boxed())
 }
 

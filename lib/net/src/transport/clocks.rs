@@ -185,6 +185,7 @@ mod tests {
         let taken_at = Moment::from_millis;
         let ahead =
             |now, wall| clocks.offsets(taken_at(now), wall_time(wall)).get(&peer(0)).map(|d| d.ahead_ms);
+
         clocks.insert(
             peer(0),
             ClockReading::round_trip(wall_time(1_000), wall_time(9_000), wall_time(1_000)),
@@ -193,8 +194,10 @@ mod tests {
         clocks.insert(peer(0), ClockReading::one_way(wall_time(1_000), wall_time(1_100)), taken_at(5_100));
         assert_eq!(ahead(6_000, 2_000), Some(8_000));
         assert_eq!(ahead(6_000, 10_000), Some(0), "our clock was set after the reading");
+
         clocks.insert(peer(0), ClockReading::one_way(wall_time(60_000), wall_time(60_000)), taken_at(70_000));
         assert_eq!(ahead(70_000, 60_000), Some(0));
+
         for n in 1..2 * CONNECTIONS_MAX {
             clocks.insert(
                 peer(n),

@@ -296,11 +296,13 @@ impl ConnectionManager {
         if self.shared.connections() >= max {
             return Err(ConnectionDenied::new("too many connections"));
         }
+
         let relay = relay_of(address);
         let address = from_multiaddr(address);
         let is_remote = address.is_some_and(|to| to.is_public() && !address::is_here(&[to], &self.own));
         let route = relay.map_or(if is_remote { Route::Internet } else { Route::Local }, Route::Relay);
         let path = Path { route, address, dialled };
+
         let connection = Arc::new(Connection::default());
         let own_instance = handshake.own_instance;
         let link = Link::new(id, connection.clone(), path, handshake);
@@ -309,11 +311,13 @@ impl ConnectionManager {
         self.shared.set_instance(peer, own_instance);
         self.shared.on_connection_opened();
         self.discovered_dials.remove(&id);
+
         if let Some(address) = address {
             // The peer may have refused TCP only because it was restarting.
             let tcp = near_tcp(&refused, address);
             self.start_extra_dial(peer, &tcp, ExtraDial { is_reroute: true, refused: Vec::new() });
         }
+
         Ok(Handler::new(connection, self.inbox.clone(), self.relay.clone(), peer, path))
     }
 

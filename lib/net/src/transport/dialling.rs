@@ -318,11 +318,13 @@ mod tests {
         assert_eq!(most_informative_failure(&[(here, DialFailure::Refused)], &[]), DialFailure::Refused);
         let both = [(here, DialFailure::Refused), (there, DialFailure::TimedOut)];
         assert_eq!(most_informative_failure(&both, &[]), DialFailure::TimedOut);
+
         let denied = DialFailure::Denied(super::super::admission::RefusalReason::Revoked);
         assert_eq!(
             most_informative_failure(&[(there, DialFailure::Refused), (here, denied.clone())], &[]),
             denied
         );
+
         let old = Some(address("/ip4/10.0.0.9/tcp/1"));
         let silent = [(old, DialFailure::Refused), (there, DialFailure::TimedOut)];
         assert_eq!(
@@ -330,6 +332,7 @@ mod tests {
             DialFailure::TimedOut,
             "a stalled peer is not proved dead by another host"
         );
+
         let bridge = [address("/ip4/10.0.0.9/tcp/7")];
         let ours = [(old, DialFailure::Refused), (there, DialFailure::Reset)];
         assert_eq!(
@@ -337,6 +340,7 @@ mod tests {
             DialFailure::Reset,
             "our own bridge proves nothing"
         );
+
         assert_eq!(most_informative_failure(&[], &[]), DialFailure::NoAddress);
     }
 

@@ -244,42 +244,50 @@ pub(super) async fn listen(
     full: bool,
 ) -> io::Result<(Outcome, SubstreamBox)> {
     let mut stream = stream(muxer, |muxer, cx| muxer.poll_inbound_unpin(cx)).await?;
-    let outcome = run_with_muxer(muxer, async {
-        let bytes = read_bytes(&mut stream).await?.unwrap_or_default();
-        let Some((min, max)) = versions_in_hello(&bytes) else {
-            return Ok(Outcome::InvalidHello(RefusalReason::Malformed));
-        };
-        let own_min = admission.protocol_min();
-        let Some(version) = common_version((min, max), (own_min, PROTOCOL_VERSION)) else {
-            let ours = RefusalReason::Version { min: own_min, max: PROTOCOL_VERSION };
-            return refuse(&mut stream, ours, RefusalReason::Version { min, max }).await;
-        };
-        let Some(hello) = decode::<Hello>(&bytes) else {
-            return Ok(Outcome::InvalidHello(RefusalReason::Malformed));
-        };
-        match decide_admission(&hello, peer, admission, (version, instance), full).await {
-            Err(why) => {
-                let eviction = match &hello.proof {
-                    AdmissionProof::Grant(shown) if why == RefusalReason::Revoked => {
-                        admission.eviction(shown)
-                    }
-                    _ => None,
-                };
-                let Some(eviction) = eviction else { return refuse(&mut stream, why, why).await };
-                write(&mut stream, &Answer::Evicted(eviction)).await?;
-                Ok(Outcome::Refused(why))
-            }
-            Ok((outcome, issued)) => {
-                let grant = Box::new(admission.grant());
-                let wall = admission.now();
-                write(&mut stream, &Answer::Welcome(Welcome { version, instance, grant, issued, wall }))
-                    .await?;
-                Ok(outcome)
-            }
-        }
-    })
-    .await?;
+    let answer = answer_hello(&mut stream, peer, admission, instance, full);
+    let outcome = run_with_muxer(muxer, answer).await?;
     Ok((outcome, stream))
+}
+
+/// Reads the dialler's [`Hello`] from `stream`, and writes the [`Answer`].
+async fn answer_hello(
+    stream: &mut SubstreamBox,
+    peer: NodeId,
+    admission: &dyn Admission,
+    instance: u64,
+    full: bool,
+) -> io::Result<Outcome> {
+    // The versions are read first, because the rest of the hello may have another version's format.
+    let bytes = read_bytes(stream).await?.unwrap_or_default();
+    let Some((min, max)) = versions_in_hello(&bytes) else {
+        return Ok(Outcome::InvalidHello(RefusalReason::Malformed));
+    };
+    let own_min = admission.protocol_min();
+    let Some(version) = common_version((min, max), (own_min, PROTOCOL_VERSION)) else {
+        let ours = RefusalReason::Version { min: own_min, max: PROTOCOL_VERSION };
+        return refuse(stream, ours, RefusalReason::Version { min, max }).await;
+    };
+
+    let Some(hello) = decode::<Hello>(&bytes) else {
+        return Ok(Outcome::InvalidHello(RefusalReason::Malformed));
+    };
+    match decide_admission(&hello, peer, admission, (version, instance), full).await {
+        Err(why) => {
+            let eviction = match &hello.proof {
+                AdmissionProof::Grant(shown) if why == RefusalReason::Revoked => admission.eviction(shown),
+                _ => None,
+            };
+            let Some(eviction) = eviction else { return refuse(stream, why, why).await };
+            write(stream, &Answer::Evicted(eviction)).await?;
+            Ok(Outcome::Refused(why))
+        }
+        Ok((outcome, issued)) => {
+            let grant = Box::new(admission.grant());
+            let wall = admission.now();
+            write(stream, &Answer::Welcome(Welcome { version, instance, grant, issued, wall })).await?;
+            Ok(outcome)
+        }
+    }
 }
 
 /// Sends the refusal `sent` to the peer, and returns `reported` for the local event.

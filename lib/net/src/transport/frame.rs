@@ -53,6 +53,7 @@ impl Reader {
                 Ok(_) | Err(_) if self.read == 0 => return Poll::Ready(Err(DisconnectReason::Reset)),
                 Ok(_) | Err(_) => return Poll::Ready(Err(DisconnectReason::Misbehaved(TRUNCATED))),
             }
+
             if self.read == LENGTH_PREFIX_BYTES && self.body.is_empty() {
                 let len = u32::from_be_bytes(self.head) as usize;
                 if len == 0 {
@@ -130,15 +131,19 @@ impl Writer {
                     break;
                 }
             }
+
             match ready!(Pin::new(&mut *stream).poll_write(cx, &self.batch[self.written..]))? {
                 0 => return Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
                 n => self.written += n,
             }
             self.unflushed = true;
         }
+
+        // A large frame has grown the buffer, which an idle lane must not keep.
         if self.batch.capacity() > 4 * BATCH_BYTES {
             self.batch = Vec::new();
         }
+
         if self.unflushed {
             ready!(Pin::new(&mut *stream).poll_flush(cx))?;
             self.unflushed = false;

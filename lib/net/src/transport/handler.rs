@@ -109,6 +109,49 @@ struct OpenLane {
 }
 
 impl OpenLane {
+    /// Reads frames while there are any and the inbox has capacity, at most [`FRAMES_PER_POLL_MAX`].
+    fn read_frames(
+        &mut self,
+        cx: &mut Context<'_>,
+        inbox: &FrameSender,
+        peer: &Peer,
+        lane: Lane,
+    ) -> Result<(), DisconnectReason> {
+        let mut budget = FRAMES_PER_POLL_MAX;
+        while !self.ended {
+            if let Some(received) = &mut self.received {
+                let Poll::Ready(event) = received.as_mut().poll(cx) else { break };
+                self.received = None;
+                inbox.put(event.ok_or(DisconnectReason::ClosedByUs)?);
+            }
+
+            match inbox.poll_ready(peer, lane) {
+                Poll::Ready(Ok(())) => {}
+                Poll::Ready(Err(_)) => return Err(DisconnectReason::ClosedByUs),
+                Poll::Pending => break,
+            }
+
+            let bytes_before = self.reader.partial_bytes();
+            match self.reader.poll(&mut self.stream, cx)? {
+                Poll::Pending => {
+                    if self.reader.partial_bytes() > bytes_before {
+                        self.report_partial_frame(inbox, peer, lane);
+                    }
+                    break;
+                }
+                Poll::Ready(None) => self.ended = true,
+                Poll::Ready(Some(bytes)) => self.received = Some(inbox.prepare(peer.id(), lane, bytes)),
+            }
+
+            budget -= 1;
+            if budget == 0 {
+                cx.waker().wake_by_ref();
+                break;
+            }
+        }
+        Ok(())
+    }
+
     /// Reports that bytes of a frame have arrived, unless that was done a moment ago.
     fn report_partial_frame(&mut self, inbox: &FrameSender, peer: &Peer, lane: Lane) {
         let now = Instant::now();
@@ -178,6 +221,7 @@ impl Handler {
             None => 0,
         };
         let to_open: &'static [Lane] = if dialled { &Lane::ALL } else { &[] };
+
         Handler {
             connection,
             inbox,
@@ -309,38 +353,9 @@ impl Handler {
     fn poll_read(&mut self, cx: &mut Context<'_>, peer: &Arc<Peer>) -> Result<(), DisconnectReason> {
         for (lane, open) in Lane::ALL.into_iter().zip(&mut self.lanes) {
             let Some(open) = open else { continue };
-            let mut budget = FRAMES_PER_POLL_MAX;
-            while !open.ended {
-                if let Some(received) = &mut open.received {
-                    let Poll::Ready(event) = received.as_mut().poll(cx) else { break };
-                    open.received = None;
-                    self.inbox.put(event.ok_or(DisconnectReason::ClosedByUs)?);
-                }
-                match self.inbox.poll_ready(peer, lane) {
-                    Poll::Ready(Ok(())) => {}
-                    Poll::Ready(Err(_)) => return Err(DisconnectReason::ClosedByUs),
-                    Poll::Pending => break,
-                }
-                let bytes_before = open.reader.partial_bytes();
-                match open.reader.poll(&mut open.stream, cx)? {
-                    Poll::Pending => {
-                        if open.reader.partial_bytes() > bytes_before {
-                            open.report_partial_frame(&self.inbox, peer, lane);
-                        }
-                        break;
-                    }
-                    Poll::Ready(None) => open.ended = true,
-                    Poll::Ready(Some(bytes)) => {
-                        open.received = Some(self.inbox.prepare(peer.id(), lane, bytes))
-                    }
-                }
-                budget -= 1;
-                if budget == 0 {
-                    cx.waker().wake_by_ref();
-                    break;
-                }
-            }
+            open.read_frames(cx, &self.inbox, peer, lane)?;
         }
+
         if self.lanes.iter().flatten().all(|lane| lane.ended) {
             return self.poll_end(cx);
         }
@@ -415,14 +430,17 @@ impl ConnectionHandler for Handler {
         if matches!(self.stage, Stage::Done) {
             return Poll::Pending;
         }
+
         if let Some((substream, opening)) = self.next_to_open() {
             let protocol = SubstreamProtocol::new(ReadyUpgrade::new(substream), opening)
                 .with_timeout(Duration::from_millis(OPEN_LANES_MS_MAX));
             return Poll::Ready(ConnectionHandlerEvent::OutboundSubstreamRequest { protocol });
         }
+
         if let Poll::Ready(event) = self.poll_stage(cx) {
             return Poll::Ready(event);
         }
+
         if matches!(self.stage, Stage::Opening(_)) || self.connection.is_cut() {
             return Poll::Pending;
         }

@@ -60,6 +60,17 @@ struct Queue {
 }
 
 impl Queue {
+    fn new(peer: Arc<Peer>) -> Self {
+        Queue {
+            peer,
+            lanes: Default::default(),
+            bytes: 0,
+            is_waiting: false,
+            cost: Duration::ZERO,
+            is_paused: [false; 3],
+        }
+    }
+
     fn can_deliver(&self, lane: Lane) -> bool {
         !(self.lanes[lane as usize].is_empty() || self.is_paused[lane as usize])
     }
@@ -196,6 +207,7 @@ impl Queues {
         };
         let id = self.ready.iter().copied().min_by_key(urgency)?;
         let queue = self.peers.get_mut(&id)?;
+
         let order = if probes {
             [Lane::Probe, Lane::Gossip, Lane::Bulk]
         } else {
@@ -203,6 +215,7 @@ impl Queues {
         };
         let lane = order.into_iter().find(|lane| queue.can_deliver(*lane))?;
         let (event, len) = queue.lanes[lane as usize].pop_front()?;
+
         let counted = if lane == Lane::Probe { 0 } else { len };
         queue.bytes -= counted;
         if !queue.is_ready() {
@@ -311,15 +324,7 @@ impl Inbox {
                 }
                 Poll::Ready(Some((event, peer))) => {
                     if let Some(peer) = peer {
-                        let queue = Queue {
-                            peer: peer.clone(),
-                            lanes: Default::default(),
-                            bytes: 0,
-                            is_waiting: false,
-                            cost: Duration::ZERO,
-                            is_paused: [false; 3],
-                        };
-                        lock(&self.frames.queues).peers.insert(peer.id(), queue);
+                        lock(&self.frames.queues).peers.insert(peer.id(), Queue::new(peer.clone()));
                         peer.activate();
                     }
                     return Poll::Ready(Some(event));
@@ -328,22 +333,28 @@ impl Inbox {
                 Poll::Pending => {}
             }
         }
+
         self.frames.driver.register(cx.waker());
+        match self.next_frame() {
+            Some(event) => Poll::Ready(Some(event)),
+            None if has_ended => Poll::Ready(None),
+            None => Poll::Pending,
+        }
+    }
+
+    /// Takes the next frame, or the delayed `Disconnected` event once its peer has no frame left to deliver.
+    fn next_frame(&mut self) -> Option<NetEvent> {
         let queues = &mut *lock(&self.frames.queues);
         if let Some((peer, event)) = self.pending_disconnect.take_if(|(peer, _)| !queues.ready.contains(peer))
         {
             queues.remove(&peer);
-            return Poll::Ready(Some(event));
+            return Some(event);
         }
+
         let ending = self.pending_disconnect.as_ref().map(|(peer, _)| *peer);
-        match queues.pop(ending, self.probes_in_a_row < PROBES_IN_A_ROW_MAX) {
-            Some((lane, event)) => {
-                self.probes_in_a_row = if lane == Lane::Probe { self.probes_in_a_row + 1 } else { 0 };
-                Poll::Ready(Some(event))
-            }
-            None if has_ended => Poll::Ready(None),
-            None => Poll::Pending,
-        }
+        let (lane, event) = queues.pop(ending, self.probes_in_a_row < PROBES_IN_A_ROW_MAX)?;
+        self.probes_in_a_row = if lane == Lane::Probe { self.probes_in_a_row + 1 } else { 0 };
+        Some(event)
     }
 }
 

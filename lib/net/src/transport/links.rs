@@ -185,6 +185,7 @@ impl Links {
         };
         let best = self.all.iter().filter(|link| link.ready).max_by(better)?;
         let others: Vec<&Link> = self.all.iter().filter(|link| link.ready && link.id != best.id).collect();
+
         // Frames are written to the first connection of the list.
         let mut connections = vec![best.connection.clone()];
         connections.extend(others.iter().map(|link| link.connection.clone()));
@@ -192,6 +193,7 @@ impl Links {
         for link in others {
             link.connection.close(CloseMode::Retired);
         }
+
         let has_changed = is_another || *path != best.path;
         *path = best.path;
         has_changed.then_some(NetEvent::Rerouted { peer: peer.id(), path: best.path })

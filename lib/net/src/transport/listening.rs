@@ -34,11 +34,13 @@ impl Listening {
         for address in addresses {
             check_free(address).map_err(|error| (*address, error))?;
         }
+
         let mut unbound = HashMap::new();
         for address in addresses {
             let listener = swarm.listen_on(to_multiaddr(address));
             unbound.insert(listener.map_err(|error| (*address, system_error(error)))?, *address);
         }
+
         let mut listening = Listening { listeners: unbound.clone(), ..Listening::default() };
         let bound = async {
             while !unbound.is_empty() {

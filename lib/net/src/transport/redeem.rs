@@ -117,6 +117,7 @@ async fn at_addresses_or_host<T, F: Future<Output = Result<T, RedeemError>>>(
         let addresses = resolve_with_retries(host, deadline).await?;
         attempt(addresses, deadline.saturating_duration_since(Instant::now())).await
     };
+
     let is_final = |answer: &Result<T, RedeemError>| match answer {
         Ok(_) => true,
         Err(error) => matches!(error, RedeemError::Failed(failure) if is_from_inviter(failure)),
@@ -128,6 +129,7 @@ async fn at_addresses_or_host<T, F: Future<Output = Result<T, RedeemError>>>(
         Either::Left((answer, at_host)) => (answer, at_host.await),
         Either::Right((answer, at_addresses)) => (at_addresses.await, answer),
     };
+
     let is_denied = matches!(at_addresses, Err(RedeemError::Failed(DialFailure::Denied(_))));
     let is_unresolved = matches!(at_host, Err(RedeemError::Unresolved { .. }));
     if is_final(&at_addresses) || is_denied && is_unresolved { at_addresses } else { at_host }
@@ -244,6 +246,7 @@ async fn first_answer_from_addresses<'a, T>(
             (address, DialSlot::run(Some(slot), attempt).await.map_err(RedeemError::Failed).flatten())
         });
     }
+
     let first = async {
         let mut failures: Vec<(Option<Address>, DialFailure)> = Vec::new();
         while let Some((address, answer)) = tries.next().await {

@@ -39,6 +39,7 @@ pub(super) fn better_addresses(
     };
     let uses_lan = used_ip.is_some_and(is_on_lan);
     let uses_tcp = used.is_some_and(|used| used.transport == Transport::Tcp);
+
     let is_better = |at: &Address| {
         if used_ip != Some(at.socket.ip()) {
             return is_on_lan(at.socket.ip()) && !uses_lan;
@@ -46,6 +47,7 @@ pub(super) fn better_addresses(
         let is_better_transport = current.prefers_quic && uses_tcp && at.transport == Transport::Quic;
         current.has_new_route || is_better_transport
     };
+
     let mut better = dial_order(announced, own);
     better.retain(is_better);
     // A move to the LAN comes before a new connection to the same IP address.

@@ -21,6 +21,7 @@ use libp2p::{PeerId, Transport, identify, swarm};
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::num::NonZeroU8;
+use std::ops::ControlFlow;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::sync::{mpsc, oneshot};
@@ -54,6 +55,36 @@ struct Behaviour {
     kad: kad::NoDialKad,
 }
 
+/// Builds the swarm from its transport and its three behaviours. It has no listeners yet.
+fn build_swarm(
+    config: &NetworkConfig,
+    shared: Arc<Shared>,
+    connected_peers: &ConnectedPeers,
+    frames: FrameSender,
+) -> Result<Swarm<Behaviour>, NetworkError> {
+    let keypair = libp2p_keypair(&config.keypair)?;
+    let me = keypair.public().to_peer_id();
+
+    let (relay, circuits) = relay::new(connected_peers, config.relays);
+    let connections =
+        ConnectionManager::new(config.keypair.id(), shared.clone(), connected_peers.clone(), frames, relay);
+    let identify = identify::Config::new("/chinwag/1".to_owned(), keypair.public())
+        .with_agent_version(AGENT.to_owned())
+        .with_cache_size(0);
+    let cuts = shared.clone();
+    let is_cut = move |peer: &PeerId| to_node(peer).is_some_and(|node| cuts.is_cut(&node));
+    let kad = kad::NoDialKad::for_members(me, config.bucket_size, is_cut);
+    let behaviour = Behaviour { connections, identify: identify::Behaviour::new(identify), kad };
+
+    let transport = AuthTransport::new(transport_with_circuits(&config.keypair, circuits)?, shared).boxed();
+    let dials =
+        NonZeroU8::new(ADDRESSES_MAX as u8).expect("a peer has addresses, because the limit is above 0");
+    let swarm_config = swarm::Config::with_tokio_executor()
+        .with_dial_concurrency_factor(dials)
+        .with_max_negotiating_inbound_streams(STREAMS_MAX + CIRCUITS_PER_QUIC_MAX);
+    Ok(Swarm::new(transport, behaviour, me, swarm_config))
+}
+
 /// The state of the task that owns and polls the swarm.
 pub(super) struct Task {
     swarm: Swarm<Behaviour>,
@@ -85,33 +116,12 @@ impl Task {
         frames: FrameSender,
         kad_stats: Arc<Mutex<kad::KadStats>>,
     ) -> Result<Self, NetworkError> {
-        let keypair = libp2p_keypair(&config.keypair)?;
-        let (relay, circuits) = relay::new(&connected_peers, config.relays);
-        let connections = ConnectionManager::new(
-            config.keypair.id(),
-            shared.clone(),
-            connected_peers.clone(),
-            frames,
-            relay,
-        );
-        let identify = identify::Config::new("/chinwag/1".to_owned(), keypair.public())
-            .with_agent_version(AGENT.to_owned())
-            .with_cache_size(0);
-        let me = keypair.public().to_peer_id();
-        let cuts = shared.clone();
-        let is_cut = move |peer: &PeerId| to_node(peer).is_some_and(|node| cuts.is_cut(&node));
-        let kad = kad::NoDialKad::for_members(me, config.bucket_size, is_cut);
-        let behaviour = Behaviour { connections, identify: identify::Behaviour::new(identify), kad };
-        let transport =
-            AuthTransport::new(transport_with_circuits(&config.keypair, circuits)?, shared).boxed();
-        let dials =
-            NonZeroU8::new(ADDRESSES_MAX as u8).expect("a peer has addresses, because the limit is above 0");
-        let swarm_config = swarm::Config::with_tokio_executor()
-            .with_dial_concurrency_factor(dials)
-            .with_max_negotiating_inbound_streams(STREAMS_MAX + CIRCUITS_PER_QUIC_MAX);
-        let mut swarm = Swarm::new(transport, behaviour, me, swarm_config);
+        let mut swarm = build_swarm(config, shared, &connected_peers, frames)?;
+        let me = *swarm.local_peer_id();
+
         let bound = Listening::bind(&mut swarm, &config.listen).await;
         let listening = bound.map_err(|(address, source)| NetworkError::Listen { address, source })?;
+
         let mut task = Task {
             swarm,
             connected_peers,
@@ -178,28 +188,11 @@ impl Task {
             tokio::select! {
                 event = self.swarm.select_next_some() => self.on_event(event).await,
                 command = commands.recv() => match command {
-                    Some(Command::Dial(peer, addresses)) => self.swarm.behaviour_mut().connections.dial(peer, &addresses),
-                    Some(Command::DialDiscovered { peer, addresses, timeout }) => {
-                        self.swarm.behaviour_mut().connections.dial_discovered(peer, &addresses, timeout)
+                    Some(command) => {
+                        if let ControlFlow::Break(stopped) = self.on_command(command) {
+                            break Some(stopped);
+                        }
                     }
-                    Some(Command::Redial(peer, addresses)) => self.swarm.behaviour_mut().connections.redial(peer, &addresses),
-                    Some(Command::DialThrough(peer, relays)) => {
-                        self.swarm.behaviour_mut().connections.dial_through(peer, &relays)
-                    }
-                    Some(Command::Reroute { peer, addresses, prefers_quic }) => {
-                        self.swarm.behaviour_mut().connections.reroute(peer, &addresses, prefers_quic, &mut self.host)
-                    }
-                    Some(Command::Listen(addresses)) => self.listening.add(&mut self.swarm, &addresses),
-                    Some(Command::SetContacts(contacts)) => {
-                        let members = self.routing_table.update(&mut self.swarm.behaviour_mut().kad, contacts);
-                        lock(&self.kad_stats).bucket_members = members;
-                    }
-                    Some(Command::Buckets(reply)) => drop(reply.send(self.swarm.behaviour_mut().kad.buckets())),
-                    Some(Command::Lookup(request)) => self.lookups.start(&mut self.swarm.behaviour_mut().kad, request),
-                    Some(Command::RefuseLookupDial(peer)) => {
-                        self.lookups.on_dial_failed(&mut self.swarm.behaviour_mut().kad, &peer);
-                    }
-                    Some(Command::Shutdown(stopped)) => break Some(stopped),
                     None => break None,
                 },
                 () = sleep_until(self.move_due.unwrap_or(self.starting_until)), if self.move_due.is_some() => {
@@ -217,11 +210,38 @@ impl Task {
                 () = events.closed() => break None,
             }
         };
+
         self.close_all().await;
         drop(self);
         if let Some(stopped) = stopped {
             let _closed = stopped.send(());
         }
+    }
+
+    /// Runs a command of a `Network` handle. For a shutdown it only returns the channel for the reply.
+    fn on_command(&mut self, command: Command) -> ControlFlow<oneshot::Sender<()>> {
+        let Behaviour { connections, kad, .. } = self.swarm.behaviour_mut();
+        match command {
+            Command::Dial(peer, addresses) => connections.dial(peer, &addresses),
+            Command::DialDiscovered { peer, addresses, timeout } => {
+                connections.dial_discovered(peer, &addresses, timeout)
+            }
+            Command::Redial(peer, addresses) => connections.redial(peer, &addresses),
+            Command::DialThrough(peer, relays) => connections.dial_through(peer, &relays),
+            Command::Reroute { peer, addresses, prefers_quic } => {
+                connections.reroute(peer, &addresses, prefers_quic, &mut self.host)
+            }
+            Command::Listen(addresses) => self.listening.add(&mut self.swarm, &addresses),
+            Command::SetContacts(contacts) => {
+                let members = self.routing_table.update(kad, contacts);
+                lock(&self.kad_stats).bucket_members = members;
+            }
+            Command::Buckets(reply) => drop(reply.send(kad.buckets())),
+            Command::Lookup(request) => self.lookups.start(kad, request),
+            Command::RefuseLookupDial(peer) => self.lookups.on_dial_failed(kad, &peer),
+            Command::Shutdown(stopped) => return ControlFlow::Break(stopped),
+        }
+        ControlFlow::Continue(())
     }
 
     async fn on_event(&mut self, event: SwarmEvent<BehaviourEvent>) {
@@ -231,6 +251,7 @@ impl Task {
         if self.listening.on_swarm_event(&event) {
             self.report_listening();
         }
+
         match event {
             SwarmEvent::Behaviour(BehaviourEvent::Kad(event)) => {
                 if let Some((peer, addresses)) =

@@ -30,6 +30,7 @@ async fn a_simultaneous_dial_settles_on_one_connection() {
         let a_id = a.id;
         let b_id = b.id;
         tokio::join!(a.until_connected(b_id), b.until_connected(a_id));
+
         // Frames flow from the start, and none is lost while the two nodes choose one of their connections.
         let network_a = a.network.clone();
         let network_b = b.network.clone();
@@ -53,11 +54,13 @@ async fn a_simultaneous_dial_settles_on_one_connection() {
             let later = node.collect_events_for(1_250).await;
             assert!(connection_events(&later).is_empty(), "{later:?}");
         };
+
         tokio::join!(send, receive(&mut a), receive(&mut b));
         assert_eq!(network_a.shared.connections(), 1);
         assert_eq!(network_b.shared.connections(), 1);
         most
     };
+
     let pairs = [TCP, QUIC, TCP, QUIC, TCP, QUIC, TCP, QUIC].map(settles);
     let most = futures::future::join_all(pairs).await;
     assert!(most.contains(&2), "at least one pair did dial at the same time: {most:?}");
@@ -106,12 +109,14 @@ async fn the_loss_of_the_connection_in_use_is_the_reason_of_the_disconnect() {
         let mut lanes = retired.lanes().await;
         let peer = key(2).id();
         node.until_connected(peer).await;
+
         let mut in_use = RawPeer::connect_and_authenticate(2, node.addresses[0]).await;
         let other_lanes = in_use.lanes().await;
         assert!(matches!(node.next().await, NetEvent::Rerouted { .. }));
         if is_draining {
             assert_eq!(retired.read_frame(&mut lanes[0]).await, [0; 0], "a goodbye");
         }
+
         if reason == ClosedByUs {
             node.network.close(peer);
         }
@@ -120,6 +125,7 @@ async fn the_loss_of_the_connection_in_use_is_the_reason_of_the_disconnect() {
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
         drop((retired, lanes));
+
         let is_disconnect = |event: &NetEvent| matches!(event, NetEvent::Disconnected { .. });
         let event = node.wait_for_event(|event| is_disconnect(event).then(|| event.clone())).await;
         assert_eq!(event, NetEvent::Disconnected { peer, reason }, "draining: {is_draining}");

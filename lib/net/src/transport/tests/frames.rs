@@ -196,6 +196,7 @@ async fn a_stalled_reader_gets_the_newest_probe_and_the_newest_gossip() {
     let mut raw = RawPeer::connect_and_authenticate(2, node.addresses[0]).await;
     let mut lanes = raw.lanes().await;
     node.until_connected(peer).await;
+
     let numbered = |number: u32, len: usize| [number.to_be_bytes().to_vec(), vec![0; len]].concat();
     for i in 0..PROBES {
         node.network.send(peer, Lane::Probe, 0, numbered(i, 1_000)).unwrap();
@@ -207,12 +208,14 @@ async fn a_stalled_reader_gets_the_newest_probe_and_the_newest_gossip() {
         node.network.send(peer, Lane::Gossip, 0, numbered(i, 100_000)).unwrap();
         tokio::task::yield_now().await;
     }
+
     let mut refused = 0;
     for i in 0..BULK_QUEUE_BYTES_MAX as u32 / 1_000_000 + 20 {
         refused += u32::from(node.network.send(peer, Lane::Bulk, 0, numbered(i, 1_000_000)).is_err());
         tokio::task::yield_now().await;
     }
     assert!(refused > 0, "the bulk lane refuses what is too much");
+
     for (lane, last) in [(Lane::Probe, PROBES - 1), (Lane::Gossip, GOSSIP - 1)] {
         let mut count = 0;
         let mut before = None;

@@ -99,11 +99,13 @@ impl Admission for FakeAdmission {
         let overlay = self.overlay();
         let invites = self.invites.clone();
         let me = *self.me.lock().unwrap();
+
         if self.admit_all.load(Ordering::Relaxed) {
             let proof = Secret::from_bytes([99; 10]).key().inviter_proof(&peer, &me);
             let issued = Issued { grant: grant_for(peer), proof };
             return async { Ok(Admitted::Joiner(Box::new(issued))) }.boxed();
         }
+
         async move {
             match proof {
                 AdmissionProof::Grant(grant) => {

@@ -137,6 +137,7 @@ async fn circuits_need_admission_and_are_limited_per_connection() {
     connect(&mut relay, &mut target).await;
     let mut member = RawPeer::connect_and_authenticate(8, relay.addresses[0]).await;
     let _lanes = member.lanes().await;
+
     let mut relay_streams = Vec::new();
     for _ in 0..CIRCUITS_PER_TCP_MAX + 3 {
         let (mut stream, _) = member.negotiate("/chinwag/relay/1").await;

@@ -163,6 +163,7 @@ async fn garbage_on_the_port_does_not_block_members() {
         b"GET / HTTP/1.1\r\n\r\n".to_vec(),
         vec![0xff, 0xff, 0xff, 0xff, 1, 2],
     ];
+
     let sender = tokio::net::UdpSocket::bind("127.0.0.1:0").await.unwrap();
     for round in 0..40 {
         for bytes in &garbage {
@@ -175,6 +176,7 @@ async fn garbage_on_the_port_does_not_block_members() {
             }
         }
     }
+
     let mut other = Node::start(2, &[]).await;
     connect(&mut other, &mut node).await;
 }
