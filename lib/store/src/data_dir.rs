@@ -105,9 +105,11 @@ impl DataDir {
             StoreError::new(ErrorKind::DirectoryUnusable, format!("cannot {what} {}", dir.display()))
                 .because(error.to_string())
         };
+
         format::check_supported(dir)?;
         create_private_dir_all(dir).map_err(|e| failed("create", e))?;
         let dir = real_path(dir).map_err(|e| failed("open", e))?;
+
         let mut lock =
             open_private(&dir.join(DataFile::Lock.to_string())).map_err(|e| failed("write to", e))?;
         match lock_with_timeout(&lock) {
@@ -117,6 +119,7 @@ impl DataDir {
         }
         // The pid is only for the message of `in_use`, so a failed write is ignored.
         let _ = lock.set_len(0).and_then(|()| write!(lock, "{}", std::process::id()));
+
         let data_dir = DataDir { dir, lock: Mutex::new(Some(lock)) };
         repair::finish(data_dir.path())?;
         prepare(data_dir.path())?;

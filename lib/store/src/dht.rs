@@ -200,9 +200,11 @@ fn load_index(
         loaded.is_new = commits.is_none();
         loaded.commits = commits.unwrap_or(0);
         meta.insert("commits", loaded.commits)?;
+
         let mut index = txn.open_table(INDEX)?;
         let mut lost = txn.open_table(LOST)?;
         loaded.lost = read_lost_rows(&mut lost, &index)?;
+
         let mut without_file = Vec::new();
         for entry in read_index_rows(&index)? {
             // A record that is no blob is whole in its row, and needs no file.
@@ -212,12 +214,14 @@ fn load_index(
                 without_file.push(entry);
             }
         }
+
         // If no blob at all has its file, the disk is probably not mounted, so the rows stay in the index.
         let sees_blobs = loaded.records.iter().any(|entry| entry.cell().is_none())
             || loaded.lost.iter().any(|entry| files.contains(&entry.key.id()));
         if !sees_blobs && !is_disk_given_up {
             loaded.records.append(&mut without_file);
         }
+
         loaded.lost_blobs = without_file.len();
         for entry in without_file {
             let id = entry.key.id();

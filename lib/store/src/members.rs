@@ -85,25 +85,9 @@ impl MembersWriter {
         path: PathBuf,
         overlay: OverlayId,
     ) -> (Self, mpsc::UnboundedReceiver<Result<u64, DiskError>>) {
-        let (newest, mut snapshots) = watch::channel(None::<Snapshot>);
+        let (newest, snapshots) = watch::channel(None::<Snapshot>);
         let (report, results) = mpsc::unbounded_channel();
-        let task = tokio::spawn(async move {
-            let mut has_failed = false;
-            loop {
-                let changed = match has_failed {
-                    true => timeout(RETRY_AFTER, snapshots.changed()).await.unwrap_or(Ok(())),
-                    false => snapshots.changed().await,
-                };
-                let snapshot = snapshots.borrow_and_update().clone();
-                let (Ok(()), Some((serial, members))) = (changed, snapshot) else { return };
-                let path = path.clone();
-                let written = spawn_blocking(move || write(&path, overlay, &members)).await;
-                let written = written.unwrap_or_else(|panic| Err(panic.into()));
-                has_failed = written.is_err();
-                // A driver that is stopping reads no more results.
-                let _ = report.send(written.map(|()| serial).map_err(DiskError::from));
-            }
-        });
+        let task = tokio::spawn(write_snapshots(path, overlay, snapshots, report));
         (MembersWriter { newest, task }, results)
     }
 
@@ -116,6 +100,32 @@ impl MembersWriter {
     pub(crate) async fn close(self) {
         drop(self.newest);
         let _ = self.task.await;
+    }
+}
+
+/// Writes each newest snapshot, and repeats a failed write after [`RETRY_AFTER`]. Ends when the sender of
+/// the snapshots is dropped.
+async fn write_snapshots(
+    path: PathBuf,
+    overlay: OverlayId,
+    mut snapshots: watch::Receiver<Option<Snapshot>>,
+    report: mpsc::UnboundedSender<Result<u64, DiskError>>,
+) {
+    let mut has_failed = false;
+    loop {
+        let changed = match has_failed {
+            true => timeout(RETRY_AFTER, snapshots.changed()).await.unwrap_or(Ok(())),
+            false => snapshots.changed().await,
+        };
+        let snapshot = snapshots.borrow_and_update().clone();
+        let (Ok(()), Some((serial, members))) = (changed, snapshot) else { return };
+
+        let path = path.clone();
+        let written = spawn_blocking(move || write(&path, overlay, &members)).await;
+        let written = written.unwrap_or_else(|panic| Err(panic.into()));
+        has_failed = written.is_err();
+        // A driver that is stopping reads no more results.
+        let _ = report.send(written.map(|()| serial).map_err(DiskError::from));
     }
 }
 

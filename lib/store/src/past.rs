@@ -196,6 +196,7 @@ impl Past {
                 let _ = tokio::task::spawn_blocking(move || past.expire(clock::wall())).await;
             }
         };
+
         tokio::select! {
             () = save => {}
             () = save_arrivals => {}

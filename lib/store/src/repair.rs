@@ -33,6 +33,7 @@ pub(crate) fn replace(
         .into_iter()
         .find(|aside| EXTENSIONS.iter().all(|extension| !aside.with_extension(extension).exists()))
         .expect("a path, because the numbers don't end");
+
     let new = aside.with_extension("building");
     if let Err(error) = build(&new) {
         // A part of the new file would keep a full disk full.
@@ -45,6 +46,7 @@ pub(crate) fn replace(
             error
         });
     }
+
     rename(&new, aside.with_extension(COMMITTED)).map_err(|error| not_replaced(path, &error))?;
     finish(dir_of(path))?;
     Ok(aside)

@@ -75,22 +75,17 @@ impl DataDir {
         let has_writes = *old.clock() != Clock::default();
         let is_incomplete = !old.integrity().may_read_all();
         let was_member = has_writes || is_incomplete || self.file(DataFile::Members).exists();
+
         if was_member {
             unsent::save(self.path(), &old, UnsentOrigin::Join)?;
             self.set_databases_aside(is_same_key, credentials)?;
         }
-        self.set_salvaged_aside()?;
-        // This file lists the writes that peers have confirmed, and the new store has none of them.
-        if self.path().join(confirmed::FILE_NAME).exists() {
-            self.remove(confirmed::FILE_NAME)?;
-        }
-        // The earlier values that `chinwag history` shows belong to the old store too.
-        if self.file(DataFile::Past).exists() {
-            self.rename(&self.file(DataFile::Past), &self.path().join(crate::past::OLD_PAST))?;
-        }
+        self.discard_files_of_old_store()?;
+
         if !is_same_key {
             self.change_key(key)?;
         }
+
         self.write("name", name.as_str().as_bytes())?;
         self.write(JOINED, clock::wall().unix_ms().to_string().as_bytes())?;
         if credentials.grant.is_by_root() {
@@ -99,9 +94,26 @@ impl DataDir {
         } else {
             self.write(JOINING, b"")?;
         }
+
         // The credentials are written last. Otherwise a crash would leave a member that replicates the old
         // store.
         self.save_credentials(credentials)
+    }
+
+    /// Sets aside or removes the other files that describe the store of an earlier membership.
+    fn discard_files_of_old_store(&self) -> Result<(), StoreError> {
+        self.set_salvaged_aside()?;
+
+        // This file lists the writes that peers have confirmed, and the new store has none of them.
+        if self.path().join(confirmed::FILE_NAME).exists() {
+            self.remove(confirmed::FILE_NAME)?;
+        }
+
+        // The earlier values that `chinwag history` shows belong to the old store too.
+        if self.file(DataFile::Past).exists() {
+            self.rename(&self.file(DataFile::Past), &self.path().join(crate::past::OLD_PAST))?;
+        }
+        Ok(())
     }
 
     pub(crate) fn has_join_marker(&self) -> bool {

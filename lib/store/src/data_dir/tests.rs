@@ -97,6 +97,7 @@ fn damaged_files_are_reported_and_not_overwritten() {
     let dir = tempfile::tempdir().unwrap();
     let data_dir = DataDir::open(dir.path()).unwrap();
     data_dir.init_overlay(&"ada".parse().unwrap(), "home".parse().unwrap(), true, entropy()).unwrap();
+
     let credentials = dir.path().join("overlay.toml");
     for text in [
         "",
@@ -109,6 +110,7 @@ fn damaged_files_are_reported_and_not_overwritten() {
         assert!(error.to_string().contains("damaged"), "{error}");
         assert_eq!(fs::read_to_string(&credentials).unwrap(), text, "it is left as it was");
     }
+
     fs::write(dir.path().join("identity.key"), "zz").unwrap();
     assert!(
         data_dir.keypair(DataFile::IdentityKey, || [1; 32]).unwrap_err().to_string().contains("not a key")

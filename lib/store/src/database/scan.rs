@@ -87,6 +87,7 @@ impl<'a> DamagedFile<'a> {
                 Ok(table.len()?)
             })
         };
+
         let mut items = Vec::new();
         match scan_into(&mut items, true)? {
             Some(len) if len == items.len() as u64 => {}

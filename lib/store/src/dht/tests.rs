@@ -79,6 +79,7 @@ async fn commits_and_deletions_survive_reopening() {
     let opened = open(&path).unwrap();
     assert!(opened.records.is_empty());
     let mut harness = Harness::start(opened.store);
+
     let hello = blob_of(b"hello");
     let large = blob_of(&[7; 200_000]);
     let name = cell("app/name", "chinwag");
@@ -86,10 +87,12 @@ async fn commits_and_deletions_survive_reopening() {
     assert!(matches!(stored, RecordStorageEvent::Persisted(BatchId(1))), "{stored:?}");
     assert_eq!(harness.load(large.0).await.unwrap().as_deref(), Some(&[7; 200_000][..]));
     assert_eq!(harness.load(name.0).await, Ok(None), "a cell has no bytes beside its row");
+
     let reader = harness.storage.reader();
     let (entry, blob) = reader.get(&hello.0).unwrap().unwrap();
     assert_eq!((entry.key.id(), blob.as_deref()), (hello.0, Some(&b"hello"[..])));
     assert_eq!(reader.get(&name.0).unwrap().unwrap().1, None);
+
     harness.commit(vec![(large.0, Change::Delete)]).await;
     assert_eq!(harness.load(large.0).await, Ok(None));
     assert_eq!(reader.get(&large.0), Ok(None));
@@ -114,6 +117,7 @@ async fn an_index_with_a_bad_row_is_replaced_by_its_other_rows_and_the_blob_is_k
     let other = cell("b", "2");
     harness.commit(vec![hello.clone(), name.clone(), other.clone()]).await;
     harness.close();
+
     alter(&path, |txn| {
         let mut index = txn.open_table(INDEX).unwrap();
         let mut row = index.get(hello.0.as_bytes().as_slice()).unwrap().unwrap().value().to_vec();
@@ -121,12 +125,14 @@ async fn an_index_with_a_bad_row_is_replaced_by_its_other_rows_and_the_blob_is_k
         row[last] ^= 1;
         index.insert(hello.0.as_bytes().as_slice(), row.as_slice()).unwrap();
     });
+
     let damaged = std::fs::read(&path).unwrap();
     let error = open(&path).unwrap_err();
     assert_eq!(
         (error.kind, &error.because[..]),
         (ErrorKind::Damaged, &["the checksum is wrong".to_owned()][..])
     );
+
     let aside = salvage(&path).unwrap();
     assert!(std::fs::read(aside).unwrap() == damaged, "the damaged index was written");
     let opened = open(&path).unwrap();
@@ -154,9 +160,11 @@ async fn a_start_removes_interrupted_files_and_rows_without_files() {
     let blobs: Vec<_> = (0..20).map(|n| blob_of(&[n])).collect();
     harness.commit(blobs.clone()).await;
     harness.close();
+
     files.remove(&blobs[0].0);
     files.write(&[(blob_of(b"interrupted").0, &Blob::from(*b"inter"), false)], &mut Vec::new()).unwrap();
     std::fs::write(files.dir().join("notes.txt"), "not ours").unwrap();
+
     let opened = open(&path).unwrap();
     assert_eq!((opened.records.len(), opened.lost_blobs), (19, 1));
     assert_eq!(files.ids().unwrap(), blobs[1..].iter().map(|(id, _)| *id).collect::<BTreeSet<_>>());
@@ -180,12 +188,15 @@ async fn the_blobs_of_an_absent_disk_are_lost_only_once_it_is_given_up() {
     let mut harness = Harness::start(open(&path).unwrap().store);
     harness.commit(vec![blob_of(b"only copy")]).await;
     harness.close();
+
     std::fs::rename(files.dir(), dir.path().join("unmounted")).unwrap();
     let opened = open(&path).unwrap();
     assert_eq!((opened.records.len(), opened.lost_blobs), (1, 0));
     drop(opened);
+
     give_up_disk(&path).unwrap();
     assert_eq!(open(&path).unwrap().records, []);
+
     std::fs::remove_dir_all(files.dir()).unwrap();
     std::fs::rename(dir.path().join("unmounted"), files.dir()).unwrap();
     let Opened { store, records, lost, unindexed, .. } = open(&path).unwrap();
@@ -339,14 +350,17 @@ async fn as_root_commits_resume_after_space_is_freed_on_a_real_file_system() {
         .output()
         .unwrap();
     assert!(mount.status.success(), "{mount:?}");
+
     let path = small.join("records.redb");
     let mut harness = Harness::start(open(&path).unwrap().store);
     let filler = small.join("filler");
     std::fs::write(&filler, vec![0; 2 * 1024 * 1024]).unwrap();
+
     // The disk fills up in the middle of this batch.
     let large_batch = (100..120).map(|byte| blob_of(&vec![byte; 500_000])).collect();
     assert!(matches!(harness.commit(large_batch).await, RecordStorageEvent::Failed(..)));
     assert_eq!(std::fs::read_dir(small.join("blobs")).unwrap().count(), 0);
+
     let mut committed = Vec::new();
     let why = loop {
         let change = blob_of(&vec![committed.len() as u8; 200_000]);
@@ -359,10 +373,12 @@ async fn as_root_commits_resume_after_space_is_freed_on_a_real_file_system() {
     };
     assert!(why.to_string().contains("space"), "{why}");
     assert!(harness.load(committed[0]).await.unwrap().is_some(), "it reads");
+
     std::fs::remove_file(&filler).unwrap();
     let more = blob_of(b"there is room again");
     assert!(matches!(harness.commit(vec![more.clone()]).await, RecordStorageEvent::Persisted(_)));
     harness.close();
+
     let opened = open(&path).unwrap();
     let ids: Vec<Id> = opened.records.iter().map(|entry| entry.key.id()).collect();
     assert_eq!(ids.len(), committed.len() + 1);
@@ -377,6 +393,7 @@ async fn examine_reports_damaged_rows_and_blobs_without_changing_them() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("records.redb");
     assert_eq!(examine(&path, true).unwrap(), None);
+
     let mut harness = Harness::start(open(&path).unwrap().store);
     let blobs = [blob_of(b"hello"), blob_of(b"letter"), blob_of(b"picture")];
     harness.commit(blobs.iter().cloned().chain([cell("a", "1")]).collect()).await;
@@ -387,6 +404,7 @@ async fn examine_reports_damaged_rows_and_blobs_without_changing_them() {
     );
     harness.close();
     assert_eq!(examine(&path, true).unwrap(), Some(clean));
+
     let files = BlobFiles::beside(&path);
     std::fs::write(files.path(&blobs[0].0), "hallo").unwrap();
     files.remove(&blobs[1].0);
@@ -395,10 +413,12 @@ async fn examine_reports_damaged_rows_and_blobs_without_changing_them() {
     let has = |found: &ExaminedRecords, what: &str| found.bad.iter().any(|bad| bad.contains(what));
     assert!(has(&quick, "its bytes are missing"), "{quick:?}");
     assert_eq!(quick.bad.len(), 1, "only the full check finds changed bytes");
+
     let whole = examine(&path, true).unwrap().unwrap();
     assert!(has(&whole, "do not match its hash") && whole.bad.len() == 2, "{whole:?}");
     assert_eq!(examine(&path, false).unwrap().unwrap().bad, whole.bad, "known damage is reported again");
     assert_eq!(examine(&path, true).unwrap(), Some(whole), "nothing was set aside");
+
     alter(&path, |txn| {
         let mut index = txn.open_table(INDEX).unwrap();
         let id = cell("a", "1").0;

@@ -173,6 +173,7 @@ impl Writer {
                 }
                 Ok(Batch::Close) | Err(RecvTimeoutError::Disconnected) => break,
             };
+
             // If a panic ended this thread, all later requests would hang.
             let written = catch_damage(&path, || self.write(&changes)).flatten();
             self.progress.end();
@@ -181,6 +182,7 @@ impl Writer {
                 Ok(Some(why)) => RecordStorageEvent::Failed(batch, why),
                 Err(why) => RecordStorageEvent::Fatal(why),
             };
+
             let is_fatal = matches!(event, RecordStorageEvent::Fatal(_));
             let _ = self.events.send(event);
             if is_fatal {
@@ -247,6 +249,7 @@ impl Writer {
                 deleted.push(*id);
             }
         }
+
         let marked = self.store.files.mark_for_removal(&deleted);
         let cannot_delete = marked.is_err();
         let failure = match marked.and_then(|()| self.write_blobs(changes, &mut created)) {
@@ -256,18 +259,9 @@ impl Writer {
                 Some(error.context(format!("a blob cannot be {action} {}", self.store.files.dir().display())))
             }
         };
-        let writes_blobs = changes.iter().any(|(_, it)| matches!(it, Change::Write { blob: Some(_), .. }));
-        // A lost blob that is back has no bytes in the batch, but can be a witness too.
-        let stored = changes
-            .iter()
-            .rfind(|(_, it)| matches!(it, Change::Write { entry, .. } if entry.cell().is_none()));
-        match &failure {
-            None => self.store.reader().update_witness(stored.map(|(id, _)| *id), &deleted),
-            Some(error) if (writes_blobs || cannot_delete) && error.kind() != DiskErrorKind::Absent => {
-                self.write_fault = Some((error.clone(), Instant::now() + PROBE_INTERVAL));
-            }
-            Some(_) => {}
-        }
+
+        self.note_blob_outcome(changes, &deleted, failure.as_ref(), cannot_delete);
+
         let without_row = if failure.is_some() { &created } else { &deleted };
         for id in without_row {
             self.progress.begin(COMMIT_STUCK_MS);
@@ -277,6 +271,28 @@ impl Writer {
             self.store.files.unmark(id);
         }
         Ok(failure)
+    }
+
+    /// Records what a batch has shown about the disk of the blobs: a witness of its presence, or a fault.
+    fn note_blob_outcome(
+        &mut self,
+        changes: &[(Id, Change)],
+        deleted: &[Id],
+        failure: Option<&DiskError>,
+        cannot_delete: bool,
+    ) {
+        let writes_blobs = changes.iter().any(|(_, it)| matches!(it, Change::Write { blob: Some(_), .. }));
+        // A lost blob that is back has no bytes in the batch, but can be a witness too.
+        let stored = changes
+            .iter()
+            .rfind(|(_, it)| matches!(it, Change::Write { entry, .. } if entry.cell().is_none()));
+        match failure {
+            None => self.store.reader().update_witness(stored.map(|(id, _)| *id), deleted),
+            Some(error) if (writes_blobs || cannot_delete) && error.kind() != DiskErrorKind::Absent => {
+                self.write_fault = Some((error.clone(), Instant::now() + PROBE_INTERVAL));
+            }
+            Some(_) => {}
+        }
     }
 
     fn write_blobs(&mut self, changes: &[(Id, Change)], created: &mut Vec<Id>) -> Result<(), DiskError> {
@@ -317,10 +333,12 @@ impl Writer {
             self.store.db.reopen(attempt.epoch)?;
             attempt = self.transaction(changes)?;
         }
+
         let Err(error) = attempt.result else {
             self.store.commits += 1;
             return Ok(None);
         };
+
         let why = disk::from_redb(error);
         if why.kind() != DiskErrorKind::Full {
             return Err(why);

@@ -81,22 +81,9 @@ impl PastValues {
     ) {
         // An overwritten write only completes a deletion by another write, which is unknown.
         let deleter = change.dot.zip(change.hlc).filter(|_| change.overwritten.is_none());
-        let (new, is_deletion, is_concurrent) = match change.visible() {
-            // The concurrent values of a transfer have replaced the old one, and have never met it.
-            ChangeKind::Set { value, was, .. } if is_transferred => (Some(value), false, differ(was.iter())),
-            ChangeKind::Set { value, was, .. } => {
-                let mut older = Vec::from_iter(&change.siblings);
-                if let Some(new) = older.iter().position(|sibling| *sibling == value) {
-                    older.remove(new);
-                }
-                (Some(value), false, differ(was.iter().chain(older)))
-            }
-            // Without a known delete, the surviving value may be the one that has replaced the old one.
-            ChangeKind::Deleted { was, survives, .. } => {
-                (None, deleter.is_some() || !survives, differ(was.iter().chain(&change.siblings)))
-            }
-            _ => (None, true, false),
-        };
+        let Ending { new, is_deletion, is_concurrent } =
+            Ending::of(change, is_transferred, deleter.is_some());
+
         // A job that repeats its write would otherwise displace the real changes.
         let mut replaced = change.replaced.iter().filter(|old| Some(&old.value) != new).peekable();
         while let Some(old) = replaced.next() {
@@ -105,6 +92,7 @@ impl PastValues {
                 Some((dot, hlc)) => Box::new((Some(dot.replica.node), hlc)),
                 None => Box::new((None, Hlc::new(now.unix_ms(), 0))),
             });
+
             let value = PastValue {
                 key: change.key.clone(),
                 value: old.value.clone(),
@@ -228,6 +216,7 @@ impl PastValues {
                 };
                 writes.push(TimedWrite { hlc: at, writer, write });
             };
+
             if let Some((writer, at)) = old.deletion.as_deref() {
                 push(AppliedOp::Del {}, *writer, *at, false);
             }
@@ -245,6 +234,44 @@ impl PastValues {
     /// Whether values may have been dropped to make room.
     pub(super) fn is_crowded(&self) -> bool {
         self.bytes > PAST_BYTES_MAX / 2
+    }
+}
+
+/// How a change has ended the values that it replaces.
+struct Ending<'a> {
+    /// The value that the change has set.
+    new: Option<&'a Value>,
+    is_deletion: bool,
+    /// Whether the replaced values were in conflict.
+    is_concurrent: bool,
+}
+
+impl<'a> Ending<'a> {
+    fn of(change: &'a Change, is_transferred: bool, has_deleter: bool) -> Self {
+        match change.visible() {
+            // The concurrent values of a transfer have replaced the old one, and have never met it.
+            ChangeKind::Set { value, was, .. } if is_transferred => {
+                Ending { new: Some(value), is_deletion: false, is_concurrent: differ(was.iter()) }
+            }
+            ChangeKind::Set { value, was, .. } => {
+                let mut older = Vec::from_iter(&change.siblings);
+                if let Some(new) = older.iter().position(|sibling| *sibling == value) {
+                    older.remove(new);
+                }
+                Ending {
+                    new: Some(value),
+                    is_deletion: false,
+                    is_concurrent: differ(was.iter().chain(older)),
+                }
+            }
+            // Without a known delete, the surviving value may be the one that has replaced the old one.
+            ChangeKind::Deleted { was, survives, .. } => Ending {
+                new: None,
+                is_deletion: has_deleter || !survives,
+                is_concurrent: differ(was.iter().chain(&change.siblings)),
+            },
+            _ => Ending { new: None, is_deletion: true, is_concurrent: false },
+        }
     }
 }
 

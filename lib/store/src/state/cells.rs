@@ -121,11 +121,13 @@ impl Batch {
             let row = &self.rows[row_start..row_end];
             key_start = key_end;
             row_start = row_end;
+
             let (key, own_index, parts) =
                 <(Key, u32, Vec<Part>)>::from_row(row).map_err(ReadError::Damaged)?;
             if key.as_str() != raw_key || own_index != index {
                 return Err(corrupted("a value is stored under the wrong key").into());
             }
+
             // The rows of a cell are adjacent, so another key ends the last cell.
             if let Some((last_key, last_parts)) = &mut last
                 && *last_key == key

@@ -152,11 +152,13 @@ impl Journal {
             return Ok(false);
         }
         let Ok(earlier) = existing.len().try_into() else { return Ok(false) };
+
         let block = Batch { id: *id, earlier, first, rows: rows.into() }.to_block();
         let follows = existing.last().is_none_or(|(last, _)| last + 1 == first);
         if !follows || block.len() > JOURNAL_BLOCK_BYTES_MAX || *end + block.len() > self.capacity {
             return Ok(false);
         }
+
         if let Err(error) = self.file.write(*end as u64, &block).map_err(redb::Error::from) {
             // A copy-on-write file system needs space even to overwrite.
             // It may have written all but the padding.
@@ -165,10 +167,12 @@ impl Journal {
             let is_absent = is_disk_full(&error) && Batch::from_block(&found, &[*id]).is_none();
             return if is_absent { Ok(false) } else { Err(error) };
         }
+
         on_written();
         self.file.sync_data()?;
         *end += block.len();
         existing.extend((first..).zip(rows.iter().cloned()));
+
         if let (Some(file), Ok(earlier)) = (&self.end_mark, existing.len().try_into()) {
             let mark = Batch { id: *id, earlier, first: first + rows.len() as u64, rows: Cow::default() };
             // An error is ignored: the rows are durable even without the end mark.

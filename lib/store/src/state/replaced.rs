@@ -46,6 +46,7 @@ fn save_within(
     let mut file = ExportFile::open(&path).map_err(failed)?;
     let deleted_max = file.bytes() + bytes_max.saturating_sub(used_bytes);
     let overwritten_max = file.bytes() + (bytes_max / 2).saturating_sub(used_bytes);
+
     let mut append = || {
         for replaced in replaced {
             // Each line is an export of its own, so the file is valid wherever a crash ends it.
@@ -65,6 +66,7 @@ fn save_within(
         }
         file.sync().map_err(failed)
     };
+
     match append() {
         Ok(()) => Ok(file),
         Err(why) => {
@@ -157,17 +159,20 @@ mod tests {
         let key = "k".parse::<chinwag_base::Key>().unwrap().field("f").unwrap();
         let lease = Lease::Until { unix_ms: NOON.unix_ms() + 5, ttl_ms: 5 };
         let expiries = vec![Expiry { key: key.clone(), kind: Kind::Register, element: None, lease }];
+
         save(
             dir.path(),
             &[Replaced { key, was: value, expiries, is_overwritten: true }, counter("n", 7)],
             NOON,
         )
         .unwrap();
+
         // Simulates a crash in the middle of a line.
         let path = dir.path().join("replaced-2027-01-15.jsonl");
         OpenOptions::new().append(true).open(&path).unwrap().write_all(b"{\"key\":\"torn").unwrap();
         save(dir.path(), &[counter("m", 8)], NOON).unwrap();
         save(dir.path(), &[counter("m", 9)], NOON.plus_ms(DAY_MS)).unwrap();
+
         let [(day, field), (_, n), (_, m), (next, _)] = &saved(dir.path())[..] else { panic!("four lines") };
         assert_eq!((day.as_str(), next.as_str()), ("replaced-2027-01-15.jsonl", "replaced-2027-01-16.jsonl"));
         assert_eq!(

@@ -72,6 +72,7 @@ fn build_state(cells: Cells, bundles: &[Arc<Bundle>], clock: Option<Clock>) -> R
     for bundle in bundles {
         replica.recover(bundle.clone());
     }
+
     let mut state = replica.full_checkpoint();
     for dot in state.cells.iter().flat_map(|(_, parts)| parts).map(Part::newest) {
         if has_clock {
@@ -81,6 +82,7 @@ fn build_state(cells: Cells, bundles: &[Arc<Bundle>], clock: Option<Clock>) -> R
             state.clock.merge(&Clock::up_to(dot));
         }
     }
+
     let mut replica = Replica::new(ReplicaId::ZERO);
     replica.recover_checkpoint(state);
     replica
@@ -96,8 +98,11 @@ fn read_clock(file: &DamagedFile<'_>) -> Result<Option<Clock>, StoreError> {
     Ok(None)
 }
 
+/// A row of [`CELLS`]: a key, the index of the row within its cell, and some of the cell's parts.
+type Piece = (Key, u32, Vec<Part>);
+
+/// Returns the cells that can be read, and the keys that have an unreadable row.
 fn read_cells(file: &DamagedFile<'_>) -> Result<(Cells, BTreeSet<Key>), StoreError> {
-    type Piece = (Key, u32, Vec<Part>);
     let scanned = file.scan(CELLS, |(key, _)| Key::try_from(key).ok())?;
     let mut unreadable = BTreeSet::new();
     for run in scanned.split(Scanned::is_row) {
@@ -106,7 +111,13 @@ fn read_cells(file: &DamagedFile<'_>) -> Result<(Cells, BTreeSet<Key>), StoreErr
             unreadable.insert(key.clone());
         }
     }
-    let mut pieces = file.with_carved(scanned, |(key, index, _): &Piece| (key.clone(), *index))?;
+
+    let pieces = file.with_carved(scanned, |(key, index, _): &Piece| (key.clone(), *index))?;
+    Ok((join_pieces(pieces), unreadable))
+}
+
+/// Joins the latest version of each piece into cells.
+fn join_pieces(mut pieces: Vec<Piece>) -> Cells {
     // Of several versions of a piece, the one with the latest write is inserted last, and stays. Only the
     // values of a register have timestamps, which order the writes of different members.
     let order = |part: &Part| {
@@ -117,9 +128,10 @@ fn read_cells(file: &DamagedFile<'_>) -> Result<(Cells, BTreeSet<Key>), StoreErr
     pieces.sort_by_cached_key(latest_write);
     let pieces: BTreeMap<_, _> =
         pieces.into_iter().map(|(key, index, parts)| ((key, index), parts)).collect();
+
     let mut cells = BTreeMap::<Key, Vec<Part>>::new();
     for ((key, _), parts) in pieces {
         cells.entry(key).or_default().extend(parts);
     }
-    Ok((cells.into_iter().collect(), unreadable))
+    cells.into_iter().collect()
 }

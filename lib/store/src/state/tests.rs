@@ -203,6 +203,7 @@ async fn an_invite_binds_to_its_first_joiner_and_redeems_idempotently() {
             evictions: Digest::EMPTY,
         }
     };
+
     let admitted = RedeemOutcome::Admitted(Role::Member, secret.key().inviter_proof(&node(2), &node(9)));
     let invite = OpenInvite {
         role: Role::Member,
@@ -213,6 +214,7 @@ async fn an_invite_binds_to_its_first_joiner_and_redeems_idempotently() {
         evictions: Digest::EMPTY,
     };
     assert_eq!(storage.add_invite(secret, invite, NOW).await, Ok(true));
+
     let unknown = Secret::from_bytes([2; 10]);
     assert_eq!(storage.redeem(shown(unknown, 2), NOW).await, Ok(RedeemOutcome::Unknown));
     let stolen = JoinerProof { joiner: node(3), ..shown(secret, 2) };
@@ -230,6 +232,7 @@ async fn an_invite_binds_to_its_first_joiner_and_redeems_idempotently() {
         Ok(RedeemOutcome::Expired),
         "its clock was ahead"
     );
+
     assert_eq!(storage.redeem(shown(secret, 2), NOW).await, Ok(admitted.clone()));
     assert_eq!(storage.redeem(shown(secret, 3), NOW).await, Ok(RedeemOutcome::Used));
     drop(storage);
@@ -238,6 +241,7 @@ async fn an_invite_binds_to_its_first_joiner_and_redeems_idempotently() {
     let (storage, _thread, _stored) = start(open(&path, NOW, 2).unwrap().store);
     assert_eq!(storage.redeem(shown(secret, 3), NOW).await, Ok(RedeemOutcome::Used), "durably");
     assert_eq!(storage.redeem(shown(secret, 2), NOW).await, Ok(admitted));
+
     let ended = NOW.plus_ms(1_001);
     for joiner in [2, 3] {
         let redeemed = storage.redeem(shown(secret, joiner), ended).await;
@@ -252,6 +256,7 @@ pub(super) fn complex_replica() -> Replica {
     let mut other = Replica::new(me(2));
     let value = |text: &str| text.as_bytes().to_vec().try_into().unwrap();
     let key = |text: &str| text.parse().unwrap();
+
     let mut ops = vec![
         Op::Set { key: key("small"), value: value("v") },
         Op::Set { key: key("large"), value: vec![7; 64 * 1024].try_into().unwrap() },
@@ -267,11 +272,13 @@ pub(super) fn complex_replica() -> Replica {
         one.stage_local(&[op], NOW).unwrap();
         one.commit();
     }
+
     other.stage_local(&[Op::Set { key: key("removed"), value: value("x") }], NOW).unwrap();
     other.commit();
     other.stage_local(&[Op::Delete { key: key("removed"), kind: None }], NOW).unwrap();
     one.stage_remote((*other.staged()[0]).clone(), NOW);
     one.commit();
+
     one.begin_transfer(TransferContext { clock: other.clock().clone(), ..TransferContext::default() });
     let until = Some(Cursor::end_of(key("a")));
     one.join(&Slice { extent: Extent::Range { after: None, until }, cells: Vec::new() });
@@ -312,6 +319,7 @@ async fn a_state_transfers_clock_larger_than_one_row_is_recovered() {
     assert!(matches!(stored.recv().await, Some(StorageEvent::Checkpointed)));
     drop(storage);
     thread.join().unwrap();
+
     let opened = open(&path, NOW, 2).unwrap();
     assert!(opened.lost_rows.is_empty(), "{:?}", opened.lost_rows);
     assert!(opened.state.rows.into_iter().eq((1..).zip(rows)));
@@ -390,6 +398,7 @@ async fn compaction_shrinks_the_file_and_loses_nothing() {
         replica.stage_local(&[Op::Set { key, value }], NOW).unwrap();
         replica.commit();
     }
+
     let (storage, thread, mut stored) = start(open(&path, NOW, 1).unwrap().store);
     storage.checkpoint(Box::new(replica.checkpoint()), u64::MAX);
     for n in 0..395 {
@@ -407,6 +416,7 @@ async fn compaction_shrinks_the_file_and_loses_nothing() {
             reader = Some(snapshot.unwrap());
         }
     }
+
     let compact = || {
         let (reply, answer) = tokio::sync::oneshot::channel();
         storage.compact(replica.position() + 2, reply);
@@ -414,11 +424,13 @@ async fn compaction_shrinks_the_file_and_loses_nothing() {
     };
     let why = compact().await.unwrap().unwrap_err();
     assert!(why.to_string().contains("a check is reading the store"), "{why}");
+
     drop(reader);
     let Compacted { before, after } = compact().await.unwrap().unwrap();
     assert!(before > 6 << 20 && after < 1 << 20, "{before} {after}");
     drop(storage);
     thread.join().unwrap();
+
     let found = examine(&path).unwrap().unwrap();
     assert!(found.bad.is_empty() && found.audit.is_clean() && found.checkpoint_agrees == Some(true));
     assert_eq!((found.counts.keys, found.counts.log_rows), (5, 5), "rows that are in no checkpoint are kept");

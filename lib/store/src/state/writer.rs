@@ -143,12 +143,14 @@ impl Writer {
     ) -> Result<(), DiskError> {
         let (maintenance, mut jobs): (Vec<Job>, Vec<Job>) =
             jobs.into_iter().partition(|job| matches!(job, Job::Compact { .. } | Job::Snapshot));
+
         let started = Instant::now();
         let result = if jobs.is_empty() { Ok(()) } else { self.commit(&mut jobs)? };
         match result {
             Ok(()) => self.metrics.commit(started.elapsed(), jobs.iter().map(Job::writes).sum()),
             Err(_) => saved.into_iter().rev().for_each(ExportFile::roll_back),
         }
+
         let mut checkpoints = Vec::new();
         for job in jobs {
             match job {
@@ -156,12 +158,14 @@ impl Writer {
                 job => self.report_result(job, result.clone()),
             }
         }
+
         for (checkpoint, cut) in checkpoints {
             match self.checkpoint(&checkpoint, cut, queue)? {
                 Ok(()) => self.report(StorageEvent::Checkpointed),
                 Err(why) => self.report(StorageEvent::CheckpointFailed(why)),
             }
         }
+
         for job in maintenance {
             self.progress.begin(COMPACTION_STUCK_MS);
             match job {
@@ -240,6 +244,7 @@ impl Writer {
                 | Job::Compact { .. } => {}
             }
         }
+
         // A checkpoint must not be ahead of the log in the database, and leaves an empty journal to the
         // commits beside it.
         if jobs.iter().any(|job| matches!(job, Job::Commit { .. } | Job::Checkpoint { .. } | Job::Close)) {
@@ -262,6 +267,7 @@ impl Writer {
         let path = &*path;
         let id = rand::random();
         let started = Instant::now();
+
         let written = thread::scope(|scope| {
             let write = || catch_damage(path, || write_checkpoint(db.writable()?, checkpoint, cut, id));
             let Ok(writing) = thread::Builder::new().name("checkpoint".into()).spawn_scoped(scope, write)
@@ -269,6 +275,7 @@ impl Writer {
                 // The process is at its limit of threads, so commits must wait.
                 return write();
             };
+
             while deferred.is_none() && !writing.is_finished() {
                 let job = match queue.recv_timeout(POLL_INTERVAL) {
                     Ok(job) => job,
@@ -286,8 +293,10 @@ impl Writer {
                     _ => *deferred = Some(job),
                 }
             }
+
             writing.join().expect("no panic, because the thread catches it")
         })?;
+
         let Err(error) = written else {
             self.metrics.checkpoint(started.elapsed());
             return Ok(Ok(()));
@@ -385,6 +394,7 @@ impl Writer {
         if let Err(no_room) = self.make_writable()? {
             return Ok(Err(no_room));
         }
+
         let before = self.file_len();
         match self.try_compact(cut) {
             Ok(()) => Ok(Ok(Compacted { before, after: self.file_len() })),
@@ -474,6 +484,7 @@ mod tests {
         let (storage, thread, mut events) = start(faulty_store(&path, &faults));
         let entries = entries(3);
         let mut replica = Replica::new(ReplicaId::ZERO);
+
         let hang = faults.checkpoint_hangs.lock().unwrap();
         for (position, row) in (1..).zip(rows(&entries)) {
             storage.commit(BatchId(position), position, vec![row.clone()], Vec::new());
@@ -485,11 +496,13 @@ mod tests {
                 storage.checkpoint(Box::new(replica.checkpoint()), 0);
             }
         }
+
         fault(&faults);
         drop(hang);
         let event = events.blocking_recv().unwrap();
         drop(storage);
         thread.join().unwrap();
+
         let opened = open(&path, NOW, 3).unwrap();
         assert_eq!(logged(&opened), entries, "after {event:?}");
         (event, opened.state.checkpoint.position)

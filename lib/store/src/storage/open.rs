@@ -107,6 +107,7 @@ impl Files {
         if is_member && is_store_lost {
             repair::salvage_store(dir).await?;
         }
+
         // A loss is reported as soon as its file exists again, because a later step may fail, and the next
         // start would then find nothing missing.
         let (lost_records, other_losses): (Vec<_>, Vec<_>) =
@@ -119,15 +120,18 @@ impl Files {
         for (path, why) in lost_records {
             report(Notice::Missing { path, why: why.to_owned() });
         }
+
         if records.lost_blobs > 0 {
             let count = records.lost_blobs;
             let why = format!("the files of {count} blobs are gone; their other owners send them again");
             report(Notice::Missing { path: dir.path().join("blobs"), why });
         }
+
         if is_member && dir.has_join_marker() {
             state.store.begin_as_newcomer()?;
             dir.remove_join_marker()?;
         }
+
         let members = match overlay {
             Some(overlay) => open_members(dir, overlay, report)?,
             None => StoredMembers::default(),

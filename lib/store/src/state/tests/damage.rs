@@ -153,6 +153,7 @@ async fn random_corruption_never_yields_a_wrong_entry() {
     let all = entries(200);
     commit(open(&path, NOW, 1).unwrap().store, vec![all.clone()]).await;
     let whole = std::fs::read(&path).unwrap();
+
     let mut refused = 0;
     let mut lost = 0;
     // Even rounds damage 16 adjacent bytes; odd rounds flip single bits all over the file.
@@ -231,6 +232,7 @@ fn no_commit_trusts_a_damaged_page_of_the_allocator() {
         let (_dir, path) = temp_store();
         (0..3).try_for_each(|_| start(&path)).unwrap();
         let intact = std::fs::read(&path).unwrap();
+
         let mut refused = 0;
         for (number, page) in intact.chunks(4_096).enumerate() {
             let has = |text: &str| page.windows(text.len()).any(|bytes| bytes == text.as_bytes());
@@ -363,6 +365,7 @@ async fn assert_no_flip_loses_a_cell(choose: impl FnOnce(&[u8]) -> Vec<usize>) {
     let whole = replica_with_keys(60).checkpoint();
     write_checkpoint(open(&path, NOW, 1).unwrap().store, whole.clone(), 0).await;
     let intact = std::fs::read(&path).unwrap();
+
     let damaged = dir.path().join("damaged.redb");
     let mut refused = 0;
     for bit in choose(&intact) {
@@ -435,6 +438,7 @@ async fn a_large_store_is_read_by_several_threads() {
             replica.commit();
         }
     }
+
     let whole = replica.checkpoint();
     write_checkpoint(open(&path, NOW, 1).unwrap().store, whole.clone(), 0).await;
     let opened = open(&path, NOW, 2).unwrap();

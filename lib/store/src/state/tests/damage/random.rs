@@ -42,6 +42,7 @@ impl Damage {
         };
         let places: Vec<usize> = (0..64).map(|_| used_byte(bytes)).collect();
         let page_at = |at: usize| at / PAGE_BYTES * PAGE_BYTES..(at / PAGE_BYTES + 1) * PAGE_BYTES;
+
         match self {
             Damage::FlippedBit => bytes[places[0]] ^= 1 << rng.random_range(0..8),
             Damage::FlippedBits => places.iter().for_each(|at| bytes[*at] ^= 1 << rng.random_range(0..8)),
@@ -76,6 +77,7 @@ impl Samples {
         let mut replica = Replica::new(ReplicaId::ZERO);
         let mut older = Vec::new();
         let all = rows(&entries(300));
+
         for (round, rows) in (0..).zip(all.chunks(60)) {
             older = std::fs::read(&path).unwrap_or_default();
             let (storage, thread, mut stored) = start(open(&path, NOW, round).unwrap().store);
@@ -89,6 +91,7 @@ impl Samples {
             drop(storage);
             thread.join().unwrap();
         }
+
         let stopped = std::fs::read(&path).unwrap();
         let mut running = open(&path, NOW, 9).unwrap().store;
         // Windows can't read a file that redb has locked.
