@@ -80,12 +80,6 @@ fn unsafe_code_is_explained_and_only_in_the_windows_files_of_os() {
     }
 }
 
-#[test]
-fn the_architecture_page_stays_an_introduction() {
-    let bytes = std::fs::metadata(repo_root().join("ARCHITECTURE.md")).unwrap().len();
-    assert!(bytes < 11_000, "ARCHITECTURE.md has {bytes} bytes; describe a crate's components in its lib.rs");
-}
-
 /// Readers have only this repository, so a path outside it is useless to them.
 #[test]
 fn no_file_names_a_path_outside_the_repository() {

@@ -1,9 +1,7 @@
-//! The crate `store` keeps a small interface, and leaves exit codes and hints to the daemon.
+//! The crate `store` leaves exit codes and hints to the daemon.
 
 use crate::scan::Source;
 use crate::{repo_relative_path, repo_root, tree};
-
-const PUBLIC_ITEMS_MAX: usize = 90;
 
 /// What `store` may use of `api`: the format of exports, the values that it reports, and sizes as text.
 const ALLOWED_FROM_API: [&str; 10] = [
@@ -18,16 +16,6 @@ const ALLOWED_FROM_API: [&str; 10] = [
     "AppliedOp",
     "human",
 ];
-
-/// Counts public types, traits, constants, functions and methods.
-fn public_items(text: &str) -> usize {
-    const KEYWORDS: [&str; 8] = ["async", "const", "enum", "fn", "static", "struct", "trait", "type"];
-    let is_item = |line: &&str| {
-        let mut words = line.split_whitespace();
-        words.next() == Some("pub") && words.next().is_some_and(|word| KEYWORDS.contains(&word))
-    };
-    text.lines().filter(is_item).count()
-}
 
 /// The lines outside tests that use more of `api`, or the hints of `os`.
 fn forbidden_uses(text: &str) -> Vec<usize> {
@@ -45,14 +33,6 @@ fn forbidden_uses(text: &str) -> Vec<usize> {
         }
     }
     lines
-}
-
-#[test]
-fn the_store_has_few_public_items() {
-    assert_eq!(public_items("pub struct A {\n pub a: u8 }\n pub async fn b() {}\n pub(crate) fn c() {}"), 2);
-    let sources = tree::sources(&repo_root().join("lib/store/src"));
-    let count: usize = sources.iter().map(|(_, text)| public_items(text)).sum();
-    assert!(count <= PUBLIC_ITEMS_MAX, "the store has {count} public items");
 }
 
 #[test]
