@@ -11,13 +11,13 @@
 //!
 //! A state transfer merges whole cells by the same rule, in `transfer/join.rs`.
 
-use crate::counter::{Counter, Share};
 use crate::delta::CellDelta;
-use crate::flag::Flag;
 use crate::lease_store::Leases;
 use crate::read::{KeyContent, Sibling};
-use crate::register::Register;
-use crate::set::Set;
+use crate::types::counter::{Counter, Share};
+use crate::types::flag::Flag;
+use crate::types::register::Register;
+use crate::types::set::Set;
 use crate::{ChangeKind, Dot, Dots, Effect, Entry, Kind, Lease, Part, PartId};
 use chinwag_base::{Digest, Key, Value};
 
@@ -430,8 +430,8 @@ mod tests {
     use super::*;
     use crate::Replica;
     use crate::compact_dot::CompactDot;
-    use crate::register::StoredValue;
     use crate::tests::world::{NOON, replica_id, set};
+    use crate::types::register::StoredValue;
 
     /// Pins a register's memory overhead, excluding the bytes of key and value, so that an increase is a
     /// deliberate decision.

@@ -14,7 +14,7 @@
 //!
 //! A key has one kind: a register with fields beneath is a conflict, which only concurrent writes can cause.
 
-use crate::set::Set;
+use crate::types::set::Set;
 use crate::{Cell, KeyContent, Kind, Replica, Sibling};
 use chinwag_base::{Digest, Key, ReservedPrefix, Value};
 use std::borrow::Cow;

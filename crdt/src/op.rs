@@ -7,7 +7,7 @@
 
 mod error;
 
-pub use crate::kind::Kind;
+pub use crate::types::Kind;
 pub use error::OpError;
 
 use crate::{Cell, Condition, Dot, Dots, Effect, LeaseDuration};

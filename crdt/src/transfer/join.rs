@@ -21,9 +21,9 @@
 //! equal clocks and different cells. Another state transfer makes them equal.
 
 use super::changes::CellBeforeMerge;
-use crate::counter::Share;
 use crate::store::CellStore;
 use crate::transfer::{Extent, Slice, TransferContext, keys_after};
+use crate::types::counter::Share;
 use crate::{Cell, Change, Clock, Dot, Part, PartId};
 use chinwag_base::limits::PENDING_REMOVALS_MAX;
 use chinwag_base::{Key, ReplicaId};

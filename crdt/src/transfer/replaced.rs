@@ -8,10 +8,10 @@
 //! remove are known before it takes effect ([`Replica::replaced_by`](crate::Replica::replaced_by)), and the
 //! caller can save them first.
 
-use crate::counter::Share;
 use crate::delta::CellDelta;
 use crate::store::CellStore;
 use crate::transfer::{Extent, Session, Slice, keys_after};
+use crate::types::counter::Share;
 use crate::{Cell, Clock, Expiry, KeyContent, Kind, Part, PartId, Row, expiry};
 use chinwag_base::Key;
 use std::collections::BTreeMap;
@@ -169,7 +169,8 @@ impl Cell {
             let Some(run) = share.run else { continue };
             let share_after = after.counter().and_then(|counter| counter.share(replica));
             let Some(Share { run: Some(run_after), baseline }) = share_after else { return true };
-            // Increments only extend a run. A new run or a higher baseline needs a reset (`counter.rs`).
+            // Increments only extend a run. A new run or a higher baseline needs a reset
+            // (`types/counter.rs`).
             if run_after.start != run.start || baseline > share.baseline {
                 return true;
             }

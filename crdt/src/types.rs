@@ -3,6 +3,11 @@
 //! A key gets its kind from its first write: for example, an increment makes it a counter. It has several
 //! kinds only if members have chosen differently at the same time (`conflict.rs`).
 
+pub(crate) mod counter;
+pub(crate) mod flag;
+pub(crate) mod register;
+pub(crate) mod set;
+
 use serde::{Deserialize, Serialize};
 
 /// The kinds of value that a key can have.
