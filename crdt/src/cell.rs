@@ -12,7 +12,7 @@
 //! A state transfer merges whole cells by the same rule, in `transfer/join.rs`.
 
 use crate::delta::CellDelta;
-use crate::lease_store::Leases;
+use crate::lease::Leases;
 use crate::read::{KeyContent, Sibling};
 use crate::types::counter::{Counter, Share};
 use crate::types::flag::Flag;

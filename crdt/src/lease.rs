@@ -27,9 +27,11 @@
 //! The other elements of a set stay: their writer may still be present for other readers.
 
 mod index;
+mod store;
 
 pub use index::LeaseAges;
 pub(crate) use index::LeaseIndex;
+pub(crate) use store::Leases;
 
 use crate::{Dot, Dots};
 use chinwag_base::{Uptime, Value};

@@ -80,17 +80,12 @@
 //! and what malicious writers can still do: `admission`. [`sketch`] (finding the difference of two sets) and
 //! [`packed`] (wire encoding) are independent of the rest. After a damaged disk: [`loss`].
 
-mod admission;
 mod cell;
 mod compact_dot;
-mod conflict;
 mod delta;
 mod dirty;
 mod durable;
 mod index;
-mod lease_store;
-mod log;
-mod map;
 mod part;
 mod pending_removals;
 mod preview;
@@ -125,7 +120,6 @@ pub use cell::Cell;
 pub use change::{Change, ChangeKind, WriteKind};
 pub use clock::Clock;
 pub use condition::{ActualContent, Condition};
-pub use conflict::Conflict;
 pub use dot::Dot;
 pub use dots::Dots;
 pub use durable::{Checkpoint, Row};
@@ -139,7 +133,7 @@ pub use loss::{Loss, salvage_log};
 pub use op::{Op, OpError, Outcome};
 pub use part::{Part, PartId};
 pub use read::{KeyContent, Sibling};
-pub use replica::{Replica, Staged};
+pub use replica::{Conflict, Replica, Staged};
 pub use sketch::{Decoder, Difference, Sketch, SketchError, Symbol};
 pub use store::CellStoreBuilder;
 pub use transfer::{Cursor, Extent, Replaced, Session, Slice, TransferContext};

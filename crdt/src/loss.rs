@@ -10,9 +10,7 @@
 //! A member that has just joined is incomplete too, because an absent key may still be on its way. But such a
 //! *newcomer* has lost nothing, so no trace remains once it has caught up.
 
-mod incomplete;
-
-pub use incomplete::salvage_log;
+pub use crate::replica::incomplete::salvage_log;
 
 use crate::Dot;
 use chinwag_base::{Generation, NodeId};

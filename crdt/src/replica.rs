@@ -16,13 +16,21 @@
 //! Only this module changes a replica. Its components (cells, log, staging) receive what they need as
 //! arguments, and other files only read the replica.
 
+mod admission;
+mod conflict;
+pub(crate) mod incomplete;
+pub(crate) mod log;
+mod reads;
 mod receive;
 mod recovery;
+mod send;
+
+pub use conflict::Conflict;
 
 use crate::lease::{LeaseAges, cap_lease_expired_dots_including};
-use crate::log::Log;
 use crate::op::Plan;
 use crate::preview::Preview;
+use crate::replica::log::Log;
 use crate::staging::Staging;
 use crate::store::CellStore;
 use crate::transfer::Session;

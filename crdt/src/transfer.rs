@@ -18,7 +18,6 @@ mod changes;
 mod context;
 mod join;
 mod replaced;
-mod send;
 
 pub use context::TransferContext;
 pub use replaced::Replaced;

@@ -1,4 +1,4 @@
-//! A replica that knows of a [loss](super): which reads it can trust, and how its first log is built.
+//! A replica that knows of a [loss](crate::loss): which reads it can trust, and how its first log is built.
 //!
 //! For example, ada's store was damaged, and the new one has only the writes that could be read in the old
 //! log. If `motto` is absent now, it may be lost. Once she has set `motto` again, she can answer reads of
