@@ -1,6 +1,6 @@
 //! A copy of one key with all its fields, against which the [`Condition`] of a write is checked.
 //!
-//! Each field of a map is a cell of its own (`map.rs`), so a key's own cell can't decide a condition. For
+//! Each field of a map is a cell of its own (`types/map.rs`), so a key's own cell can't decide a condition. For
 //! example, if `user` has the field `name`, its own cell is empty, but "`user` is absent" must be false.
 
 use crate::{ActualContent, Cell, Condition, KeyContent, Kind, OpError, Sibling};

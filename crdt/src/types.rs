@@ -1,10 +1,14 @@
 //! The five data types of the replicated state.
 //!
 //! A key gets its kind from its first write: for example, an increment makes it a counter. It has several
-//! kinds only if members have chosen differently at the same time (`conflict.rs`).
+//! kinds only if members have chosen differently at the same time (`replica/conflict.rs`).
+//!
+//! A [cell](crate::Cell) has one store each for a register, a counter, a set and a flag. A map consists of
+//! other cells.
 
 pub(crate) mod counter;
 pub(crate) mod flag;
+pub(crate) mod map;
 pub(crate) mod register;
 pub(crate) mod set;
 

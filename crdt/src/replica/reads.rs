@@ -1,72 +1,22 @@
-//! Maps: the cells beneath a key.
+//! Reads the committed keys: their content, kinds and versions, and lists of keys.
 //!
-//! For example, the map `user` with the fields `name` and `age` is two cells. Their keys sort directly after
-//! `user`, which is their *root*, so one scan reads the whole map. This file has the reads of all keys,
-//! because any key may be a map.
-//!
-//! A map has no store of its own. Each field is a cell under a [`Key`] that contains the names of its fields,
-//! and the map is a view of all cells beneath one key. So a map merges field by field, and two members that
-//! differ in one field exchange only that field.
-//! Fields may be of any kind, including maps.
-//!
-//! Deleting a map, or a field that is a map, is a batch: one write per cell beneath, each removing what it
-//! has seen. Concurrently written fields survive, and with them the map.
-//!
-//! A key has one kind: a register with fields beneath is a conflict, which only concurrent writes can cause.
+//! Any key may be a [map](crate::types::map), whose fields are cells of their own. For example, the map
+//! `user` with the fields `name` and `age` is two cells, but [`Replica::keys`] lists `user` once. A value
+//! whose [lease](crate::lease) is over is hidden.
 
+use crate::types::map;
 use crate::types::set::Set;
-use crate::{Cell, KeyContent, Kind, Replica, Sibling};
+use crate::{Cell, Dot, KeyContent, Kind, Replica, Sibling};
 use chinwag_base::{Digest, Key, ReservedPrefix, Value};
 use std::borrow::Cow;
-use std::iter::Peekable;
 use std::ops::{Add as _, Bound};
 
 /// Reading keys and maps.
 impl Replica {
     /// The value of a key; `None` if nothing is visible.
     pub fn get(&self, key: &Key) -> Option<KeyContent> {
-        self.read(key, self.store().cell(key), &mut self.store().beneath(key).peekable())
-    }
-
-    /// Reads `key`, whose own cell is `cell`.
-    /// Consumes the cells of the key's fields from the front of `rest`.
-    fn read<'a>(
-        &self,
-        key: &Key,
-        cell: &Cell,
-        rest: &mut Peekable<impl Iterator<Item = (&'a Key, &'a Cell)>>,
-    ) -> Option<KeyContent> {
-        let own = self.store().lease_index().shown(key, cell).read();
-        let mut fields = Vec::new();
-        while let Some(&(next, cell)) = rest.peek()
-            && let Some(name) = next.next_field_below(key)
-        {
-            // The 1 is the separator before the field's name.
-            let is_direct_field = next.as_str().len() == key.as_str().len() + 1 + name.len();
-            let read = if is_direct_field {
-                rest.next();
-                self.read(next, cell, rest)
-            } else {
-                // A nested map has no cell of its own.
-                let field = key.field(name).expect("a valid key, because a longer one begins with it");
-                self.read(&field, &Cell::EMPTY, rest)
-            };
-            if let Some(read) = read {
-                fields.push((name.to_owned(), read));
-            }
-        }
-        if fields.is_empty() {
-            return own;
-        }
-        let map = KeyContent::Map(fields.into_iter().collect());
-        match own {
-            None => Some(map),
-            Some(KeyContent::Conflict(mut reads)) => {
-                reads.push(map);
-                Some(KeyContent::Conflict(reads))
-            }
-            Some(read) => Some(KeyContent::Conflict(vec![read, map])),
-        }
+        let mut fields = self.cells.beneath(key).peekable();
+        map::read(self.cells.lease_index(), key, self.cells.cell(key), &mut fields)
     }
 
     /// The visible kinds of a key: one, several in conflict, or none.
@@ -92,7 +42,7 @@ impl Replica {
 
     /// The dots of the writes whose values a key and its fields contain.
     /// For a counter, the last write of each replica.
-    pub fn writes_in<'a>(&'a self, key: &'a Key) -> impl Iterator<Item = crate::Dot> + 'a {
+    pub fn writes_in<'a>(&'a self, key: &'a Key) -> impl Iterator<Item = Dot> + 'a {
         let cells = std::iter::once((key, self.store().cell(key))).chain(self.store().beneath(key));
         cells.flat_map(|(_, cell)| cell.parts()).map(|part| part.newest())
     }
