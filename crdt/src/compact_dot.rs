@@ -73,7 +73,7 @@ impl CompactDot {
 ///
 /// Unused writers are dropped when the list has doubled since the last sweep. So it holds at most twice the
 /// number of writers with live dots, plus [`SWEEP_LEN_MIN`]. (The replicas of the clock are bounded
-/// separately: see `admission`.)
+/// separately: see `replica/admission.rs`.)
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Writers {
     known: Vec<Writer>,

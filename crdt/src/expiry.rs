@@ -1,15 +1,12 @@
-//! Queries about leases: the visible values that expire, and their deadlines.
+//! The visible values that expire, as a reader gets them.
 //!
 //! For example, a value that was set with a ttl of a minute has a [lease](crate::lease), and
-//! [`Replica::expiries`] tells a reader when it ends. After that the value is hidden. [`Replica::expired`]
-//! lists it once it may be deleted.
+//! [`Replica::expiries`](crate::Replica::expiries) returns an [`Expiry`] with its end.
 
 use crate::lease::LeaseIndex;
-use crate::{Cell, Dot, Effect, Entry, KeyContent, Kind, Lease, LeaseAges, Replica};
-use chinwag_base::{Digest, Key, Uptime, Value, WallTime};
-use std::borrow::Cow;
+use crate::{Cell, Dot, Kind, Lease};
+use chinwag_base::{Key, Value};
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 /// A register's value, a set's element or a flag that has a lease.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -22,72 +19,6 @@ pub struct Expiry {
     pub element: Option<Value>,
     /// The lease, with its end by this replica's clock.
     pub lease: Lease,
-}
-
-impl Replica {
-    /// The visible values with a lease under a key, including those of its fields.
-    ///
-    /// Of a register, only the value that readers see counts. A value, element or flag that was written
-    /// concurrently lasts as long as the longest of its writes; a lease with an end counts as longer than one
-    /// that is bound to a process.
-    pub fn expiries(&self, key: &Key) -> Vec<Expiry> {
-        let lease_index = self.store().lease_index();
-        let cells = std::iter::once((key, self.store().cell(key))).chain(self.store().beneath(key));
-        cells.flat_map(|(key, cell)| of_cell(key, &lease_index.shown(key, cell), lease_index)).collect()
-    }
-
-    /// The ages of the leases, to be stored for the next process.
-    pub fn lease_ages(&self) -> LeaseAges {
-        self.store().lease_index().ages()
-    }
-
-    /// The visible content of one cell, without the fields beneath it, and whether the cell also has values
-    /// whose lease is over.
-    pub fn visible_cell(&self, key: &Key) -> (Option<KeyContent>, bool) {
-        let shown = self.store().shown(key);
-        // The cell is copied only if values had to be hidden.
-        (shown.read(), matches!(shown, Cow::Owned(_)))
-    }
-
-    /// The digest of one cell, including values that are hidden because their lease is over.
-    pub fn cell_digest(&self, key: &Key) -> Digest {
-        self.store().cell(key).sum
-    }
-
-    /// Whether `entry` deletes only values that have expired. An entry doesn't say why it deletes.
-    pub(crate) fn removes_only_expired(&self, entry: &Entry) -> bool {
-        if !matches!(entry.effect, Effect::Delete) {
-            return false;
-        }
-        let cell = self.store().cell(&entry.key);
-        let is_over = |(dot, lease): &(Dot, Lease)| {
-            // The deleter's clock counts too, because this replica's may be behind.
-            matches!(lease, Lease::Until { unix_ms, .. } if *unix_ms <= entry.hlc.millis())
-                || self.store().lease_index().is_lease_over(*dot, *lease)
-        };
-        let expired = cell.leases().filter(|(dot, _)| entry.removed.contains(*dot)).filter(is_over).count();
-        expired > 0 && expired == entry.removed.iter().count()
-    }
-
-    /// When the next lease ends by the wall clock.
-    pub fn next_expiry(&self) -> Option<WallTime> {
-        self.store().lease_index().next_expiry()
-    }
-
-    /// When the ttl of the next lease elapses.
-    pub fn next_due(&self) -> Option<Uptime> {
-        self.store().lease_index().next_due()
-    }
-
-    /// Writes whose ttl has elapsed, each with its key and the time since then; the oldest first.
-    pub fn expired(&self) -> impl Iterator<Item = (&Key, Dot, Duration)> {
-        self.store().lease_index().expired()
-    }
-
-    /// Writes with ephemeral leases, sorted by writer.
-    pub fn ephemeral_leases(&self) -> impl Iterator<Item = (&Key, Dot)> {
-        self.store().lease_index().ephemeral_leases()
-    }
 }
 
 /// Lists the leased values of one cell. The caller must have removed the cell's dots whose lease is over.

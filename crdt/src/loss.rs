@@ -10,11 +10,10 @@
 //! A member that has just joined is incomplete too, because an absent key may still be on its way. But such a
 //! *newcomer* has lost nothing, so no trace remains once it has caught up.
 
-pub use crate::replica::incomplete::salvage_log;
-
-use crate::Dot;
-use chinwag_base::{Generation, NodeId};
+use crate::{Bundle, Dot, Replica, Row, Staged};
+use chinwag_base::{Generation, NodeId, ReplicaId, WallTime};
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 /// What a replica knows of its own losses. It is part of the [`Checkpoint`](crate::Checkpoint), which also
 /// replaces the evidence of lost rows, so no crash can separate the two.
@@ -52,4 +51,20 @@ impl Loss {
     pub fn follows(&self, dot: Dot) -> bool {
         self.noticed_by.is_some_and(|generation| dot.replica.generation < generation)
     }
+}
+
+/// The log of a store that replaces a lost one, from the bundles that could be read in that one's log.
+///
+/// The bundles are admitted as if a peer had sent them, so the clock covers exactly their dots. The first row
+/// is [`Row::Lost`], which makes the replica incomplete.
+pub fn salvage_log(bundles: impl IntoIterator<Item = Arc<Bundle>>, wall: WallTime) -> Vec<Row> {
+    let mut replica = Replica::new(ReplicaId::ZERO);
+    let mut rows = vec![Row::Lost];
+    for bundle in bundles {
+        if replica.stage_remote(bundle.clone(), wall) == Staged::New {
+            replica.commit();
+            rows.push(Row::Bundle(bundle));
+        }
+    }
+    rows
 }

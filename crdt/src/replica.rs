@@ -17,8 +17,10 @@
 //! arguments, and other files only read the replica.
 
 mod admission;
+mod audit;
 mod conflict;
-pub(crate) mod incomplete;
+mod incomplete;
+mod leases;
 pub(crate) mod log;
 mod reads;
 mod receive;
@@ -27,7 +29,7 @@ mod send;
 
 pub use conflict::Conflict;
 
-use crate::lease::{LeaseAges, cap_lease_expired_dots_including};
+use crate::lease::cap_lease_expired_dots_including;
 use crate::op::Plan;
 use crate::preview::Preview;
 use crate::replica::log::Log;
@@ -35,13 +37,13 @@ use crate::staging::Staging;
 use crate::store::CellStore;
 use crate::transfer::Session;
 use crate::{
-    Bundle, Change, ChangeKind, Clock, Dot, Effect, Entry, Hlc, HlcClock, Integrity, KeyContent, Kind, Loss,
-    Op, OpError, Outcome, Refusal, Signer, WriteKind,
+    Bundle, Change, ChangeKind, Clock, Dot, Effect, Entry, Hlc, HlcClock, Integrity, Kind, Op, OpError,
+    Outcome, Refusal, Signer, WriteKind,
 };
 use chinwag_base::limits::{
-    BATCH_OPS_MAX, ENTRY_BYTES_MAX, GENERATIONS_MAX, STAGED_BYTES_MAX, STAGED_ENTRIES_MAX, STATE_BYTES_MAX,
+    BATCH_OPS_MAX, ENTRY_BYTES_MAX, STAGED_BYTES_MAX, STAGED_ENTRIES_MAX, STATE_BYTES_MAX,
 };
-use chinwag_base::{Digest, Generation, Key, NodeId, PROTOCOL_VERSION, ReplicaId, Uptime, WallTime};
+use chinwag_base::{Digest, Key, PROTOCOL_VERSION, ReplicaId, WallTime};
 use std::sync::{Arc, OnceLock};
 
 /// All keys, as seen by one generation of one node.
@@ -397,78 +399,6 @@ impl Replica {
     }
 }
 
-/// How far the replica can be trusted. (The modules `integrity` and `loss` explain it.)
-impl Replica {
-    pub fn loss(&self) -> &Loss {
-        self.integrity.loss()
-    }
-
-    pub fn integrity(&self) -> &Integrity {
-        &self.integrity
-    }
-
-    pub fn integrity_mut(&mut self) -> &mut Integrity {
-        &mut self.integrity
-    }
-}
-
-/// Time and member liveness, which decide when leased values expire.
-impl Replica {
-    /// Sets the wall clock, and hides the values whose lease has ended.
-    /// Call this only once the wall-clock time is known.
-    pub fn pass_time(&mut self, wall: WallTime) {
-        self.cells.lease_index_mut().pass_time(wall.unix_ms());
-    }
-
-    /// Sets the node's uptime. Hides the values whose ttl has elapsed, and allows their deletion.
-    pub fn pass_uptime(&mut self, uptime: Uptime) {
-        self.cells.lease_index_mut().pass_uptime(uptime);
-    }
-
-    /// Restores the uptime and the ages of the recovered leases, at the end of start-up.
-    pub fn recover_lease_ages(&mut self, ages: &LeaseAges) {
-        self.cells.lease_index_mut().recover_ages(ages);
-    }
-
-    /// Sets the live generation of a node, or `None` if it has none; readers see only that generation's
-    /// ephemeral values. This replica's own generation is always live.
-    pub fn set_present(&mut self, node: NodeId, generation: Option<Generation>) {
-        if node != self.me.node {
-            self.cells.lease_index_mut().set_present(node, generation);
-        }
-    }
-
-    /// Takes the keys whose values a lease has hidden from readers or shown again since the last call. A
-    /// value is hidden when its lease ends or its ephemeral writer stops being a live member, and shown again
-    /// when the wall clock is set back or the writer returns.
-    ///
-    /// No [`Change`] reports this, nor the removal of a hidden value, so a watcher must re-read these keys;
-    /// some may be unchanged. Each key comes with the contents that a watcher may have inferred from earlier
-    /// changes: the cell before each entry that removed values of another kind,
-    /// and the stored cell including hidden values.
-    pub fn take_keys_hidden_or_shown_by_leases(&mut self) -> Vec<(Key, Vec<KeyContent>)> {
-        let mut hidden_or_shown = self.cells.lease_index_mut().take_keys_hidden_or_shown_by_leases();
-        for (key, contents) in &mut hidden_or_shown {
-            contents.extend(self.cells.cell(key).read());
-        }
-        hidden_or_shown.into_iter().collect()
-    }
-
-    /// Saves the cell's content if `entry` may also remove leased values of another kind, which were hidden
-    /// from its writer. The entry's [`Change`] names only one kind, so watchers would miss that removal.
-    fn record_removal_of_other_kinds(&mut self, entry: &Entry) {
-        if entry.removed.is_empty() {
-            return;
-        }
-        let cell = self.cells.cell(&entry.key);
-        let kind = entry.effect.kind().or_else(|| cell.kinds().next());
-        if cell.leases().next().is_some() && cell.kinds().any(|other| Some(other) != kind) {
-            let before = cell.read();
-            self.cells.lease_index_mut().mark_hidden_or_shown(&entry.key).extend(before);
-        }
-    }
-}
-
 /// Reading the committed state.
 impl Replica {
     pub(crate) fn store(&self) -> &CellStore {
@@ -481,20 +411,6 @@ impl Replica {
 
     pub(crate) fn staging(&self) -> &Staging {
         &self.staging
-    }
-
-    /// Whether the limit on generations lets the clock cover writes of `writer`.
-    pub(crate) fn can_add_generation(&self, writer: ReplicaId) -> bool {
-        self.generations < GENERATIONS_MAX
-            || self.clock.last(writer) > 0
-            || self.cells.lease_index().is_present(writer)
-    }
-
-    /// Checks that the memory limit leaves room for `bytes` more received bytes.
-    pub(crate) fn check_memory(&self, bytes: usize) -> Result<(), Refusal> {
-        let state = self.cells.bytes();
-        let is_full = state + self.staging.bytes() + bytes > self.bytes_max.saturating_mul(2);
-        if is_full { Err(Refusal::StateFull { bytes: state }) } else { Ok(()) }
     }
 
     /// Number of keys with content, including values that are hidden because their lease is over.

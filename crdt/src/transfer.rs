@@ -1,5 +1,6 @@
 //! State transfer: cells without their history, for replicas that are too far behind for the log.
-//! `send` builds the messages, `join` merges them, and `replaced` reports the values that they remove.
+//! `replica/send.rs` builds the messages, `join` merges them, and `replaced` reports the values that they
+//! remove.
 //!
 //! For example, bob returns after a month with the keys `old` and `new`, and ada has neither. Her [`Clock`],
 //! the set of the writes that she has applied, *covers* the id (the *dot*) of the write of `old`. So that key

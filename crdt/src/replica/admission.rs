@@ -22,7 +22,8 @@
 use crate::transfer::{Slice, TransferContext};
 use crate::{Bundle, Dot, Entry, Part, Refusal, Replica};
 use chinwag_base::limits::{
-    CLOCK_GAPS_MAX, COUNTER_AHEAD_MAX, PENDING_REMOVALS_MAX, STAGED_BYTES_MAX, STAGED_ENTRIES_MAX,
+    CLOCK_GAPS_MAX, COUNTER_AHEAD_MAX, GENERATIONS_MAX, PENDING_REMOVALS_MAX, STAGED_BYTES_MAX,
+    STAGED_ENTRIES_MAX,
 };
 use chinwag_base::{Key, ReplicaId};
 
@@ -32,6 +33,13 @@ impl Replica {
     pub fn can_accept(&self, dot: Dot) -> bool {
         self.can_add_generation(dot.replica)
             && (self.clock().gaps_of(dot.replica) < CLOCK_GAPS_MAX || self.is_adjacent(dot))
+    }
+
+    /// Whether the limit on generations lets the clock cover writes of `writer`.
+    pub(crate) fn can_add_generation(&self, writer: ReplicaId) -> bool {
+        self.generations < GENERATIONS_MAX
+            || self.clock.last(writer) > 0
+            || self.cells.lease_index().is_present(writer)
     }
 
     /// Whether the dot is adjacent to a covered or staged dot, and so opens no gap in the clock.
@@ -73,6 +81,13 @@ impl Replica {
             return Err(Refusal::Busy);
         }
         self.check_memory(weight)
+    }
+
+    /// Checks that the memory limit leaves room for `bytes` more received bytes.
+    fn check_memory(&self, bytes: usize) -> Result<(), Refusal> {
+        let state = self.cells.bytes();
+        let is_full = state + self.staging.bytes() + bytes > self.bytes_max.saturating_mul(2);
+        if is_full { Err(Refusal::StateFull { bytes: state }) } else { Ok(()) }
     }
 
     /// Checks the limit on gaps in the clock, assuming that each staged entry opens a gap.

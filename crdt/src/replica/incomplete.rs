@@ -1,15 +1,27 @@
-//! A replica that knows of a [loss](crate::loss): which reads it can trust, and how its first log is built.
+//! A replica that knows of a [loss](crate::loss): which reads it can trust.
 //!
 //! For example, ada's store was damaged, and the new one has only the writes that could be read in the old
 //! log. If `motto` is absent now, it may be lost. Once she has set `motto` again, she can answer reads of
 //! that key.
 
-use crate::{Bundle, Clock, Dot, KeyContent, Replica, Row, Staged};
-use chinwag_base::{Key, ReplicaId, WallTime};
-use std::sync::Arc;
+use super::Replica;
+use crate::{Clock, Dot, Integrity, KeyContent, Loss};
+use chinwag_base::Key;
 
-/// Reading an incomplete replica.
+/// How far the replica can be trusted. (The modules `integrity` and `loss` explain it.)
 impl Replica {
+    pub fn loss(&self) -> &Loss {
+        self.integrity.loss()
+    }
+
+    pub fn integrity(&self) -> &Integrity {
+        &self.integrity
+    }
+
+    pub fn integrity_mut(&mut self) -> &mut Integrity {
+        &mut self.integrity
+    }
+
     /// Whether a loss may affect what a read of this key or field returns.
     pub fn may_have_lost(&self, key: &Key) -> bool {
         !self.integrity().may_read_all() && !self.is_set_since_loss(key)
@@ -35,20 +47,4 @@ impl Replica {
         let Some(KeyContent::Register { siblings, .. }) = self.get(key) else { return false };
         siblings.iter().any(|sibling| self.is_written_since_loss(sibling.dot))
     }
-}
-
-/// The log of a store that replaces a lost one, from the bundles that could be read in that one's log.
-///
-/// The bundles are admitted as if a peer had sent them, so the clock covers exactly their dots. The first row
-/// is [`Row::Lost`], which makes the replica incomplete.
-pub fn salvage_log(bundles: impl IntoIterator<Item = Arc<Bundle>>, wall: WallTime) -> Vec<Row> {
-    let mut replica = Replica::new(ReplicaId::ZERO);
-    let mut rows = vec![Row::Lost];
-    for bundle in bundles {
-        if replica.stage_remote(bundle.clone(), wall) == Staged::New {
-            replica.commit();
-            rows.push(Row::Bundle(bundle));
-        }
-    }
-    rows
 }

@@ -4,6 +4,8 @@ use super::*;
 use crate::Checkpoint;
 use crate::tests::world::*;
 use crate::{Dots, Fault};
+use chinwag_base::Generation;
+use chinwag_base::limits::GENERATIONS_MAX;
 
 /// A replica with cells of all kinds, removals in its log, and a pending removal of a dot that hasn't
 /// arrived.
