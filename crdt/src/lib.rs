@@ -53,7 +53,7 @@
 //! | map | a field is live | merged field by field |
 //!
 //! A counter's *run* is the running sum of one replica's increments; its *reset baseline* is the part of that
-//! sum that resets have removed. Fields of maps are cells of their own (`map`).
+//! sum that resets have removed. Fields of maps are cells of their own (`types/map.rs`).
 //! A written value may have a [`lease`], after which it expires.
 //!
 //! The timestamp in an entry orders *concurrent* register writes and nothing else: a machine whose clock is
@@ -66,7 +66,7 @@
 //! | `CellStore` | all cells, and the data derived from them: digest, index, leases, conflicts, sizes | `store.rs`, `cell.rs` |
 //! | `Clock` | the dots whose effects are in the cells | `clock.rs` |
 //! | `Staging` | entries on their way to the disk, and a preview of their effect | `staging.rs`, `preview.rs` |
-//! | `Log` | bundles of entries that peers may still request | `log.rs` |
+//! | `Log` | bundles of entries that peers may still request | `replica/log.rs` |
 //! | `Integrity` | how far the replica can be trusted, and what it has lost | `integrity.rs`, `loss.rs` |
 //! | `Session` | the clock and the position of a running state transfer | `transfer.rs` |
 //!
@@ -75,15 +75,17 @@
 //!
 //! # Reading order
 //!
-//! [`dot`], [`clock`], [`entry`], [`bundle`], then `compact_dot` (dots in memory) and the stores of the
-//! kinds, then `store` (all cells) and [`replica`]. State without its history: [`transfer`]. Refused entries,
-//! and what malicious writers can still do: `admission`. [`sketch`] (finding the difference of two sets) and
-//! [`packed`] (wire encoding) are independent of the rest. After a damaged disk: [`loss`].
+//! [`dot`], [`clock`], [`entry`], [`bundle`], then `compact_dot` (dots in memory) and the five data types in
+//! `types/`, then `store` (all cells) and [`replica`]. State without its history: [`transfer`]. Refused
+//! entries, and what malicious writers can still do: `replica/admission.rs`. [`sketch`] (finding the
+//! difference of two sets) and [`packed`] (wire encoding) are independent of the rest. After a damaged disk:
+//! [`loss`].
 
 mod cell;
 mod compact_dot;
 mod delta;
 mod dirty;
+mod dot_counter_map;
 mod durable;
 mod index;
 mod part;

@@ -13,15 +13,25 @@
 //! reuses their dots, which no peer has seen. A commit that may have reached the disk must not be aborted:
 //! the process has to end, and the next one is a new replica.
 //!
-//! Only this module changes a replica. Its components (cells, log, staging) receive what they need as
-//! arguments, and other files only read the replica.
+//! All methods of a replica are in this module. Its components (cells, log, staging) receive what they need
+//! as arguments. This file has the two steps of a write, and the submodules have the other topics:
+//!
+//! | file | methods |
+//! |---|---|
+//! | `admission.rs` | which received entries and transfers are accepted |
+//! | `reads.rs`, `conflict.rs` | the content of keys, lists of keys, and conflicts |
+//! | `leases.rs` | time and liveness, and the values that expire |
+//! | `log.rs` | the recent bundles that peers may request |
+//! | `send.rs`, `receive.rs` | the two ends of a state transfer |
+//! | `recovery.rs` | checkpoints, and the start from a disk |
+//! | `incomplete.rs`, `audit.rs` | how far the replica can be trusted |
 
 mod admission;
 mod audit;
 mod conflict;
 mod incomplete;
 mod leases;
-pub(crate) mod log;
+mod log;
 mod reads;
 mod receive;
 mod recovery;
@@ -32,7 +42,6 @@ pub use conflict::Conflict;
 use crate::lease::cap_lease_expired_dots_including;
 use crate::op::Plan;
 use crate::preview::Preview;
-use crate::replica::log::Log;
 use crate::staging::Staging;
 use crate::store::CellStore;
 use crate::transfer::Session;
@@ -44,6 +53,7 @@ use chinwag_base::limits::{
     BATCH_OPS_MAX, ENTRY_BYTES_MAX, STAGED_BYTES_MAX, STAGED_ENTRIES_MAX, STATE_BYTES_MAX,
 };
 use chinwag_base::{Digest, Key, PROTOCOL_VERSION, ReplicaId, WallTime};
+use log::Log;
 use std::sync::{Arc, OnceLock};
 
 /// All keys, as seen by one generation of one node.
@@ -303,12 +313,12 @@ impl Replica {
     }
 
     /// The entries of a bundle that are neither applied nor staged.
-    pub(crate) fn missing<'a>(&'a self, bundle: &'a Bundle) -> impl Iterator<Item = &'a Arc<Entry>> {
+    fn missing<'a>(&'a self, bundle: &'a Bundle) -> impl Iterator<Item = &'a Arc<Entry>> {
         bundle.entries().iter().filter(|entry| !self.is_known(entry.dot))
     }
 
     /// Whether the entry with this dot is applied or staged.
-    pub(crate) fn is_known(&self, dot: Dot) -> bool {
+    fn is_known(&self, dot: Dot) -> bool {
         self.clock.covers(dot) || self.staging.contains(dot)
     }
 
@@ -401,16 +411,9 @@ impl Replica {
 
 /// Reading the committed state.
 impl Replica {
+    #[cfg(test)]
     pub(crate) fn store(&self) -> &CellStore {
         &self.cells
-    }
-
-    pub(crate) fn log(&self) -> &Log {
-        &self.log
-    }
-
-    pub(crate) fn staging(&self) -> &Staging {
-        &self.staging
     }
 
     /// Number of keys with content, including values that are hidden because their lease is over.
@@ -435,16 +438,6 @@ impl Replica {
     /// The digest of the whole state. Equal digests mean equal state.
     pub fn digest(&self) -> Digest {
         self.cells.digest()
-    }
-
-    /// Drops log entries up to a position. Replicas that lack them will need a state transfer.
-    pub fn cut_log(&mut self, position: u64) {
-        self.log.cut(position);
-    }
-
-    /// Drops the oldest log entries until the rest takes at most `bytes_max`.
-    pub fn cut_log_to(&mut self, bytes_max: usize) {
-        self.log.cut_to(bytes_max);
     }
 
     /// Whether any counter has a reset baseline of a replica without increments above it.

@@ -5,8 +5,8 @@
 //! entries applied.
 
 use crate::delta::CellDelta;
+use crate::dot_counter_map::DotCounterMap;
 use crate::pending_removals::PendingRemovals;
-use crate::replica::log::DotCounterMap;
 use crate::store::CellStore;
 use crate::{Bundle, Cell, Dot, Entry, Signer};
 use chinwag_base::limits::MAP_FIELDS_MAX;

@@ -19,8 +19,9 @@
 //! so only ada can detect it. She refuses the entry at first, skips these dots ([`Replica::skip_to`]), and
 //! accepts it then.
 
+use super::Replica;
 use crate::transfer::{Slice, TransferContext};
-use crate::{Bundle, Dot, Entry, Part, Refusal, Replica};
+use crate::{Bundle, Dot, Entry, Part, Refusal};
 use chinwag_base::limits::{
     CLOCK_GAPS_MAX, COUNTER_AHEAD_MAX, GENERATIONS_MAX, PENDING_REMOVALS_MAX, STAGED_BYTES_MAX,
     STAGED_ENTRIES_MAX,
@@ -32,11 +33,11 @@ impl Replica {
     /// A dot beyond these limits needn't be requested from peers.
     pub fn can_accept(&self, dot: Dot) -> bool {
         self.can_add_generation(dot.replica)
-            && (self.clock().gaps_of(dot.replica) < CLOCK_GAPS_MAX || self.is_adjacent(dot))
+            && (self.clock.gaps_of(dot.replica) < CLOCK_GAPS_MAX || self.is_adjacent(dot))
     }
 
     /// Whether the limit on generations lets the clock cover writes of `writer`.
-    pub(crate) fn can_add_generation(&self, writer: ReplicaId) -> bool {
+    pub(super) fn can_add_generation(&self, writer: ReplicaId) -> bool {
         self.generations < GENERATIONS_MAX
             || self.clock.last(writer) > 0
             || self.cells.lease_index().is_present(writer)
@@ -53,15 +54,15 @@ impl Replica {
         self.missing(bundle).all(|entry| self.admit(entry).is_ok())
     }
 
-    pub(crate) fn admit(&self, entry: &Entry) -> Result<(), Refusal> {
+    pub(super) fn admit(&self, entry: &Entry) -> Result<(), Refusal> {
         entry.check()?;
-        if entry.dot.replica == self.me() {
+        if entry.dot.replica == self.me {
             return Err(Refusal::OwnReplicaId);
         }
         // Peers receive a write only once its commit has begun, and nothing is staged during a commit. So no
         // peer can have seen a write that the clock doesn't cover.
-        let seen = entry.highest_seen_counter(self.me());
-        if seen > 0 && seen > self.clock().last(self.me()) {
+        let seen = entry.highest_seen_counter(self.me);
+        if seen > 0 && seen > self.clock.last(self.me) {
             return Err(Refusal::FromOurFuture { counter: seen });
         }
         for (replica, counter) in entry.seen() {
@@ -75,8 +76,8 @@ impl Replica {
         self.check_gaps(entry.dot)?;
         self.check_pending_removals(entry)?;
         let weight = entry.weight();
-        if self.staging().entries().len() >= STAGED_ENTRIES_MAX
-            || self.staging().bytes() + weight > STAGED_BYTES_MAX
+        if self.staging.entries().len() >= STAGED_ENTRIES_MAX
+            || self.staging.bytes() + weight > STAGED_BYTES_MAX
         {
             return Err(Refusal::Busy);
         }
@@ -92,18 +93,18 @@ impl Replica {
 
     /// Checks the limit on gaps in the clock, assuming that each staged entry opens a gap.
     fn check_gaps(&self, dot: Dot) -> Result<(), Refusal> {
-        let gaps = self.clock().gaps_of(dot.replica) + self.staging().count_of(dot.replica);
+        let gaps = self.clock.gaps_of(dot.replica) + self.staging.count_of(dot.replica);
         if gaps >= CLOCK_GAPS_MAX && !self.is_adjacent(dot) { Err(Refusal::TooManyGaps) } else { Ok(()) }
     }
 
     /// Whether `counter` is implausibly far beyond the last known write of `replica`.
     /// Without this check, a malicious member could use up all of a writer's dots.
     fn is_too_far_ahead(&self, replica: ReplicaId, counter: u64) -> bool {
-        counter > COUNTER_AHEAD_MAX && counter - COUNTER_AHEAD_MAX > self.clock().last(replica)
+        counter > COUNTER_AHEAD_MAX && counter - COUNTER_AHEAD_MAX > self.clock.last(replica)
     }
 
     fn check_pending_removals(&self, entry: &Entry) -> Result<(), Refusal> {
-        let remembered = self.store().pending_removals().count() + self.staging().removed();
+        let remembered = self.cells.pending_removals().count() + self.staging.removed();
         if remembered + entry.removed.len() <= PENDING_REMOVALS_MAX {
             return Ok(());
         }
@@ -127,13 +128,13 @@ impl Replica {
         context: &TransferContext,
         is_current: impl Fn(ReplicaId) -> bool,
     ) -> Result<(), Refusal> {
-        let ours = self.clock().last(self.me());
+        let ours = self.clock.last(self.me);
         for (dot, _) in &context.pending_removals {
-            if dot.replica == self.me() && dot.counter > ours {
+            if dot.replica == self.me && dot.counter > ours {
                 return Err(Refusal::FromOurFuture { counter: dot.counter });
             }
         }
-        let theirs = context.clock.last(self.me());
+        let theirs = context.clock.last(self.me);
         if theirs > ours {
             return Err(Refusal::FromOurFuture { counter: theirs });
         }
@@ -151,9 +152,9 @@ impl Replica {
         if let Some((.., run)) = context.baselines.iter().find(|(.., baseline)| !baseline.is_possible()) {
             return Err(Refusal::RunImpossible { run: *run });
         }
-        let is_new = |(dot, key): &&(Dot, Key)| !self.store().pending_removals().contains(*dot, key);
+        let is_new = |(dot, key): &&(Dot, Key)| !self.cells.pending_removals().contains(*dot, key);
         let count = context.pending_removals.iter().filter(is_new).count();
-        if count > 0 && self.store().pending_removals().count() + count > 2 * PENDING_REMOVALS_MAX {
+        if count > 0 && self.cells.pending_removals().count() + count > 2 * PENDING_REMOVALS_MAX {
             return Err(Refusal::TooManyPendingRemovals { count });
         }
         // Reset baselines are stored in cells, so the memory limit bounds them.
@@ -166,10 +167,10 @@ impl Replica {
     /// The slice is invalid or exceeds the memory limit. Nothing has changed.
     pub fn admit_slice(&self, slice: &Slice) -> Result<(), Refusal> {
         slice.check()?;
-        let ours = self.clock().last(self.me());
+        let ours = self.clock.last(self.me);
         let dots = slice.cells.iter().flat_map(|(_, parts)| parts).map(Part::newest);
         for dot in dots {
-            if dot.replica == self.me() && dot.counter > ours {
+            if dot.replica == self.me && dot.counter > ours {
                 return Err(Refusal::FromOurFuture { counter: dot.counter });
             }
         }

@@ -32,7 +32,7 @@ impl Replica {
             }
         }
         // During a state transfer, cells may contain more than the clock covers.
-        if self.session.is_some() || !self.integrity().is_settled() {
+        if self.session.is_some() || !self.integrity.is_settled() {
             return;
         }
         for (key, cell) in self.cells.range(..) {

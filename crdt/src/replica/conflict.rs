@@ -7,7 +7,8 @@
 //! the next write or delete of the key. The store indexes the keys that hold either, so that finding them
 //! doesn't cost a scan. The index ignores leases; this module checks what readers see.
 
-use crate::{Kind, Replica, Sibling};
+use super::Replica;
+use crate::{Kind, Sibling};
 use chinwag_base::Key;
 
 /// The conflicting results of concurrent writes to a key or field.
@@ -24,7 +25,7 @@ impl Replica {
     /// Returns the conflict on `key`, or else on the nearest map that contains `key`, together with the
     /// conflicting key.
     pub fn conflict(&self, key: &Key) -> Option<(Key, Conflict)> {
-        let indexed = self.store().conflicts();
+        let indexed = self.cells.conflicts();
         if indexed.is_empty() {
             return None;
         }
@@ -41,7 +42,7 @@ impl Replica {
     /// The root keys after `after` that have a conflict, on the key itself or on a field, sorted.
     /// `after` needn't be a valid key.
     pub fn conflicts_after<'a>(&'a self, after: &'a str) -> impl Iterator<Item = Key> + 'a {
-        let indexed = self.store().conflicts();
+        let indexed = self.cells.conflicts();
         let keys = match after.parse::<Key>() {
             Ok(key) => indexed.range(key..),
             Err(_) => indexed.range::<Key, _>(..),
@@ -62,7 +63,7 @@ impl Replica {
         if kinds.len() > 1 {
             return Some(Conflict::Kinds(kinds));
         }
-        let crate::KeyContent::Register { siblings, .. } = self.store().shown(key).register.read()? else {
+        let crate::KeyContent::Register { siblings, .. } = self.cells.shown(key).register.read()? else {
             return None;
         };
         let values = Vec::from_iter(Sibling::distinct(&siblings).into_iter().cloned());

@@ -24,19 +24,19 @@ impl Replica {
 
     /// Whether a loss may affect what a read of this key or field returns.
     pub fn may_have_lost(&self, key: &Key) -> bool {
-        !self.integrity().may_read_all() && !self.is_set_since_loss(key)
+        !self.integrity.may_read_all() && !self.is_set_since_loss(key)
     }
 
     /// Whether this node has made the write `dot` since it noticed its last loss.
     pub fn is_written_since_loss(&self, dot: Dot) -> bool {
-        dot.replica.node == self.me().node && !self.loss().follows(dot)
+        dot.replica.node == self.me.node && !self.loss().follows(dot)
     }
 
     /// The writes that this replica has applied, and those that it knows to be replaced or deleted. An export
     /// of lost values leaves them all out.
     pub fn applied_or_removed(&self) -> Clock {
-        let mut clock = self.clock().clone();
-        for (dot, _) in self.store().pending_removals().to_vec() {
+        let mut clock = self.clock.clone();
+        for (dot, _) in self.cells.pending_removals().to_vec() {
             clock.insert(dot);
         }
         clock

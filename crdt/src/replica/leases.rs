@@ -40,7 +40,7 @@ impl Replica {
     /// value is hidden when its lease ends or its ephemeral writer stops being a live member, and shown again
     /// when the wall clock is set back or the writer returns.
     ///
-    /// No [`Change`] reports this, nor the removal of a hidden value, so a watcher must re-read these keys;
+    /// No `Change` reports this, nor the removal of a hidden value, so a watcher must re-read these keys;
     /// some may be unchanged. Each key comes with the contents that a watcher may have inferred from earlier
     /// changes: the cell before each entry that removed values of another kind,
     /// and the stored cell including hidden values.
@@ -75,8 +75,8 @@ impl Replica {
     /// concurrently lasts as long as the longest of its writes; a lease with an end counts as longer than one
     /// that is bound to a process.
     pub fn expiries(&self, key: &Key) -> Vec<Expiry> {
-        let lease_index = self.store().lease_index();
-        let cells = std::iter::once((key, self.store().cell(key))).chain(self.store().beneath(key));
+        let lease_index = self.cells.lease_index();
+        let cells = std::iter::once((key, self.cells.cell(key))).chain(self.cells.beneath(key));
         cells
             .flat_map(|(key, cell)| expiry::of_cell(key, &lease_index.shown(key, cell), lease_index))
             .collect()
@@ -84,32 +84,32 @@ impl Replica {
 
     /// The ages of the leases, to be stored for the next process.
     pub fn lease_ages(&self) -> LeaseAges {
-        self.store().lease_index().ages()
+        self.cells.lease_index().ages()
     }
 
     /// The visible content of one cell, without the fields beneath it, and whether the cell also has values
     /// whose lease is over.
     pub fn visible_cell(&self, key: &Key) -> (Option<KeyContent>, bool) {
-        let shown = self.store().shown(key);
+        let shown = self.cells.shown(key);
         // The cell is copied only if values had to be hidden.
         (shown.read(), matches!(shown, Cow::Owned(_)))
     }
 
     /// The digest of one cell, including values that are hidden because their lease is over.
     pub fn cell_digest(&self, key: &Key) -> Digest {
-        self.store().cell(key).sum
+        self.cells.cell(key).sum
     }
 
     /// Whether `entry` deletes only values that have expired. An entry doesn't say why it deletes.
-    pub(crate) fn removes_only_expired(&self, entry: &Entry) -> bool {
+    pub(super) fn removes_only_expired(&self, entry: &Entry) -> bool {
         if !matches!(entry.effect, Effect::Delete) {
             return false;
         }
-        let cell = self.store().cell(&entry.key);
+        let cell = self.cells.cell(&entry.key);
         let is_over = |(dot, lease): &(Dot, Lease)| {
             // The deleter's clock counts too, because this replica's may be behind.
             matches!(lease, Lease::Until { unix_ms, .. } if *unix_ms <= entry.hlc.millis())
-                || self.store().lease_index().is_lease_over(*dot, *lease)
+                || self.cells.lease_index().is_lease_over(*dot, *lease)
         };
         let expired = cell.leases().filter(|(dot, _)| entry.removed.contains(*dot)).filter(is_over).count();
         expired > 0 && expired == entry.removed.iter().count()
@@ -117,21 +117,21 @@ impl Replica {
 
     /// When the next lease ends by the wall clock.
     pub fn next_expiry(&self) -> Option<WallTime> {
-        self.store().lease_index().next_expiry()
+        self.cells.lease_index().next_expiry()
     }
 
     /// When the ttl of the next lease elapses.
     pub fn next_due(&self) -> Option<Uptime> {
-        self.store().lease_index().next_due()
+        self.cells.lease_index().next_due()
     }
 
     /// Writes whose ttl has elapsed, each with its key and the time since then; the oldest first.
     pub fn expired(&self) -> impl Iterator<Item = (&Key, Dot, Duration)> {
-        self.store().lease_index().expired()
+        self.cells.lease_index().expired()
     }
 
     /// Writes with ephemeral leases, sorted by writer.
     pub fn ephemeral_leases(&self) -> impl Iterator<Item = (&Key, Dot)> {
-        self.store().lease_index().ephemeral_leases()
+        self.cells.lease_index().ephemeral_leases()
     }
 }

@@ -4,9 +4,10 @@
 //! `user` with the fields `name` and `age` is two cells, but [`Replica::keys`] lists `user` once. A value
 //! whose [lease](crate::lease) is over is hidden.
 
+use super::Replica;
 use crate::types::map;
 use crate::types::set::Set;
-use crate::{Cell, Dot, KeyContent, Kind, Replica, Sibling};
+use crate::{Cell, Dot, KeyContent, Kind, Sibling};
 use chinwag_base::{Digest, Key, ReservedPrefix, Value};
 use std::borrow::Cow;
 use std::ops::{Add as _, Bound};
@@ -21,8 +22,8 @@ impl Replica {
 
     /// The visible kinds of a key: one, several in conflict, or none.
     pub fn kinds(&self, key: &Key) -> Vec<Kind> {
-        let mut kinds: Vec<Kind> = self.store().shown(key).kinds().collect();
-        if self.store().beneath(key).any(|(key, cell)| self.shows(key, cell)) {
+        let mut kinds: Vec<Kind> = self.cells.shown(key).kinds().collect();
+        if self.cells.beneath(key).any(|(key, cell)| self.shows(key, cell)) {
             kinds.push(Kind::Map);
         }
         kinds
@@ -31,8 +32,8 @@ impl Replica {
     /// Identifies the visible content of a key by a digest; `None` if there is none.
     /// Equal content has equal versions on all replicas, and every change changes the version.
     pub fn version(&self, key: &Key) -> Option<Digest> {
-        let cells = std::iter::once((key, self.store().cell(key))).chain(self.store().beneath(key));
-        let version = |(key, cell)| match self.store().lease_index().shown(key, cell) {
+        let cells = std::iter::once((key, self.cells.cell(key))).chain(self.cells.beneath(key));
+        let version = |(key, cell)| match self.cells.lease_index().shown(key, cell) {
             Cow::Borrowed(stored) => stored.is_live().then_some(stored.sum),
             // The stored digest includes the values that a lease hides, so it is computed again without them.
             Cow::Owned(copy) => copy.is_live().then(|| copy.digest(key)),
@@ -43,18 +44,18 @@ impl Replica {
     /// The dots of the writes whose values a key and its fields contain.
     /// For a counter, the last write of each replica.
     pub fn writes_in<'a>(&'a self, key: &'a Key) -> impl Iterator<Item = Dot> + 'a {
-        let cells = std::iter::once((key, self.store().cell(key))).chain(self.store().beneath(key));
+        let cells = std::iter::once((key, self.cells.cell(key))).chain(self.cells.beneath(key));
         cells.flat_map(|(_, cell)| cell.parts()).map(|part| part.newest())
     }
 
     /// Whether the set under a key has an element.
     pub fn contains(&self, key: &Key, element: &Value) -> bool {
-        self.store().shown(key).set().is_some_and(|set| set.contains(element))
+        self.cells.shown(key).set().is_some_and(|set| set.contains(element))
     }
 
     /// Number of elements in a key's set; 0 if there is no set.
     pub fn set_len(&self, key: &Key) -> usize {
-        self.store().shown(key).set().map_or(0, Set::len)
+        self.cells.shown(key).set().map_or(0, Set::len)
     }
 
     /// The keys with visible content, sorted, without fields.
@@ -77,7 +78,7 @@ impl Replica {
     pub fn keys_before(&self, key: &Key) -> impl Iterator<Item = Key> + use<'_> {
         let previous = move |key: &Key| {
             // A new search for each key skips the other fields of a map.
-            let found = self.store().range(..key.root()).rfind(|(key, cell)| self.shows(key, cell));
+            let found = self.cells.range(..key.root()).rfind(|(key, cell)| self.shows(key, cell));
             found.map(|(key, _)| key.root())
         };
         std::iter::successors(previous(key), previous)
@@ -101,7 +102,7 @@ impl Replica {
         &'a self,
         prefix: &'a str,
     ) -> impl Iterator<Item = (&'a Key, Vec<Sibling>)> + 'a {
-        let cells = prefix.parse::<Key>().ok().into_iter().flat_map(move |from| self.store().range(from..));
+        let cells = prefix.parse::<Key>().ok().into_iter().flat_map(move |from| self.cells.range(from..));
         cells
             .take_while(move |(key, _)| key.as_str().starts_with(prefix))
             .filter(|(_, cell)| cell.register.is_live())
@@ -110,21 +111,21 @@ impl Replica {
 
     /// The root keys with visible content from a bound on, as long as they start with `prefix`.
     fn roots<'a>(&'a self, from: Bound<Key>, prefix: &'a str) -> impl Iterator<Item = Key> + 'a {
-        let mut cells = self.store().range((from, Bound::Unbounded)).peekable();
+        let mut cells = self.cells.range((from, Bound::Unbounded)).peekable();
         std::iter::from_fn(move || {
             let mut matching = cells.by_ref().take_while(|(key, _)| key.as_str().starts_with(prefix));
             let (key, _) = matching.find(|(key, cell)| self.shows(key, cell))?;
             let root = key.root();
             // One search skips the other fields of a map.
             if cells.peek().is_some_and(|(next, _)| next.is_beneath(&root)) {
-                cells = self.store().range(root.bound_after_root_fields()..).peekable();
+                cells = self.cells.range(root.bound_after_root_fields()..).peekable();
             }
             Some(root)
         })
     }
 
     fn shows(&self, key: &Key, cell: &Cell) -> bool {
-        self.store().lease_index().shown(key, cell).is_live()
+        self.cells.lease_index().shown(key, cell).is_live()
     }
 }
 

@@ -30,7 +30,7 @@ impl Replica {
 
     fn checkpoint_with(&self, cells: Vec<(Key, Vec<Part>)>) -> Checkpoint {
         Checkpoint {
-            position: self.log.last(),
+            position: self.position(),
             clock: self.clock.clone(),
             session: self.session.clone(),
             unsettled: !self.integrity.is_settled(),
@@ -85,8 +85,8 @@ impl Replica {
             return false;
         }
         self.log.begin_before(position);
-        if position > self.log.last() + 1 {
-            self.replay(self.log.last() + 1, Row::Lost);
+        if position > self.position() + 1 {
+            self.replay(self.position() + 1, Row::Lost);
             self.log.skip_to(position);
         }
         match row {

@@ -8,10 +8,11 @@
 //! have determined the differing ones ([`CellId`], [`crate::sketch`]). Either starts with a context: the
 //! clock, pending removals and counter reset baselines that belong to the cells.
 
+use super::Replica;
+use crate::Part;
 use crate::index::{CellId, id_of};
 use crate::sketch::Sketch;
 use crate::transfer::{CELL_HEAD_BYTES, Cursor, Extent, Slice, TransferContext, keys_after};
-use crate::{Part, Replica};
 use chinwag_base::Key;
 use chinwag_base::limits::SLICE_CELLS_MAX;
 use std::collections::{BTreeMap, BTreeSet};
@@ -23,7 +24,7 @@ impl Replica {
         let mut context = self.transfer_context_by_key();
         context
             .baselines
-            .retain(|(_, replica, baseline)| !self.clock().covers_increment_run(*replica, *baseline));
+            .retain(|(_, replica, baseline)| !self.clock.covers_increment_run(*replica, *baseline));
         context
     }
 
@@ -32,15 +33,15 @@ impl Replica {
     /// affect a cell's id.
     pub fn transfer_context_by_key(&self) -> TransferContext {
         let baselines = self
-            .store()
+            .cells
             .baselines_without_run()
             .map(|(key, replica, baseline)| (key.clone(), replica, baseline));
-        let pending_removals = self.store().pending_removals().to_vec();
-        TransferContext { clock: self.clock().clone(), pending_removals, baselines: baselines.collect() }
+        let pending_removals = self.cells.pending_removals().to_vec();
+        TransferContext { clock: self.clock.clone(), pending_removals, baselines: baselines.collect() }
     }
 
     pub fn cells(&self) -> usize {
-        self.store().len()
+        self.cells.len()
     }
 
     /// Returns the next slice of the state after the position `after`: at most `bytes_max` bytes,
@@ -50,7 +51,7 @@ impl Replica {
         let mut cells: Vec<(Key, Vec<Part>)> = Vec::new();
         let mut remaining = bytes_max;
         let mut is_all = true;
-        for (key, cell) in self.store().range(keys_after(after)) {
+        for (key, cell) in self.cells.range(keys_after(after)) {
             let head = CELL_HEAD_BYTES + key.as_str().len();
             if cells.len() >= SLICE_CELLS_MAX || (!cells.is_empty() && head > remaining) {
                 is_all = false;
@@ -100,7 +101,7 @@ impl Replica {
         let mut left = Vec::new();
         let mut remaining = bytes_max;
         for key in keys {
-            let parts: Vec<Part> = self.store().parts_of(key).collect();
+            let parts: Vec<Part> = self.cells.parts_of(key).collect();
             let weight = CELL_HEAD_BYTES + key.as_str().len() + parts.iter().map(Part::weight).sum::<usize>();
             if weight > remaining || cells.len() >= SLICE_CELLS_MAX {
                 left.push(key.clone());
@@ -114,7 +115,7 @@ impl Replica {
 
     /// The sketch of the ids of all live cells.
     pub fn sketch(&self) -> &Sketch {
-        self.store().sketch()
+        self.cells.sketch()
     }
 
     /// The keys of the cells that have or recently had these ids, and whether every id was found.
@@ -122,12 +123,12 @@ impl Replica {
     pub fn keys_of(&self, ids: &BTreeSet<CellId>) -> (BTreeSet<Key>, bool) {
         let mut found: BTreeMap<CellId, &Key> = BTreeMap::new();
         // A cell may have changed since the peer learned its id.
-        for (id, key) in self.store().index().former_ids() {
+        for (id, key) in self.cells.index().former_ids() {
             if ids.contains(&id) {
                 found.insert(id, key);
             }
         }
-        for (key, cell) in self.store().range(..) {
+        for (key, cell) in self.cells.range(..) {
             if let Some(id) = id_of(cell.sum)
                 && ids.contains(&id)
             {
