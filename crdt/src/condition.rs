@@ -1,8 +1,7 @@
 //! Conditional writes: compare and set.
 //!
 //! For example, two clients of one daemon both set `owner` with [`Condition::Absent`]. The second is refused,
-//! and learns the [`ActualContent`]. A write is *staged* while it waits for the disk, and `subtree.rs` has
-//! the check.
+//! and learns the [`ActualContent`]. A write is *staged* while it waits for the disk.
 //!
 //! A condition is evaluated when its write is staged, against the cell including everything staged before.
 //! So of two writes with the same condition in one commit, one succeeds and the other is refused.
@@ -11,9 +10,11 @@
 //! true, and both writes stand, as concurrent values. A stronger guarantee would need a quorum, and a
 //! minority couldn't write.
 
-use chinwag_base::{Digest, Value};
+use crate::{Cell, KeyContent, Kind, OpError, Sibling};
+use chinwag_base::{Digest, Key, Value};
 use serde::{Deserialize, Serialize};
 use std::fmt;
+use std::ops::Add as _;
 
 /// The condition that a key must satisfy.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -46,6 +47,46 @@ pub enum ActualContent {
     Conflict,
 }
 
+impl Condition {
+    /// Checks the condition against a key's content.
+    ///
+    /// # Errors
+    /// [`OpError::Unmet`], with the actual content.
+    pub(crate) fn check(&self, key: &Key, subtree: &Subtree) -> Result<(), OpError> {
+        let holds = match self {
+            Condition::Absent => subtree.kinds().is_empty(),
+            Condition::Value(value) => {
+                let stored = subtree.cell.register.stored();
+                subtree.kinds() == [Kind::Register] && stored.iter().all(|it| it.value == *value)
+            }
+            Condition::Version(version) => subtree.version(key) == Some(*version),
+        };
+        if holds {
+            return Ok(());
+        }
+        Err(OpError::Unmet { key: key.clone(), found: subtree.found(), version: subtree.version(key) })
+    }
+}
+
+impl ActualContent {
+    fn in_cell(cell: &Cell) -> Self {
+        let mut kinds = cell.kinds();
+        match (kinds.next(), kinds.next()) {
+            (None, _) => ActualContent::Nothing,
+            (Some(Kind::Set), None) => ActualContent::Set(cell.set().map_or(0, |set| set.len())),
+            (Some(_), None) => match cell.read() {
+                Some(KeyContent::Register { siblings, .. }) => {
+                    ActualContent::Register(Sibling::distinct(&siblings).len())
+                }
+                Some(KeyContent::Counter(_)) => ActualContent::Counter,
+                Some(KeyContent::Flag) => ActualContent::Flag,
+                _ => ActualContent::Nothing,
+            },
+            (Some(_), Some(_)) => ActualContent::Conflict,
+        }
+    }
+}
+
 impl fmt::Display for ActualContent {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -63,11 +104,52 @@ impl fmt::Display for ActualContent {
     }
 }
 
+/// The content of a key including everything staged, as readers will see it.
+///
+/// Each field of a map is a cell of its own, so a key's own cell can't decide a condition. For example, if
+/// `user` has the field `name`, its own cell is empty, but "`user` is absent" must be false.
+pub(crate) struct Subtree {
+    cell: Cell,
+    /// The visible cells of the key's fields.
+    beneath: Vec<(Key, Cell)>,
+}
+
+impl Subtree {
+    pub(crate) fn new(cell: Cell, beneath: Vec<(Key, Cell)>) -> Self {
+        Subtree { cell, beneath }
+    }
+
+    fn kinds(&self) -> Vec<Kind> {
+        let mut kinds: Vec<Kind> = self.cell.kinds().collect();
+        if !self.beneath.is_empty() {
+            kinds.push(Kind::Map);
+        }
+        kinds
+    }
+
+    /// The sum of the digests of the live cells, as in [`Replica::version`](crate::Replica::version).
+    fn version(&self, key: &Key) -> Option<Digest> {
+        let cells =
+            std::iter::once((key, &self.cell)).chain(self.beneath.iter().map(|(key, cell)| (key, cell)));
+        cells.filter(|(_, cell)| cell.is_live()).map(|(key, cell)| cell.digest(key)).reduce(Digest::add)
+    }
+
+    fn found(&self) -> ActualContent {
+        if self.beneath.is_empty() {
+            ActualContent::in_cell(&self.cell)
+        } else if self.cell.is_live() {
+            ActualContent::Conflict
+        } else {
+            ActualContent::Map(self.beneath.len())
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::Op;
     use crate::tests::world::{World, add, increment, key, set, value};
-    use crate::{KeyContent, Op, OpError};
 
     fn with_condition(condition: Condition, op: Op) -> Op {
         Op::If { condition, op: Box::new(op) }

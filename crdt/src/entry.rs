@@ -99,34 +99,6 @@ impl Effect {
     }
 }
 
-impl LeasedContent {
-    /// The content of an effect that can be leased; `None` for counter updates and removals.
-    pub(crate) fn of(effect: &Effect) -> Option<Self> {
-        match effect {
-            Effect::Set { value } => Some(LeasedContent::Value(value.clone())),
-            Effect::Add { element } => Some(LeasedContent::Element(element.clone())),
-            Effect::Enable => Some(LeasedContent::Flag),
-            _ => None,
-        }
-    }
-
-    /// The effect that writes this content without a lease.
-    pub fn effect(&self) -> Effect {
-        match self {
-            LeasedContent::Value(value) => Effect::Set { value: value.clone() },
-            LeasedContent::Element(element) => Effect::Add { element: element.clone() },
-            LeasedContent::Flag => Effect::Enable,
-        }
-    }
-
-    pub(crate) fn bytes(&self) -> usize {
-        match self {
-            LeasedContent::Value(value) | LeasedContent::Element(value) => value.as_bytes().len(),
-            LeasedContent::Flag => 0,
-        }
-    }
-}
-
 impl IncrementRun {
     /// Whether the run is valid: `1 <= start <= last`.
     pub(crate) fn is_possible(&self) -> bool {

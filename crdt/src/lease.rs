@@ -14,7 +14,7 @@
 //!
 //! A lease has an end, by its writer's wall clock, and a ttl. Any wall clock may be wrong by months, so the
 //! end only hides the dot, which is shown again if the clock is set back. Each replica also measures the ttl
-//! from the lease's arrival, in its [`Uptime`]. Once that has passed the lease is
+//! from the lease's arrival, in its [`Uptime`](chinwag_base::Uptime). Once that has passed the lease is
 //! *elapsed*: its dot is hidden whatever the end says, and may be deleted.
 //! [`LeaseAges`] carries the measurement over a restart.
 //!
@@ -33,8 +33,8 @@ pub use index::LeaseAges;
 pub(crate) use index::LeaseIndex;
 pub(crate) use store::Leases;
 
-use crate::{Dot, Dots};
-use chinwag_base::{Uptime, Value};
+use crate::{Dot, Dots, Effect};
+use chinwag_base::Value;
 use serde::{Deserialize, Serialize};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -66,28 +66,40 @@ pub enum LeasedContent {
     Flag,
 }
 
+impl LeasedContent {
+    /// The content of an effect that can be leased; `None` for counter updates and removals.
+    pub(crate) fn of(effect: &Effect) -> Option<Self> {
+        match effect {
+            Effect::Set { value } => Some(LeasedContent::Value(value.clone())),
+            Effect::Add { element } => Some(LeasedContent::Element(element.clone())),
+            Effect::Enable => Some(LeasedContent::Flag),
+            _ => None,
+        }
+    }
+
+    /// The effect that writes this content without a lease.
+    pub fn effect(&self) -> Effect {
+        match self {
+            LeasedContent::Value(value) => Effect::Set { value: value.clone() },
+            LeasedContent::Element(element) => Effect::Add { element: element.clone() },
+            LeasedContent::Flag => Effect::Enable,
+        }
+    }
+
+    pub(crate) fn bytes(&self) -> usize {
+        match self {
+            LeasedContent::Value(value) | LeasedContent::Element(value) => value.as_bytes().len(),
+            LeasedContent::Flag => 0,
+        }
+    }
+}
+
 /// A lease that was added to a cell or removed from it.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct LeaseChange {
     pub(crate) dot: Dot,
     pub(crate) lease: Lease,
     pub(crate) is_added: bool,
-}
-
-/// The two deadlines of a lease on this replica: its writer's wall-clock time,
-/// and its ttl counted from arrival.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct LeaseExpiry {
-    /// The lease's end in milliseconds since 1970, by the writer's wall clock.
-    until: u64,
-    arrived: Uptime,
-    ttl_ms: u64,
-}
-
-impl LeaseExpiry {
-    fn due(&self) -> Uptime {
-        self.arrived.plus_ms(self.ttl_ms)
-    }
 }
 
 /// Maximum number of dots with an expired lease that one write removes, so that its entry stays within the

@@ -94,7 +94,6 @@ mod preview;
 mod read;
 mod staging;
 mod store;
-mod subtree;
 mod types;
 
 pub mod audit;

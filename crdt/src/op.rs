@@ -7,10 +7,9 @@
 
 mod error;
 
-pub use crate::types::Kind;
 pub use error::OpError;
 
-use crate::{Cell, Condition, Dot, Dots, Effect, LeaseDuration};
+use crate::{Cell, Condition, Dot, Dots, Effect, Kind, LeaseDuration};
 use chinwag_base::limits::{ELEMENT_BYTES_MAX, RESTORED_VALUES_MAX, SET_ELEMENTS_MAX};
 use chinwag_base::{Key, Value};
 use serde::{Deserialize, Serialize};

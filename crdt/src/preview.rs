@@ -8,11 +8,11 @@
 //! its own *beneath* the map's key. A write also removes the values whose [lease](crate::lease) is over,
 //! which could otherwise reappear beside it.
 
+use crate::condition::Subtree;
 use crate::lease::cap_lease_expired_dots;
 use crate::op::{Plan, plan_delete};
 use crate::staging::Staging;
 use crate::store::CellStore;
-use crate::subtree::Subtree;
 use crate::{Cell, Dot, Dots, Effect, Hlc, Kind, Lease, LeaseDuration, LeasedContent, Op, OpError, Outcome};
 use chinwag_base::Key;
 use chinwag_base::limits::{BATCH_OPS_MAX, MAP_FIELDS_MAX, SET_ELEMENTS_MAX};

@@ -12,7 +12,7 @@ mod ages;
 
 pub use ages::LeaseAges;
 
-use super::{Lease, LeaseChange, LeaseExpiry};
+use super::{Lease, LeaseChange};
 use crate::{Cell, Dot, Dots, KeyContent};
 use chinwag_base::{Generation, Key, NodeId, ReplicaId, Uptime, WallTime};
 use std::borrow::Cow;
@@ -42,6 +42,22 @@ pub(crate) struct LeaseIndex {
     /// Keys whose values a lease may have hidden from readers or shown again, which no `Change` reports.
     /// Each has the cell's contents from before any entry that removed hidden values.
     hidden_or_shown: BTreeMap<Key, Vec<KeyContent>>,
+}
+
+/// The two deadlines of a lease on this replica: its writer's wall-clock time,
+/// and its ttl counted from arrival.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct LeaseExpiry {
+    /// The lease's end in milliseconds since 1970, by the writer's wall clock.
+    until: u64,
+    arrived: Uptime,
+    ttl_ms: u64,
+}
+
+impl LeaseExpiry {
+    fn due(&self) -> Uptime {
+        self.arrived.plus_ms(self.ttl_ms)
+    }
 }
 
 /// Tolerated jitter of the wall clock. A backward step up to this size is ignored,

@@ -4,9 +4,10 @@
 //! them, and reports each change in a [`CellDelta`]. The [`LeaseIndex`](crate::lease::LeaseIndex) takes these
 //! reports, and decides which leases are over. [`crate::lease`] explains the rules.
 
+use super::index::LeaseExpiry;
+use super::{Lease, LeaseChange};
 use crate::Dot;
 use crate::delta::{CellDelta, TermBuilder};
-use crate::lease::{Lease, LeaseChange, LeaseExpiry};
 use chinwag_base::{Digest, Key};
 use std::collections::BTreeMap;
 
