@@ -117,7 +117,6 @@ mod placement;
 mod quorum;
 mod receptions;
 mod record;
-mod scrub_progress;
 mod space;
 
 pub use cell::{CausalContext, Cell, CellError, Edit};
@@ -135,14 +134,13 @@ pub use message::{
     GetResult, HandoffProgress, HandoffQuery, HandoffReport, Message, OfferedRecords, PutResult, Refusal,
     RpcId, Text, Want,
 };
-pub use owner::{Ages, PutError, Store, Usage};
+pub use owner::{Ages, PutError, ScrubProgress, Store, Usage};
 pub use pinned_blob::PinnedBlob;
 pub use pins::{CollectionMode, PinState, PinStates, Pins};
 pub use placement::OWNERS_DEFAULT;
 pub use quorum::Quorum;
 pub use receptions::Reception;
 pub use record::{Content, Record, RecordError, RecordKey, ValidRecord};
-pub use scrub_progress::ScrubProgress;
 pub use space::{BlobDisk, Space};
 
 #[cfg(test)]

@@ -21,6 +21,7 @@ mod window;
 
 pub(crate) use commit::{Completion, PutSource};
 pub use expiry::Ages;
+pub use scrub::ScrubProgress;
 pub(crate) use store::DigestChange;
 pub use store::{PutError, Store, Usage};
 
@@ -34,7 +35,6 @@ use crate::members::Members;
 use crate::message::{GetResult, Message, PutResult, Refusal, RpcId, Text, Want};
 use crate::pins::{CollectionMode, PinState, PinStates};
 use crate::record::{Record, RecordError, RecordKey, ValidRecord};
-use crate::scrub_progress::ScrubProgress;
 use crate::space::BlobDisk;
 
 use chinwag_base::{Blob, BlobHash, DiskError, Moment, NodeId, Uptime};
