@@ -269,6 +269,7 @@ impl Cell {
         let counter = &mut self.other_kinds_mut().counter;
         let was_live = counter.is_live();
         let before = counter.total();
+
         let is_reset = match &entry.effect {
             Effect::Count { run } => {
                 counter.join_run(entry.dot.replica, *run, delta);
@@ -282,9 +283,11 @@ impl Cell {
             }
             _ => false,
         };
+
         let is_live = counter.is_live();
         let total = counter.total();
         self.shrink();
+
         if was_live == is_live && before == total {
             ChangeKind::NoEffect
         } else if is_reset {

@@ -217,6 +217,7 @@ impl Clock {
         if Arc::ptr_eq(&self.nodes, &other.nodes) {
             return;
         }
+
         let mut new = GenerationsByNode::new();
         for (node, theirs) in &*other.nodes {
             let Ok(at) = search_node(&self.nodes, *node) else {
@@ -230,6 +231,7 @@ impl Clock {
                 merge_generations(Arc::make_mut(&mut nodes[at].1), theirs);
             }
         }
+
         if !new.is_empty() {
             let nodes = Arc::make_mut(&mut self.nodes);
             nodes.append(&mut new);

@@ -51,6 +51,7 @@ impl Dots {
             }
             DotsStorage::Groups(groups) => groups,
         };
+
         // Dots usually come in ascending order, so the end is tried before a search, here and for the
         // counter.
         let at = match groups.last() {
@@ -65,6 +66,7 @@ impl Dots {
                 return true;
             }
         };
+
         if counters.last().is_some_and(|last| *last < dot.counter) {
             counters.push(dot.counter);
             return true;

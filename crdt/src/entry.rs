@@ -220,12 +220,14 @@ impl Entry {
         if self.removed.contains(self.dot) {
             return Err(Refusal::RemovesItself);
         }
+
         if self.removed.largest_group() > REMOVED_DOTS_MAX {
             return Err(Refusal::RemovesTooMany { count: self.removed.largest_group() });
         }
         if self.weight() > ENTRY_BYTES_MAX {
             return Err(Refusal::TooLarge { bytes: self.weight() });
         }
+
         match &self.effect {
             Effect::Count { run } if !run.is_possible() || run.last != self.dot.counter => {
                 Err(Refusal::RunImpossible { run: *run })

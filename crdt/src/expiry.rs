@@ -28,12 +28,14 @@ pub(crate) fn of_cell(key: &Key, cell: &Cell, lease_index: &LeaseIndex) -> Vec<E
     if leases.is_empty() {
         return Vec::new();
     }
+
     let shown = cell.register.winner().map(|winner| &winner.value);
     let values = cell.register.stored().iter().filter(|stored| Some(&stored.value) == shown);
     let values = values.map(|stored| ((Kind::Register, None), stored.dot()));
     let elements = cell.set().into_iter().flat_map(|set| set.iter());
     let elements = elements.map(|(dot, element)| ((Kind::Set, Some(element)), dot));
     let flags = cell.flag_dots().map(|dot| ((Kind::Flag, None), dot));
+
     // After concurrent writes a value, an element or a flag has several dots, and lasts until the last of
     // them ends.
     let mut longest: BTreeMap<(Kind, Option<&Value>), Option<Lease>> = BTreeMap::new();
@@ -42,6 +44,7 @@ pub(crate) fn of_cell(key: &Key, cell: &Cell, lease_index: &LeaseIndex) -> Vec<E
         let so_far = longest.entry(part).or_insert(lease);
         *so_far = longer_lease(*so_far, lease);
     }
+
     let mut expiries = Vec::new();
     for ((kind, element), lease) in longest {
         if let Some(lease) = lease {

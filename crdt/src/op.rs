@@ -150,6 +150,7 @@ impl Op {
         if !is_concurrent && let Some(wanted) = op.kind() {
             expect_kind(op.key(), cell, wanted)?;
         }
+
         match op {
             Op::Set { key, .. } if is_concurrent && cell.register.stored().len() >= RESTORED_VALUES_MAX => {
                 Err(OpError::RegisterFull { key: key.clone() })

@@ -59,11 +59,13 @@ impl<'a> Preview<'a> {
         for condition in conditions {
             condition.check(key, &self.subtree(key))?;
         }
+
         if let Op::Delete { kind, .. } = bare
             && term.is_none()
         {
             return Ok((self.plan_delete(key, *kind)?, Outcome::Done));
         }
+
         // Only a delete has no kind, and it gets here only with a lease.
         let Some(wanted) = bare.kind() else { return Err(OpError::NotLeasable { key: key.clone() }) };
         let beneath = self.keys_beneath(key);
@@ -78,6 +80,7 @@ impl<'a> Preview<'a> {
         if let Some(term) = term {
             effect = with_lease(key, &effect, term, now)?;
         }
+
         removed.extend(self.conflicting_lease_expired_dots(bare).iter());
         let mut plans = vec![(key.clone(), (effect, removed))];
         plans.extend(self.plan_lease_expired_removals(key, beneath));
@@ -167,6 +170,7 @@ impl<'a> Preview<'a> {
         if is_map {
             kinds.push(Kind::Map);
         }
+
         let kind = match (kind, kinds.as_slice()) {
             (_, []) => return Err(OpError::NoSuchKey { key: key.clone() }),
             (Some(kind), kinds) if kinds.contains(&kind) => kind,
@@ -174,6 +178,7 @@ impl<'a> Preview<'a> {
             (None, [kind]) => *kind,
             (None, _) => return Err(OpError::Conflict { key: key.clone(), kinds }),
         };
+
         let mut plans = Vec::new();
         let targets = if kind == Kind::Map { beneath } else { BTreeSet::from([key.clone()]) };
         for target in targets {
@@ -186,6 +191,7 @@ impl<'a> Preview<'a> {
                 plans.push((target.clone(), (effect, removed)));
             }
         }
+
         if plans.len() > BATCH_OPS_MAX {
             return Err(OpError::TooManyFields { key: key.clone(), len: plans.len() });
         }

@@ -241,26 +241,35 @@ impl Replica {
         if effect.protocol() > self.common_protocol.max(self.protocol_min) {
             return Err(OpError::NeedsUpgrade);
         }
+
         let dot = Dot::new(self.me, self.next);
         let mut entry = Entry { dot, hlc: Hlc::ZERO, key, effect, removed };
+        self.check_room_for_own(&entry, bytes_before)?;
+
+        entry.hlc = self.hlc.tick(wall);
+        self.next += 1;
+        self.staging.push_own(Arc::new(entry));
+        Ok(dot)
+    }
+
+    /// Checks an entry of this replica against the limits on an entry, on a commit and on the state.
+    fn check_room_for_own(&self, entry: &Entry, bytes_before: usize) -> Result<(), OpError> {
         let weight = entry.weight();
         if weight > ENTRY_BYTES_MAX {
-            return Err(OpError::EntryTooLarge { key: entry.key, bytes: weight });
+            return Err(OpError::EntryTooLarge { key: entry.key.clone(), bytes: weight });
         }
         if self.staging.bytes() + weight > STAGED_BYTES_MAX {
             // A batch that exceeds the limit alone will never fit. Any other may fit after the next commit.
             return Err(if bytes_before == 0 { OpError::BatchTooLarge } else { OpError::Busy });
         }
+
         let bytes = self.cells.bytes() + self.staging.bytes() + weight;
         // A full replica must still accept deletes, because only they can make room.
         let max = if entry.only_removes() { self.bytes_max.saturating_mul(2) } else { self.bytes_max };
         if bytes > max {
             return Err(OpError::StateFull { bytes: self.cells.bytes(), max: self.bytes_max });
         }
-        entry.hlc = self.hlc.tick(wall);
-        self.next += 1;
-        self.staging.push_own(Arc::new(entry));
-        Ok(dot)
+        Ok(())
     }
 
     /// Stages the deletion of a leased write whose ttl has elapsed or whose writer's generation has ended.
@@ -290,6 +299,7 @@ impl Replica {
         {
             return Staged::InTransfer;
         }
+
         let before = self.staging.entries().len();
         for entry in bundle.entries() {
             if self.is_known(entry.dot) {
@@ -301,10 +311,12 @@ impl Replica {
             }
             self.staging.push(entry.clone());
         }
+
         let new = &self.staging.entries()[before..];
         if new.is_empty() {
             return Staged::Duplicate;
         }
+
         for entry in new {
             self.hlc.observe(entry.hlc, wall);
         }
@@ -380,18 +392,21 @@ impl Replica {
             local: entry.dot.replica == self.me,
             ..Change::new(entry.key.clone(), ChangeKind::NoEffect)
         };
+
         let Some(is_first) = self.clock.cover(entry.dot) else { return change };
         self.generations += usize::from(is_first);
         self.protocol_min = self.protocol_min.max(entry.effect.protocol());
         if entry.dot.replica == self.me {
             self.next = self.next.max(entry.dot.counter.saturating_add(1));
         }
+
         // Entries may arrive in any order. One that removes this entry may have come first, and this one may
         // remove entries that are yet to come (`pending_removals.rs`).
         let is_removed = self.cells.take_pending_removals(entry.dot).contains(&entry.key);
         for dot in entry.removed.iter() {
             self.cells.add_pending_removal(&self.clock, &entry.key, dot);
         }
+
         change.is_expiry = self.removes_only_expired(entry);
         self.cells.alter(&entry.key, |cell, delta| {
             change.replaced = cell.unleased_siblings(|dot| entry.removed.contains(dot));
@@ -399,6 +414,7 @@ impl Replica {
             change.siblings = cell.siblings_after(&change.what);
             change.kinds = cell.kinds().collect();
         });
+
         if self.cells.has_live_field(&entry.key) {
             change.kinds.push(Kind::Map);
         }

@@ -136,6 +136,7 @@ impl Sketch {
                 cursors.push((Symbol { sum, check, count }, indices(hash, self.symbols.len())));
             }
         }
+
         // Advance all items one index at a time, in turn. Each step depends on the same item's previous step,
         // so interleaving items lets the processor overlap them.
         while !cursors.is_empty() {

@@ -173,15 +173,9 @@ impl Staging {
         {
             if self.sorted > self.entries.len() {
                 self.sorted = self.entries.len();
-                if let Some(staged) = self.by_key.get_mut(&entry.key) {
-                    staged.entries.pop();
-                    // An entry can't be undone in the view, so the view is built again when it is needed.
-                    staged.view = None;
-                    if staged.entries.is_empty() {
-                        self.by_key.remove(&entry.key);
-                    }
-                }
+                self.remove_last_of_key(&entry.key);
             }
+
             self.unsigned.pop_if(|own| own.dot == entry.dot);
             self.bytes -= entry.weight();
             self.removed -= entry.removed.len();
@@ -191,6 +185,17 @@ impl Staging {
                     self.by_writer.remove(&entry.dot.replica);
                 }
             }
+        }
+    }
+
+    /// Removes the latest entry of `key` from `by_key`.
+    fn remove_last_of_key(&mut self, key: &Key) {
+        let Some(staged) = self.by_key.get_mut(key) else { return };
+        staged.entries.pop();
+        // An entry can't be undone in the view, so the view is built again when it is needed.
+        staged.view = None;
+        if staged.entries.is_empty() {
+            self.by_key.remove(key);
         }
     }
 }

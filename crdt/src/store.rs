@@ -77,9 +77,11 @@ impl DerivedCellData {
         let before = cell.sum;
         let was_empty = cell.is_empty();
         let had_baselines = cell.has_baselines_without_run();
+
         let mut delta = CellDelta::new(key, before, &mut self.writers);
         let result = change(cell, &mut delta);
         let CellDelta { digest, bytes_more, bytes_less, leases, .. } = delta;
+
         cell.sum += digest;
         self.digest += digest;
         self.bytes = self.bytes + bytes_more - bytes_less;
@@ -94,11 +96,13 @@ impl DerivedCellData {
             }
             _ => {}
         }
+
         match (had_baselines, cell.has_baselines_without_run()) {
             (false, true) => drop(self.baselines.insert(key.clone())),
             (true, false) => drop(self.baselines.remove(key)),
             _ => {}
         }
+
         self.lease_index.record(key, &leases);
         self.index.record(key, before, cell.sum);
         result
@@ -230,12 +234,14 @@ impl CellStore {
             }
             Entry::Occupied(found) => found.get_mut(),
         };
+
         let was_live = cell.is_live();
         let had_conflict = cell.has_conflict();
         let result = self.derived.alter(key, cell, change);
         let is_live = cell.is_live();
         let is_empty = cell.is_empty();
         let has_conflict = cell.has_conflict();
+
         self.dirty.mark_changed(key, cell.is_dirty);
         cell.is_dirty = true;
         match slot {
@@ -249,10 +255,12 @@ impl CellStore {
             Entry::Vacant(_) => drop(self.dirty.deleted(key)),
             Entry::Occupied(_) => {}
         }
+
         // A map counts as one key, so only its first and its last live cell change the count.
         if was_live != is_live && !self.is_live_except(&key.root(), key) {
             self.live = self.live + usize::from(is_live) - usize::from(was_live);
         }
+
         let may_be_in_map = self.derived.fields > 0 || !self.conflicts.is_empty();
         // A key with both a value and live fields is a conflict. So a cell that appears or disappears can
         // begin or end one, on its own key or on a map above it.

@@ -62,6 +62,7 @@ pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Slice, 
         }
         Ok(())
     })?;
+
     finish_cell(&mut cells, &mut parts);
     Ok(Slice { extent, cells })
 }

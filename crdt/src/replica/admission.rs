@@ -59,6 +59,7 @@ impl Replica {
         if entry.dot.replica == self.me {
             return Err(Refusal::OwnReplicaId);
         }
+
         // Peers receive a write only once its commit has begun, and nothing is staged during a commit. So no
         // peer can have seen a write that the clock doesn't cover.
         let seen = entry.highest_seen_counter(self.me);
@@ -70,11 +71,13 @@ impl Replica {
                 return Err(Refusal::TooFarAhead { counter });
             }
         }
+
         if !self.can_add_generation(entry.dot.replica) {
             return Err(Refusal::TooManyGenerations);
         }
         self.check_gaps(entry.dot)?;
         self.check_pending_removals(entry)?;
+
         let weight = entry.weight();
         if self.staging.entries().len() >= STAGED_ENTRIES_MAX
             || self.staging.bytes() + weight > STAGED_BYTES_MAX
@@ -128,16 +131,8 @@ impl Replica {
         context: &TransferContext,
         is_current: impl Fn(ReplicaId) -> bool,
     ) -> Result<(), Refusal> {
-        let ours = self.clock.last(self.me);
-        for (dot, _) in &context.pending_removals {
-            if dot.replica == self.me && dot.counter > ours {
-                return Err(Refusal::FromOurFuture { counter: dot.counter });
-            }
-        }
-        let theirs = context.clock.last(self.me);
-        if theirs > ours {
-            return Err(Refusal::FromOurFuture { counter: theirs });
-        }
+        self.check_own_dots_in(context)?;
+
         let pending_removals = context.pending_removals.iter().map(|(dot, _)| (dot.replica, dot.counter));
         let baselines = context.baselines.iter().map(|(_, replica, run)| (*replica, run.last));
         let covered = context.clock.replicas().map(|replica| (replica, context.clock.last(replica)));
@@ -146,19 +141,38 @@ impl Replica {
                 return Err(Refusal::TooFarAhead { counter });
             }
         }
+
         if context.pending_removals.iter().any(|(dot, _)| dot.counter == 0) {
             return Err(Refusal::CounterZero);
         }
         if let Some((.., run)) = context.baselines.iter().find(|(.., baseline)| !baseline.is_possible()) {
             return Err(Refusal::RunImpossible { run: *run });
         }
+
         let is_new = |(dot, key): &&(Dot, Key)| !self.cells.pending_removals().contains(*dot, key);
         let count = context.pending_removals.iter().filter(is_new).count();
         if count > 0 && self.cells.pending_removals().count() + count > 2 * PENDING_REMOVALS_MAX {
             return Err(Refusal::TooManyPendingRemovals { count });
         }
+
         // Reset baselines are stored in cells, so the memory limit bounds them.
         if context.baselines.is_empty() { Ok(()) } else { self.check_memory(context.weight()) }
+    }
+
+    /// Refuses a context that removes or covers a write which this replica hasn't made yet.
+    fn check_own_dots_in(&self, context: &TransferContext) -> Result<(), Refusal> {
+        let ours = self.clock.last(self.me);
+        for (dot, _) in &context.pending_removals {
+            if dot.replica == self.me && dot.counter > ours {
+                return Err(Refusal::FromOurFuture { counter: dot.counter });
+            }
+        }
+
+        let theirs = context.clock.last(self.me);
+        if theirs > ours {
+            return Err(Refusal::FromOurFuture { counter: theirs });
+        }
+        Ok(())
     }
 
     /// Checks whether a slice of cells from a peer is acceptable.

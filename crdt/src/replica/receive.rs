@@ -101,36 +101,42 @@ impl Replica {
         self.log.advance();
         let Some(Session { clock, .. }) = self.session.take() else { return Vec::new() };
         self.integrity.on_transfer_ended();
+
         let mut changed = Vec::new();
         let replicas: Vec<ReplicaId> = clock.replicas().collect();
         self.clock.reserve(&replicas);
         for replica in replicas {
-            if !self.can_add_generation(replica) {
-                continue;
-            }
-            let is_first = self.clock.last(replica) == 0;
-            let before = self.clock.term(replica);
-            self.clock.merge_replica(&clock, replica, CLOCK_GAPS_MAX);
-            if is_first && self.clock.last(replica) > 0 {
-                self.generations += 1;
-            }
-            if replica == self.me {
-                self.next = self.next.max(self.clock.last(replica).saturating_add(1));
-            }
-            if self.clock.term(replica) != before {
+            if self.can_add_generation(replica) && self.cover_writes_of(replica, &clock) {
                 changed.push(replica);
             }
         }
+
         // A context isn't signed, so it may cover writes that its sender never had, even if no cell differed.
         // A later mismatch with the author of those writes must cause another transfer instead of counting as
         // corruption.
         if changed.iter().any(|replica| *replica != self.me) {
             self.integrity.on_cells_received();
         }
+
         self.clock.drop_empty();
         self.clock_digest = OnceLock::new();
         self.cells.drop_applied_removals(&self.clock);
         changed
+    }
+
+    /// Covers the dots of `replica` that `clock` covers. Returns whether that has changed the local clock.
+    fn cover_writes_of(&mut self, replica: ReplicaId, clock: &Clock) -> bool {
+        let is_first = self.clock.last(replica) == 0;
+        let before = self.clock.term(replica);
+        self.clock.merge_replica(clock, replica, CLOCK_GAPS_MAX);
+
+        if is_first && self.clock.last(replica) > 0 {
+            self.generations += 1;
+        }
+        if replica == self.me {
+            self.next = self.next.max(self.clock.last(replica).saturating_add(1));
+        }
+        self.clock.term(replica) != before
     }
 
     /// Returns the keys that would lose a value if `row` were applied to the committed state, each with its

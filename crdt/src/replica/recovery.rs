@@ -84,11 +84,13 @@ impl Replica {
         if position == 0 {
             return false;
         }
+
         self.log.begin_before(position);
         if position > self.position() + 1 {
             self.replay(self.position() + 1, Row::Lost);
             self.log.skip_to(position);
         }
+
         match row {
             Row::Bundle(bundle) => return self.replay_bundle(position, bundle),
             _ if position <= self.recovered => return false,

@@ -50,14 +50,15 @@ impl Replica {
         let extent = |until| Extent::Range { after: after.cloned(), until };
         let mut cells: Vec<(Key, Vec<Part>)> = Vec::new();
         let mut remaining = bytes_max;
-        let mut is_all = true;
+
         for (key, cell) in self.cells.range(keys_after(after)) {
             let head = CELL_HEAD_BYTES + key.as_str().len();
             if cells.len() >= SLICE_CELLS_MAX || (!cells.is_empty() && head > remaining) {
-                is_all = false;
-                break;
+                let until = cells.last().map(|(key, _)| Cursor::end_of(key.clone()));
+                return Slice { extent: extent(until), cells };
             }
             remaining = remaining.saturating_sub(head);
+
             let mut parts = Vec::new();
             let begin = match after {
                 Some(cursor) if cursor.key == *key => cursor.part,
@@ -82,12 +83,13 @@ impl Replica {
                 remaining = remaining.saturating_sub(weight);
                 parts.push(part);
             }
+
             if !parts.is_empty() {
                 cells.push((key.clone(), parts));
             }
         }
-        let until = if is_all { None } else { cells.last().map(|(key, _)| Cursor::end_of(key.clone())) };
-        Slice { extent: extent(until), cells }
+
+        Slice { extent: extent(None), cells }
     }
 
     /// The cells of these keys that fit `bytes_max`, in ascending order, and the keys that didn't fit.

@@ -143,6 +143,7 @@ impl Decoder {
         while let Some(found_at) = suspects.pop() {
             let found = self.symbols[found_at];
             let Some((item, hash)) = self.sole_item_of(found) else { continue };
+
             for index in indices(hash, self.symbols.len()) {
                 let symbol = &mut self.symbols[index];
                 let is_received = index < self.received;
@@ -159,6 +160,7 @@ impl Decoder {
             if !self.symbols[found_at].is_empty() {
                 return Err(SketchError::Inconsistent); // The item doesn't belong into this symbol.
             }
+
             let Difference { ours_only, theirs_only } = &mut self.difference;
             if found.truncated().count == 1 { theirs_only.push(item) } else { ours_only.push(item) }
         }

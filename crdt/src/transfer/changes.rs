@@ -129,6 +129,7 @@ fn register_changes(removed: &[Part], new: &[&Part], after: &Cell, emit: &mut im
             _ => None,
         })
         .collect();
+
     let winner = after.register.winner().map(|winner| winner.dot());
     for part in new {
         if let Part::Sibling { dot, hlc, value } = part {
@@ -142,6 +143,7 @@ fn register_changes(removed: &[Part], new: &[&Part], after: &Cell, emit: &mut im
             emit(what, Some(*dot), Some(*hlc));
         }
     }
+
     // Removed values that no new value has taken were deleted.
     if !was.is_empty() {
         emit(ChangeKind::Deleted { kind: Kind::Register, was, survives: winner.is_some() }, None, None);

@@ -115,6 +115,7 @@ impl CellStore {
         };
         let our_parts: Vec<Part> = extent.parts_of(key, cell).collect();
         let removed: Vec<Part> = our_parts.iter().filter(|part| is_removed_there(part)).cloned().collect();
+
         let our_ids = ids_of(&our_parts);
         let new = parts.iter().filter(|part| self.is_new_part(key, cell, &our_ids, part, ours)).collect();
         (removed, new)

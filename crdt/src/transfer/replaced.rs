@@ -10,7 +10,7 @@
 
 use crate::delta::CellDelta;
 use crate::store::CellStore;
-use crate::transfer::{Extent, Session, Slice, keys_after};
+use crate::transfer::{Extent, Session, Slice, TransferContext, keys_after};
 use crate::types::counter::Share;
 use crate::{Cell, Clock, Expiry, KeyContent, Kind, Part, PartId, Row, expiry};
 use chinwag_base::Key;
@@ -40,25 +40,31 @@ impl CellStore {
                 }
             }
             Row::TransferBegun(context) | Row::ContextPiece(context) => {
-                let mut cells: BTreeMap<&Key, (Vec<Part>, Vec<Part>)> = BTreeMap::new();
-                for (dot, key) in &context.pending_removals {
-                    let parts = self.parts_of(key).filter(|part| part.dot() == Some(*dot));
-                    let (removed, _) = cells.entry(key).or_default();
-                    removed.extend(parts);
-                }
-                for (key, replica, baseline) in &context.baselines {
-                    let baseline = Part::Share { replica: *replica, run: None, baseline: Some(*baseline) };
-                    let (_, new) = cells.entry(key).or_default();
-                    new.push(baseline);
-                }
-                for (key, (removed, new)) in cells {
-                    let new: Vec<&Part> = new.iter().collect();
-                    self.collect_replaced(key, self.cell(key), &removed, &new, &mut replaced);
-                }
+                self.replaced_by_context(context, &mut replaced);
             }
             Row::Bundle(_) | Row::TransferCompleted | Row::TransferAborted | Row::Lost => {}
         }
         replaced
+    }
+
+    fn replaced_by_context(&self, context: &TransferContext, replaced: &mut Vec<Replaced>) {
+        // For each key, the parts that the context removes, and those that it adds.
+        let mut cells: BTreeMap<&Key, (Vec<Part>, Vec<Part>)> = BTreeMap::new();
+        for (dot, key) in &context.pending_removals {
+            let parts = self.parts_of(key).filter(|part| part.dot() == Some(*dot));
+            let (removed, _) = cells.entry(key).or_default();
+            removed.extend(parts);
+        }
+        for (key, replica, baseline) in &context.baselines {
+            let baseline = Part::Share { replica: *replica, run: None, baseline: Some(*baseline) };
+            let (_, new) = cells.entry(key).or_default();
+            new.push(baseline);
+        }
+
+        for (key, (removed, new)) in cells {
+            let new: Vec<&Part> = new.iter().collect();
+            self.collect_replaced(key, self.cell(key), &removed, &new, replaced);
+        }
     }
 
     fn replaced_by_slice(&self, slice: &Slice, ours: &Clock, theirs: &Clock, replaced: &mut Vec<Replaced>) {
@@ -75,6 +81,7 @@ impl CellStore {
             let (removed, new) = self.compare(key, parts, &slice.extent, ours, theirs);
             self.collect_replaced(key, cell, &removed, &new, replaced);
         };
+
         match &slice.extent {
             Extent::Keys => {
                 for (key, parts) in &slice.cells {
@@ -114,6 +121,7 @@ impl CellStore {
         if !before.is_live() {
             return;
         }
+
         let mut after = before.clone().into_owned();
         let mut delta = CellDelta::of_copy(key);
         for part in removed {
@@ -126,6 +134,7 @@ impl CellStore {
         if !is_deleted && !before.is_overwritten_in(&after) {
             return;
         }
+
         let reads = match before.read() {
             Some(KeyContent::Conflict(reads)) => reads,
             Some(read) => vec![read],

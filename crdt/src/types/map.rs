@@ -27,6 +27,7 @@ pub(crate) fn read<'a>(
     rest: &mut Peekable<impl Iterator<Item = (&'a Key, &'a Cell)>>,
 ) -> Option<KeyContent> {
     let own = lease_index.shown(key, cell).read();
+
     let mut fields = Vec::new();
     while let Some(&(next, cell)) = rest.peek()
         && let Some(name) = next.next_field_below(key)
@@ -45,10 +46,12 @@ pub(crate) fn read<'a>(
             fields.push((name.to_owned(), content));
         }
     }
+
     if fields.is_empty() {
         return own;
     }
     let map = KeyContent::Map(fields.into_iter().collect());
+    // A key with a value of its own beside its fields has several kinds.
     match own {
         None => Some(map),
         Some(KeyContent::Conflict(mut reads)) => {
