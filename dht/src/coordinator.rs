@@ -165,16 +165,12 @@ impl Coordinator {
         if is_put && !members.has_own_role() {
             return Err(DhtError::NoRole);
         }
+
         let request = if let Origin::Client(request) = origin { Some(request) } else { None };
         let (work, quorum) = self.writer.plan(cx, store, op)?;
         let operation = Operation::new(cx, members, origin, work, quorum, until)?;
-        while self.open.len() >= DHT_OPERATIONS_MAX
-            || self.bytes + operation.bytes() > DHT_OPERATION_BYTES_MAX
-        {
-            // An answered operation only waits for late owners, so the oldest one makes room.
-            let oldest = self.lingering.pop_front().ok_or(DhtError::Busy { open: self.open.len() })?;
-            self.close(cx, oldest);
-        }
+        self.make_room_for(cx, operation.bytes())?;
+
         self.last_number += 1;
         let number = self.last_number;
         self.bytes += operation.bytes();
@@ -182,12 +178,24 @@ impl Coordinator {
             self.requests.insert(request, number);
         }
         self.timers.insert((operation.deadline(), number));
+
         // The handoff must know that the chunk is on its way, or it would transfer it a second time.
         if operation.round_kind().is_chunk_put() || operation.is_for_pin() {
             cx.begin_transfer(operation.id(), number);
         }
+
         self.open.insert(number, operation);
         self.start_round(cx, members, number);
+        Ok(())
+    }
+
+    /// Closes answered operations until the limits allow another one of `bytes`.
+    fn make_room_for(&mut self, cx: &mut Context, bytes: usize) -> Result<(), DhtError> {
+        while self.open.len() >= DHT_OPERATIONS_MAX || self.bytes + bytes > DHT_OPERATION_BYTES_MAX {
+            // An answered operation only waits for late owners, so the oldest one makes room.
+            let oldest = self.lingering.pop_front().ok_or(DhtError::Busy { open: self.open.len() })?;
+            self.close(cx, oldest);
+        }
         Ok(())
     }
 
@@ -293,11 +301,13 @@ impl Coordinator {
         self.bytes -= operation.bytes();
         operation.on_answer(cx, attempt.index, answer);
         self.bytes += operation.bytes();
+
         // An answer to an earlier round doesn't count towards the quorum.
         if !operation.attempts().is_current(attempt.index) {
             return;
         }
         let node = operation.attempts().node(attempt.index);
+
         if is_full {
             operation.skip_full_member(attempt.index);
             // If the owners are far, so is this node's stand-in. It then waits for the first holder like
@@ -307,6 +317,7 @@ impl Coordinator {
                 self.steps.push(Step::AskNext(attempt.operation));
             }
         }
+
         // The deferred owners are asked before the quorum is checked, because a put asks no further member
         // once its client is answered.
         if is_stored && node != cx.me() {
@@ -447,6 +458,7 @@ impl Coordinator {
     fn ask_next(&mut self, cx: &mut Context, members: &Members, number: u64) {
         let Some(operation) = self.open.get_mut(&number) else { return };
         let Some(node) = operation.next_member() else { return };
+
         let rpc = cx.next_rpc();
         let is_local = node == cx.me();
         let is_find = operation.round_kind().is_find();
@@ -454,18 +466,21 @@ impl Coordinator {
         let is_pin = operation.round_kind().begins_with_pin() && members.is_connected(&node);
         let lacks_room =
             operation.round_kind().put_blob_len().is_some_and(|len| !members.has_room(&node, len));
+
         // The member has announced that it is full, so its refusal is recorded without sending the bytes.
         if lacks_room && !is_local && !is_pin {
             let index = operation.add_attempt(cx, members, node, cx.now(), true);
             let full = Answer::Put(PutResult::Refused(Refusal::Full));
             return self.on_answer(cx, AttemptId { operation: number, index }, full);
         }
+
         let timeout = request_timeout(cx, members, &self.latencies, &node, operation);
         let is_reachable = is_local || timeout.is_some();
         let late_at = cx.now() + timeout.unwrap_or(LATE_ANSWER_TIMEOUT);
         let index = operation.add_attempt(cx, members, node, late_at, is_reachable);
         let attempt = AttemptId { operation: number, index };
         let request = operation.round_kind().request(rpc, is_pin);
+
         if is_local {
             self.ask_locally(cx, attempt, request);
         } else if is_reachable {
@@ -473,6 +488,7 @@ impl Coordinator {
         } else {
             members.request_connection(cx, node);
         }
+
         // A find needs no stand-in, because it asks all its members from the start.
         if !is_find && (!is_reachable || members.has_state(&node, MemberState::Suspect)) {
             self.steps.push(Step::AskNext(number));
@@ -603,12 +619,14 @@ impl Coordinator {
         result: Result<Outcome, DhtError>,
     ) {
         let Some(operation) = self.open.get_mut(&number) else { return };
+
         // Owners that fetch a chunk from the first holder report no progress to this node. The operation
         // stays open for them, because a handoff would send the chunk a second time once it is closed.
         let close_at = match operation.round_kind() {
             RoundKind::Put { holder: Some(_), .. } => cx.now() + Duration::from_millis(SLOW_REQUEST_MS_MAX),
             _ => cx.now() + LATE_ANSWER_TIMEOUT,
         };
+
         for rpc in operation.attempts().rpcs() {
             if result.is_ok() {
                 self.outbox.flush(cx, rpc);
@@ -617,11 +635,13 @@ impl Coordinator {
                 self.outbox.remove(rpc);
             }
         }
+
         self.bytes -= operation.bytes();
         let reply = operation.finish(members, result, close_at);
         self.bytes += operation.bytes();
         self.timers.insert((close_at, number));
         let expects_answers = operation.attempts().expects_answers();
+
         if let Some(origin) = operation.take_origin() {
             self.deliver(cx, origin, reply);
         }

@@ -16,7 +16,7 @@ use crate::config::Config;
 use crate::handoff::{Comparison, Handoff};
 use crate::handoff_check::{self, HandoffCheck};
 use crate::index_entry::IndexEntry;
-use crate::io::{Input, LoadId, Member, Output};
+use crate::io::{BatchId, Input, LoadId, Member, Output, RequestId};
 use crate::members::Members;
 use crate::message::{GetResult, HandoffProgress, Message, PutResult, Refusal, RpcId, Want};
 use crate::owner::{Ages, Completion, Owner, PutSource, ScrubProgress, Store};
@@ -24,7 +24,7 @@ use crate::receptions::{Reception, Receptions};
 use crate::record::{Content, Record, RecordKey};
 use crate::space::{BlobDisk, Space, SpaceAnnouncer};
 use chinwag_base::{Blob, Core, DiskError, Moment, NodeId, ReplicaId};
-use chinwag_crdt::Signer;
+use chinwag_crdt::{Dot, Signer};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -57,6 +57,7 @@ impl Dht {
         let jitter = |every: Duration| every.mul_f64((seed % 1_000) as f64 / 1_000.0);
         let compare_at = now + jitter(config.compare_every);
         let scrub_at = now + config.scrub_every + jitter(config.scrub_every);
+
         let uptime = records.iter().map(|entry| entry.retention.since).max().unwrap_or_default();
         let cx = Context::new(config, me, signer, now, uptime);
         Dht {
@@ -198,6 +199,7 @@ impl Core for Dht {
         let Dht { cx, members, coordinator, owner, handoff, .. } = self;
         cx.set_now(now);
         owner.set_uptime(cx.uptime());
+
         match input {
             Input::Tick => self.on_tick(),
             Input::Message { from, message } => self.on_message(from, message),
@@ -224,16 +226,7 @@ impl Core for Dht {
                     coordinator.on_connection_replaced(cx, members, peer);
                 }
             }
-            Input::PeerDown { peer } => {
-                // That a peer is leaving is stored with its connection. It is cleared first, so that the
-                // owners are updated.
-                self.on_peer_leaving(peer, false);
-                self.members.remove_peer(peer);
-                self.receptions.set(now, peer, None);
-                self.cx.activity_mut().remove(&peer);
-                self.handoff.on_peer_down(&mut self.cx, &self.members, self.owner.store(), peer);
-                self.coordinator.on_peer_down(peer);
-            }
+            Input::PeerDown { peer } => self.on_peer_down(peer),
             // The refused message is the latest one to that peer.
             Input::SendRefused { to } => {
                 if !coordinator.on_send_refused(cx, to, handoff.last_rpc_to(to)) {
@@ -280,14 +273,7 @@ impl Core for Dht {
             Input::Scrub(ids) => owner.check(ids),
             Input::Unindexed(blobs) => owner.set_unindexed(blobs),
             Input::Lost(entries) => owner.add_lost(entries),
-            Input::Adopt { request, blob, pin } => {
-                let record = Record::blob(blob, pin.replica.node, cx.wall()).pinned(pin).validate(cx.wall());
-                match record {
-                    // The owner replies to the client itself. Only a put of the coordinator returns a result.
-                    Ok(record) => drop(owner.put(cx, members, record, PutSource::Adoption(request))),
-                    Err(why) => cx.reply(request, Err(why.into())),
-                }
-            }
+            Input::Adopt { request, blob, pin } => self.adopt(request, blob, pin),
             Input::DeleteUnnamed => {
                 owner.delete_strays(cx, owner.store().unnamed().collect());
             }
@@ -302,25 +288,12 @@ impl Core for Dht {
                 coordinator.on_request(cx, members, owner.store(), request, op, until);
             }
             Input::Cancel { request } => coordinator.cancel(request),
-            Input::Persisted { batch } => {
-                let (changes, completions) = owner.on_persisted(cx, batch);
-                // A read of a blob that this batch has deleted finds no file, which must not count as damage.
-                cx.outdate_loads(|id| owner.store().row(id).is_none());
-                // Peers compare the sums of durable records, so the sums change only now.
-                for change in changes {
-                    handoff.on_digest_changed(members, change);
-                }
-                handoff.on_persisted(cx, members, owner.store());
-                self.acknowledge(completions);
-            }
-            Input::PersistFailed { batch, why } => {
-                let completions = owner.on_persist_failed(batch, &why.to_string());
-                handoff.on_persist_failed(cx, members, owner.store());
-                self.acknowledge(completions);
-            }
+            Input::Persisted { batch } => self.on_persisted(batch),
+            Input::PersistFailed { batch, why } => self.on_persist_failed(batch, &why),
             Input::Measured { load, len } => self.on_measured(load, len),
             Input::Loaded { load, blob } => self.on_loaded(load, blob),
         }
+
         self.handoff.report_ended_sessions(&mut self.cx);
         self.run_coordinator();
         self.start_repairs();
@@ -419,6 +392,7 @@ impl Dht {
         if let Message::Compare { leaving, .. } | Message::Offer { leaving, .. } = message {
             self.on_peer_leaving(from, leaving);
         }
+
         let Dht { cx, members, coordinator, owner, handoff, .. } = self;
         match message {
             Message::Put { rpc, record, forwarded } => {
@@ -482,6 +456,51 @@ impl Dht {
         }
     }
 
+    fn on_persisted(&mut self, batch: BatchId) {
+        let Dht { cx, members, owner, handoff, .. } = self;
+        let (changes, completions) = owner.on_persisted(cx, batch);
+        // A read of a blob that this batch has deleted finds no file, which must not count as damage.
+        cx.outdate_loads(|id| owner.store().row(id).is_none());
+
+        // Peers compare the sums of durable records, so the sums change only now.
+        for change in changes {
+            handoff.on_digest_changed(members, change);
+        }
+        handoff.on_persisted(cx, members, owner.store());
+
+        self.acknowledge(completions);
+    }
+
+    fn on_persist_failed(&mut self, batch: BatchId, why: &DiskError) {
+        let Dht { cx, members, owner, handoff, .. } = self;
+        let completions = owner.on_persist_failed(batch, &why.to_string());
+        handoff.on_persist_failed(cx, members, owner.store());
+        self.acknowledge(completions);
+    }
+
+    fn adopt(&mut self, request: RequestId, blob: Blob, pin: Dot) {
+        let Dht { cx, members, owner, .. } = self;
+        let record = Record::blob(blob, pin.replica.node, cx.wall()).pinned(pin).validate(cx.wall());
+        match record {
+            // The owner replies to the client itself. Only a put of the coordinator returns a result.
+            Ok(record) => drop(owner.put(cx, members, record, PutSource::Adoption(request))),
+            Err(why) => cx.reply(request, Err(why.into())),
+        }
+    }
+
+    fn on_peer_down(&mut self, peer: NodeId) {
+        // That a peer is leaving is stored with its connection. It is cleared first, so that the owners are
+        // updated.
+        self.on_peer_leaving(peer, false);
+
+        self.members.remove_peer(peer);
+        self.receptions.set(self.cx.now(), peer, None);
+        self.cx.activity_mut().remove(&peer);
+
+        self.handoff.on_peer_down(&mut self.cx, &self.members, self.owner.store(), peer);
+        self.coordinator.on_peer_down(peer);
+    }
+
     /// Handles a peer's request to keep a blob that this node may have already. The cheapest way is tried
     /// first:
     ///
@@ -504,6 +523,7 @@ impl Dht {
         let Some((id, purpose)) = cx.finish_load(load) else { return };
         let is_outdated = cx.take_outdated(load);
         let is_present = !is_outdated && len.is_some() && len == owner.store().pinnable_len(&id);
+
         match purpose {
             LoadPurpose::PeerPin(pin) => {
                 let PinRequest { from, rpc, forwarded, .. } = pin;
@@ -630,6 +650,7 @@ impl Dht {
     fn on_loaded(&mut self, load: LoadId, blob: Result<Option<Blob>, DiskError>) {
         let Some((id, purpose)) = self.cx.finish_load(load) else { return };
         let is_outdated = self.cx.take_outdated(load);
+
         let (result, change) = match purpose {
             // Each commit marks such a read as outdated, because a lost blob has no row.
             LoadPurpose::Lost => (GetResult::Absent, self.owner.on_lost_loaded(&mut self.cx, id, blob)),
@@ -639,6 +660,7 @@ impl Dht {
         if let Some(change) = change {
             self.handoff.on_digest_changed(&self.members, change);
         }
+
         let Dht { cx, members, coordinator, owner, handoff, .. } = self;
         match purpose {
             LoadPurpose::PeerGet { from, rpc, want } => {

@@ -116,6 +116,7 @@ impl Handoff {
         if self.sums.is_ready() && has_work {
             return Some(Moment::ZERO);
         }
+
         let mut earliest = self.compare_at;
         for session in self.sessions.values() {
             earliest = earliest.min(session.times_out_at(cx));
@@ -126,6 +127,7 @@ impl Handoff {
                 earliest = earliest.min(retry_at);
             }
         }
+
         for recheck_at in self.recheck_at.values() {
             earliest = earliest.min(*recheck_at);
         }
@@ -158,11 +160,13 @@ impl Handoff {
         if !members.is_leaving() || !is_idle || self.strays.count_confirmed_by_no_owner() == 0 {
             return None;
         }
+
         // A metered node sends no records. `Refusal` has no variant for that, so the caller tells it from a
         // full disk by the member's tag.
         if members.is_metered(&members.me()) {
             return Some((members.me(), Refusal::Full));
         }
+
         let mut refusal = None;
         for owner in self.owners.iter().filter(|owner| members.can_own(owner)) {
             // An owner that has had no session since the last change may still take the records.
@@ -179,6 +183,7 @@ impl Handoff {
                 refusal = Some((*owner, why.clone()));
             }
         }
+
         // If no online member stores blobs, they were offered to none, so no session has a refusal.
         let lacks_storage = store.usage().blobs > 0 && members.online_owner_count(RecordKind::Blob) == 0;
         if refusal.is_none() && lacks_storage {
@@ -199,12 +204,14 @@ impl Handoff {
         let me = members.me();
         let since = self.valid_since(since);
         let mut progress = HandoffProgress::default();
+
         // A metered node starts no session, so the client would wait forever. It is told that copies may be
         // missing.
         if members.is_metered(&me) {
             progress.full.insert(me);
             return progress;
         }
+
         // Deleting the blobs of removed files may free room, which starts the check again. So this node isn't
         // finished before that, or the client could be told that it is full.
         let mut is_finished = self.sums.is_ready() && !store.is_collecting();
@@ -221,6 +228,7 @@ impl Handoff {
                 }
                 continue;
             }
+
             is_finished = false;
             if !self.sessions.contains_key(owner) {
                 self.backoff_until.remove(owner);
@@ -229,6 +237,7 @@ impl Handoff {
                 progress.records += transferred.records as u64;
             }
         }
+
         if !is_finished {
             progress.unfinished.insert(me);
         }
@@ -349,21 +358,8 @@ impl Handoff {
     /// Continues the recomputation of the digest sums, and sends the sums after it and at the regular
     /// interval. Returns whether it sent the regular ones.
     pub(crate) fn compare_if_due(&mut self, cx: &mut Context, members: &Members, store: &Store) -> bool {
-        if self.sums.start_recount_if_due(cx.now()) {
-            self.strays.clear();
-            self.owners.clear();
-        }
-        if let Some(slice) = self.sums.next_slice(store) {
-            for change in slice {
-                self.apply_to_sums_and_strays(members, change);
-            }
-            if self.sums.is_ready() {
-                self.send_all_sums(cx, members, true);
-                // The sums lack the records that wait for the disk. So they are sent again after two commits:
-                // the running one, and the next one with the records that wait behind it.
-                self.commits_until_compare = if store.staged_records() > 0 { 2 } else { 0 };
-            }
-        }
+        self.continue_recount(cx, members, store);
+
         if self.compare_at > cx.now() {
             return false;
         }
@@ -373,6 +369,27 @@ impl Handoff {
             self.queued.extend(self.strays.owners_to_retry(members));
         }
         self.sums.is_ready()
+    }
+
+    /// Recomputes the next slice of the digest sums, if a recount is due or running, and sends the sums after
+    /// the last one.
+    fn continue_recount(&mut self, cx: &mut Context, members: &Members, store: &Store) {
+        if self.sums.start_recount_if_due(cx.now()) {
+            self.strays.clear();
+            self.owners.clear();
+        }
+
+        let Some(slice) = self.sums.next_slice(store) else { return };
+        for change in slice {
+            self.apply_to_sums_and_strays(members, change);
+        }
+
+        if self.sums.is_ready() {
+            self.send_all_sums(cx, members, true);
+            // The sums lack the records that wait for the disk. So they are sent again after two commits:
+            // the running one, and the next one with the records that wait behind it.
+            self.commits_until_compare = if store.staged_records() > 0 { 2 } else { 0 };
+        }
     }
 
     /// Answers the offers that have waited for the batch. Sends the sums again once the puts from before a
@@ -430,6 +447,7 @@ impl Handoff {
         if !self.sums.is_ready() {
             return false;
         }
+
         let is_equal = self.sums.shared_with(&from) == theirs.sum;
         if members.can_own(&from) {
             if is_equal {
@@ -489,10 +507,12 @@ impl Handoff {
         if !self.sums.is_ready() {
             return;
         }
+
         // The sessions of a node that has become metered wait in the queue until that ends.
         if members.is_metered(&cx.me()) {
             self.queued.extend(std::mem::take(&mut self.sessions).into_keys());
         }
+
         while let Some(peer) = self.next_in_queue(members) {
             self.queued.remove(&peer);
             members.request_connection(cx, peer);
@@ -501,6 +521,7 @@ impl Handoff {
                 self.sessions.insert(peer, Session::new(peer, differing_blobs, cx.now()));
             }
         }
+
         let receivers: Vec<NodeId> = self.sessions.keys().copied().collect();
         self.sessions.retain(|peer, session| {
             let is_running = session.advance(cx, members, store, &receivers);
@@ -537,6 +558,7 @@ impl Handoff {
         if members.is_leaving() {
             return self.send_sum(cx, members, from, false, false);
         }
+
         // A full peer is normally offered no blobs. But for those that it has, it may need this node's pins
         // or expiry, which take no room.
         if members.is_full(&from) {
@@ -545,6 +567,7 @@ impl Handoff {
             let room = OFFER_RECORDS_MAX - ids.len();
             ids.extend(offered.iter().filter(differs).map(|(id, _)| *id).take(room));
         }
+
         self.offers.insert(cx.now(), from, rpc, offered);
         self.offers.answer(cx, members, store);
     }
@@ -675,6 +698,7 @@ impl Handoff {
         result: &PutResult,
     ) -> bool {
         let Some(session) = self.sessions.get_mut(&from) else { return false };
+
         match session.on_put_reply(cx, store, rpc, result) {
             None => return false,
             Some(PutOutcome::Stored { copy, bytes }) => {
@@ -703,6 +727,7 @@ impl Handoff {
                 self.backoff_until.insert(from, cx.now() + OWNER_FULL_BACKOFF);
             }
         }
+
         self.run_sessions(cx, members, store);
         true
     }

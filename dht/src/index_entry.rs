@@ -116,6 +116,7 @@ impl IndexEntry {
                 if *mine == before {
                     return Ok(());
                 }
+
                 self.retention = if mine.is_deleted() {
                     // The tombstone is new or has changed, so its time begins now.
                     Retention { since: other.retention.since, ttl_ms: TOMBSTONE_TTL_MS_MAX }

@@ -217,9 +217,11 @@ impl Owner {
         // Only chunks and handoffs queue for the link. Nothing waits behind a client's cell or pin, so a
         // `Staged` for it would be wasted.
         let is_transfer = blob.is_some() || source.is_forwarded();
+
         if let Some(why) = self.refusal_of_put(members, &entry, source) {
             return self.acknowledge(cx, Completion { source, delta, result: Err(why) });
         }
+
         self.make_room_for(cx, &entry);
         let result = match self.store.stage_entry(entry, blob, source.is_forwarded(), cx.wall()) {
             Ok(Some(_)) => {
@@ -375,9 +377,11 @@ impl Owner {
         let entry =
             if want == Want::Verified { self.store.held(&id) } else { self.store.get(&id, cx.wall()) };
         let Some(entry) = entry else { return Some(GetResult::Absent) };
+
         if entry.is_blob() && self.store.is_blob_disk_absent() {
             return Some(GetResult::Refused(absent_disk_refusal()));
         }
+
         // A tombstone is sent whole: it is small, and a find must be able to report the record as deleted.
         if want == Want::Digest && !entry.is_tombstone() {
             return Some(GetResult::Digest(entry.digest()));

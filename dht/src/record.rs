@@ -227,17 +227,20 @@ impl Record {
             (RecordKey::Cell(_), Content::Cell(_)) => {}
             _ => return Err(RecordError::WrongKind),
         }
+
         let len = self.content.len();
         let len_max =
             if let Content::Cell(_) = self.content { JOINED_CELL_BYTES_MAX } else { BLOB_BYTES_MAX };
         if len > len_max {
             return Err(RecordError::TooLarge { len });
         }
+
         // These two fields aren't signed, so they are derived from the cell's content, which is.
         if let Content::Cell(cell) = &self.content {
             self.publisher = cell.publisher();
             self.expires = cell.expires();
         }
+
         if let Some(expires) = self.expiry()
             && expires <= now
         {
@@ -246,6 +249,7 @@ impl Record {
         if self.is_tombstone() {
             self.ttl_ms = self.ttl_ms.min(TOMBSTONE_TTL_MS_MAX);
         }
+
         if let (RecordKey::Blob(named), Content::Blob(bytes)) = (&self.key, &self.content) {
             let actual = bytes.hash();
             if actual != *named {

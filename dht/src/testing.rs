@@ -79,6 +79,7 @@ pub(crate) fn any_record() -> impl Strategy<Value = Record> {
         1 => Just(None),
     ];
     let named = prop_oneof![3 => Just(true), 1 => Just(false)];
+
     (content, named, "[ab]", 0..3_u8, end).prop_map(|(content, honest, name, publisher, expires)| {
         let cell = || RecordKey::Cell(name.parse().unwrap());
         let key = match (&content, honest) {

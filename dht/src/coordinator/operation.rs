@@ -107,25 +107,22 @@ impl Operation {
             Origin::Pin(pin) => Vec::from_iter(pin.holder),
             Origin::Client(_) | Origin::BlobRepair { .. } => members.ranking(&id, kind, OWNERS_MAX),
         };
+
         let awaits_owner =
             quorum.is_some_and(Quorum::awaits_offline) && members.unavailable_owners(kind).next().is_some();
         // Members are online, but none of them stores blobs.
         if work.is_put() && ranking.is_empty() && members.placement().len() > 0 && !awaits_owner {
             return Err(DhtError::Refused { why: Refusal::Full });
         }
+        if let Some(quorum) = quorum {
+            check_quorum(quorum, members.full_owner_count(kind).max(1))?;
+        }
+
         let full = match kind {
             RecordKind::Blob => ranking.iter().copied().filter(|node| members.is_full(node)).collect(),
             RecordKind::Cell => BTreeSet::new(),
         };
         let owners = cx.config().owners.clamp(1, ranking.len().max(1));
-        if let Some(quorum) = quorum {
-            let owners = members.full_owner_count(kind).max(1);
-            if let Some(asked) = quorum.fixed_size(owners)
-                && (asked > owners || asked == 0)
-            {
-                return Err(DhtError::Quorum { asked, owners });
-            }
-        }
         Ok(Operation {
             origin: Some(origin),
             id,
@@ -439,6 +436,7 @@ impl Operation {
         if !has_quorum && is_plain_get {
             return self.next_without_absent_members(members);
         }
+
         // "Not found" is final only once all members that are on time or connecting have answered. If only a
         // minority has answered, a plain get also waits until the others answer or are declared down.
         let is_minority = self.chosen_quorum.is_none() && self.attempts.votes() < self.majority(members);
@@ -449,6 +447,7 @@ impl Operation {
         if found.is_none() && (may_be_found || (is_minority && is_plain_get)) {
             return NextAction::Wait;
         }
+
         let cell = found.as_ref().and_then(|record| record.content.cell()).cloned().unwrap_or_default();
         writer.remember(self.id, &cell);
         let result = match then {
@@ -458,6 +457,7 @@ impl Operation {
                 Err(why) => Err(why),
             },
         };
+
         let unasked = self.unasked(members, &result);
         if cx.now() < self.deadline && self.must_wait_for(members, &unasked, has_quorum) {
             return NextAction::Wait;
@@ -483,6 +483,7 @@ impl Operation {
         if found.is_some() {
             return NextAction::Finish(Ok(Outcome::Found(found)));
         }
+
         if self.attempts.is_waiting() {
             return NextAction::Wait;
         }
@@ -490,6 +491,7 @@ impl Operation {
         if self.is_for_pin() {
             return NextAction::Finish(Ok(Outcome::Found(None)));
         }
+
         if self.next_member().is_some() {
             return NextAction::AskAnother;
         }
@@ -499,6 +501,7 @@ impl Operation {
         {
             return NextAction::Wait;
         }
+
         let answers = self.attempts.answers();
         let have_all_answered = answers == self.attempts.asked_count();
         let have_others_failed = answers > 0 && !self.attempts.expects_answers();
@@ -614,5 +617,13 @@ impl Operation {
             return None;
         }
         Some((record, stale))
+    }
+}
+
+/// Refuses a chosen quorum that this many owners can never meet, and a quorum of none.
+fn check_quorum(quorum: Quorum, owners: usize) -> Result<(), DhtError> {
+    match quorum.fixed_size(owners) {
+        Some(asked) if asked > owners || asked == 0 => Err(DhtError::Quorum { asked, owners }),
+        _ => Ok(()),
     }
 }

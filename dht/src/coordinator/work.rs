@@ -195,6 +195,7 @@ impl RoundKind {
             Err(RecordError::Expired { .. }) => return (AttemptStatus::Absent, Some(ReportedCopy::Nothing)),
             Err(why) => return (AttemptStatus::Refused(Refusal::Record(Text::new(why.to_string()))), None),
         };
+
         match self {
             RoundKind::Get { found, .. } if record.key.id() == id => {
                 let reported_copy = ReportedCopy::of(&record);

@@ -211,6 +211,7 @@ impl Session {
         }
         self.offered_all = scanned < page;
         self.last_progress = cx.now();
+
         if !offered.is_empty() {
             let rpc = cx.next_rpc();
             self.offer = Some((rpc, offered.clone()));
@@ -275,6 +276,7 @@ impl Session {
                     continue;
                 }
             };
+
             let holder = self.holder(members, &id);
             let is_holder_receiving = holder.is_some_and(|holder| receivers.contains(&holder));
             // After a pin now, the peer would ask for bytes that are about to reach it or the holder.
@@ -284,6 +286,7 @@ impl Session {
                 self.last_progress = cx.now();
                 return;
             }
+
             let rpc = cx.next_rpc();
             self.pinning.insert(rpc, (id, digest));
             cx.send(self.peer, Message::Pin { rpc, blob, forwarded: true, holder });
@@ -316,6 +319,7 @@ impl Session {
                 self.refusal = Some(Refusal::Full);
                 continue;
             }
+
             // Another member has become the first holder since the pin.
             if !entry.pins.is_empty()
                 && self.holder(members, &id).is_some_and(|holder| receivers.contains(&holder))
@@ -324,6 +328,7 @@ impl Session {
                 self.retry_at = Some(cx.now() + RETRY_INTERVAL);
                 continue;
             }
+
             match entry.to_record(None) {
                 Some(record) => self.send_record(cx, store, id, record),
                 None => {
@@ -393,6 +398,7 @@ impl Session {
             self.requested.push_back(id);
             return Some(PutOutcome::RecordRefused);
         }
+
         let (id, digest, bytes) = self.take_from_link(rpc).or_else(|| self.staged.remove(&rpc))?;
         self.last_progress = cx.now();
         match result {
@@ -421,6 +427,7 @@ impl Session {
             self.refusal.get_or_insert(Refusal::Unneeded);
             return PutOutcome::RecordRefused;
         }
+
         if *refusal == Refusal::Expired && ours.is_none_or(|entry| entry.has_expired(cx.wall())) {
             // The peer may still hold values that the expired record has replaced.
             if let Some(entry) = ours
@@ -432,6 +439,7 @@ impl Session {
             }
             return PutOutcome::Unneeded(id, digest);
         }
+
         self.refusal = Some(refusal.clone());
         match refusal {
             Refusal::Record(_) | Refusal::Expired if self.refusals + 1 < REFUSALS_MAX => {

@@ -133,6 +133,7 @@ impl Commits {
         if self.in_flight.is_some() {
             return;
         }
+
         let mut changes = BTreeMap::new();
         let mut bytes = 0;
         while changes.len() < COMMIT_ENTRIES_MAX && bytes < self.window.batch_bytes() {
@@ -147,12 +148,14 @@ impl Commits {
         if changes.is_empty() {
             return;
         }
+
         let mut waiters = BTreeMap::new();
         for id in changes.keys() {
             if let Some(puts) = self.waiters.remove(id) {
                 waiters.insert(*id, puts);
             }
         }
+
         self.last_batch += 1;
         let batch = BatchId(self.last_batch);
         cx.output(Output::Persist { batch, changes: changes.clone().into_iter().collect() });

@@ -128,12 +128,14 @@ impl Expiry {
             return step;
         }
         self.next_step = cx.now() + STEP_INTERVAL;
+
         let collected = store.collect();
         if !collected.deleted.is_empty() {
             cx.event(Event::Collected { blobs: collected.deleted.clone() });
         }
         step.toggled = collected.changed;
         step.staged = [collected.rewritten, collected.deleted].concat();
+
         let wall = cx.wall();
         let uptime = cx.uptime();
         for id in store.deadlines().to_toggle(wall).take(RECORDS_PER_STEP).collect::<Vec<_>>() {
@@ -144,12 +146,14 @@ impl Expiry {
         if store.deadlines().to_toggle(wall).next().is_some() {
             return step;
         }
+
         let synced: Vec<Id> = self.tombstones_synced_by_all(store).take(RECORDS_PER_STEP).collect();
         for id in synced {
             if store.stage_short_retention(id) {
                 step.staged.push(id);
             }
         }
+
         let due = unstaged_by_retention_end(store).take_while(|(end, _)| *end <= uptime).map(|(_, id)| id);
         let mut due: Vec<Id> = due.take(RECORDS_PER_STEP).collect();
         due.retain(|id| store.stage_expiry(*id));

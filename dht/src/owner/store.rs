@@ -307,12 +307,14 @@ impl Store {
         // A change that only removes is accepted even if the cell stays too large.
         let adds = entry.cell().is_some_and(|cell| !cell.is_deleted());
         entry.retention.since = self.uptime;
+
         if let Some(before) = self.latest_row(&id) {
             // Released pins are ignored. A sender whose disk fails can't drop them, and would bring them back
             // at each comparison.
             if !before.pins.is_empty() {
                 entry.pins = self.pin_index.at_least(PinState::Removed, &entry);
             }
+
             let mut joined = IndexEntry::clone(before);
             joined.join(&entry)?;
             self.limit_pins(&mut joined)?;
@@ -320,6 +322,7 @@ impl Store {
                 // The put adds nothing, but must still wait for the disk if the same content is only staged.
                 return Ok(self.staged.contains_key(&id).then_some(id));
             }
+
             // A cell lasts as long as its longest value, so a join with a new value would make the expired
             // ones visible again. Only the removals of the expired cell are kept then.
             let would_revive_values =
@@ -331,10 +334,12 @@ impl Store {
                 entry = tombstone;
             }
         }
+
         if adds && !forwarded && entry.cell().is_some_and(Cell::is_too_large) {
             return Err(CellError::Full.into());
         }
         self.check_capacity(&id, &entry)?;
+
         self.unstage(&id);
         self.all_staged.add(&entry);
         if let Some(blob) = &blob

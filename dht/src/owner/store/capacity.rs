@@ -62,16 +62,19 @@ impl Store {
         if is_new_blob && (lacks_room || !self.can_index_blob()) {
             return Err(PutError::Full);
         }
+
         let before = self.rows.get(id).map(|row| &row.entry);
         let limits = self.limits;
         if before.is_none() && self.all.records + self.staged.len() >= limits.records_max {
             return Err(PutError::Records { records_max: limits.records_max });
         }
+
         let replaced_bytes = before.map_or(0, |before| before.memory_bytes());
         let bytes = self.all.memory_bytes + self.all_staged.memory_bytes - replaced_bytes;
         if bytes + entry.memory_bytes() > limits.memory_bytes_max {
             return Err(PutError::Memory { bytes_max: limits.memory_bytes_max, bytes });
         }
+
         let adds_cell =
             entry.cell().is_some() && before.is_none_or(|before| before.publisher != entry.publisher);
         if adds_cell && self.cells_of(&entry.publisher) >= limits.publisher_records_max {
