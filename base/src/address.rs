@@ -209,16 +209,19 @@ impl FromStr for Address {
         if s.len() > ADDRESS_BYTES_MAX {
             return Err(AddressError);
         }
+
         let mut parts = s.split('/');
         let mut next = || parts.next().ok_or(AddressError);
         if !next()?.is_empty() {
             return Err(AddressError);
         }
+
         let family = next()?;
         let ip: IpAddr = next()?.parse().map_err(|_| AddressError)?;
         if family != if ip.is_ipv4() { "ip4" } else { "ip6" } {
             return Err(AddressError);
         }
+
         let protocol = next()?;
         let port: u16 = next()?.parse().map_err(|_| AddressError)?;
         let transport = match (protocol, parts.next()) {
@@ -226,6 +229,7 @@ impl FromStr for Address {
             ("udp", Some("quic-v1")) => Transport::Quic,
             _ => return Err(AddressError),
         };
+
         if parts.next().is_some() {
             return Err(AddressError);
         }

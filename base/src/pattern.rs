@@ -88,6 +88,7 @@ impl Pattern {
         // The backtracking point: the pattern after the last star,
         // and the text that this star has not consumed yet.
         let mut retry: Option<(&[Part], &str)> = None;
+
         loop {
             match pattern.split_first() {
                 Some((Part::AnyText, rest)) => {
@@ -107,6 +108,7 @@ impl Pattern {
                 None if text.is_empty() || self.text.ends_with('/') => return true,
                 None => {}
             }
+
             // A mismatch: let the last star take one character more.
             let Some((after_star, untaken)) = retry else { return false };
             let mut untaken = untaken.chars();

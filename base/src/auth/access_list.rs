@@ -229,8 +229,10 @@ impl AccessList {
         if new.is_empty() {
             return Vec::new();
         }
+
         self.changes.extend(new.iter().map(|(priority, change)| (*priority, change.clone())));
         self.evicted = self.read_evictions();
+
         if self.changes.len() > ACCESS_CHANGES_MAX {
             // Void changes are dropped first, or those of an evicted admin would displace the evictions of
             // lower admins.
@@ -243,6 +245,7 @@ impl AccessList {
             }
             self.evicted = self.read_evictions();
         }
+
         self.by_node.clear();
         for change in self.changes.values() {
             self.by_node.entry(change.node()).or_default().push(change.clone());

@@ -159,6 +159,7 @@ impl Grant {
         if self.admins.iter().any(|admin| admin.terms.overlay != overlay || admin.terms.role != Role::Admin) {
             return Err(GrantError::Forged);
         }
+
         // Equal links have equal signers only if the root and all links before them are equal too.
         let shared_links = match verified {
             Some(verified) if verified.root == self.root => {
@@ -166,6 +167,7 @@ impl Grant {
             }
             _ => 0,
         };
+
         // The root signs the first link, and the node of each link signs the next one.
         let mut signer = self.root;
         for (position, Signed { terms, signature }) in self.chain().enumerate() {

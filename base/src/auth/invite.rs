@@ -180,6 +180,7 @@ impl Endpoints {
                 None => endpoints.push(Endpoint { socket: address.socket, tcp, quic }),
             }
         }
+
         let Some(port) = endpoints.first().map(|endpoint| endpoint.socket.port()) else {
             return Endpoints::Any(endpoints);
         };
@@ -187,6 +188,7 @@ impl Endpoints {
         {
             return Endpoints::Any(endpoints);
         }
+
         let ips: Vec<IpAddr> = endpoints.iter().map(|endpoint| endpoint.socket.ip()).collect();
         match ips[..] {
             [IpAddr::V4(ip)] if port == USUAL_PORT => Endpoints::Usual(ip),
@@ -249,6 +251,7 @@ impl FromStr for Invite {
         if s.len() > TOKEN_BYTES_MAX {
             return Err(InviteError::NotAToken);
         }
+
         let text = clean_up(s);
         // Dashes are ignored, except the first, which ends the overlay's name.
         let (head, body) = text.split_once('-').unwrap_or((&text, ""));
@@ -259,6 +262,7 @@ impl FromStr for Invite {
             return Err(InviteError::Mistyped);
         }
         let overlay_name: OverlayName = name.parse().map_err(|_| InviteError::NotAToken)?;
+
         let text: String = body.chars().filter(|c| *c != '-').map(normalize).collect();
         // `split_at` below would panic inside a multi-byte character.
         if !text.is_ascii() || text.len() <= CHECKSUM_CHARS {
@@ -268,6 +272,7 @@ impl FromStr for Invite {
         if checksum(overlay_name.as_str(), text) != sum {
             return Err(InviteError::Mistyped);
         }
+
         let bytes = unbase32(text).ok_or(InviteError::Mistyped)?;
         let with_host = || codec::decode::<TOKEN_BYTES_MAX, (Payload, HostAddress)>(&bytes);
         let (Payload { secret, overlay, endpoints }, host) =
@@ -275,6 +280,7 @@ impl FromStr for Invite {
                 .map(|payload| (payload, None))
                 .or_else(|_| with_host().map(|(payload, host)| (payload, Some(host))))
                 .map_err(|_| InviteError::Mistyped)?;
+
         // A token may list a socket twice. Merging them, as `Display` does,
         // makes the invite equal to its printed form.
         let addresses = endpoints.addresses().and_then(|listed| Endpoints::of(&listed).addresses());
