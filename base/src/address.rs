@@ -319,6 +319,7 @@ mod tests {
         ] {
             assert_eq!(Network::of(ip.parse().unwrap()), network, "{ip}");
         }
+
         assert!(!Address::new(Transport::Tcp, "10.0.0.1:0".parse().unwrap()).is_usable());
     }
 
@@ -343,6 +344,7 @@ mod tests {
             let parse = |text: &str| text.split_whitespace().map(address_with_ip).collect::<Vec<_>>();
             let own = parse(own);
             let wanted = parse(theirs);
+
             let mut sorted = wanted.clone();
             sorted.sort();
             sort(&mut sorted, &own);

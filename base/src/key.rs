@@ -302,6 +302,7 @@ mod tests {
         let root: Key = "app/user".parse().unwrap();
         let name = root.field("name").unwrap();
         let city = root.field("address").unwrap().field("city").unwrap();
+
         assert_eq!(
             (name.root(), name.namespace(), name.to_string()),
             (root.clone(), "app", "app/user[name]".into())
@@ -314,6 +315,7 @@ mod tests {
         assert_eq!((city.next_field_below(&root), city.next_field_below(&name)), (Some("address"), None));
         assert_eq!(root.field("a/b").unwrap().root().field("x").unwrap().namespace(), "app");
         assert_eq!("plain".parse::<Key>().unwrap().field("a/b").unwrap().namespace(), "");
+
         let near: Vec<Key> =
             ["app/user", "app/user ", "app/user!", "app/user0"].map(|k| k.parse().unwrap()).into();
         let mut sorted = [near.clone(), vec![city.clone(), name.clone()]].concat();
@@ -330,6 +332,7 @@ mod tests {
         let deep = (0..MAP_DEPTH_MAX).try_fold(root.clone(), |key, _| key.field("x")).unwrap();
         assert_eq!(deep.field("x"), Err(KeyError::TooDeep));
         assert!(matches!(root.field(&"x".repeat(KEY_BYTES_MAX)), Err(KeyError::TooLong { .. })));
+
         for travels in [&root, &city, &deep] {
             assert_eq!(codec::decode::<1_000, Key>(&codec::encode(travels)).as_ref(), Ok(travels));
         }

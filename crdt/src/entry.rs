@@ -303,6 +303,7 @@ mod tests {
             Effect::Count { run },
             Effect::Reset { baselines: (0..200).map(|n| (replica(n), run)).collect() },
         ];
+
         for effect in effects {
             let mut entry = Entry {
                 dot: Dot::new(replica(1), u64::MAX),

@@ -260,9 +260,11 @@ mod tests {
                     sketch.remove(item);
                 }
             }
+
             let mut afresh = Sketch::new(KEY, len);
             present.iter().for_each(|&item| afresh.insert(item));
             prop_assert_eq!(&sketch, &afresh);
+
             // One update replaces an item, and adds and removes another item.
             let old = present.pop_first();
             let new = 50;
@@ -273,20 +275,24 @@ mod tests {
                 present.iter().for_each(|&item| afresh.insert(item));
                 prop_assert_eq!(&sketch, &afresh);
             }
+
             // One bulk update equals single inserts.
             let mut at_once = Sketch::new(KEY, len);
             at_once.update(present.iter().map(|item| (*item, 1)).collect());
             prop_assert_eq!(&at_once, &afresh);
+
             // Appending the sketches of two halves equals the sketch of the whole set.
             let mut halves = [Sketch::new(KEY, len), Sketch::new(KEY, len)];
             present.iter().for_each(|&item| halves[(item % 2) as usize].insert(item));
             let [mut one, other] = halves;
             one.append(&other);
             prop_assert_eq!(&one, &afresh);
+
             // A shorter sketch is the beginning of a longer one.
             let mut shorter = Sketch::new(KEY, len / 2);
             present.iter().for_each(|&item| shorter.insert(item));
             prop_assert_eq!(shorter.symbols(), &sketch.symbols()[..len / 2]);
+
             present.iter().for_each(|&item| sketch.remove(item));
             prop_assert!(sketch.symbols().iter().all(Symbol::is_empty));
         }

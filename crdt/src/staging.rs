@@ -243,11 +243,13 @@ mod tests {
                     Step::Truncate(len) => staging.truncate(len),
                     Step::Sort => staging.sort(&PendingRemovals::default()),
                 }
+
                 let dots: BTreeSet<Dot> = staging.entries.iter().map(|entry| entry.dot).collect();
                 prop_assert!(dots.iter().all(|dot| staging.contains(*dot)));
                 prop_assert_eq!((1..4).map(|n| staging.count_of(replica_id(n))).sum::<usize>(), dots.len());
                 prop_assert_eq!(staging.removed(), staging.entries.len());
                 prop_assert_eq!(staging.bytes(), staging.entries.iter().map(|e| e.weight()).sum::<usize>());
+
                 let mut by_key: BTreeMap<Key, Vec<Arc<Entry>>> = BTreeMap::new();
                 for entry in &staging.entries[..staging.sorted] {
                     by_key.entry(entry.key.clone()).or_default().push(entry.clone());

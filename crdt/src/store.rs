@@ -460,6 +460,7 @@ mod tests {
                 drop(world.write(at, op));
                 world.send(at, (at + 1) % 3, |i| bits >> (i % 64) & 1 == 1);
             }
+
             for replica in &mut world.replicas {
                 let checkpoint = replica.checkpoint();
                 let mut cells: Vec<_> = checkpoint.cells.iter().cloned().zip(ways.iter().cycle()).collect();
@@ -481,6 +482,7 @@ mod tests {
                 let old = replica.store();
                 prop_assert_eq!(&new.derived.baselines, &old.derived.baselines);
                 prop_assert_eq!((new.derived.fields, new.changed()), (old.derived.fields, 0));
+
                 let parts = old.range(..).flat_map(|(_, cell)| cell.parts());
                 let newest = parts.filter_map(|part| match part {
                     Part::Sibling { hlc, .. } => Some(hlc),

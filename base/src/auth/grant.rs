@@ -224,6 +224,7 @@ mod tests {
         let bob = key(3);
         let eve = key(4);
         let overlay = OverlayId::of_root(&root.id());
+
         let admin = Grant::by_root(&root, ada.id(), Role::Admin);
         let second = Grant::by_admin(&ada, &admin, bob.id(), Role::Admin).unwrap();
         assert_eq!(second.verify(overlay, bob.id()), Ok(Role::Admin));

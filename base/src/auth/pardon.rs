@@ -78,6 +78,7 @@ mod tests {
         let second = Grant::by_admin(&ada, &first, bob.id(), Role::Admin).unwrap();
         let [member, third] =
             [Role::Member, Role::Admin].map(|role| Grant::by_admin(&bob, &second, cleo.id(), role).unwrap());
+
         for (key, own, node, is_valid) in [
             (&ada, &first, &bob, true),
             (&ada, &first, &ada, true),
@@ -87,6 +88,7 @@ mod tests {
             (&cleo, &member, &ada, false),
         ] {
             assert_eq!(Pardon::sign(key, own.clone(), node.id(), evictions).is_some(), is_valid);
+
             let signature = key.sign(&Pardon::signed_bytes(overlay, node.id(), evictions));
             let pardon = Pardon { node: node.id(), evictions, by: own.clone(), signature };
             assert_eq!(pardon.verify(overlay).is_ok(), is_valid);

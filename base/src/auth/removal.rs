@@ -132,6 +132,7 @@ mod tests {
         let name = || "bob".parse::<Name>().unwrap();
         let admin = Grant::by_root(&root, ada.id(), Role::Admin);
         let member = Grant::by_admin(&ada, &admin, bob.id(), Role::Member).unwrap();
+
         let eviction = Removal::by_admin(&ada, admin.clone(), bob.id(), name(), at).unwrap();
         assert_eq!(eviction.verify(overlay), Ok(()));
         assert_eq!(eviction.admins().collect::<Vec<_>>(), [ada.id()]);
@@ -142,6 +143,7 @@ mod tests {
         assert_eq!(Removal::by_admin(&bob, member.clone(), ada.id(), name(), at), Err(GrantError::Forged));
         assert_eq!(Removal::by_admin(&eve, admin, bob.id(), name(), at), Err(GrantError::Forged));
         assert_eq!(eviction.verify(OverlayId::of_root(&eve.id())), Err(GrantError::Foreign));
+
         for forged in [
             Removal { node: eve.id(), ..eviction.clone() },
             Removal { name: "eve".parse().unwrap(), ..eviction.clone() },

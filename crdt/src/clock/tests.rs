@@ -177,6 +177,7 @@ proptest! {
             let last = here.iter().filter(|(r, _)| *r == replica).map(|&(_, c)| c).max();
             prop_assert_eq!((clock.base(replica), Some(clock.last(replica))), (base, last));
         }
+
         prop_assert_eq!(decode_compact(&encode(Compact(clock.clone()))), Some(clock.clone()));
         prop_assert_eq!(clock.len(), clock.replicas().count());
         prop_assert_eq!(decode(&encode(&clock)), Some(clock));
@@ -246,6 +247,7 @@ proptest! {
         let here = all(&clock);
         let there = all(&other);
         prop_assert!(is_canonical(&clock));
+
         let mut merged = clock.clone();
         merged.merge(&other);
         prop_assert!(is_canonical(&merged));
@@ -273,6 +275,7 @@ proptest! {
         }
         expected.drop_empty();
         one_by_one.drop_empty();
+
         prop_assert!(is_canonical(&expected) && expected == one_by_one && expected.digest() == one_by_one.digest());
         let may_be: BTreeSet<_> = here.into_iter().chain(there.into_iter().filter(|(r, _)| picked.contains(r))).collect();
         prop_assert!(all(&expected).is_subset(&may_be) && (!is_complete || all(&expected) == may_be));

@@ -223,6 +223,7 @@ fn the_size_estimate_bounds_the_encoded_size_even_with_maximal_numbers() {
         effect,
         removed: names(n * 300).map(|replica| Dot::new(replica, u64::MAX)).collect(),
     };
+
     let effects = [
         Effect::Reset { baselines: names(9_000).map(|replica| (replica, run)).collect() },
         Effect::Count { run },
@@ -236,6 +237,7 @@ fn the_size_estimate_bounds_the_encoded_size_even_with_maximal_numbers() {
             assert_eq!(decode(&bytes), Ok(some));
         }
     }
+
     let share = |replica| Part::Share { replica, run: Some(run), baseline: Some(run) };
     let sibling = |n: u64| Part::Sibling {
         dot: Dot::new(replica(n as u8, u64::MAX - n * n), u64::MAX),
@@ -280,6 +282,7 @@ fn a_small_frame_does_not_decode_into_a_large_message() {
         bytes.extend([4, 0, 2].repeat(count));
         bytes
     };
+
     let few = decode::<Cells>(&flags(5_000)).unwrap();
     assert_eq!(few.0.cells[0].1.len(), 5_000);
     let why = decode::<Cells>(&flags(50_000)).unwrap_err();
@@ -293,6 +296,7 @@ fn a_small_frame_does_not_decode_into_a_large_message() {
         bytes
     };
     let entries_of = |Bundles(all): Bundles| all.iter().map(|bundle| bundle.entries().len()).sum::<usize>();
+
     assert_eq!(entries_of(decode(&entries(CHUNK_ENTRIES_MAX)).unwrap()), CHUNK_ENTRIES_MAX);
     let why = decode::<Bundles>(&entries(CHUNK_ENTRIES_MAX + 1)).unwrap_err();
     assert!(why.to_string().contains("more entries than a chunk"), "{why}");
@@ -310,12 +314,14 @@ fn invalid_encodings_are_refused() {
     };
     let one = || vec![(id, vec![1_u64])];
     let good = || entry(first, (5, 0), (0, "k"), vec![0, 1, 1]);
+
     assert!(read(one(), vec![good()]).is_ok());
     assert!(read(vec![(b, vec![1]), (a, vec![1])], vec![]).is_err(), "nodes descend");
     assert!(read(vec![(a, vec![1]), (a, vec![1])], vec![]).is_err(), "a node twice");
     assert!(read(vec![(a, vec![1, 0])], vec![]).is_err(), "a generation twice");
     assert!(read(vec![(a, vec![u64::MAX, 1])], vec![]).is_err(), "after the last generation");
     assert!(read(vec![], vec![good()]).is_err(), "not named");
+
     for (bad, what) in [
         (entry((1, 1), (5, 0), (0, "k"), vec![]), "not named"),
         (entry(first, (-1, 0), (0, "k"), vec![]), "before all time"),
@@ -333,12 +339,14 @@ fn invalid_encodings_are_refused() {
     ] {
         assert!(read(one(), vec![bad]).is_err(), "{what}");
     }
+
     // A shared key prefix must not end within a multi-byte character, or exceed the maximum length.
     let then = |shared, rest: &'static str| entry(first, (0, 0), (shared, rest), vec![]);
     let after = |key: &'static str, next| read(one(), vec![entry(first, (5, 0), (0, key), vec![]), next]);
     assert!(after("aé", then(3, "x")).is_ok() && after("aé", then(2, "x")).is_err());
     let long: &'static str = Box::leak("k".repeat(200).into_boxed_str());
     assert!(after(long, then(64, "x")).is_ok() && after(long, then(65, "x")).is_err());
+
     // A counter reset's baselines must be ascending and name replicas of the table.
     let reset = |baselines: Vec<(u32, [u64; 4])>| {
         let wire = (first, (5_i64, 0_u16), (0_u8, "k"), (5_u32, baselines), Vec::<i64>::new());
@@ -346,6 +354,7 @@ fn invalid_encodings_are_refused() {
     };
     assert!(reset(vec![(0, [1; 4]), (1, [1; 4])]).is_ok());
     assert!(reset(vec![(1, [1; 4]), (0, [1; 4])]).is_err() && reset(vec![(2, [1; 4])]).is_err());
+
     // Bundle headers must match the number of entries that follow,
     // and a bundle's entries must be consecutive.
     let next = |step| entry((0, step), (0, 0), (0, "k"), vec![]);
@@ -361,6 +370,7 @@ fn invalid_encodings_are_refused() {
             && !with(bundle_headers(3, 1), vec![next(1), next(1)])
     );
     assert!(!with(bundle_headers(3, 3), vec![next(1), next(1)]), "one entry is missing");
+
     let flag = codec::encode(&(one(), Extent::Keys, vec![(4_u32, first)]));
     assert!(decode::<Cells>(&flag).is_err());
     assert!(decode::<Ids>(&codec::encode(&vec![[2_u8; 8], [1; 8]])).is_err());

@@ -223,6 +223,7 @@ mod tests {
                     arrived.extend(dots.into_iter().map(|dot| (replica.position(), dot)));
                 }
             }
+
             for cut in cuts {
                 replica.cut_log(cut);
                 let floor = replica.log_floor();
@@ -230,6 +231,7 @@ mod tests {
                 prop_assert!(replica.logged_after(0).eq(kept.iter().copied()));
                 prop_assert!(arrived.iter().all(|at| replica.entry(at.1).is_some() == kept.contains(at)));
                 prop_assert_eq!(replica.log_len(), kept.len());
+
                 for writer in (1..4).map(replica_id) {
                     let mut expected: Vec<Dot> = kept.iter().map(|(_, dot)| *dot).filter(|dot| {
                         dot.replica == writer && (range.0..=range.1).contains(&dot.counter)

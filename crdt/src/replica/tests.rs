@@ -95,9 +95,11 @@ fn at_the_generation_limit_only_known_generations_and_live_members_can_write() {
         replica.commit();
         staged
     };
+
     assert_eq!(offer(&mut replica, replica_of(1, 1), 1), Staged::New);
     assert_eq!(offer(&mut replica, replica_of(1, 2), 1), Staged::New);
     assert_eq!(replica.generations, 2);
+
     // As if a malicious member had invented generations up to one below the limit.
     replica.generations = GENERATIONS_MAX - 1;
     assert_eq!(offer(&mut replica, replica_of(3, 1), 1), Staged::New);
@@ -106,6 +108,7 @@ fn at_the_generation_limit_only_known_generations_and_live_members_can_write() {
     assert!(!replica.can_accept(Dot::new(replica_of(1, GENERATIONS_MAX), 1)));
     assert_eq!(offer(&mut replica, replica_of(4, 1), 1), full, "and so is any other unknown generation");
     assert_eq!(offer(&mut replica, replica_of(1, 1), 2), Staged::New, "a known generation continues");
+
     // The member's signed record names its generation.
     replica.set_present(replica_of(1, GENERATIONS_MAX).node, Some(replica_of(1, GENERATIONS_MAX).generation));
     assert_eq!(offer(&mut replica, replica_of(1, GENERATIONS_MAX), 1), Staged::New);

@@ -117,6 +117,7 @@ fn a_replica_covers_its_skipped_dots_and_writes_after_them() {
         let removed = Dots::from_iter([Dot::new(replica_id(2), counter)]);
         Entry { removed, ..entry(1, Effect::Delete) }
     };
+
     for row in replica.skip_to(9) {
         assert!(replica.replay(replica.position() + 1, row));
     }
@@ -184,6 +185,7 @@ fn pending_removals_are_bounded_and_further_entries_wait() {
     };
     let adds = || (1..=1_000).map(|n| Entry { dot: dot(n), ..entry(1, Effect::Set { value: value("x") }) });
     let fit = PENDING_REMOVALS_MAX as u64 / 1_000;
+
     let mut replica = Replica::new(replica_id(2));
     let why = Some(Refusal::TooManyPendingRemovals { count: 1_000 });
     assert_eq!(
@@ -192,13 +194,16 @@ fn pending_removals_are_bounded_and_further_entries_wait() {
         "staged ones count"
     );
     assert_eq!(stage_and_commit(&mut replica, [delete(fit + 1)]), (0, why), "and committed ones");
+
     // Removing these dots from another key needs additional pending removals.
     let elsewhere = Entry { key: key("elsewhere"), dot: Dot::new(replica_id(4), 1), ..delete(1) };
     assert!(matches!(stage_and_commit(&mut replica, [elsewhere]), (0, Some(_))));
+
     // An entry that removes no missing dots is accepted.
     // The refused entries are accepted once they fit the limit.
     assert_eq!(stage_and_commit(&mut replica, adds()), (1_000, None));
     assert_eq!(stage_and_commit(&mut replica, [delete(fit + 1)]), (1, None));
+
     let mut in_order = Replica::new(replica_id(5));
     stage_and_commit(&mut in_order, adds().chain((1..=fit).map(delete)));
     stage_and_commit(&mut in_order, [delete(fit + 1)]);
@@ -233,6 +238,7 @@ fn any_entry() -> impl Strategy<Value = Entry> {
     ];
     let dot = ((1_u8..4).prop_map(replica_id), number).prop_map(|(r, c)| Dot::new(r, c));
     let hlc = prop_oneof![Just(Hlc::ZERO), Just(Hlc::new(u64::MAX, u16::MAX)), Just(Hlc::new(5, 0))];
+
     (dot.clone(), hlc, "[kl]", effect, vec(dot, 0..4)).prop_map(|(dot, hlc, k, mut effect, removed)| {
         if let Effect::Count { run } = &mut effect {
             run.last = dot.counter;
@@ -283,11 +289,13 @@ proptest! {
         for (i, j) in swaps {
             second.swap(i.index(first.len()), j.index(first.len()));
         }
+
         let mut a = Replica::new(replica_id(9));
         for entry in first {
             prop_assert_eq!(a.stage_remote(entry, NOON), Staged::New);
             a.commit();
         }
+
         let mut b = Replica::new(replica_id(9));
         for chunk in second.chunks(batch) {
             for entry in chunk {
@@ -299,6 +307,7 @@ proptest! {
             let then: Vec<_> = ["k", "l"].map(|k| b.get(&key(k))).into();
             prop_assert_eq!(seen, then);
         }
+
         prop_assert_eq!(state(&a), state(&b));
         prop_assert_eq!(a.clock(), b.clock());
     }

@@ -170,6 +170,7 @@ proptest! {
         writer.pass_time(ms(written));
         writer.stage_local(&[with_lease(LeaseDuration::Ms(length), set("k", "lent"))], ms(written)).unwrap();
         writer.commit();
+
         let mut reader = Replica::new(replica_id(2));
         let arrived = NOON.unix_ms() + late;
         reader.pass_time(ms(arrived));
@@ -182,6 +183,7 @@ proptest! {
             reader.commit();
         }
         prop_assert_eq!(reader.digest(), writer.digest());
+
         let is_shown = |replica: &Replica| replica.get(&key("k")).is_some();
         prop_assert_eq!(is_shown(&reader), arrived < written + length);
         reader.pass_uptime(uptime_from_ms(length - 1));
@@ -189,6 +191,7 @@ proptest! {
         prop_assert_eq!((is_shown(&reader), reader.expired().count()), (false, 0));
         reader.pass_time(ms(written - step));
         prop_assert!(is_shown(&reader));
+
         reader.pass_uptime(uptime_from_ms(length));
         prop_assert_eq!((is_shown(&reader), reader.expired().count()), (false, 1));
         prop_assert!(reader.store().lease_index().matches_cells(reader.store().range(..)));

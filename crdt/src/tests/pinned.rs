@@ -22,6 +22,7 @@ fn history() -> (World, Vec<Change>) {
         random = random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
         (random >> 33) as usize % n
     };
+
     for step in 0..400 {
         let at = [4, 1, 3, 0, 2][choose(5)];
         let n = choose(5);
@@ -39,6 +40,7 @@ fn history() -> (World, Vec<Change>) {
             12 => with_lease(LeaseDuration::Ephemeral, add("app/set", &format!("element {}", choose(30)))),
             _ => enable("m"),
         };
+
         // Some random operations are invalid; their errors are ignored.
         drop(world.write(at, op));
         if step % 3 == 0 && !world.entries.is_empty() {
@@ -64,6 +66,7 @@ fn fingerprint(replica: &mut Replica) -> Digest {
     record(encode(&replica.digest()));
     record(encode(&replica.clock_digest()));
     record(encode(&replica.slice_after(None, usize::MAX)));
+
     let mut after = None;
     loop {
         let slice = replica.slice_after(after.as_ref(), 300);
@@ -73,6 +76,7 @@ fn fingerprint(replica: &mut Replica) -> Digest {
             _ => break,
         }
     }
+
     record(encode(&replica.transfer_context()));
     record(encode(&replica.transfer_context_by_key()));
     // A longer sketch begins with the same symbols.
@@ -80,6 +84,7 @@ fn fingerprint(replica: &mut Replica) -> Digest {
     record(encode(
         &symbols.map(|s| (s.sum.to_le_bytes(), s.check.to_le_bytes(), s.count)).collect::<Vec<_>>(),
     ));
+
     let keys: Vec<Key> = replica.store().range(..).map(|(key, _)| key.clone()).collect();
     record(encode(&replica.slice_for_keys(&keys, 3_000)));
     for key in &keys {
@@ -88,11 +93,13 @@ fn fingerprint(replica: &mut Replica) -> Digest {
         );
         record(encode(&replica.version(key)));
     }
+
     record(format!("{:?}", replica.ephemeral_leases().collect::<Vec<_>>()).into());
     record(format!("{:?}", replica.logged_after(0).collect::<Vec<_>>()).into());
     for writer in 1..=5 {
         record(encode(&replica.entries(replica_id(writer), 3..=40).collect::<Vec<_>>()));
     }
+
     let crate::Checkpoint { position, clock, digest, pending_removals, cells, .. } = replica.checkpoint();
     record(encode(&(position, clock, digest, pending_removals, cells)));
     Digest::of("all that is said", &fingerprint)
@@ -114,12 +121,14 @@ fn digests_and_messages_are_unchanged() {
     let (mut world, changes) = history();
     let encoded = encode(&world.entries);
     assert!(world.entries.len() > 200);
+
     let short = |r: &mut Replica| fingerprint(r).to_string()[..16].to_owned();
     let before: Vec<String> = world.replicas.iter_mut().map(short).collect();
     let pending_removals: Vec<usize> = world.replicas.iter().map(Replica::pending_removals).collect();
     world.converge();
     let after: Vec<String> = world.replicas.iter_mut().map(short).collect();
     let digest = world.replicas[0].digest().to_string();
+
     // The digest is older than the other fields of a change.
     let describe = |change: &Change| {
         let Change { key, dot, hlc, local, .. } = change;
@@ -129,6 +138,7 @@ fn digests_and_messages_are_unchanged() {
     let changes = format!("[{}]", Vec::from_iter(changes.iter().map(describe)).join(", "));
     let changes_digest = Digest::of("changes", changes.as_bytes()).to_string();
     let entries = Digest::of("entries", &encoded).to_string();
+
     assert!(pending_removals.iter().sum::<usize>() > 10, "{pending_removals:?}");
     let pinned = [
         "44a56305e417c5a6 fc2541320f15c235 231787e35fd6c8ef 3a93e424c26645e8 fc1d0cd87b27aa2f",

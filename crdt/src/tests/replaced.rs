@@ -62,8 +62,10 @@ fn a_counter_is_reported_as_replaced_if_a_transfer_removes_one_replicas_incremen
             "{replaced:?}"
         );
     };
+
     saved(&replaced_by_transfer(&mut counter(), |parts| parts[1..].to_vec()), false);
     saved(&replaced_by_transfer(&mut counter(), |_| Vec::new()), false);
+
     // A later run of increments resets the earlier one.
     let again = |part: &Part| match part {
         Part::Share { replica, .. } => {
@@ -73,6 +75,7 @@ fn a_counter_is_reported_as_replaced_if_a_transfer_removes_one_replicas_incremen
         other => panic!("{other:?}"),
     };
     saved(&replaced_by_transfer(&mut counter(), |parts| parts.iter().map(again).collect()), false);
+
     // The peer invents a share for another replica.
     let run = Some(IncrementRun { start: 1, last: 1, plus: 0, minus: 12 });
     let invented = Part::Share { replica: unreceived_dot().replica, run, baseline: None };

@@ -149,6 +149,7 @@ fn an_entry_removed_before_arrival_still_applies_its_removals() {
     let was = vec![value("z")];
     assert_eq!(seen, ChangeKind::Set { value: value("a"), was, concurrent: false, shown: false });
     assert_eq!(world.replicas[2].pending_removals(), 0);
+
     world.converge();
     for at in 0..3 {
         assert_eq!(shown(&world, at, "k").as_deref(), Some("b"));
@@ -210,20 +211,24 @@ fn an_enable_wins_over_a_concurrent_disable() {
         replica.stage_remote((**entry).clone(), NOON);
         replica.commit()[0].what.clone()
     };
+
     let on = world.write(0, enable("f")).unwrap();
     assert_eq!(deliver_and_get_change(&mut world, &on, 1), ChangeKind::Enabled);
+
     // One replica disables the flag while the other enables it again.
     let off = world.write(0, disable("f")).unwrap();
     let again = world.write(1, enable("f")).unwrap();
     assert_eq!(deliver_and_get_change(&mut world, &again, 0), ChangeKind::Enabled);
     assert_eq!(deliver_and_get_change(&mut world, &off, 1), ChangeKind::NoEffect);
     world.replicas.iter().for_each(|replica| assert_eq!(replica.get(&key("f")), Some(KeyContent::Flag)));
+
     // Both replicas disable the flag: nothing is left of the key, not even its kind.
     let one = world.write(0, disable("f")).unwrap();
     let other = world.write(1, disable("f")).unwrap();
     assert_eq!(deliver_and_get_change(&mut world, &one, 1), ChangeKind::NoEffect);
     assert_eq!(deliver_and_get_change(&mut world, &other, 0), ChangeKind::NoEffect);
     assert!(world.replicas.iter().all(|replica| replica.is_empty() && replica.state_bytes() == 0));
+
     assert_eq!(world.write(0, disable("f")), Err(OpError::NoSuchKey { key: key("f") }));
     world.write(0, set("f", "a register now")).unwrap();
     assert!(matches!(world.write(0, enable("f")), Err(OpError::WrongKind { .. })));
@@ -353,6 +358,7 @@ fn an_expired_value_is_hidden_by_local_time_and_then_deleted_by_one_write() {
     assert_eq!(world.replicas[1].next_expiry(), Some(until));
     assert_eq!(leases_of(&world.replicas[1], &key("k")), (Some(until), false));
     let digest = world.replicas[1].digest();
+
     world.replicas[1].pass_time(NOON.plus_ms(5_000));
     assert_eq!(value_of_k(&world, 1).as_deref(), Some("lent"));
     world.replicas[1].pass_time(until);
@@ -514,6 +520,7 @@ fn a_type_mismatch_is_an_error_locally_and_a_conflict_if_received() {
             "`k` is in conflict: it was written concurrently as a register and a counter; delete all but one kind"
         );
     }
+
     let error = world.write(0, delete("k", Some(Kind::Set))).unwrap_err().to_string();
     assert_eq!(error, "`k` is a register and a counter, not a set");
     world.write(0, delete("k", Some(Kind::Counter))).unwrap();

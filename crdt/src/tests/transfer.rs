@@ -216,6 +216,7 @@ fn state_transfer_equals_applying_the_entries(steps: Vec<Step>) -> Result<(), Te
         cluster.step(step);
         cluster.world.replicas.iter().for_each(|replica| drop(state(replica)));
     }
+
     // One replica receives the cells of all others.
     for from in [1, 2] {
         cluster.world.replicas[0].abort_transfer();
@@ -228,6 +229,7 @@ fn state_transfer_equals_applying_the_entries(steps: Vec<Step>) -> Result<(), Te
         shown(&cluster.world.replicas[0]),
         shown(&replica_from_entries(&cluster, &cluster.world.replicas[0]))
     );
+
     for to in [1, 2] {
         cluster.world.replicas[to].abort_transfer();
         cluster.send(0, to, |_| true);
@@ -364,6 +366,7 @@ fn transfer_slices_of_any_size_contain_each_cell_part_exactly_once() {
         .flat_map(|(key, parts)| parts.iter().map(move |part| (key.clone(), part.id())))
         .collect();
     assert_eq!(all.len(), 80);
+
     for bytes in [1, 100, 333, 1_000, 5_000] {
         let mut after = None;
         let mut received = BTreeSet::new();
@@ -384,6 +387,7 @@ fn transfer_slices_of_any_size_contain_each_cell_part_exactly_once() {
         assert_eq!(received, all);
         assert!(slices > 1);
     }
+
     let (two, left) = a.slice_for_keys(&[key("large"), key("key/001"), key("none")], 300);
     assert_eq!(
         (two.cells.len(), left),
@@ -405,6 +409,7 @@ fn a_transfer_replayed_after_a_lost_log_row_does_not_extend_the_clock() {
     let context = world.replicas[0].transfer_context();
     let (slice, _) = world.replicas[0].slice_for_keys([&key("other")], 10_000);
     let intact = Some(Row::Bundle(Arc::new(second.clone().into())));
+
     // A damaged page of the store can also hide a row.
     for (row, damaged) in [(intact, false), (Some(Row::Lost), true), (None, true)] {
         let rows = [
@@ -453,12 +458,14 @@ fn a_reset_counter_stays_reset_after_its_reset_baselines_are_dropped() {
         take(&mut b, &write(&mut a, increment("n", 5)));
     }
     let old = Checkpoint { cells: b.checkpoint().cells, clock: b.clock().clone(), ..Checkpoint::default() };
+
     let reset = write(&mut a, delete("n", None));
     take(&mut b, &reset);
     assert!(a.state_bytes() > 0 && a.digest() == Digest::EMPTY, "an invisible baseline");
     assert_eq!(a.drop_reset_baselines(|_| false), 0);
     assert_eq!(a.drop_reset_baselines(|_| true), 1);
     assert_eq!((a.state_bytes(), a.slice_after(None, 99).cells.len()), (0, 0));
+
     // A replica that missed the reset and everything after it receives cells, and doesn't restore the count.
     let mut absent = Replica::new(replica_id(3));
     absent.recover_checkpoint(old);
@@ -467,6 +474,7 @@ fn a_reset_counter_stays_reset_after_its_reset_baselines_are_dropped() {
     assert_eq!(a.len(), 0);
     session(&mut absent, &a);
     assert_eq!((absent.len(), absent.digest()), (0, a.digest()));
+
     write(&mut a, increment("n", 7));
     session(&mut b, &a);
     assert_eq!(b.get(&key("n")), Some(crate::KeyContent::Counter(7)));
@@ -507,11 +515,13 @@ fn sketches_find_exactly_the_differing_cells() {
     for i in 0..500 {
         take(&mut b, &write(&mut a, set(&format!("k{i:03}"), "x")));
     }
+
     // One cell is changed, one deleted and one new; a fourth exists only on the receiver.
     write(&mut a, set("k007", "y"));
     write(&mut a, delete("k100", None));
     write(&mut a, add("new", "e"));
     write(&mut b, set("own", "z"));
+
     b.begin_transfer(a.transfer_context());
     let mut decoder = Decoder::new(b.sketch());
     decoder.extend(&a.sketch().symbols()[..64]).unwrap();
@@ -521,16 +531,19 @@ fn sketches_find_exactly_the_differing_cells() {
     let (mine, all_found) = b.keys_of(&ours);
     assert!(all_found);
     assert_eq!(mine, ["k007", "k100", "own"].map(key).into());
+
     // The sender changes one of the differing cells before the request arrives.
     write(&mut a, set("k007", "z"));
     let (named, all_found) = a.keys_of(&theirs);
     assert!(all_found);
     assert_eq!(named, ["k007", "new"].map(key).into());
     assert_eq!(a.keys_of(&[1].into()), (BTreeSet::new(), false), "an unknown id");
+
     let keys: BTreeSet<Key> = mine.into_iter().chain(named).collect();
     b.join(&a.slice_for_keys(&keys, usize::MAX).0);
     b.complete_transfer();
     assert_eq!(b.get(&key("own")).unwrap(), reads(&b)[&key("own")]);
+
     // The sender's later write arrives as an entry for a cell that already contains it.
     let late = a.entry(Dot::new(replica_id(1), 504)).unwrap().clone();
     assert_eq!(take(&mut b, &late), Staged::New);

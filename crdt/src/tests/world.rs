@@ -121,9 +121,11 @@ impl World {
             .beneath(op.key())
             .flat_map(|(key, cell)| cell.kinds().map(|kind| (key.clone(), kind)))
             .collect();
+
         let (dots, _) = replica.stage_local(std::slice::from_ref(&op), wall)?;
         let entries = replica.staged().to_vec();
         assert_eq!((replica.commit().len(), entries.len()), (dots.len(), dots.len()));
+
         for (index, (entry, dot)) in entries.iter().zip(dots).enumerate() {
             let to_reference_write = if entry.key == *op.key() {
                 self.to_reference_write(op.bare(), entry, &known, &kinds)
@@ -154,6 +156,7 @@ impl World {
             Op::Enable { .. } => WrittenContent::On,
             _ => WrittenContent::Nothing,
         };
+
         let replaces = |other: &WrittenContent| match op {
             Op::Set { .. } => other.kind() == Some(Kind::Register),
             Op::Enable { .. } | Op::Disable { .. } => other.kind() == Some(Kind::Flag),
@@ -167,6 +170,7 @@ impl World {
                 matches!(other, WrittenContent::Element(other) if other == element)
             }
         };
+
         // A write names only the dots that are live on its replica.
         // Dead dots were named by the writes that removed them.
         let dead = self.removed_by(seen);

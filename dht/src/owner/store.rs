@@ -653,6 +653,7 @@ mod tests {
         };
         let mut store = Store::new(limits);
         let cell = |key: &str, writer: u8| record(key, put(writer, 1, "x"));
+
         store_durably(&mut store, blob(&[1; 500], 1)).unwrap();
         assert_eq!(store_durably(&mut store, blob(&[2; 501], 1)), Err(PutError::Full));
         store_durably(&mut store, cell("a", 1)).unwrap();
@@ -660,9 +661,11 @@ mod tests {
             store_durably(&mut store, cell("b", 1)),
             Err(PutError::PublisherRecords { records_max: 1 })
         );
+
         let big = "x".repeat(limits.memory_bytes_max);
         let refused = store_durably(&mut store, record("k", put(2, 1, &big)));
         assert!(matches!(refused, Err(PutError::Memory { .. })), "{refused:?}");
+
         (0..5).for_each(|n| store_durably(&mut store, blob(&[n], 1)).unwrap());
         assert_eq!(store_durably(&mut store, blob(b"e", 1)), Err(PutError::Full), "the rest is for cells");
         store_durably(&mut store, cell("b", 2)).unwrap();
@@ -682,6 +685,7 @@ mod tests {
                 publisher_records_max: 4,
             };
             let mut store = Store::new(limits);
+
             for (record, choice) in puts {
                 let Ok(valid) = record.validate(NOW) else { continue };
                 let Ok(Some(id)) = store.stage(valid, false, NOW) else { continue };
@@ -693,11 +697,13 @@ mod tests {
                         store.apply(id, &change);
                     }
                 }
+
                 let mut all = Usage::default();
                 store.rows.values().for_each(|row| all.add(&row.entry));
                 prop_assert_eq!(store.usage(), all);
                 prop_assert!(all.records <= limits.records_max && all.blob_bytes <= limits.blob_bytes_max);
                 prop_assert!(all.memory_bytes <= limits.memory_bytes_max);
+
                 let mut deadlines = Deadlines::default();
                 store.rows.iter().for_each(|(id, row)| deadlines.insert(*id, &row.entry, row.is_hidden));
                 prop_assert_eq!(&store.deadlines, &deadlines);

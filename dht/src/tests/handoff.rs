@@ -22,6 +22,7 @@ fn records_follow_ownership_when_members_join_and_leave() {
     for (n, key) in keys.iter().enumerate() {
         world.put(1 + (n % 8) as u8, key, key);
     }
+
     for _ in 9..=12 {
         world.join();
         world.run(ms(500));
@@ -34,6 +35,7 @@ fn records_follow_ownership_when_members_join_and_leave() {
         .map(|(_, e)| if let Event::HandedOff { records, .. } = e { *records } else { 0 })
         .sum();
     assert!(handed >= 300, "non-vacuous: {handed}");
+
     for n in [2, 5] {
         world.kill(n);
         world.run(ms(120_000));
@@ -43,6 +45,7 @@ fn records_follow_ownership_when_members_join_and_leave() {
         let through = [1, 3, 4, 6, 7, 8, 9, 10, 11, 12][n % 10];
         assert_eq!(world.get(through, key), [key.as_str()]);
     }
+
     // A returning member becomes an owner again.
     world.restart(2);
     world.run(ms(120_000));

@@ -233,6 +233,7 @@ fn a_damaged_blob_is_detected_reported_and_repaired() {
         damaged[500] ^= 1;
         disk.blobs.insert(key.id(), damaged.into());
     };
+
     // A read through the damaged owner detects the damage, and still succeeds.
     flip(&mut world, 2);
     let (reply, _) = world.execute_op(2, RecordOp::Get { key: key.clone(), quorum: None });
@@ -243,6 +244,7 @@ fn a_damaged_blob_is_detected_reported_and_repaired() {
     assert!(has_event(&world, |event| matches!(event, Event::Damaged { .. })));
     assert!(has_event(&world, |event| matches!(event, Event::Repaired { .. })));
     assert_eq!(&world.disk(2).blobs[&key.id()][..], &bytes[..]);
+
     // A blob that isn't read is found by the scrub.
     world.events.clear();
     flip(&mut world, 4);
@@ -311,6 +313,7 @@ fn a_find_lists_the_members_that_have_the_record() {
     let (non_owner, owners) = non_owner_and_owners(&world, &cell("k"));
     world.put(non_owner, "k", "hello");
     world.run(ms(100));
+
     let (reply, took) = world.execute_op(non_owner, RecordOp::Find { key: cell("k") });
     assert_eq!(reply.result, Ok(Outcome::Traced));
     assert!(took <= ROUND_TRIP + DISK_LATENCY);
@@ -319,10 +322,12 @@ fn a_find_lists_the_members_that_have_the_record() {
     assert_eq!(holders, owners.iter().map(|n| node(*n)).collect::<Vec<_>>());
     assert_eq!(reply.trace.iter().map(|a| a.rank).collect::<Vec<_>>(), (0..7).collect::<Vec<_>>());
     assert!(reply.trace.iter().all(|a| a.took.is_some_and(|took| took <= ROUND_TRIP)));
+
     // An owner that runs a find has its own answer at once, and still asks the other members.
     let (reply, _) = world.execute_op(owners[0], RecordOp::Find { key: cell("k") });
     assert_eq!(reply.trace.len(), 7);
     assert_eq!(reply.trace.iter().filter(|a| a.status == AttemptStatus::HasRecord).count(), owners.len());
+
     let (reply, _) = world.execute_op(non_owner, edit("k", Edit::Delete));
     assert!(reply.result.is_ok(), "{reply:?}");
     world.run(ms(100));

@@ -17,6 +17,7 @@ fn run_random_scenario(seed: u64) -> (usize, usize) {
     let mut dead: Option<u8> = None;
     let mut hung: Option<u8> = None;
     let mut crashes = 0;
+
     for turn in 0..150 {
         let key = format!("key/{}", world.random_below(5));
         let alive: Vec<u8> = (1..=NODES).filter(|n| Some(*n) != dead && Some(*n) != hung).collect();
@@ -28,6 +29,7 @@ fn run_random_scenario(seed: u64) -> (usize, usize) {
         }
         let pause = world.random_below(200);
         world.run(ms(pause));
+
         match world.random_below(20) {
             // Fewer than w = 3 owners fail at once: one is dead, another one hangs.
             0 if dead.is_none() => {
@@ -57,6 +59,7 @@ fn run_random_scenario(seed: u64) -> (usize, usize) {
             }
             _ => {}
         }
+
         open.retain(|request, (key, text)| match world.take_reply(*request) {
             Some(reply) => {
                 if let Ok(Outcome::Stored { .. }) = reply.result {
@@ -67,6 +70,7 @@ fn run_random_scenario(seed: u64) -> (usize, usize) {
             None => true,
         });
     }
+
     if let Some(n) = hung {
         world.resume(n);
     }
@@ -75,6 +79,7 @@ fn run_random_scenario(seed: u64) -> (usize, usize) {
     }
     world.loss = 0.0;
     world.run(ms(200_000));
+
     let mut total = 0;
     for (key, texts) in &acknowledged {
         let (reply, _) = world.execute_op(1, get(key));
@@ -86,6 +91,7 @@ fn run_random_scenario(seed: u64) -> (usize, usize) {
         assert!(world.owners_agree(&cell(key)), "seed {seed}: the owners of {key} differ");
         total += texts.len();
     }
+
     for n in world.running_nodes() {
         assert_eq!(world.dht(n).open_requests(), 0, "seed {seed}: {n} has open requests");
         assert_eq!(world.dht(n).pending_handoffs(), 0, "seed {seed}: {n} still hands off");

@@ -123,6 +123,7 @@ fn a_read_that_races_with_the_deletion_of_its_blob_reports_no_damage() {
         else {
             panic!("one read")
         };
+
         // The blob expires, and its deletion is being written when the clock is set back.
         dht.handle(later, Input::Tick);
         dht.handle(later, Input::Wall(NOW));
@@ -139,6 +140,7 @@ fn a_read_that_races_with_the_deletion_of_its_blob_reports_no_damage() {
             dht.handle(later, put_by(node(2), 3, put(None), false));
             persist_next(&mut dht);
         }
+
         dht.handle(later, Input::Loaded { load, blob: Ok(None) });
         let is_damage = |output: Output| matches!(output, Output::Event(Event::Damaged { .. }));
         assert!(!std::iter::from_fn(|| dht.poll_output()).any(is_damage), "{is_stored_again}");
@@ -258,6 +260,7 @@ fn a_non_owner_deletes_a_record_only_when_all_owners_have_its_latest_version() {
     after.join(&change).unwrap();
     let record = |cell: &Cell| Record::cell(name.parse().unwrap(), cell.clone(), NOW);
     let digest = |cell| IndexEntry::of(record(cell).validate(NOW).unwrap()).0.digest();
+
     let mut owners = StrayHarness {
         dht: dht(),
         digests: [digest(&before), digest(&after)],
@@ -275,6 +278,7 @@ fn a_non_owner_deletes_a_record_only_when_all_owners_have_its_latest_version() {
     };
     owners.feed(Moment::ZERO, Input::Members { members: (1..=9).map(member).collect() });
     (3..=9).for_each(|n| owners.feed(Moment::ZERO, Input::PeerUp { peer: node(n) }));
+
     let mut at = Moment::ZERO + ms(1_000);
     let mut tick = |owners: &mut StrayHarness, times, every| {
         for _ in 0..times {
@@ -283,15 +287,18 @@ fn a_non_owner_deletes_a_record_only_when_all_owners_have_its_latest_version() {
         }
         at
     };
+
     tick(&mut owners, 10, 1);
     let now = tick(&mut owners, 0, 0);
     owners.feed(now, put_by(node(9), 1, record(&before), false));
     let now = tick(&mut owners, 10, 1);
+
     // Offers of the old record are in flight when the change arrives.
     owners.feed(now, put_by(node(9), 2, record(&change), false));
     let delayed = owners.delayed.take().unwrap();
     assert!(!delayed.is_empty());
     delayed.into_iter().for_each(|answer| owners.feed(now, answer));
+
     while !owners.has_dropped {
         assert!(tick(&mut owners, 1, 250) < Moment::from_millis(120_000), "it is dropped in the end");
     }

@@ -288,6 +288,7 @@ fn a_metered_member_hands_nothing_off_and_ends_a_wait_and_a_leave() {
     put_file(&mut world, LAPTOP, 1);
     world.restart(1);
     world.run(ms(3_000));
+
     let since = world.now();
     for _ in 0..3 {
         world.handle(0, Input::CheckHandoffs { since });
@@ -302,6 +303,7 @@ fn a_metered_member_hands_nothing_off_and_ends_a_wait_and_a_leave() {
     world.set_leaving(LAPTOP, false);
     world.run(ms(130_000));
     assert_eq!(crossings(&world), [0, 0]);
+
     world.set_metered(LAPTOP, false);
     world.run(ms(3_000));
     assert!(has_file(&world, 1));

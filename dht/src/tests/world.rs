@@ -305,6 +305,36 @@ impl World {
         let digest = |n: u8| self.dht(n).store().digest(&key.id());
         self.owners(key).into_iter().map(digest).collect::<BTreeSet<_>>().len() == 1
     }
+
+    /// Checks and counts a message, and delivers it unless it is lost.
+    fn transmit(&mut self, host: usize, to: NodeId, message: Message) {
+        let bytes = chinwag_base::codec::encode(&message);
+        assert!(bytes.len() <= chinwag_base::limits::BULK_FRAME_BYTES_MAX, "{}", bytes.len());
+        let decoded: Message = chinwag_base::codec::decode::<1_048_576, _>(&bytes).unwrap();
+        assert_eq!(decoded, message);
+        let is_signed = |record: &Record| record.verify(&self.verifier, OVERLAY);
+        assert!(message.record().is_none_or(is_signed), "unsigned: {message:?}");
+
+        *self.sent.entry(kind(&message)).or_default() += 1;
+        let to = self.hosts.host_of(&to).unwrap();
+        if message.record().is_some_and(|it| it.content.cell().is_none()) {
+            self.blob_routes.push((host as u8 + 1, to as u8 + 1));
+        }
+        if let Message::Put { record, forwarded: false, .. } = &message
+            && let Some(cell) = record.content.cell()
+            && let Some(KeyContent::Register { value, siblings }) = cell.read()
+        {
+            self.put_dots.insert(value, siblings[0].dot);
+        }
+
+        if !self.hosts.rng().random_bool(self.loss) {
+            self.hosts.put(
+                self.now() + self.one_way_latency,
+                to,
+                WorldEvent::Arrives(self.hosts.id(host), message),
+            );
+        }
+    }
 }
 
 fn host(n: u8) -> usize {
@@ -324,32 +354,7 @@ impl chinwag_world::World for World {
         let written = self.now() + self.disk_latency + self.flush_latency;
         let read = self.now() + self.disk_latency;
         match output {
-            Output::Send { to, message } => {
-                let bytes = chinwag_base::codec::encode(&message);
-                assert!(bytes.len() <= chinwag_base::limits::BULK_FRAME_BYTES_MAX, "{}", bytes.len());
-                let decoded: Message = chinwag_base::codec::decode::<1_048_576, _>(&bytes).unwrap();
-                assert_eq!(decoded, message);
-                let is_signed = |record: &Record| record.verify(&self.verifier, OVERLAY);
-                assert!(message.record().is_none_or(is_signed), "unsigned: {message:?}");
-                *self.sent.entry(kind(&message)).or_default() += 1;
-                let to = self.hosts.host_of(&to).unwrap();
-                if message.record().is_some_and(|it| it.content.cell().is_none()) {
-                    self.blob_routes.push((host as u8 + 1, to as u8 + 1));
-                }
-                if let Message::Put { record, forwarded: false, .. } = &message
-                    && let Some(cell) = record.content.cell()
-                    && let Some(KeyContent::Register { value, siblings }) = cell.read()
-                {
-                    self.put_dots.insert(value, siblings[0].dot);
-                }
-                if !self.hosts.rng().random_bool(self.loss) {
-                    self.hosts.put(
-                        now + self.one_way_latency,
-                        to,
-                        WorldEvent::Arrives(self.hosts.id(host), message),
-                    );
-                }
-            }
+            Output::Send { to, message } => self.transmit(host, to, message),
             Output::Persist { batch, changes } => {
                 self.batches.push((host as u8 + 1, changes.len()));
                 self.hosts.put(written, host, WorldEvent::Persisted(batch, changes));

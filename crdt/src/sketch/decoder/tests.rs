@@ -81,6 +81,7 @@ fn symbols_needed_per_differing_item_match_the_rateless_iblt_paper() {
         (1_000, 10, 1.35..=1.41),
         (10_000, 2, 1.35..=1.38),
     ];
+
     for (d, tries, bounds) in cases {
         let mut needed = 0;
         for number in 0..tries {
@@ -165,6 +166,7 @@ fn an_item_in_the_wrong_symbols_is_inconsistent() {
         assert!(!decoder.is_decoded());
         assert_eq!(decoder.finish(), Err(SketchError::Inconsistent));
     };
+
     // The item is in a symbol where it doesn't belong. The decoder detects this although the other symbols
     // are still undecoded.
     contradiction(&|symbols| symbols[elsewhere] = first);
@@ -172,9 +174,11 @@ fn an_item_in_the_wrong_symbols_is_inconsistent() {
     let full = sketch(KEY, LEN, &items(6, 2..500));
     assert_eq!(decoder.extend(&full.symbols()[..elsewhere]), Ok(()));
     assert_eq!(decoder.push(&first), Err(SketchError::Inconsistent));
+
     // The item is in only one of its symbols, so peeling subtracts it from the other symbols and finds it
     // there again.
     contradiction(&|symbols| symbols[0] += first);
+
     // The item is in all but one of its symbols.
     let symbols_of_one = sketch(KEY, LEN, &[one]);
     let second = indices(hash, LEN).nth(1).unwrap();
@@ -293,6 +297,7 @@ fn requesting_symbols_in_rounds_fetches_few_more_than_needed() {
             let ours = sketch(KEY, 8_192, &ours);
             let theirs = sketch(KEY, 8_192, &theirs);
             let symbols: Vec<Symbol> = theirs.symbols().iter().map(|symbol| symbol.truncated()).collect();
+
             let mut len = first;
             let mut pieces = 1;
             loop {
@@ -311,6 +316,7 @@ fn requesting_symbols_in_rounds_fetches_few_more_than_needed() {
             sent += len;
             assert!(pieces <= 9, "{pieces} for {d} from {first}");
         }
+
         let ratio = sent as f64 / needed as f64;
         assert!(ratio <= most, "{d} from {first}: {ratio}");
         assert!(ratio >= 1.0);
