@@ -12,6 +12,10 @@
 //! show an agreement that has long ended. So it reports none until it has completed a new exchange with
 //! each peer.
 
+pub(crate) mod bitmap;
+pub(crate) mod completion;
+pub(crate) mod indirect;
+
 use crate::Event;
 use crate::context::Context;
 use crate::state::State;

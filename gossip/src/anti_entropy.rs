@@ -19,15 +19,21 @@
 //! fetches it. He needs step 3 only if he was away for so long that his peers have dropped that write from
 //! their logs. The crate's documentation explains the [terms](crate#terms).
 
-use crate::backlog::Backlog;
+mod exchange;
+pub(crate) mod pacing;
+pub(crate) mod pull;
+mod summaries;
+pub(crate) mod transfer;
+
+use crate::anti_entropy::exchange::Exchanges;
+use crate::anti_entropy::pull::{ChunkOutcome, FetchedBundles, Pull, Urgency, answer_want, latest_bundles};
+use crate::anti_entropy::summaries::Summaries;
+use crate::anti_entropy::transfer::{CellServer, Transfer, TransferProgress, TransferRows};
+use crate::broadcast::held::HOLD_TIMEOUT;
+use crate::commit::backlog::Backlog;
 use crate::context::Context;
-use crate::exchange::Exchanges;
-use crate::held::HOLD_TIMEOUT;
-use crate::peer::{Comparison, Peer};
-use crate::pull::{ChunkOutcome, FetchedBundles, Pull, Urgency, answer_want, latest_bundles};
 use crate::state::State;
-use crate::summaries::Summaries;
-use crate::transfer::{CellServer, Transfer, TransferProgress, TransferRows};
+use crate::state::peer::{Comparison, Peer};
 use crate::{AbandonReason, Event, LogAnswer, Message, Output, Report, Summary};
 use chinwag_base::{Digest, Moment, NodeId};
 use chinwag_crdt::{Change, Clock, Dot, Refusal, Replica};

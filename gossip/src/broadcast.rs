@@ -33,9 +33,13 @@
 //!   ([`Message::Push`]), and receivers don't forward: one hop is faster than any tree, and concurrent
 //!   writers would prune each other's branches.
 
+pub(crate) mod after;
+pub(crate) mod held;
+pub(crate) mod push_pauses;
+
+use crate::broadcast::push_pauses::PAUSE_TIME;
 use crate::context::Context;
 use crate::frames::{fits, gossip_frames, split_clock};
-use crate::push_pauses::PAUSE_TIME;
 use crate::state::State;
 use crate::{After, Message, Path};
 use chinwag_base::limits::{ACK_BYTES_MAX, EAGER_PEERS_MAX, INITIAL_EAGER_PEERS, TREE_FIRST_SENDERS_MAX};

@@ -10,14 +10,22 @@
 //!
 //! A bundle from a peer enters the same queue through [`Commits::receive`].
 
-use crate::backlog::Backlog;
+pub(crate) mod backlog;
+pub(crate) mod checkpoints;
+pub(crate) mod deferred;
+pub(crate) mod disk_retry;
+pub(crate) mod expiry;
+pub(crate) mod queue;
+mod waits;
+
+use crate::anti_entropy::transfer::TransferRows;
+use crate::commit::backlog::Backlog;
+use crate::commit::disk_retry::DiskRetry;
+use crate::commit::queue::{Batch, CommitDelay, Queue, ReceivedBundle, Write};
+use crate::commit::waits::Waits;
 use crate::context::Context;
-use crate::disk_retry::DiskRetry;
-use crate::queue::{Batch, CommitDelay, Queue, ReceivedBundle, Write};
 use crate::spans::Spans;
 use crate::state::State;
-use crate::transfer::TransferRows;
-use crate::waits::Waits;
 use crate::{After, BatchId, Event, Output, RequestId, Wait, WriteError};
 use chinwag_base::limits::{
     BATCH_OPS_MAX, CHUNK_ENTRIES_MAX, COMMIT_BYTES_MAX, COMMIT_ENTRIES_MAX, PULL_BYTES_MAX, PULL_ENTRIES_MAX,

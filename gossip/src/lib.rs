@@ -49,7 +49,7 @@
 //!   From these each node knows which peers hold the same state: all members ([`Event::Converged`]), or all
 //!   that are online ([`Event::Partial`]). A peer whose clock differs for longer than entries need to arrive
 //!   gets an additional exchange. A difference that makes no progress is reported ([`Event::Stuck`]).
-//! - **Partial meshes.** Peers gossip which other members have their state (`indirect_agreement`). A client's
+//! - **Partial meshes.** Peers gossip which other members have their state (`agreement/indirect`). A client's
 //!   wait needs each member's own acknowledgement, so it asks for the connections that it lacks
 //!   ([`Output::Connect`]).
 //! - **Anti-entropy.** In every round, and at first contact, two replicas run an exchange of up to three
@@ -112,88 +112,60 @@
 //!
 //! | component | owns | may also change | file |
 //! |---|---|---|---|
-//! | `State` | the replica, the members, each one's known clock | | `state.rs`, `peer.rs`, `acknowledged.rs` |
+//! | `State` | the replica, the members, each one's known clock | | `state.rs`, `state/peer.rs`, `state/acknowledged.rs` |
 //! | `Commits` | queue for the disk, clients that wait for members | `State`: stages entries, records wrong clocks | `commit.rs` |
-//! | · `DiskRetry` | the received bundles that the disk has refused | | `disk_retry.rs` |
-//! | `Checkpoints` | when to write a checkpoint | the replica: marks its cells as written | `checkpoints.rs` |
+//! | · `DiskRetry` | the received bundles that the disk has refused | | `commit/disk_retry.rs` |
+//! | `Checkpoints` | when to write a checkpoint | the replica: marks its cells as written | `commit/checkpoints.rs` |
 //! | `Broadcast` | the tree on which new entries travel | | `broadcast.rs` |
-//! | `Frontier` | the writes that the next own write follows | | `after.rs` |
-//! | `HeldBundles` | pushed bundles that wait for a write that they follow | | `held.rs` |
-//! | `PushPauses` | the peers that were asked not to push for now | | `push_pauses.rs` |
-//! | `DeferredMessages` | messages that name an own write whose fsync is running | | `deferred.rs` |
+//! | `Frontier` | the writes that the next own write follows | | `broadcast/after.rs` |
+//! | `HeldBundles` | pushed bundles that wait for a write that they follow | | `broadcast/held.rs` |
+//! | `PushPauses` | the peers that were asked not to push for now | | `broadcast/push_pauses.rs` |
+//! | `DeferredMessages` | messages that name an own write whose fsync is running | | `commit/deferred.rs` |
 //! | `Agreement` | which members are in sync, and since when one lacks a write | `State`: records the clock of a peer in sync | `agreement.rs` |
-//! | `IndirectAgreement` | in a partial mesh, the peers' bitmaps of members in sync | `State`: records those members | `indirect_agreement.rs` |
-//! | `Completion` | how far an incomplete replica has caught up | | `completion.rs` |
-//! | `StuckSyncDetector` | whether each difference makes progress | | `stuck.rs` |
-//! | `CatchUp` | how many writes go each way when members meet again | | `catch_up.rs` |
-//! | `Traces` | how the latest writes arrived | | `trace.rs` |
+//! | `IndirectAgreement` | in a partial mesh, the peers' bitmaps of members in sync | `State`: records those members | `agreement/indirect.rs` |
+//! | `Completion` | how far an incomplete replica has caught up | | `agreement/completion.rs` |
+//! | `StuckSyncDetector` | whether each difference makes progress | | `diagnosis/stuck.rs` |
+//! | `CatchUp` | how many writes go each way when members meet again | | `diagnosis/catch_up.rs` |
+//! | `Traces` | how the latest writes arrived | | `diagnosis/trace.rs` |
 //! | `AntiEntropy` | the five components below | `State`: peers' reports and back-offs | `anti_entropy.rs` |
-//! | · `Summaries` | when to send summaries | | `summaries.rs` |
-//! | · `Exchanges` | when to compare clocks, and with which peer | | `exchange.rs` |
-//! | · `Pull` | requests for missing entries, and which peer has the turn | `State`: asks for a full report | `pull.rs` |
-//! | · `Transfer` | incoming state transfers | the replica: applies durable cells | `transfer.rs` |
-//! | · `CellServer` | outgoing state transfers | | `transfer/server.rs` |
+//! | · `Summaries` | when to send summaries | | `anti_entropy/summaries.rs` |
+//! | · `Exchanges` | when to compare clocks, and with which peer | | `anti_entropy/exchange.rs` |
+//! | · `Pull` | requests for missing entries, and which peer has the turn | `State`: asks for a full report | `anti_entropy/pull.rs` |
+//! | · `Transfer` | incoming state transfers | the replica: applies durable cells | `anti_entropy/transfer.rs` |
+//! | · `CellServer` | outgoing state transfers | | `anti_entropy/transfer/server.rs` |
 //!
 //! Entries that `Pull` has requested go to `Commits`, like any received entry.
 //! The intervals are in `config.rs`, and the contract of the disk is in `store.rs`.
 
-mod acknowledged;
-mod after;
 mod agreement;
-mod agreement_bitmap;
 mod anti_entropy;
-mod backlog;
-mod backoff;
 mod broadcast;
-mod catch_up;
-mod checkpoints;
 mod commit;
-mod completion;
 mod config;
 mod context;
-mod deferred;
-mod diff;
-mod disk_retry;
+mod diagnosis;
 mod event;
-mod exchange;
-mod expiry;
 mod frames;
 mod gossip;
-mod held;
-mod indirect_agreement;
 mod io;
-mod members;
 mod message;
-mod pacing;
-mod peer;
-mod peer_clock;
-mod pull;
-mod push_pauses;
-mod queue;
 mod spans;
 mod state;
 mod store;
-mod stuck;
-mod summaries;
-mod trace;
-mod trace_result;
-mod transfer;
-mod versions;
-mod waits;
 
-pub use after::{After, ShortDot};
 pub use agreement::Convergence;
-pub use agreement_bitmap::AgreementBitmap;
+pub use agreement::bitmap::AgreementBitmap;
+pub use anti_entropy::transfer::TransferProgress;
+pub use broadcast::after::{After, ShortDot};
 pub use config::{Config, Recovered};
-pub use diff::Diff;
+pub use diagnosis::diff::Diff;
+pub use diagnosis::trace_result::{Arrival, Trace, TraceError, TraceStatus};
 pub use event::{AbandonReason, Event, Path, Refusal};
 pub use gossip::Gossip;
 pub use io::{BatchId, Input, Member, Output, Reply, RequestId, Wait, WriteError, Written};
 pub use message::{LogAnswer, Message, Report, Summary, Want};
-pub use peer::PeerView;
+pub use state::peer::PeerView;
 pub use store::MemoryStore;
-pub use trace_result::{Arrival, Trace, TraceError, TraceStatus};
-pub use transfer::TransferProgress;
 
 #[cfg(test)]
 mod tests;

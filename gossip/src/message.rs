@@ -7,7 +7,7 @@
 //! |---|---|---|
 //! | spread new writes | `Push`, `Relay`, `Ack`, `Prune`, `Graft` | `broadcast` |
 //! | stop pushes that would be dropped | `PausePushes`, `ResumePushes` | `push_pauses` |
-//! | learn which members are in sync | `Summary`, `Agreeing` | `summaries`, `indirect_agreement` |
+//! | learn which members are in sync | `Summary`, `Agreeing` | `summaries`, `agreement/indirect` |
 //! | find a difference | `Compare`, `Same`, `Report`, `WantClock`, `Latest` | `anti_entropy` |
 //! | fetch missing writes | `Want`, `Chunk` | `pull` |
 //! | begin a state transfer | `Open`, `Context`, `NextPiece`, `Piece` | `transfer` |

@@ -8,12 +8,18 @@
 //!
 //! The crate's documentation explains the [terms](crate#terms).
 
-use crate::acknowledged::{AcknowledgedClocks, common_prefix};
-use crate::backlog::Backlog;
-use crate::members::Members;
-use crate::peer::{Comparison, Peer};
+pub(crate) mod acknowledged;
+pub(crate) mod members;
+pub(crate) mod peer;
+mod peer_clock;
+pub(crate) mod versions;
+
+use crate::commit::backlog::Backlog;
 use crate::spans::Spans;
-use crate::versions::{Version, Versions};
+use crate::state::acknowledged::{AcknowledgedClocks, common_prefix};
+use crate::state::members::Members;
+use crate::state::peer::{Comparison, Peer};
+use crate::state::versions::{Version, Versions};
 use crate::{Member, Refusal, Report, Summary};
 use chinwag_base::limits::COUNTER_AHEAD_MAX;
 use chinwag_base::{Digest, MemberState, Moment, NodeId, ReplicaId};

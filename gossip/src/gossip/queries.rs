@@ -6,8 +6,9 @@
 
 use super::Gossip;
 use crate::agreement::Convergence;
-use crate::transfer::TransferProgress;
-use crate::{Diff, PeerView, diff};
+use crate::anti_entropy::transfer::TransferProgress;
+use crate::diagnosis::diff;
+use crate::{Diff, PeerView};
 use chinwag_base::{Moment, NodeId, WallTime};
 use chinwag_crdt::{Clock, Dot, Replica};
 use std::collections::{BTreeMap, BTreeSet};

@@ -6,10 +6,10 @@
 //! Otherwise she queues it. If it is the first copy that came along the broadcast tree, she also forwards it.
 
 use super::Gossip;
+use crate::anti_entropy::pull::{FetchedBundles, Urgency};
 use crate::broadcast::acknowledge;
-use crate::held::Stream;
-use crate::pull::{FetchedBundles, Urgency};
-use crate::queue::ReceivedBundle;
+use crate::broadcast::held::Stream;
+use crate::commit::queue::ReceivedBundle;
 use crate::{After, Path, Refusal};
 use chinwag_base::{NodeId, ReplicaId};
 use chinwag_crdt::{Bundle, Dot};

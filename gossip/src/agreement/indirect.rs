@@ -163,7 +163,7 @@ impl IndirectAgreement {
 mod tests {
     use super::*;
     use crate::Member;
-    use crate::acknowledged::AcknowledgedClocks;
+    use crate::state::acknowledged::AcknowledgedClocks;
     use chinwag_base::MemberState::{Alive, Down};
     use chinwag_base::{Generation, ReplicaId, Role};
     use chinwag_crdt::Replica;

@@ -15,10 +15,10 @@
 //! Only a connected member can confirm. A wait that needs more members than are connected asks for
 //! connections.
 
+use crate::commit::queue::{StagedWrite, Write};
 use crate::context::Context;
-use crate::members::Members;
-use crate::queue::{StagedWrite, Write};
 use crate::state::State;
+use crate::state::members::Members;
 use crate::{Output, RequestId, Wait, Written};
 use chinwag_base::limits::{CONNECTIONS_ON_DEMAND_MAX, WAIT_DEFAULT_MS, WAIT_UNREACHABLE_MS, WAITS_MAX};
 use chinwag_base::{Moment, NodeId};

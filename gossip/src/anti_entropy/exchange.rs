@@ -14,7 +14,7 @@
 //! schedule and the open exchanges. `anti_entropy` sends the messages.
 
 use crate::context::Context;
-use crate::versions::Version;
+use crate::state::versions::Version;
 use crate::{AbandonReason, Event};
 use chinwag_base::{Moment, NodeId};
 use chinwag_crdt::Clock;

@@ -12,8 +12,8 @@
 //! copy from another peer. And each author has its own space, whichever peers relay its bundles, so a member
 //! that invents lists takes no room from the others.
 
+use crate::commit::queue::ReceivedBundle;
 use crate::context::Context;
-use crate::queue::ReceivedBundle;
 use chinwag_base::limits::{HELD_BYTES_MAX, HELD_SENDER_BYTES_MAX};
 use chinwag_base::{Moment, NodeId};
 use chinwag_crdt::Dot;

@@ -9,8 +9,8 @@
 
 use crate::Summary;
 use crate::frames::split_clock;
-use crate::peer_clock::merge_bounded;
-use crate::versions::{Version, Versions};
+use crate::state::peer_clock::merge_bounded;
+use crate::state::versions::{Version, Versions};
 use chinwag_base::limits::{CLOCK_PART_BYTES_MAX, REPORT_PARTS_MAX};
 use chinwag_base::{Digest, Generation, Moment, NodeId, ReplicaId};
 use chinwag_crdt::{Clock, Dot, Replica};

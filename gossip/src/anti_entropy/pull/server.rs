@@ -5,7 +5,7 @@
 //! `next: Some(731)`, and the peer's next request names that position.
 
 use crate::frames::{FrameBudget, fits};
-use crate::peer::Peer;
+use crate::state::peer::Peer;
 use crate::{LogAnswer, Want};
 use chinwag_base::Lane;
 use chinwag_crdt::{Bundle, Replica};

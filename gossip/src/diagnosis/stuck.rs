@@ -15,8 +15,8 @@
 
 use crate::Event;
 use crate::context::Context;
-use crate::peer::Peer;
 use crate::state::State;
+use crate::state::peer::Peer;
 use chinwag_base::limits::SYNC_STUCK_MS;
 use chinwag_base::{Digest, Moment, NodeId};
 use chinwag_crdt::Clock;

@@ -2,7 +2,7 @@
 //!
 //! If ada, bob and cleo are online and their ids have this order, the bits 0 and 2 stand for ada and cleo. A
 //! node with another list of members would misread these bits, so each bitmap carries a digest of that list
-//! and of the state, its *subject*. `indirect_agreement` exchanges the bitmaps.
+//! and of the state, its *subject*. `agreement/indirect` exchanges the bitmaps.
 
 use chinwag_base::Digest;
 use chinwag_base::limits::MEMBERS_MAX;

@@ -7,7 +7,7 @@
 //! bob may return with an older disk. So a kept clock never satisfies a client's wait and never shortens the
 //! log, and it is ignored as soon as he has reported his whole clock on a new connection.
 
-use crate::peer::Peer;
+use crate::state::peer::Peer;
 use chinwag_base::NodeId;
 use chinwag_crdt::{Clock, Dot};
 use std::collections::{BTreeMap, BTreeSet};

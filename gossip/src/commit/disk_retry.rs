@@ -5,7 +5,7 @@
 //! disk once a second, and fetches nothing until it has taken them. One bundle would not do as a test,
 //! because a nearly full disk may take that and refuse the next chunk.
 
-use crate::queue::ReceivedBundle;
+use crate::commit::queue::ReceivedBundle;
 use crate::spans::Spans;
 use chinwag_base::Moment;
 use chinwag_crdt::Dot;

@@ -31,10 +31,10 @@ mod server;
 pub(crate) use rows::TransferRows;
 pub(crate) use server::CellServer;
 
+use crate::commit::disk_retry::DISK_RETRY_DELAY;
 use crate::context::Context;
-use crate::disk_retry::DISK_RETRY_DELAY;
-use crate::peer::Peer;
 use crate::state::State;
+use crate::state::peer::Peer;
 use crate::{Event, Message};
 use chinwag_base::{Moment, NodeId, ReplicaId};
 use chinwag_crdt::{Change, Clock, Replaced, Replica, Row, Symbol};

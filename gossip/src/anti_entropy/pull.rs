@@ -28,17 +28,18 @@
 //! A write is *urgent* if a peer has announced it and it didn't arrive (`broadcast`), or if a pushed bundle
 //! waits for it (`held`). It is requested at once, without a turn, unless an answer is already arriving.
 
+mod backoff;
 mod requests;
 mod server;
 mod suppression;
 
 pub(crate) use server::{answer_want, latest_bundles};
 
-use crate::backlog::Backlog;
-use crate::backoff::Backoff;
+use crate::anti_entropy::pacing::PartialAnswer;
+use crate::commit::backlog::Backlog;
 use crate::context::Context;
-use crate::pacing::PartialAnswer;
 use crate::state::State;
+use backoff::Backoff;
 use chinwag_base::limits::{CHUNK_ENTRIES_MAX, URGENT_REQUESTS_MAX};
 use chinwag_base::{Moment, NodeId};
 use chinwag_crdt::{Bundle, Clock, Dot};

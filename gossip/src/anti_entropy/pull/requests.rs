@@ -8,10 +8,10 @@
 //! him for ever.
 
 use super::{ChunkOutcome, FetchedBundles, Named, Pull, Request, Source, Urgency, other_logs_timeout};
-use crate::backlog::Backlog;
+use crate::anti_entropy::pacing::PartialAnswer;
+use crate::commit::backlog::Backlog;
 use crate::context::Context;
 use crate::frames::split_clock;
-use crate::pacing::PartialAnswer;
 use crate::state::State;
 use crate::{LogAnswer, Message, Refusal, Want};
 use chinwag_base::limits::{CHUNK_BYTES_MIN, CLOCK_PART_BYTES_MAX};
