@@ -28,16 +28,17 @@ pub(crate) mod transfer;
 use crate::anti_entropy::exchange::Exchanges;
 use crate::anti_entropy::pull::{ChunkOutcome, FetchedBundles, Pull, Urgency, answer_want, latest_bundles};
 use crate::anti_entropy::summaries::Summaries;
-use crate::anti_entropy::transfer::{CellServer, Transfer, TransferProgress, TransferRows};
+use crate::anti_entropy::transfer::{Transfer, TransferProgress, TransferRows};
 use crate::broadcast::held::HOLD_TIMEOUT;
 use crate::commit::backlog::Backlog;
 use crate::context::Context;
 use crate::state::State;
 use crate::state::peer::{Comparison, Peer};
-use crate::{AbandonReason, Event, LogAnswer, Message, Output, Report, Summary};
-use chinwag_base::{Digest, Moment, NodeId};
-use chinwag_crdt::{Change, Clock, Dot, Refusal, Replica};
+use crate::{AbandonReason, Event, LogAnswer, Message, Output, Report, Summary, Want};
+use chinwag_base::{Digest, Key, Moment, NodeId};
+use chinwag_crdt::{Bundle, Change, Clock, Dot, Refusal, Replica, Slice, Symbol, TransferContext};
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 #[derive(Debug)]
 pub(crate) struct AntiEntropy {
@@ -45,8 +46,8 @@ pub(crate) struct AntiEntropy {
     exchanges: Exchanges,
     pull: Pull,
     transfer: Transfer,
-    server: CellServer,
-    /// Number of requests for entries or cells received from peers so far.
+    /// Number of `Want` and `Latest` messages so far. The driver limits the time that a peer can use up with
+    /// them.
     requests: u64,
 }
 
@@ -54,14 +55,7 @@ impl AntiEntropy {
     pub(crate) fn new(cx: &mut Context) -> Self {
         let exchanges = Exchanges::new(cx);
         let transfer = Transfer::new(cx.now());
-        AntiEntropy {
-            summaries: Summaries::default(),
-            exchanges,
-            pull: Pull::new(),
-            transfer,
-            server: CellServer::default(),
-            requests: 0,
-        }
+        AntiEntropy { summaries: Summaries::default(), exchanges, pull: Pull::new(), transfer, requests: 0 }
     }
 }
 
@@ -77,7 +71,7 @@ impl AntiEntropy {
     }
 
     /// Compares `both`, the peer's digest of its clock and its state, with ours. A difference begins step 2.
-    fn on_compare(
+    pub(crate) fn on_compare(
         &mut self,
         cx: &mut Context,
         state: &mut State,
@@ -91,52 +85,49 @@ impl AntiEntropy {
         if both != ours.both() {
             return self.send_clock_report(cx, state, from, true);
         }
-        self.on_summary(cx, state, from, ours);
+        self.compare_summary(cx, state, from, ours);
         let clock = state.replica().clock().clone();
         let version = state.versions().now();
         state.record_equal_clock(from, &clock, version);
         cx.send(from, Message::Same { exchange: number, unsettled: !state.integrity().may_complete_peer() });
     }
-}
 
-/// Step 2: clocks.
-impl AntiEntropy {
-    /// Sends the local clock to the peer `to`: the whole clock, or the changes since the last report.
-    fn send_clock_report(&mut self, cx: &mut Context, state: &mut State, to: NodeId, ask: bool) {
-        let summary = self.summaries.next(state);
-        let Some((since, parts)) = state.next_report(to) else { return };
-        let last = parts.len() - 1;
-        for (n, clock) in parts.into_iter().enumerate() {
-            let more = n < last;
-            cx.send(to, Message::Report(Report { summary, since, clock, more, ask: ask && !more }));
+    /// Ends an exchange in which the peer has the state that this node had when it sent `Compare`.
+    pub(crate) fn on_same(
+        &mut self,
+        cx: &mut Context,
+        state: &mut State,
+        from: NodeId,
+        exchange: u32,
+        unsettled: bool,
+    ) {
+        let Some((clock, version)) = self.exchanges.finish_as_equal(from, exchange, cx) else { return };
+
+        // The local state may have advanced since the exchange began.
+        let is_current = state.record_equal_clock(from, &clock, version);
+        if is_current {
+            state.mark_peer_state_equal(from, unsettled);
+            self.exchanges.cancel_planned(from);
         }
     }
 
-    fn on_report(&mut self, cx: &mut Context, state: &mut State, from: NodeId, report: &Report) {
-        let has_base = match state.record_clock_report(from, report) {
-            Ok(has_base) => has_base,
-            Err(why) => return cx.refuse(from, why),
-        };
-        let is_clock_complete = has_base && !report.more;
-        self.exchanges.on_clock_report(from, is_clock_complete, cx.now());
-        if report.more {
-            return;
-        }
-        self.pull.on_clock_report(from);
-        self.on_summary(cx, state, from, report.summary);
-        if report.ask {
-            self.send_clock_report(cx, state, from, false);
-        }
-        if !has_base {
-            // The report has only the changes since a clock that this node doesn't have.
-            cx.send(from, Message::WantClock);
-        } else if let Some(ops) = state.newly_behind(from) {
-            cx.event(Event::Behind { peer: from, ops });
+    pub(crate) fn on_summary(
+        &mut self,
+        cx: &mut Context,
+        state: &mut State,
+        from: NodeId,
+        theirs: Summary,
+        ask: bool,
+    ) {
+        self.compare_summary(cx, state, from, theirs);
+        if ask {
+            // The answer doesn't ask in turn, or the two nodes would answer each other forever.
+            self.summaries.send(cx, state, [from], false);
         }
     }
 
-    /// Handles a peer's summary, which arrives either as a `Summary` message or within an exchange.
-    fn on_summary(&mut self, cx: &mut Context, state: &mut State, from: NodeId, theirs: Summary) {
+    /// Compares a peer's summary with ours. It arrives either as a `Summary` message or within an exchange.
+    fn compare_summary(&mut self, cx: &mut Context, state: &mut State, from: NodeId, theirs: Summary) {
         match state.compare(from, theirs, cx.now(), cx.config().peer_backoff) {
             Comparison::Outdated => return,
             Comparison::OtherClock => {
@@ -167,6 +158,157 @@ impl AntiEntropy {
         // The clocks are equal, so an exchange would find no missing entry.
         self.exchanges.cancel_planned(from);
         self.plan_confirmation(cx, state, from);
+    }
+
+    /// Looks for a second version of a write among the bundles of a peer with our clock and another state.
+    pub(crate) fn on_latest(&mut self, cx: &mut Context, state: &State, bundles: &[Arc<Bundle>]) {
+        self.requests += 1;
+        for bundle in bundles {
+            cx.report_fork(state, bundle);
+        }
+    }
+}
+
+/// Step 2: clocks, and the missing entries.
+impl AntiEntropy {
+    /// Sends the local clock to the peer `to`: the whole clock, or the changes since the last report.
+    fn send_clock_report(&mut self, cx: &mut Context, state: &mut State, to: NodeId, ask: bool) {
+        let summary = self.summaries.next(state);
+        let Some((since, parts)) = state.next_report(to) else { return };
+        let last = parts.len() - 1;
+        for (n, clock) in parts.into_iter().enumerate() {
+            let more = n < last;
+            cx.send(to, Message::Report(Report { summary, since, clock, more, ask: ask && !more }));
+        }
+    }
+
+    pub(crate) fn on_report(&mut self, cx: &mut Context, state: &mut State, from: NodeId, report: &Report) {
+        let has_base = match state.record_clock_report(from, report) {
+            Ok(has_base) => has_base,
+            Err(why) => return cx.refuse(from, why),
+        };
+        let is_clock_complete = has_base && !report.more;
+        self.exchanges.on_clock_report(from, is_clock_complete, cx.now());
+        if report.more {
+            return;
+        }
+        self.pull.on_clock_report(from);
+        self.compare_summary(cx, state, from, report.summary);
+        if report.ask {
+            self.send_clock_report(cx, state, from, false);
+        }
+        if !has_base {
+            // The report has only the changes since a clock that this node doesn't have.
+            cx.send(from, Message::WantClock);
+        } else if let Some(ops) = state.newly_behind(from) {
+            cx.event(Event::Behind { peer: from, ops });
+        }
+    }
+
+    pub(crate) fn on_want_clock(&mut self, cx: &mut Context, state: &mut State, from: NodeId) {
+        // The request is tiny and the whole clock may be large, so the answers are spaced out.
+        if state.peer_mut(from).is_some_and(|peer| peer.requests_full_report(cx.now())) {
+            self.send_clock_report(cx, state, from, false);
+        }
+    }
+
+    /// Answers with the next chunk of the local log.
+    pub(crate) fn on_want(&mut self, cx: &mut Context, state: &State, from: NodeId, want: &Want) {
+        self.requests += 1;
+        let Some(peer) = state.peers().get(&from) else { return };
+
+        let answer = answer_want(state.replica(), peer, want);
+        self.exchanges.count_sent_entries(from, count_entries(&answer));
+        cx.send(from, Message::Chunk { number: want.number, answer });
+    }
+
+    /// Handles the answer to a `Want`. Returns the fetched bundles, which the caller queues for the disk.
+    pub(crate) fn on_chunk(
+        &mut self,
+        cx: &mut Context,
+        state: &mut State,
+        backlog: Backlog<'_>,
+        from: NodeId,
+        number: u32,
+        answer: LogAnswer,
+    ) -> FetchedBundles {
+        let received = count_entries(&answer);
+        match self.pull.on_chunk(cx, state, backlog, from, number, answer) {
+            ChunkOutcome::Ignored => FetchedBundles::default(),
+            ChunkOutcome::Undelivered => {
+                // The peer's clock covers entries that it doesn't send. With that clock, this node
+                // would ask it again and again.
+                self.abandon(cx, state, from, AbandonReason::Undelivered);
+                if let Some(peer) = state.peer_mut(from) {
+                    peer.forget_clock();
+                }
+                FetchedBundles::default()
+            }
+            ChunkOutcome::Entries(fetched) => {
+                self.exchanges.count_received_entries(from, received, cx.now());
+                fetched
+            }
+        }
+    }
+}
+
+/// Step 3: the answers in a state transfer to this node. `CellServer` answers the requests of the peers.
+impl AntiEntropy {
+    pub(crate) fn on_context(
+        &mut self,
+        cx: &mut Context,
+        state: &mut State,
+        from: NodeId,
+        number: u32,
+        answer: (Option<TransferContext>, u64, Vec<Symbol>),
+    ) {
+        if let Err(why) = self.transfer.on_context(cx, state, from, number, answer) {
+            self.on_context_failed(cx, state, from, why);
+        }
+    }
+
+    pub(crate) fn on_piece(
+        &mut self,
+        cx: &mut Context,
+        state: &mut State,
+        from: NodeId,
+        number: u32,
+        piece: TransferContext,
+    ) {
+        if let Err(why) = self.transfer.on_piece(cx, state, from, number, piece) {
+            self.on_context_failed(cx, state, from, why);
+        }
+    }
+
+    pub(crate) fn on_symbols(
+        &mut self,
+        cx: &mut Context,
+        state: &State,
+        from: NodeId,
+        number: u32,
+        symbols: Vec<Symbol>,
+    ) {
+        self.transfer.on_symbols(cx, state.replica(), from, number, symbols);
+    }
+
+    pub(crate) fn on_slice(
+        &mut self,
+        cx: &mut Context,
+        state: &mut State,
+        from: NodeId,
+        number: u32,
+        answer: (Slice, BTreeSet<Key>, bool),
+    ) {
+        if let Err(why) = self.transfer.on_slice(cx, state.replica(), from, number, answer) {
+            self.abandon_transfer(cx, state, why);
+        }
+    }
+
+    /// Abandons the state transfer because the peer can't send cells now, or this node refused the peer's
+    /// transfer context. The remainder of the peer's log becomes the last resort.
+    fn on_context_failed(&mut self, cx: &mut Context, state: &mut State, from: NodeId, why: AbandonReason) {
+        self.pull.on_transfer_failed(from);
+        self.abandon_transfer(cx, state, why);
     }
 }
 
@@ -233,133 +375,8 @@ impl AntiEntropy {
     }
 }
 
-/// Handling of received messages.
+/// Abandoning exchanges and requests.
 impl AntiEntropy {
-    /// Handles a message of an exchange or a transfer. Returns the fetched bundles.
-    pub(crate) fn on_message(
-        &mut self,
-        cx: &mut Context,
-        state: &mut State,
-        backlog: Backlog<'_>,
-        from: NodeId,
-        message: Message,
-    ) -> FetchedBundles {
-        let replica = state.replica();
-        match message {
-            Message::Summary { summary, ask } => {
-                self.on_summary(cx, state, from, summary);
-                if ask {
-                    // The answer doesn't ask in turn, or the two nodes would answer each other forever.
-                    self.summaries.send(cx, state, [from], false);
-                }
-            }
-            Message::Compare { number, both, unsettled } => {
-                self.on_compare(cx, state, from, number, both, unsettled);
-            }
-            Message::Same { exchange, unsettled } => {
-                // The peer has the state that this node had when it sent `Compare`.
-                // The local state may have advanced since.
-                if let Some((clock, version)) = self.exchanges.finish_as_equal(from, exchange, cx)
-                    && state.record_equal_clock(from, &clock, version)
-                {
-                    state.mark_peer_state_equal(from, unsettled);
-                    self.exchanges.cancel_planned(from);
-                }
-            }
-            Message::Report(report) => self.on_report(cx, state, from, &report),
-            Message::WantClock => {
-                // The request is tiny and the whole clock may be large, so the answers are spaced out.
-                if state.peer_mut(from).is_some_and(|peer| peer.requests_full_report(cx.now())) {
-                    self.send_clock_report(cx, state, from, false);
-                }
-            }
-            // Requests are counted, here and further down, because the driver limits the time that a peer
-            // can make this node spend on them.
-            Message::Want(want) => {
-                self.requests += 1;
-                if let Some(peer) = state.peers().get(&from) {
-                    let answer = answer_want(replica, peer, &want);
-                    self.exchanges.count_sent_entries(from, count_entries(&answer));
-                    cx.send(from, Message::Chunk { number: want.number, answer });
-                }
-            }
-            Message::Latest { bundles } => {
-                self.requests += 1;
-                for bundle in &bundles {
-                    cx.report_fork(state, bundle);
-                }
-            }
-            Message::Chunk { number, answer } => {
-                return self.on_chunk(cx, state, backlog, from, number, answer);
-            }
-            Message::Context { number, context, cells, symbols } => {
-                let context = (context, cells, symbols);
-                if let Err(why) = self.transfer.on_context(cx, state, from, number, context) {
-                    self.on_context_failed(cx, state, from, why);
-                }
-            }
-            Message::Piece { number, piece } => {
-                if let Err(why) = self.transfer.on_piece(cx, state, from, number, piece) {
-                    self.on_context_failed(cx, state, from, why);
-                }
-            }
-            Message::Symbols { number, symbols } => {
-                self.transfer.on_symbols(cx, replica, from, number, symbols);
-            }
-            Message::Slice { number, slice, left, stale } => {
-                if let Err(why) = self.transfer.on_slice(cx, replica, from, number, (slice, left, stale)) {
-                    self.abandon_transfer(cx, state, why);
-                }
-            }
-            // `Gossip::on_message` has taken the messages of the other components, so this is a request of a
-            // peer's state transfer.
-            request => {
-                self.requests += 1;
-                match self.server.answer(cx, replica, from, request) {
-                    Ok(answer) => cx.send(from, answer),
-                    Err(why) => cx.refuse(from, why),
-                }
-            }
-        }
-        FetchedBundles::default()
-    }
-
-    /// Handles the answer to a `Want`. Returns the fetched bundles, which the caller queues for the disk.
-    fn on_chunk(
-        &mut self,
-        cx: &mut Context,
-        state: &mut State,
-        backlog: Backlog<'_>,
-        from: NodeId,
-        number: u32,
-        answer: LogAnswer,
-    ) -> FetchedBundles {
-        let received = count_entries(&answer);
-        match self.pull.on_chunk(cx, state, backlog, from, number, answer) {
-            ChunkOutcome::Ignored => FetchedBundles::default(),
-            ChunkOutcome::Undelivered => {
-                // The peer's clock covers entries that it doesn't send. With that clock, this node
-                // would ask it again and again.
-                self.abandon(cx, state, from, AbandonReason::Undelivered);
-                if let Some(peer) = state.peer_mut(from) {
-                    peer.forget_clock();
-                }
-                FetchedBundles::default()
-            }
-            ChunkOutcome::Entries(fetched) => {
-                self.exchanges.count_received_entries(from, received, cx.now());
-                fetched
-            }
-        }
-    }
-
-    /// Abandons the state transfer because the peer can't send cells now, or this node refused the peer's
-    /// transfer context. The remainder of the peer's log becomes the last resort.
-    fn on_context_failed(&mut self, cx: &mut Context, state: &mut State, from: NodeId, why: AbandonReason) {
-        self.pull.on_transfer_failed(from);
-        self.abandon_transfer(cx, state, why);
-    }
-
     /// Abandons the exchange with `peer` and all open requests for its entries.
     fn abandon(&mut self, cx: &mut Context, state: &mut State, peer: NodeId, why: AbandonReason) {
         if let Some(peer) = state.peer_mut(peer) {
@@ -448,7 +465,6 @@ impl AntiEntropy {
 
     pub(crate) fn on_peer_disconnected(&mut self, cx: &mut Context, state: &mut State, peer: NodeId) {
         cx.pacing_mut().forget(peer);
-        self.server.on_peer_disconnected(peer);
         if self.transfer.peer() == Some(peer) {
             self.abandon_transfer(cx, state, AbandonReason::PeerDown);
         }

@@ -8,6 +8,7 @@
 //!
 //! The crate's documentation explains the [terms](crate#terms) and lists the [components](crate#components).
 
+mod dispatch;
 mod queries;
 mod receive;
 
@@ -15,6 +16,7 @@ use crate::agreement::Agreement;
 use crate::agreement::completion::Completion;
 use crate::agreement::indirect::IndirectAgreement;
 use crate::anti_entropy::AntiEntropy;
+use crate::anti_entropy::transfer::CellServer;
 use crate::broadcast::Broadcast;
 use crate::broadcast::after::Frontier;
 use crate::broadcast::held::HeldBundles;
@@ -30,7 +32,7 @@ use crate::diagnosis::trace::Traces;
 use crate::state::State;
 use crate::state::acknowledged::AcknowledgedClocks;
 use crate::state::peer::Peer;
-use crate::{BatchId, Config, Event, Input, Member, Message, Output, Path, Recovered, WriteError};
+use crate::{BatchId, Config, Event, Input, Member, Output, Path, Recovered, WriteError};
 use chinwag_base::{Core, Digest, DiskError, Lane, MemberState, Moment, NodeId, ReplicaId, WallTime};
 use chinwag_crdt::{Bundle, Change, LeaseAges, Replica, Signer};
 use std::collections::BTreeSet;
@@ -52,6 +54,7 @@ pub struct Gossip {
     pauses: PushPauses,
     deferred: DeferredMessages,
     anti_entropy: AntiEntropy,
+    cell_server: CellServer,
     agreement: Agreement,
     indirect_agreement: IndirectAgreement,
     completion: Completion,
@@ -95,6 +98,7 @@ impl Gossip {
             pauses: PushPauses::default(),
             deferred: DeferredMessages::default(),
             anti_entropy: AntiEntropy::new(&mut cx),
+            cell_server: CellServer::default(),
             agreement,
             indirect_agreement: IndirectAgreement::default(),
             completion: Completion::default(),
@@ -345,7 +349,7 @@ impl Gossip {
     }
 }
 
-/// Handling of ticks, membership changes and messages.
+/// Handling of ticks, connections and membership changes.
 impl Gossip {
     fn on_peer_up(&mut self, peer: NodeId) {
         let Gossip { cx, state, .. } = self;
@@ -376,6 +380,7 @@ impl Gossip {
             self.deferred.on_peer_disconnected(peer);
             self.indirect_agreement.on_peer_disconnected(peer);
             self.completion.on_peer_disconnected(peer);
+            self.cell_server.on_peer_disconnected(peer);
             self.anti_entropy.on_peer_disconnected(cx, state, peer);
         }
     }
@@ -458,72 +463,6 @@ impl Gossip {
         if let Some(entry) = self.state.oldest_unacknowledged() {
             let age = Duration::from_millis(wall.unix_ms().saturating_sub(entry.hlc.millis()));
             self.agreement.record_missing_write(age, self.cx.now());
-        }
-    }
-
-    /// Whether a message must wait for the running fsync: see `deferred`.
-    fn must_defer(&self, from: NodeId, message: &Message) -> bool {
-        if !self.commits.has_early_push() {
-            return false;
-        }
-        let me = self.cx.me();
-        self.deferred.has_messages_of(from)
-            || message.highest_counter_of(me) > self.replica().clock().last(me)
-    }
-
-    fn release_deferred_messages(&mut self) {
-        if !self.commits.has_early_push() {
-            for (from, message) in self.deferred.take() {
-                self.on_message(from, message);
-            }
-        }
-    }
-
-    fn on_message(&mut self, from: NodeId, message: Message) {
-        if !self.state.peers().contains_key(&from) {
-            // The frame arrived after its connection closed, and the peer's state was already dropped.
-            return;
-        }
-        if self.must_defer(from, &message) {
-            let entries = message.bundles().iter().map(|bundle| bundle.entries().len()).sum();
-            if !self.deferred.push(from, message) {
-                self.anti_entropy.on_queue_overflow(&mut self.cx, from, entries);
-            }
-            return;
-        }
-        let Gossip { cx, state, .. } = self;
-        self.catch_up.on_message(cx, state, from);
-        match message {
-            Message::Push { bundles, after } => {
-                self.on_bundles(from, bundles, after, Path::Pushed { by: from })
-            }
-            Message::Relay { bundles, after } => {
-                self.on_bundles(from, bundles, after, Path::Relayed { by: from })
-            }
-            Message::Agreeing { bitmap, ask } => {
-                self.indirect_agreement.on_bitmap(cx, state, from, bitmap, ask)
-            }
-            Message::Prune => self.broadcast.on_prune(from),
-            Message::Graft => self.broadcast.on_graft(cx, state, from),
-            Message::PausePushes => self.broadcast.on_pause(cx, from),
-            Message::ResumePushes => self.broadcast.on_resume(from),
-            Message::Ack { clock } => {
-                if let Err(why) = state.record_acknowledgement(from, &clock) {
-                    return cx.refuse(from, why);
-                }
-                // An acknowledgement also announces entries that this node may lack.
-                if self.anti_entropy.lacks_announced_entries(state, &clock, self.commits.backlog()) {
-                    self.broadcast.on_announcement(cx, from);
-                }
-            }
-            Message::Trace { number, dot } => cx.send(from, self.traces.answer(state, number, dot)),
-            Message::Traced { number, holds, arrival } => {
-                self.traces.on_traced(from, number, holds, arrival);
-            }
-            message => {
-                let fetched = self.anti_entropy.on_message(cx, state, self.commits.backlog(), from, message);
-                self.on_fetched(from, fetched);
-            }
         }
     }
 }

@@ -127,12 +127,12 @@
 //! | `StuckSyncDetector` | whether each difference makes progress | | `diagnosis/stuck.rs` |
 //! | `CatchUp` | how many writes go each way when members meet again | | `diagnosis/catch_up.rs` |
 //! | `Traces` | how the latest writes arrived | | `diagnosis/trace.rs` |
-//! | `AntiEntropy` | the five components below | `State`: peers' reports and back-offs | `anti_entropy.rs` |
+//! | `AntiEntropy` | the four components below | `State`: peers' reports and back-offs | `anti_entropy.rs` |
 //! | · `Summaries` | when to send summaries | | `anti_entropy/summaries.rs` |
 //! | · `Exchanges` | when to compare clocks, and with which peer | | `anti_entropy/exchange.rs` |
 //! | · `Pull` | requests for missing entries, and which peer has the turn | `State`: asks for a full report | `anti_entropy/pull.rs` |
 //! | · `Transfer` | incoming state transfers | the replica: applies durable cells | `anti_entropy/transfer.rs` |
-//! | · `CellServer` | outgoing state transfers | | `anti_entropy/transfer/server.rs` |
+//! | `CellServer` | outgoing state transfers | | `anti_entropy/transfer/server.rs` |
 //!
 //! Entries that `Pull` has requested go to `Commits`, like any received entry.
 //! The intervals are in `config.rs`, and the contract of the disk is in `store.rs`.

@@ -367,7 +367,31 @@ impl Message {
             | Message::Relay { bundles, .. }
             | Message::Chunk { answer: LogAnswer::Bundles { bundles, .. }, .. }
             | Message::Latest { bundles } => bundles,
-            _ => &[],
+            // There is no wildcard arm, because the bundles of a forgotten message would pass unverified.
+            Message::Ack { .. }
+            | Message::Prune
+            | Message::Graft
+            | Message::PausePushes
+            | Message::ResumePushes
+            | Message::Summary { .. }
+            | Message::Compare { .. }
+            | Message::Same { .. }
+            | Message::Report(_)
+            | Message::WantClock
+            | Message::Want(_)
+            | Message::Chunk { answer: LogAnswer::Cut { .. }, .. }
+            | Message::Open { .. }
+            | Message::Context { .. }
+            | Message::NextPiece { .. }
+            | Message::Piece { .. }
+            | Message::MoreSymbols { .. }
+            | Message::Symbols { .. }
+            | Message::Cells { .. }
+            | Message::NextSlice { .. }
+            | Message::Slice { .. }
+            | Message::Agreeing { .. }
+            | Message::Trace { .. }
+            | Message::Traced { .. } => &[],
         }
     }
 

@@ -192,7 +192,8 @@ impl Gossip {
     /// cells, and duplicate or refused bundles. A peer can repeat such messages for free, so the driver
     /// limits the time spent on them.
     pub fn unproductive_messages(&self) -> u64 {
-        self.anti_entropy.received_request_count() + self.broadcast.unproductive_message_count()
+        let requests = self.anti_entropy.received_request_count() + self.cell_server.received_request_count();
+        requests + self.broadcast.unproductive_message_count()
     }
 
     /// The wall-clock time at the last input.

@@ -24,6 +24,8 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 pub(crate) struct CellServer {
     /// The partly sent transfer contexts, at most one per connected peer.
     unsent: BTreeMap<NodeId, UnsentContext>,
+    /// Number of requests received so far. The driver limits the time that a peer can use up with them.
+    requests: u64,
 }
 
 /// The parts of a large transfer context that a peer hasn't requested yet, and the other fields of the final
@@ -39,42 +41,77 @@ struct UnsentContext {
 }
 
 impl CellServer {
-    /// Answers one state-transfer request of the peer `from`.
-    ///
-    /// # Errors
-    /// If `request` asks for too many cells, or isn't a state-transfer request.
-    pub(crate) fn answer(
+    /// Answers with the context, or with its first piece, and with the first `symbols` symbols of the sketch.
+    pub(crate) fn on_open(
         &mut self,
-        cx: &Context,
+        cx: &mut Context,
         replica: &Replica,
         from: NodeId,
-        request: Message,
-    ) -> Result<Message, Refusal> {
-        // Any request other than the expected `NextPiece` discards the unsent pieces.
-        let unsent = self.unsent.remove(&from);
-        match request {
-            Message::Open { number, symbols } => {
-                Ok(self.next_piece(from, number, prepare_context(replica, symbols)))
-            }
-            Message::NextPiece { number } => {
-                let unsent = unsent.filter(|unsent| unsent.next_number == number);
-                Ok(self.next_piece(from, number, unsent))
-            }
-            Message::MoreSymbols { number, have, first, symbols } => {
-                if let Some(symbols) = more_symbols(replica, have, first, symbols) {
-                    return Ok(Message::Symbols { number, symbols });
-                }
-                let new_context = prepare_context(replica, with_margin(replica, symbols));
-                Ok(self.next_piece(from, number, new_context))
-            }
-            Message::NextSlice { number, after, bytes_max } => {
-                Ok(next_slice(cx, replica, number, after.as_ref(), bytes_max))
-            }
-            Message::Cells { number, ids, keys, bytes_max } => {
-                answer_with_cells(cx, replica, number, &ids, keys, bytes_max)
-            }
-            _ => Err(Refusal::Unsolicited),
+        number: u32,
+        symbols: u32,
+    ) {
+        self.begin_request(from);
+        cx.send(from, self.next_piece(from, number, prepare_context(replica, symbols)));
+    }
+
+    pub(crate) fn on_next_piece(&mut self, cx: &mut Context, from: NodeId, number: u32) {
+        let unsent = self.begin_request(from).filter(|unsent| unsent.next_number == number);
+        cx.send(from, self.next_piece(from, number, unsent));
+    }
+
+    /// Answers with the further symbols, or with a new context if the cells have changed.
+    pub(crate) fn on_more_symbols(
+        &mut self,
+        cx: &mut Context,
+        replica: &Replica,
+        from: NodeId,
+        number: u32,
+        (have, first, symbols): (u32, Symbol, u32),
+    ) {
+        self.begin_request(from);
+        if let Some(symbols) = more_symbols(replica, have, first, symbols) {
+            return cx.send(from, Message::Symbols { number, symbols });
         }
+
+        let new_context = prepare_context(replica, with_margin(replica, symbols));
+        cx.send(from, self.next_piece(from, number, new_context));
+    }
+
+    /// Answers with the cells that have these `ids` and `keys`, or refuses a request for too many.
+    pub(crate) fn on_cells(
+        &mut self,
+        cx: &mut Context,
+        replica: &Replica,
+        from: NodeId,
+        number: u32,
+        (ids, keys, bytes_max): (BTreeSet<CellId>, BTreeSet<Key>, u32),
+    ) {
+        self.begin_request(from);
+        match answer_with_cells(cx, replica, number, &ids, keys, bytes_max) {
+            Ok(answer) => cx.send(from, answer),
+            Err(why) => cx.refuse(from, why),
+        }
+    }
+
+    /// Answers with the next cells in key order after the cursor `after`.
+    pub(crate) fn on_next_slice(
+        &mut self,
+        cx: &mut Context,
+        replica: &Replica,
+        from: NodeId,
+        number: u32,
+        (after, bytes_max): (Option<Cursor>, u32),
+    ) {
+        self.begin_request(from);
+        let slice = replica.slice_after(after.as_ref(), slice_bytes_max(cx).min(bytes_max as usize));
+        cx.send(from, Message::Slice { number, slice, left: BTreeSet::new(), stale: false });
+    }
+
+    /// Counts a request, and takes the peer's unsent pieces, because only the expected `NextPiece` continues
+    /// them. Any other request discards them.
+    fn begin_request(&mut self, from: NodeId) -> Option<UnsentContext> {
+        self.requests += 1;
+        self.unsent.remove(&from)
     }
 
     /// Builds the answer with the next piece of a context, and keeps the rest. The last piece is a `Context`.
@@ -93,6 +130,10 @@ impl CellServer {
 
     pub(crate) fn on_peer_disconnected(&mut self, peer: NodeId) {
         self.unsent.remove(&peer);
+    }
+
+    pub(crate) fn received_request_count(&self) -> u64 {
+        self.requests
     }
 }
 
@@ -141,18 +182,6 @@ fn more_symbols(replica: &Replica, have: u32, first: Symbol, symbols: u32) -> Op
 fn with_margin(replica: &Replica, requested: u32) -> u32 {
     let spare = (replica.sketch().symbols().len() as u32).saturating_sub(requested);
     requested + spare.min(requested / 4)
-}
-
-/// Builds the answer with the next cells in key order after the cursor `after`.
-fn next_slice(
-    cx: &Context,
-    replica: &Replica,
-    number: u32,
-    after: Option<&Cursor>,
-    bytes_max: u32,
-) -> Message {
-    let slice = replica.slice_after(after, slice_bytes_max(cx).min(bytes_max as usize));
-    Message::Slice { number, slice, left: BTreeSet::new(), stale: false }
 }
 
 /// Builds the answer with the cells that have these `ids` and `keys`.
