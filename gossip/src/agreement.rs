@@ -11,6 +11,9 @@
 //! After a pause, a node first reads the writes and summaries that have waited in its connections. They may
 //! show an agreement that has long ended. So it reports none until it has completed a new exchange with
 //! each peer.
+//!
+//! In a partial mesh, the peers report the members that aren't connected ([`indirect`], [`bitmap`]).
+//! [`completion`] decides when a new or damaged replica has caught up with the other members.
 
 pub(crate) mod bitmap;
 pub(crate) mod completion;

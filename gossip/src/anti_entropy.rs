@@ -18,6 +18,9 @@
 //! For example, if bob has missed one push, the digests differ, the clocks show which write he lacks, and he
 //! fetches it. He needs step 3 only if he was away for so long that his peers have dropped that write from
 //! their logs. The crate's documentation explains the [terms](crate#terms).
+//!
+//! [`summaries`] sends the digests after a change, so that a peer notices a difference before the next round.
+//! [`pacing`] fits the size of each chunk and slice to the speed of the link.
 
 mod exchange;
 pub(crate) mod pacing;

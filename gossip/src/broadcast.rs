@@ -12,6 +12,10 @@
 //! announced but doesn't arrive is fetched from its announcer, and that connection becomes eager
 //! ([`Message::Graft`]), which repairs the tree after a lost node or frame.
 //!
+//! Pushes may overtake each other. So each names the writes that it follows ([`after`]), and its receiver
+//! holds it back until they have arrived ([`held`]). A receiver that is far behind pauses the pushes to it
+//! ([`push_pauses`]).
+//!
 //! # Departures from the Plumtree paper
 //!
 //! - **The clock is the duplicate filter**, where the paper stores the ids of all received messages. An entry

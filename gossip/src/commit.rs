@@ -9,6 +9,13 @@
 //! 4. After the fsync, [`Commits::answer_clients`] replies, or lets the client wait for other members.
 //!
 //! A bundle from a peer enters the same queue through [`Commits::receive`].
+//!
+//! - [`queue`] has the queue and the batch, and [`backlog`] is what the other components see of them.
+//! - [`waits`] has the clients that wait for other members.
+//! - [`deferred`] holds the messages back that arrive before the fsync of a write that they name has ended.
+//! - [`disk_retry`] offers received bundles again to a disk that was full.
+//! - [`expiry`] chooses the expired values that a commit deletes.
+//! - [`checkpoints`] decides when the changed cells are stored.
 
 pub(crate) mod backlog;
 pub(crate) mod checkpoints;

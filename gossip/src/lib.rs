@@ -108,25 +108,45 @@
 //!
 //! [`Gossip`] owns the components. They never call each other: `Gossip::handle` changes one, then
 //! `Gossip::run_follow_up_work` lets all of them continue. Each changes its own fields, and adds outputs to
-//! the `Context` (time, settings, random numbers, the speed of each link).
+//! the `Context` (time, settings, random numbers, the speed of each link). One `match` in
+//! `gossip/dispatch.rs` passes each [`Message`] to its component.
+//!
+//! The components form six groups, each with a folder. Begin with the file that has the folder's name.
+//! The intervals are in `config.rs`, and the contract of the disk is in `store.rs`.
+//!
+//! **The shared state** (`state/`), which all components read.
+//!
+//! | component | owns | file |
+//! |---|---|---|
+//! | `State` | the replica, the versions of its clock, and the three components below | `state.rs` |
+//! | · `Members` | the member list | `state/members.rs` |
+//! | · `Peer` | the known clock and the summary of a connected member | `state/peer.rs` |
+//! | · `AcknowledgedClocks` | each member's clock at the end of its last connection | `state/acknowledged.rs` |
+//!
+//! **Commits** (`commit/`): from a client or a peer to the disk.
 //!
 //! | component | owns | may also change | file |
 //! |---|---|---|---|
-//! | `State` | the replica, the members, each one's known clock | | `state.rs`, `state/peer.rs`, `state/acknowledged.rs` |
-//! | `Commits` | queue for the disk, clients that wait for members | `State`: stages entries, records wrong clocks | `commit.rs` |
+//! | `Commits` | the queue for the disk | `State`: stages entries, records wrong clocks | `commit.rs` |
+//! | · `Waits` | the clients that wait for other members | | `commit/waits.rs` |
 //! | · `DiskRetry` | the received bundles that the disk has refused | | `commit/disk_retry.rs` |
 //! | `Checkpoints` | when to write a checkpoint | the replica: marks its cells as written | `commit/checkpoints.rs` |
-//! | `Broadcast` | the tree on which new entries travel | | `broadcast.rs` |
-//! | `Frontier` | the writes that the next own write follows | | `broadcast/after.rs` |
-//! | `HeldBundles` | pushed bundles that wait for a write that they follow | | `broadcast/held.rs` |
-//! | `PushPauses` | the peers that were asked not to push for now | | `broadcast/push_pauses.rs` |
 //! | `DeferredMessages` | messages that name an own write whose fsync is running | | `commit/deferred.rs` |
-//! | `Agreement` | which members are in sync, and since when one lacks a write | `State`: records the clock of a peer in sync | `agreement.rs` |
-//! | `IndirectAgreement` | in a partial mesh, the peers' bitmaps of members in sync | `State`: records those members | `agreement/indirect.rs` |
-//! | `Completion` | how far an incomplete replica has caught up | | `agreement/completion.rs` |
-//! | `StuckSyncDetector` | whether each difference makes progress | | `diagnosis/stuck.rs` |
-//! | `CatchUp` | how many writes go each way when members meet again | | `diagnosis/catch_up.rs` |
-//! | `Traces` | how the latest writes arrived | | `diagnosis/trace.rs` |
+//!
+//! **Broadcast** (`broadcast/`): sends new writes to all members at once, and keeps their order.
+//!
+//! | component | owns | file |
+//! |---|---|---|
+//! | `Broadcast` | the tree on which new entries travel | `broadcast.rs` |
+//! | `Frontier` | the writes that the next own write follows | `broadcast/after.rs` |
+//! | `HeldBundles` | pushed bundles that wait for a write that they follow | `broadcast/held.rs` |
+//! | `PushPauses` | the peers that were asked not to push for now | `broadcast/push_pauses.rs` |
+//!
+//! **Anti-entropy** (`anti_entropy/`): finds and fetches the writes that the broadcast has missed. Entries
+//! that `Pull` has requested go to `Commits`, like any received entry.
+//!
+//! | component | owns | may also change | file |
+//! |---|---|---|---|
 //! | `AntiEntropy` | the four components below | `State`: peers' reports and back-offs | `anti_entropy.rs` |
 //! | · `Summaries` | when to send summaries | | `anti_entropy/summaries.rs` |
 //! | · `Exchanges` | when to compare clocks, and with which peer | | `anti_entropy/exchange.rs` |
@@ -134,8 +154,21 @@
 //! | · `Transfer` | incoming state transfers | the replica: applies durable cells | `anti_entropy/transfer.rs` |
 //! | `CellServer` | outgoing state transfers | | `anti_entropy/transfer/server.rs` |
 //!
-//! Entries that `Pull` has requested go to `Commits`, like any received entry.
-//! The intervals are in `config.rs`, and the contract of the disk is in `store.rs`.
+//! **Agreement** (`agreement/`): which members have the local state.
+//!
+//! | component | owns | may also change | file |
+//! |---|---|---|---|
+//! | `Agreement` | which members are in sync, and since when one lacks a write | `State`: records the clock of a peer in sync | `agreement.rs` |
+//! | `IndirectAgreement` | in a partial mesh, the peers' bitmaps of members in sync | `State`: records those members | `agreement/indirect.rs` |
+//! | `Completion` | how far an incomplete replica has caught up | | `agreement/completion.rs` |
+//!
+//! **Diagnosis** (`diagnosis/`): reports for people, on which replication doesn't depend.
+//!
+//! | component | owns | file |
+//! |---|---|---|
+//! | `CatchUp` | how many writes go each way when members meet again | `diagnosis/catch_up.rs` |
+//! | `StuckSyncDetector` | whether each difference makes progress | `diagnosis/stuck.rs` |
+//! | `Traces` | how the latest writes arrived | `diagnosis/trace.rs` |
 
 mod agreement;
 mod anti_entropy;

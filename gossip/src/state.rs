@@ -6,6 +6,10 @@
 //! updated. `Gossip` finds him in [`State::take_updated`], and answers the clients that have waited for him.
 //! Once all members have the write, [`State::cut_log`] drops it from the log.
 //!
+//! - [`members`] is the member list, and [`versions`] numbers the states of the local clock.
+//! - [`peer`] has what this node knows about a connected member, within the limits of [`peer_clock`].
+//! - [`acknowledged`] keeps a member's clock after its connection has ended.
+//!
 //! The crate's documentation explains the [terms](crate#terms).
 
 pub(crate) mod acknowledged;
