@@ -22,6 +22,7 @@ pub(crate) mod indirect;
 use crate::Event;
 use crate::context::Context;
 use crate::state::State;
+use crate::state::members::Members;
 use chinwag_base::{Moment, NodeId};
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -197,48 +198,24 @@ impl Agreement {
         let now = cx.now();
         let members = state.members();
         let before = self.status;
-        // Both counts include this node.
-        let agreeing = self.in_sync.len() + 1;
-        let online = members.alive_others() + 1;
         let since = if let Status::Differing { since } = before { since } else { now };
-        let would_be_news = has_changed || self.is_differing() || agreeing > self.fewest_agreeing;
-        let may_be_outdated = self.resumed_at.is_some() && online > 1 && would_be_news;
-        // An online member whose state is unknown counts as different.
-        self.status = if !members.are_known() || agreeing < online || may_be_outdated {
-            Status::Differing { since }
-        } else if members.count() == 1 {
-            Status::Alone
-        } else if agreeing == members.count() {
-            Status::Converged
-        } else {
-            Status::Partial
-        };
+        self.status = self.next_status(members, has_changed, since);
         self.has_unreported_change |= has_changed;
-        self.fewest_agreeing = self.fewest_agreeing.min(online);
+        self.fewest_agreeing = self.fewest_agreeing.min(members.alive_others() + 1);
+
         if before == Status::Converged && (has_changed || self.is_differing()) {
             cx.event(Event::Diverged { digest: state.replica().digest() });
         }
+
         // A new member may be known to agree from the start, because its summary precedes its record.
-        let has_grown = agreeing > self.fewest_agreeing;
+        let has_grown = self.agreeing_count() > self.fewest_agreeing;
         match self.status {
             Status::Converged if before != Status::Converged || has_changed || has_grown => {
-                let lacked = self.oldest_write.take().map_or(Duration::ZERO, |oldest| oldest.at(now));
-                let after = lacked.max(now.since(since));
-                let took = now.since(since.max(self.reachable_at));
-                let digest = state.replica().digest();
-                cx.event(Event::Converged { digest, members: agreeing, after, took });
-                self.converged_at = Some(now);
-                self.has_unreported_change = false;
-                self.fewest_agreeing = agreeing;
+                self.report_converged(cx, state, since);
             }
             // A member that merely goes offline lacks no write yet, so that alone emits no event.
             Status::Partial if (self.has_unreported_change || has_grown) && self.partial_from <= now => {
-                let digest = state.replica().digest();
-                let missing = members.offline().collect();
-                cx.event(Event::Partial { digest, members: agreeing, missing });
-                self.partial_from = now + PARTIAL_EVENT_SPACING;
-                self.has_unreported_change = false;
-                self.fewest_agreeing = agreeing;
+                self.report_partial(cx, state);
             }
             // Before the first member list arrives, this node can't know that it is the only member.
             Status::Alone if members.get(cx.me().node).is_some() => {
@@ -247,5 +224,53 @@ impl Agreement {
             }
             _ => {}
         }
+    }
+
+    /// The number of members that are known to have the local state, including this node.
+    fn agreeing_count(&self) -> usize {
+        self.in_sync.len() + 1
+    }
+
+    /// Derives the status from the members that are in sync. A difference counts as having begun at `since`.
+    fn next_status(&self, members: &Members, has_changed: bool, since: Moment) -> Status {
+        let agreeing = self.agreeing_count();
+        let online = members.alive_others() + 1;
+        let would_be_news = has_changed || self.is_differing() || agreeing > self.fewest_agreeing;
+        let may_be_outdated = self.resumed_at.is_some() && online > 1 && would_be_news;
+
+        // An online member whose state is unknown counts as different.
+        if !members.are_known() || agreeing < online || may_be_outdated {
+            Status::Differing { since }
+        } else if members.count() == 1 {
+            Status::Alone
+        } else if agreeing == members.count() {
+            Status::Converged
+        } else {
+            Status::Partial
+        }
+    }
+
+    /// Emits `Converged`, for a difference that began at `since`.
+    fn report_converged(&mut self, cx: &mut Context, state: &State, since: Moment) {
+        let now = cx.now();
+        let lacked = self.oldest_write.take().map_or(Duration::ZERO, |oldest| oldest.at(now));
+        let after = lacked.max(now.since(since));
+        let took = now.since(since.max(self.reachable_at));
+        let digest = state.replica().digest();
+        cx.event(Event::Converged { digest, members: self.agreeing_count(), after, took });
+
+        self.converged_at = Some(now);
+        self.has_unreported_change = false;
+        self.fewest_agreeing = self.agreeing_count();
+    }
+
+    fn report_partial(&mut self, cx: &mut Context, state: &State) {
+        let digest = state.replica().digest();
+        let missing = state.members().offline().collect();
+        cx.event(Event::Partial { digest, members: self.agreeing_count(), missing });
+
+        self.partial_from = cx.now() + PARTIAL_EVENT_SPACING;
+        self.has_unreported_change = false;
+        self.fewest_agreeing = self.agreeing_count();
     }
 }

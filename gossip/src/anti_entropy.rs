@@ -88,6 +88,7 @@ impl AntiEntropy {
         if both != ours.both() {
             return self.send_clock_report(cx, state, from, true);
         }
+
         self.compare_summary(cx, state, from, ours);
         let clock = state.replica().clock().clone();
         let version = state.versions().now();
@@ -133,19 +134,7 @@ impl AntiEntropy {
     fn compare_summary(&mut self, cx: &mut Context, state: &mut State, from: NodeId, theirs: Summary) {
         match state.compare(from, theirs, cx.now(), cx.config().peer_backoff) {
             Comparison::Outdated => return,
-            Comparison::OtherClock => {
-                // The peer may have entries that this node lacks,
-                // unless the peer's clock equals a recent local clock, or a reported one that is only behind.
-                let reported = state.peers().get(&from).and_then(Peer::clock_of_summary);
-                let is_only_behind =
-                    || reported.is_some_and(|clock| state.replica().clock().contains_all(clock));
-                // During a transfer the clocks differ until its end, and this one is known already.
-                let is_awaited = reported.is_some() && self.transfer.peer().is_some();
-                if !is_awaited && !state.versions().had_recent_digest(theirs.clock) && !is_only_behind() {
-                    self.exchanges.plan_for_difference(from, cx);
-                }
-                return;
-            }
+            Comparison::OtherClock => return self.on_other_clock(cx, state, from, theirs.clock),
             Comparison::Same if !theirs.unsettled => state.integrity_mut().on_settled_peer_agrees(),
             Comparison::Unsettled { is_lasting: true } => self.transfer.schedule_transfer_from(from),
             Comparison::Corrupt { is_new: true } => {
@@ -158,9 +147,26 @@ impl AntiEntropy {
             }
             _ => {}
         }
+
         // The clocks are equal, so an exchange would find no missing entry.
         self.exchanges.cancel_planned(from);
         self.plan_confirmation(cx, state, from);
+    }
+
+    /// Plans an exchange, because the peer may have entries that this node lacks. `theirs` is the digest of
+    /// its clock.
+    fn on_other_clock(&mut self, cx: &Context, state: &State, from: NodeId, theirs: Digest) {
+        // During a transfer the clocks differ until its end, and this one is known already.
+        let reported = state.peers().get(&from).and_then(Peer::clock_of_summary);
+        if reported.is_some() && self.transfer.peer().is_some() {
+            return;
+        }
+
+        let is_only_behind = state.versions().had_recent_digest(theirs)
+            || reported.is_some_and(|clock| state.replica().clock().contains_all(clock));
+        if !is_only_behind {
+            self.exchanges.plan_for_difference(from, cx);
+        }
     }
 
     /// Looks for a second version of a write among the bundles of a peer with our clock and another state.
@@ -195,11 +201,13 @@ impl AntiEntropy {
         if report.more {
             return;
         }
+
         self.pull.on_clock_report(from);
         self.compare_summary(cx, state, from, report.summary);
         if report.ask {
             self.send_clock_report(cx, state, from, false);
         }
+
         if !has_base {
             // The report has only the changes since a clock that this node doesn't have.
             cx.send(from, Message::WantClock);
@@ -330,31 +338,43 @@ impl AntiEntropy {
     /// Handles timeouts, and starts the exchanges that are due.
     /// Returns whether a new anti-entropy round has begun.
     pub(crate) fn on_tick(&mut self, cx: &mut Context, state: &mut State) -> bool {
-        let mut late = BTreeSet::from_iter(self.exchanges.timed_out_peers(cx));
-        late.extend(self.pull.on_tick(cx));
-        for peer in late {
-            self.abandon(cx, state, peer, AbandonReason::Timeout);
-        }
-        if self.transfer.next_deadline(cx).is_some_and(|at| at <= cx.now()) {
-            self.abandon_transfer(cx, state, AbandonReason::Timeout);
-        }
+        self.abandon_timed_out(cx, state);
         self.transfer.on_tick(cx.now());
         self.summaries.send_due(cx, state);
+
         let is_round = self.exchanges.is_round_due(cx);
         if is_round {
-            let differing = state.peers().iter().filter(|(_, peer)| !state.is_in_sync(peer));
-            // A planned summary shows that writes are going on. Then each peer sends its summary in its own
-            // round, and needn't be asked for it. The same holds while this node catches up.
-            let ask = self.summaries.next_deadline().is_none() && !self.is_catching_up();
-            self.summaries.send(cx, state, differing.map(|(id, _)| *id), ask);
-            if let Some(peer) = self.exchanges.pick_peer(cx) {
-                self.begin_exchange(cx, state, peer);
-            }
+            self.begin_round(cx, state);
         }
         if let Some(peer) = self.exchanges.next_planned(cx) {
             self.begin_exchange(cx, state, peer);
         }
         is_round
+    }
+
+    fn abandon_timed_out(&mut self, cx: &mut Context, state: &mut State) {
+        let mut late = BTreeSet::from_iter(self.exchanges.timed_out_peers(cx));
+        late.extend(self.pull.on_tick(cx));
+        for peer in late {
+            self.abandon(cx, state, peer, AbandonReason::Timeout);
+        }
+
+        if self.transfer.next_deadline(cx).is_some_and(|at| at <= cx.now()) {
+            self.abandon_transfer(cx, state, AbandonReason::Timeout);
+        }
+    }
+
+    /// Sends a summary to each peer that isn't in sync, and begins an exchange with one peer.
+    fn begin_round(&mut self, cx: &mut Context, state: &State) {
+        let differing = state.peers().iter().filter(|(_, peer)| !state.is_in_sync(peer));
+        // A planned summary shows that writes are going on. Then each peer sends its summary in its own
+        // round, and needn't be asked for it. The same holds while this node catches up.
+        let ask = self.summaries.next_deadline().is_none() && !self.is_catching_up();
+        self.summaries.send(cx, state, differing.map(|(id, _)| *id), ask);
+
+        if let Some(peer) = self.exchanges.pick_peer(cx) {
+            self.begin_exchange(cx, state, peer);
+        }
     }
 
     /// Requests missing entries, or a state transfer if no log has them, and completes exchanges.

@@ -189,6 +189,7 @@ impl Broadcast {
                     due.entry(sender).or_default().insert(writer);
                 }
             }
+
             let is_relayed = match path {
                 Some(path) => matches!(path, Path::Relayed { .. }),
                 // Only received bundles have a path, so this one is the node's own.
@@ -199,6 +200,8 @@ impl Broadcast {
                 relayed.push(first);
             }
         }
+
+        // These peers get no relay from this node, so they need the announcement to notice a lost one.
         if !relayed.is_empty() {
             let lazy_peers =
                 state.live_peers().filter(|(id, _)| !self.eager.contains(id) || self.is_paused(cx, *id));
@@ -210,6 +213,7 @@ impl Broadcast {
                 }
             }
         }
+
         for (to, writers) in due {
             if state.peers().contains_key(&to) {
                 acknowledge(cx, state, to, writers);

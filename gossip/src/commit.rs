@@ -33,7 +33,7 @@ use crate::commit::waits::Waits;
 use crate::context::Context;
 use crate::spans::Spans;
 use crate::state::State;
-use crate::{After, BatchId, Event, Output, RequestId, Wait, WriteError};
+use crate::{After, BatchId, Event, Output, Path, RequestId, Wait, WriteError};
 use chinwag_base::limits::{
     BATCH_OPS_MAX, CHUNK_ENTRIES_MAX, COMMIT_BYTES_MAX, COMMIT_ENTRIES_MAX, PULL_BYTES_MAX, PULL_ENTRIES_MAX,
     UNTHROTTLED_GENERATIONS_MAX,
@@ -140,10 +140,12 @@ impl Commits {
         if ops > BATCH_OPS_MAX {
             return Err(WriteError::TooManyOps { ops, max: BATCH_OPS_MAX });
         }
+
         let in_flight = self.in_flight.as_ref().map_or(0, |batch| batch.writes.len());
         if write.wait != Wait::Local && !self.waits.has_capacity(self.queue.writes().len() + in_flight) {
             return Err(WriteError::TooManyWaits { waiting });
         }
+
         let waiting = self.queue.entries() + state.replica().staged().len();
         self.queue.push_write(write).map_err(|_| WriteError::Busy { waiting })
     }
@@ -181,6 +183,7 @@ impl Commits {
         if batch.writes.is_empty() {
             return;
         }
+
         let mut answered = 0;
         let mut has_wait_without_dots = false;
         let open_before = self.waits.len();
@@ -195,6 +198,7 @@ impl Commits {
                 answered += 1;
             }
         }
+
         let opened = self.waits.len() - open_before;
         if opened > 0 {
             self.waits.request_connections(cx, state);
@@ -206,6 +210,7 @@ impl Commits {
                 self.on_known_clock_advanced(cx, state, *peer);
             }
         }
+
         self.delay = self.next_delay(cx.now(), batch.submitted, answered, opened);
     }
 
@@ -331,6 +336,7 @@ impl Commits {
         if self.queue.entries() == 0 && self.expired.is_empty() {
             return None;
         }
+
         if let Some(delay) = self.delay
             && !delay.holds(cx.now(), &self.queue)
         {
@@ -340,6 +346,7 @@ impl Commits {
         if self.delay.is_some() && !self.queue.has_received() && self.expired.is_empty() {
             return None;
         }
+
         let mut batch = self.new_batch(cx);
         // Own writes are staged first, so they follow exactly the committed writes, which their push names.
         self.stage_expired(cx, state.replica_mut());
@@ -350,6 +357,7 @@ impl Commits {
         if state.replica().staged().is_empty() {
             return Some(batch);
         }
+
         let first = state.replica().position() + 1;
         batch.bundles = state.replica_mut().sign(cx.signer()).to_vec();
         let rows = batch.bundles.iter().cloned().map(Row::Bundle).collect();
@@ -389,48 +397,54 @@ impl Commits {
     /// Stages received bundles of about `CHUNK_ENTRIES_MAX` entries at most, because applying an entry blocks
     /// the node for about two microseconds.
     fn stage_received(&mut self, cx: &mut Context, state: &mut State, batch: &mut Batch) {
-        let wall = cx.wall();
         while state.replica().staged().len() < COMMIT_ENTRIES_MAX && batch.paths.len() < CHUNK_ENTRIES_MAX {
             let Some(received) = self.queue.pop_received(bytes_left(state.replica())) else { return };
             let ReceivedBundle { bundle, path, after } = received;
-            let staged = state.replica_mut().stage_remote(bundle.clone(), wall);
+            let staged = state.replica_mut().stage_remote(bundle.clone(), cx.wall());
             if staged != Staged::New {
                 self.remove_pending(bundle.dots());
             }
+
             match staged {
                 Staged::New => {
                     batch.paths.extend(bundle.dots().map(|dot| (dot, path)));
                     batch.received.push((bundle.first().replica, after));
-                    let writer = bundle.author();
-                    let ahead = bundle.entries().iter().filter_map(|entry| entry.hlc.ahead_ms(wall)).max();
-                    if let Some(ms) = ahead
-                        && state.members_mut().should_report_skew(writer, cx.now())
-                    {
-                        cx.event(Event::ClockAhead { peer: writer, ms });
-                    }
+                    report_clock_skew(cx, state, &bundle);
                 }
                 // The queued bundles may follow the writes that the transfer doesn't bring.
-                Staged::InTransfer if state.is_split_by_transfer(&bundle) => {
-                    while let Some(later) = self.queue.pop_received(usize::MAX) {
-                        self.remove_pending(later.bundle.dots());
-                    }
-                    self.has_dropped = true;
-                }
+                Staged::InTransfer if state.is_split_by_transfer(&bundle) => self.drop_queued_bundles(),
                 Staged::Duplicate | Staged::InTransfer => {}
-                Staged::Refused(why) => {
-                    if why != Refusal::Busy
-                        && let Some(from) = path.peer()
-                    {
-                        let dot = bundle.first();
-                        cx.event(Event::EntryRefused { from, dot, why: why.to_string() });
-                    }
-                    if let Refusal::FromOurFuture { counter } = why {
-                        state.record_claimed_counter(counter);
-                    }
-                    self.refused.extend(bundle.dots().map(|dot| (dot, why.clone())));
-                }
+                Staged::Refused(why) => self.on_bundle_refused(cx, state, &bundle, path, &why),
             }
         }
+    }
+
+    fn drop_queued_bundles(&mut self) {
+        while let Some(queued) = self.queue.pop_received(usize::MAX) {
+            self.remove_pending(queued.bundle.dots());
+        }
+        self.has_dropped = true;
+    }
+
+    /// Reports a bundle that the replica has refused, and keeps its dots for [`Commits::take_refused`].
+    fn on_bundle_refused(
+        &mut self,
+        cx: &mut Context,
+        state: &mut State,
+        bundle: &Bundle,
+        path: Path,
+        why: &Refusal,
+    ) {
+        if *why != Refusal::Busy
+            && let Some(from) = path.peer()
+        {
+            cx.event(Event::EntryRefused { from, dot: bundle.first(), why: why.to_string() });
+        }
+
+        if let Refusal::FromOurFuture { counter } = why {
+            state.record_claimed_counter(*counter);
+        }
+        self.refused.extend(bundle.dots().map(|dot| (dot, why.clone())));
     }
 
     pub(crate) fn take_has_dropped(&mut self) -> bool {
@@ -471,6 +485,17 @@ impl Commits {
         for dot in entries {
             self.pending.remove(dot);
         }
+    }
+}
+
+/// Emits `ClockAhead` if a timestamp in `bundle` is far ahead of the local wall clock.
+fn report_clock_skew(cx: &mut Context, state: &mut State, bundle: &Bundle) {
+    let wall = cx.wall();
+    let ahead = bundle.entries().iter().filter_map(|entry| entry.hlc.ahead_ms(wall)).max();
+    if let Some(ms) = ahead
+        && state.members_mut().should_report_skew(bundle.author(), cx.now())
+    {
+        cx.event(Event::ClockAhead { peer: bundle.author(), ms });
     }
 }
 

@@ -76,8 +76,10 @@ pub(crate) fn split_clock(clock: &Clock, replicas: &[ReplicaId], bytes_max: usiz
     const REPLICA_BYTES: usize = 32 + 9 + 9 + 9;
     /// The longest encoding of each further run.
     const RUN_BYTES: usize = 18;
+
     let bytes_max = bytes_max.min(CLOCK_PART_BYTES_MAX);
     let all = clock.only(replicas.iter().copied());
+
     let mut parts = Vec::new();
     let mut in_this_part: Vec<ReplicaId> = Vec::new();
     let mut bytes_left = bytes_max;
@@ -95,6 +97,7 @@ pub(crate) fn split_clock(clock: &Clock, replicas: &[ReplicaId], bytes_max: usiz
         in_this_part.push(replica);
         bytes_left -= REPLICA_BYTES;
     }
+
     if parts.is_empty() {
         return vec![all];
     }

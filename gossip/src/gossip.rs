@@ -16,7 +16,7 @@ use crate::agreement::Agreement;
 use crate::agreement::completion::Completion;
 use crate::agreement::indirect::IndirectAgreement;
 use crate::anti_entropy::AntiEntropy;
-use crate::anti_entropy::transfer::CellServer;
+use crate::anti_entropy::transfer::{CellServer, TransferRows};
 use crate::broadcast::Broadcast;
 use crate::broadcast::after::Frontier;
 use crate::broadcast::held::HeldBundles;
@@ -81,13 +81,16 @@ impl Gossip {
         let checkpoints = Checkpoints::new(&recovered.checkpoint, now);
         let mut replica = Replica::recovered(me, recovered.checkpoint, recovered.rows);
         replica.cut_log_to(config.log_bytes_max);
+
         let mut cx = Context::new(config, me, signer, seed, now);
         if replica.loss().has_lost_writes() {
             cx.event(Event::Incomplete);
         }
+
         let acknowledged = AcknowledgedClocks::new(recovered.acknowledged, recovered.confirmed);
         let agreement = Agreement::new(acknowledged.is_empty(), now);
         let state = State::new(replica, acknowledged);
+
         let replica = state.replica();
         Gossip {
             commits: Commits::new(replica, now),
@@ -128,93 +131,8 @@ impl Core for Gossip {
     const TICK: Input = Input::Tick;
 
     fn handle(&mut self, now: Moment, input: Input) {
-        self.cx.pass_time(now);
-        self.state.expire_backoffs(self.cx.now());
-        // The clocks are set before the input is handled, so that no step sees a value whose lease has ended.
-        if let Input::Wall(wall) = input {
-            // The age of a recovered write is unknown until the first reading.
-            if !self.cx.has_wall() {
-                self.record_recovered_write_age(wall);
-            }
-            self.cx.set_wall_time(wall);
-        }
-        self.state.replica_mut().pass_uptime(self.cx.uptime().at(self.cx.now()));
-        if self.cx.has_wall() {
-            self.state.replica_mut().pass_time(self.cx.wall());
-        }
-        let Gossip { cx, state, .. } = self;
-        match input {
-            Input::Tick => self.on_tick(),
-            Input::Message { from, message } => self.on_message(from, message),
-            Input::Resumed => self.agreement.on_resumed(cx.now()),
-            Input::PeerUp { peer } => self.on_peer_up(peer),
-            Input::ConnectionReplaced { peer } => {
-                if state.peers().contains_key(&peer) {
-                    self.anti_entropy.on_connection_replaced(cx, state, peer);
-                    self.traces.on_connection_replaced(cx, peer);
-                }
-            }
-            Input::BulkProgress { peer, bytes } => {
-                if state.peers().contains_key(&peer) {
-                    cx.activity_mut().record(peer, now);
-                    self.anti_entropy.on_partial_frame(cx, peer, bytes);
-                }
-            }
-            Input::PeerDown { peer } => self.on_peer_down(peer),
-            Input::Members { members } => {
-                // The whole list is reduced to a change, so that both inputs take the same path.
-                let named: BTreeSet<NodeId> = members.iter().map(|member| member.node).collect();
-                let gone = state.members().iter().map(|member| member.node);
-                let gone = gone.filter(|id| !named.contains(id)).collect();
-                self.on_members(members, gone);
-            }
-            Input::MembersChanged { members, gone } => self.on_members(members, gone),
-            Input::MembersKnown(are_known) => {
-                state.members_mut().set_known(are_known);
-                // No wait for other members succeeds while the list is incomplete, so the open waits are
-                // checked again.
-                self.commits.members_changed(cx, state);
-            }
-            Input::PartialMesh(is_partial) => {
-                state.members_mut().set_partial_mesh(is_partial);
-                self.indirect_agreement.plan(cx, state);
-            }
-            Input::CommonProtocol(version) => state.replica_mut().set_common_protocol(version),
-            // Handled above.
-            Input::Wall(_) => {}
-            Input::Write { request, ops, wait, wait_until: until } => {
-                let write = Write { request, ops, wait, until, asked: cx.now() };
-                if let Err(error) = self.commits.write(cx, state, write) {
-                    cx.reply_to_write(request, Err(error));
-                }
-            }
-            Input::Trace { request, key } => self.traces.start(cx, state, request, &key),
-            Input::CompareAll { since } => self.anti_entropy.compare_all(cx, state, since),
-            Input::AcceptLoss => self.end_loss(true),
-            Input::ForgetLoss => state.integrity_mut().forget_loss(),
-            Input::Cancel { request } => self.commits.cancel(request),
-            Input::Written { batch } => {
-                let own = self.commits.take_early_push(cx, batch);
-                self.push_own(own);
-            }
-            Input::Persisted { batch } => {
-                if let Some(batch) = self.commits.take_in_flight_batch(batch) {
-                    self.on_durable(batch);
-                }
-            }
-            Input::PersistFailed { batch, why } => self.on_persist_failed(batch, &why),
-            Input::RequestCheckpoint => {
-                state.cut_log(cx.config().log_bytes_max);
-                self.checkpoints.request();
-            }
-            Input::Checkpointed => self.checkpoints.on_written(),
-            Input::CheckpointFailed { why } => {
-                self.checkpoints.on_write_failed(cx, state.replica_mut(), why.to_string())
-            }
-            Input::SendRefused { to, lane: Lane::Bulk } => self.anti_entropy.lane_full(cx, state, to),
-            // Anti-entropy repairs the loss of a frame on the gossip lane.
-            Input::SendRefused { .. } => {}
-        }
+        self.pass_time(now, &input);
+        self.on_input(now, input);
         self.run_follow_up_work();
     }
 
@@ -237,7 +155,113 @@ impl Core for Gossip {
     }
 }
 
+/// The steps of each input.
 impl Gossip {
+    /// Sets the clocks before `input` is handled, so that no step sees a value whose lease has ended.
+    fn pass_time(&mut self, now: Moment, input: &Input) {
+        self.cx.pass_time(now);
+        self.state.expire_backoffs(self.cx.now());
+
+        if let Input::Wall(wall) = *input {
+            // The age of a recovered write is unknown until the first reading.
+            if !self.cx.has_wall() {
+                self.record_recovered_write_age(wall);
+            }
+            self.cx.set_wall_time(wall);
+        }
+
+        self.state.replica_mut().pass_uptime(self.cx.uptime().at(self.cx.now()));
+        if self.cx.has_wall() {
+            self.state.replica_mut().pass_time(self.cx.wall());
+        }
+    }
+
+    /// Passes an input to the components that it concerns.
+    fn on_input(&mut self, now: Moment, input: Input) {
+        let Gossip { cx, state, .. } = self;
+        match input {
+            // Time.
+            Input::Tick => self.on_tick(),
+            // `pass_time` has taken the reading.
+            Input::Wall(_) => {}
+            Input::Resumed => self.agreement.on_resumed(cx.now()),
+
+            // Connections.
+            Input::Message { from, message } => self.on_message(from, message),
+            Input::PeerUp { peer } => self.on_peer_up(peer),
+            Input::ConnectionReplaced { peer } => {
+                if state.peers().contains_key(&peer) {
+                    self.anti_entropy.on_connection_replaced(cx, state, peer);
+                    self.traces.on_connection_replaced(cx, peer);
+                }
+            }
+            Input::BulkProgress { peer, bytes } => {
+                if state.peers().contains_key(&peer) {
+                    cx.activity_mut().record(peer, now);
+                    self.anti_entropy.on_partial_frame(cx, peer, bytes);
+                }
+            }
+            Input::SendRefused { to, lane: Lane::Bulk } => self.anti_entropy.lane_full(cx, state, to),
+            // Anti-entropy repairs the loss of a frame on the gossip lane.
+            Input::SendRefused { .. } => {}
+            Input::PeerDown { peer } => self.on_peer_down(peer),
+
+            // Members.
+            Input::Members { members } => {
+                // The whole list is reduced to a change, so that both inputs take the same path.
+                let named: BTreeSet<NodeId> = members.iter().map(|member| member.node).collect();
+                let gone = state.members().iter().map(|member| member.node);
+                let gone = gone.filter(|id| !named.contains(id)).collect();
+                self.on_members(members, gone);
+            }
+            Input::MembersChanged { members, gone } => self.on_members(members, gone),
+            Input::MembersKnown(are_known) => {
+                state.members_mut().set_known(are_known);
+                // No wait for other members succeeds while the list is incomplete, so the open waits are
+                // checked again.
+                self.commits.members_changed(cx, state);
+            }
+            Input::PartialMesh(is_partial) => {
+                state.members_mut().set_partial_mesh(is_partial);
+                self.indirect_agreement.plan(cx, state);
+            }
+            Input::CommonProtocol(version) => state.replica_mut().set_common_protocol(version),
+
+            // Clients.
+            Input::Write { request, ops, wait, wait_until: until } => {
+                let write = Write { request, ops, wait, until, asked: cx.now() };
+                if let Err(error) = self.commits.write(cx, state, write) {
+                    cx.reply_to_write(request, Err(error));
+                }
+            }
+            Input::Trace { request, key } => self.traces.start(cx, state, request, &key),
+            Input::CompareAll { since } => self.anti_entropy.compare_all(cx, state, since),
+            Input::AcceptLoss => self.end_loss(true),
+            Input::ForgetLoss => state.integrity_mut().forget_loss(),
+            Input::Cancel { request } => self.commits.cancel(request),
+
+            // The disk.
+            Input::Written { batch } => {
+                let own = self.commits.take_early_push(cx, batch);
+                self.push_own(own);
+            }
+            Input::Persisted { batch } => {
+                if let Some(batch) = self.commits.take_in_flight_batch(batch) {
+                    self.on_durable(batch);
+                }
+            }
+            Input::PersistFailed { batch, why } => self.on_persist_failed(batch, &why),
+            Input::RequestCheckpoint => {
+                state.cut_log(cx.config().log_bytes_max);
+                self.checkpoints.request();
+            }
+            Input::Checkpointed => self.checkpoints.on_written(),
+            Input::CheckpointFailed { why } => {
+                self.checkpoints.on_write_failed(cx, state.replica_mut(), why.to_string())
+            }
+        }
+    }
+
     /// Runs the follow-up work of all components after an input,
     /// in the order in which they produce work for each other.
     fn run_follow_up_work(&mut self) {
@@ -246,30 +270,24 @@ impl Gossip {
         self.release_held_bundles();
         self.commit();
         self.propagate_peer_updates();
+
         let Gossip { cx, state, commits, .. } = self;
         self.anti_entropy.request_missing_and_finish_exchanges(cx, state, commits.backlog());
         self.traces.answer_finished_traces(cx, state);
         // Anti-entropy may have rows for the disk.
         self.commit();
         self.review_push_pauses();
+
         if !self.replica().integrity().may_read_all() && self.completion.check(&self.state) {
             self.end_loss(false);
         }
         let has_changed = self.propagate_local_change();
+        self.catch_up.finish_if_over(&mut self.cx, &self.state);
+        self.update_agreement(has_changed);
+
         let Gossip { cx, state, .. } = self;
-        self.catch_up.finish_if_over(cx, state);
-        if let Some(resumed) = self.agreement.resumed_at()
-            && state.live_peers().all(|(peer, _)| self.anti_entropy.has_exchanged_since(peer, resumed))
-        {
-            self.agreement.on_exchanged_after_pause();
-        }
-        self.agreement.update_status(cx, state, has_changed);
-        if let Some(resumed) = self.agreement.resumed_at()
-            && self.agreement.lacks_only_confirmation(state)
-        {
-            self.anti_entropy.compare_peers(cx, state, resumed);
-        }
         self.checkpoints.write_due(cx, state.replica_mut(), self.anti_entropy.is_fetching_log());
+
         let by_leases = state.replica_mut().take_keys_hidden_or_shown_by_leases();
         // The rounds stay short while they have work. Besides comparing states, a round repeats the dials for
         // waiting clients, and deletes expired values.
@@ -283,6 +301,25 @@ impl Gossip {
         }
         for (key, stored) in by_leases {
             cx.event(Event::VisibilityChanged { key, stored });
+        }
+    }
+
+    /// Updates the status of convergence. After a pause of this process, an agreement counts only once a new
+    /// exchange with each peer has confirmed it.
+    fn update_agreement(&mut self, has_changed: bool) {
+        let Gossip { cx, state, .. } = self;
+        if let Some(resumed) = self.agreement.resumed_at()
+            && state.live_peers().all(|(peer, _)| self.anti_entropy.has_exchanged_since(peer, resumed))
+        {
+            self.agreement.on_exchanged_after_pause();
+        }
+
+        self.agreement.update_status(cx, state, has_changed);
+
+        if let Some(resumed) = self.agreement.resumed_at()
+            && self.agreement.lacks_only_confirmation(state)
+        {
+            self.anti_entropy.compare_peers(cx, state, resumed);
         }
     }
 
@@ -390,18 +427,21 @@ impl Gossip {
         let Gossip { cx, state, commits, .. } = self;
         commits.expire_waits(cx, state);
         self.indirect_agreement.on_tick(cx, state);
+
         for peer in self.broadcast.take_overdue_announcers(cx.now()) {
             if !self.anti_entropy.request_announced_entries(cx, state, commits.backlog(), peer) {
                 // The peer can't be asked now, so its timer starts again.
                 self.broadcast.on_announcement(cx, peer);
             }
         }
+
         if !self.anti_entropy.is_closing_gap(cx.now()) {
             self.held.drop_timed_out(cx.now());
         }
         for peer in self.held.take_overdue_senders(cx) {
             self.anti_entropy.request_past_of_held(cx, state, commits.backlog(), peer);
         }
+
         let has_round_begun = self.anti_entropy.on_tick(cx, state);
         if has_round_begun {
             self.on_round();
@@ -414,6 +454,7 @@ impl Gossip {
         commits.request_connections(cx, state);
         self.indirect_agreement.on_round(cx, state, self.agreement.online_peers_agree());
         state.cut_log(cx.config().log_bytes_max);
+
         let transferred_cells = self.anti_entropy.transfer_progress().map(|progress| progress.cells);
         self.differences.check_progress(cx, state, transferred_cells);
         if self.agreement.online_peers_agree() {
@@ -424,6 +465,7 @@ impl Gossip {
         if state.members().count() > 1 {
             state.record_synced_members();
         }
+
         if commits.may_delete(cx) {
             commits.delete_expired(expiry::values_to_delete(cx, state, self.began));
         }
@@ -438,6 +480,7 @@ impl Gossip {
             if before.is_none() {
                 self.indirect_agreement.on_member_added(&self.cx);
             }
+
             let may_have_returned =
                 after.is_online() && before != Some(after) && before != Some(MemberState::Alive);
             if may_have_returned {
@@ -445,6 +488,7 @@ impl Gossip {
                 self.anti_entropy.plan_confirmation(&self.cx, &self.state, node);
             }
         }
+
         let count = self.state.members().count();
         for node in gone {
             self.state.remove_member(node);
@@ -452,6 +496,7 @@ impl Gossip {
         if self.state.members().count() < count {
             self.state.record_synced_members();
         }
+
         self.anti_entropy.members_changed();
         self.indirect_agreement.plan(&self.cx, &self.state);
         self.commits.members_changed(&mut self.cx, &self.state);
@@ -481,27 +526,21 @@ impl Gossip {
     /// Commits a durable batch: applies its entries, sends and acknowledges them to peers,
     /// and answers its clients.
     fn on_durable(&mut self, mut batch: Batch) {
-        let Gossip { cx, state, .. } = self;
         if let Some(rows) = batch.transferred.take() {
-            let (changes, is_over) = self.anti_entropy.apply_transfer_rows(cx, state, rows);
-            for (from, change) in changes {
-                self.on_change_applied(change, Path::Transferred { from });
-            }
-            self.frontier.on_transfer(self.state.versions());
-            if is_over {
-                self.anti_entropy.end_transfer(&mut self.cx, &mut self.state);
-            }
-            return;
+            return self.on_transfer_rows_durable(rows);
         }
+
         if !batch.is_pushed {
             self.push_own(batch.own_bundles(self.cx.me()));
         }
+
         let Gossip { cx, state, .. } = self;
         let changes = state.commit(&batch.bundles);
         for (writer, after) in &batch.received {
             self.frontier.on_applied(state.replica(), state.versions(), *writer, after);
         }
         self.commits.remove_pending(batch.bundles.iter().flat_map(|bundle| bundle.dots()));
+
         for (write, (dots, _)) in &batch.writes {
             let asked = cx.wall_at(write.asked);
             for dot in dots {
@@ -513,10 +552,24 @@ impl Gossip {
             let path = received_by.copied().unwrap_or(Path::Local);
             self.on_change_applied(change, path);
         }
+
         let Gossip { cx, state, broadcast, .. } = self;
         broadcast.announce(cx, state, &batch.bundles, |dot| batch.paths.get(&dot).copied());
         self.commits.answer_clients(cx, state, batch);
         state.replica_mut().cut_log_to(cx.config().log_bytes_max);
+    }
+
+    /// Merges the durable rows of a state transfer into the replica.
+    fn on_transfer_rows_durable(&mut self, rows: TransferRows) {
+        let (changes, is_over) = self.anti_entropy.apply_transfer_rows(&mut self.cx, &mut self.state, rows);
+        for (from, change) in changes {
+            self.on_change_applied(change, Path::Transferred { from });
+        }
+
+        self.frontier.on_transfer(self.state.versions());
+        if is_over {
+            self.anti_entropy.end_transfer(&mut self.cx, &mut self.state);
+        }
     }
 
     fn on_change_applied(&mut self, change: Change, path: Path) {
@@ -535,6 +588,7 @@ impl Gossip {
         {
             missing_for = missing_for.min(now.since(exchanged_at));
         }
+
         self.agreement.record_missing_write(missing_for, now);
         self.catch_up.on_write_applied(change.dot, path);
         self.traces.record_applied(&change, path, wall);
@@ -548,12 +602,14 @@ impl Gossip {
         let rows = batch.transferred.as_ref().map_or(0, |transferred| transferred.rows.len());
         let entries = state.replica().staged().len() + rows;
         state.replica_mut().abort();
+
         let writes = batch.writes.iter().map(|(write, _)| &write.request);
         let requests = writes.chain(batch.refusals.iter().map(|(request, _)| request));
         for request in requests.filter(|request| !batch.cancelled.contains(request)) {
             cx.reply_to_write(*request, Err(WriteError::Storage(why.clone())));
         }
         cx.event(Event::StorageFailed { entries, why: why.to_string() });
+
         if let Some(rows) = batch.transferred {
             self.anti_entropy.on_transfer_rows_refused(cx, rows);
         } else if self.commits.drop_received(&batch, cx.now()) {

@@ -44,38 +44,18 @@ impl Completion {
 
     /// Compares the incomplete replica with the peers. Returns whether it is complete now.
     pub(crate) fn check(&mut self, state: &State) -> bool {
-        let replica = state.replica();
-        if replica.session().is_some() {
+        if state.replica().session().is_some() {
             // A state transfer is running, so only some of the cells have arrived.
             return false;
         }
+
         let may_end = |caught_up| state.integrity().may_end_loss(caught_up, state.lacks_confirmed_writes());
-        let mut has_sufficient_peer = false;
-        for (&id, peer) in state.peers() {
-            let Some(summary) = peer.summary() else { continue };
-            let is_sufficient =
-                if replica.loss().is_newcomer() { !summary.incomplete } else { !summary.unsettled };
-            if let Some(clock) = peer.clock_of_summary() {
-                self.targets.entry(id).or_insert_with(|| Target { clock: clock.clone(), is_sufficient });
-            }
-            let was_sufficient = if state.is_in_sync(peer) {
-                is_sufficient
-            } else if let Some(target) = self.targets.get(&id)
-                && replica.clock().contains_all(&target.clock)
-            {
-                target.is_sufficient
-            } else {
-                continue;
-            };
-            has_sufficient_peer |= was_sufficient && state.members().get(id).is_some();
-            // The peer may become complete first, and its next report is the next target.
-            self.targets.remove(&id);
-            self.reached.insert(id);
-        }
+        let has_sufficient_peer = self.record_reached_peers(state);
         if has_sufficient_peer && may_end(CaughtUp::WithCompletePeer) && !self.awaits_newer_peer(state) {
             return true;
         }
 
+        // No single peer suffices, so the replica must have caught up with each member.
         let members = state.members();
         if !members.are_known() || members.count() <= 1 {
             return false;
@@ -86,6 +66,37 @@ impl Completion {
         }
         let do_all_agree = members.others().all(|member| state.agrees(member.node));
         may_end(if do_all_agree { CaughtUp::WithAll } else { CaughtUp::WithEach })
+    }
+
+    /// Records the peers with which the replica has caught up. Returns whether the writes of one of them
+    /// suffice.
+    fn record_reached_peers(&mut self, state: &State) -> bool {
+        let replica = state.replica();
+        let mut has_sufficient_peer = false;
+        for (&id, peer) in state.peers() {
+            let Some(summary) = peer.summary() else { continue };
+            let is_sufficient =
+                if replica.loss().is_newcomer() { !summary.incomplete } else { !summary.unsettled };
+            if let Some(clock) = peer.clock_of_summary() {
+                self.targets.entry(id).or_insert_with(|| Target { clock: clock.clone(), is_sufficient });
+            }
+
+            let was_sufficient = if state.is_in_sync(peer) {
+                is_sufficient
+            } else if let Some(target) = self.targets.get(&id)
+                && replica.clock().contains_all(&target.clock)
+            {
+                target.is_sufficient
+            } else {
+                continue;
+            };
+            has_sufficient_peer |= was_sufficient && state.members().get(id).is_some();
+
+            // The peer may become complete first, and its next report is the next target.
+            self.targets.remove(&id);
+            self.reached.insert(id);
+        }
+        has_sufficient_peer
     }
 
     /// Whether a newcomer is still fetching what another peer has reported. The first peer that it has caught

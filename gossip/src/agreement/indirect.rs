@@ -109,12 +109,14 @@ impl IndirectAgreement {
         }
         self.due = None;
         let ask = std::mem::take(&mut self.should_ask);
+
         let in_sync: Vec<NodeId> =
             state.live_peers().filter(|(_, peer)| state.is_in_sync(peer)).map(|(id, _)| id).collect();
         if in_sync.is_empty() {
             return;
         }
         let bitmap = self.merge_into(state, cx.me().node);
+
         let has_partial_mesh = state.members().has_partial_mesh();
         let mut receivers = Vec::new();
         for peer in in_sync {
@@ -141,12 +143,14 @@ impl IndirectAgreement {
             subject.extend_from_slice(&member.generation.get().to_le_bytes());
             online.push(member.node);
         }
+
         let mut bitmap = AgreementBitmap::empty(Digest::of("chinwag agreement", &subject), online.len());
         for link in self.links.values() {
             if let Some(theirs) = &link.received {
                 bitmap.merge(theirs);
             }
         }
+
         for (index, member) in online.into_iter().enumerate() {
             if member == me {
                 bitmap.insert(index);

@@ -317,18 +317,25 @@ impl Pull {
         if self.sources.is_empty() {
             return None;
         }
+
         let mut peers: Vec<NodeId> = self.sources.keys().copied().collect();
         let first = cx.random(peers.len());
         peers.rotate_left(first);
         // `false` sorts first, so offline members go to the end. The sort is stable, and keeps the random
         // start.
         peers.sort_by_key(|id| (!state.is_alive(*id), cx.pacing().is_slow(*id, cx.now()), Some(*id) == last));
+
         for &peer in &peers {
             if self.is_worth_asking(cx, peer, state, backlog) {
                 return Some(peer);
             }
         }
-        // The last resort is the remainder of a cut log.
+        self.accept_cut_log(state, peers)
+    }
+
+    /// The last resort, if no state transfer is possible: picks the first of `peers` whose log is cut, and
+    /// prepares to read the remainder of that log.
+    fn accept_cut_log(&mut self, state: &State, peers: Vec<NodeId>) -> Option<NodeId> {
         let may_serve_cells = |(id, source): (&NodeId, &Source)| {
             matches!(source, Source::Cut { .. }) && state.can_serve_cells(*id)
         };
@@ -336,6 +343,7 @@ impl Pull {
         if self.has_open_requests() || is_postponed || self.sources.iter().any(may_serve_cells) {
             return None;
         }
+
         let has_remainder = |id: &NodeId| {
             matches!(self.sources.get(id), Some(Source::CutWithoutCells { .. })) && !state.is_backed_off(*id)
         };
@@ -392,6 +400,7 @@ impl Pull {
         if !self.has_cut_source() {
             return None;
         }
+
         let timeout = if self.is_catching_up() {
             LONG_FETCH_TIMEOUT
         } else if self.awaits_a_recent_request() || expects_other_logs(state) {
@@ -399,6 +408,7 @@ impl Pull {
         } else {
             Duration::ZERO
         };
+
         let mut useful = Vec::new();
         let mut has_waited_enough = false;
         for (id, _) in state.transfer_sources() {
@@ -412,6 +422,7 @@ impl Pull {
         if !has_waited_enough {
             return None;
         }
+
         let is_first = self.transferred_at.is_none_or(|at| cx.now().since(at) >= CONSECUTIVE_TRANSFER_TIME);
         if is_first {
             return useful.first().copied();
@@ -473,6 +484,7 @@ impl Pull {
             }
             return false;
         }
+
         let is_blocked = self.is_paused() || !backlog.has_room;
         // One lost write makes many peers' bundles wait, and the first answer usually releases them all.
         let is_recent = |request: &&Request| cx.now() < request.sent_at + cx.config().graft_timeout;
@@ -480,6 +492,7 @@ impl Pull {
         if is_blocked || recent >= URGENT_REQUESTS_MAX || !self.may_ask(from, state, backlog) {
             return false;
         }
+
         self.request(cx, state, backlog, from, Some(urgency));
         true
     }
@@ -508,12 +521,14 @@ impl Pull {
         self.suppression.on_tick(cx.now());
         self.refused.expire(cx.now());
         self.early.expire(cx.now());
+
         let overdue_at = self.turn.and_then(|turn| self.overdue_at(cx, turn.peer));
         if let Some(turn) = &mut self.turn
             && overdue_at.is_some_and(|at| at <= cx.now())
         {
             turn.progress = Progress::Overdue;
         }
+
         let mut timed_out = Vec::new();
         for (peer, request) in &self.requests {
             if request.timeout(cx, peer) <= cx.now() {

@@ -214,15 +214,18 @@ impl Transfer {
         if state.replica().session().is_some() {
             return self.resume(cx, state);
         }
+
         if let Some(counter) = state.counter_to_skip_to()
             && self.may_skip_from <= cx.now()
         {
             return self.skip_own_counters(cx, state.replica(), counter);
         }
+
         let differing_peer = self.differing.iter().copied().find(|peer| state.can_serve_cells(*peer));
         if let Some(peer) = differing_peer.or_else(|| needed(cx)) {
             return self.open(cx, peer, differing::initial_symbol_count(state, peer));
         }
+
         if let Some(peer) = self.corrupt.pop_first()
             && state.can_serve_cells(peer)
         {
@@ -249,6 +252,7 @@ impl Transfer {
         let source = state.transfer_sources().into_iter().find(|(_, peer)| covers(peer));
         let cannot_continue = |peer: &Peer| peer.has_reported_all() && !covers(peer);
         let is_without_peer = !state.peers().is_empty() && state.peers().values().all(cannot_continue);
+
         let waits_since = *self.waits_since.get_or_insert(cx.now());
         if is_without_peer {
             self.without_peer_since.get_or_insert(cx.now());
@@ -257,6 +261,7 @@ impl Transfer {
         }
         let timeout = cx.config().round * ROUNDS_WITHOUT_PEER_MAX;
         let has_timed_out = self.without_peer_since.is_some_and(|since| since + timeout <= cx.now());
+
         // Counters are skipped only between sessions. Until then this node refuses the clocks that cover
         // those counters, so it would wait in vain for a peer that covers the context.
         let blocks_skip = source.is_none() && state.counter_to_skip_to().is_some();
@@ -283,6 +288,7 @@ impl Transfer {
         let number = self.next_number;
         let now = cx.now();
         self.next_number = self.next_number.wrapping_add(1);
+
         let request = self.request.get_or_insert(Request {
             number,
             peer,
@@ -299,6 +305,7 @@ impl Transfer {
         request.peer = peer;
         request.sent_at = now;
         request.method = method;
+
         cx.send(peer, message(number));
     }
 
@@ -366,6 +373,7 @@ impl Transfer {
             SketchResult::Undecoded { enough } => {
                 let their_cells = request.of.unwrap_or(0);
                 let wanted = enough.min(differing::symbols_max(replica.cells(), their_cells));
+
                 // A peer that returned fewer symbols than requested has no more.
                 let has_more = symbols.len() >= requested;
                 if has_more
@@ -439,47 +447,19 @@ impl Transfer {
         if let Some(event) = rows.event() {
             cx.event(event);
         }
+
+        let is_last = |row: &Row| matches!(row, Row::TransferCompleted | Row::TransferAborted);
+        let is_over = rows.rows.iter().any(|(_, row)| is_last(row));
         let mut changes = Vec::new();
-        let mut covered = Vec::<ReplicaId>::new();
-        let mut is_over = false;
+        let mut covered = Vec::new();
         for (from, row) in rows.rows {
-            let replica = state.replica_mut();
-            let changed = match row {
-                // These are rows of the ordinary log, which no transfer writes.
-                Row::Bundle(_) | Row::Lost => Vec::new(),
-                Row::TransferBegun(context) => {
-                    // The result can be ignored, because the clock was validated when the context arrived.
-                    let _ = state.record_acknowledgement(from, &context.clock);
-                    state.replica_mut().begin_transfer(context)
-                }
-                Row::ContextPiece(piece) => {
-                    let _ = state.record_acknowledgement(from, &piece.clock);
-                    state.replica_mut().apply_context_piece(&piece)
-                }
-                Row::Slice(slice) => {
-                    if let Some(request) = &mut self.request {
-                        request.cells += slice.cells.len();
-                    }
-                    replica.join(&slice)
-                }
-                Row::TransferCompleted => {
-                    is_over = true;
-                    // Only now may the clock cover the session's writes, because all their effects are in the
-                    // cells.
-                    covered.extend(replica.complete_transfer());
-                    Vec::new()
-                }
-                Row::TransferAborted => {
-                    is_over = true;
-                    replica.abort_transfer();
-                    Vec::new()
-                }
-            };
+            let changed = self.apply_row(state, from, row, &mut covered);
             changes.extend(changed.into_iter().map(|change| (from, change)));
         }
         if !covered.is_empty() {
             state.bump_version(covered);
         }
+
         // The session has advanced or ended, so its wait for a peer begins anew.
         self.waits_since = None;
         self.without_peer_since = None;
@@ -493,6 +473,45 @@ impl Transfer {
             self.send_next_request(cx, state.replica());
         }
         (changes, is_over)
+    }
+
+    /// Applies one durable row, and adds the writers for which it extends the clock to `covered`.
+    fn apply_row(
+        &mut self,
+        state: &mut State,
+        from: NodeId,
+        row: Row,
+        covered: &mut Vec<ReplicaId>,
+    ) -> Vec<Change> {
+        match row {
+            // These are rows of the ordinary log, which no transfer writes.
+            Row::Bundle(_) | Row::Lost => Vec::new(),
+            Row::TransferBegun(context) => {
+                // The result can be ignored, because the clock was validated when the context arrived.
+                let _ = state.record_acknowledgement(from, &context.clock);
+                state.replica_mut().begin_transfer(context)
+            }
+            Row::ContextPiece(piece) => {
+                let _ = state.record_acknowledgement(from, &piece.clock);
+                state.replica_mut().apply_context_piece(&piece)
+            }
+            Row::Slice(slice) => {
+                if let Some(request) = &mut self.request {
+                    request.cells += slice.cells.len();
+                }
+                state.replica_mut().join(&slice)
+            }
+            Row::TransferCompleted => {
+                // Only now may the clock cover the session's writes, because all their effects are in the
+                // cells.
+                covered.extend(state.replica_mut().complete_transfer());
+                Vec::new()
+            }
+            Row::TransferAborted => {
+                state.replica_mut().abort_transfer();
+                Vec::new()
+            }
+        }
     }
 
     fn emit_progress(&mut self, cx: &mut Context) {

@@ -195,6 +195,7 @@ impl Frontier {
                 }
             }
         }
+
         self.writers.insert(writer.into(), writer);
     }
 

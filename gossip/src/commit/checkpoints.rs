@@ -75,6 +75,7 @@ impl Checkpoints {
         if self.writing.is_some() {
             return;
         }
+
         let is_requested = std::mem::take(&mut self.is_requested);
         let logged = replica.logged() - self.logged;
         let has_new_loss = *replica.loss() != self.stored_loss;
@@ -82,6 +83,7 @@ impl Checkpoints {
             // One checkpoint for each position of the log is enough.
             return;
         }
+
         let changes = logged.max(replica.changed_cells() as u64);
         let factor = if cx.now() < self.rarer_until { CATCH_UP_FACTOR } else { 1 };
         let is_due = has_new_loss || changes / factor >= cx.config().checkpoint_rows;

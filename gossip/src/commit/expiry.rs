@@ -41,6 +41,7 @@ pub(crate) fn values_to_delete(cx: &Context, state: &State, began: Moment) -> Ve
     if !state.members().has_own_role() {
         return Vec::new();
     }
+
     let mut values = Vec::new();
     for (key, dot, expired_for) in state.replica().expired() {
         let writer = dot.replica.node;
@@ -52,6 +53,7 @@ pub(crate) fn values_to_delete(cx: &Context, state: &State, began: Moment) -> Ve
             return values;
         }
     }
+
     // Ephemeral leases may be many. They are sorted by writer, so each writer is checked only once.
     let mut checked_writer = None;
     let mut is_due = false;

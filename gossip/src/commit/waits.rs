@@ -219,6 +219,7 @@ impl OpenWait {
         if !members.are_known() {
             return;
         }
+
         self.expected = members.online().filter(|id| !self.confirmed.contains(id)).collect();
         if self.wait == Wait::Online {
             // Only the members that were online at the start count. One that was skipped is required again if
@@ -230,6 +231,7 @@ impl OpenWait {
             self.required = Some(required);
             self.skipped = skipped;
         }
+
         self.ends_early = !self.can_be_met_by_online(members) && !self.has_timeout;
         if self.ends_early {
             self.until = self.until.min(now + Duration::from_millis(WAIT_UNREACHABLE_MS));

@@ -222,11 +222,13 @@ impl ActiveCatchUp {
             let (id, _) = first.remove_entry();
             self.mark_caught_up(id, cx.now());
         }
+
         if self.waiting.is_empty() {
             // Further members may be about to return, except those that have announced their shutdown.
             let mut expected = state.members().others().filter(|member| member.state != MemberState::Stopped);
             return self.open_until <= cx.now() || expected.all(|member| self.has_synced(state, member.node));
         }
+
         if !self.is_stuck(cx, state) {
             return false;
         }

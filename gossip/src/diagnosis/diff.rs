@@ -5,6 +5,7 @@
 //! and the keys from the local log, so no message is sent.
 
 use crate::state::State;
+use crate::state::peer::Peer;
 use chinwag_base::{Digest, Key, NodeId};
 use chinwag_crdt::{Dot, Replica};
 use std::collections::BTreeMap;
@@ -47,15 +48,21 @@ pub(crate) fn unconfirmed(state: &State, member: NodeId) -> Option<u64> {
 
 /// Computes the difference to a peer, or to the last clock of an offline member.
 pub(crate) fn diff(state: &State, member: NodeId) -> Option<Diff> {
-    let Some(peer) = state.peers().get(&member) else {
-        if state.is_alive(member) {
-            // The member gets writes from other peers, so its last clock is outdated.
-            return None;
-        }
-        let they_lack = unconfirmed(state, member)?;
-        let diff = Diff { has_reported: true, they_lack, ..Diff::default() };
-        return Some(with_keys(diff, state.replica(), |dot| state.holds(member, dot)));
-    };
+    match state.peers().get(&member) {
+        Some(peer) => Some(diff_to_peer(state, peer)),
+        // The member gets writes from other peers, so its last clock is outdated.
+        None if state.is_alive(member) => None,
+        None => diff_to_offline_member(state, member),
+    }
+}
+
+fn diff_to_offline_member(state: &State, member: NodeId) -> Option<Diff> {
+    let they_lack = unconfirmed(state, member)?;
+    let diff = Diff { has_reported: true, they_lack, ..Diff::default() };
+    Some(with_keys(diff, state.replica(), |dot| state.holds(member, dot)))
+}
+
+fn diff_to_peer(state: &State, peer: &Peer) -> Diff {
     let ours = state.replica().clock();
     let mut diff = Diff {
         in_sync: state.is_in_sync(peer),
@@ -64,16 +71,18 @@ pub(crate) fn diff(state: &State, member: NodeId) -> Option<Diff> {
         is_truncated: peer.is_truncated(),
         ..Diff::default()
     };
+
     for (replica, span) in peer.known_clock().minus(ours) {
         // A peer may claim any counters, so their sum can exceed 64 bits.
         let count = diff.we_lack.entry(replica.node).or_default();
         *count = count.saturating_add(span.end() - span.start() + 1);
     }
+
     if diff.in_sync {
-        return Some(diff);
+        return diff;
     }
     diff.they_lack = ours.count_minus(peer.known_clock());
-    Some(with_keys(diff, state.replica(), |dot| peer.covers(dot)))
+    with_keys(diff, state.replica(), |dot| peer.covers(dot))
 }
 
 /// Adds the keys of the logged writes that the member doesn't hold.

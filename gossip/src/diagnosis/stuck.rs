@@ -71,12 +71,14 @@ impl StuckSyncDetector {
         let has_new_cells = cells.unwrap_or(0) > self.cells.unwrap_or(0);
         self.checked = cx.now();
         self.cells = cells;
+
         self.open.retain(|id, _| state.is_alive(*id) && !state.agrees(*id));
         for (id, peer) in state.live_peers().filter(|(_, peer)| !state.is_in_sync(peer)) {
             let Some(difference) = self.open.get_mut(&id) else {
                 self.open.insert(id, Difference::new(state, peer));
                 continue;
             };
+
             let was_stuck = difference.idle >= STUCK_AFTER;
             let has_progressed = difference.update(state, peer) || has_new_cells;
             difference.idle = if has_progressed { Duration::ZERO } else { difference.idle + elapsed };
@@ -117,6 +119,7 @@ impl Difference {
             }
             self.digests = Some((summary.clock, summary.state));
         }
+
         let they_lack = self.ours.count_minus(peer.known_clock());
         let we_lack = self.theirs.count_minus(state.replica().clock());
         let remaining = they_lack.saturating_add(we_lack);
@@ -125,6 +128,7 @@ impl Difference {
         if remaining == 0 || is_following {
             *self = Difference { idle: self.idle, ..Difference::new(state, peer) };
         }
+
         if peer.has_other_state() {
             // The states have differed although the clocks were equal, and new writes don't mend that.
             return receives_cells;

@@ -125,6 +125,7 @@ impl Traces {
             return cx.reply(request, Reply::Traced(Err(TraceError::Unknown)));
         };
         let key = key.clone();
+
         let mut members = BTreeMap::new();
         for id in state.members().online() {
             members.insert(id, TraceStatus::Unconnected);
@@ -132,6 +133,7 @@ impl Traces {
         for id in state.members().offline() {
             members.insert(id, TraceStatus::Offline { holds: state.holds(id, dot) });
         }
+
         self.number = self.number.wrapping_add(1);
         let is_offline = |id: NodeId| state.members().get(id).is_some_and(|member| !member.state.is_online());
         for peer in state.peers().keys().filter(|id| !is_offline(**id)) {
@@ -139,6 +141,7 @@ impl Traces {
             members.insert(*peer, TraceStatus::Silent);
             cx.send(*peer, Message::Trace { number: self.number, dot });
         }
+
         members.insert(cx.me().node, status(state.replica().clock().covers(dot), self.arrival(dot)));
         let trace = Trace { key, dot, hlc, members };
         self.open.insert(self.number, OpenTrace { request, trace, until: cx.now() + REPLY_TIMEOUT });

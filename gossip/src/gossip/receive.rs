@@ -50,6 +50,7 @@ impl Gossip {
                 self.cx.refuse(from, why);
                 break;
             }
+
             if outcome.to_forward.is_empty() {
                 outcome.forwarded_after = after.clone();
             }
@@ -59,6 +60,7 @@ impl Gossip {
                 self.on_new_bundle(from, ReceivedBundle { bundle, path, after }, is_relayed, &mut outcome);
             }
         }
+
         self.respond_to_push(from, is_relayed, outcome);
     }
 
@@ -72,14 +74,17 @@ impl Gossip {
         // The dots are known, but a malicious author may have signed other content for them.
         self.cx.report_fork(&self.state, &bundle);
         self.anti_entropy.on_push_in_order(&self.cx, &self.state, bundle.author());
+
         // A long fetch has overtaken the pushes, so each write crosses the link twice.
         if self.anti_entropy.is_far_behind(from, self.cx.now()) {
             self.pauses.request(&mut self.cx, from);
         }
+
         // No commit follows that would acknowledge these entries, and their writer may be waiting for that.
         if bundle.author() == from && self.is_durable(&bundle) {
             outcome.to_acknowledge.insert(bundle.first().replica);
         }
+
         if is_relayed && self.broadcast.has_only_fetched(&bundle) {
             // The nodes behind this one in the tree still wait for their copy.
             outcome.to_forward.push(bundle);
@@ -102,6 +107,7 @@ impl Gossip {
         if would_time_out || self.commits.is_disk_refusing() {
             self.pauses.request(&mut self.cx, from);
         }
+
         // If this copy is ready while an earlier one is still held, the earlier one came with an invented
         // list of the writes that it follows. Then the tree needs this copy, and this connection.
         let replaces_held_copy = || is_ready && self.held.contains(bundle.first());
@@ -112,6 +118,7 @@ impl Gossip {
         // A bundle that is refused or dropped never enters the clock. So it isn't forwarded, or it could
         // circulate forever.
         let is_forwarded = is_relayed && !is_duplicate && self.replica().would_accept(&bundle);
+
         if is_ready {
             self.anti_entropy.on_push_in_order(&self.cx, &self.state, bundle.author());
             if !self.enqueue(received) {
@@ -125,6 +132,7 @@ impl Gossip {
                 return;
             }
         }
+
         outcome.has_new = true;
         if is_forwarded {
             outcome.to_forward.push(bundle);
@@ -152,6 +160,7 @@ impl Gossip {
         if !to_acknowledge.is_empty() {
             acknowledge(cx, state, from, to_acknowledge);
         }
+
         // Plumtree: a connection that delivers first joins the tree, and one that only repeats is pruned. The
         // entries are forwarded before they are durable here, because their writer's disk has taken them.
         if !to_forward.is_empty() {
@@ -176,6 +185,7 @@ impl Gossip {
             if self.is_unwanted(&bundle) && !self.state.is_split_by_transfer(&bundle) {
                 continue;
             }
+
             self.catch_up.expect_return(&mut self.cx, &self.state, bundle.author());
             if graft.is_none() {
                 graft = self.peer_to_graft(from, &bundle, fetched.urgency);
@@ -183,6 +193,7 @@ impl Gossip {
             if !self.anti_entropy.is_catching_up() {
                 self.broadcast.record_fetched(&bundle);
             }
+
             let entries = bundle.entries().len();
             let received = ReceivedBundle { bundle, path: Path::Synced { from }, after: After::default() };
             // A later bundle may follow a dropped one, so it is dropped too, even if it would fit.
@@ -190,6 +201,7 @@ impl Gossip {
                 dropped += entries;
             }
         }
+
         if let Some(peer) = graft {
             self.broadcast.graft_after_fetch(&mut self.cx, &self.state, peer);
         }

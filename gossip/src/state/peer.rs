@@ -260,12 +260,14 @@ impl Peer {
         if theirs.clock != ours.clock {
             return Comparison::OtherClock;
         }
+
         self.behind_emitted = false;
         self.has_other_state = theirs.state != ours.state;
         if theirs.state == ours.state {
             self.differs_since = None;
             return Comparison::Same;
         }
+
         if ours.unsettled || theirs.unsettled {
             // An unsettled state may contain more than its clock covers. The difference disappears as the
             // entries arrive, unless the peer that sent the cells is gone.
@@ -273,6 +275,7 @@ impl Peer {
             let is_lasting = differs_since + settle_timeout <= now;
             return Comparison::Unsettled { is_lasting };
         }
+
         // It is unknown which side is right, and joining cells would spread either side's loss to both.
         // So the mismatch is only reported, for an operator to resolve.
         let is_new = self.corrupt_at != Some(ours.state);

@@ -13,10 +13,11 @@ use crate::commit::backlog::Backlog;
 use crate::context::Context;
 use crate::frames::split_clock;
 use crate::state::State;
+use crate::state::peer::Peer;
 use crate::{LogAnswer, Message, Refusal, Want};
 use chinwag_base::limits::{CHUNK_BYTES_MIN, CLOCK_PART_BYTES_MAX};
 use chinwag_base::{NodeId, ReplicaId};
-use chinwag_crdt::Dot;
+use chinwag_crdt::{Clock, Dot};
 
 /// How many times smaller the chunks are that close the gap after a pause: see `suppression`.
 const GAP_CHUNK_DIVISOR: usize = 4;
@@ -37,31 +38,14 @@ impl Pull {
             _ => (0, false),
         };
         let had = state.clock_with(backlog.dots);
-        let mut unwanted = had.clone();
-        self.refused.dots().add_to(&mut unwanted);
-        self.early.dots().add_to(&mut unwanted);
-        // The whole clock grows with the overlay's age, so the request omits what the peer knows already.
-        let reported = peer.last_whole_report();
-        let writers: Vec<ReplicaId> = match reported {
-            Some(version) => {
-                let undurable = unwanted.minus(state.replica().clock()).map(|(writer, _)| writer);
-                state.versions().changed_since(version).chain(undurable).collect()
-            }
-            None => unwanted.replicas().collect(),
-        };
-        let mut parts = split_clock(&unwanted, &writers, CLOCK_PART_BYTES_MAX);
-        let named = match reported {
-            Some(_) => Named::Changes,
-            None if parts.len() == 1 => Named::All,
-            None => Named::Some,
-        };
-        // A request is one message, so it carries only the first part of a very large clock.
-        let clock = parts.swap_remove(0);
+        let (clock, named) = self.unwanted_clock(state, peer, &had);
+
         let number = self.next_number;
         self.next_number = number.wrapping_add(1);
         let divisor = if self.is_closing_gap(cx.now()) { GAP_CHUNK_DIVISOR } else { 1 };
         let bytes_max = CHUNK_BYTES_MIN.max(cx.pacing().bytes_max(to) / divisor) as u32;
         cx.send(to, Message::Want(Want { number, clock, position, accepts_gaps, bytes_max }));
+
         // A log with gaps may lack any write, so no particular one is expected from it.
         let expected =
             if accepts_gaps { None } else { self.first_missing(peer.known_clock(), state, backlog) };
@@ -78,6 +62,33 @@ impl Pull {
             urgency,
         };
         self.requests.insert(to, request);
+    }
+
+    /// The clock for a request to `peer`: the writes that this node `had` or has refused. Also returns how
+    /// many of them it names.
+    fn unwanted_clock(&self, state: &State, peer: &Peer, had: &Clock) -> (Clock, Named) {
+        let mut unwanted = had.clone();
+        self.refused.dots().add_to(&mut unwanted);
+        self.early.dots().add_to(&mut unwanted);
+
+        // The whole clock grows with the overlay's age, so the request omits what the peer knows already.
+        let reported = peer.last_whole_report();
+        let writers: Vec<ReplicaId> = match reported {
+            Some(version) => {
+                let undurable = unwanted.minus(state.replica().clock()).map(|(writer, _)| writer);
+                state.versions().changed_since(version).chain(undurable).collect()
+            }
+            None => unwanted.replicas().collect(),
+        };
+
+        // A request is one message, so it carries only the first part of a very large clock.
+        let mut parts = split_clock(&unwanted, &writers, CLOCK_PART_BYTES_MAX);
+        let named = match reported {
+            Some(_) => Named::Changes,
+            None if parts.len() == 1 => Named::All,
+            None => Named::Some,
+        };
+        (parts.swap_remove(0), named)
     }
 
     /// Removes the open request to `peer`, if it has this number.
@@ -123,12 +134,15 @@ impl Pull {
             }
             LogAnswer::Bundles { bundles, next } => (bundles, next),
         };
+
         let has_new = bundles.iter().flat_map(|bundle| bundle.dots()).any(|dot| !request.had.covers(dot));
         let is_omitted = |dot: Dot| {
             let is_sent = bundles.iter().any(|bundle| bundle.entry(dot).is_some());
             !is_sent && !state.has(dot, backlog) && !self.is_refused(dot)
         };
+
         if let Some(position) = next {
+            // The log has more. A chunk without a new write would let the fetch go on for ever.
             if !has_new {
                 return self.on_useless_answer(state, from, &request);
             }

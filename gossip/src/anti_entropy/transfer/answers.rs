@@ -48,8 +48,10 @@ impl Transfer {
             // The request was for cells, and not for a context.
             return Ok(());
         }
+
         let clock = std::mem::take(&mut piece.clock);
         request.pieces.get_or_insert_default().merge(&clock);
+
         if matches!(request.method, TransferMethod::PendingRemovals) {
             piece = state.replica().missing_pending_removals(piece);
         }
@@ -99,6 +101,7 @@ impl Transfer {
         let context = context.ok_or(AbandonReason::Undelivered)?;
         self.check_context(cx, state, from, &context)?;
         let Some(request) = &mut self.request else { return Ok(()) };
+
         let requested = match request.method {
             TransferMethod::Opening { symbols: requested } => requested,
             // The peer's cells have changed before its first sketch could be decoded.
@@ -113,12 +116,14 @@ impl Transfer {
             }
             TransferMethod::ByKey { .. } | TransferMethod::ByRange => return Ok(()),
         };
+
         request.method = if symbols.is_empty() {
             TransferMethod::ByRange
         } else {
             TransferMethod::BySketch { symbols, requested }
         };
         request.of = usize::try_from(cells).ok();
+
         self.rows.push((from, Row::TransferBegun(context)));
         // The clock of the earlier pieces extends that of the session, so its rows follow in the same commit.
         if let Some(earlier) = request.pieces.take()
@@ -162,6 +167,7 @@ impl Transfer {
         }
         let Some(session) = replica.session() else { return Ok(()) };
         let Some(request) = &mut self.request else { return Ok(()) };
+
         let (is_expected, is_last) = match (&slice.extent, &mut request.method) {
             (Extent::Range { after, until }, TransferMethod::ByRange) => {
                 // A slice must begin where the last one has ended, so that no cell is skipped. And it must
@@ -185,6 +191,7 @@ impl Transfer {
             }
             _ => (false, false),
         };
+
         if !is_expected {
             cx.refuse(from, Refusal::Unsolicited);
             return Err(AbandonReason::Undelivered);
@@ -192,6 +199,7 @@ impl Transfer {
         if let Err(why) = replica.admit_slice(&slice) {
             return Err(self.refuse(cx, from, &why));
         }
+
         let now = cx.now();
         cx.pacing_mut().on_request_ended(from, request.sent_at, now, !is_last);
         self.rows.push((from, Row::Slice(slice)));
