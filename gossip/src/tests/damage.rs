@@ -31,6 +31,7 @@ fn world_with_a_lost_key() -> World {
     let mut world = with_short_log(3, 21, 2_000);
     world.write(0, vec![set("old", "x")]);
     settle(&mut world);
+
     world.partition(&[1]);
     let asked =
         world.write_and_wait(0, vec![set("aaa", "precious")], crate::Wait::Count(2), Some(5_000 * MS));
@@ -40,6 +41,7 @@ fn world_with_a_lost_key() -> World {
     }
     world.run(3_000 * MS);
     assert!(world.written(asked).met && world.read(2, "aaa").is_some());
+
     let confirmed = world.gossip(2).confirmed();
     world.crash(2);
     world.nodes[2].disk.store_confirmed(confirmed);
@@ -47,6 +49,7 @@ fn world_with_a_lost_key() -> World {
     world.start(2);
     world.connect(1, 2);
     world.run(20_000 * MS);
+
     for i in 0..1_200 {
         world.write(2, vec![set(&format!("m{i:04}"), "x")]);
         world.run(2 * MS);

@@ -117,6 +117,7 @@ fn two_conditional_writes_in_one_commit_exclude_each_other() {
     world.conditions.fsync_us = 10_000..=10_000;
     let acquire = |owner| Op::If { condition: Condition::Absent, op: Box::new(set("lock", owner)) };
     let commits = world.gossip(0).commits();
+
     world.write(0, vec![set("other", "keeps the disk busy")]);
     let ada = world.write(0, vec![acquire("ada")]);
     let bob = world.write(0, vec![increment("n", 1), acquire("bob")]);
@@ -126,9 +127,11 @@ fn two_conditional_writes_in_one_commit_exclude_each_other() {
     };
     let released = world.write(0, vec![release.clone()]);
     let again = world.write(0, vec![release]);
+
     world.run(50 * MS);
     assert_eq!(world.gossip(0).commits(), commits + 2, "all four were judged for one commit");
     assert!(world.written(ada).met && world.written(released).met);
+
     let unmet = |request, found: ActualContent, at| {
         let Some(Err(WriteError::Op(error))) = world.reply(request) else { panic!("it was written") };
         let (index, error) = error.clone().parts();
@@ -313,6 +316,7 @@ fn clients_that_write_again_at_once_share_commits() {
     world.conditions.fsync_us = 4_000..=4_000;
     let write = |w: &mut World| w.write(0, vec![increment("n", 1)]);
     let mut waiting: Vec<RequestId> = (0..CLIENTS).map(|_| write(&mut world)).collect();
+
     let begun = world.hosts.now();
     let mut answered = 0;
     let mut alone = 0;
@@ -324,17 +328,20 @@ fn clients_that_write_again_at_once_share_commits() {
         waiting.extend(done.iter().map(|_| write(&mut world)));
         alone += usize::from(done.len() == 1);
     }
+
     // Each commit contains all clients' writes, and starts as soon as all have arrived.
     let took = world.hosts.now().since(begun);
     assert!(world.gossip(0).commits() <= 104, "{} commits", world.gossip(0).commits());
     assert!(took <= 101 * (Duration::from_millis(4) + 2 * CLIENT_TURNAROUND), "{took:?}");
     assert!(alone <= 1, "{alone}");
+
     // A client that doesn't write again delays the next commit by a millisecond at most, and a single client
     // is never delayed.
     world.run(Duration::from_millis(20));
     let one = write(&mut world);
     let took = world.run_until(Duration::from_millis(20), "it is answered", |w| w.reply(one).is_some());
     assert_eq!(took, Duration::from_millis(4));
+
     let first = write(&mut world);
     let second = write(&mut world);
     world.run_until(Duration::from_millis(20), "both are answered", |w| {

@@ -115,14 +115,17 @@ fn a_wall_clock_jump_never_deletes_a_value_before_its_ttl_has_passed() {
         world.nodes[1 - node].skew_ms = CORRECT_CLOCK_OFFSET_MS;
         world.send_wall(1 - node);
         set_clock(&mut world, at_first);
+
         world.write(1, with_lease(LeaseDuration::Ms(DAY_MS), set("k", "room 7")));
         world.run(S);
+
         set_clock(&mut world, then);
         if node == 0 {
             world.crash(1);
         }
         world.run(60 * S);
         assert_eq!(is_shown(&world, node), then == CORRECT_CLOCK_OFFSET_MS);
+
         set_clock(&mut world, CORRECT_CLOCK_OFFSET_MS);
         assert!(is_shown(&world, 0) && is_shown(&world, node));
     }

@@ -16,6 +16,7 @@ fn both_sides_of_a_partition_keep_their_writes() {
     let start = vec![set("reg", "before"), add("set", "old"), add("set", "kept"), increment("n", 5)];
     world.write(0, start);
     world.run(500 * MS);
+
     world.partition(&[0, 1, 2]);
     world.write(0, vec![set("reg", "left"), increment("n", 10), remove("set", "old"), set("mine", "l")]);
     world.write(1, vec![increment("n", -1), add("set", "left"), delete("reg")]);
@@ -23,8 +24,10 @@ fn both_sides_of_a_partition_keep_their_writes() {
     world.write(5, vec![delete("n"), set("theirs", "r")]);
     world.run(5_000 * MS);
     assert_eq!(world.digests().len(), 2, "the partition is real");
+
     world.connect_all();
     world.run_until(3 * ROUND, "equal digests within three rounds", |w| w.digests().len() == 1);
+
     for node in 0..6 {
         assert!(world.read(node, "mine").is_some() && world.read(node, "theirs").is_some());
         let Some(KeyContent::Set(elements)) = world.read(node, "set") else { panic!("a set") };
@@ -96,6 +99,7 @@ fn a_returning_node_gets_fifteen_thousand_entries_at_once() {
         ..Conditions::default()
     };
     world.run(2_000 * MS);
+
     for node in 0..3 {
         world.cut(3, node);
     }
@@ -105,12 +109,14 @@ fn a_returning_node_gets_fifteen_thousand_entries_at_once() {
             .all(|n| world.gossip(n).replica().clock().count_minus(world.gossip(3).replica().clock())
                 == 15_000)
     );
+
     let ideal: usize =
         world.nodes[0].logged().iter().map(|entry| chinwag_base::codec::encode(entry).len()).sum();
     world.traffic = Traffic::default();
     world.connect_all();
     let took = world.run_until(2_000 * MS, "it has caught up", |w| w.is_settled());
     assert!(took < 1_500 * MS, "{took:?}");
+
     let traffic = &world.traffic;
     // A request for only the end of a bundle gets the whole bundle.
     let twice = traffic.pulled - 15_000;
@@ -286,18 +292,22 @@ fn requests_to_a_disconnected_peer_move_to_another_peer_at_once() {
             fsync_us: 1_000..=2_000,
             ..Conditions::default()
         };
+
         world.connect(0, 1);
         write_many(&mut world, &[0, 1], 1_000);
         world.run(1_000 * MS);
         assert_eq!(world.digests().len(), 2, "two hold it all, the third nothing");
+
         world.connect(2, 0);
         world.connect(2, 1);
         world.traffic = Traffic::default();
         world.run(cut_after * MS);
         asked += usize::from(world.traffic.by_name.contains_key("want") && world.digests().len() > 1);
+
         world.cut(2, 0);
         world.run_until(600 * MS, "the other gives it", |w| w.digests().len() == 1);
     }
+
     assert!(asked >= 3, "the cut fell between the asking and the last answer {asked} times");
 }
 

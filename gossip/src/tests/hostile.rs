@@ -181,6 +181,7 @@ fn an_impossible_entry_is_refused_and_not_requested_again() {
 fn the_stored_clock_of_a_peer_is_bounded_in_replicas_and_gaps() {
     let mut world = World::new(2, 65);
     world.run(1_000 * MS);
+
     for round in 0..18_u64 {
         let mut clock = Clock::new();
         for n in 0..4_000 {
@@ -190,6 +191,7 @@ fn the_stored_clock_of_a_peer_is_bounded_in_replicas_and_gaps() {
         let known = world.gossip(0).known_clock(id(1)).replicas().count();
         assert_eq!(known, CLOCK_REPLICAS_MAX.min((round as usize + 1) * 4_000), "the rest is left out");
     }
+
     // The number of gaps is bounded too, both per replica and in total.
     for round in 0..9_u64 {
         for replica in 0..6 {
@@ -202,6 +204,7 @@ fn the_stored_clock_of_a_peer_is_bounded_in_replicas_and_gaps() {
         assert!((0..6).all(|replica| known.gaps_of(unknown_replica(replica)) <= CLOCK_GAPS_MAX));
         assert!(known.gaps() <= PEER_CLOCK_GAPS_MAX);
     }
+
     // Replicas that node 0's own clock has are still accepted.
     world.write(0, vec![set("k", "v")]);
     world.run(1_000 * MS);
@@ -345,6 +348,7 @@ fn a_removal_that_arrived_too_early_is_requested_again() {
     let mut world = World::new(2, 71);
     world.crash_with(0, false);
     let replica = |n: u8| ReplicaId { node: NodeId::from_bytes([n; 32]), generation: Generation::new(1) };
+
     // The log has the remover's writes before the writes that they remove.
     let remover = replica(50);
     let writer = replica(60);
@@ -363,12 +367,14 @@ fn a_removal_that_arrived_too_early_is_requested_again() {
     for entry in entries {
         world.nodes[0].plant(entry);
     }
+
     world.start(0);
     world.connect_all();
     world.run(500 * MS);
     let clock = world.gossip(1).replica().clock();
     assert_eq!((clock.base(remover), clock.base(writer)), (65, 1_000));
     assert!(world.read(1, "forged").is_some());
+
     world.run_until(5_000 * MS, "the rest is here", |w| w.is_settled());
     assert!(world.read(1, "forged").is_none());
     assert_eq!(world.digests().len(), 1);

@@ -33,6 +33,7 @@ fn arrival(trace: &Trace, node: usize) -> Arrival {
 fn a_trace_shows_how_and_when_a_write_arrived() {
     let mut world = World::new(3, 61);
     world.run(500 * MS);
+
     world.cut(0, 2);
     world.cut(1, 2);
     world.write(0, vec![set("k", "old")]);
@@ -43,6 +44,7 @@ fn a_trace_shows_how_and_when_a_write_arrived() {
     world.run(3_000 * MS);
     world.connect(1, 2);
     world.run(100 * MS);
+
     let trace = trace(&mut world, 1, "k").unwrap();
     assert_eq!((trace.dot, trace.hlc.millis()), (dot(0, 1, 2), written.unix_ms()));
     let own = arrival(&trace, 0);
@@ -51,6 +53,7 @@ fn a_trace_shows_how_and_when_a_write_arrived() {
     assert_eq!((own.path, own.arrived), (Path::Local, written));
     assert_eq!(relayed.path, Path::Relayed { by: id(0) });
     assert_eq!(synced.path, Path::Synced { from: id(1) });
+
     for arrival in [own, relayed, synced] {
         let durable = arrival.durable.unwrap();
         assert!((1..=5).contains(&(durable.unix_ms() - arrival.arrived.unix_ms())), "a disk's time");
@@ -76,8 +79,10 @@ fn a_trace_lists_members_without_an_answer() {
     let mut world = World::new(4, 63);
     world.run(500 * MS);
     assert_eq!(trace(&mut world, 0, "k"), Err(TraceError::Unknown));
+
     world.write(0, vec![set("k", "v")]);
     world.run(500 * MS);
+
     // Node 1 restarts, node 2 doesn't answer, and node 3 isn't connected to node 0, which runs the trace.
     world.crash(1);
     world.start(1);
@@ -85,10 +90,12 @@ fn a_trace_lists_members_without_an_answer() {
     world.run(500 * MS);
     world.cut(0, 3);
     world.stop(2);
+
     let request = request_trace(&mut world, 0, "k");
     world.run(1_000 * MS);
     assert!(!world.traces.contains_key(&request), "it waits for the one that does not answer");
     world.run(1_500 * MS);
+
     let trace = world.traces[&request].clone().unwrap();
     let of = |node: usize| trace.members[&id(node)];
     assert_eq!(
@@ -237,6 +244,7 @@ fn run_writes_with_skew(
     world.nodes[1].skew_ms = skew_ms;
     world.send_wall(1);
     world.run(500 * MS);
+
     let mut waited = Vec::new();
     let mut write = |world: &mut World, node: usize, op| {
         let request = world.write_and_wait(node, vec![op], Wait::All, Some(1_000 * MS));
@@ -244,6 +252,7 @@ fn run_writes_with_skew(
         let written = world.written(request);
         waited.push((written.token.clone(), written.met));
     };
+
     // Each write has seen the previous write, whichever clock is ahead.
     write(&mut world, 1, set("seen", "ahead"));
     write(&mut world, 0, set("seen", "later"));
@@ -260,6 +269,7 @@ fn run_writes_with_skew(
     write(&mut world, 1, chinwag_crdt::Op::Delete { key: "n".parse().unwrap(), kind: None });
     write(&mut world, 0, increment("n", 7));
     world.run_until(3_000 * MS, "both agree", |w| w.is_settled());
+
     let mut reads = Vec::new();
     for node in 0..2 {
         for key in ["seen", "again", "gone", "n", "s"] {
@@ -273,6 +283,7 @@ fn run_writes_with_skew(
             }));
         }
     }
+
     let reported = world.count(|event| matches!(event, Event::ClockAhead { .. }));
     assert_eq!(reported > 0, skew_ms > 0, "the skew is reported");
     let (tokens, met) = waited.into_iter().unzip();
@@ -298,11 +309,13 @@ fn clock_skew_only_decides_which_concurrent_write_wins() {
         world.nodes[1].skew_ms = skew_ms;
         world.send_wall(1);
         world.run(500 * MS);
+
         world.cut(0, 1);
         world.write(1, vec![set("k", "ahead")]);
         world.run(5_000 * MS);
         world.write(0, vec![set("k", "five seconds later")]);
         world.run(500 * MS);
+
         world.connect(0, 1);
         world.run_until(3_000 * MS, "both agree", |w| w.is_settled());
         let shown: BTreeSet<String> = (0..2)
@@ -315,6 +328,7 @@ fn clock_skew_only_decides_which_concurrent_write_wins() {
             .collect();
         let winner = if skew_ms == 0 { "five seconds later" } else { "ahead" };
         assert_eq!(shown.into_iter().collect::<Vec<_>>(), [winner]);
+
         // A write that has seen both values replaces them, regardless of its timestamp.
         world.write(0, vec![set("k", "settled")]);
         world.run_until(3_000 * MS, "both agree", |w| w.is_settled());

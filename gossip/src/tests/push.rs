@@ -84,6 +84,7 @@ fn an_idle_anti_entropy_round_costs_thirty_bytes() {
         world.run(10 * MS);
     }
     world.run(3_000 * MS);
+
     world.traffic = Traffic::default();
     // The rounds slow down ten seconds after the last write. From then on, each of the three nodes begins
     // one every four to six seconds.
@@ -97,6 +98,7 @@ fn an_idle_anti_entropy_round_costs_thirty_bytes() {
     assert_eq!(traffic.by_name.len(), 2, "nothing else is said: {traffic:?}");
     // The node's frame header adds two bytes to each of the two messages.
     assert!(traffic.longest["compare"] + traffic.longest["same"] <= 30 - 4, "{traffic:?}");
+
     // Exchange numbers grow during the life of a daemon, so also check the size with the largest number.
     let compare = Message::Compare { number: u32::MAX, both: Digest::of("all", b"k"), unsettled: true };
     let same = Message::Same { exchange: u32::MAX, unsettled: true };
@@ -331,6 +333,7 @@ fn members_that_push_also_forward_the_writes_of_members_that_use_the_tree() {
     world.conditions.latency_us = 0..=500;
     world.connect_all();
     world.run(2_000 * MS);
+
     // The first round forms the tree.
     for round in 0..2 {
         world.traffic = Traffic::default();
@@ -339,6 +342,7 @@ fn members_that_push_also_forward_the_writes_of_members_that_use_the_tree() {
         world.run_until(100 * MS, "all have both", |w| w.is_settled());
         world.run(1_000 * MS);
     }
+
     let traffic = &world.traffic;
     assert_eq!([traffic.by_name["relay"], traffic.by_name["push"]], [NODES - 1; 2], "{traffic:?}");
     assert!(

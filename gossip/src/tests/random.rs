@@ -27,29 +27,14 @@ struct Stats {
 
 fn run(seed: u64, steps: usize) -> Stats {
     let mut rng = ChaCha8Rng::seed_from_u64(seed);
-    let nodes = rng.random_range(2..=5);
-    let mut world = World::new(nodes, seed);
-    world.conditions = Conditions {
-        latency_us: 200..=rng.random_range(1_000..40_000),
-        loss: rng.random_range(0.0..0.5),
-        fsync_us: 500..=rng.random_range(1_000..30_000),
-        ..Conditions::default()
-    };
-    if rng.random_bool(0.7) {
-        // The configuration takes effect at a node's start, so restart all nodes.
-        world.config.log_bytes_max = [0, 700, 5_000][rng.random_range(0..3)];
-        world.config.slice_bytes_max = [1, 300, 2_000][rng.random_range(0..3)];
-        world.config.checkpoint_rows = [1, 7, 50][rng.random_range(0..3)];
-        for node in 0..nodes {
-            world.crash(node);
-            world.start(node);
-        }
-        world.connect_all();
-    }
+    let mut world = random_world(&mut rng, seed);
+    let nodes = world.nodes.len();
+
     let mut stats = Stats::default();
     let mut removals: BTreeMap<RequestId, String> = BTreeMap::new();
     let mut increments: BTreeMap<RequestId, i64> = BTreeMap::new();
     let mut elements: BTreeMap<RequestId, String> = BTreeMap::new();
+
     for step in 0..steps {
         let node = rng.random_range(0..nodes);
         match rng.random_range(0..100) {
@@ -96,6 +81,7 @@ fn run(seed: u64, steps: usize) -> Stats {
         }
         world.run(rng.random_range(0..60) * MS);
     }
+
     heal(&mut world);
     assert_final_state_matches_writes(&world, &increments, &elements);
     let gone = world.read(0, "gone");
@@ -104,6 +90,7 @@ fn run(seed: u64, steps: usize) -> Stats {
             matches!(&gone, Some(KeyContent::Set(held)) if held.iter().any(|e| e.as_text() == Some(element)));
         assert!(!is_back || !matches!(world.reply(*request), Some(Ok(_))), "{element} is back");
     }
+
     stats.acknowledged = world.replies.values().filter(|(_, reply)| reply.is_ok()).count();
     stats.lost = world.traffic.lost;
     stats.sessions = world.count(|e| matches!(e, Event::TransferDone { .. }));
@@ -111,6 +98,31 @@ fn run(seed: u64, steps: usize) -> Stats {
     stats.failed_commits = world.count(|e| matches!(e, Event::StorageFailed { .. }));
     stats.trace = world.events.iter().map(|event| format!("{event:?}")).collect();
     stats
+}
+
+/// An overlay of random size with random links and disks. Most have short logs and small slices.
+fn random_world(rng: &mut ChaCha8Rng, seed: u64) -> World {
+    let nodes = rng.random_range(2..=5);
+    let mut world = World::new(nodes, seed);
+    world.conditions = Conditions {
+        latency_us: 200..=rng.random_range(1_000..40_000),
+        loss: rng.random_range(0.0..0.5),
+        fsync_us: 500..=rng.random_range(1_000..30_000),
+        ..Conditions::default()
+    };
+
+    if rng.random_bool(0.7) {
+        // The configuration takes effect at a node's start, so restart all nodes.
+        world.config.log_bytes_max = [0, 700, 5_000][rng.random_range(0..3)];
+        world.config.slice_bytes_max = [1, 300, 2_000][rng.random_range(0..3)];
+        world.config.checkpoint_rows = [1, 7, 50][rng.random_range(0..3)];
+        for node in 0..nodes {
+            world.crash(node);
+            world.start(node);
+        }
+        world.connect_all();
+    }
+    world
 }
 
 fn heal(world: &mut World) {
@@ -123,12 +135,14 @@ fn heal(world: &mut World) {
     }
     world.connect_all();
     world.run(500 * MS);
+
     // Allow three rounds, of which a node whose disk has just failed skips one.
     // Short logs need much longer, for a state transfer slice by slice and possibly a back-off.
     let is_short = world.config.log_bytes_max < 10_000;
     let timeout = if is_short { 60_000 } else { 4_000 };
     world.run_until(timeout * MS, "equal clocks after healing", |w| w.is_settled());
     assert_eq!(world.digests().len(), 1, "equal clocks mean equal states");
+
     world.run(if is_short { 12_500 } else { 2_500 } * MS);
     assert_eq!(world.open_requests(), 0, "every client has its answer");
     for node in 0..world.nodes.len() {
@@ -157,6 +171,7 @@ fn assert_final_state_matches_writes(
 ) {
     let wrong = world.events.iter().find(|(_, _, event)| is_protocol_violation(event));
     assert!(wrong.is_none(), "{wrong:?}");
+
     let held: Vec<String> = match world.read(0, "set") {
         Some(KeyContent::Set(held)) => held.iter().filter_map(|e| e.as_text()).map(str::to_owned).collect(),
         _ => Vec::new(),
@@ -175,12 +190,14 @@ fn assert_final_state_matches_writes(
             total += i128::from(increments[request]);
         }
     }
+
     let read = match world.read(0, "count") {
         Some(KeyContent::Counter(n)) => n,
         None => 0,
         other => panic!("{other:?}"),
     };
     assert_eq!(read, total);
+
     for node in 1..world.nodes.len() {
         for key in ["set", "count", "reg0", "reg1", "reg2"] {
             assert_eq!(world.read(node, key), world.read(0, key));

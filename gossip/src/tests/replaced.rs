@@ -116,6 +116,7 @@ fn values_deleted_by_a_transfer_context_are_saved() {
     let mut world = overlay(3);
     let clock = world.gossip(0).replica().clock().clone();
     let key = "k001".parse().unwrap();
+
     world.connect_impostor(0, 3);
     let mut more = clock.clone();
     more.insert(dot(3, 1, 1));
@@ -130,13 +131,16 @@ fn values_deleted_by_a_transfer_context_are_saved() {
         &mut world,
         Message::Report(Report { summary, since: None, clock: more, more: false, ask: false }),
     );
+
     let (number, _) = world.gossip(0).last_request_numbers();
     receive(&mut world, Message::Chunk { number, answer: LogAnswer::Cut { dot: dot(3, 1, 1) } });
     world.run_until(5_000 * MS, "a transfer is requested", |w| w.gossip(0).transfer_progress().is_some());
+
     let context = TransferContext { pending_removals: vec![(dot(1, 1, 1), key)], ..context_of(clock) };
     let number = last_cell_request(&world);
     receive(&mut world, Message::Context { number, context: Some(context), cells: 0, symbols: Vec::new() });
     world.run(50 * MS);
+
     assert_eq!(world.read(0, "k001"), None);
     assert_eq!(keys(&world.nodes[0].replaced), BTreeSet::from(["k001".to_owned()]));
 }
@@ -169,19 +173,23 @@ fn a_transfer_distinguishes_deleted_from_overwritten_values() {
     world.write(0, vec![add("set", "stays"), add("set", "goes"), increment("n", 7), increment("m", 1)]);
     world.write(0, vec![add("other", "x")]);
     settle(&mut world);
+
     world.cut(0, 1);
     world.write(0, (50..60).map(|i| delete(&format!("k{i:03}"))).collect());
     world.write(0, vec![remove("set", "goes"), add("set", "comes"), delete("n"), increment("m", 1)]);
     // Write a large batch after the deletes, so that the deletes drop out of the short log.
     world.write(0, batch(0, "new"));
     world.run(2_000 * MS);
+
     world.connect_all();
     settle(&mut world);
+
     let mut expected: BTreeSet<String> = (50..60).map(|i| format!("k{i:03}")).collect();
     expected.extend(["n".to_owned(), "set".to_owned()]);
     let (overwritten, replaced): (Vec<_>, Vec<_>) =
         world.nodes[1].replaced.iter().cloned().partition(|replaced| replaced.is_overwritten);
     assert_eq!(keys(&replaced), expected);
+
     // The last few overwrites are still in the log, and arrive as entries instead of cells.
     let newer: BTreeSet<String> = (0..50).map(|i| format!("k{i:03}")).chain(["m".to_owned()]).collect();
     let overwritten = keys(&overwritten);
@@ -189,6 +197,7 @@ fn a_transfer_distinguishes_deleted_from_overwritten_values() {
     assert!(overwritten.contains("m"));
     let reported = |event: &Event| matches!(event, Event::Replaced { overwritten, .. } if *overwritten > 0);
     assert!(world.count(reported) > 0);
+
     let was = |key: &str| &replaced.iter().find(|replaced| replaced.key.as_str() == key).unwrap().was;
     assert_eq!(was("n"), &KeyContent::Counter(7));
     assert!(

@@ -52,6 +52,7 @@ fn faults_never_make_a_node_overestimate_a_peer() {
             full: [0.0, 0.05, 0.2][rng.random_range(0..3)],
             ..Conditions::default()
         };
+
         let shared = rng.random_range(0..300);
         for node in 0..nodes {
             world.crash_with(node, false);
@@ -62,6 +63,7 @@ fn faults_never_make_a_node_overestimate_a_peer() {
             world.start(node);
         }
         world.connect_all();
+
         for step in 0..rng.random_range(5..60) {
             let node = rng.random_range(0..nodes);
             match rng.random_range(0..20) {
@@ -78,11 +80,13 @@ fn faults_never_make_a_node_overestimate_a_peer() {
             world.run(rng.random_range(0..80) * MS);
             no_node_overestimates_a_peer(&world);
         }
+
         world.conditions.full = 0.0;
         world.conditions.loss = [0.0, 1.0][rng.random_range(0..2)];
         (0..nodes).filter(|n| !world.is_up(*n)).collect::<Vec<_>>().into_iter().for_each(|n| world.start(n));
         world.connect_all();
         world.run_until(20_000 * MS, "they hold the same", |w| w.is_settled());
+
         world.run(15_000 * MS);
         no_node_overestimates_a_peer(&world);
         for (node, other) in (0..nodes).flat_map(|a| (0..nodes).map(move |b| (a, b))).filter(|(a, b)| a != b)

@@ -97,6 +97,7 @@ fn a_sketch_finds_many_changed_cells() {
         world.run(5 * MS);
     }
     settle(&mut world);
+
     for differ in [100, 500, 1_500] {
         world.cut(0, 1);
         for i in (0..differ).step_by(50) {
@@ -104,6 +105,7 @@ fn a_sketch_finds_many_changed_cells() {
             world.run(5 * MS);
         }
         world.run(1_000 * MS);
+
         let before = (count_finished_transfers(&world), world.traffic.bytes[&Lane::Bulk]);
         world.connect_all();
         settle(&mut world);
@@ -163,12 +165,14 @@ fn a_sketch_is_extended_while_its_sender_keeps_writing() {
         world.run(5 * MS);
     }
     settle(&mut world);
+
     world.cut(0, 1);
     for i in 0..10 {
         world.write(0, batch("after", i * 50));
         world.run(5 * MS);
     }
     world.run(1_000 * MS);
+
     let count = |world: &World, name: &str| world.traffic.by_name.get(name).copied().unwrap_or(0);
     let before =
         (count_finished_transfers(&world), count(&world, "context"), world.traffic.bytes[&Lane::Bulk]);
@@ -180,6 +184,7 @@ fn a_sketch_is_extended_while_its_sender_keeps_writing() {
         world.run(2 * MS);
         assert!(writes < 2_000);
     }
+
     let contexts = count(&world, "context") - before.1;
     assert!(count(&world, "more-symbols") >= 1 && contexts >= 2, "{:?}", world.traffic);
     let bytes = world.traffic.bytes[&Lane::Bulk] - before.2;
@@ -296,6 +301,7 @@ fn a_long_absent_member_keeps_its_writes_and_does_not_revive_deleted_values() {
         world.write(0, vec![set(&format!("k{i}"), "old"), add("set", &format!("e{i}")), increment("n", 1)]);
     }
     settle(&mut world);
+
     world.partition(&[2]);
     world.write(2, vec![set("k7", "mine"), add("set", "mine"), increment("n", 1_000)]);
     for i in 0..100 {
@@ -308,9 +314,11 @@ fn a_long_absent_member_keeps_its_writes_and_does_not_revive_deleted_values() {
         world.run(MS);
     }
     world.run(5_000 * MS);
+
     world.connect_all();
     settle(&mut world);
     assert!(count_finished_transfers(&world) >= 1, "no log had all that the absent member lacked");
+
     for node in 0..3 {
         let keys: Vec<String> = world.gossip(node).replica().keys().map(|key| key.to_string()).collect();
         let mut expected: Vec<String> = (0..10).map(|i| format!("t{i}")).collect();
@@ -337,6 +345,7 @@ fn deleted_keys_leave_nothing_in_memory_or_on_disk() {
             world.start(node);
         }
         world.connect_all();
+
         for i in 0..10_000 {
             let node = i % nodes.min(2);
             let key = format!("k{i}");
@@ -351,18 +360,21 @@ fn deleted_keys_leave_nothing_in_memory_or_on_disk() {
                 world.crash(2);
             }
         }
+
         if nodes == 3 {
             world.start(2);
             world.connect_all();
         }
         settle(&mut world);
         world.run(5_000 * MS);
+
         // Write a few more rows, so that a checkpoint follows the last cut of the log.
         for _ in 0..300 {
             world.write(0, vec![set("last", "v")]);
             world.run(5 * MS);
         }
         world.run(5_000 * MS);
+
         for node in 0..nodes {
             let replica = world.gossip(node).replica();
             let disk = &world.nodes[node].disk;

@@ -113,6 +113,7 @@ fn forwarding_does_not_wait_for_the_disk() {
 #[ignore = "slow"]
 fn the_tree_repairs_itself_around_dead_nodes() {
     let mut world = world_with_formed_tree(60, 8, 4);
+
     // Pick the six nodes with the most eager connections.
     let branches = |w: &World, n: usize| w.gossip(n).eager_peer_count();
     let mut by_branches: Vec<usize> = (1..60).collect();
@@ -126,6 +127,7 @@ fn the_tree_repairs_itself_around_dead_nodes() {
         let reads = |n: &usize| w.read(*n, "k").is_some_and(|read| format!("{read:?}").contains(text));
         up.iter().all(reads)
     };
+
     world.write(0, vec![set("k", "first")]);
     world.run_until(1_500 * MS, "all that are up have it", |w| have(w, "first"));
     for i in 0..5 {
@@ -133,6 +135,7 @@ fn the_tree_repairs_itself_around_dead_nodes() {
         world.write(up[i * 7 % up.len()], vec![set("k", &format!("next {i}"))]);
         world.run(350 * MS);
     }
+
     // Once the second paths have expired, the eager connections form a tree again,
     // which reaches all running nodes.
     world.run(world.config.dual_path_duration + 2_000 * MS);
@@ -140,6 +143,7 @@ fn the_tree_repairs_itself_around_dead_nodes() {
         world.write(up[i * 11 % up.len()], vec![set("k", &format!("then {i}"))]);
         world.run(1_000 * MS);
     }
+
     world.events.clear();
     world.traffic = Traffic::default();
     world.write(up[5], vec![set("k", "last")]);
@@ -156,6 +160,7 @@ fn the_tree_delivers_quickly_under_loss_and_recovers_after_it() {
     let mut edges_left = 0;
     for seed in 5..8 {
         let mut world = world_with_formed_tree(60, 8, seed);
+
         world.conditions.loss = 0.05;
         let mut slowest = Duration::ZERO;
         for i in 0..60 {
@@ -169,6 +174,7 @@ fn the_tree_delivers_quickly_under_loss_and_recovers_after_it() {
         assert!(world.traffic.lost > 100 && messages_sent(&world, "graft") > 10, "{:?}", world.traffic);
         // After a loss, entries arrive along two paths, so few have to be fetched and delivery stays fast.
         assert!(slowest <= 500 * MS, "{slowest:?}");
+
         world.conditions.loss = 0.0;
         world.run(world.config.dual_path_duration + 2_000 * MS);
         for i in 0..20 {
@@ -181,6 +187,7 @@ fn the_tree_delivers_quickly_under_loss_and_recovers_after_it() {
         relays += messages_sent(&world, "relay");
         edges_left += count_tree_edges(&world);
     }
+
     // On a very long branch, announcements overtake the entries, so the branch is occasionally replaced and
     // leaves extra edges.
     assert!((3 * 59..=3 * 62).contains(&edges_left), "{edges_left} edges");
@@ -195,6 +202,7 @@ fn a_copy_that_a_fetch_has_overtaken_is_still_forwarded() {
     world.connect(0, 1);
     world.connect(1, 2);
     world.run(2_000 * MS);
+
     // Node 1 has to fetch the first two writes, and gets the third with them.
     world.conditions.lossy.insert((0, 1));
     world.write(0, vec![set("k", "lost")]);
@@ -206,6 +214,7 @@ fn a_copy_that_a_fetch_has_overtaken_is_still_forwarded() {
     world.write(0, vec![set("k", "late")]);
     let late = dot(0, 1, 3);
     world.run_until(60 * MS, "it has fetched all", |w| w.gossip(1).replica().clock().covers(late));
+
     let bundles = vec![world.gossip(0).replica().bundle(late).unwrap().clone()];
     world.traffic = Traffic::default();
     for _ in 0..2 {
@@ -264,6 +273,7 @@ fn relayed_entries_with_impossible_dots_are_refused_with_the_matching_reason() {
     world.run(2_000 * MS);
     world.write(0, vec![set("k", "v")]);
     world.run(2_000 * MS);
+
     let mut entry = (*world.nodes[0].logged()[0]).clone();
     let mut relay = |world: &mut World, dot| {
         entry.dot = dot;
@@ -273,6 +283,7 @@ fn relayed_entries_with_impossible_dots_are_refused_with_the_matching_reason() {
     // Relay a write that the receiver never made, and a write of an earlier generation of the sender.
     relay(&mut world, dot(1, 1, 9));
     relay(&mut world, dot(0, 0, 1));
+
     let refused: Vec<Refusal> = world
         .events
         .iter()
@@ -288,6 +299,7 @@ fn relayed_entries_with_impossible_dots_are_refused_with_the_matching_reason() {
 #[ignore = "slow"]
 fn malicious_grafts_prunes_and_announcements_cost_little() {
     let mut world = world_with_formed_tree(40, 0, 9);
+
     // All peers send grafts to node 0, which still forwards to a limited number of peers.
     for _ in 0..3 {
         for from in 1..40 {
@@ -296,6 +308,7 @@ fn malicious_grafts_prunes_and_announcements_cost_little() {
     }
     let eager = world.gossip(0).eager_peer_count();
     assert!(eager <= EAGER_PEERS_MAX, "{eager}");
+
     // All peers prune node 0, whose writes are then announced and fetched.
     for from in 1..40 {
         world.handle(0, Input::Message { from: id(from), message: Message::Prune });
@@ -303,6 +316,7 @@ fn malicious_grafts_prunes_and_announcements_cost_little() {
     }
     world.write(0, vec![set("k", "v")]);
     world.run_until(1_000 * MS, "all have it", |w| w.is_settled());
+
     // A peer repeatedly announces an entry that doesn't exist.
     // Node 0 requests the entry, and then backs off from the peer.
     world.traffic = Traffic::default();

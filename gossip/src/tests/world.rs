@@ -127,6 +127,22 @@ pub(super) struct Traffic {
     pub(super) lost: usize,
 }
 
+impl Traffic {
+    fn count_sent(&mut self, message: &Message, bytes: usize) {
+        *self.frames.entry(message.lane()).or_default() += 1;
+        *self.bytes.entry(message.lane()).or_default() += bytes;
+        *self.by_name.entry(message.name()).or_default() += 1;
+        let longest = self.longest.entry(message.name()).or_default();
+        *longest = bytes.max(*longest);
+
+        let entries: usize = message.bundles().iter().map(|bundle| bundle.entries().len()).sum();
+        self.entries += entries;
+        if matches!(message, Message::Chunk { .. }) {
+            self.pulled += entries;
+        }
+    }
+}
+
 pub(super) struct World {
     pub(super) hosts: Hosts<Gossip, SimEvent>,
     pub(super) nodes: Vec<Node>,
@@ -193,6 +209,7 @@ impl World {
             connections: BTreeMap::new(),
             bulk_arrives: BTreeMap::new(),
         };
+
         for node in 0..n {
             world.add();
             world.boot(node);
@@ -399,20 +416,13 @@ impl World {
         let bytes = codec::encode(&message);
         assert!(bytes.len() <= lane.frame_bytes_max() - 64, "{} of {} bytes", message.name(), bytes.len());
         assert_eq!(codec::decode::<BULK_FRAME_BYTES_MAX, Message>(&bytes).as_ref(), Ok(&message));
-        let traffic = &mut self.traffic;
-        *traffic.frames.entry(lane).or_default() += 1;
-        *traffic.bytes.entry(lane).or_default() += bytes.len();
-        *traffic.by_name.entry(message.name()).or_default() += 1;
-        let longest = traffic.longest.entry(message.name()).or_default();
-        *longest = bytes.len().max(*longest);
-        let entries: usize = message.bundles().iter().map(|bundle| bundle.entries().len()).sum();
-        traffic.entries += entries;
-        if matches!(message, Message::Chunk { .. }) {
-            traffic.pulled += entries;
-        }
+
+        self.traffic.count_sent(&message, bytes.len());
+
         let to = self.hosts.host_of(&to).expect("cores send to members only");
         let connection = self.connections.get(&ordered_pair(from, to)).copied();
         let connection = connection.expect("cores send to connected peers only");
+
         let is_lossy = self.conditions.lossy.contains(&(from, to));
         if lane == Lane::Gossip && (is_lossy || self.hosts.rng().random_bool(self.conditions.loss)) {
             self.traffic.lost += 1;
@@ -424,6 +434,7 @@ impl World {
         {
             return self.hosts.put(self.hosts.now(), from, SimEvent::Refused { to, connection });
         }
+
         let latency =
             Duration::from_micros(self.hosts.rng().random_range(self.conditions.latency_us.clone()));
         let mut at = self.pass_uplink(from, bytes.len()) + self.link_latency(from, to) + latency;
@@ -614,10 +625,12 @@ impl chinwag_world::World for World {
                     let why = DiskError::new(DiskErrorKind::Full, "no room for what is deleted");
                     return self.handle(node, Input::PersistFailed { batch, why });
                 }
+
                 state.replaced.extend(replaced);
                 assert!(!rows.is_empty());
                 let limit = 2 * ENTRY_BYTES_MAX;
                 assert!(rows.iter().all(|row| codec::encode(row).len() <= limit), "a row has a bound");
+
                 state.in_flight = Some((batch, first, rows));
                 let fsync =
                     Duration::from_micros(self.hosts.rng().random_range(self.conditions.fsync_us.clone()));
@@ -665,6 +678,7 @@ impl chinwag_world::World for World {
                 if state.disk_is_full && rows.len() > state.fitting_rows {
                     return;
                 }
+
                 for row in rows {
                     if let Row::Bundle(bundle) = row {
                         bundle.dots().for_each(|dot| _ = state.ever_written.insert(dot));
@@ -681,6 +695,7 @@ impl chinwag_world::World for World {
                 if state.disk_is_full && rows.len() > state.fitting_rows && !is_written {
                     return self.handle(node, Input::PersistFailed { batch, why: why() });
                 }
+
                 state.persist(first, &rows);
                 self.handle(node, Input::Persisted { batch });
             }
