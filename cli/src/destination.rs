@@ -54,6 +54,7 @@ impl Destination {
             Err(error) if error.kind() == ErrorKind::NotFound => None,
             Err(error) => return Err(error),
         };
+
         // A hash, because the destination's name may have the maximum length already.
         let name_hash = BlobHash::of(path.file_name().unwrap_or_default().as_encoded_bytes()).to_string();
         let part = staging_path(&path, format!(".chinwag-{}.part", &name_hash[..16]));
@@ -64,6 +65,7 @@ impl Destination {
             }
             _ => error,
         })?;
+
         if let Some(replaced) = &replaced {
             copy_access(replaced, &file)?;
             attributes.mode = None;
@@ -236,6 +238,7 @@ fn open_part(part: &Path, is_private: bool) -> io::Result<File> {
             }
         }
     };
+
     // A file system without locks still gets its file.
     let is_locked = matches!(try_lock(&file), Err(TryLockError::WouldBlock));
     // The process that held the lock may have renamed the file since it was opened.

@@ -141,6 +141,7 @@ impl Lab {
         self.lab_dir.init_overlay(&first)?;
         let mut alpha = self.spawn(&first, None)?;
         alpha.wait_until_up(&self.lab_dir.runtime, STEP_TIMEOUT).await?;
+
         let print = |context: &mut Context, line: &str| -> Result<(), Abort> {
             if verbose && !context.out.is_json() {
                 context.out.line(line)?;
@@ -154,12 +155,14 @@ impl Lab {
         if self.count == 1 {
             return Ok(());
         }
+
         let uses = Some(self.count as u32 - 1);
         let invite = client.invite(&InviteRequest { uses, ..InviteRequest::default() }).await?.token;
         for number in 1..self.count {
             let child = self.spawn(&name(number), Some(&invite))?;
             self.children.push(child);
         }
+
         let begun = Instant::now();
         for number in 1..self.count {
             let child = &mut self.children[number];
@@ -204,6 +207,7 @@ impl Lab {
         if context.out.json(&reply)? {
             return Ok(());
         }
+
         let agree = match statuses.len() {
             1 => "1 member is alone".to_owned(),
             n => format!("{n} members agree"),
@@ -241,6 +245,7 @@ impl Lab {
                 Some(job) = controls.next_job() => job(self),
                 _ = check.tick() => self.poll_children(&mut context.out, &mut filter)?,
             }
+
             // A page can restart the daemons, so the lab then outlasts them.
             if controls.url().is_none() && !self.children.iter().any(Child::is_running) {
                 self.print_folded(&mut context.out, &burst.take())?;

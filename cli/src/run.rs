@@ -21,6 +21,7 @@ pub(crate) fn run(cli: Cli, started: Instant) -> ExitCode {
         // The daemon creates its own tokio runtime.
         return args.run(&global).unwrap_or_else(|failure| finish(Err(failure.into()), &mut out));
     }
+
     let runtime = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
         Ok(runtime) => runtime,
         Err(error) => {
@@ -29,6 +30,7 @@ pub(crate) fn run(cli: Cli, started: Instant) -> ExitCode {
             return finish(Err(failure.into()), &mut out);
         }
     };
+
     let mut context = Context {
         global,
         runtime: Runtime::of_user(),
@@ -36,6 +38,7 @@ pub(crate) fn run(cli: Cli, started: Instant) -> ExitCode {
         out,
         started,
     };
+
     let counts_offline = context.global.invocation.waits_for_offline_members();
     let result = match runtime.block_on(dispatch(command, &mut context)) {
         Err(Abort::Failure(failure)) if failure.kind == Kind::Unreachable => {

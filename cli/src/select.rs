@@ -193,11 +193,13 @@ fn not_running_failure(runtime: &Runtime) -> Failure {
         .hint("sudo chinwag …")
         .hint("chinwag up, for a daemon of your own");
     }
+
     let listing = runtime.list().unwrap_or_default();
     if !listing.live.is_empty() {
         return Failure::new(Kind::Unreachable, "the default daemon is not running")
             .because(format!("-n selects one that runs: {}", names(&listing.live)));
     }
+
     let looked = format!("looked in {}", runtime.path().display());
     let mut failure = Failure::new(Kind::Unreachable, "no daemon is running for this user").because(
         match listing.stale.len() {

@@ -120,12 +120,14 @@ pub(crate) fn with_start_hints(mut failure: Failure, members: &[Member], selecto
         }
         return failure;
     }
+
     // `chinwag -n NAME up` would rename the member of the default directory.
     failure.tries.retain(|hint| selected.is_empty() && hint != "chinwag up");
     let flag = |member: &Member| match member.is_default {
         true => String::new(),
         false => format!(" --data {}", quote(member.data.as_os_str())),
     };
+
     for member in if selected.is_empty() { &others } else { &selected } {
         let Member { name, overlay, data, invalid, exclusion, .. } = member;
         let former = if exclusion.is_some() { "former " } else { "" };
@@ -146,6 +148,7 @@ pub(crate) fn with_start_hints(mut failure: Failure, members: &[Member], selecto
             failure.tries.extend(hints);
         }
     }
+
     failure.tries.extend(selected.iter().map(|member| format!("chinwag up{}", flag(member))));
     match selected[..] {
         [only]

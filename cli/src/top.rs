@@ -98,15 +98,18 @@ async fn watch(
     let mut tick = interval(REFRESH_INTERVAL);
     // After a pause of the process, the missed ticks would otherwise all fire at once.
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
+
     // Requests run in tasks, so that a slow daemon never delays a key. Only one of each kind runs at a time,
     // so that they do not pile up.
     let mut is_fetching = false;
     let mut is_fetching_detail = false;
+
     loop {
         terminal.draw(|frame| {
             let area = frame.area();
             model.column_s = draw(&model, true, palette, area, frame.buffer_mut());
         })?;
+
         let mut action = Action::Draw;
         tokio::select! {
             event = events.recv() => match event {
@@ -135,6 +138,7 @@ async fn watch(
             }
             () = stop.wait() => return Ok(Exit::Interrupted),
         }
+
         if matches!(action, Action::Quit) {
             return Ok(Exit::Yes);
         }
@@ -193,6 +197,7 @@ fn print(out: &mut Output, buffer: &Buffer) -> std::io::Result<()> {
                 covered -= 1;
                 continue;
             }
+
             covered = Span::raw(cell.symbol()).width().saturating_sub(1);
             let next = if out.has_color() { to_ansi_style(cell.style()) } else { anstyle::Style::new() };
             if next != style {

@@ -178,6 +178,7 @@ fn hint_for_usage_error(error: &clap::Error) -> Option<(String, &'static str)> {
     let text = |kind| context_text(error, kind);
     let command = command_of(&text(ContextKind::Usage)?);
     let setter = SETTERS.into_iter().find(|(name, ..)| command == *name);
+
     match error.kind() {
         ErrorKind::InvalidSubcommand => {
             let typed = text(ContextKind::InvalidSubcommand)?;

@@ -67,6 +67,7 @@ impl AutostartArgs {
         if let Some(data) = &self.data {
             return Ok(data.clone());
         }
+
         let selector = context.selector();
         let running = select::find(&selector, &context.runtime);
         if let Ok(Some(client)) = &running
@@ -74,6 +75,7 @@ impl AutostartArgs {
         {
             return Ok(data);
         }
+
         // A socket selects only a running daemon, never a stopped member.
         if selector.socket.is_none() {
             let members = stopped::members(context.default_data.as_deref(), &context.runtime);
@@ -88,6 +90,7 @@ impl AutostartArgs {
                 return daemon::default_dir();
             }
         }
+
         let unknown = Failure::new(Kind::BadRequest, "the data directory of this daemon is unknown");
         Err(running.err().unwrap_or(unknown).hint("--data DIR"))
     }

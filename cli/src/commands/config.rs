@@ -73,6 +73,7 @@ impl ConfigArgs {
             Err(failure) if failure.kind == Kind::Unreachable => failure,
             Err(failure) => return Err(failure),
         };
+
         // A stopped daemon is known only by its directory, which must not be that of another daemon.
         let data = self.data.clone().map_or_else(daemon::default_dir, Ok)?;
         let own = Target { data: &data, file: self.config.as_deref(), daemon: None }.read_file().ok();
@@ -82,6 +83,7 @@ impl ConfigArgs {
         if is_other {
             return Err(not_running.hint("select a stopped daemon by its data directory alone: --data DIR"));
         }
+
         daemon::check_supported(&data)?;
         Ok((data, None))
     }

@@ -102,16 +102,19 @@ impl DelArgs {
             let message = "--field, --kind and --if apply to one key, not to several or to a pattern";
             return Err(Failure::new(Kind::BadRequest, message).into());
         }
+
         let client = context.client()?;
         let selection = Selection::resolve(&client, &self.keys).await?;
         if self.dry_run {
             return selection.print_existing(context, &client).await;
         }
+
         let mut done = None;
         let result = self.send(&client, &selection, &mut done).await;
         if done.is_some() {
             context.out.on_stored();
         }
+
         let undo_file = done.as_mut().and_then(|reply| reply.undo_file.take());
         let command = undo_file.as_ref().map(|file| undo::format_command(&context.out, file));
         if let Some(reply) = &done
@@ -122,6 +125,7 @@ impl DelArgs {
         if let Some(command) = command {
             context.out.note(&format!("undo: {command}"))?;
         }
+
         result?;
         done.iter().try_for_each(|reply| self.wait.check_met(reply))?;
         Ok(Exit::Yes)
@@ -172,6 +176,7 @@ impl DelArgs {
             if done.as_ref().is_some_and(|done| !done.met) {
                 request.wait = None;
             }
+
             match write::send(client, &request).await {
                 Ok(reply) => {
                     *done = Some(merge(done.take(), reply));
@@ -185,6 +190,7 @@ impl DelArgs {
                 Err(failure) => break failure,
             }
         };
+
         let failure = match failure.kind {
             _ if self.no_undo => failure,
             Kind::Storage | Kind::Busy => failure.hint("add --no-undo to delete without saving"),
@@ -194,6 +200,7 @@ impl DelArgs {
             }
             _ => failure,
         };
+
         Err(match keys.len() {
             0 | 1 => failure,
             all => {
@@ -228,6 +235,7 @@ impl DelArgs {
         }
         // A key in conflict has one result for each type.
         deleted.dedup();
+
         let is_terminal = out.is_terminal();
         // The reply lacks the deleted values, so they are read from the undo file.
         let saved = match undo_file {
@@ -241,6 +249,7 @@ impl DelArgs {
                 None => format!("{path} deleted"),
             }
         };
+
         let summary = if self.is_one_key() {
             let key = self.keys[0].prefix();
             let path = key_path(key, &self.field.field);
@@ -276,6 +285,7 @@ impl DelArgs {
             }
             format!("{} deleted", text::count(deleted.len() as u64, "key"))
         };
+
         out.line(&format!("{summary} · {}", self.wait.format_replication(client, reply).await))?;
         self.suggest_similar_keys(context, client, &absent).await
     }

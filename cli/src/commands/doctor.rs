@@ -76,6 +76,7 @@ impl DoctorArgs {
         let mut findings = vec![check_runtime_dir(&context.runtime)];
         let listing = context.runtime.list().unwrap_or_default();
         findings.extend(check_running_daemons(&listing).await);
+
         // `check_runtime_dir` above has already reported a runtime directory that cannot be used.
         let usable = context.runtime.check().is_ok();
         let can_look = usable || context.global.socket.is_some();
@@ -86,6 +87,7 @@ impl DoctorArgs {
             findings.push(no_daemon_finding(&data, self.data.is_some()));
             return Ok(offline_report(None, data, findings));
         };
+
         match client.doctor().await {
             Ok(report) => {
                 findings.push(check_daemon_version(&client).await?);
@@ -152,16 +154,19 @@ fn print_findings(context: &mut Context, findings: &[Finding], all: bool) -> std
             listed.push(finding);
         }
     }
+
     let width = listed.iter().map(|finding| finding.check.chars().count()).max().unwrap_or(0);
     for finding in &listed {
         print_finding(context, finding, width)?;
         // A check can have several findings. It counts as passed only if none of them is listed.
         passed.remove(finding.check.as_str());
     }
+
     if !passed.is_empty() {
         let checks = Vec::from_iter(passed);
         context.out.done(&printable(&checks.join(" ")))?;
     }
+
     let is_cut_off = findings.iter().any(|it| {
         it.status == CheckStatus::Info && matches!(it.check.as_str(), "offline" | "silent" | "members")
     });
@@ -237,6 +242,7 @@ async fn check_running_daemons(listing: &Listing) -> Vec<Finding> {
             )),
         }
     }
+
     match answer.as_slice() {
         [] => {}
         [one] => findings.insert(0, Finding::good("daemon", format!("{one} runs and answers"))),
@@ -245,6 +251,7 @@ async fn check_running_daemons(listing: &Listing) -> Vec<Finding> {
             findings.insert(0, Finding::good("daemon", message));
         }
     }
+
     if !listing.stale.is_empty() {
         let files: Vec<String> = listing.stale.iter().map(|stale| stale.file.clone()).collect();
         let message = format!("{} in the runtime directory belong to no running daemon", list(&files));

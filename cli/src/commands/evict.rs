@@ -73,9 +73,11 @@ impl EvictArgs {
             let time = self.offline_for.expect("a time, because clap requires it without a member");
             return offline::evict(context, time, self.yes, self.dry_run).await;
         };
+
         let root = if self.root { Some(root_code::read_code(context)?) } else { None };
         let client = context.client()?;
         let mut request = EvictRequest { member, root, renew: None, readmit: Vec::new(), dry_run: true };
+
         // A dry run comes first if its plan is to be shown, or if --drop selects from it.
         if self.dry_run || !self.yes || !self.drop.is_empty() {
             let plan = self.plan(&client, &mut request).await?;
@@ -89,6 +91,7 @@ impl EvictArgs {
                 return Ok(Exit::No);
             }
         }
+
         request.dry_run = false;
         let evicted = client.evict(&request).await?;
         context.out.on_stored();
@@ -130,6 +133,7 @@ impl EvictArgs {
         {
             context.out.note(&describe_eviction(evicted, &context.out))?;
         }
+
         let Evicted { name, informed, connected, after_ms, .. } = evicted;
         let rest = if informed < connected { "; the rest learn of it when they answer again" } else { "" };
         context.out.done(&format!(
@@ -138,6 +142,7 @@ impl EvictArgs {
             text::count(*connected as u64, "connected member"),
             human::duration_ms(*after_ms as f64)
         ))?;
+
         if self.root {
             for line in AFTER_ROOT_EVICTION {
                 context.out.note(&context.out.localize_hint(line))?;

@@ -77,6 +77,7 @@ impl GetArgs {
             },
         };
         let cell = cell.map_err(|e| with_key_hint(e, "chinwag keys"))?;
+
         if let Some(path) = output {
             let wrote = write_to(context, &cell, path)?;
             context.out.note(&wrote.unwrap_or_else(|| format!("{} is up to date", path.display())))?;
@@ -150,6 +151,7 @@ pub(crate) fn print(
     let write = if verb == "get" { "set" } else { "dht put" };
     let one = context.out.localize_hint(&format!("chinwag {write} {typed} VALUE"));
     let replace_hint = format!("To replace them with one value: {one}");
+
     // These notes precede a single value, because a raw one may lack a final newline.
     if let Content::Register { siblings, .. } = content
         && siblings.len() > 1
@@ -158,6 +160,7 @@ pub(crate) fn print(
         note_versions(context, verb, &typed, siblings.len())?;
         context.out.note(&replace_hint)?;
     }
+
     match content {
         Content::Register { siblings, .. } if with_siblings && !siblings.is_empty() => {
             let columns = [("VALUE", Align::Left), ("ORIGIN", Align::Left), ("WRITTEN", Align::Left)];
@@ -213,6 +216,7 @@ fn print_conflict(
     for content in contents {
         context.out.line(&format!("{:<8}  {}", content.kind(), summary(content)))?;
     }
+
     let kind = contents.first().map_or("TYPE".into(), |c| c.kind().to_string());
     let cure = match verb {
         "get" => {

@@ -67,6 +67,7 @@ impl HistoryArgs {
             Some(key) if !is_narrowed => key,
             _ => return self.list_changes(&client, out).await,
         };
+
         // The name of a key may look like a pattern, so the argument is tried as a key first.
         let is_pattern = self.field.field.is_empty() && looks_like_pattern(key);
         if self.clear {
@@ -82,6 +83,7 @@ impl HistoryArgs {
             }
             return Ok(Exit::Yes);
         }
+
         let past = match client.past(key, &self.field.field).await {
             Err(failure)
                 if failure.kind == Kind::NoSuchKey && (is_pattern || is_file(&client, key).await) =>
@@ -93,6 +95,7 @@ impl HistoryArgs {
         if !out.json(&past)? {
             table::print_values(out, &past.writes)?;
         }
+
         if past.writes.iter().any(|write| write.transferred) {
             out.note(
                 "A state transfer skips the writes that this member has missed, so they aren't listed.",

@@ -47,6 +47,7 @@ impl InitArgs {
         let args =
             DaemonArgs { data: self.data, ..DaemonArgs::from_env(context.global.name.as_ref(), None)? };
         let saved = config::save(&self.settings, &args, running.as_ref()).await?;
+
         let request = InitRequest { name: self.overlay, keep_root: self.keep_root };
         // A running daemon has the lock of its directory, so it must create the overlay itself.
         let reply = match &running {
@@ -58,6 +59,7 @@ impl InitArgs {
             saved.undo().await;
         }
         let reply = reply?;
+
         // The root code is printed before the start, which may fail.
         if !context.out.json(&reply)? {
             let overlay = &reply.overlay.name;
@@ -70,6 +72,7 @@ impl InitArgs {
             super::join::print_unsent(context, &reply.unsent)?;
         }
         saved.report(&mut context.out)?;
+
         // If other daemons are running, the suggested command must select the new daemon with `-n`.
         let is_alone = context.runtime.list().is_ok_and(|listing| listing.live.is_empty());
         let mut name = reply.name;
@@ -86,6 +89,7 @@ impl InitArgs {
         if let Some(client) = &running {
             self.autostart.offer(context, client).await?;
         }
+
         let invite = match is_running || is_alone || context.global.name.is_some() {
             true => "chinwag invite".to_owned(),
             false => format!("chinwag -n {name} invite"),

@@ -63,6 +63,7 @@ impl InviteArgs {
         if context.out.json(&reply)? {
             return Ok(Exit::Yes);
         }
+
         let uses = if reply.uses == 1 { "one use".to_owned() } else { format!("{} uses", reply.uses) };
         let ttl = human::duration_ms(reply.expires_in_s as f64 * 1_000.0);
         context.out.note(&format!(
@@ -73,6 +74,7 @@ impl InviteArgs {
         if self.qr {
             context.out.line(&render_qr_code(&reply.token, &context.out)?)?;
         }
+
         if let Some(host) = &reply.host {
             context.out.note(&format!("Works wherever {} leads to this machine.", printable(host)))?;
         } else if reply.addresses.iter().all(|a| a.is_loopback()) {

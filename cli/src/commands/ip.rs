@@ -37,6 +37,7 @@ impl IpArgs {
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         };
+
         if !member.state.is_online() {
             // The member may be back, perhaps at another address, without having reached this daemon yet.
             let dialled = client.dial_and_explain(&member.id.to_string()).await?;
@@ -44,12 +45,14 @@ impl IpArgs {
                 member = self.find(&client).await?;
             }
         }
+
         if !member.direct {
             let message = format!("this machine has no address for {}", member.name);
             let failure = Failure::new(Kind::CheckFailed, message)
                 .because("it is reached only through a relay or a NAT, which only chinwag's traffic passes");
             return Err(failure.hint("connect both machines to one network, or to a VPN").into());
         }
+
         if !context.out.json(&member)? {
             context.out.line(&member.address.to_string())?;
         }

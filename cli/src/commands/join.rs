@@ -71,11 +71,13 @@ impl JoinArgs {
         // Parse the token first, so that a typing error fails before a daemon starts or dials.
         daemon::parse_invite(&token)?;
         self.autostart.check(self.data.as_deref())?;
+
         let running =
             select::find_for_init_or_join(&context.selector(), self.data.as_deref(), &context.runtime)?;
         let args = DaemonArgs::from_env(context.global.name.as_ref(), None)?;
         let args = DaemonArgs { data: self.data.clone(), ..args };
         let saved = config::save(&self.settings, &args, running.as_ref()).await?;
+
         let joined = match &running {
             Some(client) => join(context, client, token).await.map(|joined| (joined, client.clone())),
             None => start_and_join(context, &args, token).await,
@@ -84,6 +86,7 @@ impl JoinArgs {
             saved.undo().await;
         }
         let (Joined { reply, was_member, is_ready }, client) = joined?;
+
         saved.report(&mut context.out)?;
         if !context.out.json(&reply)? {
             context.out.done(&summary(&reply, was_member))?;
@@ -101,6 +104,7 @@ impl JoinArgs {
                 context.out.note(&format!("These DHT records of this machine are left behind: {records}"))?;
             }
         }
+
         if !is_ready {
             let wait = context.out.localize_hint("chinwag wait");
             context
@@ -162,6 +166,7 @@ async fn join_and_catch_up(
             }
         }
     };
+
     // The transfer of a large state continues after the daemon has replied to the join.
     let mut last_progress = Instant::now();
     loop {

@@ -80,11 +80,13 @@ impl KeysArgs {
                 rows.truncate(*left as usize);
                 *left -= rows.len() as u32;
             }
+
             let is_last = next.is_none() || left == Some(0) || rows.is_empty();
             if context.out.is_json() {
                 all.append(&mut rows);
             }
             lines(&rows).iter().try_for_each(|line| context.out.line(line))?;
+
             if is_last {
                 return Ok((all, next));
             }

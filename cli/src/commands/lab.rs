@@ -97,6 +97,7 @@ impl LabArgs {
                 .hint("chinwag lab --check --json")
                 .into());
         }
+
         let mut stop = StopSignals::new()?;
         // Daemons that no person will use get a private runtime directory, so they don't affect the names or
         // selection of other daemons.
@@ -104,15 +105,18 @@ impl LabArgs {
         let dir = LabDir::new(self.dir.as_deref(), is_private, &context.runtime)?;
         let options = DaemonOptions { profile: self.profile.clone(), ignores_log_filter: self.tour };
         let mut lab = Lab::new(usize::from(self.daemons), dir, options);
+
         let result = tokio::select! {
             result = self.run_lab(&mut lab, context) => result,
             () = stop.wait() => Ok(Exit::Yes),
         };
+
         // The daemons stop, also after an error; a second signal kills them.
         let in_time = tokio::select! {
             in_time = lab.stop() => in_time,
             () = stop.wait() => lab.kill().await,
         };
+
         let is_unfinished = (self.tour || self.check) && !lab.has_passed();
         match result {
             Ok(Exit::Yes) | Err(Abort::BrokenPipe) if is_unfinished => Ok(Exit::Interrupted),

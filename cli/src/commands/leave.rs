@@ -37,6 +37,7 @@ impl LeaveArgs {
         let client = context.client()?;
         let Status { data, role, id, overlay, .. } = client.status().await?;
         let PendingHandoff { is_last_admin, is_only_member, .. } = client.pending_handoff().await?;
+
         let may_ask = !self.force && context.is_interactive();
         if is_only_member && overlay.is_some() && may_ask {
             context.out.message(
@@ -46,6 +47,7 @@ impl LeaveArgs {
                 return Ok(Exit::No);
             }
         }
+
         if is_last_admin {
             context.out.message(
                 &format!("! This is the last admin. After it has left, only the root code can make another member an admin.\n  \
@@ -55,6 +57,7 @@ impl LeaveArgs {
                 return Ok(Exit::No);
             }
         }
+
         let bar = progress::spinner_with_message(context);
         let reply = tokio::select! {
             reply = client.leave(LeaveRequest { force: self.force }) => reply?,
@@ -62,6 +65,7 @@ impl LeaveArgs {
         };
         bar.finish_and_clear();
         context.out.on_stored();
+
         process::wait_for_exit(&chinwag_api::StopReply { name: reply.name.clone(), pid: reply.pid }).await?;
         if reply.archive.with_file_name("identity.key").exists() {
             let message = format!("{} has left, but could not erase its key", printable(&reply.name));
@@ -69,6 +73,7 @@ impl LeaveArgs {
                 .hint("read its log, start it, and leave again")
                 .into());
         }
+
         if !context.out.json(&reply)? {
             report(context, &reply, is_only_member)?;
         }
@@ -78,6 +83,7 @@ impl LeaveArgs {
                  On a higher admin, or with --root: chinwag evict {id}"
             ))?;
         }
+
         autostart::remove_after_leave(context, &data)?;
         Ok(Exit::Yes)
     }
@@ -101,6 +107,7 @@ fn report(context: &mut Context, reply: &LeaveReply, was_only_member: bool) -> s
     let name = printable(&reply.name);
     let took = human::duration(context.started.elapsed());
     context.out.done(&format!("{name} has left and stopped after {took}"))?;
+
     if reply.lost_writes + reply.lost_records > 0 && !was_only_member {
         context.out.note(&format!(
             "! Not handed over: {}.",
@@ -110,6 +117,7 @@ fn report(context: &mut Context, reply: &LeaveReply, was_only_member: bool) -> s
     if !reply.confirmed && !was_only_member {
         context.out.note(&format!("! No other member knows of the leave. An admin has to evict {name}."))?;
     }
+
     for path in ["blobs", "store.redb", "records.redb", "snapshots", "root.key"]
         .map(|name| reply.archive.with_file_name(name))
     {
@@ -122,6 +130,7 @@ fn report(context: &mut Context, reply: &LeaveReply, was_only_member: bool) -> s
             "! The copy below includes the overlay's root key, which can evict every member. Keep it safe.",
         )?;
     }
+
     let copy = if was_only_member { "It was the only member, so the only copy" } else { "Its copy" };
     context.out.note(&format!("Its identity is erased. {copy} of the data is in {}", reply.archive.display()))
 }

@@ -163,6 +163,7 @@ impl LogsArgs {
             past.extend(self.is_shown(&event).then_some(event));
         }
         outage.on_answer(&mut context.out)?;
+
         let skipped = seen.as_ref().map_or(self.skipped(past.len()), |last| count_seen(&past, last.as_ref()));
         past[skipped..].iter().try_for_each(|event| self.print_event(context, event))?;
         let last = seen.insert(past.pop());
@@ -172,6 +173,7 @@ impl LogsArgs {
             }
             return Ok(());
         }
+
         loop {
             match events.next().await? {
                 EventItem::Event(event) if self.is_shown(&event) => {

@@ -100,22 +100,26 @@ impl MembersArgs {
             }
             members => members?,
         };
+
         // A job that starts with a wake-up must not yield to a member that has been gone for long.
         while self.first && members.members.iter().any(|member| member.state == MemberState::Connecting) {
             tokio::time::sleep(std::time::Duration::from_millis(100)).await;
             members = client.members().await?;
         }
+
         members.members.retain(|member| self.is_selected(member));
         if self.first {
             return print_first_live_member(context, members);
         }
         members.members.sort_by(|a, b| (!a.is_self, &a.name, a.id).cmp(&(!b.is_self, &b.name, b.id)));
+
         let mut grants = match client.grants().await {
             Err(failure) if failure.kind == Kind::NoOverlay => Vec::new(),
             reply => reply?.grants,
         };
         let only_admin = only_admin(&grants).map(|admin| printable(&admin.name).into_owned());
         grants.retain(|grant| self.all || members.members.iter().any(|member| member.id == grant.id));
+
         let listing = Listing { members, grants };
         if !context.out.json(&listing)? {
             self.print(context, &listing, only_admin)?;
@@ -134,11 +138,13 @@ impl MembersArgs {
         if members.members.is_empty() {
             return context.out.note("no member matches");
         }
+
         table::print_members(&mut context.out, &members.members, grants, self.long)?;
         if !members.former.is_empty() {
             context.out.line("")?;
             table::print_former_members(&mut context.out, &members.former, grants)?;
         }
+
         for note in members.members.iter().filter_map(evidence::suspicion) {
             context.out.note(&note)?;
         }
@@ -211,11 +217,13 @@ fn print_first_live_member(context: &mut Context, mut members: Members) -> Resul
     members.members.retain(|member| member.state.is_online() || may_run(member));
     members.members.sort_by(|a, b| (&a.name, a.id).cmp(&(&b.name, b.id)));
     members.members.truncate(1);
+
     let first = members.members.first();
     let exit = if first.is_some_and(|member| member.is_self) { Exit::Yes } else { Exit::No };
     if context.out.json(&members)? {
         return Ok(exit);
     }
+
     // Print the name only on a terminal, because cron mails any output of a job.
     // Warnings are always printed, because they mean that another machine may run the job too.
     if let Some(first) = first.filter(|_| context.out.is_terminal()) {

@@ -35,6 +35,7 @@ impl RestartArgs {
             }
             Err(failure) => return Err(failure.into()),
         };
+
         let before = client.status().await?;
         let (reply, status) = match Service::of_process(&before.data, before.pid) {
             // A service manager restarts its own daemon. But it stops the old process without asking whether
@@ -73,6 +74,7 @@ impl RestartArgs {
                 (reply, status)
             }
         };
+
         if context.out.json(&reply)? {
             return Ok(Exit::Yes);
         }
@@ -125,6 +127,7 @@ async fn wait_until_restarted(
             let why = daemon::failure_in_log(&before.data, log, None);
             return Err(not_started_again(context, before, &why));
         }
+
         // The daemon may have another name now, and so another socket.
         let renamed = select::find_at(&before.data, &context.runtime)?;
         for client in std::iter::once(client).chain(renamed.as_ref()) {
@@ -136,6 +139,7 @@ async fn wait_until_restarted(
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
+
     Err(Failure::new(
         Kind::Timeout,
         format!("{} has not started within {} s", reply.name, START_TIMEOUT.as_secs()),

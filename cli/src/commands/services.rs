@@ -188,6 +188,7 @@ impl AddArgs {
             checks: self.checks.into_iter().map(probe).map(CheckDefinition::new).collect(),
             ..Registration::default()
         };
+
         let instance = context.client()?.register_service(&id, &registration).await?;
         context.out.on_stored();
         if !context.out.json(&instance)? {
@@ -201,6 +202,7 @@ impl AddArgs {
             );
             context.out.line(&printable(&line))?;
         }
+
         let at = SocketAddr::new(instance.address, self.port);
         if !registration.checks.is_empty()
             && self.port != 0

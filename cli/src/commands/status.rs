@@ -76,6 +76,7 @@ fn lines(status: &Status, health: &str, is_verbose: bool, out: &Output) -> Vec<S
     if status.offline.len() > OFFLINE_SHOWN_MAX {
         lines.push(format!("         … and {} more", status.offline.len() - OFFLINE_SHOWN_MAX));
     }
+
     lines.extend(state_lines(status, out));
     lines.extend(status.dht.as_ref().map(dht_line));
     if is_verbose {

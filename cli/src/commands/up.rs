@@ -127,6 +127,7 @@ impl UpArgs {
             runtime_dir: self.runtime_dir,
             ..environment
         };
+
         // The daemon reads its settings from the file, so they are saved before it starts.
         let saved = config::save(&self.settings, &args, None).await?;
         let by_lab = match &args.data {
@@ -137,6 +138,7 @@ impl UpArgs {
             Ok(_) => start::start(context, &args).await,
             Err(failure) => Err(failure.clone()),
         };
+
         match &started {
             // After a timeout the daemon is still starting, with these settings.
             Err(failure) if failure.kind != Kind::Timeout => saved.undo().await,
@@ -147,9 +149,11 @@ impl UpArgs {
             // The daemon was found running only because the lab has just started it for this command.
             started.was_running = false;
         }
+
         if args.join.is_some() {
             check_joined(&started).await?;
         }
+
         let entry = &started.entry;
         let was_running = started.was_running;
         // The next command should not read old values. A daemon without an overlay, or a former member, has
@@ -158,6 +162,7 @@ impl UpArgs {
         if !was_running && entry.overlay.is_some() && started.exclusion.is_none() {
             synced = Some(start::wait_for_first_sync(&started.client()).await);
         }
+
         if context.out.json(&Up { name: entry.name.clone(), pid: entry.pid, was_running, synced })? {
             return Ok(Exit::Yes);
         }

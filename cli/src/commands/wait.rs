@@ -39,6 +39,7 @@ impl WaitArgs {
         let bar = progress::spinner_with_message(context);
         let timeout_ms = self.timeout.map_or(CONVERGENCE_WAIT_MS, to_ms);
         let mut query = ConvergenceQuery { online: self.online, keys: self.keys, ..Default::default() };
+
         let reply = loop {
             query.timeout_ms = Some(timeout_ms.min(query.timeout_ms.unwrap_or(0) + PROGRESS_INTERVAL_MS));
             let reply = client.convergence(query).await?;
@@ -50,6 +51,7 @@ impl WaitArgs {
             bar.tick();
         };
         bar.finish_and_clear();
+
         let out = &mut context.out;
         if !out.json(&reply)? {
             if reply.met {
@@ -58,6 +60,7 @@ impl WaitArgs {
                 out.note(&format_convergence(&reply))?
             }
         }
+
         if !reply.met && !self.online && !reply.missing.is_empty() {
             namesakes::warn(out, &client).await?;
         }

@@ -76,12 +76,14 @@ impl WatchArgs {
             has_begun: false,
             outage: OutageNotes::default(),
         };
+
         loop {
             let failure = match self.watch(context, &mut printer).await {
                 Ok(()) => return Ok(Exit::Yes),
                 Err(Abort::Failure(failure)) => failure,
                 Err(end) => return Err(end),
             };
+
             // `--reconnect` applies only once the watch has begun,
             // so that a mistyped daemon name fails at once.
             let may_pass = is_away(&failure) || failure.kind == Kind::Inconclusive;
@@ -131,6 +133,7 @@ impl WatchPrinter {
     fn show(&mut self, context: &mut Context, item: WatchItem) -> Result<(), Abort> {
         let out = &mut context.out;
         self.outage.on_answer(out)?;
+
         #[warn(clippy::wildcard_enum_match_arm)]
         match &item {
             WatchItem::Ready(ready) => {
@@ -185,16 +188,19 @@ impl ColumnWidths {
         let key = key_path(&change.key, &change.field);
         let value = change_value(&change.what);
         let origin = printable(if change.origin.is_empty() { UNKNOWN } else { &change.origin });
+
         let grow = |width: &mut usize, text: &str| *width = (*width).max(text.chars().count()).min(Self::MAX);
         grow(&mut self.key, &key);
         grow(&mut self.value, &value);
         grow(&mut self.origin, &origin);
+
         let k = self.key;
         let v = self.value;
         let o = self.origin;
         let name = change.what.name();
         let mut line =
             format!("{at}  {name:<5}  {key:<k$}  {value:<v$}  {origin:<o$}  +{} ms", change.age_ms);
+
         let is_merge = matches!(change.what, AppliedOp::Merge { .. });
         // A merge shows the winning value, which may differ from the value that has just arrived. Its list
         // has both the concurrent values and the replaced ones, so the label must fit both.

@@ -315,6 +315,7 @@ pub(crate) fn format_outcome(outcome: &Outcome, operation: &Operation, is_inconc
         WriteOp::Add { elements, .. } | WriteOp::Rm { elements, .. } => text::values(elements),
         _ => String::new(),
     };
+
     #[warn(clippy::wildcard_enum_match_arm)]
     let text = match outcome {
         Outcome::Set { value, .. } => format!("{key} = {}", quoted_value(value)),
@@ -338,6 +339,7 @@ pub(crate) fn format_outcome(outcome: &Outcome, operation: &Operation, is_inconc
         Outcome::Disable { .. } => format!("{key} is off already"),
         _ => format!("{key} written"),
     };
+
     match (operation.ttl_ms, operation.ephemeral) {
         (Some(ms), _) => format!("{text} for {}", human::duration_ms(ms as f64)),
         (_, true) => format!("{text} while this daemon runs"),

@@ -102,10 +102,12 @@ pub(crate) async fn run(lab: &mut Lab, context: &mut Context, keep_going: bool) 
             break;
         }
     }
+
     let Check { lab, context, results: steps, .. } = check;
     let failed = steps.iter().filter(|results| !results.ok).count();
     lab.has_passed = failed == 0;
     let over_budget = steps.iter().filter(|results| results.over_budget).count();
+
     if context.out.json(&CheckReply { ok: failed == 0, daemons, over_budget, steps })? {
         return Ok(if failed == 0 { Exit::Yes } else { Exit::No });
     }
@@ -163,6 +165,7 @@ impl Check<'_> {
         let after_ms = ms(took);
         let budget_ms = budget.map(ms);
         let because = because.unwrap_or_default();
+
         if !out.is_json() {
             let mark = match (ok, over_budget) {
                 (false, _) => out.paint(Tone::Bad, "✗"),
@@ -179,6 +182,7 @@ impl Check<'_> {
                 out.line(&format!("    {}", printable(why)))?;
             }
         }
+
         self.results.push(StepResult {
             step: self.step,
             ok,
@@ -229,6 +233,7 @@ impl Check<'_> {
                 |held| matches!(held, Content::Set { elements } if *elements == ["a".into()]),
             ),
         ];
+
         for (kind, op, is_written) in ops {
             let begun = Instant::now();
             let got = read_after(&writes, &reads, op).await?;
@@ -242,6 +247,7 @@ impl Check<'_> {
                 None,
             )?;
         }
+
         let begun = Instant::now();
         if let Some(got) =
             read_after(&writes, &reads, WriteOp::Del { key: key("register"), kind: None }).await?

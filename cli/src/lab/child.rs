@@ -73,6 +73,7 @@ impl Child {
         };
         lab_dir.write_default_config(name)?;
         let cut = CutDelivery::new(&lab_dir.data(name), cut_from).map_err(failed)?;
+
         let mut command = program(&lab_dir.runtime).map_err(failed)?;
         if options.ignores_log_filter {
             command.env_remove("CHINWAG_LOG").env_remove("RUST_LOG");
@@ -88,6 +89,7 @@ impl Child {
         }
         // A daemon prints at most its failure to standard output. A pipe takes that without `/dev/null`.
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
+
         let mut process = command.spawn().map_err(failed)?;
         if let Some(stderr) = process.stderr.take() {
             let source = name.to_owned();
@@ -100,6 +102,7 @@ impl Child {
                 }
             });
         }
+
         let pid = process.id().unwrap_or(0);
         let stdin = process.stdin.take();
         let name = name.to_owned();

@@ -129,12 +129,14 @@ pub(super) async fn wait_for_state(
                 let why = format!("it is {}, and it runs", accused.state);
                 return Err(check_failure(format!("{observer} accuses {}", accused.name), why));
             }
+
             let state = members.iter().find(|m| m.name == name).map(|m| m.state);
             if !state.is_some_and(wanted) {
                 let state = state.map_or("unknown".into(), |s| s.to_string());
                 failure = failure.because(format!("to {observer} it is {state}"));
             }
         }
+
         if failure.because.is_empty() {
             return Ok(());
         }

@@ -49,6 +49,7 @@ pub(crate) async fn run(lab: &mut Lab, context: &mut Context, with_page: bool) -
     if let Some(url) = controls.url() {
         context.out.line(&format!("To watch it in a browser on this machine:\n  {url}"))?;
     }
+
     let all = lab.observers()?;
     let [alpha, beta, gamma] = &all[..] else { unreachable!("the command allows only three daemons") };
     let session = Session::new(lab, &mut controls, &mut context.out);
@@ -66,11 +67,13 @@ pub(crate) async fn run(lab: &mut Lab, context: &mut Context, with_page: bool) -
         }
         result?;
     }
+
     tour.session.print_end().await?;
     lab.has_passed = true;
     if !context.out.is_terminal() {
         return Ok(Exit::Yes);
     }
+
     context.out.line("The daemons keep running until Ctrl-C, and their log continues here.")?;
     suggestions::print(context, controls.url(), &suggestions::after_tour(&lab.children))?;
     lab.print_logs_and_run_jobs(context, StartupFilter::Showing, false, controls).await
@@ -137,16 +140,19 @@ impl Tour<'_> {
         let mut has_shown_suspicion = false;
         let mut next_row = Duration::ZERO;
         self.session.print(|out| phi::heading(out, gamma.name(), [alpha.name(), beta.name()]))?;
+
         loop {
             let both = async { tokio::try_join!(Reading::take(alpha, gamma), Reading::take(beta, gamma)) };
             let readings = <[Reading; 2]>::from(self.session.serve_until(both).await?);
             let is_down = readings.iter().all(Reading::is_down);
             let elapsed = paused.elapsed();
+
             if is_down || elapsed >= next_row {
                 self.session.print(|out| phi::row(out, elapsed, &readings))?;
                 has_shown_suspicion |= readings.iter().any(Reading::is_suspect);
                 next_row = elapsed + PHI_ROW_INTERVAL;
             }
+
             if is_down && !has_shown_suspicion {
                 return Err(check_failure(
                     "phi did not climb",

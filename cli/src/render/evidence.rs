@@ -15,6 +15,7 @@ pub(crate) fn conclusion(explained: &Explanation) -> String {
     if let Some(version) = problems.iter().find(|problem| problem.kind == "version") {
         return text::problem(version) + ".";
     }
+
     match member.state {
         _ if member.is_self => format!("{name} is this daemon."),
         MemberState::Stopped => {

@@ -215,10 +215,12 @@ impl Folded {
         let reported = self.reports.iter().map(|(_, event)| event);
         let events: Vec<&NodeEvent> = reported.filter(|event| self.claim.event == kind(event)).collect();
         let first = &self.reports[0].1;
+
         // The event with which the fact began is preferred to another member's receipt of it.
         let origin = events.iter().copied().find(|event| event.event == kind(event));
         let mut summary = origin.unwrap_or(first).clone();
         summary.at_unix_ms = first.at_unix_ms;
+
         summary.fields.retain(|field, value| {
             let values: Vec<&Value> = events.iter().filter_map(|event| event.fields.get(field)).collect();
             if values.len() < events.len() {
@@ -234,6 +236,7 @@ impl Folded {
             let is_subject = Some(field.as_str()) == subject_field(first);
             !is_subject && values.into_iter().all(|other| other == value)
         });
+
         if !self.subjects.is_empty() {
             summary.fields.shift_insert(0, String::new(), self.counted_subjects());
         }

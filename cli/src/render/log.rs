@@ -63,6 +63,7 @@ impl LogFormat {
             width(text.trim_start_matches(|c| c != ' ')) + 1 + width(reporters)
                 <= self.columns.unwrap_or(0).max(FOLDED_COLUMNS) - "00:00:00".len()
         };
+
         event.remove(FieldRole::Redundant);
         for detail in (1..=u8::MAX).map(FieldRole::Detail) {
             let Some(field) = event.field(detail) else { break };
@@ -81,6 +82,7 @@ impl LogFormat {
         if may_count && !fits(&event, &reporters) && fits(&event, &counted) {
             reporters = counted;
         }
+
         self.fit_keys(&mut event, style, 1 + width(&reporters));
         wrap(&[line_parts(&event, style), vec![reporters]].concat(), self.columns)
     }

@@ -149,6 +149,7 @@ fn summarize_live_view(view: &View) -> Summary {
             "Type `chinwag init NAME`, or `chinwag join INVITE`.",
         );
     }
+
     let mut members = if problems.iter().any(|problem| problem.kind == OFFLINE) {
         Summary::new(format!("{name} is cut off."), "The system has no route to any member.")
     } else {
@@ -164,6 +165,7 @@ fn summarize_live_view(view: &View) -> Summary {
             false => Summary::new(members.heading, format!("{} {receiving}.", members.line).trim_start()),
         };
     }
+
     let (heading, line) = if problems.iter().any(|problem| DISK_PROBLEMS.contains(&problem.kind.as_str())) {
         (format!("{name} can't write to its disk."), "Reads still work. `chinwag doctor` says more.".into())
     } else if let Some(Transfer { from, cells, of }) = &view.transfer {
@@ -257,6 +259,7 @@ impl<'a> MembersByHealth<'a> {
             parts.push(format!("{names} {} {state}", self.verb_to_be(members)));
         }
         let heading = parts.join(", and ");
+
         let mut line = Vec::new();
         let offline = down.len() + stopped.len();
         if *agreed > 1 {
@@ -329,6 +332,7 @@ impl<'a> MembersByHealth<'a> {
             }
             return vec![format!("{} {} behind.", self.names(behind), self.verb_to_be(behind))];
         }
+
         let mut sentences = Vec::new();
         for member in behind.iter().chain(suspect) {
             let mut clauses = Vec::new();

@@ -22,10 +22,12 @@ pub(super) async fn failure(context: &Context) -> Option<Failure> {
     {
         return None;
     }
+
     if restart::data_of(name, &context.runtime).await.is_some() {
         let failure = Failure::new(Kind::Unreachable, format!("the lab's daemon {name} is not running"));
         return Some(failure.hint(format!("chinwag -n {name} up")));
     }
+
     running.dedup_by_key(|entry| entry.overlay);
     for entry in running {
         let Ok(list) = Client::new(&entry.socket).with_timeout(REPLY_TIMEOUT).members().await else {
@@ -36,6 +38,7 @@ pub(super) async fn failure(context: &Context) -> Option<Failure> {
         if !member.state.is_online() && member.addresses.iter().all(|at| at.is_loopback()) {
             return None;
         }
+
         let mut failure = Failure::new(Kind::Unreachable, format!("{name} is a member on another machine"))
             .because("-n selects a daemon on this machine, which can ask the other members")
             .hint(format!("chinwag -n {} get KEY --all", entry.name));

@@ -58,19 +58,23 @@ impl Service {
         let has_logged = || daemon::log_len(&self.data) > log_offset;
         let logged_failure =
             || daemon::failure_in_log(&self.data, log_offset, Some(Exit::Refused.code().into()));
+
         let requested = match running {
             Some(_) => self.request(Request::Restart, "restart"),
             None => self.request(Request::Start, "start"),
         };
+
         let deadline = Instant::now() + START_TIMEOUT;
         let failure = loop {
             if let Err(failure) = requested {
                 break if has_logged() { logged_failure() } else { failure };
             }
+
             let mut entries = runtime.list_all()?.into_iter().flatten();
             if let Some(entry) = entries.find(|entry| entry.data == self.data && Some(entry.pid) != running) {
                 return Ok(entry);
             }
+
             // launchd doesn't wait for the start, so only the log shows a failure.
             // A restart has no process for a moment.
             let is_due = running.is_none() || Instant::now() > deadline;
@@ -85,6 +89,7 @@ impl Service {
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         };
+
         if self.autostart.pid().is_none() {
             let _ = self.stop();
         }

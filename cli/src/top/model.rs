@@ -217,6 +217,7 @@ impl Model {
         for file in &self.status.receiving {
             receiving.push(Receiving { member: short(&file.member), file: short(&file.file), ..*file });
         }
+
         let member = |member: &Member| MemberView {
             name: short(&member.name),
             is_self: member.is_self,
@@ -225,6 +226,7 @@ impl Model {
             behind: if is_live { member.behind } else { None },
             down_in_ms: if is_live { member.down_in_ms } else { None },
         };
+
         summarize(&View {
             name: short(name),
             failure: if is_live && self.lost.is_some() { Some(FetchError::Daemon) } else { None },
@@ -282,6 +284,7 @@ impl Model {
         let rows = self.members.members.iter().map(|member| self.row(member));
         let mut rows: Vec<Row<'_>> = rows.filter(is_selected).collect();
         let is_folded = rows.len() > ROWS_MAX && self.sort == Sort::Name && self.filter.is_empty();
+
         rows.sort_by(|a, b| (!a.member.is_self, &a.name).cmp(&(!b.member.is_self, &b.name)));
         match self.sort {
             Sort::Name if !is_folded => {}
@@ -294,6 +297,7 @@ impl Model {
         if !is_folded {
             return (rows, Vec::new());
         }
+
         let from = self.end().saturating_sub(SPAN_S - 1);
         let until = self.end() + 1;
         let is_healthy_throughout = |row: &Row<'_>| {
@@ -311,6 +315,7 @@ impl Model {
         if key.modifiers.contains(KeyModifiers::CONTROL) {
             return if key.code == KeyCode::Char('c') { Action::Quit } else { Action::Draw };
         }
+
         if self.is_typing {
             match key.code {
                 KeyCode::Char(letter) => self.filter.push(letter),
@@ -324,6 +329,7 @@ impl Model {
             }
             return Action::Draw;
         }
+
         let step = if key.modifiers.contains(KeyModifiers::SHIFT) { 1 } else { self.column_s };
         match key.code {
             KeyCode::Char('q') => return Action::Quit,

@@ -67,6 +67,7 @@ impl Timeline {
                 }
             }
         }
+
         // A restarted daemon has no per-second samples from before its start.
         // Drop those blanks, so that `minutes` is used.
         let seconds = self.seconds.others.0.len();
@@ -160,16 +161,19 @@ impl Timeline {
                     outage.from = (now + 1).saturating_sub((absence_ms + 500) / 1_000);
                     outage.is_coarse = false;
                 }
+
                 if outage.until.is_none()
                     && let Some(removed) = removed
                 {
                     // The time of a removal is by another member's clock, so it may precede the outage.
                     outage.until = Some(removed.max(outage.from + 1));
                 }
+
                 outage.names.push(name.clone());
                 add_outage(&mut found, outage);
             }
         }
+
         found.sort_by_key(|incident| std::cmp::Reverse(incident.from));
         for incident in &mut found {
             incident.names.sort();
@@ -185,6 +189,7 @@ impl Timeline {
             HealthKind::Stopped | HealthKind::Behind => Some(kind),
             HealthKind::Blank | HealthKind::Indirect | HealthKind::InSync => None,
         };
+
         let mut found: Vec<Incident> = Vec::new();
         // The kind of outage in the last non-blank sample (`None` if healthy),
         // and the second after that sample.
@@ -195,6 +200,7 @@ impl Timeline {
             if kind == HealthKind::Blank {
                 continue;
             }
+
             let open = found.last_mut().filter(|_| last.is_some());
             match (open, class(kind)) {
                 (Some(open), class) if class == last => open.kind = open.kind.max(kind),
@@ -214,6 +220,7 @@ impl Timeline {
                     }
                 }
             }
+
             last = class(kind);
             until = second + 1;
         }

@@ -117,6 +117,7 @@ fn describe(path: &Path, inner: &Path) -> io::Result<(Entry, Option<SourceFile>)
         let why = "it is a daemon's secret key, with which any member could act as that daemon";
         return Err(io::Error::new(ErrorKind::PermissionDenied, why));
     }
+
     let content = if about.is_symlink() {
         let target = fs::read_link(path)?;
         check_link(inner, &target)?;
@@ -131,6 +132,7 @@ fn describe(path: &Path, inner: &Path) -> io::Result<(Entry, Option<SourceFile>)
     } else {
         return Err(io::Error::new(ErrorKind::Unsupported, UNSUPPORTED_TYPE));
     };
+
     let attributes = source::attributes(path, &about)?;
     let modified_unix_s = attributes.modified_unix_s.unwrap_or_default();
     Ok((Entry::new(inner.to_owned(), content, attributes.mode.unwrap_or_default(), modified_unix_s), source))

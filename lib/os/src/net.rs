@@ -39,6 +39,7 @@ pub fn interface_addresses() -> Vec<InterfaceAddress> {
             is_bridge,
             is_tunnel,
         };
+
         all.extend(interface.ipv4.iter().map(|net| address(net.addr().into(), net.prefix_len(), false)));
         let is_temporary = |n: usize| interface.ipv6_addr_flags.get(n).is_some_and(|flags| flags.temporary);
         all.extend(

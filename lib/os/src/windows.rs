@@ -136,6 +136,7 @@ impl Security {
         if code != 0 {
             return Err(io::Error::from_raw_os_error(code.cast_signed()));
         }
+
         // A file system without permissions, such as FAT, has neither an owner nor a list,
         // and admits all users.
         let owner = match owner.is_null() {

@@ -71,9 +71,11 @@ impl Report {
                 }
             }
         }
+
         if !self.data.is_dir() {
             self.problems.push("the data directory does not exist".into());
         }
+
         match autostart::check_manager() {
             Err(error) => self.warnings.push(format!("the service manager does not answer: {error}")),
             Ok(()) if autostart.is_disabled() => self.problems.push("the entry is disabled".into()),
@@ -88,6 +90,7 @@ impl Report {
         if context.out.json(self)? {
             return Ok(exit);
         }
+
         let state = match (self.on, self.problems.is_empty()) {
             (false, _) => "off",
             (true, true) => "on",
@@ -99,6 +102,7 @@ impl Report {
             (Some(pid), Some(manager)) if self.managed => format!("running under {manager} (pid {pid})"),
             (Some(pid), Some(manager)) => format!("running outside {manager} (pid {pid})"),
         };
+
         let mut rows = vec![("autostart", state.to_owned()), ("data", self.data.display().to_string())];
         if let Some(entry) = &self.entry {
             rows.push(("entry", entry.clone()));
@@ -109,6 +113,7 @@ impl Report {
         rows.push(("daemon", daemon));
         rows.extend(self.problems.iter().map(|problem| ("problem", problem.clone())));
         rows.extend(self.warnings.iter().map(|warning| ("warning", warning.clone())));
+
         for (label, text) in rows {
             context.out.line(&format!("{label:<9}  {text}"))?;
         }
@@ -129,6 +134,7 @@ impl Report {
             }
             return Ok(());
         }
+
         let note = if !self.on {
             Some("To start the daemon at each login: chinwag autostart on".to_owned())
         } else if self.problems.is_empty() && self.warnings.is_empty() {

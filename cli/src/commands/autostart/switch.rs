@@ -63,11 +63,13 @@ pub(super) async fn on(context: &mut Context, data: &Path, detail: Detail) -> Re
         let message = format!("{} belongs to another user", data.display());
         return Err(Failure::new(Kind::Refused, message).hint("run this command as that user").into());
     }
+
     let autostart = Autostart::of(data);
     let location = autostart.location();
     let text = autostart.render(&job(context, data)?).map_err(|error| {
         failed(format!("cannot write {location}"))(error).hint("move the program or the data directory")
     })?;
+
     // The old entry is read first, so that a failure can restore it.
     let before = read(&autostart)?;
     let is_unchanged = before.as_ref() == Some(&text);
@@ -87,6 +89,7 @@ pub(super) async fn on(context: &mut Context, data: &Path, detail: Detail) -> Re
             lost = lost_settings_warning(&current.settings);
         }
     }
+
     let result = if let Err(error) = autostart.install(&text) {
         Err(failed(format!("cannot install {location}"))(error))
     } else if let Some(entry) = &kept {
@@ -102,12 +105,14 @@ pub(super) async fn on(context: &mut Context, data: &Path, detail: Detail) -> Re
             return Err(roll_back(failure, &autostart, before, to_restart, &up).into());
         }
     };
+
     // Once the daemon has stopped, hints find its directory by this list.
     stopped::remember(context.default_data.as_deref(), data);
     // The daemon has just started, and the next command should not read old values.
     if kept.is_none() && entry.overlay.is_some() {
         start::wait_for_first_sync(&Client::new(&entry.socket)).await;
     }
+
     if !context.out.is_json() {
         let under = MANAGER.map(|manager| format!(" under {manager}")).unwrap_or_default();
         let name = &entry.name;
@@ -242,6 +247,7 @@ pub(super) async fn off(context: &mut Context, data: &Path) -> Result<(), Abort>
     let mut summary = format!("autostart is already off for {}", data.display());
     if read(&autostart)?.is_some() {
         let managed = autostart.pid();
+
         if let Some(service) = Service::of(data) {
             // Without a process, the stop only cancels a pending restart, and the manager need not answer.
             let stopped = service.stop();
@@ -250,8 +256,10 @@ pub(super) async fn off(context: &mut Context, data: &Path) -> Result<(), Abort>
                 process::wait_for_exit(&StopReply { name: String::new(), pid }).await?;
             }
         }
+
         remove(&autostart)?;
         summary = format!("autostart is off; removed {}", autostart.location());
+
         if managed.is_some() && data.exists() {
             let args = DaemonArgs { data: Some(data.clone()), ..DaemonArgs::default() };
             let up = stopped::up_command(context.default_data.as_deref(), data);
@@ -262,6 +270,7 @@ pub(super) async fn off(context: &mut Context, data: &Path) -> Result<(), Abort>
             summary += &format!("\n{} in the background", started.summary());
         }
     }
+
     if !context.out.is_json() {
         context.out.done(&summary)?;
     }

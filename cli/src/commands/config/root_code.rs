@@ -49,10 +49,12 @@ impl RootCodeArgs {
                 )
                 .into());
             }
+
             daemon::remove_root(data)?;
             context.out.done(&format!("the root key of {overlay} is no longer on this machine"))?;
             return Ok(Exit::Yes);
         }
+
         let root = Root { code: code.to_string(), overlay };
         if !context.out.json(&root)? {
             let Root { overlay, code } = &root;

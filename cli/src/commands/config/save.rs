@@ -32,12 +32,14 @@ pub(crate) async fn save(
         }
     };
     let target = Target { data: &data, file: args.config.as_deref(), daemon: running.as_ref() };
+
     let name = args.settings.name().filter(|_| running.is_none());
     let name = name.map(|name| Change::set("name", name.as_str())).transpose()?;
     let changes: Vec<Change> = name.into_iter().chain(flags.changes()?).collect();
     if changes.is_empty() {
         return Ok(SavedFlags(None));
     }
+
     let saved = SavedChanges::new(&changes, target).await?;
     if let Err(failure) = &saved.settings {
         saved.edit.undo()?;

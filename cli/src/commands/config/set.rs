@@ -77,6 +77,7 @@ fn finish(
         if saved.has_changed() && saved.is_in_effect() {
             context.out.note("The change is in effect.")?;
         }
+
         if target.daemon.is_none() {
             let up = stopped::up_command(context.default_data.as_deref(), target.data);
             let next = match target.file {

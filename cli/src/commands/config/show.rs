@@ -27,6 +27,7 @@ impl ShowArgs {
         if context.out.json(&listing)? {
             return Ok(Exit::Yes);
         }
+
         if let (Some(_), [setting]) = (&self.setting, &listing.settings[..]) {
             context.out.line(&printable(&setting.value))?;
         } else {
@@ -42,6 +43,7 @@ impl ShowArgs {
                 context.out.note(&format!("The file is {}{stopped}.", printable(&file.to_string_lossy())))?;
             }
         }
+
         for Setting { name, after_restart, .. } in &listing.settings {
             if let Some(value) = after_restart {
                 let restart = context.out.localize_hint("chinwag restart");

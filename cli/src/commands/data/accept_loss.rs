@@ -50,6 +50,7 @@ fn print_keys(context: &mut Context, reply: &LossAccepted) -> Result<(), Abort> 
     } else {
         out.done("no loss waits to be accepted; to give up an absent disk, add --disk")?;
     }
+
     if reply.records_damaged {
         out.note("! records.redb was damaged: DHT records that no other member had may be lost")?;
     }
@@ -62,6 +63,7 @@ fn print_keys(context: &mut Context, reply: &LossAccepted) -> Result<(), Abort> 
         let hint = out.localize_hint(awaited.hint.as_deref().unwrap_or_default());
         out.note(&format!("! {}\n  try: {}", printable(&awaited.message), printable(&hint)))?;
     }
+
     for export in &reply.exports {
         let file = printable(&export.file);
         let keys = text::count(export.keys, "key");
@@ -69,6 +71,7 @@ fn print_keys(context: &mut Context, reply: &LossAccepted) -> Result<(), Abort> 
         let (advice, command) = next_step(reply, export);
         out.note(&format!("{advice}:\n  {}", out.localize_hint(&printable(&command))))?;
     }
+
     for file in &reply.files {
         let name = printable(&file.name);
         let (kind, form) = if file.folder { ("folder", ", unpack it with tar") } else { ("file", "") };

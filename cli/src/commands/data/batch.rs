@@ -90,12 +90,14 @@ impl BatchArgs {
                 let failure = Failure::new(Kind::TooLarge, "the batch is too large").because(why);
                 return Err(at_line(*number, failure));
             }
+
             let op = Operation::from_json(bytes).map_err(|why| {
                 line.parse_failure("this is not a valid operation", why).because("nothing was written")
             })?;
             ops.push(op);
             numbers.push(*number);
         }
+
         if ops.is_empty() {
             return Err(Failure::new(Kind::BadRequest, "the input has no operations")
                 .hint(r#"echo '{"op":"set","key":"greeting","value":"hello"}' | chinwag data batch"#));

@@ -133,6 +133,7 @@ pub(super) async fn report(
         if done.replication.is_none() && unlisted > 0 {
             out.line(&format!("and {} more", text::thousands(unlisted)))?;
         }
+
         let mut line = format_counts(done);
         if let Some(reply) =
             done.replication.as_ref().filter(|_| done.imported > 0 && done.snapshot.is_none())
@@ -140,6 +141,7 @@ pub(super) async fn report(
             line += &format!(" · {}", wait.format_holders(client, reply).await);
         }
         out.line(&line)?;
+
         if done.kept.keys.len() > text::NAMED_MAX {
             done.kept.keys.iter().try_for_each(|key| out.note(&format!("kept: {}", printable(key))))?;
         }
@@ -149,9 +151,11 @@ pub(super) async fn report(
             out.line(&format!("the overwritten values: {import} {file} --existing overwrite"))?;
         }
     }
+
     for (reason, keys) in &done.skipped {
         out.note(&format!("skipped {}: {}", describe(*reason), names(keys)))?;
     }
+
     done.replication.iter().try_for_each(|reply| wait.check_met(reply))?;
     Ok(if done.is_complete() { Exit::Yes } else { Exit::No })
 }

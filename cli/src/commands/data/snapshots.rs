@@ -55,6 +55,7 @@ impl SnapshotsArgs {
             }
             return Ok(Exit::Yes);
         }
+
         // The daemon only names its directory. This command reads the files itself.
         let Status { data, problems, .. } = client.status().await?;
         let snapshots = list_snapshots(&data)?;
@@ -68,6 +69,7 @@ impl SnapshotsArgs {
         if context.out.json(&listing)? {
             return Ok(Exit::Yes);
         }
+
         // The deletes are notes, so that standard output has only the table of snapshots.
         if listing.deletes.is_empty() {
             context.out.note("no deletes are saved on this machine")?;
@@ -88,6 +90,7 @@ impl SnapshotsArgs {
         if !listing.deletes.is_empty() {
             context.out.note("")?;
         }
+
         if rows.is_empty() {
             let take = context.out.localize_hint("chinwag data snapshots --take");
             context.out.note(&format!("no snapshots yet: {FIRST_SNAPSHOT}\nto take one now: {take}"))?;

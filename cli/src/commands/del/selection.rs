@@ -33,6 +33,7 @@ impl Selection {
                 selection.keys.extend(rows.into_iter().map(|row| (row.key, Some(row.kind))));
                 continue;
             };
+
             key.parse::<Key>().map_err(|why| Failure::new(Kind::BadRequest, why.to_string()))?;
             if key.ends_with('/') && first_match(client, key).await?.is_some_and(|first| first.key != key) {
                 let pattern = text::argument(format!("{key}*"));

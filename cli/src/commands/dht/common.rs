@@ -52,6 +52,7 @@ pub(super) fn print_written(context: &mut Context, what: &str, reply: &DhtWritte
             context.out.note(&line)?;
         }
     }
+
     warn_of_silent_members(&mut context.out, &reply.silent)?;
     if !reply.met {
         let message = match &reply.offline[..] {
@@ -63,6 +64,7 @@ pub(super) fn print_written(context: &mut Context, what: &str, reply: &DhtWritte
         );
         return Err(failure.hint("chinwag members").into());
     }
+
     warn_of_offline_owners(&mut context.out, &reply.offline)?;
     Ok(Exit::Yes)
 }

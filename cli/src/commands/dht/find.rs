@@ -100,12 +100,14 @@ fn summary(target: &str, found: &DhtFound) -> String {
     };
     let owners = holders(true);
     let strays = holders(false);
+
     let target = printable(target);
     let took = human::duration_ms(found.after_ms);
     if owners.is_empty() && strays.is_empty() {
         let asked = text::count(found.asked.len() as u64, "asked member");
         return format!("none of {asked} holds {target} · after {took}");
     }
+
     let mut line = format!("{target} is on {} of {}", owners.len(), text::count(found.owners, "owner"));
     if !owners.is_empty() {
         line += &format!(": {}", text::list(&owners));

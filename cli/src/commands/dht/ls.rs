@@ -41,6 +41,7 @@ impl LsArgs {
             query.limit = u32::try_from(left).ok();
             let page = client.dht_records(&query).await?;
             all.records.extend(page.records.into_iter().take(left));
+
             // A daemon that returns the same `next` cursor again would make this loop endless.
             let is_stuck = page.next == query.cursor;
             all.next = page.next;
@@ -50,12 +51,14 @@ impl LsArgs {
             }
             query.cursor = all.next.clone();
         }
+
         all.records.sort_by(|a, b| (&a.key, a.hash).cmp(&(&b.key, b.hash)));
         let exit =
             if all.records.is_empty() && !all.unasked.is_empty() { Exit::Inconclusive } else { Exit::Yes };
         if context.out.json(&all)? {
             return Ok(exit);
         }
+
         let rows: Vec<Vec<String>> = all.records.iter().map(row).collect();
         context.out.table(&COLUMNS, &rows, |_| None)?;
         if all.next.is_some() {

@@ -20,6 +20,7 @@ pub(super) fn lines(asked: &[DhtTraceEntry]) -> Vec<String> {
     if asked.is_empty() {
         return Vec::new();
     }
+
     let end = |a: &DhtTraceEntry| a.after_us.saturating_add(a.took_us.unwrap_or(0));
     let whole_us = asked.iter().map(end).max().unwrap_or(0).max(1);
     let rows: Vec<Vec<String>> = asked
@@ -39,6 +40,7 @@ pub(super) fn lines(asked: &[DhtTraceEntry]) -> Vec<String> {
             ]
         })
         .collect();
+
     text::table(&COLUMNS, &rows)
 }
 

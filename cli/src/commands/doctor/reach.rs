@@ -38,6 +38,7 @@ fn summary(reach: &Reach, exit: Exit) -> String {
     let has_answered = |member: &&ReachMember| reach.answers.iter().any(|answer| answer.id == member.id);
     let late = reach.slow.iter().filter(|member| !has_answered(member)).count();
     let all = answers + late + reach.missing.len() + reach.down.len();
+
     let down: Vec<String> = reach.down.iter().map(|member| printable(&member.name).into_owned()).collect();
     let down = match down.as_slice() {
         [] => String::new(),
@@ -53,6 +54,7 @@ fn summary(reach: &Reach, exit: Exit) -> String {
     if all - reach.down.len() == 1 {
         return format!("There is no other member to ask.{down}");
     }
+
     // In a large overlay a member pings only some of the others.
     let is_full_mesh = reach.answers.iter().all(|answer| answer.reachable as usize + 1 >= answers);
     let slow: Vec<String> = reach.slow.iter().map(|member| printable(&member.name).into_owned()).collect();
@@ -109,6 +111,7 @@ fn unreachable_pair_rows(reach: &Reach) -> Vec<Vec<String>> {
                 }
             });
         }
+
         if answer.more > 0 {
             let more = format!("{} more members that it does not reach", text::thousands(answer.more.into()));
             rows.push(vec!["…".to_owned(), by, more]);

@@ -24,6 +24,7 @@ pub(super) async fn evict(
             .note(&format!("no member is known to have been offline for {}", human::duration(offline_for)))?;
         return Ok(Exit::Yes);
     }
+
     // A machine that is cut off sees all others as offline, and would evict them all.
     if !members.iter().any(|member| !member.is_self && member.offline_ms.is_none()) {
         let failure = Failure::new(Kind::Refused, "nothing was done: no other member is online")
@@ -31,6 +32,7 @@ pub(super) async fn evict(
             .hint("evict members by name; chinwag members lists them");
         return Err(failure.into());
     }
+
     for member in &due {
         let time = human::duration_ms(member.absence_ms(now_unix_ms()).unwrap_or_default() as f64);
         context.out.note(&format!("{} has been offline for {time}", printable(&member.name)))?;
@@ -46,6 +48,7 @@ pub(super) async fn evict(
             return Ok(Exit::No);
         }
     }
+
     evict_each(context, &client, &due, dry_run).await
 }
 

@@ -61,6 +61,7 @@ fn summary(diff: &Diff) -> Vec<String> {
     if !diff.clock_known {
         return vec![format!("{name} has not reported its state yet; try again in a moment")];
     }
+
     let mut lines = Vec::new();
     match diff.they_lack {
         0 => lines.push(format!("{name} has all writes of this daemon")),
@@ -73,6 +74,7 @@ fn summary(diff: &Diff) -> Vec<String> {
             "the log no longer has {n} of them, so {name} will receive a full copy of the keys"
         ));
     }
+
     for writer in &diff.we_lack {
         let is = if writer.writes == 1 { "is" } else { "are" };
         let writes = count(writer.writes, "write");
@@ -81,6 +83,7 @@ fn summary(diff: &Diff) -> Vec<String> {
     if diff.we_may_lack_more {
         lines.push("more are missing here; the member reports them once these have arrived".to_owned());
     }
+
     if diff.they_lack == 0 && diff.we_lack.is_empty() && diff.state.is_online() {
         lines.push(
             "both have the same writes but different values: run chinwag doctor --store, and report this"

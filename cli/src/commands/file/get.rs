@@ -125,6 +125,7 @@ impl GetArgs {
         let failed = |error: io::Error| write_failure(path, &error);
         let timeout_ms = self.timeout.map(to_ms);
         let mut destination = Destination::open(path, attributes).map_err(failed)?;
+
         let mut resumed = 0;
         if let Some(mut earlier) = destination.earlier_bytes() {
             // If the file is unavailable, the daemon's error for it says more than that for one of its
@@ -133,6 +134,7 @@ impl GetArgs {
             resumed = client.verified_prefix(hash, &mut earlier, timeout_ms).await?;
             destination.truncate(resumed).map_err(failed)?;
         }
+
         let mut stream = client.get_file(hash, resumed, timeout_ms).await?;
         bar.set_length(stream.file_bytes());
         bar.set_position(resumed);
@@ -142,6 +144,7 @@ impl GetArgs {
             bar.inc(bytes.len() as u64);
         }
         bar.reset();
+
         let unfinished = |error: io::Error| match error.kind() {
             io::ErrorKind::AlreadyExists => taken_failure(path).because("it was created during the transfer"),
             _ => failed(error),
@@ -172,6 +175,7 @@ impl GetArgs {
         if !self.exclude.is_empty() {
             return Err(refuse("--exclude needs a path, because standard output gets the whole archive"));
         }
+
         let not_text = || refuse("the file is not text, and the output is a terminal");
         let mut escaper = (out.is_terminal() && !self.raw).then(Escaper::default);
         let mut stream = client.get_file(hash, 0, self.timeout.map(to_ms)).await?;

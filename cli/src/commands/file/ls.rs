@@ -40,6 +40,7 @@ impl LsArgs {
         if out.json(&listed)? {
             return Ok(Exit::Yes);
         }
+
         let has_expiry = files.iter().any(|file| file.expires_unix_ms.is_some());
         // Only the hash distinguishes two versions of one name.
         let needs_hash = self.removed || files.windows(2).any(|pair| pair[0].name == pair[1].name);
@@ -50,12 +51,14 @@ impl LsArgs {
         if needs_hash {
             columns.push(("HASH", Align::Left));
         }
+
         let rows: Vec<Vec<String>> = files.iter().map(|file| row(file, has_expiry, needs_hash)).collect();
         out.table(&columns, &rows, |at| match files[at].copies {
             Some(0) => Some(Tone::Bad),
             Some(1) => Some(Tone::Warning),
             _ => None,
         })?;
+
         let sign = out.paint_message(Tone::Warning, "!");
         for (copies, state) in [(0, "no complete copy online"), (1, "a single copy online")] {
             let few = files.iter().filter(|file| file.copies == Some(copies));

@@ -138,6 +138,7 @@ fn open(
     if path == Path::new("-") {
         return Ok(Box::new(chinwag_os::stdio::stdin_file()?));
     }
+
     if path.is_dir() {
         let (archive, len) = folder::pack(path, name.as_str(), excluded, omitted)?;
         // The archive is private, because some of its files may be.
@@ -146,6 +147,7 @@ fn open(
         query.expected_bytes = Some(len);
         return Ok(Box::new(archive));
     }
+
     let file = File::open(path)?;
     let about = file.metadata()?;
     if about.is_file() {
@@ -153,6 +155,7 @@ fn open(
         query.mode = mode;
         query.modified_unix_s = modified_unix_s;
     }
+
     // Files that the kernel generates report a length of zero, so zero counts as unknown.
     query.expected_bytes = Some(about.len()).filter(|len| about.is_file() && *len > 0);
     Ok(if query.expected_bytes.is_some() {

@@ -37,6 +37,7 @@ impl RmArgs {
         if out.json(&removed)? {
             return Ok(Exit::Yes);
         }
+
         let name = printable(&removed.name);
         match removed.restorable_until_unix_ms {
             None => out.line(&format!("{name} purged"))?,
@@ -47,6 +48,7 @@ impl RmArgs {
                 out.note(&format!("To undo, until {}: {undo}", time::timestamp(until)))?;
             }
         }
+
         if !removed.delayed_by.is_empty() {
             let files = text::names(&removed.delayed_by);
             out.note(&format!(

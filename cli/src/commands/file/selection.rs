@@ -27,12 +27,14 @@ pub(super) async fn names(
                 names.extend(found.filter(|name| !name.starts_with('.') || arg.prefix().starts_with('.')));
             }
         }
+
         if names.len() == before {
             return Err(
                 Failure::new(Kind::NoSuchKey, format!("no file matches {arg}")).hint("chinwag file ls")
             );
         }
     }
+
     names.sort();
     names.dedup();
     Ok(names)

@@ -42,6 +42,7 @@ pub(super) fn print_stored(context: &mut Context, stored: &FileStored) -> Result
     if out.json(stored)? {
         return Ok(Exit::Yes);
     }
+
     let until = match stored.expires_unix_ms {
         Some(at) => format!(" · until {}", time::timestamp(at)),
         None => String::new(),
@@ -54,6 +55,7 @@ pub(super) fn print_stored(context: &mut Context, stored: &FileStored) -> Result
         Some(sent) if sent < stored.bytes && stored.owners > 1 => format!(" · {} sent", human::size(sent)),
         _ => String::new(),
     };
+
     out.line(&format!(
         "{}  {}{sent} · on {} of {} after {}{spreading}{until}",
         printable(&stored.name),
@@ -62,6 +64,7 @@ pub(super) fn print_stored(context: &mut Context, stored: &FileStored) -> Result
         text::count(stored.owners, "member"),
         human::duration_ms(stored.after_ms)
     ))?;
+
     if lacks_copies {
         let sign = out.paint_message(Tone::Warning, "!");
         for reason in reasons_for_few_copies(stored) {
@@ -69,6 +72,7 @@ pub(super) fn print_stored(context: &mut Context, stored: &FileStored) -> Result
         }
     }
     warn_of_silent_members(out, &stored.silent)?;
+
     if stored.replaced {
         let undo = out.localize_hint(&format!("chinwag file restore {}", text::argument(&stored.name)));
         let older = match &stored.replaced_put_by {

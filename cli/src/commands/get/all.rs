@@ -22,12 +22,14 @@ pub(super) fn print(out: &mut Output, answers: &Answers) -> std::io::Result<Exit
     let heading = trace.as_ref().map(|trace| format!("LAST WRITE, BY {}", printable(&trace.writer)));
     let mut columns = vec![("MEMBER", Align::Left), ("VALUE", Align::Left)];
     columns.extend(heading.as_deref().map(|heading| (heading, Align::Left)));
+
     let mut rows = Vec::new();
     for member in members {
         let mut row = vec![printable(&member.name).into_owned(), describe_answer(member, members)];
         row.extend(trace.as_ref().map(|trace| describe_arrival(member, trace)));
         rows.push(row);
     }
+
     out.table(&columns, &rows, |row| members[row].answer.digest().is_none().then_some(Tone::Warning))?;
     out.line(&conclusion(answers))?;
     Ok(exit)

@@ -83,10 +83,12 @@ impl<'a> MergedLog<'a> {
             return Err(Failure::new(Kind::BadRequest, "members share only events from info up")
                 .hint("--level debug without --all and --member, for this daemon's own"));
         }
+
         let mut selected = Vec::new();
         for name in &args.member {
             selected.push(client.dial_and_explain(name).await?.member.id);
         }
+
         let started_unix_ms = now_unix_ms();
         // A member doesn't know which of its events the filters will leave.
         let is_filtered = args.key.is_some() || args.level > Level::Info;
@@ -99,6 +101,7 @@ impl<'a> MergedLog<'a> {
                 .and_then(|tail| tail.saturating_mul(EVENTS_PER_LINE).try_into().ok()),
             tail_unix_ms: Some(started_unix_ms),
         };
+
         let tail = args.tail().map(|count| (count, VecDeque::new()));
         Ok(MergedLog {
             args,
@@ -121,6 +124,7 @@ impl<'a> MergedLog<'a> {
         let mut polls = interval(POLL_INTERVAL);
         polls.set_missed_tick_behavior(MissedTickBehavior::Delay);
         polls.reset();
+
         loop {
             self.print_released(&mut context.out)?;
             if !self.args.follow && self.logs.iter().all(MemberLog::is_finished) {
@@ -131,6 +135,7 @@ impl<'a> MergedLog<'a> {
                 }
                 return Ok(if self.logs.iter().any(MemberLog::is_absent) { Exit::No } else { Exit::Yes });
             }
+
             while requests.len() < REQUESTS_MAX
                 && let Some(at) = merge::next_to_ask(&self.logs)
             {
@@ -139,6 +144,7 @@ impl<'a> MergedLog<'a> {
                 let client = self.client.clone();
                 requests.push(async move { (at, client.log(&member, &query).await) });
             }
+
             let result = tokio::select! {
                 Some((at, page)) = requests.next() => self.on_reply(&mut context.out, at, page),
                 () = self.burst.wait_until_due(), if self.args.follow => Ok(self.print_burst(&mut context.out)?),
@@ -189,6 +195,7 @@ impl<'a> MergedLog<'a> {
         if self.logs[at].is_absent() && page.is_ok() {
             self.print_burst(out)?;
         }
+
         let log = &mut self.logs[at];
         let page = match page {
             Ok(page) => page,
@@ -202,6 +209,7 @@ impl<'a> MergedLog<'a> {
                 return Ok(report_absence(out, log, absence)?);
             }
         };
+
         let has_gap = page.gap;
         if let Some(since_unix_ms) = log.on_page(page, self.args.follow) {
             print_notice(out, log, &LogInterruption::Back { since_unix_ms })?;

@@ -66,6 +66,7 @@ pub(super) fn print_members(
         "DNS NAME" => any(|member| member.host.is_some()),
         _ => true,
     });
+
     let columns: Vec<(&str, Align)> = shown.iter().map(|(name, side, _)| (*name, *side)).collect();
     let row = |member: &Member| {
         let grant = grants.iter().find(|grant| grant.id == member.id);

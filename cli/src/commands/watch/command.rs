@@ -73,12 +73,14 @@ impl WatchCommand {
             status = timeout_at(run.next_report, run.child.wait()) => status,
             () = is_stopped => return self.end_stopped(),
         };
+
         let elapsed = run.started.elapsed();
         let after = human::duration(elapsed);
         let Ok(status) = status else {
             run.next_report = Instant::now() + elapsed.min(REPORT_INTERVAL_MAX);
             return CommandEvent::StillRunning(self.line(format!("still running after {after}")));
         };
+
         if let Some(run) = self.run.take() {
             // The command may have started a server.
             run.group.release();

@@ -64,6 +64,7 @@ impl EffectArgs {
             }
             (None, _) => Watched::Keys(WatchedKeys::default()),
         };
+
         let command = self.command.split_first();
         let mut action = WatchAction {
             watched,
@@ -75,16 +76,19 @@ impl EffectArgs {
             report: Vec::new(),
             last_failure: None,
         };
+
         // HUP keeps its action, which `nohup` sets.
         let mut interrupt = listen(&[ProcessSignal::Interrupt])?;
         let mut terminate = listen(&[ProcessSignal::Terminate])?;
         exit_after_signal(2 * EXIT_TIMEOUT);
         context.out.ignore_errors();
+
         let ended = tokio::select! {
             Err(mistake) = action.serve(context) => Err(mistake),
             () = interrupt.recv() => Ok(Exit::Interrupted),
             () = terminate.recv() => Ok(Exit::Yes),
         };
+
         if let Some(command) = action.command {
             command.terminate().await;
         }
@@ -166,6 +170,7 @@ impl WatchAction {
             keys.values.outdate_all();
         }
         self.due = Some(Instant::now());
+
         let mut first_change = None;
         loop {
             tokio::select! {
@@ -202,6 +207,7 @@ impl WatchAction {
     /// Writes the file and starts the command, as far as needed.
     async fn act(&mut self, context: &mut Context, client: &Client) -> Result<(), Abort> {
         self.print_report(context)?;
+
         match &mut self.watched {
             Watched::Keys(keys) => self.is_command_due |= keys.values.refresh(client, &self.pattern).await?,
             Watched::File(file) => match file.write(context, client).await {
@@ -217,6 +223,7 @@ impl WatchAction {
                 Err(end) => return Err(end),
             },
         }
+
         self.is_command_due |= !self.report.is_empty();
         match &mut self.command {
             Some(command) if command.is_running() => self.print_report(context),
@@ -347,6 +354,7 @@ impl WatchedFile {
         if old == Some(new) && path.exists() {
             return Ok(None);
         }
+
         // A value that this watch has written is replaced without a copy, unless the new value is empty.
         // An empty value often comes from a pipe whose first command has failed.
         let own: &[u8] = match old {
@@ -362,10 +370,12 @@ impl WatchedFile {
             }
         }
         earlier.extend(old);
+
         let copy = keep_copy(path, &[b"", new, own], &earlier);
         if let Some(copy) = copy.map_err(|error| write_failure(path, &error))? {
             context.out.note(&format!("! the old {} is kept as {}", path.display(), copy.display()))?;
         }
+
         let line = write_to(context, &cell, path)?;
         let is_new = old != Some(new);
         self.value = Some(new.to_vec());

@@ -43,6 +43,7 @@ pub(super) fn evidence(canvas: &mut Canvas<'_>, model: &Model, first: usize, las
     else {
         return;
     };
+
     let Explanation { member, evidence, .. } = &**explained;
     let name = short(&member.name);
     #[warn(clippy::wildcard_enum_match_arm)]
@@ -54,6 +55,7 @@ pub(super) fn evidence(canvas: &mut Canvas<'_>, model: &Model, first: usize, las
         MemberState::Stopped => format!("{name} has stopped."),
         state => format!("{name} is {state}."),
     };
+
     let rest = conclusion(explained);
     // Strip the heading from the conclusion, which begins with the same words.
     let rest = rest
@@ -64,6 +66,7 @@ pub(super) fn evidence(canvas: &mut Canvas<'_>, model: &Model, first: usize, las
     if y >= last {
         return;
     }
+
     overview::strip(canvas, y, model, model.timeline.row(&member.id));
     let width = canvas.width();
     for (entry, y) in evidence.iter().rev().zip(y + 2..last) {
@@ -102,12 +105,14 @@ pub(super) fn keys(
     else {
         return;
     };
+
     let mut cells: Vec<&Cell> = cells.cells.iter().filter(|cell| cell.key.contains(&model.filter)).collect();
     cells.sort_by_key(|cell| !has_conflict(&cell.content));
     let selected = selected.min(cells.len().saturating_sub(1));
     if is_open && let Some(cell) = cells.get(selected) {
         return key(canvas, model, cell, first, last);
     }
+
     let conflicting: Vec<String> =
         cells.iter().filter(|cell| has_conflict(&cell.content)).map(|cell| short(&cell.key)).collect();
     let heading = match conflicting.len() {
@@ -162,6 +167,7 @@ fn key(canvas: &mut Canvas<'_>, model: &Model, cell: &Cell, first: usize, last: 
         content => format!("A {}.", content.kind()),
     };
     let mut y = sentence(canvas, first, &name, &line) + 1;
+
     if let Content::Register { siblings, .. } = &cell.content {
         for sibling in siblings.iter().take(last.saturating_sub(y)) {
             let at = model.clock(sibling.at_unix_ms / 1_000, "%H:%M:%S");
@@ -289,12 +295,14 @@ pub(super) fn help(canvas: &mut Canvas<'_>, first: usize, last: usize) {
         ("q", "quit"),
         ("", ""),
     ];
+
     let mut y = first;
     for (key, text) in KEYS.into_iter().take(last.saturating_sub(y)) {
         canvas.put(0, y, 5, Span::styled(key, BOLD));
         canvas.put(6, y, canvas.width(), text);
         y += 1;
     }
+
     for kind in HealthKind::ALL.into_iter().rev().take(last.saturating_sub(y)) {
         let strip = canvas.palette.strip([kind; 4]);
         canvas.put(0, y, 5, strip);

@@ -63,6 +63,7 @@ impl List {
                 entries.push(Entry { unix_s, text, value: String::new() });
             }
         }
+
         // The member list describes the present, so it is of no use for a past moment.
         let current = if model.at.is_none() { &model.members.members[..] } else { &[] };
         for incident in model.timeline.incidents(end, current, former) {
@@ -79,6 +80,7 @@ impl List {
             let text = vec![Span::styled(describe_incident(model, &incident), style)];
             entries.push(Entry { unix_s: incident.from, text, value });
         }
+
         entries.sort_by_key(|entry| Reverse(entry.unix_s));
         List { heading: "WHAT HAPPENED", placeholder: "nothing in the last 15 minutes", entries }
     }
@@ -116,6 +118,7 @@ impl List {
         if lines < 2 {
             return;
         }
+
         canvas.put(x, y, width, Span::styled(self.heading, FAINT));
         if self.entries.is_empty() {
             canvas.put(x, y + 1, width, Span::styled(self.placeholder, FAINT));

@@ -113,6 +113,7 @@ impl TimeScale {
 pub(super) fn draw(canvas: &mut Canvas<'_>, model: &Model, first: usize, last: usize) -> u64 {
     let summary = model.summary();
     let y = sentence(canvas, first, &summary.heading, &summary.line);
+
     let (rows, healthy) = model.rows();
     let all = rows.len() + usize::from(!healthy.is_empty());
     let left = last.saturating_sub(y);
@@ -120,6 +121,7 @@ pub(super) fn draw(canvas: &mut Canvas<'_>, model: &Model, first: usize, last: u
     // Reserve three lines: a blank line, the table's heading and the time axis.
     let available = if has_heading { left - 3 } else { left };
     let y = if has_heading { y + 1 } else { y };
+
     let width = rows.iter().map(|row| row.name.chars().count() + 2 * usize::from(row.member.is_self)).max();
     let columns = Columns::new(canvas.width(), width.unwrap_or_default());
     let long = TimeScale::new(SPAN_S, columns.long, model.end());
@@ -129,12 +131,14 @@ pub(super) fn draw(canvas: &mut Canvas<'_>, model: &Model, first: usize, last: u
     let selected = rows.iter().position(|row| Some(row.member.id) == model.selected).unwrap_or_default();
     let shown = all.min(available);
     let from = (selected + 1).saturating_sub(shown);
+
     let mut y =
         if has_heading { draw_table_heading(canvas, y, model, &columns, (from, shown, all)) } else { y };
     for row in rows.iter().skip(from).take(shown) {
         draw_member_row(canvas, y, model, &columns, row, [long, minute]);
         y += 1;
     }
+
     if !healthy.is_empty() && from + shown >= all && shown > 0 {
         let recorded: Vec<Option<usize>> = healthy.iter().map(|row| row.recorded).collect();
         canvas.put(0, y, columns.name, count(healthy.len() as u64, "other"));
@@ -147,6 +151,7 @@ pub(super) fn draw(canvas: &mut Canvas<'_>, model: &Model, first: usize, last: u
         canvas.put(columns.state_x(), y, columns.state, Span::styled("in sync", FAINT));
         y += 1;
     }
+
     if has_heading {
         draw_time_axis(canvas, y, model, &columns, long);
         lists::draw(canvas, model, y + 2, last);
@@ -166,6 +171,7 @@ fn draw_table_heading(
             canvas.put(x, y, width, Span::styled(text.to_owned(), FAINT));
         }
     };
+
     let members = if shown < all { format!("{}-{}/{all}", from + 1, from + shown) } else { "MEMBER".into() };
     put(0, columns.name, &members);
     put(columns.long_strip_x(), columns.long, "15 MINUTES");
@@ -175,6 +181,7 @@ fn draw_table_heading(
     if then.is_some() {
         return y + 1;
     }
+
     if columns.heard > 0 {
         canvas.put_right(columns.last_heard_x(), y, columns.heard, Span::styled("SEEN", FAINT));
     }
@@ -199,6 +206,7 @@ fn draw_member_row(
     let star = if row.member.is_self { " *" } else { "" };
     let name = cut_label(&row.name, columns.name.saturating_sub(star.len()));
     canvas.put(0, y, columns.name, vec![Span::styled(name, style), Span::raw(star)]);
+
     let strips = [(columns.long_strip_x(), columns.long), (columns.short_strip_x(), columns.short)];
     for ((x, width), scale) in strips.into_iter().zip(scales) {
         if width > 0 {
@@ -206,10 +214,12 @@ fn draw_member_row(
             canvas.put(x, y, width, strip);
         }
     }
+
     if columns.state > 0 {
         let text = Span::styled(format_member_state(model, row), canvas.palette.word(row.health.kind()));
         canvas.put(columns.state_x(), y, STATE_WIDTH, text);
     }
+
     // The remaining columns are live measurements, so they are not shown for a past moment.
     if row.member.is_self || model.past().is_some() {
         return;
@@ -280,6 +290,7 @@ fn draw_time_axis(canvas: &mut Canvas<'_>, y: usize, model: &Model, columns: &Co
             }
         }
     }
+
     if columns.short > 0 {
         canvas.put(columns.short_strip_x(), y, columns.short, Span::styled("-60 s", FAINT));
         canvas.put_right(columns.short_strip_x(), y, columns.short, Span::styled(now, FAINT));

@@ -32,6 +32,7 @@ pub fn render(id: &str, job: &Job) -> io::Result<String> {
     let log = escape(text(&job.log)?);
     let environment =
         ENVIRONMENT.map(|(name, value)| format!("    <key>{name}</key><string>{value}</string>")).join("\n");
+
     // Without `Interactive`, macOS throttles the daemon's disk and timers,
     // and other members would suspect it.
     Ok(format!(

@@ -23,6 +23,7 @@ pub fn render(job: &Job) -> io::Result<String> {
     // the line.
     let data = text(&job.data)?.replace('%', "%%");
     let log = text(&job.log)?.replace('%', "%%");
+
     // Exit code 2 is a wrong setting or a key that a copy has taken over, so another start would fail too.
     // Other failures may pass, such as a listen address that the machine doesn't have yet.
     // After a leave the exit code is 0.

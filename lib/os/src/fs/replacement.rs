@@ -24,6 +24,7 @@ pub fn replace_keeping_access(path: &Path, bytes: &[u8]) -> io::Result<()> {
         Err(error) if error.kind() == ErrorKind::NotFound => None,
         opened => Some(opened?),
     };
+
     let mut name = path.file_name().unwrap_or_default().to_owned();
     name.push(format!(".{}.new", std::process::id()));
     let temporary = staging_path(&path, name);
@@ -40,6 +41,7 @@ pub fn replace_keeping_access(path: &Path, bytes: &[u8]) -> io::Result<()> {
         drop(file);
         move_over(&temporary, &path)
     };
+
     write().inspect_err(|_| _ = fs::remove_file(&temporary))?;
     if temporary.parent() == Some(dir) { sync_dir(dir) } else { Ok(()) }
 }

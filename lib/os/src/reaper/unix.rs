@@ -21,10 +21,12 @@ pub(super) async fn supervise(mut command: Command) -> io::Result<u8> {
             async move { while signals.recv().await.is_some() && sender.send(number).await.is_ok() {} },
         );
     }
+
     // The child gets its own process group; otherwise it would receive Ctrl-C twice, from the terminal and
     // from this process.
     let child = command.process_group(0).spawn()?;
     let child = Pid::from_child(&child);
+
     loop {
         tokio::select! {
             _ = child_exits.recv() => {}
