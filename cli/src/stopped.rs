@@ -129,24 +129,7 @@ pub(crate) fn with_start_hints(mut failure: Failure, members: &[Member], selecto
     };
 
     for member in if selected.is_empty() { &others } else { &selected } {
-        let Member { name, overlay, data, invalid, exclusion, .. } = member;
-        let former = if exclusion.is_some() { "former " } else { "" };
-        let who = match name {
-            Some(name) => format!("{name}, a {former}member of {overlay},"),
-            None => format!("a member of {overlay}"),
-        };
-        failure = failure.because(format!("{who} is stopped: {}", data.display()));
-        if let Some(exclusion) = exclusion {
-            failure = failure.because(exclusion.message.clone());
-            failure.tries.extend(exclusion.tries.last().cloned());
-        } else if let Some(invalid) = invalid {
-            failure = failure.because(format!("it cannot start: {}", invalid.message));
-            failure.because.extend(invalid.because.iter().cloned());
-            failure = failure.hint(format!("correct {}", quote(daemon::config::file_path(data, None))));
-        } else if let Some((why, hints)) = last_failure(data) {
-            failure = failure.because(why);
-            failure.tries.extend(hints);
-        }
+        failure = with_stopped_member(failure, member);
     }
 
     failure.tries.extend(selected.iter().map(|member| format!("chinwag up{}", flag(member))));
@@ -160,4 +143,28 @@ pub(crate) fn with_start_hints(mut failure: Failure, members: &[Member], selecto
         }
         _ => failure,
     }
+}
+
+/// Adds to `failure` that `member` is stopped, and what keeps it from starting.
+fn with_stopped_member(mut failure: Failure, member: &Member) -> Failure {
+    let Member { name, overlay, data, invalid, exclusion, .. } = member;
+    let former = if exclusion.is_some() { "former " } else { "" };
+    let who = match name {
+        Some(name) => format!("{name}, a {former}member of {overlay},"),
+        None => format!("a member of {overlay}"),
+    };
+    failure = failure.because(format!("{who} is stopped: {}", data.display()));
+
+    if let Some(exclusion) = exclusion {
+        failure = failure.because(exclusion.message.clone());
+        failure.tries.extend(exclusion.tries.last().cloned());
+    } else if let Some(invalid) = invalid {
+        failure = failure.because(format!("it cannot start: {}", invalid.message));
+        failure.because.extend(invalid.because.iter().cloned());
+        failure = failure.hint(format!("correct {}", quote(daemon::config::file_path(data, None))));
+    } else if let Some((why, hints)) = last_failure(data) {
+        failure = failure.because(why);
+        failure.tries.extend(hints);
+    }
+    failure
 }

@@ -222,19 +222,7 @@ impl DelArgs {
         undo_file: Option<&Path>,
     ) -> Result<(), Abort> {
         let out = &mut context.out;
-        let mut deleted: Vec<&str> = Vec::new();
-        let mut absent: Vec<&str> = Vec::new();
-        for result in &reply.results {
-            match result {
-                Outcome::Del { key, changed: true } => deleted.push(key),
-                // A pattern deletes every type of a key in conflict, also the types that it lacks. So only a
-                // named key counts as absent.
-                Outcome::Del { key, changed: false } if selection.is_named(key) => absent.push(key),
-                _ => {}
-            }
-        }
-        // A key in conflict has one result for each type.
-        deleted.dedup();
+        let (deleted, absent) = deleted_and_absent(reply, selection);
 
         let is_terminal = out.is_terminal();
         // The reply lacks the deleted values, so they are read from the undo file.
@@ -306,6 +294,25 @@ impl DelArgs {
         }
         Ok(())
     }
+}
+
+/// The keys that a reply reports as deleted, and the named keys that didn't exist.
+fn deleted_and_absent<'a>(reply: &'a WriteReply, selection: &Selection) -> (Vec<&'a str>, Vec<&'a str>) {
+    let mut deleted: Vec<&str> = Vec::new();
+    let mut absent: Vec<&str> = Vec::new();
+    for result in &reply.results {
+        match result {
+            Outcome::Del { key, changed: true } => deleted.push(key),
+            // A pattern deletes every type of a key in conflict, also the types that it lacks. So only a
+            // named key counts as absent.
+            Outcome::Del { key, changed: false } if selection.is_named(key) => absent.push(key),
+            _ => {}
+        }
+    }
+
+    // A key in conflict has one result for each type.
+    deleted.dedup();
+    (deleted, absent)
 }
 
 /// Combines the replies to two batches. The batch that the fewest members have decides the counts.

@@ -71,17 +71,7 @@ impl HistoryArgs {
         // The name of a key may look like a pattern, so the argument is tried as a key first.
         let is_pattern = self.field.field.is_empty() && looks_like_pattern(key);
         if self.clear {
-            let cleared = client.clear_past(key, &self.field.field).await?;
-            out.on_stored();
-            if is_pattern && cleared.values == 0 && client.past(key, &[]).await.is_err() {
-                return Err(Failure::new(Kind::BadRequest, "--clear needs one key, not a pattern").into());
-            }
-            if !out.json(&cleared)? {
-                let values = text::count(cleared.values, "earlier value");
-                out.done(&format!("erased {values} of {}", key_path(key, &self.field.field)))?;
-                out.note("Other members keep theirs, and so do snapshots and undo files.")?;
-            }
-            return Ok(Exit::Yes);
+            return self.clear_past(&client, out, key, is_pattern).await;
         }
 
         let past = match client.past(key, &self.field.field).await {
@@ -103,6 +93,27 @@ impl HistoryArgs {
         }
         if !past.recording {
             out.note("This daemon keeps no earlier values, because its setting `past` is off.")?;
+        }
+        Ok(Exit::Yes)
+    }
+
+    async fn clear_past(
+        &self,
+        client: &Client,
+        out: &mut Output,
+        key: &str,
+        is_pattern: bool,
+    ) -> Result<Exit, Abort> {
+        let cleared = client.clear_past(key, &self.field.field).await?;
+        out.on_stored();
+        if is_pattern && cleared.values == 0 && client.past(key, &[]).await.is_err() {
+            return Err(Failure::new(Kind::BadRequest, "--clear needs one key, not a pattern").into());
+        }
+
+        if !out.json(&cleared)? {
+            let values = text::count(cleared.values, "earlier value");
+            out.done(&format!("erased {values} of {}", key_path(key, &self.field.field)))?;
+            out.note("Other members keep theirs, and so do snapshots and undo files.")?;
         }
         Ok(Exit::Yes)
     }

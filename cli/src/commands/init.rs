@@ -4,7 +4,7 @@ use crate::context::Context;
 use crate::daemon::{self, DaemonArgs, SettingFlags};
 use crate::exit::Abort;
 use crate::{select, start};
-use chinwag_api::{Exit, InitRequest};
+use chinwag_api::{Exit, InitReply, InitRequest};
 use chinwag_base::OverlayName;
 use chinwag_base::key::printable;
 use std::path::PathBuf;
@@ -62,14 +62,7 @@ impl InitArgs {
 
         // The root code is printed before the start, which may fail.
         if !context.out.json(&reply)? {
-            let overlay = &reply.overlay.name;
-            let name = &reply.name;
-            context.out.done(&format!("overlay {overlay} created, {name} is its first member"))?;
-            context.out.note(
-                "Write down its root code, in case this machine is lost or stolen. It is not shown again:",
-            )?;
-            context.out.line(&format!("  {}", printable(&reply.root)))?;
-            super::join::print_unsent(context, &reply.unsent)?;
+            print_created(context, &reply)?;
         }
         saved.report(&mut context.out)?;
 
@@ -99,4 +92,16 @@ impl InitArgs {
         context.out.note(&format!("Next: {next}"))?;
         Ok(Exit::Yes)
     }
+}
+
+fn print_created(context: &mut Context, reply: &InitReply) -> Result<(), Abort> {
+    let overlay = &reply.overlay.name;
+    let name = &reply.name;
+    context.out.done(&format!("overlay {overlay} created, {name} is its first member"))?;
+    context
+        .out
+        .note("Write down its root code, in case this machine is lost or stolen. It is not shown again:")?;
+    context.out.line(&format!("  {}", printable(&reply.root)))?;
+    super::join::print_unsent(context, &reply.unsent)?;
+    Ok(())
 }

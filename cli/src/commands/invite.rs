@@ -2,7 +2,7 @@ use crate::context::Context;
 use crate::duration::invite_ttl;
 use crate::exit::Abort;
 use crate::render::output::{Output, Tone};
-use chinwag_api::{Exit, Failure, InviteRequest, Kind, human};
+use chinwag_api::{Exit, Failure, InviteReply, InviteRequest, Kind, human};
 use chinwag_base::Role;
 use chinwag_base::key::printable;
 use chinwag_base::limits::INVITE_USES_MAX;
@@ -74,22 +74,25 @@ impl InviteArgs {
         if self.qr {
             context.out.line(&render_qr_code(&reply.token, &context.out)?)?;
         }
-
-        if let Some(host) = &reply.host {
-            context.out.note(&format!("Works wherever {} leads to this machine.", printable(host)))?;
-        } else if reply.addresses.iter().all(|a| a.is_loopback()) {
-            context
-                .out
-                .note("This daemon listens on loopback only, so only this machine can use the invite.")?;
-        } else if !reply.addresses.iter().any(|a| a.is_public()) {
-            let admin = reply.open_admins.first().map_or("an admin with a public address", String::as_str);
-            context.out.note(&format!(
-                "Works on this network only. For elsewhere, run `chinwag invite` on {}.",
-                printable(admin)
-            ))?;
-        }
+        print_reach(context, &reply)?;
         Ok(Exit::Yes)
     }
+}
+
+/// Says from where the invite can be used, unless it works everywhere.
+fn print_reach(context: &mut Context, reply: &InviteReply) -> Result<(), Abort> {
+    if let Some(host) = &reply.host {
+        context.out.note(&format!("Works wherever {} leads to this machine.", printable(host)))?;
+    } else if reply.addresses.iter().all(|a| a.is_loopback()) {
+        context.out.note("This daemon listens on loopback only, so only this machine can use the invite.")?;
+    } else if !reply.addresses.iter().any(|a| a.is_public()) {
+        let admin = reply.open_admins.first().map_or("an admin with a public address", String::as_str);
+        context.out.note(&format!(
+            "Works on this network only. For elsewhere, run `chinwag invite` on {}.",
+            printable(admin)
+        ))?;
+    }
+    Ok(())
 }
 
 /// Renders the token as a black-on-white QR code, with two rows of the code in each line of text.

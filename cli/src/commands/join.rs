@@ -91,18 +91,7 @@ impl JoinArgs {
         if !context.out.json(&reply)? {
             context.out.done(&summary(&reply, was_member))?;
             namesakes::warn(&mut context.out, &client).await?;
-            print_unsent(context, &reply.unsent)?;
-            for (name, hash) in &reply.unsent_files {
-                let get = context.out.localize_hint(&format!("chinwag file get {hash}"));
-                context.out.note(&format!(
-                    "The overlay doesn't have the file {}. To read it here:\n  {get}",
-                    printable(name)
-                ))?;
-            }
-            if !reply.unsent_records.is_empty() {
-                let records = text::names(&reply.unsent_records);
-                context.out.note(&format!("These DHT records of this machine are left behind: {records}"))?;
-            }
+            print_left_behind(context, &reply)?;
         }
 
         if !is_ready {
@@ -114,6 +103,23 @@ impl JoinArgs {
         self.autostart.offer(context, &client).await?;
         Ok(Exit::Yes)
     }
+}
+
+/// Lists the keys, files and records of an earlier membership that the overlay lacks.
+fn print_left_behind(context: &mut Context, reply: &JoinReply) -> Result<(), Abort> {
+    print_unsent(context, &reply.unsent)?;
+    for (name, hash) in &reply.unsent_files {
+        let get = context.out.localize_hint(&format!("chinwag file get {hash}"));
+        context.out.note(&format!(
+            "The overlay doesn't have the file {}. To read it here:\n  {get}",
+            printable(name)
+        ))?;
+    }
+    if !reply.unsent_records.is_empty() {
+        let records = text::names(&reply.unsent_records);
+        context.out.note(&format!("These DHT records of this machine are left behind: {records}"))?;
+    }
+    Ok(())
 }
 
 /// Starts a daemon in the background, and joins with it.

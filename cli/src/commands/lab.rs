@@ -81,22 +81,7 @@ impl LabArgs {
     }
 
     async fn start(self, context: &mut Context) -> Result<Exit, Abort> {
-        if self.check && self.daemons < check::DAEMONS_MIN {
-            return Err(Failure::new(Kind::BadRequest, "--check needs three daemons or more")
-                .because("one member alone cannot declare another one down")
-                .hint("chinwag lab 3 --check")
-                .into());
-        }
-        if self.tour && self.daemons != tour::DAEMONS {
-            return Err(Failure::new(Kind::BadRequest, "the tour has exactly three daemons")
-                .hint("chinwag lab --tour")
-                .into());
-        }
-        if self.tour && context.out.is_json() {
-            return Err(Failure::new(Kind::BadRequest, "the tour prints only text")
-                .hint("chinwag lab --check --json")
-                .into());
-        }
+        self.check_flags(context)?;
 
         let mut stop = StopSignals::new()?;
         // Daemons that no person will use get a private runtime directory, so they don't affect the names or
@@ -126,6 +111,23 @@ impl LabArgs {
             Err(Abort::Failure(failure)) => Err(lab.with_log(failure).into()),
             other => other,
         }
+    }
+
+    fn check_flags(&self, context: &Context) -> Result<(), Failure> {
+        if self.check && self.daemons < check::DAEMONS_MIN {
+            return Err(Failure::new(Kind::BadRequest, "--check needs three daemons or more")
+                .because("one member alone cannot declare another one down")
+                .hint("chinwag lab 3 --check"));
+        }
+        if self.tour && self.daemons != tour::DAEMONS {
+            return Err(Failure::new(Kind::BadRequest, "the tour has exactly three daemons")
+                .hint("chinwag lab --tour"));
+        }
+        if self.tour && context.out.is_json() {
+            return Err(Failure::new(Kind::BadRequest, "the tour prints only text")
+                .hint("chinwag lab --check --json"));
+        }
+        Ok(())
     }
 
     async fn run_lab(&self, lab: &mut Lab, context: &mut Context) -> Result<Exit, Abort> {

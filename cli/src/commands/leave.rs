@@ -35,27 +35,10 @@ pub(crate) struct LeaveArgs {
 impl LeaveArgs {
     pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
         let client = context.client()?;
-        let Status { data, role, id, overlay, .. } = client.status().await?;
-        let PendingHandoff { is_last_admin, is_only_member, .. } = client.pending_handoff().await?;
-
-        let may_ask = !self.force && context.is_interactive();
-        if is_only_member && overlay.is_some() && may_ask {
-            context.out.message(
-                "! This is the only member, so the overlay ends. A directory left-… will hold the only copy.",
-            )?;
-            if !context.confirm("Leave?")? {
-                return Ok(Exit::No);
-            }
-        }
-
-        if is_last_admin {
-            context.out.message(
-                &format!("! This is the last admin. After it has left, only the root code can make another member an admin.\n  \
-                 On that member: chinwag evict {id} --root"),
-            )?;
-            if may_ask && !context.confirm("Leave?")? {
-                return Ok(Exit::No);
-            }
+        let status = client.status().await?;
+        let handoff = client.pending_handoff().await?;
+        if !self.confirm(context, &status, &handoff)? {
+            return Ok(Exit::No);
         }
 
         let bar = progress::spinner_with_message(context);
@@ -75,17 +58,48 @@ impl LeaveArgs {
         }
 
         if !context.out.json(&reply)? {
-            report(context, &reply, is_only_member)?;
+            report(context, &reply, handoff.is_only_member)?;
         }
-        if role == Some(Role::Admin) && !is_only_member {
+        if status.role == Some(Role::Admin) && !handoff.is_only_member {
+            let id = status.id;
             context.out.note(&format!(
                 "! A copy of this admin's key, as in a backup, can invite and evict until the key is evicted.\n  \
                  On a higher admin, or with --root: chinwag evict {id}"
             ))?;
         }
 
-        autostart::remove_after_leave(context, &data)?;
+        autostart::remove_after_leave(context, &status.data)?;
         Ok(Exit::Yes)
+    }
+
+    /// Warns of a leave that the overlay may not survive. Returns whether the leave goes ahead.
+    fn confirm(
+        &self,
+        context: &mut Context,
+        status: &Status,
+        handoff: &PendingHandoff,
+    ) -> Result<bool, Abort> {
+        let may_ask = !self.force && context.is_interactive();
+        if handoff.is_only_member && status.overlay.is_some() && may_ask {
+            context.out.message(
+                "! This is the only member, so the overlay ends. A directory left-… will hold the only copy.",
+            )?;
+            if !context.confirm("Leave?")? {
+                return Ok(false);
+            }
+        }
+
+        if handoff.is_last_admin {
+            let id = status.id;
+            context.out.message(
+                &format!("! This is the last admin. After it has left, only the root code can make another member an admin.\n  \
+                 On that member: chinwag evict {id} --root"),
+            )?;
+            if may_ask && !context.confirm("Leave?")? {
+                return Ok(false);
+            }
+        }
+        Ok(true)
     }
 }
 

@@ -38,33 +38,9 @@ impl RestartArgs {
 
         let before = client.status().await?;
         let (reply, status) = match Service::of_process(&before.data, before.pid) {
-            // A service manager restarts its own daemon. But it stops the old process without asking whether
-            // the new one would start, so that is checked first.
             Some(service) => {
-                service.check()?;
-                // A daemon that can't answer this may need the restart most.
-                match client.stop(StopRequest { restart: true, dry_run: true }).await {
-                    Err(why) if !matches!(why.exit(), Exit::Unreachable | Exit::Timeout) => {
-                        return Err(why.into());
-                    }
-                    _ => {}
-                }
-                let entry = match service.start(&context.runtime, Some(before.pid)).await {
-                    Ok(entry) => entry,
-                    Err(why) => {
-                        // The error must say so if no daemon is left running. After a timeout it may still be
-                        // starting.
-                        let is_gone = matches!(select::find_at(&before.data, &context.runtime), Ok(None));
-                        return Err(Abort::Failure(match is_gone && why.kind != Kind::Timeout {
-                            true => not_started_again(context, &before, &why),
-                            false => why,
-                        }));
-                    }
-                };
-                (
-                    StopReply { name: before.name.clone(), pid: before.pid },
-                    Client::new(entry.socket).status().await?,
-                )
+                let status = restart_by_manager(context, &client, &service, &before).await?;
+                (StopReply { name: before.name.clone(), pid: before.pid }, status)
             }
             None => {
                 // If the new start fails, its reason is in the log after this point.
@@ -87,6 +63,36 @@ impl RestartArgs {
         };
         context.out.done(&format!("{} has restarted after {took}{release}", printable(&status.name)))?;
         Ok(Exit::Yes)
+    }
+}
+
+/// Has a service manager restart its own daemon, and returns the status of the new process.
+async fn restart_by_manager(
+    context: &Context,
+    client: &Client,
+    service: &Service,
+    before: &Status,
+) -> Result<Status, Failure> {
+    // The manager stops the old process without asking whether the new one would start, so that is checked
+    // first.
+    service.check()?;
+    // A daemon that can't answer this may need the restart most.
+    if let Err(why) = client.stop(StopRequest { restart: true, dry_run: true }).await
+        && !matches!(why.exit(), Exit::Unreachable | Exit::Timeout)
+    {
+        return Err(why);
+    }
+
+    match service.start(&context.runtime, Some(before.pid)).await {
+        Ok(entry) => Client::new(entry.socket).status().await,
+        Err(why) => {
+            // The error must say so if no daemon is left running. After a timeout it may still be starting.
+            let is_gone = matches!(select::find_at(&before.data, &context.runtime), Ok(None));
+            Err(match is_gone && why.kind != Kind::Timeout {
+                true => not_started_again(context, before, &why),
+                false => why,
+            })
+        }
     }
 }
 

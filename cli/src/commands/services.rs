@@ -166,29 +166,8 @@ fn endpoint(instance: &Instance) -> String {
 
 impl AddArgs {
     async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
-        let interval_ms = duration::to_ms(self.every);
-        let probe = |check: String| match check.as_str() {
-            "tcp" => Probe::Tcp { address: String::new(), interval_ms, timeout_ms: None },
-            _ => Probe::Http {
-                url: check,
-                method: None,
-                headers: BTreeMap::new(),
-                body: String::new(),
-                interval_ms,
-                timeout_ms: None,
-            },
-        };
-        let id = self.id.unwrap_or_else(|| self.service.clone());
-        let registration = Registration {
-            name: self.service,
-            port: self.port,
-            address: self.address,
-            tags: self.tags,
-            meta: self.meta.into_iter().collect(),
-            checks: self.checks.into_iter().map(probe).map(CheckDefinition::new).collect(),
-            ..Registration::default()
-        };
-
+        let id = self.id.clone().unwrap_or_else(|| self.service.clone());
+        let registration = self.into_registration();
         let instance = context.client()?.register_service(&id, &registration).await?;
         context.out.on_stored();
         if !context.out.json(&instance)? {
@@ -203,9 +182,9 @@ impl AddArgs {
             context.out.line(&printable(&line))?;
         }
 
-        let at = SocketAddr::new(instance.address, self.port);
+        let at = SocketAddr::new(instance.address, registration.port);
         if !registration.checks.is_empty()
-            && self.port != 0
+            && registration.port != 0
             && instance.status == HealthStatus::Passing
             && !matches!(tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect(at)).await, Ok(Ok(_)))
         {
@@ -214,6 +193,31 @@ impl AddArgs {
             context.out.note(&format!("{sign} the check passes, but nothing listens at {at}; {cure}"))?;
         }
         Ok(Exit::Yes)
+    }
+
+    fn into_registration(self) -> Registration {
+        let interval_ms = duration::to_ms(self.every);
+        let probe = |check: String| match check.as_str() {
+            "tcp" => Probe::Tcp { address: String::new(), interval_ms, timeout_ms: None },
+            _ => Probe::Http {
+                url: check,
+                method: None,
+                headers: BTreeMap::new(),
+                body: String::new(),
+                interval_ms,
+                timeout_ms: None,
+            },
+        };
+
+        Registration {
+            name: self.service,
+            port: self.port,
+            address: self.address,
+            tags: self.tags,
+            meta: self.meta.into_iter().collect(),
+            checks: self.checks.into_iter().map(probe).map(CheckDefinition::new).collect(),
+            ..Registration::default()
+        }
     }
 }
 

@@ -9,7 +9,7 @@ use super::step::{self, Observer, check_failure};
 use super::{Lab, STEP_TIMEOUT};
 use crate::context::Context;
 use crate::exit::Abort;
-use crate::render::output::Tone;
+use crate::render::output::{Output, Tone};
 use crate::render::text;
 use chinwag_api::{
     CellQuery, Client, Content, Count, DhtOp, DhtWrite, Exit, Failure, Kind, MemberState, Outcome, Schema,
@@ -43,6 +43,27 @@ struct StepResult {
     over_budget: bool,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     because: Vec<String>,
+}
+
+impl StepResult {
+    fn print(&self, out: &mut Output) -> std::io::Result<()> {
+        let StepResult { ok, what, after_ms, budget_ms, over_budget, because, .. } = self;
+        let mark = match (ok, over_budget) {
+            (false, _) => out.paint(Tone::Bad, "✗"),
+            (true, true) => out.paint(Tone::Warning, "!"),
+            (true, false) => out.paint(Tone::Good, "✓"),
+        };
+        let budget = match budget_ms.map(human::duration_ms) {
+            None => String::new(),
+            Some(budget) if *over_budget => {
+                out.paint(Tone::Warning, &format!("  OVER ITS BUDGET of {budget}"))
+            }
+            Some(budget) => format!("  (budget {budget})"),
+        };
+
+        out.line(&format!("{mark} {what:<58} {:>8}{budget}", human::duration_ms(*after_ms)))?;
+        because.iter().try_for_each(|why| out.line(&format!("    {}", printable(why))))
+    }
 }
 
 /// The output of `lab --check --json`.
@@ -158,40 +179,21 @@ impl Check<'_> {
         budget: Option<Duration>,
         because: Option<Vec<String>>,
     ) -> Result<(), Abort> {
-        let out = &mut self.context.out;
         let ms = |d: Duration| (d.as_secs_f64() * 1e6).round() / 1e3;
-        let ok = because.is_none();
-        let over_budget = budget.is_some_and(|budget| took > budget);
-        let after_ms = ms(took);
-        let budget_ms = budget.map(ms);
-        let because = because.unwrap_or_default();
-
-        if !out.is_json() {
-            let mark = match (ok, over_budget) {
-                (false, _) => out.paint(Tone::Bad, "✗"),
-                (true, true) => out.paint(Tone::Warning, "!"),
-                (true, false) => out.paint(Tone::Good, "✓"),
-            };
-            let budget =
-                budget_ms.map(human::duration_ms).map_or_else(String::new, |budget| match over_budget {
-                    true => out.paint(Tone::Warning, &format!("  OVER ITS BUDGET of {budget}")),
-                    false => format!("  (budget {budget})"),
-                });
-            out.line(&format!("{mark} {what:<58} {:>8}{budget}", human::duration_ms(after_ms)))?;
-            for why in &because {
-                out.line(&format!("    {}", printable(why)))?;
-            }
-        }
-
-        self.results.push(StepResult {
+        let result = StepResult {
             step: self.step,
-            ok,
+            ok: because.is_none(),
             what,
-            after_ms,
-            budget_ms,
-            over_budget,
-            because,
-        });
+            after_ms: ms(took),
+            budget_ms: budget.map(ms),
+            over_budget: budget.is_some_and(|budget| took > budget),
+            because: because.unwrap_or_default(),
+        };
+
+        if !self.context.out.is_json() {
+            result.print(&mut self.context.out)?;
+        }
+        self.results.push(result);
         Ok(())
     }
 

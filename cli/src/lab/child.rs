@@ -12,7 +12,7 @@ use std::collections::VecDeque;
 use std::process::{ExitStatus, Stdio};
 use std::time::{Duration, Instant};
 use tokio::io::{AsyncBufReadExt as _, BufReader};
-use tokio::process::{ChildStdin, Command};
+use tokio::process::{ChildStderr, ChildStdin, Command};
 use tokio::sync::mpsc;
 
 /// The timeout for a daemon's exit, after which it is killed.
@@ -92,15 +92,7 @@ impl Child {
 
         let mut process = command.spawn().map_err(failed)?;
         if let Some(stderr) = process.stderr.take() {
-            let source = name.to_owned();
-            tokio::spawn(async move {
-                let mut lines = BufReader::new(stderr).lines();
-                while let Ok(Some(text)) = lines.next_line().await {
-                    if log.send(Line { source: source.clone(), text }).await.is_err() {
-                        break;
-                    }
-                }
-            });
+            tokio::spawn(forward_log(stderr, name.to_owned(), log));
         }
 
         let pid = process.id().unwrap_or(0);
@@ -308,6 +300,16 @@ impl Child {
         if self.is_running() {
             self.signal(Signal::Kill);
             self.ended = self.process.wait().await.ok();
+        }
+    }
+}
+
+/// Passes each line that a daemon logs to the lab, until one of them ends.
+async fn forward_log(stderr: ChildStderr, source: String, log: mpsc::Sender<Line>) {
+    let mut lines = BufReader::new(stderr).lines();
+    while let Ok(Some(text)) = lines.next_line().await {
+        if log.send(Line { source: source.clone(), text }).await.is_err() {
+            break;
         }
     }
 }

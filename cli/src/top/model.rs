@@ -317,16 +317,7 @@ impl Model {
         }
 
         if self.is_typing {
-            match key.code {
-                KeyCode::Char(letter) => self.filter.push(letter),
-                KeyCode::Backspace => drop(self.filter.pop()),
-                KeyCode::Enter => self.is_typing = false,
-                KeyCode::Esc => {
-                    self.is_typing = false;
-                    self.filter = String::new();
-                }
-                _ => {}
-            }
+            self.edit_filter(key);
             return Action::Draw;
         }
 
@@ -348,6 +339,19 @@ impl Model {
             _ => {}
         }
         Action::Draw
+    }
+
+    fn edit_filter(&mut self, key: KeyEvent) {
+        match key.code {
+            KeyCode::Char(letter) => self.filter.push(letter),
+            KeyCode::Backspace => drop(self.filter.pop()),
+            KeyCode::Enter => self.is_typing = false,
+            KeyCode::Esc => {
+                self.is_typing = false;
+                self.filter = String::new();
+            }
+            _ => {}
+        }
     }
 
     fn open(&mut self, screen: Screen) -> Action {

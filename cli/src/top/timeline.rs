@@ -68,6 +68,10 @@ impl Timeline {
             }
         }
 
+        self.drop_old_seconds();
+    }
+
+    fn drop_old_seconds(&mut self) {
         // A restarted daemon has no per-second samples from before its start.
         // Drop those blanks, so that `minutes` is used.
         let seconds = self.seconds.others.0.len();

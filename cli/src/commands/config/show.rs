@@ -3,7 +3,7 @@ use crate::context::Context;
 use crate::daemon::config;
 use crate::exit::Abort;
 use crate::render::text::Align;
-use chinwag_api::{Exit, Setting, SettingSource};
+use chinwag_api::{Exit, Setting, SettingSource, Settings};
 use chinwag_base::key::printable;
 use chinwag_os::autostart::Autostart;
 use clap::builder::PossibleValuesParser;
@@ -31,17 +31,7 @@ impl ShowArgs {
         if let (Some(_), [setting]) = (&self.setting, &listing.settings[..]) {
             context.out.line(&printable(&setting.value))?;
         } else {
-            let has_autostart = matches!(Autostart::of(target.data).read(), Ok(Some(_)));
-            let row = |s: &Setting| {
-                vec![printable(&s.name).into(), source(s, has_autostart).into(), shown(&s.value)]
-            };
-            let rows: Vec<Vec<String>> = listing.settings.iter().map(row).collect();
-            let columns = ["SETTING", "SOURCE", "VALUE"].map(|name| (name, Align::Left));
-            context.out.table(&columns, &rows, |_| None)?;
-            if let Some(file) = &listing.file {
-                let stopped = if target.daemon.is_none() { "; the daemon is not running" } else { "" };
-                context.out.note(&format!("The file is {}{stopped}.", printable(&file.to_string_lossy())))?;
-            }
+            print_table(context, &listing, target)?;
         }
 
         for Setting { name, after_restart, .. } in &listing.settings {
@@ -61,6 +51,20 @@ impl ShowArgs {
         }
         Ok(Exit::Yes)
     }
+}
+
+fn print_table(context: &mut Context, listing: &Settings, target: Target<'_>) -> Result<(), Abort> {
+    let has_autostart = matches!(Autostart::of(target.data).read(), Ok(Some(_)));
+    let row = |s: &Setting| vec![printable(&s.name).into(), source(s, has_autostart).into(), shown(&s.value)];
+    let rows: Vec<Vec<String>> = listing.settings.iter().map(row).collect();
+    let columns = ["SETTING", "SOURCE", "VALUE"].map(|name| (name, Align::Left));
+    context.out.table(&columns, &rows, |_| None)?;
+
+    if let Some(file) = &listing.file {
+        let stopped = if target.daemon.is_none() { "; the daemon is not running" } else { "" };
+        context.out.note(&format!("The file is {}{stopped}.", printable(&file.to_string_lossy())))?;
+    }
+    Ok(())
 }
 
 /// The source of a setting. An autostart entry sets one variable, which its user has never typed.

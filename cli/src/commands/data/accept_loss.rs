@@ -1,5 +1,6 @@
 use crate::context::Context;
 use crate::exit::Abort;
+use crate::render::output::Output;
 use crate::render::text;
 use chinwag_api::{AcceptLossQuery, Exit, LossAccepted, Unsent};
 use chinwag_base::key::printable;
@@ -72,6 +73,20 @@ fn print_keys(context: &mut Context, reply: &LossAccepted) -> Result<(), Abort> 
         out.note(&format!("{advice}:\n  {}", out.localize_hint(&printable(&command))))?;
     }
 
+    print_unnamed_files(out, reply)?;
+
+    let snapshots = out.localize_hint("chinwag data snapshots");
+    match &reply.snapshot {
+        Some(name) => {
+            out.note(&format!("The newest snapshot is {name}. If keys are missing: {snapshots}"))?
+        }
+        None => out.note("This member has no snapshot.")?,
+    }
+    Ok(())
+}
+
+/// Explains how to get back each file that has lost its name.
+fn print_unnamed_files(out: &mut Output, reply: &LossAccepted) -> Result<(), Abort> {
     for file in &reply.files {
         let name = printable(&file.name);
         let (kind, form) = if file.folder { ("folder", ", unpack it with tar") } else { ("file", "") };
@@ -80,14 +95,6 @@ fn print_keys(context: &mut Context, reply: &LossAccepted) -> Result<(), Abort> 
             "The {kind} {name} has lost its name. Unless you have put a newer one, get it by its hash{form}, \
              and put it again with --as {name}:\n  {get}"
         ))?;
-    }
-
-    let snapshots = out.localize_hint("chinwag data snapshots");
-    match &reply.snapshot {
-        Some(name) => {
-            out.note(&format!("The newest snapshot is {name}. If keys are missing: {snapshots}"))?
-        }
-        None => out.note("This member has no snapshot.")?,
     }
     Ok(())
 }

@@ -3,6 +3,7 @@ use crate::context::Context;
 use crate::duration::to_ms;
 use crate::exit::Abort;
 use crate::input;
+use crate::render::output::Output;
 use crate::render::text;
 use crate::render::value::summary;
 use chinwag_api::{Client, Existing, Exit, Failure, ImportQuery, Imported, KeyList, Kind, SkipReason};
@@ -125,15 +126,7 @@ pub(super) async fn report(
 ) -> Result<Exit, Abort> {
     let out = &mut context.out;
     if !out.json(done)? {
-        for change in &done.changes {
-            let present = change.present.as_ref().map_or_else(|| "deleted".to_owned(), summary);
-            out.line(&format!("{}: {present} → {}", printable(&change.key), summary(&change.wanted)))?;
-        }
-        let unlisted = done.imported.saturating_sub(done.changes.len() as u64);
-        if done.replication.is_none() && unlisted > 0 {
-            out.line(&format!("and {} more", text::thousands(unlisted)))?;
-        }
-
+        print_changes(out, done)?;
         let mut line = format_counts(done);
         if let Some(reply) =
             done.replication.as_ref().filter(|_| done.imported > 0 && done.snapshot.is_none())
@@ -158,6 +151,18 @@ pub(super) async fn report(
 
     done.replication.iter().try_for_each(|reply| wait.check_met(reply))?;
     Ok(if done.is_complete() { Exit::Yes } else { Exit::No })
+}
+
+fn print_changes(out: &mut Output, done: &Imported) -> Result<(), Abort> {
+    for change in &done.changes {
+        let present = change.present.as_ref().map_or_else(|| "deleted".to_owned(), summary);
+        out.line(&format!("{}: {present} → {}", printable(&change.key), summary(&change.wanted)))?;
+    }
+    let unlisted = done.imported.saturating_sub(done.changes.len() as u64);
+    if done.replication.is_none() && unlisted > 0 {
+        out.line(&format!("and {} more", text::thousands(unlisted)))?;
+    }
+    Ok(())
 }
 
 /// Formats `3 keys imported (1 overwritten) · 2 unchanged · 1 value expired`.

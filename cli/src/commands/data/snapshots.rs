@@ -6,9 +6,10 @@ use crate::exit::Abort;
 use crate::render::text::{self, Align};
 use crate::render::time;
 use chinwag_api::status::{AWAITED_PROBLEM, INCOMPLETE_PROBLEM, Status};
-use chinwag_api::{Exit, Failure, Kind, Schema, human};
+use chinwag_api::{Exit, Failure, Kind, Problem, Schema, human};
 use chinwag_base::key::printable;
 use serde::Serialize;
+use std::path::Path;
 
 /// List snapshots and recent deletes, or take a snapshot
 ///
@@ -70,52 +71,54 @@ impl SnapshotsArgs {
             return Ok(Exit::Yes);
         }
 
-        // The deletes are notes, so that standard output has only the table of snapshots.
-        if listing.deletes.is_empty() {
-            context.out.note("no deletes are saved on this machine")?;
-        } else {
-            context.out.note("deletes on this machine, newest first:")?;
-        }
-        for delete in &listing.deletes {
-            let at = delete.at_unix_ms.map_or_else(|| text::UNKNOWN.to_owned(), time::timestamp);
-            context.out.note(&format!("  {at}  {}\n    undo: {}", format_keys(delete), delete.undo))?;
-        }
-        if older_deletes > 0 {
-            let older = text::count(older_deletes as u64, "older delete");
-            let files = data.join(format!("{DELETE_PREFIX}*.jsonl"));
-            context.out.note(&format!("  {older}: see the files {}", files.display()))?;
-        }
-        // Undo files are not replicated, so a delete that is missing here may be listed elsewhere.
-        context.out.note("the undo of a delete is on the machine that made it")?;
-        if !listing.deletes.is_empty() {
-            context.out.note("")?;
-        }
+        print_deletes(context, &listing, &data)?;
 
         if rows.is_empty() {
             let take = context.out.localize_hint("chinwag data snapshots --take");
             context.out.note(&format!("no snapshots yet: {FIRST_SNAPSHOT}\nto take one now: {take}"))?;
         } else {
-            context.out.table(
-                &[("NAME", Align::Left), ("TAKEN", Align::Left), ("SIZE", Align::Right)],
-                &rows,
-                |_| None,
-            )?;
-            if problems.iter().any(|it| [INCOMPLETE_PROBLEM, AWAITED_PROBLEM].contains(&it.kind.as_str())) {
-                let status = context.out.localize_hint("chinwag status");
-                context.out.note(&format!("don't restore yet; lost keys may still return: {status}"))?;
-                return Ok(Exit::Yes);
-            }
-            if snapshots::has_salvaged_keys(&data) {
-                let accept = context.out.localize_hint("chinwag data accept-loss");
-                context
-                    .out
-                    .note(&format!("first import or delete the export of the damaged store: {accept}"))?;
-                return Ok(Exit::Yes);
-            }
-            let restore = context.out.localize_hint("chinwag data restore --existing skip NAME PATTERN");
-            context.out.note(&format!("to bring back deleted keys: {restore}"))?;
+            let columns = [("NAME", Align::Left), ("TAKEN", Align::Left), ("SIZE", Align::Right)];
+            context.out.table(&columns, &rows, |_| None)?;
+            let (advice, command) = next_step(&problems, &data);
+            context.out.note(&format!("{advice}: {}", context.out.localize_hint(command)))?;
         }
         Ok(Exit::Yes)
+    }
+}
+
+/// Prints the deletes as notes, so that standard output has only the table of snapshots.
+fn print_deletes(context: &mut Context, listing: &Snapshots, data: &Path) -> Result<(), Abort> {
+    if listing.deletes.is_empty() {
+        context.out.note("no deletes are saved on this machine")?;
+    } else {
+        context.out.note("deletes on this machine, newest first:")?;
+    }
+    for delete in &listing.deletes {
+        let at = delete.at_unix_ms.map_or_else(|| text::UNKNOWN.to_owned(), time::timestamp);
+        context.out.note(&format!("  {at}  {}\n    undo: {}", format_keys(delete), delete.undo))?;
+    }
+    if listing.older_deletes > 0 {
+        let older = text::count(listing.older_deletes as u64, "older delete");
+        let files = data.join(format!("{DELETE_PREFIX}*.jsonl"));
+        context.out.note(&format!("  {older}: see the files {}", files.display()))?;
+    }
+
+    // Undo files are not replicated, so a delete that is missing here may be listed elsewhere.
+    context.out.note("the undo of a delete is on the machine that made it")?;
+    if !listing.deletes.is_empty() {
+        context.out.note("")?;
+    }
+    Ok(())
+}
+
+/// The advice for a member that has snapshots, and the command that follows it.
+fn next_step(problems: &[Problem], data: &Path) -> (&'static str, &'static str) {
+    if problems.iter().any(|it| [INCOMPLETE_PROBLEM, AWAITED_PROBLEM].contains(&it.kind.as_str())) {
+        ("don't restore yet; lost keys may still return", "chinwag status")
+    } else if snapshots::has_salvaged_keys(data) {
+        ("first import or delete the export of the damaged store", "chinwag data accept-loss")
+    } else {
+        ("to bring back deleted keys", "chinwag data restore --existing skip NAME PATTERN")
     }
 }
 

@@ -140,15 +140,7 @@ pub(super) fn draw(canvas: &mut Canvas<'_>, model: &Model, first: usize, last: u
     }
 
     if !healthy.is_empty() && from + shown >= all && shown > 0 {
-        let recorded: Vec<Option<usize>> = healthy.iter().map(|row| row.recorded).collect();
-        canvas.put(0, y, columns.name, count(healthy.len() as u64, "other"));
-        let strips =
-            [(columns.long_strip_x(), long, columns.long), (columns.short_strip_x(), minute, columns.short)];
-        for (x, scale, width) in strips.into_iter().filter(|(_, _, width)| *width > 0) {
-            let strip = canvas.palette.strip(scale.samples(model, &recorded));
-            canvas.put(x, y, width, strip);
-        }
-        canvas.put(columns.state_x(), y, columns.state, Span::styled("in sync", FAINT));
+        draw_healthy_row(canvas, y, model, &columns, &healthy, [long, minute]);
         y += 1;
     }
 
@@ -157,6 +149,26 @@ pub(super) fn draw(canvas: &mut Canvas<'_>, model: &Model, first: usize, last: u
         lists::draw(canvas, model, y + 2, last);
     }
     long.step
+}
+
+/// Draws the one row that stands for all members that were in sync throughout.
+fn draw_healthy_row(
+    canvas: &mut Canvas<'_>,
+    y: usize,
+    model: &Model,
+    columns: &Columns,
+    healthy: &[Row<'_>],
+    [long, minute]: [TimeScale; 2],
+) {
+    let recorded: Vec<Option<usize>> = healthy.iter().map(|row| row.recorded).collect();
+    canvas.put(0, y, columns.name, count(healthy.len() as u64, "other"));
+    let strips =
+        [(columns.long_strip_x(), long, columns.long), (columns.short_strip_x(), minute, columns.short)];
+    for (x, scale, width) in strips.into_iter().filter(|(_, _, width)| *width > 0) {
+        let strip = canvas.palette.strip(scale.samples(model, &recorded));
+        canvas.put(x, y, width, strip);
+    }
+    canvas.put(columns.state_x(), y, columns.state, Span::styled("in sync", FAINT));
 }
 
 fn draw_table_heading(
