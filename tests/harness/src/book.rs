@@ -36,9 +36,11 @@ pub fn run_page(path: &Path, mut runner: Runner) {
             }
         }
     }
+
     for watcher in runner.finish() {
         failed += &format!("{}: a watcher's output doesn't match:\n{watcher}\n", path.display());
     }
+
     if is_blessing() && !mismatches.is_empty() {
         let mut lines: Vec<String> = page.text.lines().map(str::to_owned).collect();
         for mismatch in mismatches.into_iter().rev() {

@@ -354,6 +354,7 @@ pub async fn wait_converged(daemons: &[&Daemon]) -> String {
             digests.push(status.digest.to_string());
             ids.push(status.id);
         }
+
         // A member stores a new peer a moment after it has met it. A test that killed it earlier would find
         // it alone at its next start.
         for (daemon, own) in daemons.iter().zip(&ids) {
@@ -361,6 +362,7 @@ pub async fn wait_converged(daemons: &[&Daemon]) -> String {
             let has_all = ids.iter().all(|id| id == own || stored.contains(id));
             ensure(has_all, || format!("{} has stored only {stored:?}", daemon.name))?;
         }
+
         ensure(digests.iter().all(|digest| *digest == digests[0]), || format!("{digests:?}"))?;
         Ok(digests.swap_remove(0))
     })

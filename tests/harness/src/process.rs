@@ -82,6 +82,7 @@ fn a_child_does_not_depend_on_how_the_tests_were_started() {
         assert!(String::from_utf8_lossy(&output.stdout).contains("ok. 1 passed"), "{output:?}");
         return;
     }
+
     SigSet::all().thread_block().unwrap();
     let stdout = |mut command: Command| String::from_utf8(command.output().unwrap().stdout).unwrap();
     let mut cat = command("cat");

@@ -179,6 +179,7 @@ impl Runner {
                 }
                 break None;
             }
+
             let ended = command.child.try_wait().unwrap().is_some();
             let output = self.normalize_output(&step.machine, command.output.lock().unwrap().clone());
             if matches_prefix(&step.output, &output) {
@@ -189,6 +190,7 @@ impl Runner {
             }
             std::thread::sleep(RETRY_INTERVAL);
         };
+
         if *mode == Mode::Background {
             command.expected.clear();
         }
@@ -211,6 +213,7 @@ impl Runner {
     fn start(&mut self, machine: &str, input: &str, expected: &[String]) -> Process {
         // The README uses `cargo run`, but the program is already built.
         let input = self.with_secrets(input).replace("cargo run --release -- ", "chinwag ");
+
         let (reader, writer) = std::io::pipe().unwrap();
         let prefix = self.machine(machine).command_prefix.clone();
         let words: Vec<&str> =
@@ -222,6 +225,7 @@ impl Runner {
         let child = command.spawn().unwrap();
         // Closes the runner's copies of the pipe's write end, so that the reading thread gets EOF.
         drop(command);
+
         let output = Arc::new(Mutex::new(Vec::new()));
         let sink = output.clone();
         let reader = std::thread::spawn(move || {
@@ -229,6 +233,7 @@ impl Runner {
                 sink.lock().unwrap().push(line);
             }
         });
+
         let machine = machine.to_owned();
         let expected = expected.to_vec();
         Process { machine, child, output, reader: Some(reader), expected, input }
