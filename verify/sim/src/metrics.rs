@@ -170,6 +170,7 @@ impl Metrics {
             metrics.false_deaths = deaths.excused_false_deaths() + deaths.unexcused_false_deaths();
             metrics.false_suspicions = deaths.false_suspicions();
         }
+
         let host_seconds = f64::from(hosts) * lasted.as_secs_f64();
         metrics.bytes_per_host_second.push((traffic.bytes as f64 / host_seconds.max(0.001)) as u64);
         metrics

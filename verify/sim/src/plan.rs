@@ -484,6 +484,7 @@ impl Plan {
             (!(0.0..=0.95).contains(&share))
                 .then(|| format!("{name} is {share}; expected a fraction from 0 to 0.95"))
         };
+
         if !(1..=HOSTS_MAX).contains(&self.hosts) {
             return Some(format!("{} hosts; from 1 to {HOSTS_MAX} can be simulated", self.hosts));
         }
@@ -498,6 +499,7 @@ impl Plan {
         if self.network.bytes_per_second == Some(0) {
             return Some("a link of 0 bytes a second carries nothing; cut it instead".to_owned());
         }
+
         let shares = [
             ("loss", self.network.loss),
             ("duplicates", self.network.duplicates),
@@ -506,6 +508,7 @@ impl Plan {
         if let Some(why) = shares.into_iter().find_map(|(name, value)| share(name, value)) {
             return Some(why);
         }
+
         self.steps.iter().find_map(|step| {
             let unknown = step.action.hosts().into_iter().find(|host| host.0 >= self.hosts);
             match (&step.action, unknown) {

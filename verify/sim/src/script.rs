@@ -129,6 +129,7 @@ impl Player {
             self.world = Some(self.overlay(rest)?);
             return Ok(String::new());
         }
+
         let world = self.world.as_mut().ok_or("there is no overlay yet")?;
         match (*name, rest) {
             ("run", [time, more @ ..]) => {
@@ -214,6 +215,7 @@ impl Player {
             files: None,
             steps: Vec::new(),
         };
+
         for setting in settings {
             match setting.split_once('=') {
                 Some(("seed", seed)) => plan.seed = number(seed)?,
@@ -234,6 +236,7 @@ impl Player {
         if let Some(why) = plan.validation_error() {
             return Err(why);
         }
+
         let trace = self.trace.clone();
         let world = World::new(plan).with_tracer(Box::new(move |at, line, text| {
             trace.borrow_mut().push((at, line, text.to_owned()))

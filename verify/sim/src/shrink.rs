@@ -32,6 +32,7 @@ fn smallest_failing_plan(plan: &Plan, fails: &mut dyn FnMut(&Plan) -> bool) -> P
         }
         better
     };
+
     let mut piece = best.steps.len().div_ceil(2).max(1);
     loop {
         let mut at = 0;
@@ -47,6 +48,7 @@ fn smallest_failing_plan(plan: &Plan, fails: &mut dyn FnMut(&Plan) -> bool) -> P
         }
         piece = piece.div_ceil(2);
     }
+
     while best.hosts > 1 {
         let mut candidate = best.clone();
         candidate.hosts -= 1;
@@ -62,6 +64,7 @@ fn smallest_failing_plan(plan: &Plan, fails: &mut dyn FnMut(&Plan) -> bool) -> P
             break;
         }
     }
+
     let ordinary: [fn(&mut Plan); 5] = [
         |plan| plan.network = NetworkPlan { transport: plan.network.transport, ..NetworkPlan::default() },
         |plan| plan.disk = DiskPlan::default(),

@@ -93,6 +93,7 @@ pub fn draw(seed: u64, overrides: &Overrides) -> Plan {
     if catch_up::is_drawn_by(seed) && *overrides == Overrides::default() {
         return catch_up::draw(seed);
     }
+
     // The world's generator has the same seed, so draw the plan from a different stream.
     let mut rng = ChaCha8Rng::seed_from_u64(seed);
     rng.set_stream(1);
@@ -102,6 +103,7 @@ pub fn draw(seed: u64, overrides: &Overrides) -> Plan {
     let network = draw_network(&mut rng, overrides);
     let profile =
         *[Profile::Fast, Profile::Lan, Profile::Lan, Profile::Wan].choose(&mut rng).expect(NOT_EMPTY);
+
     let mut kinds: BTreeSet<FaultKind> = FAULT_KINDS.into_iter().filter(|_| rng.random_bool(0.35)).collect();
     if overrides.quiet || overrides.partition_ms.is_some() {
         kinds.clear();
@@ -120,6 +122,7 @@ pub fn draw(seed: u64, overrides: &Overrides) -> Plan {
             )
         });
     }
+
     let mut plan = Plan {
         seed,
         hosts,
@@ -142,6 +145,7 @@ pub fn draw(seed: u64, overrides: &Overrides) -> Plan {
         files: None,
         steps: Vec::new(),
     };
+
     let mut builder = PlanBuilder { rng: &mut rng, plan: &mut plan, begin_ms: BEGIN_MS };
     for kind in &kinds {
         builder.draw(*kind);
@@ -153,6 +157,7 @@ pub fn draw(seed: u64, overrides: &Overrides) -> Plan {
         builder.partition_in_half(lasts_ms);
     }
     builder.draw_client_ops(overrides);
+
     if *overrides == Overrides::default() {
         turns::draw(&mut plan);
     }
@@ -162,6 +167,7 @@ pub fn draw(seed: u64, overrides: &Overrides) -> Plan {
     let is_experiment = overrides.quiet || overrides.partition_ms.is_some() || overrides.hosts.is_some();
     laptops::draw(&mut plan, overrides.laptops.or(is_experiment.then_some(false)));
     keep_an_inviter(&mut plan);
+
     if plan
         .has(|it| matches!(it, Action::Kill { host } | Action::PowerCut { host } if plan.never_restarted.contains(host)))
     {
@@ -227,11 +233,13 @@ fn draw_hostile(plan: &mut Plan) {
         Attack::Invent,
         Attack::Flood,
     ];
+
     let mut rng = ChaCha8Rng::seed_from_u64(plan.seed);
     rng.set_stream(3);
     if !(4..=12).contains(&plan.hosts) || !rng.random_bool(0.5) {
         return;
     }
+
     // Host 0 is never hostile, because it is the founder that evicts the hostile members.
     let mut others: Vec<Host> =
         (1..plan.hosts).map(Host).filter(|host| !plan.never_restarted.contains(host)).collect();
@@ -239,6 +247,7 @@ fn draw_hostile(plan: &mut Plan) {
     // With a stream of its own, this attack leaves the other attacks of the regression seeds as they are.
     let mut order_rng = ChaCha8Rng::seed_from_u64(plan.seed);
     order_rng.set_stream(21);
+
     for host in others.into_iter().take((plan.hosts as usize / 5).max(1)) {
         // Half of them change no values, because each value that they remove excuses a loss.
         let spares_values = *[true, false].choose(&mut rng).expect(NOT_EMPTY);
@@ -249,6 +258,7 @@ fn draw_hostile(plan: &mut Plan) {
         if order_rng.random_bool(0.5) {
             attacks.push(Attack::Reorder);
         }
+
         plan.hostile.push(Hostile { host, attacks });
         plan.steps.retain(|step| !step.action.is_client_op() || !step.action.hosts().contains(&host));
     }
@@ -287,6 +297,7 @@ fn draw_network(rng: &mut ChaCha8Rng, overrides: &Overrides) -> NetworkPlan {
         bytes_per_second: rng.random_bool(0.2).then(|| rng.random_range(50_000..2_000_000)),
         slow_host: None,
     };
+
     if overrides.quiet {
         network.loss = 0.0;
         network.duplicates = 0.0;
@@ -313,6 +324,7 @@ impl PlanBuilder<'_> {
             let at = self.any_time();
             let duration_ms = self.rng.random_range(500..12_000);
             let host = self.any_host();
+
             match kind {
                 FaultKind::Kills => self.add_downtime(at, duration_ms, Action::Kill { host }, host, None),
                 FaultKind::PowerCuts => {
@@ -370,6 +382,7 @@ impl PlanBuilder<'_> {
                     self.plan.never_restarted.push(host);
                 }
             }
+
             if matches!(kind, FaultKind::Departures | FaultKind::Damage | FaultKind::Partitions) {
                 return;
             }

@@ -150,6 +150,7 @@ impl World {
             tracer: None,
             plan,
         };
+
         for n in 0..world.plan.hosts {
             // The first host starts at once, the others within a second.
             let at = if n == 0 { 0 } else { world.rng.random_range(1_000..1_000_000) };
@@ -157,6 +158,7 @@ impl World {
                 world.queue.put(Moment::from_nanos(at * 1_000), SimEvent::Join(Host(n)));
             }
         }
+
         for (number, step) in world.plan.steps.iter().enumerate() {
             world.queue.put(Moment::from_millis(step.at_ms), SimEvent::Step(number));
         }

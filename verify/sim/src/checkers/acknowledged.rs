@@ -89,10 +89,12 @@ impl AcknowledgedWrites {
                     .push(format!("{key} is no register at {}, but {other:?}", format_hosts(hosts)));
             }
         };
+
         let distinct: BTreeSet<&Value> = shown.iter().copied().collect();
         if distinct.len() < shown.len() {
             violations.push(format!("{key} shows a value twice at {}: {shown:?}", format_hosts(hosts)));
         }
+
         for &value in &distinct {
             if self.registers.certainty(key, value) == Certainty::Not {
                 let what = "which was never requested, or was refused";
@@ -116,6 +118,7 @@ impl AcknowledgedWrites {
         let mut compared = 0;
         let mut replaced = 0;
         let mut exempted = 0;
+
         for value in self.registers.values(key) {
             if self.registers.certainty(key, value) < Certainty::Sure {
                 exempted += 1;
@@ -134,6 +137,7 @@ impl AcknowledgedWrites {
                     .push(format!("{key} has lost the acknowledged {value:?} at {}", format_hosts(hosts)));
             }
         }
+
         let hosts = hosts.len() as u64;
         self.compared += compared * hosts;
         self.replaced += replaced * hosts;

@@ -100,6 +100,7 @@ impl Checker for Convergence {
         let is_end = matches!(observation.fact, Fact::Ended);
         self.check_deadlines(now, is_end, violations);
         self.reads.observe(observation);
+
         match &observation.fact {
             Fact::Started { host } => {
                 self.crashes_after_pause.remove(host);
@@ -192,6 +193,7 @@ impl Convergence {
             self.was_late_to_mesh = true;
             violations.push(format!("some hosts don't see each other {:?} after healing", now.since(healed)));
         }
+
         let Some(meshed) = self.meshed.filter(|_| !self.was_late_to_converge) else { return };
         let since = self.written.map_or(meshed, |written| written.max(meshed));
         if self.equal.is_none() && self.running > 0 && is_over(since, self.time_limits.converged) {
@@ -209,6 +211,7 @@ impl Convergence {
         let Some((most, _)) = self.digest_counts.iter().max_by_key(|(_, count)| **count) else {
             return "no replica was examined".to_owned();
         };
+
         let mut of_state = Vec::new();
         let mut of_clock = Vec::new();
         let mut unknown = Vec::new();
@@ -222,6 +225,7 @@ impl Convergence {
                 Some(_) => of_clock.push(host),
             }
         }
+
         let mut parts = Vec::new();
         for (hosts, how) in [
             (of_state, "state differs from the majority"),

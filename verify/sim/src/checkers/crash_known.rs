@@ -108,6 +108,7 @@ impl Checker for CrashDetection {
         self.check_due(now, violations);
         let was_cut = self.faults.is_cut(now, Duration::ZERO);
         self.faults.observe(observation);
+
         match &observation.fact {
             Fact::Started { host } => {
                 self.stop_tracking_crash(*host);
@@ -218,6 +219,7 @@ impl CrashDetection {
                 }
             }
         }
+
         let Some(crash) = self.crashes.get_mut(&about) else { return };
         let after = now.since(crash.at);
         let detection = &mut crash.detection;
@@ -270,6 +272,7 @@ impl CrashDetection {
         if host == about || !self.faults.is_running(host) {
             return;
         }
+
         self.beliefs_checked += 1;
         let shown = state.map_or("unknown".to_owned(), |state| state.to_string());
         if self.faults.is_running(about) {

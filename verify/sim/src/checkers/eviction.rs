@@ -32,6 +32,7 @@ impl Checker for Eviction {
     fn observe(&mut self, observation: &Observation, violations: &mut Vec<String>) {
         let Eviction { running, known, overruled, warned, ended } = self;
         let silent = |host, about| format!("{host} admits {about} after its eviction, without a warning");
+
         match observation.fact {
             Fact::Started { host } => {
                 running.insert(host);

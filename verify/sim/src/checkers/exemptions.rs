@@ -83,6 +83,7 @@ impl Exemptions {
         if self.faults.is_cut(now, Duration::ZERO) {
             self.cut_until = Some(now);
         }
+
         if !self.faults.is_cut(now, self.grace_period) {
             self.cut_from.clear();
             // A host that was paused or restarted just before a cut may be suspected for that reason, and the
@@ -91,6 +92,7 @@ impl Exemptions {
             let grace_period = self.grace_period;
             self.disturbed.retain(|host| faults.had_recent_fault(*host, now, grace_period));
         }
+
         match &observation.fact {
             Fact::Started { host } | Fact::Stopped { host, .. } => {
                 let began = self.stalls.contains_key(host).then_some(now);

@@ -66,6 +66,7 @@ impl Checker for Incarnations {
                     });
                     return;
                 };
+
                 let next = Belief {
                     generation: generation.unwrap_or(last.generation),
                     incarnation: incarnation.unwrap_or(last.incarnation),

@@ -60,6 +60,7 @@ impl Checker for LastingDifference {
                 if difference.states != states || now.since(difference.seen) > GAP_MAX {
                     *difference = new();
                 }
+
                 let due = difference.since + difference.delay + REPORTED_WITHIN;
                 if std::mem::replace(&mut difference.seen, now) < due && due <= now {
                     self.checked += 1;

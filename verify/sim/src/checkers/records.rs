@@ -120,6 +120,7 @@ impl Records {
             }
             return;
         };
+
         let shown: BTreeSet<&Value> = shown.iter().collect();
         let none = BTreeMap::new();
         let puts = self.puts.get(key).unwrap_or(&none);
@@ -128,6 +129,7 @@ impl Records {
                 "the record {key}, read through {host}, contains {stray:?}, which was never put"
             ));
         }
+
         if !self.is_healed {
             return;
         }
@@ -142,6 +144,7 @@ impl Records {
             }
             return;
         }
+
         self.concurrent += u64::from(shown.len() > 1);
         for (value, put) in puts.iter().filter(|(_, it)| it.is_stored && !it.is_lost) {
             self.compared += 1;

@@ -63,6 +63,7 @@ impl Checker for Resurrection {
         self.sets.observe(observation);
         self.register_reads.observe(observation);
         self.set_reads.observe(observation);
+
         match &observation.fact {
             // Concurrent removals of a file write equal values.
             Fact::Applied { key, .. } if ReservedPrefix::of(key.as_str()) == Some(ReservedPrefix::Files) => {}
@@ -156,6 +157,7 @@ impl Resurrection {
                 }
             }
         }
+
         for (key, groups) in self.register_reads.iter() {
             let is_replaced =
                 |value: &&Value| self.registers.certainty_of_replacement(key, value) == Certainty::Sure;

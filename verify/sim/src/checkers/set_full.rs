@@ -146,6 +146,7 @@ fn check_read(
             return violations.push(format!("{key} is no set at {}, but {other:?}", format_hosts(hosts)));
         }
     };
+
     for element in required.iter().filter(|element| !shown.contains(*element)) {
         violations.push(format!("{key} has lost its element {element:?} at {}", format_hosts(hosts)));
     }

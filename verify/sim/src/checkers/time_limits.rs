@@ -45,16 +45,19 @@ impl TimeLimits {
             _ => 2,
         };
         let retries = round_trip.max(Duration::from_millis(30)) * lossy;
+
         let cuts = plan.has(|action| matches!(action, Action::Cut { .. } | Action::Partition { .. }));
         let has_other_faults = plan.has(|action| {
             let is_vanishing = matches!(action, Action::Pause { .. } | Action::PowerCut { .. });
             let is_return = matches!(action, Action::Resume { .. } | Action::Start { damage: None, .. });
             !(is_vanishing || is_return || matches!(action, Action::Write { .. } | Action::Put { .. }))
         });
+
         let data = network.bytes_per_second.map_or(Duration::ZERO, |rate| {
             let bytes = 600 * plan.steps.len() as u64 * u64::from(plan.hosts);
             Duration::from_millis(bytes * 1_000 / rate)
         });
+
         // With truncated logs, a host needs a state transfer, slice by slice, from a peer that may need one
         // first. Each slice costs a round trip and a commit, and after a failed request the peer isn't asked
         // again for a while.
@@ -75,6 +78,7 @@ impl TimeLimits {
         } else {
             Duration::ZERO
         };
+
         // In a household a laptop may have been cut off for so long that it dials the server only in turns.
         let turns = if plan.household.is_some() { idle_budget_time(plan.hosts) } else { Duration::ZERO };
         const ROUND: Duration = Duration::from_millis(1_200);

@@ -37,6 +37,7 @@ pub(super) fn draw(seed: u64) -> Plan {
         slow_host: Some(laptop),
         ..NetworkPlan::default()
     };
+
     let mut plan = Plan {
         seed,
         hosts,

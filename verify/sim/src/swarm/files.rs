@@ -48,15 +48,18 @@ pub(super) fn draw(seed: u64, overrides: &Overrides) -> Plan {
         }),
         steps: Vec::new(),
     };
+
     let mut builder = PlanBuilder { rng: &mut rng, plan: &mut plan, begin_ms: BEGIN_MS };
     if seed % 8 == 5 && hosts > 1 {
         builder.add_slow_transfers(overrides);
         return plan;
     }
+
     if !overrides.quiet {
         builder.add_faults_for_files();
     }
     builder.add_file_ops(overrides.writes.unwrap_or(30));
+
     // Drawn last, so that the rest of each seed's plan is as it was before this fault existed.
     if !overrides.quiet && builder.rng.random_bool(0.3) {
         builder.add_absent_disks();
@@ -82,6 +85,7 @@ pub(super) fn draw(seed: u64, overrides: &Overrides) -> Plan {
     if !overrides.quiet && overrides.duration_ms.is_none() && builder.rng.random_bool(0.2) {
         builder.add_lasting_disk_fault();
     }
+
     super::keep_an_inviter(&mut plan);
     plan.steps.sort_by_key(|step| step.at_ms);
     plan
@@ -107,6 +111,7 @@ impl PlanBuilder<'_> {
                 draw(self);
             }
         }
+
         for kind in FAULT_KINDS {
             if self.rng.random_bool(if kind == FaultKind::Partitions { 0.5 } else { 0.2 }) {
                 self.draw(kind);
@@ -154,12 +159,14 @@ impl PlanBuilder<'_> {
             chunks_max: None,
             chunk_bytes: Some((BYTES_PER_SECOND * chunk_ms / 1_000) as usize),
         });
+
         let laptop = Host(self.plan.hosts - 1);
         let is_away = self.rng.random_bool(0.6);
         let mut at = self.begin_ms;
         if is_away {
             self.push(at, Action::Stop { host: laptop });
         }
+
         // Each of a file's four chunks may take two hops.
         let file_ms = 8 * chunk_ms + 3_000;
         for name in 0..2 {
@@ -172,6 +179,7 @@ impl PlanBuilder<'_> {
             );
             at += file_ms;
         }
+
         self.push(at, Action::Start { host: laptop, damage: None });
         if !overrides.quiet && self.rng.random_bool(0.3) {
             let host = self.any_host();
@@ -247,6 +255,7 @@ impl PlanBuilder<'_> {
         if !self.plan.laptops.newcomers.is_empty() || self.plan.has(is_wipe) {
             return;
         }
+
         let at = self.plan.heal_ms;
         let last_step = at + 20_000;
         // The pause has a regular comparison after the time to settle.
@@ -257,6 +266,7 @@ impl PlanBuilder<'_> {
             self.push(at, Action::Resume { host });
             self.push(at, Action::GoodDisk { host });
         }
+
         let victim = self.any_host();
         let writer = Host((victim.0 + 1) % self.plan.hosts);
         let put = |host, name, content| Action::File {
@@ -272,6 +282,7 @@ impl PlanBuilder<'_> {
             self.push(at + 8_000, put(victim, 303, 430));
             self.push(at + 12_000, Action::Start { host: writer, damage: None });
         }
+
         let faults = [
             Action::ReadOnlyDisk { host: victim },
             Action::FullDisk { host: victim },

@@ -52,6 +52,7 @@ pub(super) fn draw(seed: u64) -> Plan {
     let transport = if rng.random_bool(0.5) { Transport::Tcp } else { Transport::Quic };
     let latency_us = if is_across_internet { (10_000, 30_000) } else { (200, 5_000) };
     let profile = if is_across_internet && rng.random_bool(0.3) { Profile::Wan } else { Profile::Lan };
+
     let mut household = Household {
         rng,
         hosts,
@@ -61,6 +62,7 @@ pub(super) fn draw(seed: u64) -> Plan {
         steps: Vec::new(),
     };
     household.play();
+
     Plan {
         seed,
         hosts,

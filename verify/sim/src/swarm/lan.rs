@@ -36,6 +36,7 @@ pub(super) fn draw(seed: u64, fault: LanFault) -> Plan {
     let hosts_max = if rng.random_bool(0.7) { 5 } else { 14 };
     let hosts = rng.random_range(hosts_min..=hosts_max);
     let transport = if rng.random_bool(0.7) { Transport::Tcp } else { Transport::Quic };
+
     let mut plan = Plan {
         seed,
         hosts,
@@ -53,6 +54,7 @@ pub(super) fn draw(seed: u64, fault: LanFault) -> Plan {
         files: None,
         steps: Vec::new(),
     };
+
     let mut builder = PlanBuilder { rng: &mut rng, plan: &mut plan, begin_ms: 2 * BEGIN_MS };
     match fault {
         LanFault::Dropouts => builder.add_dropouts(),
@@ -65,6 +67,7 @@ pub(super) fn draw(seed: u64, fault: LanFault) -> Plan {
     } else {
         WaitFor::Online
     });
+
     plan.steps.sort_by_key(|step| step.at_ms);
     plan
 }

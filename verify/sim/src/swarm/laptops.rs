@@ -27,6 +27,7 @@ pub(super) fn draw(plan: &mut Plan, wanted: Option<bool>) {
     if !wanted.unwrap_or(is_drawn) {
         return;
     }
+
     let mut builder = PlanBuilder { rng: &mut rng, plan, begin_ms: BEGIN_MS };
     // Newcomers are drawn first, so that they take part in the steps drawn afterwards.
     type AddSteps = fn(&mut PlanBuilder<'_>);

@@ -83,6 +83,7 @@ fn run_plan(args: &Args, plan: &Plan) -> Result<bool, String> {
         run(plan)
     };
     let took = began.elapsed();
+
     if args.json {
         report::print(&report::run_to_json(&outcome, took));
     } else {

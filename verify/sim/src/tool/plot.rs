@@ -140,10 +140,12 @@ impl Plots {
             .y_label_area_size(50)
             .build_cartesian_2d(0.0..end, 0.0..PHI_MAX)?;
         chart.configure_mesh().x_desc("virtual seconds").y_desc("phi").light_line_style(WHITE).draw()?;
+
         for (phi, name) in [(1.0, "suspect"), (8.0, "down")] {
             chart.draw_series(LineSeries::new([(0.0, phi), (end, phi)], BLACK.mix(0.4)))?;
             chart.draw_series([Text::new(name, (end * 0.005, phi + 0.5), ("sans-serif", 13))])?;
         }
+
         for (n, (host, points)) in self.phi.iter().enumerate() {
             let colour = Palette99::pick(n).mix(0.9);
             let legend = move |(x, y)| PathElement::new([(x, y), (x + 18, y)], colour.stroke_width(2));
@@ -152,6 +154,7 @@ impl Plots {
                 .label(host.to_string())
                 .legend(legend);
         }
+
         chart
             .configure_series_labels()
             .background_style(WHITE.mix(0.8))
@@ -169,6 +172,7 @@ impl Plots {
             delays_ms.sort_by(f64::total_cmp);
             curves.push(delays_ms);
         }
+
         let longest = curves.iter().flatten().copied().fold(10.0, f64::max) * 1.2;
         let mut chart = ChartBuilder::on(area)
             .caption(format!("hosts that hold a write, of {}", self.hosts), ("sans-serif", 20))
@@ -183,6 +187,7 @@ impl Plots {
             .light_line_style(WHITE)
             .x_label_formatter(&|ms| format!("{ms:.0}"))
             .draw()?;
+
         let share = |hosts: usize| hosts as f64 * 100.0 / f64::from(self.hosts.max(1));
         for delays_ms in curves {
             let line = delays_ms.iter().zip(1..).map(|(ms, hosts)| (ms.max(1.0), share(hosts)));
@@ -208,6 +213,7 @@ impl Plots {
             .x_desc("virtual seconds")
             .y_label_formatter(&|row| self.rows.get(*row as usize).map_or_else(String::new, Host::to_string))
             .draw()?;
+
         for row in 0..self.rows.len() {
             let marks: Vec<(f64, HealthKind)> = self
                 .lacking
@@ -230,6 +236,7 @@ impl Plots {
                 at = next;
             }
         }
+
         if let Some(healed) = self.healed {
             chart.draw_series(LineSeries::new([(healed, 0.0), (healed, rows)], BLACK.stroke_width(2)))?;
             chart.draw_series([Text::new(

@@ -177,6 +177,7 @@ impl Summary {
             took,
             cpu_time: Duration::ZERO,
         };
+
         for SeedResult { outcome, took, differs } in all {
             summary.meaningful += usize::from(outcome.is_meaningful());
             summary.ran_twice += usize::from(differs.is_some());
@@ -186,6 +187,7 @@ impl Summary {
             if !outcome.failed.is_empty() {
                 summary.failed.push((outcome.seed, outcome.failed.clone()));
             }
+
             summary.events += outcome.events;
             summary.trace_hash = summary.trace_hash.rotate_left(7) ^ outcome.trace_hash;
             summary.metrics.add(&outcome.metrics);
@@ -199,6 +201,7 @@ impl Summary {
             for (name, count) in &outcome.checked {
                 *summary.seeds_checked.entry(name).or_default() += u64::from(*count > 0);
             }
+
             summary.hosts.extend(outcome.exercised.get("starts"));
             summary.cpu_time += *took;
         }
@@ -233,6 +236,7 @@ impl Summary {
         }
         append_causality(&mut text, &self.checked);
         self.append_member_checkers(&mut text);
+
         for (seed, failed) in &self.failed {
             let _ = writeln!(
                 text,
@@ -245,6 +249,7 @@ impl Summary {
         for seed in &self.differing {
             let _ = writeln!(text, "seed {seed}: two runs differed");
         }
+
         append_metrics(&mut text, &self.metrics);
         append_tally(&mut text, "exercised", &self.exercised);
         append_tally(&mut text, "checked", &self.checked);

@@ -13,6 +13,7 @@ pub(crate) fn run_seeds(args: &Args, seeds: u64) -> Result<bool, String> {
     if seeds == 0 {
         return Err("no seeds to run; expected at least 1".to_owned());
     }
+
     let threads =
         args.threads.or_else(|| std::thread::available_parallelism().ok().map(usize::from)).unwrap_or(1);
     let next = AtomicU64::new(args.seed);
@@ -21,6 +22,7 @@ pub(crate) fn run_seeds(args: &Args, seeds: u64) -> Result<bool, String> {
     let stop = AtomicBool::new(false);
     let bar = report::progress_bar(seeds, "seeds");
     let began = Instant::now();
+
     std::thread::scope(|scope| {
         for _ in 0..threads.max(1) {
             scope.spawn(|| {
@@ -46,10 +48,12 @@ pub(crate) fn run_seeds(args: &Args, seeds: u64) -> Result<bool, String> {
         }
     });
     bar.finish_and_clear();
+
     let mut all = all.into_inner().expect("not poisoned, as above");
     all.sort_by_key(|seed| seed.outcome.seed);
     let summary = report::Summary::of(&all, began.elapsed());
     report::print(&if args.json { summary.to_json(args) } else { summary.to_text() });
+
     if args.shrink
         && let Some(worst) = all.iter().find(|seed| !seed.outcome.failed.is_empty())
     {

@@ -134,6 +134,7 @@ impl Disk {
         let slow_us = self.slow_us;
         let mut covered = std::mem::take(&mut self.covered);
         covered.merge(&self.covers);
+
         match how {
             Damage::Wiped => {
                 // The daemon notices that its list of members is lost.
@@ -149,6 +150,7 @@ impl Disk {
             }
             Damage::Corrupt => self.corrupt(wall, rng),
         }
+
         self.blob_disk = blob_disk;
         self.full = full;
         self.slow_us = slow_us;

@@ -36,6 +36,7 @@ impl World {
         if !self.is_alive(host, process) {
             return;
         }
+
         let machine = &mut self.machines[host.index()];
         machine.unsynced = None;
         let is_written = std::mem::take(&mut machine.is_written);
@@ -49,12 +50,14 @@ impl World {
                 },
             );
         }
+
         machine.disk.commit(first, rows);
         self.archive_durable(host, rows);
         if rows.contains(&Row::TransferCompleted) {
             self.report_stored_clock(host);
         }
         self.count("commits");
+
         let saved = self.saved.remove(&host).unwrap_or_default();
         let before = self.values_at_risk(host, rows);
         self.feed(host, Gossip::Persisted { batch });
@@ -91,6 +94,7 @@ impl World {
         if !self.is_alive(host, process) {
             return;
         }
+
         let machine = &mut self.machines[host.index()];
         machine.unsynced_records.clear();
         if machine.disk.full {
@@ -103,6 +107,7 @@ impl World {
                 Dht::PersistFailed { batch, why: DiskError::new(DiskErrorKind::Absent, ABSENT) },
             );
         }
+
         self.commit_records(host, changes);
         self.feed(host, Dht::Persisted { batch });
     }

@@ -236,6 +236,7 @@ impl World {
             // The failure detector may dial in addition to the node's planned dials.
             ("INVESTIGATIONS_MAX", dials, limits::INVESTIGATIONS_MAX),
         ];
+
         self.count("bounds_measured");
         for (bound, value, max) in sizes {
             if value > max {

@@ -22,6 +22,7 @@ impl World {
         if self.plan.checks_endless_work() {
             self.observe(Fact::StepTaken);
         }
+
         match action {
             Action::Write { host, ops, wait } => self.write(host, &ops, wait),
             Action::Put { host, record } => self.put(host, record),
@@ -101,18 +102,21 @@ impl World {
         if machine.is_up() || machine.left.is_some() || lacks_inviter {
             return;
         }
+
         if before == ProcessState::NotStarted && self.plan.laptops.is_newcomer(host) {
             self.begin_as_newcomer(host);
         }
         if let Some(how) = damage {
             self.damage(host, how);
         }
+
         let process = self.next_process_id();
         let entropy = self.rng.random();
         let machine = &mut self.machines[host.index()];
         let wall = machine.wall(self.now);
         let mut generation = Generation::next(machine.disk.generation, wall, entropy);
         machine.disk.generation = Some(generation);
+
         let mut recovered = Recovered {
             state: machine.disk.state.read(),
             members: (*machine.disk.members).clone(),
@@ -120,10 +124,12 @@ impl World {
             ages: machine.disk.ages.clone(),
         };
         super::disk::assert_complete(&recovered.state);
+
         let mut config = self.config(host);
         if let Some(interceptor) = &mut self.interceptor {
             interceptor.start(host, &mut config, &mut generation, &mut recovered);
         }
+
         let knows_members = !recovered.members.members.is_empty();
         let machine = &mut self.machines[host.index()];
         let me = Identity {
@@ -135,6 +141,7 @@ impl World {
             host: None,
             tags: BTreeMap::new(),
         };
+
         let seed = self.rng.random();
         let machine = &mut self.machines[host.index()];
         let local = machine.moment(self.now);
@@ -149,6 +156,7 @@ impl World {
         } else {
             Node::new(config, me, recovered, seed, local)
         };
+
         machine.node = Some(Box::new(node));
         machine.state = ProcessState::Running;
         machine.process = process;
@@ -156,6 +164,7 @@ impl World {
         machine.own_dropouts = 0;
         machine.restarted = (before != ProcessState::NotStarted).then_some(self.now);
         machine.tick_at = None;
+
         self.count(if before == ProcessState::NotStarted { "starts" } else { "restarts" });
         self.observe(Fact::Started { host });
         if self.plan.is_hostile(host) {
@@ -166,6 +175,7 @@ impl World {
         if before == ProcessState::Off(Stop::PowerCut) {
             self.reset_stale_connections(host);
         }
+
         let wall = self.machines[host.index()].wall(self.now);
         self.feed(host, Input::Wall(wall));
         if self.plan.files.is_some() {
@@ -186,6 +196,7 @@ impl World {
         membership.pool = self.pool.clone();
         let is_newer = self.plan.newer_protocol.contains(&host);
         membership.protocols = (PROTOCOL_VERSION_MIN, PROTOCOL_VERSION + u16::from(is_newer));
+
         let StatePlan { log_bytes, slice_bytes, checkpoint_rows, push_peers } = self.plan.state;
         let gossip = chinwag_gossip::Config {
             log_bytes_max: log_bytes,
@@ -194,6 +205,7 @@ impl World {
             push_peers_max: push_peers,
             ..chinwag_gossip::Config::default()
         };
+
         let mut dht = chinwag_dht::Config::default();
         if let Some(FilePlan { owners, chunks_max, .. }) = self.plan.files {
             dht.owners = owners;
@@ -201,6 +213,7 @@ impl World {
                 dht.limits.blob_bytes_max = chunks * super::files::CHUNK_BYTES;
             }
         }
+
         Config {
             membership,
             gossip,
@@ -215,6 +228,7 @@ impl World {
         if !self.machines[host.index()].is_up() {
             return;
         }
+
         let synced = self.rng.random_bool(0.5);
         let machine = &mut self.machines[host.index()];
         let batch = machine.unsynced.take();
@@ -234,6 +248,7 @@ impl World {
                 self.count("own_writes_lost_after_their_send");
             }
         }
+
         self.report_last_writes(host);
         let machine = &mut self.machines[host.index()];
         // The daemon stores the ages of leases and records periodically and at a clean shutdown, so after a
@@ -245,6 +260,7 @@ impl World {
             let confirmed = machine.node.as_ref().map(|node| node.gossip().confirmed());
             machine.disk.state.store_confirmed(confirmed.unwrap_or_default());
         }
+
         machine.state = ProcessState::Off(how);
         machine.node = None;
         machine.pending_recovery = None;
@@ -254,12 +270,14 @@ impl World {
         machine.dials.clear();
         machine.open.clear();
         let links = std::mem::take(&mut machine.links);
+
         self.count(match how {
             Stop::Killed => "kills",
             Stop::PowerCut => "power_cuts",
             Stop::Clean => "shutdowns",
         });
         self.observe(Fact::Stopped { host, how });
+
         for link in links.into_values() {
             match (how, self.plan.network.transport) {
                 (Stop::Clean, _) => {
@@ -278,6 +296,7 @@ impl World {
                 }
             }
         }
+
         if let Some(leaving) = self.machines[host.index()].left {
             self.erase(host, leaving);
         }
@@ -394,10 +413,12 @@ impl World {
                 |disk: &Disk| disk.holds(entry.dot) && (trusts_transfers || disk.has_logged(entry.dot));
             before.holds(entry.dot) && !self.honest_machines().any(|machine| has_copy(&machine.disk))
         };
+
         let records = &before.records;
         let mut lost: Vec<LostWrite> =
             self.archive.values().filter(is_gone).map(|entry| self.lost(entry)).collect();
         lost.extend(self.files_only_on_disk(before));
+
         for (id, entry) in records {
             let (RecordKey::Cell(key), Some(cell)) = (&entry.key, entry.cell()) else { continue };
             // A replaced value counts too, because it vanishes without a trace with the put that replaced it.

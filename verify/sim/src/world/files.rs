@@ -62,6 +62,7 @@ impl World {
         let replica = node.gossip().replica();
         let name: FileName =
             format!("file-{name}").parse().expect("a name, because it is letters and digits");
+
         match op {
             FileOp::Put { content, ttl_ms, pause_ms } => {
                 self.begin_transfer(host, name, content, ttl_ms, pause_ms, false);
@@ -119,9 +120,11 @@ impl World {
         let key = ops[0].key().clone();
         let chunks = chunks_of(content, self.large_chunk_bytes().unwrap_or(CHUNK_BYTES));
         let ids: Vec<Id> = chunks.iter().map(|chunk| RecordKey::Blob(chunk.hash()).id()).collect();
+
         self.observe(Fact::UploadBegan { host, version: key.clone(), chunks: ids.clone() });
         self.files.insert(key.clone(), KnownVersion { name: name.clone(), chunks: ids, pin: None });
         self.count("uploads");
+
         let pause = Duration::from_millis(pause_ms);
         let step = TransferStep::Begin;
         let transfer = FileTransfer { key, name, content, chunks, ttl_ms, pause, is_undo, is_repeat, step };
@@ -137,6 +140,7 @@ impl World {
         let Some(node) = self.serving_node(host) else {
             return self.queue.put(self.now + RETRY_DELAY, SimEvent::FileStep(host, process, number));
         };
+
         let chunks = &transfer.chunks;
         let timeout =
             self.large_chunk_bytes().map_or(CHUNK_TIMEOUT, |_| Duration::from_millis(SLOW_REQUEST_MS_MAX));
@@ -223,6 +227,7 @@ impl World {
                 TransferStep::Abort(upload)
             }
         };
+
         let machine = &mut self.machines[host.index()];
         machine.open.insert(number, OpenRequest::File(transfer));
         self.queue.put(self.now + pause, SimEvent::FileStep(host, machine.process, number));

@@ -77,6 +77,7 @@ impl World {
                 } else if self.progress.agreed_since.is_none() {
                     self.progress.agreed_since = Some(elapsed);
                 }
+
                 let settle = if self.progress.is_a_year_later {
                     SETTLE_A_YEAR_LATER
                 } else {
@@ -90,6 +91,7 @@ impl World {
                 if is_settled {
                     self.check_reach();
                 }
+
                 let converge_timeout = CONVERGE_TIMEOUT.max(TimeLimits::of(&self.plan).converged);
                 if is_settled || in_stage > converge_timeout + settle {
                     self.read_records();
@@ -119,6 +121,7 @@ impl World {
                 }
             }
         }
+
         self.reuse_connections();
         self.queue.put(self.now + CHECK_EVERY, SimEvent::CheckProgress);
     }
@@ -150,6 +153,7 @@ impl World {
             if node.membership().alive_peers().count() + 1 != running.len() || digests.len() > 1 {
                 return false;
             }
+
             if running.len() <= FULL_MESH_HOSTS_MAX as usize {
                 let local = self.moment_of(*host);
                 let knows = |other: &Host| {
@@ -244,6 +248,7 @@ impl World {
                     self.observe(Fact::TtlValueLeft { host: *host, key: key.clone() });
                 }
             }
+
             let local = self.moment_of(*host);
             for about in self.hosts().filter(|about| about != host) {
                 if self.knows_removal(*host, about) {

@@ -49,12 +49,14 @@ impl World {
         let full = dht.handoffs_since(wait.since).full;
         let unavailable: Vec<_> = dht.unavailable_members().collect();
         let holders = node.membership().alive_peers().chain([node.membership().me()]);
+
         let mut lacking = Vec::new();
         for holder in holders.filter(|id| !unavailable.contains(id)).filter_map(|id| self.host_of(&id)) {
             // A wait names a metered member, and doesn't wait for its handoffs.
             if self.plan.has(|action| matches!(action, Action::Meter { host, .. } if *host == holder)) {
                 continue;
             }
+
             // A wait also names a member that can't read its chunks.
             let is_named_as_unreadable = full.contains(&self.id_of(holder))
                 && self.plan.has(|action| *action == Action::AbsentDisk { host: holder });
@@ -72,6 +74,7 @@ impl World {
                 {
                     continue;
                 }
+
                 let owners = dht.owners_of(&entry.key).into_iter().filter(|owner| !full.contains(owner));
                 lacking.extend(owners.filter_map(|owner| self.host_of(&owner)).filter(|owner| {
                     let copy = self.machines[owner.index()].disk.records.get(id);
@@ -86,6 +89,7 @@ impl World {
                 }));
             }
         }
+
         lacking.sort();
         lacking.dedup();
         lacking

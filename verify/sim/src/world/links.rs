@@ -96,6 +96,7 @@ impl World {
         if dialler.dials.get(&to) != Some(&dial) || !dialler.is_up() {
             return;
         }
+
         let lost = self.network.loss > 0.0 && rand::RngExt::random_bool(&mut self.rng, self.network.loss);
         let passes = !lost && self.dial_passes(from, to);
         let retry = |world: &mut World| {
@@ -107,6 +108,7 @@ impl World {
                     .put(world.now + *wait, SimEvent::Dialled { from, to, dial, attempt: attempt + 1 });
             }
         };
+
         match self.machines[to.index()].state {
             _ if !passes => retry(self),
             ProcessState::Paused(_) => {
@@ -146,6 +148,7 @@ impl World {
                 processes,
             });
         }
+
         if self.knows_removal(from, to) || self.knows_removal(to, from) {
             self.count("evicted_refused");
             self.show_leave(to, from);
@@ -164,6 +167,7 @@ impl World {
             let at = self.now + self.latency(to, from);
             return self.queue.put(at, SimEvent::DialFailed { host: from, process, peer: to, dial, why });
         }
+
         self.machines[from.index()].dials.remove(&to);
         if self.are_connected(from, to, processes) {
             self.count("connections_replaced");
@@ -189,6 +193,7 @@ impl World {
         self.count("connections");
         let connection = self.network.open([from, to], [processes.0, processes.1], relay);
         let route = relay.map_or(self.direct_route(), |relay| Route::Relay(self.id_of(relay)));
+
         let mut inputs = Vec::new();
         for (end, host, peer, peer_process) in [(0, from, to, processes.1), (1, to, from, processes.0)] {
             let link = Link { connection, end, peer_process };
@@ -202,6 +207,7 @@ impl World {
             inputs.push((host, Input::Connected { peer, grant, version: chinwag_base::PROTOCOL_VERSION }));
             inputs.push((host, chinwag_membership::Input::Route { peer, route }.into()));
         }
+
         for (host, input) in inputs {
             self.feed(host, input);
         }

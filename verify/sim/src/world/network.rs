@@ -209,16 +209,19 @@ impl World {
             self.transmit(id, from, lane, bytes);
             return Ok(());
         }
+
         let Some(direction) = self.network.direction(id, from) else { return Ok(()) };
         let backlog = direction.backlog.get_or_insert_default();
         let pushed = backlog.queues.push(lane, slot, bytes);
         let usage = backlog.queues.usage();
+
         for (most, now) in self.traffic.waited.iter_mut().zip(usage) {
             *most = (most.0.max(now.0), most.1.max(now.1));
         }
         if pushed.is_err() {
             self.traffic.refused += 1;
         }
+
         self.schedule_link_free(id, from);
         pushed
     }
@@ -263,6 +266,7 @@ impl World {
             if direction.busy_until > now {
                 return self.schedule_link_free(id, from);
             }
+
             let open = &direction.open;
             let fits = |lane: &Lane| {
                 let at = open[*lane as usize];
@@ -329,11 +333,13 @@ impl World {
             let slice = SimEvent::Slice { connection: id, from, lane, bytes, left: takes - SLICE_TIME };
             return self.queue.put(self.now + SLICE_TIME, slice);
         }
+
         let Some(connection) = self.network.get(id) else { return };
         let sender = connection.hosts[from as usize];
         let receiver = connection.hosts[1 - from as usize];
         let is_cut = self.is_blocked(id, from);
         let is_lost = self.network.loss > 0.0 && self.rng.random_bool(self.network.loss);
+
         self.traffic.frames += 1;
         self.traffic.bytes += bytes.len() as u64 + OVERHEAD_BYTES;
         self.traffic.lost += u64::from(is_lost && !is_cut);
@@ -343,6 +349,7 @@ impl World {
             let how = if is_cut { "is blocked by a cut" } else { "is lost" };
             self.trace(LineKind::Input, &format!("{sender} -> {receiver}  {kind} {how}"));
         }
+
         let transport = self.plan.network.transport;
         let Some(direction) = self.network.direction(id, from) else { return };
         let Some(stream) = stream_of(transport, lane) else {
@@ -351,6 +358,7 @@ impl World {
             }
             return;
         };
+
         direction.open[lane as usize] += bytes.len() as u32;
         if let Some(stall) = direction.backlog.as_mut().and_then(|t| t.stalls[stream as usize].as_mut()) {
             stall.frames.push_back((lane, bytes));
@@ -424,12 +432,14 @@ impl World {
         let receiver = connection.hosts[1 - from as usize];
         let is_cut = self.is_blocked(id, from);
         let is_lost = !is_cut && self.network.loss > 0.0 && self.rng.random_bool(self.network.loss);
+
         let Some(direction) = self.network.direction(id, from) else { return };
         let Some(backlog) = &mut direction.backlog else { return };
         let Some(stall) = &mut backlog.stalls[stream as usize] else { return };
         if self.now < stall.due {
             return; // Already retransmitted, and waiting again.
         }
+
         if is_cut || is_lost && (self.stage == Stage::Faults || stall.lost < RETRIES_LOST_MAX) {
             stall.lost += u32::from(is_lost);
             stall.attempt += 1;
@@ -443,6 +453,7 @@ impl World {
             }
             return self.schedule_retry(id, from, stream, attempt);
         }
+
         let frames = std::mem::take(&mut stall.frames);
         backlog.stalls[stream as usize] = None;
         for (lane, bytes) in frames {

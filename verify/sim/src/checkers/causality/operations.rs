@@ -79,6 +79,7 @@ pub(super) fn judge(pasts: &Pasts, requests: &mut Requests, delivery: &Delivery)
     if *what == ChangeKind::NoEffect {
         return None;
     }
+
     // A transfer shows the difference between two states, and not the operations between them.
     let Some(dot) = delivery.write else { return Some(Verdict::Exempt(Exemption::Transfer)) };
     let write = pasts.write(dot);
@@ -101,6 +102,7 @@ pub(super) fn judge(pasts: &Pasts, requests: &mut Requests, delivery: &Delivery)
             of_writer.any(|it| explains(&it.op, what)) || requests.explains_as_side_effect(writer, key, what)
         }
     };
+
     if is_explained {
         return Some(Verdict::Correct);
     }

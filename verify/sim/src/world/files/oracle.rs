@@ -201,6 +201,7 @@ impl World {
         if !replica.integrity().may_read_all() {
             return Vec::new();
         }
+
         // An absent member may have the write that finishes an upload.
         let is_running = |host: Host| self.machines[host.index()].is_running();
         let all_run =
@@ -209,6 +210,7 @@ impl World {
         if !all_run && !node.files_delaying_collection().is_empty() {
             return Vec::new();
         }
+
         let versions: Vec<Key> = if is_a_year_later && all_run {
             [self.listed_versions(node), self.uploads_kept(node)].concat()
         } else {
@@ -221,6 +223,7 @@ impl World {
             .filter_map(|key| self.files.get(key))
             .flat_map(|version| &version.chunks)
             .collect();
+
         // If a damaged disk had the only copy of an upload's first write, nothing can ever release that pin.
         let lost_pins: BTreeSet<&Id> = self
             .files
@@ -228,6 +231,7 @@ impl World {
             .filter(|version| version.pin.is_some_and(|pin| !replica.clock().covers(pin)))
             .flat_map(|version| &version.chunks)
             .collect();
+
         disk.blobs
             .keys()
             .filter(|chunk| !needed.contains(chunk) && !lost_pins.contains(chunk))
