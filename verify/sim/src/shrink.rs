@@ -25,21 +25,21 @@ pub fn shrink(plan: &Plan, checker: &str, progress: &mut dyn FnMut(u64)) -> Plan
 /// The smallest plan found for which `fails` returns true.
 fn smallest_failing_plan(plan: &Plan, fails: &mut dyn FnMut(&Plan) -> bool) -> Plan {
     let mut best = plan.clone();
-    let attempt = |best: &mut Plan, candidate: Plan, fails: &mut dyn FnMut(&Plan) -> bool| {
-        let better = candidate != *best && candidate.validation_error().is_none() && fails(&candidate);
-        if better {
-            *best = candidate;
-        }
-        better
-    };
+    remove_steps(&mut best, fails);
+    remove_hosts(&mut best, fails);
+    restore_defaults(&mut best, fails);
+    best
+}
 
+/// Tries to remove runs of steps: halves first, then quarters, and single steps last.
+fn remove_steps(best: &mut Plan, fails: &mut dyn FnMut(&Plan) -> bool) {
     let mut piece = best.steps.len().div_ceil(2).max(1);
     loop {
         let mut at = 0;
         while at < best.steps.len() {
             let mut candidate = best.clone();
             candidate.steps.drain(at..(at + piece).min(best.steps.len()));
-            if !attempt(&mut best, candidate, fails) {
+            if !keep_if_failing(best, candidate, fails) {
                 at += piece;
             }
         }
@@ -48,7 +48,10 @@ fn smallest_failing_plan(plan: &Plan, fails: &mut dyn FnMut(&Plan) -> bool) -> P
         }
         piece = piece.div_ceil(2);
     }
+}
 
+/// Removes the last host for as long as the plan still fails.
+fn remove_hosts(best: &mut Plan, fails: &mut dyn FnMut(&Plan) -> bool) {
     while best.hosts > 1 {
         let mut candidate = best.clone();
         candidate.hosts -= 1;
@@ -60,11 +63,13 @@ fn smallest_failing_plan(plan: &Plan, fails: &mut dyn FnMut(&Plan) -> bool) -> P
         if let Some(household) = &mut candidate.household {
             household.retain_hosts_below(last);
         }
-        if !attempt(&mut best, candidate, fails) {
+        if !keep_if_failing(best, candidate, fails) {
             break;
         }
     }
+}
 
+fn restore_defaults(best: &mut Plan, fails: &mut dyn FnMut(&Plan) -> bool) {
     let ordinary: [fn(&mut Plan); 5] = [
         |plan| plan.network = NetworkPlan { transport: plan.network.transport, ..NetworkPlan::default() },
         |plan| plan.disk = DiskPlan::default(),
@@ -75,9 +80,17 @@ fn smallest_failing_plan(plan: &Plan, fails: &mut dyn FnMut(&Plan) -> bool) -> P
     for change in ordinary {
         let mut candidate = best.clone();
         change(&mut candidate);
-        attempt(&mut best, candidate, fails);
+        keep_if_failing(best, candidate, fails);
     }
-    best
+}
+
+/// Replaces `best` with `candidate` if that is another valid plan that fails. Returns whether it did.
+fn keep_if_failing(best: &mut Plan, candidate: Plan, fails: &mut dyn FnMut(&Plan) -> bool) -> bool {
+    let is_better = candidate != *best && candidate.validation_error().is_none() && fails(&candidate);
+    if is_better {
+        *best = candidate;
+    }
+    is_better
 }
 
 #[cfg(test)]

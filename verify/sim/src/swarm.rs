@@ -81,17 +81,8 @@ const FAULT_KINDS: [FaultKind; 12] = [
 ];
 
 pub fn draw(seed: u64, overrides: &Overrides) -> Plan {
-    if overrides.households || households::is_drawn_by(seed) && *overrides == Overrides::default() {
-        return households::draw(seed);
-    }
-    if overrides.files {
-        return files::draw(seed, overrides);
-    }
-    if let Some(fault) = lan::LanFault::of_seed(seed).filter(|_| *overrides == Overrides::default()) {
-        return lan::draw(seed, fault);
-    }
-    if catch_up::is_drawn_by(seed) && *overrides == Overrides::default() {
-        return catch_up::draw(seed);
+    if let Some(plan) = draw_special(seed, overrides) {
+        return plan;
     }
 
     // The world's generator has the same seed, so draw the plan from a different stream.
@@ -176,6 +167,23 @@ pub fn draw(seed: u64, overrides: &Overrides) -> Plan {
     }
     plan.steps.sort_by_key(|step| step.at_ms);
     plan
+}
+
+/// The plan of a seed that is set aside for one kind of overlay or fault, such as a household.
+fn draw_special(seed: u64, overrides: &Overrides) -> Option<Plan> {
+    if overrides.households || households::is_drawn_by(seed) && *overrides == Overrides::default() {
+        return Some(households::draw(seed));
+    }
+    if overrides.files {
+        return Some(files::draw(seed, overrides));
+    }
+    if let Some(fault) = lan::LanFault::of_seed(seed).filter(|_| *overrides == Overrides::default()) {
+        return Some(lan::draw(seed, fault));
+    }
+    if catch_up::is_drawn_by(seed) && *overrides == Overrides::default() {
+        return Some(catch_up::draw(seed));
+    }
+    None
 }
 
 /// Restarts the founder when the faults end, if the plan could otherwise leave several hosts that know no

@@ -57,27 +57,7 @@ impl TimeLimits {
             let bytes = 600 * plan.steps.len() as u64 * u64::from(plan.hosts);
             Duration::from_millis(bytes * 1_000 / rate)
         });
-
-        // With truncated logs, a host needs a state transfer, slice by slice, from a peer that may need one
-        // first. Each slice costs a round trip and a commit, and after a failed request the peer isn't asked
-        // again for a while.
-        let cells = if plan.state.log_bytes < StatePlan::default().log_bytes {
-            let bytes = 200 * plan.steps.len();
-            let slices = 2 + (bytes / plan.state.slice_bytes.max(1)).min(plan.steps.len()) as u32;
-            let rest = chinwag_gossip::Config::default().peer_backoff;
-            // A host runs one anti-entropy session at a time, so writes that are in no log spread in log2(N)
-            // rounds of sessions, as in any pairwise anti-entropy (Demers and others 1987, section 1.3).
-            let sessions = plan.hosts.next_power_of_two().ilog2().max(2);
-            sessions * slices * (round_trip + 2 * Duration::from_micros(plan.disk.fsync_us.1))
-                + 2 * retries
-                + rest
-        } else if !plan.hostile.is_empty() {
-            // A hostile member's false clocks in state transfers can leave replicas with equal clocks but
-            // different values; they compare their values only after this back-off.
-            chinwag_gossip::Config::default().peer_backoff
-        } else {
-            Duration::ZERO
-        };
+        let cells = transfer_time(plan, round_trip, retries);
 
         // In a household a laptop may have been cut off for so long that it dials the server only in turns.
         let turns = if plan.household.is_some() { idle_budget_time(plan.hosts) } else { Duration::ZERO };
@@ -94,6 +74,30 @@ impl TimeLimits {
                 + cells,
             grace_period: Duration::from_secs(45 * slow),
         }
+    }
+}
+
+/// The time that state transfers may add to convergence.
+fn transfer_time(plan: &Plan, round_trip: Duration, retries: Duration) -> Duration {
+    // With truncated logs, a host needs a state transfer, slice by slice, from a peer that may need one
+    // first. Each slice costs a round trip and a commit, and after a failed request the peer isn't asked
+    // again for a while.
+    if plan.state.log_bytes < StatePlan::default().log_bytes {
+        let bytes = 200 * plan.steps.len();
+        let slices = 2 + (bytes / plan.state.slice_bytes.max(1)).min(plan.steps.len()) as u32;
+        let rest = chinwag_gossip::Config::default().peer_backoff;
+        // A host runs one anti-entropy session at a time, so writes that are in no log spread in log2(N)
+        // rounds of sessions, as in any pairwise anti-entropy (Demers and others 1987, section 1.3).
+        let sessions = plan.hosts.next_power_of_two().ilog2().max(2);
+        sessions * slices * (round_trip + 2 * Duration::from_micros(plan.disk.fsync_us.1))
+            + 2 * retries
+            + rest
+    } else if !plan.hostile.is_empty() {
+        // A hostile member's false clocks in state transfers can leave replicas with equal clocks but
+        // different values; they compare their values only after this back-off.
+        chinwag_gossip::Config::default().peer_backoff
+    } else {
+        Duration::ZERO
     }
 }
 

@@ -1,8 +1,8 @@
 //! Faults: process starts and stops, pauses, cuts, disk damage.
 
 use super::disk::Disk;
-use super::machine::{ProcessState, overlay};
-use super::sim_event::SimEvent;
+use super::machine::{Link, ProcessState, overlay};
+use super::sim_event::{ProcessId, SimEvent};
 use super::time::Pause;
 use super::{World, clients};
 use crate::observation::{Damage, Fact, Host, LostWrite, Stop};
@@ -176,6 +176,14 @@ impl World {
             self.reset_stale_connections(host);
         }
 
+        self.feed_first_inputs(host, process);
+        if !knows_members {
+            self.give_seed_address(host);
+        }
+    }
+
+    /// Gives a new process the wall clock and the state of its disk, and starts its timer for the wall clock.
+    fn feed_first_inputs(&mut self, host: Host, process: ProcessId) {
         let wall = self.machines[host.index()].wall(self.now);
         self.feed(host, Input::Wall(wall));
         if self.plan.files.is_some() {
@@ -185,9 +193,6 @@ impl World {
         }
         let phase = std::time::Duration::from_micros(self.rng.random_range(0..1_000_000));
         self.queue.put(self.now + phase, SimEvent::Wall(host, process));
-        if !knows_members {
-            self.give_seed_address(host);
-        }
     }
 
     fn config(&self, host: Host) -> Config {
@@ -230,26 +235,9 @@ impl World {
         }
 
         let synced = self.rng.random_bool(0.5);
-        let machine = &mut self.machines[host.index()];
-        let batch = machine.unsynced.take();
-        let is_written = std::mem::take(&mut machine.is_written);
-        let changes = std::mem::take(&mut machine.unsynced_records);
-        if synced && !machine.disk.full {
-            if let Some((first, rows)) = batch {
-                machine.disk.commit(first, &rows);
-                self.archive_durable(host, &rows);
-            }
-            if !self.machines[host.index()].disk.refuses_blobs_of(&changes) {
-                self.commit_records(host, &changes);
-            }
-        } else if batch.is_some() || !changes.is_empty() {
-            self.count("unsynced_writes_lost");
-            if is_written && !self.machines[host.index()].unreported_writes.is_empty() {
-                self.count("own_writes_lost_after_their_send");
-            }
-        }
-
+        self.end_unsynced_writes(host, synced);
         self.report_last_writes(host);
+
         let machine = &mut self.machines[host.index()];
         // The daemon stores the ages of leases and records periodically and at a clean shutdown, so after a
         // crash they may be outdated.
@@ -277,7 +265,37 @@ impl World {
             Stop::Clean => "shutdowns",
         });
         self.observe(Fact::Stopped { host, how });
+        self.break_links(links, how);
+        if let Some(leaving) = self.machines[host.index()].left {
+            self.erase(host, leaving);
+        }
+    }
 
+    /// Commits the unsynced writes of a stopping process if they have reached the disk, or else drops them.
+    fn end_unsynced_writes(&mut self, host: Host, synced: bool) {
+        let machine = &mut self.machines[host.index()];
+        let batch = machine.unsynced.take();
+        let is_written = std::mem::take(&mut machine.is_written);
+        let changes = std::mem::take(&mut machine.unsynced_records);
+
+        if synced && !machine.disk.full {
+            if let Some((first, rows)) = batch {
+                machine.disk.commit(first, &rows);
+                self.archive_durable(host, &rows);
+            }
+            if !self.machines[host.index()].disk.refuses_blobs_of(&changes) {
+                self.commit_records(host, &changes);
+            }
+        } else if batch.is_some() || !changes.is_empty() {
+            self.count("unsynced_writes_lost");
+            if is_written && !self.machines[host.index()].unreported_writes.is_empty() {
+                self.count("own_writes_lost_after_their_send");
+            }
+        }
+    }
+
+    /// Ends the connections of a stopped process, in the way that its peers would notice.
+    fn break_links(&mut self, links: BTreeMap<Host, Link>, how: Stop) {
         for link in links.into_values() {
             match (how, self.plan.network.transport) {
                 (Stop::Clean, _) => {
@@ -295,10 +313,6 @@ impl World {
                     self.schedule_idle_check(link.connection)
                 }
             }
-        }
-
-        if let Some(leaving) = self.machines[host.index()].left {
-            self.erase(host, leaving);
         }
     }
 

@@ -70,35 +70,7 @@ impl World {
                     self.enter(Stage::Converge);
                 }
             }
-            Stage::Converge => {
-                let agree = self.report_digests();
-                if !agree {
-                    self.progress.agreed_since = None;
-                } else if self.progress.agreed_since.is_none() {
-                    self.progress.agreed_since = Some(elapsed);
-                }
-
-                let settle = if self.progress.is_a_year_later {
-                    SETTLE_A_YEAR_LATER
-                } else {
-                    Duration::from_millis(self.plan.settle_ms)
-                };
-                let is_settled = self.progress.agreed_since.is_some_and(|since| elapsed >= since + settle)
-                    && elapsed >= self.plan.heal() + settle
-                    && self.is_handed_over()
-                    && !self.may_expect_return()
-                    && self.are_files_settled(self.progress.is_a_year_later);
-                if is_settled {
-                    self.check_reach();
-                }
-
-                let converge_timeout = CONVERGE_TIMEOUT.max(TimeLimits::of(&self.plan).converged);
-                if is_settled || in_stage > converge_timeout + settle {
-                    self.read_records();
-                    self.report_files(self.progress.is_a_year_later);
-                    self.enter(Stage::Read);
-                }
-            }
+            Stage::Converge => self.check_convergence(elapsed, in_stage),
             Stage::Read => {
                 let open = self.machines.iter().any(|m| {
                     m.open.values().any(|o| matches!(o, OpenRequest::Read(_) | OpenRequest::Reach { .. }))
@@ -124,6 +96,37 @@ impl World {
 
         self.reuse_connections();
         self.queue.put(self.now + CHECK_EVERY, SimEvent::CheckProgress);
+    }
+
+    /// Begins the final reads once the hosts have agreed for long enough, or after a timeout.
+    fn check_convergence(&mut self, elapsed: Duration, in_stage: Duration) {
+        let agree = self.report_digests();
+        if !agree {
+            self.progress.agreed_since = None;
+        } else if self.progress.agreed_since.is_none() {
+            self.progress.agreed_since = Some(elapsed);
+        }
+
+        let settle = if self.progress.is_a_year_later {
+            SETTLE_A_YEAR_LATER
+        } else {
+            Duration::from_millis(self.plan.settle_ms)
+        };
+        let is_settled = self.progress.agreed_since.is_some_and(|since| elapsed >= since + settle)
+            && elapsed >= self.plan.heal() + settle
+            && self.is_handed_over()
+            && !self.may_expect_return()
+            && self.are_files_settled(self.progress.is_a_year_later);
+        if is_settled {
+            self.check_reach();
+        }
+
+        let converge_timeout = CONVERGE_TIMEOUT.max(TimeLimits::of(&self.plan).converged);
+        if is_settled || in_stage > converge_timeout + settle {
+            self.read_records();
+            self.report_files(self.progress.is_a_year_later);
+            self.enter(Stage::Read);
+        }
     }
 
     /// Whether the plan creates values with a ttl, tombstones or files.
