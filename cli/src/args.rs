@@ -284,11 +284,13 @@ mod tests {
         ] {
             assert_eq!(command(habit), command(meant));
         }
+
         assert_eq!(command("version"), "Version");
         for line in ["set members list", "sadd words keys list", "keys -- list", "watch k -- echo keys list"]
         {
             assert!(command(line).contains("\"list\""), "{line}");
         }
+
         let help = Cli::command_with_grouped_help().render_long_help().to_string();
         assert!(!help.contains("alias") && !help.contains("\n  version"), "{help}");
     }

@@ -194,6 +194,7 @@ mod tests {
                 "{text}"
             );
         }
+
         for text in ["", "soon", "25:00", "t", "mondays", "monday noon", "2027-01-01", "-1h"] {
             assert_eq!(moment_before(&now, text), None, "{text}");
         }

@@ -282,6 +282,7 @@ mod tests {
             ]),
             DialResult::Refused
         );
+
         let found =
             |found: &str| entry(8, EvidenceKind::ProbeResult { by: "beta".into(), found: found.into() });
         assert_eq!(latest_dial_result(&[found("silent"), found("refused")]), DialResult::Refused);
@@ -289,6 +290,7 @@ mod tests {
             latest_dial_result(&[entry(9, EvidenceKind::Unanswered { rto_ms: 50.0 }), found("silent")]),
             DialResult::Unknown
         );
+
         assert_eq!(
             latest_dial_result(&[not_reached_entry(9, "refused"), not_reached_entry(1, "timed_out")]),
             DialResult::NoAnswer
@@ -306,6 +308,7 @@ mod tests {
             DialResult::Unknown
         );
         assert_eq!(latest_dial_result(&[down_entry(1)]), DialResult::Unknown);
+
         for (why, expected) in [
             ("rejected", DialResult::Refused),
             ("wrong_peer", DialResult::WrongPeer),

@@ -28,6 +28,7 @@ async fn a_batch_is_one_write_and_prints_each_outcome() {
             ..write_reply(met, Outcome::Del { key: String::new(), changed: true })
         })
     });
+
     let file = write_batch_file(&env, OPS);
     let out = "greeting = \"hello\"\nvisits = 9\n2 operations · on 2 of 3 members after 94 ms · more copies follow\n";
     assert_eq!(env.chinwag(&["data", "batch", &file, "--wait", "majority"]).await, output(0, out, ""));
@@ -35,9 +36,11 @@ async fn a_batch_is_one_write_and_prints_each_outcome() {
         env.fakes[0].requests()[0].body,
         r#"{"ops":[{"op":"set","key":"greeting","value":"hello"},{"op":"incr","key":"visits","by":2}],"wait":"majority"}"#
     );
+
     let unmet = env.chinwag(&["data", "batch", &file, "--wait", "all", "--timeout", "1"]).await;
     assert_eq!((unmet.exit.as_str(), unmet.out.as_str()), ("1", &*out.replace(" · more copies follow", "")));
     assert!(unmet.err.starts_with("error: saved here, but on 2 of 3 members (cy down)"), "{}", unmet.err);
+
     let json = env.chinwag(&["data", "batch", &file, "--json"]).await;
     assert!(json.out.starts_with(r#"{"schema":"chinwag.write/1","token":"t""#), "{}", json.out);
     assert_eq!(json.out.lines().count(), 1);
@@ -68,9 +71,11 @@ async fn a_failed_batch_names_the_failing_line() {
         let result = result(text).await;
         assert!(result.exit == "2" && result.err.contains(respond), "{text}: {result:?}");
     }
+
     let many = r#"{"op":"incr","key":"k","by":1}"#.to_owned() + "\n";
     let result = result(&many.repeat(1_025)).await;
     assert!(result.exit == "4" && result.err.contains("line 1025: the batch is too large"), "{result:?}");
+
     let result = env.chinwag(&["data", "batch", "/nowhere/ops"]).await;
     assert!(result.exit == "2" && result.err.contains("cannot read /nowhere/ops"), "{result:?}");
     assert_eq!(env.fakes[0].requests().len(), 1, "what is known to be wrong is not asked for");

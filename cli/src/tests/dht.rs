@@ -67,16 +67,19 @@ async fn find_prints_a_summary_and_with_trace_a_timeline() {
             lookup: None,
         })
     });
+
     let line = "k is on 1 of 2 owners: alpha · after 1.2 ms · the rest get a copy when they are online and have room\n";
     assert_eq!(env.chinwag(&["dht", "find", "k"]).await, output(0, line, ""));
     let drawn = env.chinwag(&["dht", "find", "k", "--trace"]).await;
     assert_eq!(drawn.out.lines().count(), 4);
     assert!(drawn.out.contains("be\\u{1b}[2Jta") && drawn.out.contains('●'), "{}", drawn.out);
+
     let absent = env.chinwag(&["dht", "find", "nothing"]).await;
     assert_eq!(absent, output(1, "none of 2 asked members holds nothing · after 1.2 ms\n", ""));
     let line = "none of 2 asked members holds nothing-yet · after 1.2 ms\n";
     let unsure = output(7, line, "nothing-yet: not found here; cleo could not be asked\n");
     assert_eq!(env.chinwag(&["dht", "find", "nothing-yet"]).await, unsure);
+
     let hash = "ab".repeat(32);
     env.chinwag(&["dht", "find", &hash]).await;
     assert_eq!(env.fakes[0].requests().pop().unwrap().path, format!("/v1/dht/find/blob/{hash}"));
@@ -123,6 +126,7 @@ async fn ls_prints_all_pages_as_one_table() {
         let records = if second { vec![row(Some("a"), Some(1))] } else { vec![row(None, None)] };
         FakeResponse::ok(&DhtRecords { records, next: (!second).then(|| "c".into()), unasked: Vec::new() })
     });
+
     let hash = "ab".repeat(32);
     let out = format!(
         "KIND         SIZE   RANK  UNTIL    PUT BY  RECORD\n\

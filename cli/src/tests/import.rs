@@ -29,6 +29,7 @@ async fn export_prints_one_line_per_key_across_pages() {
         }
         path => panic!("{path}"),
     });
+
     let version = r#""version":"9c1fa07e000000000000000000000000""#;
     let head = r#"{"schema":"chinwag.cell/1","key":"#;
     let siblings = r#"[{"value":"x","origin":"alpha","at_unix_ms":1,"dot":"d"},{"value":"y","origin":"alpha","at_unix_ms":1,"dot":"d"}]"#;

@@ -44,6 +44,7 @@ async fn members_show_roles_and_who_evicted_a_former_member() {
             grant("eve", 3, None, "alpha"),
         ],
     );
+
     let all = env.chinwag(&["members", "--all"]).await;
     let table = "\
 NAME    STATE  LAST SEEN  BEHIND  ADDRESS         φ  RTT  ROLE
@@ -81,6 +82,7 @@ async fn members_are_sorted_and_their_names_escaped() {
         probe_loss: None,
     };
     let env = daemon_with(members, Vec::new());
+
     let out = "\
 NAME           STATE    LAST SEEN  BEHIND  ADDRESS           φ     RTT
 beta *         alive            –       –  127.0.0.1:7171    –       –
@@ -89,6 +91,7 @@ zoe\\u{1b}[31m  alive            –       –  127.0.0.1:7171    –       –
 ";
     let err = "gamma is suspected by beta and al\\u{1b}[2Jpha; down in 1.8 s unless it answers.\n";
     assert_eq!(env.chinwag(&["members"]).await, output(0, out, err));
+
     let json = env.chinwag(&["members", "--json"]).await;
     assert!(
         json.out.starts_with(r#"{"schema":"chinwag.members/1","members":[{"name":"beta""#),
@@ -141,6 +144,7 @@ async fn members_are_filtered_by_state_and_tag() {
         probe_loss: Some(0.02),
     };
     let env = daemon_with(members, Vec::new());
+
     let out = "\
 NAME   STATE  LAST SEEN  BEHIND  ADDRESS         φ  RTT  TAGS
 gamma  down           –       –  127.0.0.1:7171  –    –  role=db x=\\u{1b}[2J
@@ -148,6 +152,7 @@ gamma  down           –       –  127.0.0.1:7171  –    –  role=db x=\\u{1
     assert_eq!(env.chinwag(&["members", "--tag", "role=db", "--state", "down"]).await, output(0, out, ""));
     let both = env.chinwag(&["members", "--tag", "role=db", "--tag", "zone=a", "--json"]).await;
     assert!(both.out.contains("beta") && !both.out.contains("gamma"), "{}", both.out);
+
     let none = env.chinwag(&["members", "--state", "suspect"]).await;
     assert_eq!(none, output(1, "", "no member matches\n"));
     let none = env.chinwag(&["members", "--state", "suspect", "--json"]).await;
@@ -155,6 +160,7 @@ gamma  down           –       –  127.0.0.1:7171  –    –  role=db x=\\u{1
         (none.exit.as_str(), none.out.as_str()),
         ("1", "{\"schema\":\"chinwag.members/1\",\"members\":[],\"probe_loss\":0.02}\n")
     );
+
     let more = env.chinwag(&["members", "-l", "--state", "down"]).await;
     assert!(more.out.lines().nth(1).unwrap().contains("1  9c1fa07e  21 ms  300 ms"), "{}", more.out);
     assert_eq!(
@@ -243,6 +249,7 @@ async fn explain_prints_the_evidence_as_a_table() {
         assert_eq!(request.path, "/v1/explain/gam%20ma?dial=true");
         FakeResponse::ok(&explained)
     });
+
     let out = "\
 gamma is suspected by beta; down in 1.8 s unless it answers. φ is 5.1; at 8 it is down.
            AGO  WHAT
@@ -267,6 +274,7 @@ async fn an_explanation_begins_with_its_conclusion() {
     let offline = Problem { kind: "offline".into(), message: "no answer".into(), hint: None };
     let down = Member { heard_ms: Some(2_100), ..member("cy", MemberState::Down) };
     let silent = Member { phi: Some(20.6), heard_ms: Some(15_100), ..member("cy", MemberState::Alive) };
+
     for (member, problems, why, conclusion) in [
         (
             down.clone(),
@@ -314,6 +322,7 @@ async fn an_explanation_begins_with_its_conclusion() {
             problems,
             evidence,
         };
+
         let env = TestEnv::with_daemon(move |_| FakeResponse::ok(&explained));
         let result = env.chinwag(&["explain", "cy", "--verbose"]).await;
         assert_eq!(result.out.lines().next(), Some(conclusion));
@@ -335,6 +344,7 @@ async fn reach_lists_the_pairs_that_cannot_connect() {
         unreachable,
         more: 0,
     };
+
     let well = Reach {
         after_ms: 12.0,
         answers: vec![answer("alpha", 1, vec![]), answer("beta", 2, vec![])],
@@ -344,6 +354,7 @@ async fn reach_lists_the_pairs_that_cannot_connect() {
     };
     let gone = |name: &str| ReachMember { name: name.into(), id: id(9), state: MemberState::Down };
     let alone = Reach { answers: vec![answer("alpha", 1, vec![])], down: vec![gone("eta")], ..well.clone() };
+
     let delta = |why| unreachable("delta", 4, why);
     let mut deaf = answer(
         "be\u{1b}ta",
@@ -369,6 +380,7 @@ async fn reach_lists_the_pairs_that_cannot_connect() {
         down: (0..9).map(|n| gone(&format!("eta-{n}"))).collect(),
         slow: vec![],
     };
+
     let far = ReachMember { name: "gamma".into(), id: id(3), state: MemberState::Alive };
     let slow = Reach { slow: vec![far], ..well.clone() };
     let mut partial = well.clone();
@@ -378,6 +390,7 @@ async fn reach_lists_the_pairs_that_cannot_connect() {
         assert_eq!(request.path, "/v1/reach");
         FakeResponse::ok(&replies.lock().unwrap().pop().unwrap())
     });
+
     for out in [
         "2 of 2 members answered within 12 ms, and all reach each other.\n",
         "2 of 3 members answered within 12 ms. A round trip to gamma takes too long for this test.\n",
@@ -389,6 +402,7 @@ async fn reach_lists_the_pairs_that_cannot_connect() {
         env.chinwag(&["doctor", "--reach"]).await,
         output(0, "There is no other member to ask. eta is offline and was not asked.\n", "")
     );
+
     let out = "\
 3 of 13 members answered within 4.0 s. 9 members are offline and were not asked: eta-0 to eta-8.
 MEMBER  WHAT

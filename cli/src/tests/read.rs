@@ -89,8 +89,10 @@ async fn siblings_are_shown_with_their_writers() {
         vec![sibling("hi", "be\u{1b}[2Jta", "12D3…m2Xk.19a0:7"), sibling("hello", "alpha", "12D3…q7Vf.2:31")];
     let content = Content::Register { value: "hi".into(), siblings };
     let env = TestEnv::with_daemon(move |_| FakeResponse::ok(&Cell::new("k", content.clone())));
+
     let hint = "2 values are in conflict: chinwag get k --siblings\nTo replace them with one value: chinwag set k VALUE\n";
     assert_eq!(env.chinwag(&["get", "k"]).await, output(0, "hi\n", hint));
+
     let out = "\
 VALUE    ORIGIN         WRITTEN
 \"hi\"     be\\u{1b}[2Jta  –
@@ -99,6 +101,7 @@ VALUE    ORIGIN         WRITTEN
     let hint = "To replace them with one value: chinwag set k VALUE\n";
     assert_eq!(env.chinwag(&["get", "k", "--siblings"]).await, output(0, out, hint));
     assert_eq!(env.fakes[0].requests().last().unwrap().path, "/v1/keys/k?json&siblings");
+
     let json = env.chinwag(&["get", "k", "--json"]).await;
     assert!(
         json.out.contains(r#""origin":"alpha","at_unix_ms":18446744073709551615,"dot":"12D3…q7Vf.2:31"}"#),
@@ -155,6 +158,7 @@ async fn get_all_tells_equal_previews_apart_and_says_why_a_value_is_unknown() {
             trace: None,
         })
     });
+
     let [one, other] = digests;
     let expected = format!(
         "MEMBER  VALUE\n\

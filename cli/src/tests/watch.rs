@@ -32,6 +32,7 @@ async fn a_watch_resumes_from_its_position_after_a_reconnect() {
     let cell = Cell::new("k", Content::Counter { count: Count(7) });
     let reset = Reset { message: "the position is of another generation".into() };
     let third = sse_event("reset", to_json(&reset)) + &sse_event("cell", to_json(&cell)) + &ready(9);
+
     let asked = Mutex::new(0);
     let env = TestEnv::with_daemon(move |request| {
         let mut asked = asked.lock().unwrap();
@@ -48,6 +49,7 @@ async fn a_watch_resumes_from_its_position_after_a_reconnect() {
             }
         }
     });
+
     let result =
         env.chinwag(&["watch", "k", "--reconnect", "--count", "3", "--position", "00000000000000a7.2"]).await;
     let line = |value: &str| format!("–  set    k  \"{value}\"  alpha  +0 ms\n");
@@ -59,6 +61,7 @@ async fn a_watch_resumes_from_its_position_after_a_reconnect() {
             .err
             .contains("changes are missing: the position is of another generation; current values follow")
     );
+
     let paths: Vec<String> = env.fakes[0].requests().into_iter().map(|request| request.path).collect();
     let positions: Vec<&str> =
         paths.iter().filter_map(|path| path.rsplit_once('.')).map(|(_, n)| n).collect();

@@ -42,6 +42,7 @@ fn replies(members: &[(&str, Value, Vec<u8>)]) -> Replies {
         member.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
         member
     };
+
     let rows: Vec<Value> = members.iter().map(|(_, _, samples)| base64(samples)).collect();
     let names: Vec<Value> =
         members.iter().enumerate().map(|(n, (name, ..))| json!({"name": name, "id": id(n)})).collect();
@@ -51,6 +52,7 @@ fn replies(members: &[(&str, Value, Vec<u8>)]) -> Replies {
         "seconds": {"from_unix_s": NOW - 899, "rows": rows, "writes": blank, "others": blank},
         "minutes": {"from_unix_s": NOW, "rows": [], "writes": "", "others": ""},
     });
+
     let status = json!({
         "name": members[0].0, "id": id(0), "generation": "1", "role": "admin", "pid": 1, "release": "0.1.0",
         "overlay": {"name": "home", "id": "555996697583af831e1b6a46084b85e5"},
@@ -59,6 +61,7 @@ fn replies(members: &[(&str, Value, Vec<u8>)]) -> Replies {
         "gossip": {"queue": 0, "queue_max": 1, "in_bytes_per_s": 1_229.0, "out_bytes_per_s": 1_127.0},
         "addresses": [], "socket": "s", "data": "d",
     });
+
     let write = |at: u64, key: &str, by: i64, lacked_by: &[&str], after: Option<u64>| {
         json!({
             "at_unix_ms": at * 1_000, "key": key, "what": "incr", "by": by, "count": 1, "origin": "pi",
@@ -71,6 +74,7 @@ fn replies(members: &[(&str, Value, Vec<u8>)]) -> Replies {
         write(NOW - 2, members[0].0, -3, &["nas", "vps"], None),
         write(NOW - 41, "visits", 1, &[], Some(34)),
     ];
+
     Replies {
         status: serde_json::from_value::<Status>(status).unwrap(),
         members: Members {
@@ -231,6 +235,7 @@ fn hostile_names_do_not_break_the_layout() {
             press(&mut model, KeyCode::Char('?'));
             super::tests::frame(&model, width, height);
         }
+
         // The strips of all members begin in the same column.
         let frame = frame(&model(hostile.clone()), 80, 24);
         assert!(frame.lines().any(|line| line.contains("▇▁")), "{frame}");

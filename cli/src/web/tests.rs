@@ -145,6 +145,7 @@ async fn foreign_hosts_origins_and_tokens_are_refused() {
         // An SSH tunnel, which changes the port.
         (200, "GET /v1/status", &tunnel),
     ];
+
     for (status, line, headers) in cases {
         let answer = server.send(line, headers, "{}").await;
         assert_eq!(answer.status, *status, "{line} {headers:?}: {}", answer.body);
@@ -192,6 +193,7 @@ async fn the_proxy_forwards_only_allowed_read_endpoints() {
         "/v1/trace/KEY",
         "/v1/past/KEY",
     ];
+
     for endpoint in chinwag_api::Index::all().endpoints {
         let path = endpoint.path.split('?').next().unwrap();
         if path == paths::ROOT {
@@ -201,11 +203,13 @@ async fn the_proxy_forwards_only_allowed_read_endpoints() {
         let is_passed = endpoint.method == "GET" && stale.contains(&path);
         assert_eq!(answer.status == 200, is_passed, "{} {path}: {}", endpoint.method, answer.body);
     }
+
     for path in stale {
         let path = format!("{path}?limit=3&siblings");
         let answer = server.send_as_page("GET", &path, "").await;
         assert!(answer.body.contains(&format!(r#""path":"{path}""#)), "{path}: {}", answer.body);
     }
+
     for path in
         ["/v1/", "/v1/statu", "/v1/status/", "/v1/explain", "/V1/status", "//v1/status", "/v1/../v1/status"]
     {

@@ -73,6 +73,7 @@ mod tests {
                 "owners: n31, gamma · the member list gave n04, n31",
             ]
         );
+
         lookup.list_owners.clone_from(&lookup.found_owners);
         assert_eq!(lines(&lookup)[4], "owners: n31, gamma · the same as by the member list");
     }
