@@ -6,7 +6,7 @@ use std::process::Stdio;
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 
 /// Repeats a command until it succeeds and its output contains `text`.
-async fn wait_for_output(env: &TestEnv, line: &str, text: &str) {
+async fn wait_for_success(env: &TestEnv, line: &str, text: &str) {
     eventually(line, async || {
         let output = env.run(line).await;
         ensure(output.code == 0 && output.out.contains(text), || format!("{output:#?}"))
@@ -26,10 +26,10 @@ async fn a_member_joins_becomes_an_admin_and_is_evicted() {
 
     env.run("-n bob invite").await.exits(4);
     env.run("-n ada grant bob --role admin").await.exits(0);
-    wait_for_output(&env, "-n bob invite", "chinwag join cw2home-").await;
+    wait_for_success(&env, "-n bob invite", "chinwag join cw2home-").await;
 
     env.run("-n ada evict bob --yes").await.exits(0);
-    wait_for_output(&env, "-n ada set k v --wait all", "on 1 of 1 member").await;
+    wait_for_success(&env, "-n ada set k v --wait all", "on 1 of 1 member").await;
 }
 
 #[tokio::test]
@@ -50,18 +50,18 @@ async fn a_write_shows_in_each_view_of_another_member() {
         "#,
     )
     .await;
-    wait_for_output(&env, "-n bob logs --all --key k", "write.local").await;
-    wait_for_output(&env, "-n bob get k --all", "Both members agree.").await;
-    wait_for_output(&env, "-n bob top --once", "ada").await;
+    wait_for_success(&env, "-n bob logs --all --key k", "write.local").await;
+    wait_for_success(&env, "-n bob get k --all", "Both members agree.").await;
+    wait_for_success(&env, "-n bob top --once", "ada").await;
 }
 
 #[tokio::test]
 async fn a_killed_member_is_explained() {
     let env = TestEnv::new();
     let [_ada, mut bob] = env.overlay(["ada", "bob"]).await;
-    wait_for_output(&env, "-n ada ip bob", "127.0.0.1").await;
+    wait_for_success(&env, "-n ada ip bob", "127.0.0.1").await;
     bob.kill_9();
-    wait_for_output(&env, "-n ada explain bob", ": its address refuses connections.").await;
+    wait_for_success(&env, "-n ada explain bob", ": its address refuses connections.").await;
     // The exit code also depends on the machine's disk and network.
     let doctor = env.run("-n ada doctor").await;
     assert!(doctor.out.contains("chinwag -n ada explain bob"), "{doctor:#?}");

@@ -3,9 +3,9 @@
 //! `CHINWAG_BLESS=1 cargo test-overlay book` writes the actual output into the pages instead, and
 //! regenerates the references of commands and events. Review the diff before you commit it.
 
-use crate::network::lan::Lan;
 use chinwag_api::event::{EventKind, EventRule, Field, Sharing};
 use chinwag_harness::book::{BookPage, Mode, Runner, is_blessing, run_page};
+use chinwag_harness::lan::Lan;
 use chinwag_harness::settings::has_programs;
 use chinwag_harness::{process, program, repository};
 use regex_lite::Regex;

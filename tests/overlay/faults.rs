@@ -8,29 +8,22 @@
 //! - [`mixed_load`]: writes of all types, while one daemon is killed and one is paused
 //! - [`disks`]: a deleted data directory, a full disk, a store with flipped bits
 //! - [`garbage_connections`]: a thousand connections that send garbage
-//! - [`cuts`]: five machines in namespaces of their own, joined by a [`router`] that delays, loses and cuts
+//! - [`cuts`]: five machines in namespaces of their own, joined by a router that delays, loses and cuts
 //!   in one direction; needs root and `/dev/net/tun`
 //! - [`partition_log`]: three such machines, whose default logs must each show a partition and its repair
 //!
-//! Each other test compares the clients' answers with the daemons' state (`history.rs`). Most of them
-//! use the simulator's checkers too: the daemons' logs are [converted](log) into observations,
-//! and a [`recorder`] adds the actions of the test. `CHINWAG_LONG=1` selects the long versions, with more
-//! than 300 kill -9 and long cuts.
+//! Each other test compares the clients' answers with the daemons' state. Most of them use the simulator's
+//! checkers too; [`crate::support`] has both. `CHINWAG_LONG=1` selects the long versions, with more than 300
+//! kill -9 and long cuts.
 
 mod cuts;
 mod disks;
 mod garbage_connections;
-pub(crate) mod history;
 mod kills;
-pub(crate) mod log;
 mod many_kills;
 mod mixed_load;
-pub(crate) mod net;
 mod partition_log;
 mod pauses;
-pub(crate) mod recorder;
-pub(crate) mod rng;
-pub(crate) mod router;
 mod soak;
 mod workload;
-pub(crate) mod writer;
+mod writer;

@@ -15,13 +15,14 @@
 
 mod book;
 mod faults;
+mod support;
 
 /// The daemon as a process: its start, its settings and its stop.
 mod daemon {
     mod as_root;
     mod autostart;
     mod failed_starts;
-    pub(crate) mod invalid_requests;
+    mod invalid_requests;
     mod other_users;
     mod process_env;
     mod service_managers;
@@ -31,25 +32,25 @@ mod daemon {
 
 /// Damaged and lost files of the data directory, and their repair.
 mod damage {
-    pub(crate) mod bad_blocks;
+    mod bad_blocks;
     mod each_file;
-    pub(crate) mod healing;
-    pub(crate) mod lost_store;
+    mod healing;
+    mod lost_store;
 }
 
 /// The distributed hash table.
 mod dht {
     mod kademlia;
     mod other_languages;
-    pub(crate) mod records;
+    mod records;
 }
 
 /// The files and folders of users.
 mod files {
-    pub(crate) mod folders;
+    mod folders;
     mod overwriting;
     mod repeated_puts;
-    pub(crate) mod storing;
+    mod storing;
 }
 
 /// The keys that all members replicate.
@@ -71,7 +72,7 @@ mod keys {
 mod members {
     mod admission;
     mod counted_while_offline;
-    pub(crate) mod eviction;
+    mod eviction;
     mod failure_detection;
     mod newcomers;
     mod paused_or_connecting;
@@ -82,7 +83,7 @@ mod members {
 
 /// What shows the state of an overlay to a person.
 mod monitoring {
-    pub(crate) mod doctor;
+    mod doctor;
     mod lab;
     mod live_view;
     mod logs;
@@ -97,20 +98,20 @@ mod network {
     mod dns_names;
     mod dropouts_and_cuts;
     mod first_connections;
-    pub(crate) mod lan;
+    mod lan;
     mod nat;
     mod server_and_laptops;
-    pub(crate) mod slow_links_and_vpns;
+    mod slow_links_and_vpns;
     mod strangers;
     mod transports;
-    pub(crate) mod unauthenticated;
+    mod unauthenticated;
     mod unplugged;
 }
 
 /// The catalog of services.
 mod services {
     mod catalog;
-    pub(crate) mod consul_api;
+    mod consul_api;
     mod consul_clients;
 }
 
@@ -118,7 +119,7 @@ mod services {
 mod storage {
     mod backup;
     mod crashes;
-    pub(crate) mod full_disk;
+    mod full_disk;
     mod maintenance;
     mod releases;
     mod write_cost;

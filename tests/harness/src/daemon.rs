@@ -7,12 +7,14 @@ use chinwag_api::{
     Cell, CellQuery, Client, Content, Failure, Member, MemberState, Status, Wait, WriteOp, WriteReply,
     WriteRequest,
 };
+use chinwag_base::address::Transport;
 use chinwag_base::limits::MEMBERS_FILE_BYTES_MAX;
 use chinwag_base::{NodeId, OverlayId, codec};
 use chinwag_membership::StoredMembers;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Map, Value};
 use std::fs::File;
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::{Duration, Instant};
@@ -170,6 +172,12 @@ impl Daemon {
         eventually(&format!("{name} ends"), ended).await
     }
 
+    /// Sends SIGTERM, and waits until the daemon has ended.
+    pub async fn shut_down(&mut self) -> ExitStatus {
+        self.terminate();
+        self.wait_exit().await
+    }
+
     /// Creates an invite and returns its token.
     pub async fn invite(&self) -> String {
         self.client.invite(&Default::default()).await.unwrap().token
@@ -177,6 +185,28 @@ impl Daemon {
 
     pub async fn status(&self) -> Status {
         self.client.status().await.unwrap_or_else(|e| panic!("{} has no status: {e}", self.name))
+    }
+
+    /// The daemon's listen address for a transport.
+    pub async fn listen_address(&self, transport: Transport) -> SocketAddr {
+        let addresses = self.status().await.addresses;
+        addresses.iter().find(|address| address.transport == transport).unwrap().socket
+    }
+
+    /// The daemon's resident memory. `None` if `/proc` doesn't show it.
+    pub fn resident_kib(&self) -> Option<u64> {
+        let status = std::fs::read_to_string(format!("/proc/{}/status", self.pid())).ok()?;
+        let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"))?;
+        line.trim().strip_suffix(" kB")?.trim().parse().ok()
+    }
+
+    /// The bytes that an interface of the daemon's machine has received, and those that it has sent.
+    pub fn received_and_sent(&self, interface: &str) -> (u64, u64) {
+        let devices = std::fs::read_to_string(format!("/proc/{}/net/dev", self.pid())).unwrap();
+        let line =
+            devices.lines().find_map(|line| line.trim().strip_prefix(&format!("{interface}:"))).unwrap();
+        let counters: Vec<u64> = line.split_whitespace().map(|counter| counter.parse().unwrap()).collect();
+        (counters[0], counters[8])
     }
 
     /// The daemon's view of the member `name`.
@@ -190,6 +220,16 @@ impl Daemon {
         eventually(&format!("{} sees {name} as {state}", self.name), async || {
             let seen = self.member(name).await.map(|member| member.state);
             ensure(seen == Some(state), || format!("it sees {seen:?}"))
+        })
+        .await;
+    }
+
+    /// Waits until the daemon has a problem of this kind, or with `None` until it is healthy.
+    pub async fn wait_for_problem(&self, kind: Option<&str>) {
+        eventually(&format!("{} has the problem {kind:?}", self.name), async || {
+            let status = self.status().await;
+            let is_met = kind.map_or(status.healthy, |kind| status.problems.iter().any(|it| it.kind == kind));
+            ensure(is_met, || format!("{:?}", status.problems))
         })
         .await;
     }

@@ -3,6 +3,9 @@
 //! Each test has a [`TestEnv`], with its own directory, runtime directory and ports. So tests run in parallel
 //! and beside a developer's own daemons. A daemon exits when its standard input closes, and is killed when
 //! its test ends. Tests wait for conditions with [`eventually`], because the machine may be busy.
+//!
+//! A helper that the tests of two files need belongs here. `cargo test` builds this crate, so the helpers
+//! with large dependencies are in `tests/overlay/support`.
 
 // Tests send signals and run a shell. On Windows, `chinwag lab --check` is the end-to-end test.
 #![cfg(unix)]
@@ -10,16 +13,24 @@
 #![allow(clippy::new_without_default, reason = "the constructors create directories")]
 
 pub mod book;
+mod commands;
 pub mod daemon;
+#[cfg(target_os = "linux")]
+pub mod disk;
+pub mod files;
+pub mod http;
+#[cfg(target_os = "linux")]
+pub mod lan;
 #[cfg(target_os = "linux")]
 pub mod namespace;
 pub mod process;
+pub mod random;
 pub mod settings;
 pub mod transcript;
 
 pub use crate::daemon::{Daemon, LogEvent};
 use chinwag_api::runtime::Runtime;
-use chinwag_api::{Bytes, Content, WriteOp};
+use chinwag_api::{Bytes, Content, Doctor, EvictRequest, Finding, WriteOp};
 use chinwag_base::key::is_unprintable;
 use serde_json::Value;
 use std::ffi::OsStr;
@@ -392,4 +403,14 @@ pub fn rm(key: impl Into<String>, elements: &[&str]) -> WriteOp {
 /// The content of a register that has this value and no siblings.
 pub fn register(value: &str) -> Content {
     Content::Register { value: value.into(), siblings: Vec::new() }
+}
+
+pub fn evict_request(member: &str) -> EvictRequest {
+    EvictRequest { member: member.into(), root: None, renew: None, readmit: Vec::new(), dry_run: false }
+}
+
+/// The findings of `doctor` that need attention, except those that depend on the machine's load and disk.
+pub fn doctor_problems(report: &Doctor) -> Vec<&Finding> {
+    let ours = |finding: &&Finding| !["disk", "space", "files"].contains(&finding.check.as_str());
+    report.findings.iter().filter(|finding| finding.status.needs_action()).filter(ours).collect()
 }

@@ -3,12 +3,12 @@
 use chinwag_api::event::Position;
 use chinwag_api::{AppliedOp, CellsQuery, Change, Content, Count, WatchItem};
 use chinwag_base::limits::QUERY_STEP_VALUES_MAX;
+use chinwag_harness::http::{get, post, send_partial, send_request};
 use chinwag_harness::{TIMEOUT, TestEnv, add, ensure, eventually, incr, set};
 use std::ffi::OsStr;
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::net::UnixStream;
-use std::path::Path;
 use std::process::Stdio;
 
 #[tokio::test]
@@ -257,11 +257,7 @@ async fn clients_that_do_not_read_cost_little_memory() {
     let env = TestEnv::new();
     let alpha = env.start_founder("alpha").await;
     let socket = alpha.client.socket();
-    let resident = || {
-        let status = std::fs::read_to_string(format!("/proc/{}/status", alpha.pid())).unwrap();
-        let kib = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).unwrap();
-        kib.trim().trim_end_matches(" kB").parse::<u64>().unwrap() / 1024
-    };
+    let resident = || alpha.resident_kib().unwrap() / 1024;
     let value = "v".repeat(60_000);
     let write = async || {
         let ops: Vec<_> = (0..50).map(|n| set(format!("k{n}"), &value)).collect();
@@ -284,39 +280,6 @@ async fn clients_that_do_not_read_cost_little_memory() {
     assert!(after < before + 250, "{before} MiB, then {after}");
     assert_eq!(alpha.status().await.keys, 50, "and others are served");
     drop(unread);
-}
-
-/// Sends a request to the API's socket and reads the whole reply.
-pub(crate) fn send_request(socket: &Path, bytes: &[u8]) -> String {
-    let mut stream = UnixStream::connect(socket).unwrap();
-    // The daemon may close the connection during the write.
-    let _ = stream.write_all(bytes);
-    read_reply(stream)
-}
-
-/// Sends an incomplete request, closes the write side, and reads the whole reply.
-fn send_partial(socket: &Path, bytes: &[u8]) -> String {
-    let mut stream = UnixStream::connect(socket).unwrap();
-    let _ = stream.write_all(bytes);
-    let _ = stream.shutdown(std::net::Shutdown::Write);
-    read_reply(stream)
-}
-
-fn read_reply(mut stream: UnixStream) -> String {
-    stream.set_read_timeout(Some(TIMEOUT)).unwrap();
-    let mut reply = Vec::new();
-    let _ = stream.read_to_end(&mut reply);
-    String::from_utf8_lossy(&reply).into_owned()
-}
-
-pub(crate) fn post(path: &str, body: &str) -> Vec<u8> {
-    let length = body.len();
-    format!("POST {path} HTTP/1.1\r\nhost: x\r\nconnection: close\r\ncontent-length: {length}\r\n\r\n{body}")
-        .into()
-}
-
-pub(crate) fn get(path: &str) -> Vec<u8> {
-    format!("GET {path} HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n").into()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

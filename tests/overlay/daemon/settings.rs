@@ -1,5 +1,6 @@
 //! `chinwag config`, and the settings that `up`, `init` and `join` save.
 
+use chinwag_harness::disk::Tmpfs;
 use chinwag_harness::{KillOnDrop, TestEnv, ensure, eventually};
 use std::fs;
 
@@ -208,7 +209,7 @@ async fn a_member_keeps_the_name_under_which_it_joined() {
 async fn a_full_disk_leaves_the_file_as_it_was() {
     let env = TestEnv::new();
     let data = env.data_dir("ada");
-    let Some(_disk) = crate::storage::full_disk::Disk::mount(&data, "128k") else { return };
+    let Some(_disk) = Tmpfs::mount(&data, "128k") else { return };
     fs::write(data.join("config.toml"), "mdns = false\n").unwrap();
     fs::write(data.join("filler"), vec![0; 256 * 1024]).unwrap_err();
     env.run("config set relay off --data ada").await.exits(4).assert_stderr("free some disk space");

@@ -9,11 +9,10 @@
 mod export;
 mod peers;
 
-use crate::damage::lost_store::copy_dir;
-use crate::dht::records::random_bytes;
-use crate::faults::rng::Rng;
 use chinwag_api::file::CHUNK_BYTES;
 use chinwag_api::{CheckQuery, Content, Count, Kind, WriteOp};
+use chinwag_harness::files::copy_dir;
+use chinwag_harness::random::{Rng, random_bytes};
 use chinwag_harness::settings;
 use chinwag_harness::{Daemon, TestEnv, add, del, ensure, eventually, incr, register, set, wait_converged};
 use std::collections::BTreeMap;
@@ -136,8 +135,7 @@ impl Overlay {
         self.env.run("-n victim data snapshots --take").await.exits(0);
         wait_converged(&self.peers.iter().chain([&self.victim]).collect::<Vec<_>>()).await;
         for daemon in self.peers.iter_mut() {
-            daemon.terminate();
-            daemon.wait_exit().await;
+            daemon.shut_down().await;
         }
         for place in ["cell", "log", "journal"] {
             for n in 0..4 {
@@ -146,8 +144,7 @@ impl Overlay {
             match place {
                 "cell" => drop(self.env.run("-n victim data compact").await.exits(0)),
                 "log" => {
-                    self.victim.terminate();
-                    self.victim.wait_exit().await;
+                    self.victim.shut_down().await;
                     self.victim.restart().await;
                 }
                 _ => {}
@@ -213,8 +210,7 @@ impl Overlay {
         if self.peers.is_empty() {
             // Without peers, only the command ends the state.
             self.env.run("-n victim data accept-loss").await.exits(0);
-            self.victim.terminate();
-            self.victim.wait_exit().await;
+            self.victim.shut_down().await;
             self.victim.restart().await;
             let problems = self.victim.status().await.problems;
             ensure(problems.iter().all(|it| it.kind != "incomplete"), || "the loss has returned".to_owned())?;

@@ -3,32 +3,17 @@
 mod copies;
 mod room;
 
-use crate::dht::records::random_bytes;
-use crate::files::storing::wait_for_output;
-use crate::services::consul_api::HttpClient;
-use crate::storage::full_disk::Disk;
 use chinwag_api::file::CHUNK_BYTES;
 use chinwag_base::BlobHash;
+use chinwag_harness::disk::Tmpfs;
+use chinwag_harness::files::{flip, zero_header};
+use chinwag_harness::http::HttpClient;
+use chinwag_harness::random::random_bytes;
 use chinwag_harness::{Daemon, TestEnv, ensure, eventually, register, set, wait_converged};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
-
-pub(crate) async fn shut_down(daemon: &mut Daemon) {
-    daemon.terminate();
-    daemon.wait_exit().await;
-}
-
-/// Flips a bit `offset` bytes after the start of each occurrence of `text`, in place.
-pub(crate) fn flip(file: &Path, text: &[u8], offset: usize) {
-    use std::os::unix::fs::FileExt as _;
-    let bytes = fs::read(file).unwrap();
-    let open = fs::File::options().write(true).open(file).unwrap();
-    let found: Vec<usize> = (0..bytes.len()).filter(|at| bytes[*at..].starts_with(text)).collect();
-    assert!(!found.is_empty(), "{} lacks the text", file.display());
-    found.iter().for_each(|at| open.write_all_at(&[bytes[at + offset] ^ 1], (at + offset) as u64).unwrap());
-}
 
 /// Overwrites the used pages of a file, in place: a full disk has no room to fill its holes.
 fn overwrite(file: &Path) {
@@ -41,39 +26,11 @@ fn overwrite(file: &Path) {
     }
 }
 
-pub(crate) fn zero_header(file: &Path) {
-    let mut bytes = fs::read(file).unwrap();
-    bytes[..4_096].fill(0);
-    fs::write(file, bytes).unwrap();
-}
-
-/// Runs commands that must succeed.
-pub(crate) async fn run_all(env: &TestEnv, name: &str, lines: &[&str]) {
-    for line in lines {
-        env.run(&format!("-n {name} {line}")).await.exits(0);
-    }
-}
-
-/// Accepts the loss of the only member, and runs the commands that this advises. Returns the advice.
-pub(crate) async fn accept_and_follow_hints(env: &TestEnv) -> String {
-    let advice = env.run("data accept-loss").await.exits(0).err;
-    assert!(advice.contains("writes may be lost, and deleted keys may be back"), "{advice}");
-    for hint in advice.lines().filter_map(|line| line.strip_prefix("  chinwag ")) {
-        env.run(hint).await.exits(0);
-    }
-    advice
-}
-
 /// Writes the local file `film`, which has two chunks and a manifest.
 fn film(env: &TestEnv) -> Vec<u8> {
     let bytes = random_bytes(CHUNK_BYTES + 1_000, 1);
     fs::write(env.path().join("film"), &bytes).unwrap();
     bytes
-}
-
-async fn assert_gets(env: &TestEnv, member: &str, name: &str, expected: &[u8]) {
-    env.run(&format!("-n {member} file get {name} -o copy")).await.exits(0);
-    assert!(fs::read(env.path().join("copy")).unwrap() == expected, "{member} gets other bytes for {name}");
 }
 
 fn chunks(daemon: &Daemon) -> Vec<PathBuf> {
@@ -83,29 +40,18 @@ fn chunks(daemon: &Daemon) -> Vec<PathBuf> {
     chunks
 }
 
-/// Waits until the kinds of the daemon's problems that make it unhealthy are these.
-pub(crate) async fn wait_for_problem(daemon: &Daemon, kind: Option<&str>) {
-    eventually(&format!("{} has the problem {kind:?}", daemon.name), async || {
-        let status = daemon.status().await;
-        let is_met = kind.map_or(status.healthy, |kind| status.problems.iter().any(|it| it.kind == kind));
-        ensure(is_met, || format!("{:?}", status.problems))
-    })
-    .await;
-}
-
 #[tokio::test]
 async fn a_member_that_has_lost_its_store_denies_nothing_and_runs_no_watch() {
     let env = TestEnv::new();
     let [mut ada, mut bob] = env.overlay(["ada", "bob"]).await;
     film(&env);
-    run_all(
-        &env,
+    env.run_all(
         "ada",
         &["set cfg/host 10.0.0.1 --wait 2", "file put film --wait 2", "grant bob --role admin"],
     )
     .await;
-    shut_down(&mut ada).await;
-    shut_down(&mut bob).await;
+    ada.shut_down().await;
+    bob.shut_down().await;
     fs::remove_file(bob.data.join("store.redb")).unwrap();
     fs::remove_file(bob.data.join("store.journal")).unwrap();
     bob.restart().await;
@@ -149,8 +95,7 @@ async fn a_member_that_has_lost_its_store_denies_nothing_and_runs_no_watch() {
         env.run("-n bob data import export").await.assert_stderr("keys that the import would write");
         assert!(env.run("-n bob status").await.out.contains("data accept-loss"));
         assert!(env.run("-n bob doctor").await.exits(1).out.contains("data accept-loss"));
-        run_all(&env, "bob", &["set new v", "get new", "keys new", "sadd set y", "del new", "set new v"])
-            .await;
+        env.run_all("bob", &["set new v", "get new", "keys new", "sadd set y", "del new", "set new v"]).await;
         for line in ["get set", "srem set y", "del set"] {
             env.run(&format!("-n bob {line}")).await.exits(7);
         }
@@ -167,7 +112,7 @@ async fn a_member_that_has_lost_its_store_denies_nothing_and_runs_no_watch() {
 
     ada.restart().await;
     wait_converged(&[&ada, &bob]).await;
-    run_all(&env, "bob", &["wait", "get cfg/host", "file ls", "services"]).await;
+    env.run_all("bob", &["wait", "get cfg/host", "file ls", "services"]).await;
     let runs = async || fs::read_to_string(env.path().join("runs")).map_err(|error| error.to_string());
     let first_run = eventually("the watch runs", async || {
         runs().await.and_then(|it| ensure(it.contains("ran"), String::new).map(|()| it))
@@ -179,14 +124,13 @@ async fn a_member_that_has_lost_its_store_denies_nothing_and_runs_no_watch() {
 async fn a_damaged_cell_makes_the_keys_inconclusive_also_in_consuls_api() {
     let env = TestEnv::new();
     let [mut ada] = env.overlay(["ada"]).await;
-    run_all(&env, "ada", &["set cfg/lost easy-to-find", "set cfg/kept v", "set other v", "data compact"])
-        .await;
+    env.run_all("ada", &["set cfg/lost easy-to-find", "set cfg/kept v", "set other v", "data compact"]).await;
     env.run("config set http 0").await.exits(0);
-    shut_down(&mut ada).await;
+    ada.shut_down().await;
     flip(&ada.data.join("store.redb"), b"easy-to-find", 0);
     ada.restart().await;
     assert_eq!(ada.wait_for_events("store.replaced", 1).await[0].field("unreadable"), "cfg/lost");
-    run_all(&env, "ada", &["set new v", "set new w --if value=v"]).await;
+    env.run_all("ada", &["set new v", "set new w --if value=v"]).await;
     for line in ["get cfg/lost", "keys cfg/"] {
         env.run(&format!("-n ada {line}")).await.exits(7);
     }
@@ -194,14 +138,14 @@ async fn a_damaged_cell_makes_the_keys_inconclusive_also_in_consuls_api() {
     for path in ["cfg/lost", "cfg/?recurse", "cfg/kept", "none"] {
         assert_eq!(consul.status(&format!("/v1/kv/{path}")).await, 503, "{path}");
     }
-    accept_and_follow_hints(&env).await;
+    env.accept_and_follow_hints().await;
     for (path, status) in [("cfg/kept", 200), ("none", 404)] {
         assert_eq!(consul.status(&format!("/v1/kv/{path}")).await, status, "{path}");
     }
     ada.kill_9();
     ada.restart().await;
     env.run("get cfg/lost").await.exits(1);
-    run_all(&env, "ada", &["get cfg/kept"]).await;
+    env.run_all("ada", &["get cfg/kept"]).await;
     assert!(ada.status().await.healthy);
     assert_eq!(env.run("data accept-loss --json").await.exits(0).json()["accepted"], false);
 }
@@ -211,12 +155,12 @@ async fn up_reports_a_lost_store_and_an_absent_disk() {
     let env = TestEnv::new();
     let [mut ada] = env.overlay(["ada"]).await;
     film(&env);
-    run_all(&env, "ada", &["file put film"]).await;
-    shut_down(&mut ada).await;
+    env.run_all("ada", &["file put film"]).await;
+    ada.shut_down().await;
     fs::remove_file(ada.data.join("store.redb")).unwrap();
     fs::remove_dir_all(ada.data.join("blobs")).unwrap();
     let output = env.run("-n ada up --data ada --listen 127.0.0.1:0").await.exits(0);
-    run_all(&env, "ada", &["down"]).await;
+    env.run_all("ada", &["down"]).await;
     output.assert_stderr("! this member has lost writes").assert_stderr("`blobs` is absent");
 }
 
@@ -225,8 +169,8 @@ async fn a_replaced_store_keeps_its_unsent_write() {
     let env = TestEnv::new();
     let [mut ada, mut bob] = env.overlay(["ada", "bob"]).await;
     ada.write_everywhere((0..100).map(|n| set(format!("key/{n:04}"), "text")).collect()).await;
-    run_all(&env, "bob", &["data compact"]).await;
-    shut_down(&mut ada).await;
+    env.run_all("bob", &["data compact"]).await;
+    ada.shut_down().await;
     bob.write(vec![set("diary", "written on the train")]).await.unwrap();
     bob.kill_9();
     flip(&bob.data.join("store.redb"), b"key/0050\0\x01", 5);
@@ -264,7 +208,7 @@ async fn the_only_member_gets_its_keys_and_files_back_from_databases_without_hea
     let [mut ada] = env.overlay(["ada"]).await;
     let film = film(&env);
     let hash = env.run("file put film --json").await.exits(0).json()["hash"].as_str().unwrap().to_owned();
-    run_all(&env, "ada", &["set k v", "sadd s a b", "data compact"]).await;
+    env.run_all("ada", &["set k v", "sadd s a b", "data compact"]).await;
     // These rows overwrite the journal, which still had the first ones.
     for n in 0..10 {
         ada.write(vec![set("later", &n.to_string().repeat(200))]).await.unwrap();
@@ -275,11 +219,11 @@ async fn the_only_member_gets_its_keys_and_files_back_from_databases_without_hea
     ada.restart().await;
     env.run("get k").await.exits(7);
 
-    let advice = accept_and_follow_hints(&env).await;
+    let advice = env.accept_and_follow_hints().await;
     assert!(advice.contains("The file film") && advice.contains("records.redb was damaged"), "{advice}");
     assert_eq!(ada.get("later").await, Ok(register(&"9".repeat(200))));
     assert_eq!(env.run("get k").await.out + &env.run("get s").await.out, "va\nb\n");
-    assert_gets(&env, "ada", &hash, &film).await;
+    env.assert_gets("ada", &hash, &film).await;
 }
 
 #[tokio::test]
@@ -288,12 +232,12 @@ async fn chunks_outlive_their_name_until_they_are_deleted_by_command() {
     let [mut ada] = env.overlay(["ada"]).await;
     let film = film(&env);
     let hash = env.run("file put film --json").await.exits(0).json()["hash"].as_str().unwrap().to_owned();
-    run_all(&env, "ada", &["data compact"]).await;
-    shut_down(&mut ada).await;
+    env.run_all("ada", &["data compact"]).await;
+    ada.shut_down().await;
     // The hash is in the value that names the file.
     flip(&ada.data.join("store.redb"), &chinwag_base::hex::decode(&hash).unwrap(), 0);
     ada.restart().await;
-    assert_gets(&env, "ada", &hash, &film).await;
+    env.assert_gets("ada", &hash, &film).await;
     env.run("data accept-loss").await.exits(0);
     for _ in 0..2 {
         eventually("the doctor reports the chunks", async || {
@@ -301,14 +245,14 @@ async fn chunks_outlive_their_name_until_they_are_deleted_by_command() {
             ensure(doctor.contains("belong to no known file"), || doctor)
         })
         .await;
-        assert_gets(&env, "ada", &hash, &film).await;
-        shut_down(&mut ada).await;
+        env.assert_gets("ada", &hash, &film).await;
+        ada.shut_down().await;
         ada.restart().await;
     }
     // The states of the pins follow a start by a second.
     tokio::time::sleep(Duration::from_secs(2)).await;
     assert_eq!(chunks(&ada).len(), 3);
-    run_all(&env, "ada", &["data compact --chunks"]).await;
+    env.run_all("ada", &["data compact --chunks"]).await;
     eventually("the chunks are deleted", async || ensure(chunks(&ada).is_empty(), String::new)).await;
 }
 
@@ -318,8 +262,7 @@ async fn a_running_daemon_writes_a_damaged_or_deleted_database_anew() {
     let [mut ada] = env.overlay(["ada"]).await;
     let store = ada.data.join("store.redb");
     let records = ada.data.join("records.redb");
-    run_all(
-        &env,
+    env.run_all(
         "ada",
         &["set precious the-only-copy", "dht put record the-only-copy", "data compact", "doctor --store"],
     )
@@ -327,17 +270,17 @@ async fn a_running_daemon_writes_a_damaged_or_deleted_database_anew() {
     for file in [&store, &records] {
         flip(file, b"the-only-copy", 4);
         assert!(env.run("doctor --store").await.exits(1).out.contains("written it anew"));
-        run_all(&env, "ada", &["doctor --store"]).await;
+        env.run_all("ada", &["doctor --store"]).await;
     }
     for file in [&store, &records] {
         flip(file, b"the-only-copy", 4);
     }
-    run_all(&env, "ada", &["restart"]).await;
+    env.run_all("ada", &["restart"]).await;
     for file in [&store, &records] {
         fs::remove_file(file).unwrap();
     }
     ada.wait_for_events("store.rewritten", 6).await;
-    run_all(&env, "ada", &["set later v"]).await;
+    env.run_all("ada", &["set later v"]).await;
     ada.kill_9();
     ada.restart().await;
     assert_eq!(
@@ -345,7 +288,7 @@ async fn a_running_daemon_writes_a_damaged_or_deleted_database_anew() {
         "the-only-copy".repeat(2)
     );
     assert!(ada.events("state.incomplete").is_empty());
-    run_all(&env, "ada", &["get later", "doctor --store"]).await;
+    env.run_all("ada", &["get later", "doctor --store"]).await;
 }
 
 #[tokio::test]
@@ -354,16 +297,16 @@ async fn a_restart_is_refused_while_a_damaged_store_has_no_room_for_its_replacem
     let damages: [fn(&Path); 2] = [|store| flip(store, b"the-only-copy", 4), overwrite];
     for damage in damages {
         let env = TestEnv::new();
-        let Some(_disk) = Disk::mount(&env.data_dir("ada"), "8m") else { return };
+        let Some(_disk) = Tmpfs::mount(&env.data_dir("ada"), "8m") else { return };
         let [ada] = env.overlay(["ada"]).await;
-        run_all(&env, "ada", &["set precious the-only-copy", "data compact"]).await;
+        env.run_all("ada", &["set precious the-only-copy", "data compact"]).await;
         let filler = ada.data.join("filler");
         fs::write(&filler, vec![1; 8 << 20]).unwrap_err();
         damage(&ada.data.join("store.redb"));
         env.run("restart").await.exits(4).assert_stderr("data export");
-        run_all(&env, "ada", &["get precious"]).await;
+        env.run_all("ada", &["get precious"]).await;
         fs::remove_file(filler).unwrap();
-        run_all(&env, "ada", &["restart", "get precious"]).await;
+        env.run_all("ada", &["restart", "get precious"]).await;
     }
 }
 
@@ -372,13 +315,13 @@ async fn the_doctor_repairs_a_damaged_chunk() {
     let env = TestEnv::new();
     let [_ada, bob] = env.overlay(["ada", "bob"]).await;
     film(&env);
-    run_all(&env, "ada", &["file put film --wait all"]).await;
+    env.run_all("ada", &["file put film --wait all"]).await;
     let chunk = chunks(&bob).pop().unwrap();
     let intact = fs::read(&chunk).unwrap();
     fs::write(&chunk, "rot").unwrap();
     assert!(env.run("-n bob doctor --store --blobs").await.exits(1).out.contains("fetched again"));
     assert!(fs::read(&chunk).unwrap() == intact);
-    run_all(&env, "bob", &["doctor --store --blobs"]).await;
+    env.run_all("bob", &["doctor --store --blobs"]).await;
 }
 
 #[tokio::test]
@@ -387,10 +330,10 @@ async fn the_scrub_continues_after_a_restart() {
     let env = TestEnv::new();
     let [_ada, mut bob] = env.overlay(["ada", "bob"]).await;
     fs::write(env.path().join("film"), random_bytes(12 * CHUNK_BYTES, 1)).unwrap();
-    run_all(&env, "ada", &["file put film --wait all"]).await;
+    env.run_all("ada", &["file put film --wait all"]).await;
     // The scrub reads its first chunk within 20 s, and is far from the last one then.
     tokio::time::sleep(Duration::from_secs(22)).await;
-    shut_down(&mut bob).await;
+    bob.shut_down().await;
     let first = &chunks(&bob)[0];
     let intact = fs::read(first).unwrap();
     chunks(&bob).iter().for_each(|chunk| fs::write(chunk, "rot").unwrap());
@@ -402,7 +345,7 @@ async fn the_scrub_continues_after_a_restart() {
         ensure(fs::read(first).is_ok_and(|it| it == intact), String::new)
     })
     .await;
-    wait_for_output(&env, "-n bob doctor", "damage was found in a chunk").await;
+    env.wait_for_output("-n bob doctor", "damage was found in a chunk").await;
 }
 
 #[tokio::test]
@@ -413,29 +356,29 @@ async fn an_absent_disk_loses_no_chunk_and_prevents_a_leave() {
     let away = env.path().join("away");
     fs::create_dir(&disk).unwrap();
     std::os::unix::fs::symlink(&disk, ada.data.join("blobs")).unwrap();
-    shut_down(&mut bob).await;
+    bob.shut_down().await;
     let film = film(&env);
-    run_all(&env, "ada", &["file put film"]).await;
+    env.run_all("ada", &["file put film"]).await;
 
     // The disk goes while the daemon runs, and is still absent at the next start.
     fs::rename(&disk, &away).unwrap();
     bob.restart().await;
     for _ in 0..2 {
-        wait_for_problem(&ada, Some("blobs")).await;
+        ada.wait_for_problem(Some("blobs")).await;
         env.run("-n ada leave").await.exits(4).assert_stderr("accept-loss --disk");
-        run_all(&env, "ada", &["set k v --wait 2"]).await;
-        shut_down(&mut ada).await;
+        env.run_all("ada", &["set k v --wait 2"]).await;
+        ada.shut_down().await;
         ada.restart().await;
     }
-    shut_down(&mut bob).await;
-    wait_for_output(&env, "-n ada file get film -o copy", "or: start another member that has the file").await;
+    bob.shut_down().await;
+    env.wait_for_output("-n ada file get film -o copy", "or: start another member that has the file").await;
     bob.restart().await;
     fs::rename(&away, &disk).unwrap();
-    wait_for_problem(&ada, None).await;
+    ada.wait_for_problem(None).await;
     wait_converged(&[&ada, &bob]).await;
     assert!(ada.events("record.damaged").is_empty());
-    run_all(&env, "ada", &["leave"]).await;
-    assert_gets(&env, "bob", "film", &film).await;
+    env.run_all("ada", &["leave"]).await;
+    env.assert_gets("bob", "film", &film).await;
 }
 
 #[tokio::test]
@@ -443,9 +386,9 @@ async fn an_empty_mount_point_takes_no_chunk_until_its_disk_is_given_up() {
     let env = TestEnv::new();
     let [mut ada, mut bob] = env.overlay(["ada", "bob"]).await;
     let film = film(&env);
-    run_all(&env, "ada", &["file put film --wait 2"]).await;
-    shut_down(&mut bob).await;
-    shut_down(&mut ada).await;
+    env.run_all("ada", &["file put film --wait 2"]).await;
+    bob.shut_down().await;
+    ada.shut_down().await;
     fs::rename(ada.data.join("blobs"), env.path().join("unmounted")).unwrap();
     fs::create_dir(ada.data.join("blobs")).unwrap();
     ada.restart().await;
@@ -453,33 +396,33 @@ async fn an_empty_mount_point_takes_no_chunk_until_its_disk_is_given_up() {
     env.run("-n ada file put new").await.exits(4).assert_stderr("absent");
     assert_eq!(fs::read_dir(ada.data.join("blobs")).unwrap().count(), 0);
 
-    run_all(&env, "ada", &["data accept-loss --disk", "file put new"]).await;
+    env.run_all("ada", &["data accept-loss --disk", "file put new"]).await;
     assert!(ada.status().await.healthy);
     bob.restart().await;
-    run_all(&env, "ada", &["wait"]).await;
-    shut_down(&mut bob).await;
-    assert_gets(&env, "ada", "film", &film).await;
+    env.run_all("ada", &["wait"]).await;
+    bob.shut_down().await;
+    env.assert_gets("ada", "film", &film).await;
 }
 
 #[tokio::test]
 async fn a_peer_that_never_had_a_confirmed_write_does_not_end_its_loss() {
     let env = TestEnv::new();
     let [mut ada, mut bob, mut old] = env.overlay(["ada", "bob", "old"]).await;
-    shut_down(&mut old).await;
-    run_all(&env, "ada", &["set port 80 --wait majority"]).await;
-    shut_down(&mut bob).await;
-    shut_down(&mut ada).await;
+    old.shut_down().await;
+    env.run_all("ada", &["set port 80 --wait majority"]).await;
+    bob.shut_down().await;
+    ada.shut_down().await;
     for file in ["store.redb", "store.journal"] {
         fs::remove_file(ada.data.join(file)).unwrap();
     }
     ada.restart().await;
     old.restart().await;
-    run_all(&env, "ada", &["set again yes --wait 2 --timeout 30s"]).await;
-    run_all(&env, "old", &["wait --online"]).await;
-    wait_for_output(&env, "-n ada get port", "start bob;").await;
+    env.run_all("ada", &["set again yes --wait 2 --timeout 30s"]).await;
+    env.run_all("old", &["wait --online"]).await;
+    env.wait_for_output("-n ada get port", "start bob;").await;
     env.run("-n ada wait --online --timeout 3s").await.exits(7);
     bob.restart().await;
-    wait_for_problem(&ada, None).await;
+    ada.wait_for_problem(None).await;
     assert_eq!(ada.get("port").await, Ok(register("80")));
 }
 
@@ -498,10 +441,10 @@ async fn an_outdated_row_beside_a_damaged_one_deletes_no_key() {
     let env = TestEnv::new();
     let [mut ada, bob] = env.overlay(["ada", "bob"]).await;
     let store = ada.data.join("store.redb");
-    run_all(&env, "ada", &["set other easy-to-find", "set db/host host-one --wait 2", "data compact"]).await;
+    env.run_all("ada", &["set other easy-to-find", "set db/host host-one --wait 2", "data compact"]).await;
     let old = row_of(&fs::read(&store).unwrap(), "host-one");
-    run_all(&env, "ada", &["set db/host host-two --wait 2", "data compact"]).await;
-    shut_down(&mut ada).await;
+    env.run_all("ada", &["set db/host host-two --wait 2", "data compact"]).await;
+    ada.shut_down().await;
     let mut bytes = fs::read(&store).unwrap();
     let new = row_of(&bytes, "host-two");
     while let Some(at) = bytes.windows(new.len()).position(|row| row == new) {
@@ -511,7 +454,7 @@ async fn an_outdated_row_beside_a_damaged_one_deletes_no_key() {
     flip(&store, b"easy-to-find", 0);
     ada.restart().await;
     assert!(ada.wait_for_events("store.replaced", 1).await[0].field("why").contains("checksum"));
-    wait_for_problem(&ada, None).await;
+    ada.wait_for_problem(None).await;
     for member in [&ada, &bob] {
         assert_eq!(member.get("db/host").await, Ok(register("host-two")));
     }

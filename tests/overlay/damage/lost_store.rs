@@ -1,8 +1,7 @@
 //! How a daemon handles a damaged, lost or restored store.
 
-use super::healing::accept_and_follow_hints;
-use crate::files::storing::wait_for_output;
 use chinwag_api::{Content, Count, Kind};
+use chinwag_harness::files::copy_dir;
 use chinwag_harness::settings::can_run;
 use chinwag_harness::{CmdOutput, TestEnv, add, ensure, eventually, incr, register, rm, set, wait_converged};
 use std::collections::BTreeMap;
@@ -16,8 +15,7 @@ async fn create_store(env: &TestEnv) -> PathBuf {
         alpha.write(vec![set(format!("k{n}"), &format!("value number {n}"))]).await.unwrap();
     }
     // Stopping moves the rows from the journal into the database, which these tests damage.
-    alpha.terminate();
-    alpha.wait_exit().await;
+    alpha.shut_down().await;
     alpha.restart().await;
     alpha.kill_9();
     alpha.data.join("store.redb")
@@ -65,7 +63,7 @@ async fn corrupt_store_is_set_aside_unchanged() {
         assert_eq!(alpha.get("k49").await.unwrap_err().kind, Kind::Inconclusive);
         assert_eq!(fs::read(store.with_file_name(format!("store-damaged-{number}.redb"))).unwrap(), bytes);
         if bytes == headless {
-            accept_and_follow_hints(&env).await;
+            env.accept_and_follow_hints().await;
         } else {
             env.run("-n alpha data accept-loss").await.exits(0);
         }
@@ -97,8 +95,7 @@ async fn store_with_damaged_rows_is_replaced_and_repaired_from_peers() {
     alpha.write_everywhere(vec![set("k", "a value that is easy to find")]).await;
     gamma.write_everywhere(vec![set("own", "another that is easy to find")]).await;
     alpha.write_everywhere(vec![set("other", "v")]).await;
-    gamma.terminate();
-    gamma.wait_exit().await;
+    gamma.shut_down().await;
     let store = gamma.data.join("store.redb");
     assert!(flip_bits(&store, "a value that is easy") > 0 && flip_bits(&store, "another that is easy") > 0);
 
@@ -112,7 +109,7 @@ async fn store_with_damaged_rows_is_replaced_and_repaired_from_peers() {
     gamma.restart().await;
     wait_converged(&[&alpha, &beta, &gamma]).await;
     assert_eq!(gamma.events("store.replaced").len(), 1);
-    wait_for_output(&env, "-n gamma doctor", "a write that no other member had may be lost").await;
+    env.wait_for_output("-n gamma doctor", "a write that no other member had may be lost").await;
 }
 
 #[tokio::test]
@@ -147,17 +144,6 @@ async fn a_start_that_fails_later_still_logs_the_files_that_it_has_created_anew(
     let log = alpha.log();
     for file in lost {
         assert!(log.lines().any(|line| line.contains("store.missing") && line.contains(file)), "{log}");
-    }
-}
-
-pub(crate) fn copy_dir(from: &Path, to: &Path) {
-    fs::create_dir_all(to).unwrap();
-    for file in fs::read_dir(from).unwrap().map(Result::unwrap) {
-        if file.path().is_dir() {
-            copy_dir(&file.path(), &to.join(file.file_name()));
-        } else {
-            fs::copy(file.path(), to.join(file.file_name())).unwrap();
-        }
     }
 }
 
@@ -323,8 +309,7 @@ async fn a_flipped_bit_in_the_header_loses_nothing_after_a_stop() {
     let [mut alpha] = env.overlay(["alpha"]).await;
     env.run("set key v").await.exits(0);
     env.run("dht put record v").await.exits(0);
-    alpha.terminate();
-    alpha.wait_exit().await;
+    alpha.shut_down().await;
     for path in ["store.redb", "records.redb"].map(|name| alpha.data.join(name)) {
         let mut bytes = fs::read(&path).unwrap();
         bytes[FLAGS_OFFSET] ^= 1;

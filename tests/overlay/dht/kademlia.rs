@@ -1,9 +1,9 @@
 //! Kademlia's iterative lookups between real daemons.
 
-use crate::daemon::invalid_requests::{get, send_request};
 use chinwag_api::{DhtBucketMember, DhtCellQuery, DhtOp, DhtTimeQuery, DhtWrite, Kind, LookupCause};
 use chinwag_base::NodeId;
 use chinwag_dht::{Id, OWNERS_DEFAULT, RecordKey};
+use chinwag_harness::http::{get, send_request};
 use chinwag_harness::{Daemon, TestEnv, ensure, eventually, eventually_with_timeout, register};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -68,8 +68,7 @@ async fn a_lookup_runs_on_request_before_a_doubtful_miss_and_with_an_incomplete_
     );
 
     // A member that stops leaves the buckets, and makes a miss doubtful.
-    cleo.terminate();
-    cleo.wait_exit().await;
+    cleo.shut_down().await;
     wait_for_buckets(&ada, &["bob"]).await;
     eventually("a miss runs a lookup", async || {
         env.run("-n ada dht get nothing --timeout 30s").await.exits(7);
@@ -78,8 +77,7 @@ async fn a_lookup_runs_on_request_before_a_doubtful_miss_and_with_an_incomplete_
     .await;
 
     // Bob loses his member list, and never hears of cleo again.
-    bob.terminate();
-    bob.wait_exit().await;
+    bob.shut_down().await;
     std::fs::remove_file(bob.data.join("members")).unwrap();
     let bob = env.start_with("bob", &["--listen", "127.0.0.1:0", "--ignore-unknown-members"], &[]).await;
     wait_for_buckets(&bob, &["ada"]).await;

@@ -6,6 +6,7 @@ use chinwag_api::{
     Kind, MemberState,
 };
 use chinwag_base::limits::BLOB_BYTES_MAX;
+use chinwag_harness::random::random_bytes;
 use chinwag_harness::settings::is_long_run;
 use chinwag_harness::{Daemon, TestEnv, ensure, eventually, register, wait_converged};
 use std::path::Path;
@@ -36,19 +37,6 @@ async fn local_records(daemon: &Daemon) -> Vec<DhtRow> {
             None => return rows,
         }
     }
-}
-
-pub(crate) fn random_bytes(len: usize, seed: u64) -> Vec<u8> {
-    let mut x = seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1;
-    let mut bytes = Vec::with_capacity(len + 8);
-    while bytes.len() < len {
-        x ^= x << 13;
-        x ^= x >> 7;
-        x ^= x << 17;
-        bytes.extend_from_slice(&x.to_le_bytes());
-    }
-    bytes.truncate(len);
-    bytes
 }
 
 /// The peak resident memory of a process.
@@ -262,8 +250,7 @@ async fn corrupt_blob_is_detected_logged_and_repaired() {
         ensure(rows.iter().any(|row| row.hash == Some(hash)), || format!("{rows:?}"))
     })
     .await;
-    gamma.terminate();
-    gamma.wait_exit().await;
+    gamma.shut_down().await;
     assert_eq!(flip_bit(&gamma.data.join("blobs"), bytes.len()), 1);
     gamma.restart().await;
     wait_converged(&[&alpha, &beta, &gamma]).await;

@@ -1,9 +1,9 @@
 //! Five machines on a network with delays, packet loss, and cuts in one or both directions.
 
-use super::net::{ALL, MACHINES, NAMES, Net};
-use super::recorder::Recorder;
 use super::workload::{Load, check_converged, logged_down_declarations};
-use crate::faults::history::{Answer, History};
+use crate::support::history::{Answer, History};
+use crate::support::net::{ALL, MACHINES, NAMES, Net};
+use crate::support::recorder::Recorder;
 use chinwag_api::{CellQuery, Kind, MemberState, ReachAnswer};
 use chinwag_harness::settings::is_long_run;
 use chinwag_harness::{Daemon, TIMEOUT, TestEnv, ensure, eventually, eventually_with_timeout, register, set};

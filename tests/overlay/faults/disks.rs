@@ -1,8 +1,8 @@
 //! Disks that lose, refuse or damage data, while the overlay continues.
 
-use super::rng::Rng;
-use crate::storage::full_disk::Disk;
 use chinwag_api::{Bytes, Content, Count, Failure, Kind, MemberState, Wait, WriteRequest};
+use chinwag_harness::disk::Tmpfs;
+use chinwag_harness::random::Rng;
 use chinwag_harness::settings::is_long_run;
 use chinwag_harness::{Daemon, TestEnv, add, ensure, eventually, incr, register, set, wait_converged};
 use std::collections::BTreeSet;
@@ -161,7 +161,7 @@ async fn bit_flips_in_one_store_lose_no_replicated_write() {
 #[ignore = "slow"]
 async fn kill_with_a_full_disk_loses_no_acknowledged_write() {
     let env = TestEnv::new();
-    let Some(_disk) = Disk::mount(&env.data_dir("beta"), "12m") else { return };
+    let Some(_disk) = Tmpfs::mount(&env.data_dir("beta"), "12m") else { return };
     let filler = env.data_dir("beta").join("filler");
     let [alpha, mut beta] = env.overlay(["alpha", "beta"]).await;
     std::fs::write(&filler, vec![0; 7 * 1024 * 1024]).unwrap();

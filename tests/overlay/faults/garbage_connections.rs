@@ -1,10 +1,10 @@
 //! Unauthenticated connections to the open ports while members write.
 
-use super::recorder::Recorder;
 use super::workload::{Load, check_converged};
-use crate::faults::history::Answer;
-use crate::network::unauthenticated::{port, random_bytes, resident_kib};
+use crate::support::history::Answer;
+use crate::support::recorder::Recorder;
 use chinwag_base::address::Transport;
+use chinwag_harness::random::random_bytes;
 use chinwag_harness::{TIMEOUT, TestEnv, ensure, eventually};
 use chinwag_sim::observation::Host;
 use std::io::Write as _;
@@ -26,16 +26,16 @@ async fn garbage_connections_do_not_disrupt_writes() {
     let recorder = Recorder::default();
     (0..3).for_each(|host| recorder.record_start(Host(host)));
     let daemons = env.overlay(["alpha", "beta", "gamma"]).await;
-    let before = resident_kib(&daemons[0]);
+    let before = daemons[0].resident_kib();
     let load = Load::begin("all", &daemons, &recorder);
-    let at = port(&daemons[0], Transport::Tcp).await;
+    let at = daemons[0].listen_address(Transport::Tcp).await;
     let started = Instant::now();
     let connect_all = move || {
         let mut held = Vec::new();
         for seed in 0..CONNECTIONS {
             // The daemon may refuse or close the connection.
             let Ok(mut stream) = TcpStream::connect(at) else { continue };
-            let _ = stream.write_all(&random_bytes(seed + 1, 1 << (seed % 13)));
+            let _ = stream.write_all(&random_bytes(1 << (seed % 13), seed + 1));
             // Every third connection stays open, so that the open connections exceed the daemon's limit.
             if seed % 3 == 0 {
                 held.push(stream);
@@ -59,7 +59,7 @@ async fn garbage_connections_do_not_disrupt_writes() {
     for daemon in &daemons {
         assert_eq!(daemon.suspected(), [""; 0], "by {}", daemon.name);
     }
-    if let (Some(before), Some(after)) = (before, resident_kib(&daemons[0])) {
+    if let (Some(before), Some(after)) = (before, daemons[0].resident_kib()) {
         assert!(after < before + GROWTH_KIB_MAX, "{before} KiB before, {after} KiB after");
     }
 }

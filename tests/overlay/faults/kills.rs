@@ -4,11 +4,11 @@
 //! killed and restarted, independently of the others, so often two or all three are down at once.
 //! Every second start is itself killed at a random moment, and repeated.
 
-use super::recorder::Recorder;
-use super::rng::Rng;
 use super::workload::{Load, Uptime, history_of};
-use crate::faults::history::Answer;
-use crate::faults::writer::{Writer, state, state_filtered};
+use super::writer::{Writer, state, state_filtered};
+use crate::support::history::Answer;
+use crate::support::recorder::Recorder;
+use chinwag_harness::random::Rng;
 use chinwag_harness::settings::is_long_run;
 use chinwag_harness::{Daemon, TIMEOUT, TestEnv, wait_converged};
 use chinwag_sim::observation::Host;

@@ -1,11 +1,11 @@
 //! One daemon is killed repeatedly while clients write: a thousand times with `CHINWAG_LONG=1`.
 //! Its store is checked after each kill.
 
-use super::rng::Rng;
 use super::workload::{Load, Uptime, history_of};
-use crate::faults::history::Answer;
-use crate::faults::writer::{Writer, state};
+use super::writer::{Writer, state};
+use crate::support::history::Answer;
 use chinwag_harness::TestEnv;
+use chinwag_harness::random::Rng;
 use chinwag_harness::settings::is_long_run;
 use std::sync::Arc;
 

@@ -1,7 +1,7 @@
 //! Writes of all types on three daemons at once, while one is killed and one is paused.
 
-use crate::faults::history::{Answer, History};
-use crate::faults::writer::{Writer, state};
+use super::writer::{Writer, state};
+use crate::support::history::{Answer, History};
 use chinwag_harness::settings::is_long_run;
 use chinwag_harness::{TIMEOUT, TestEnv, wait_converged};
 use std::sync::Arc;

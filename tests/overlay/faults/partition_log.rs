@@ -1,7 +1,7 @@
 //! The default log of each of three machines, as text, after one machine was cut off.
 
-use super::net::Net;
-use super::recorder::Recorder;
+use crate::support::net::Net;
+use crate::support::recorder::Recorder;
 use chinwag_harness::{Daemon, TIMEOUT, TestEnv, eventually_with_timeout, set, wait_converged};
 use regex_lite::Regex;
 use std::time::Instant;

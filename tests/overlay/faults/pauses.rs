@@ -1,9 +1,9 @@
 //! SIGSTOP and SIGCONT while clients write, as on a suspended laptop or a machine that swaps.
 
-use super::recorder::{Recorder, assert_causal_order};
-use super::rng::Rng;
 use super::workload::{Load, check_converged, logged_down_declarations};
-use crate::faults::history::Answer;
+use crate::support::history::Answer;
+use crate::support::recorder::{Recorder, assert_causal_order};
+use chinwag_harness::random::Rng;
 use chinwag_harness::settings::is_long_run;
 use chinwag_harness::{Daemon, TIMEOUT, TestEnv, del, set, wait_converged};
 use chinwag_sim::observation::Host;

@@ -31,9 +31,7 @@ struct ResourceSample {
 }
 
 fn sample_resources(daemon: &Daemon) -> ResourceSample {
-    let status = std::fs::read_to_string(format!("/proc/{}/status", daemon.pid())).unwrap();
-    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).unwrap();
-    let kib: u64 = line.trim().trim_end_matches("kB").trim().parse().unwrap();
+    let kib = daemon.resident_kib().unwrap();
     let disk = std::fs::metadata(daemon.data.join("store.redb")).unwrap().len();
     ResourceSample { memory: kib * 1024, disk }
 }

@@ -1,9 +1,9 @@
 //! Starts writers on all daemons for a while, and checks the result.
 
-use super::recorder::Recorder;
-use super::rng::Rng;
-use crate::faults::history::History;
-use crate::faults::writer::{Writer, state};
+use super::writer::{Writer, state};
+use crate::support::history::History;
+use crate::support::recorder::Recorder;
+use chinwag_harness::random::Rng;
 use chinwag_harness::{Daemon, ensure, eventually, wait_converged};
 use chinwag_sim::observation::Host;
 use std::sync::Arc;

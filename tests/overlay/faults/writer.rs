@@ -1,7 +1,7 @@
 //! A client that writes and records the answers, and functions to read a daemon's state for comparison.
 
-use crate::faults::history::{Answer, History, SetOp};
-use crate::faults::recorder::Recorder;
+use crate::support::history::{Answer, History, SetOp};
+use crate::support::recorder::Recorder;
 use chinwag_api::{Client, Content, Failure, KeysQuery, Kind, WriteOp, WriteRequest};
 use chinwag_harness::{Daemon, TIMEOUT, add, del, incr, rm, set};
 use chinwag_sim::observation::Host;

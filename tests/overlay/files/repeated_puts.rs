@@ -1,7 +1,7 @@
 //! The second day of a folder: repeated puts, and what a put leaves out or refuses.
 
-use crate::dht::records::random_bytes;
 use chinwag_api::file::CHUNK_BYTES;
+use chinwag_harness::random::random_bytes;
 use chinwag_harness::settings::{can_run, has_programs};
 use chinwag_harness::transcript::assert_transcript;
 use chinwag_harness::{CmdOutput, LOOPBACK, TestEnv, ensure, eventually};
@@ -222,8 +222,7 @@ async fn new_entries_inherit_the_group_and_the_default_acl_of_their_directory() 
 async fn a_member_that_lacks_chunks_is_not_in_sync_and_logs_the_file_once() {
     let env = TestEnv::new();
     let [ada, mut bob] = env.overlay(["ada", "bob"]).await;
-    bob.terminate();
-    bob.wait_exit().await;
+    bob.shut_down().await;
     let film = random_bytes(3 * CHUNK_BYTES, 1);
     write(&env, "film", &film);
     env.run("-n ada file put film").await.exits(0);

@@ -1,14 +1,12 @@
 //! Files on real daemons: names, removal, full and absent members, damage,
 //! and kills in the middle of a transfer.
 
-use crate::damage::healing::shut_down;
-use crate::dht::records::random_bytes;
-use crate::members::eviction::evict_request;
-use crate::storage::full_disk::Disk;
 use chinwag_api::file::CHUNK_BYTES;
 use chinwag_api::{FilePutQuery, FilesQuery, MemberState};
+use chinwag_harness::disk::Tmpfs;
+use chinwag_harness::random::random_bytes;
 use chinwag_harness::transcript::assert_transcript;
-use chinwag_harness::{Daemon, TestEnv, ensure, eventually, set, wait_converged};
+use chinwag_harness::{Daemon, TestEnv, ensure, eventually, evict_request, set, wait_converged};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
@@ -52,21 +50,6 @@ async fn wait_for_blobs(daemons: &[&Daemon], count: usize) {
 async fn names(daemon: &Daemon) -> Vec<String> {
     let listed = daemon.client.files(&FilesQuery::default()).await.unwrap();
     listed.files.into_iter().map(|file| file.name).collect()
-}
-
-async fn assert_gets(env: &TestEnv, member: &str, name: &str, expected: &[u8]) {
-    env.run(&format!("-n {member} file get {name} -o copy")).await.exits(0);
-    assert!(fs::read(env.path().join("copy")).unwrap() == expected, "{member} gets other bytes for {name}");
-}
-
-/// Repeats a command until it prints `text`.
-/// Copies are counted within a time limit, which a busy machine may miss.
-pub(crate) async fn wait_for_output(env: &TestEnv, line: &str, text: &str) {
-    eventually(&format!("{line} prints {text:?}"), async || {
-        let output = env.run(line).await;
-        ensure(output.out.contains(text) || output.err.contains(text), || format!("{output:?}"))
-    })
-    .await;
 }
 
 fn spawn_cli(env: &TestEnv, line: &str) -> Child {
@@ -128,7 +111,7 @@ async fn a_file_is_put_replaced_removed_and_restored_by_name() {
         empty 0 B 1 ada [..]
         ! ! a single copy online: empty";
     assert_transcript(&env, session).await;
-    wait_for_output(&env, "doctor --json", "one copy, on the only member").await;
+    env.wait_for_output("doctor --json", "one copy, on the only member").await;
     env.run("file restore note").await.exits(1).assert_stderr("no removed file to restore");
     env.run("file restore 42c9f36b").await.exits(1).assert_stderr("too short for a hash");
     env.run("file rm note").await.exits(1).assert_stderr("no such file: note");
@@ -150,13 +133,13 @@ async fn concurrent_puts_keep_both_files_and_an_offline_holder_is_named() {
     let [mut ada, mut bob] = env.overlay(["ada", "bob"]).await;
     let adas = local_file(&env, "adas", 1, 1);
     let bobs = local_file(&env, "bobs", 1, 2);
-    shut_down(&mut bob).await;
+    bob.shut_down().await;
     ada.wait_for_state("bob", MemberState::Stopped).await;
     let first = env.run("-n ada file put adas --as plan --json").await.exits(0).json();
     assert_eq!((&first["copies"], &first["offline"][0]), (&1.into(), &"bob".into()));
     env.run("-n ada file put adas --as other --wait all").await.exits(4).assert_stderr("offline: bob");
-    wait_for_output(&env, "-n ada doctor", "a single copy online: plan").await;
-    shut_down(&mut ada).await;
+    env.wait_for_output("-n ada doctor", "a single copy online: plan").await;
+    ada.shut_down().await;
 
     bob.restart().await;
     eventually("bob puts his file without ada", async || {
@@ -170,21 +153,21 @@ async fn concurrent_puts_keep_both_files_and_an_offline_holder_is_named() {
     let hash = first["hash"].as_str().unwrap();
     env.run("-n ada file get plan").await.exits(0).assert_stderr(&format!("file get {hash}"));
     assert!(fs::read(env.path().join("plan")).unwrap() == bobs, "the newer file");
-    assert_gets(&env, "bob", hash, &adas).await;
+    env.assert_gets("bob", hash, &adas).await;
 
     // cy knows the names, and stores no chunks.
     let flags = ["--listen", "127.0.0.1:0", "--storage-max", "0"];
     let cy = env.start_with("cy", &flags, &["--join", &ada.invite().await]).await;
     wait_converged(&[&ada, &bob, &cy]).await;
     for holder in [&mut ada, &mut bob] {
-        shut_down(holder).await;
+        holder.shut_down().await;
         cy.wait_for_state(&holder.name, MemberState::Stopped).await;
     }
     let unavailable = env.run("-n cy file get plan -o lost").await.exits(7);
     unavailable.assert_stderr("plan is unavailable").assert_stderr("ada, bob could not be asked");
     assert!(!env.path().join("lost").exists());
-    wait_for_output(&env, "-n cy file ls", "no complete copy online: plan").await;
-    wait_for_output(&env, "-n cy doctor", "start ada, bob").await;
+    env.wait_for_output("-n cy file ls", "no complete copy online: plan").await;
+    env.wait_for_output("-n cy doctor", "start ada, bob").await;
     env.run("-n cy file put bobs").await.exits(4).assert_stderr("cy is set to store no files");
 }
 
@@ -199,7 +182,7 @@ async fn a_purge_shrinks_every_data_directory_and_spares_shared_chunks() {
         env.run(&format!("-n ada file put {name} --wait 3")).await.exits(0);
     }
     wait_for_blobs(&[&ada, &bob, &cy], 10).await;
-    shut_down(&mut cy).await;
+    cy.shut_down().await;
     let before = [&ada, &bob, &cy].map(|daemon| size_of(&daemon.data));
 
     wait_for_names(&bob, &["film", "trailer"]).await;
@@ -212,7 +195,7 @@ async fn a_purge_shrinks_every_data_directory_and_spares_shared_chunks() {
         let after = size_of(&daemon.data);
         assert!(after < before, "{} had {before} bytes, and has {after}", daemon.name);
     }
-    assert_gets(&env, "cy", "trailer", trailer).await;
+    env.assert_gets("cy", "trailer", trailer).await;
 }
 
 async fn wait_for_names(daemon: &Daemon, expected: &[&str]) {
@@ -233,7 +216,7 @@ async fn an_expired_file_gives_its_space_back() {
     env.run("file put film --ttl 1s").await.exits(0);
     wait_for_blobs(&[&ada], 2).await;
     assert_eq!(names(&ada).await, ["photo"]);
-    assert_gets(&env, "ada", "photo", &photo).await;
+    env.assert_gets("ada", "photo", &photo).await;
 }
 
 #[tokio::test]
@@ -241,7 +224,7 @@ async fn wait_returns_when_a_returning_member_has_the_files_and_names_unavailabl
     let env = TestEnv::new();
     let [mut ada, mut bob] = env.overlay(["ada", "bob"]).await;
     for (round, waiter) in [(1, "bob"), (2, "ada")] {
-        shut_down(&mut bob).await;
+        bob.shut_down().await;
         ada.wait_for_state("bob", MemberState::Stopped).await;
         local_file(&env, "film", 3, round as u64);
         env.run(&format!("-n ada file put film --as film{round}")).await.exits(0);
@@ -250,7 +233,7 @@ async fn wait_returns_when_a_returning_member_has_the_files_and_names_unavailabl
         assert_eq!((blobs(&bob).len(), waited.err.contains('!')), (4 * round, false), "{waited:?}");
     }
 
-    shut_down(&mut ada).await;
+    ada.shut_down().await;
     let films = blobs(&bob);
     // Without any chunk the disk would count as absent.
     local_file(&env, "photo", 1, 3);
@@ -271,7 +254,7 @@ async fn a_file_that_does_not_fit_is_refused_with_the_full_members() {
         env.overlay_with(["ada", "bob"], &["--listen", "127.0.0.1:0", "--storage-max", "1200KiB"]).await;
     let film = local_file(&env, "film", 8, 1);
     // Once bob has announced his room, a known length is refused before the first chunk.
-    wait_for_output(&env, "-n ada file put film", "too full for").await;
+    env.wait_for_output("-n ada file put film", "too full for").await;
     let refused = env.run("-n ada file put film").await.exits(4);
     refused.assert_stderr("film does not fit").assert_stderr("ada (").assert_stderr("bob (");
     let stream = std::io::Cursor::new(film);
@@ -288,7 +271,7 @@ async fn a_file_that_does_not_fit_is_refused_with_the_full_members() {
 #[tokio::test]
 async fn a_file_leaves_room_for_keys_on_a_small_disk() {
     let env = TestEnv::new();
-    let Some(_disk) = Disk::mount(&env.data_dir("small"), "6m") else { return };
+    let Some(_disk) = Tmpfs::mount(&env.data_dir("small"), "6m") else { return };
     let [_ada, small] =
         env.overlay_with(["ada", "small"], &["--listen", "127.0.0.1:0", "--storage-max", "1GiB"]).await;
     let film = local_file(&env, "film", 13, 1);
@@ -299,8 +282,8 @@ async fn a_file_leaves_room_for_keys_on_a_small_disk() {
         small.write(vec![set(format!("note/{n}"), &"x".repeat(40_000))]).await.unwrap();
     }
     wait_for_names(&small, &["film"]).await;
-    assert_gets(&env, "small", "film", &film).await;
-    wait_for_output(&env, "-n small doctor", "has no room for more").await;
+    env.assert_gets("small", "film", &film).await;
+    env.wait_for_output("-n small doctor", "has no room for more").await;
 }
 
 #[tokio::test]
@@ -317,7 +300,7 @@ async fn a_damaged_chunk_is_fetched_from_another_owner_and_repaired() {
 
     damage(&bob);
     eventually("bob repairs his copy", async || {
-        assert_gets(&env, "bob", "film", &film).await;
+        env.assert_gets("bob", "film", &film).await;
         ensure(copy_on(&bob).is_some(), || "it is damaged".into())
     })
     .await;
@@ -339,7 +322,7 @@ async fn a_put_that_is_killed_on_either_side_stores_no_file() {
     wait_for_blobs(&[&ada, &bob], 2).await;
     put.kill().await.unwrap();
     // The chunks stay for the repetition, which sends only the last one and the manifest.
-    wait_for_output(&env, "-n ada keys _files//", "film").await;
+    env.wait_for_output("-n ada keys _files//", "film").await;
     assert!(names(&bob).await.is_empty());
     let stored = env.run("-n ada file put film --json").await.exits(0).json();
     assert!(stored["sent_bytes"].as_u64().unwrap() < 2_000, "{stored}");
@@ -368,7 +351,7 @@ async fn an_acknowledged_file_survives_kills_during_and_after_its_put() {
     ada.kill_9();
     bob.kill_9();
     ada.restart().await;
-    assert_gets(&env, "ada", "film", &film).await;
+    env.assert_gets("ada", "film", &film).await;
 }
 
 /// Forwards connections to a daemon's socket, but only `limit` bytes of each reply until the returned sender
@@ -444,7 +427,7 @@ async fn a_leave_replaces_the_damaged_chunks_of_the_member_that_stays() {
     env.run("-n bob file put photo --wait all").await.exits(0);
     blobs(&ada).iter().for_each(|blob| fs::write(blob, "rot").unwrap());
     env.run("-n bob leave").await.exits(0);
-    assert_gets(&env, "ada", "photo", &bytes).await;
+    env.assert_gets("ada", "photo", &bytes).await;
 }
 
 #[tokio::test]
@@ -458,13 +441,13 @@ async fn a_leave_names_the_member_that_has_no_room() {
         let bytes = local_file(&env, "photo", 2, 1);
         env.run("-n bob file put photo").await.exits(0);
         env.run("-n bob leave").await.exits(4).assert_stderr("failed at ada").assert_stderr(reason);
-        assert_gets(&env, "bob", "photo", &bytes).await;
+        env.assert_gets("bob", "photo", &bytes).await;
     }
 }
 
 async fn wait_until_readable(env: &TestEnv, member: &str, name: &str, expected: &[u8]) {
-    wait_for_output(env, &format!("-n {member} file get {name} -o copy"), " after ").await;
-    assert_gets(env, member, name, expected).await;
+    env.wait_for_output(&format!("-n {member} file get {name} -o copy"), " after ").await;
+    env.assert_gets(member, name, expected).await;
 }
 
 #[tokio::test]
@@ -478,11 +461,11 @@ async fn a_machine_that_joins_again_brings_its_chunks_and_names_what_it_leaves_b
     env.run("-n bob file put thesis").await.exits(0);
     env.run("-n bob dht put shared 1 --wait all").await.exits(0);
     wait_for_names(&ada, &["thesis"]).await;
-    shut_down(&mut ada).await;
+    ada.shut_down().await;
     bob.wait_for_state("ada", MemberState::Stopped).await;
     let put = env.run("-n bob file put draft --json").await.exits(0).json();
     env.run("-n bob dht put private 2").await.exits(0);
-    shut_down(&mut bob).await;
+    bob.shut_down().await;
     ada.restart().await;
     ada.client.evict(&evict_request("bob")).await.unwrap();
     bob.restart().await;
@@ -495,9 +478,9 @@ async fn a_machine_that_joins_again_brings_its_chunks_and_names_what_it_leaves_b
         .assert_stderr(hash)
         .assert_stderr("left behind: private\n");
     wait_until_readable(&env, "ada", "thesis", &thesis).await;
-    assert_gets(&env, "bob", hash, &draft).await;
+    env.assert_gets("bob", hash, &draft).await;
 
-    wait_for_output(&env, "-n bob doctor", "data compact --chunks").await;
+    env.wait_for_output("-n bob doctor", "data compact --chunks").await;
     env.run("-n bob data compact").await.exits(0);
     assert_eq!(blobs(&bob).len(), 7);
     env.run("-n bob data compact --chunks").await.exits(4).assert_stderr(hash);
@@ -505,7 +488,7 @@ async fn a_machine_that_joins_again_brings_its_chunks_and_names_what_it_leaves_b
     assert!(compacted.out.contains("513.1 KiB of chunks deleted"), "{compacted:?}");
     assert_eq!(blobs(&bob).len(), 4);
     assert!(!env.run("-n bob doctor").await.out.contains("--chunks"));
-    assert_gets(&env, "ada", "thesis", &thesis).await;
+    env.assert_gets("ada", "thesis", &thesis).await;
 }
 
 #[tokio::test]
@@ -519,7 +502,7 @@ async fn chunks_outlive_their_index_and_get_the_pins_of_all_their_files() {
     for line in ["put film", "put trailer", "put photo", "rm photo", "put damaged"] {
         env.run(&format!("file {line}")).await.exits(0);
     }
-    shut_down(&mut ada).await;
+    ada.shut_down().await;
     fs::remove_file(ada.data.join("records.redb")).unwrap();
     fs::write(blobs(&ada).iter().find(|path| fs::read(path).unwrap() == damaged).unwrap(), "rot").unwrap();
     ada.restart().await;
@@ -527,12 +510,12 @@ async fn chunks_outlive_their_index_and_get_the_pins_of_all_their_files() {
     // The command may come before the first adoption.
     assert_eq!(env.run("data compact --chunks --json").await.exits(0).json()["chunk_bytes"], 3);
     wait_for_blobs(&[&ada], 8).await;
-    assert_gets(&env, "ada", "film", &film).await;
+    env.assert_gets("ada", "film", &film).await;
     env.run("file rm film --purge").await.exits(0);
     wait_for_blobs(&[&ada], 5).await;
-    assert_gets(&env, "ada", "trailer", &film[..CHUNK_BYTES]).await;
+    env.assert_gets("ada", "trailer", &film[..CHUNK_BYTES]).await;
     env.run("file restore photo").await.exits(0);
-    assert_gets(&env, "ada", "photo", &photo).await;
+    env.assert_gets("ada", "photo", &photo).await;
 }
 
 #[tokio::test]
@@ -544,7 +527,7 @@ async fn chunks_are_kept_until_their_manifest_is_online() {
     wait_for_names(&bob, &["film"]).await;
     // ada has only the manifest, and bob has only the chunks and no index.
     for (daemon, keeps_manifest) in [(&mut ada, true), (&mut bob, false)] {
-        shut_down(daemon).await;
+        daemon.shut_down().await;
         let is_lost = |path: &PathBuf| (size_of(path) < 1_000) != keeps_manifest;
         blobs(daemon).into_iter().filter(is_lost).for_each(|path| fs::remove_file(path).unwrap());
     }
@@ -556,7 +539,7 @@ async fn chunks_are_kept_until_their_manifest_is_online() {
     ada.restart().await;
     wait_converged(&[&ada, &bob]).await;
     bob.wait_for_events("file.adopted", 1).await;
-    assert_gets(&env, "ada", "film", &film).await;
+    env.assert_gets("ada", "film", &film).await;
 }
 
 #[tokio::test]
@@ -566,7 +549,7 @@ async fn a_member_leaves_although_its_blobs_are_a_link_or_a_mount() {
         let [ada, mut bob] = env.overlay(["ada", "bob"]).await;
         let dir = bob.data.join("blobs");
         let other = env.path().join("other disk");
-        let disk = is_mount.then(|| Disk::mount(&dir, "8m"));
+        let disk = is_mount.then(|| Tmpfs::mount(&dir, "8m"));
         match disk {
             Some(None) => return,
             Some(Some(_)) => {}
@@ -577,7 +560,7 @@ async fn a_member_leaves_although_its_blobs_are_a_link_or_a_mount() {
         env.run("-n bob leave").await.exits(0).assert_stderr("blobs was not moved");
         assert!(bob.wait_exit().await.success() && !bob.data.join("identity.key").exists());
         assert_eq!(blobs(&bob).len(), 3);
-        assert_gets(&env, &ada.name, "scan", &scan).await;
+        env.assert_gets(&ada.name, "scan", &scan).await;
     }
 }
 

@@ -1,6 +1,6 @@
 //! `chinwag get --all`.
 
-use crate::storage::full_disk::Disk;
+use chinwag_harness::disk::Tmpfs;
 use chinwag_harness::transcript::assert_transcript;
 use chinwag_harness::{TestEnv, set, wait_converged};
 
@@ -33,7 +33,7 @@ async fn members_answer_after_a_restart_and_never_with_an_expired_value() {
 #[tokio::test]
 async fn a_key_that_only_a_peer_has_is_shown_as_a_difference() {
     let env = TestEnv::new();
-    let Some(_disk) = Disk::mount(&env.data_dir("bob"), "12m") else { return };
+    let Some(_disk) = Tmpfs::mount(&env.data_dir("bob"), "12m") else { return };
     let [ada, bob] = env.overlay(["ada", "bob"]).await;
     // A full disk keeps bob behind while he is connected.
     std::fs::write(env.data_dir("bob").join("filler"), vec![0; 12 * 1024 * 1024]).unwrap_err();

@@ -1,20 +1,14 @@
 //! A member shows a write only after all writes that its writer had seen, and reports no operation that no
 //! client has made. Each test ends with the simulator's checker of that order.
 
-use crate::faults::recorder::assert_causal_order;
-use crate::network::lan::Lan;
-use crate::network::slow_links_and_vpns::start;
+use crate::support::recorder::assert_causal_order;
 use chinwag_api::{AppliedOp, Change, Kind, WatchItem};
+use chinwag_harness::lan::Lan;
 use chinwag_harness::{Daemon, TIMEOUT, TestEnv, del, register, set, wait_converged};
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
 const LAPTOP: usize = 1;
-
-async fn stop(daemon: &mut Daemon) {
-    daemon.terminate();
-    daemon.wait_exit().await;
-}
 
 /// Restarts `returning` while the `others` are paused, so that a watch begins before the catch-up.
 /// Returns the first `count` changes of the keys that match `pattern`.
@@ -68,7 +62,7 @@ async fn assert_shows(daemon: &Daemon, key: &str, expected: &[&str]) {
 async fn a_returning_member_shows_the_turns_of_two_writers_at_one_key() {
     let env = TestEnv::new();
     let [ada, bob, mut cleo] = env.overlay(["ada", "bob", "cleo"]).await;
-    stop(&mut cleo).await;
+    cleo.shut_down().await;
     for (writer, value) in [(&ada, "one"), (&bob, "two"), (&ada, "three"), (&bob, "four")] {
         writer.write_everywhere(vec![set("note", value)]).await;
     }
@@ -84,9 +78,9 @@ async fn a_returning_member_shows_a_delete_before_the_set_of_the_next_process() 
     let env = TestEnv::new();
     let [mut ada, bob, mut cleo] = env.overlay(["ada", "bob", "cleo"]).await;
     ada.write_everywhere(vec![set("note", "one")]).await;
-    stop(&mut cleo).await;
+    cleo.shut_down().await;
     ada.write_everywhere(vec![del("note")]).await;
-    stop(&mut ada).await;
+    ada.shut_down().await;
     ada.restart().await;
     ada.write(vec![set("note", "two")]).await.unwrap();
     cleo.restart().await;
@@ -100,7 +94,7 @@ async fn a_returning_member_shows_a_delete_between_two_sets_of_another_writer() 
     let env = TestEnv::new();
     let [ada, bob, mut cleo] = env.overlay(["ada", "bob", "cleo"]).await;
     ada.write_everywhere(vec![set("note", "one")]).await;
-    stop(&mut cleo).await;
+    cleo.shut_down().await;
     bob.write_everywhere(vec![del("note")]).await;
     ada.write_everywhere(vec![set("note", "two")]).await;
     cleo.restart().await;
@@ -113,7 +107,7 @@ async fn a_returning_member_shows_a_delete_between_two_sets_of_another_writer() 
 async fn a_watch_and_the_lists_of_a_returning_member_have_dependent_writes_in_order() {
     let env = TestEnv::new();
     let [ada, bob, mut cleo] = env.overlay(["ada", "bob", "cleo"]).await;
-    stop(&mut cleo).await;
+    cleo.shut_down().await;
     // The keys descend, so that an order by key would show.
     let keys = ["h", "g", "f", "e", "d", "c", "b", "a"];
     for (key, writer) in keys.into_iter().zip([&ada, &bob].into_iter().cycle()) {
@@ -138,7 +132,7 @@ async fn the_changes_of_a_state_transfer_are_marked_and_name_no_false_writer() {
     let flags = ["--listen", "127.0.0.1:0", "--history-max", "64KiB", "--checkpoint-every", "64"];
     let [ada, mut bob] = env.overlay_with(["ada", "bob"], &flags).await;
     ada.write_everywhere(vec![set("app/gone", "old"), set("app/plan", "old")]).await;
-    stop(&mut bob).await;
+    bob.shut_down().await;
     ada.write(vec![del("app/gone"), set("app/plan", "skipped")]).await.unwrap();
     ada.write(vec![set("app/plan", "new")]).await.unwrap();
     for n in 10..40 {
@@ -173,8 +167,8 @@ async fn start_pi_and_laptop(env: &TestEnv, lan: &Lan) -> [Daemon; 2] {
         lan.machines[machine].run("ip -6 addr flush dev eth0").unwrap();
         lan.address(machine, &format!("192.168.77.{}/24", machine + 1));
     }
-    let pi = start(env, lan.command_prefix(0), "pi", None, &[]).await;
-    let laptop = start(env, lan.command_prefix(LAPTOP), "laptop", Some(&pi), &[]).await;
+    let pi = env.start_on(lan.command_prefix(0), "pi", None, &[]).await;
+    let laptop = env.start_on(lan.command_prefix(LAPTOP), "laptop", Some(&pi), &[]).await;
     sleep(Duration::from_secs(12)).await;
     laptop.write_everywhere(vec![set("note", "one")]).await;
     [pi, laptop]

@@ -1,8 +1,8 @@
 //! Patterns in commands, `del` of several keys, and the commands that undo it.
 
-use crate::storage::full_disk::Disk;
 use chinwag_api::{Operation, WriteRequest};
 use chinwag_base::limits::REPLACED_BYTES_MAX;
+use chinwag_harness::disk::Tmpfs;
 use chinwag_harness::transcript::assert_transcript;
 use chinwag_harness::{TestEnv, add, del, incr, register, set, wait_converged};
 use std::cell::Cell;
@@ -149,7 +149,7 @@ async fn a_member_with_large_undo_files_still_receives_a_state_transfer() {
 #[tokio::test]
 async fn a_full_disk_refuses_an_undo_and_an_import_and_changes_no_key() {
     let env = TestEnv::new();
-    let Some(_disk) = Disk::mount(&env.data_dir("alpha"), "12m") else { return };
+    let Some(_disk) = Tmpfs::mount(&env.data_dir("alpha"), "12m") else { return };
     let [alpha] = env.overlay(["alpha"]).await;
     alpha.write(vec![set("k", "v")]).await.unwrap();
     std::fs::write(env.path().join("line"), r#"{"key":"k","kind":"flag","on":true}"#).unwrap();

@@ -12,11 +12,9 @@ async fn the_same_setup_on_two_laptops_that_are_apart_is_no_conflict() {
             env.run(line).await.exits(0);
         }
     };
-    bob.terminate();
-    bob.wait_exit().await;
+    bob.shut_down().await;
     set_up().await;
-    ada.terminate();
-    ada.wait_exit().await;
+    ada.shut_down().await;
     bob.restart().await;
     set_up().await;
     ada.restart().await;

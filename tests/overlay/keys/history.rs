@@ -3,11 +3,6 @@
 use chinwag_harness::transcript::assert_transcript;
 use chinwag_harness::{Daemon, TestEnv, ensure, eventually, set, wait_converged};
 
-async fn stop(daemon: &mut Daemon) {
-    daemon.terminate();
-    daemon.wait_exit().await;
-}
-
 fn has_on_disk(daemon: &Daemon, text: &str) -> bool {
     String::from_utf8_lossy(&std::fs::read(daemon.data.join("past")).unwrap_or_default()).contains(text)
 }
@@ -18,7 +13,7 @@ async fn each_member_prints_an_overwritten_value_also_after_a_restart() {
     let [mut ada, mut bob] = env.overlay(["ada", "bob"]).await;
     ada.write_everywhere(vec![set("notes", "buy milk\n")]).await;
     bob.write_everywhere(vec![set("notes", "")]).await;
-    stop(&mut ada).await;
+    ada.shut_down().await;
     eventually("bob has saved it", async || ensure(has_on_disk(&bob, "milk"), String::new)).await;
     bob.kill_9();
     for daemon in [&mut ada, &mut bob] {
@@ -98,13 +93,13 @@ async fn values_in_conflict_and_those_that_a_state_transfer_replaces_are_listed(
     let flags = ["--listen", "127.0.0.1:0", "--history-max", "64KiB", "--checkpoint-every", "64"];
     let [mut ada, mut bob] = env.overlay_with(["ada", "bob"], &flags).await;
     ada.write_everywhere(vec![set("note", "base"), set("plan", "old")]).await;
-    stop(&mut bob).await;
+    bob.shut_down().await;
     ada.write(vec![set("note", "by ada"), set("plan", "new")]).await.unwrap();
     for n in 0..30 {
         ada.write(vec![set("large", &n.to_string().repeat(10_000))]).await.unwrap();
     }
     env.run("-n ada data compact").await.exits(0);
-    stop(&mut ada).await;
+    ada.shut_down().await;
     bob.restart().await;
     bob.write(vec![set("note", "by bob")]).await.unwrap();
     ada.restart().await;
@@ -139,7 +134,7 @@ async fn the_setting_and_another_overlay_end_the_past() {
         }
     };
     overwrite(&ada).await;
-    stop(&mut ada).await;
+    ada.shut_down().await;
     std::fs::remove_file(ada.data.join("overlay.toml")).unwrap();
     env.init("ada", "work").await;
     ada.restart().await;
@@ -147,33 +142,32 @@ async fn the_setting_and_another_overlay_end_the_past() {
 
     overwrite(&ada).await;
     env.run("config set past off").await.exits(0);
-    stop(&mut ada).await;
+    ada.shut_down().await;
     assert!(has_on_disk(&ada, "secret"));
     ada.restart().await;
     overwrite(&ada).await;
     assert!(!env.run("history pin").await.exits(0).assert_stderr("`past` is off").out.contains("secret"));
-    stop(&mut ada).await;
+    ada.shut_down().await;
     assert!(!ada.data.join("past").exists());
 }
 
 #[tokio::test]
 async fn a_newcomer_shows_nothing_from_before_its_join() {
-    use crate::damage::healing::{run_all, shut_down};
     let env = TestEnv::new();
     let [mut ada, mut bob, mut cleo] = env.overlay(["ada", "bob", "cleo"]).await;
     // The log keeps these writes for Bob. Cleo's arrive only after the guest's first sync.
-    shut_down(&mut bob).await;
-    run_all(&env, "ada", &["set bank/pin the-secret", "del bank/pin"]).await;
-    shut_down(&mut ada).await;
-    run_all(&env, "cleo", &["set bank/pin the-secret", "del bank/pin"]).await;
-    shut_down(&mut cleo).await;
+    bob.shut_down().await;
+    env.run_all("ada", &["set bank/pin the-secret", "del bank/pin"]).await;
+    ada.shut_down().await;
+    env.run_all("cleo", &["set bank/pin the-secret", "del bank/pin"]).await;
+    cleo.shut_down().await;
     ada.restart().await;
     let _guest =
         env.start_with("guest", &["--listen", "127.0.0.1:0"], &["--join", &ada.invite().await]).await;
-    run_all(&env, "guest", &["wait --online"]).await;
+    env.run_all("guest", &["wait --online"]).await;
     cleo.restart().await;
-    run_all(&env, "ada", &["set later one --wait 3 --timeout 30s", "set later two --wait 3"]).await;
-    run_all(&env, "guest", &["wait --online", "get later --back 1"]).await;
+    env.run_all("ada", &["set later one --wait 3 --timeout 30s", "set later two --wait 3"]).await;
+    env.run_all("guest", &["wait --online", "get later --back 1"]).await;
     env.run("-n guest history bank/pin").await.exits(1);
     for member in ["guest", "cleo"] {
         let log = env.run(&format!("-n guest logs --member {member}")).await.exits(0).out;
@@ -183,16 +177,15 @@ async fn a_newcomer_shows_nothing_from_before_its_join() {
 
 #[tokio::test]
 async fn a_join_time_that_is_too_late_hides_no_write_of_a_known_member() {
-    use crate::damage::healing::{run_all, shut_down};
     let env = TestEnv::new();
     let [_ada, mut bob] = env.overlay(["ada", "bob"]).await;
-    run_all(&env, "ada", &["set note one --wait all"]).await;
-    run_all(&env, "bob", &["wait"]).await;
-    shut_down(&mut bob).await;
-    run_all(&env, "ada", &["set note two", "set note three"]).await;
+    env.run_all("ada", &["set note one --wait all"]).await;
+    env.run_all("bob", &["wait"]).await;
+    bob.shut_down().await;
+    env.run_all("ada", &["set note two", "set note three"]).await;
     let now = std::time::UNIX_EPOCH.elapsed().unwrap();
     std::fs::write(bob.data.join("joined"), now.as_millis().to_string()).unwrap();
     bob.restart().await;
-    run_all(&env, "bob", &["wait"]).await;
+    env.run_all("bob", &["wait"]).await;
     assert_eq!(env.run("-n bob get note --back 1").await.exits(0).out.trim(), "two");
 }

@@ -1,8 +1,8 @@
 //! The clients of one daemon see a key as one register: their history is linearizable (Herlihy and Wing
 //! 1990).
 
-use crate::faults::rng::Rng;
 use chinwag_api::{CellQuery, Client, Condition, Content, Kind, Operation, WriteRequest};
+use chinwag_harness::random::Rng;
 use chinwag_harness::{TestEnv, set};
 use stateright::semantics::{ConsistencyTester, LinearizabilityTester, SequentialSpec};
 use std::sync::{Arc, Mutex};

@@ -1,7 +1,7 @@
 //! Replication of writes between members.
 
-use crate::daemon::invalid_requests::{get, send_request};
 use chinwag_api::{CellQuery, Content, Count, Kind, Wait, WriteRequest};
+use chinwag_harness::http::{get, send_request};
 use chinwag_harness::{
     TIMEOUT, TestEnv, add, del, ensure, eventually, eventually_with_timeout, incr, register, rm, set,
     wait_converged,

@@ -1,9 +1,8 @@
 //! `--wait` with `--timeout` means the same for keys, records and files.
 
-use crate::dht::records::random_bytes;
-use crate::network::lan::Lan;
-use crate::network::slow_links_and_vpns::{limit_rate, start};
 use chinwag_api::MemberState;
+use chinwag_harness::lan::{Lan, limit_rate};
+use chinwag_harness::random::random_bytes;
 use chinwag_harness::{CmdOutput, Daemon, TestEnv, ensure, eventually};
 use std::time::Duration;
 use tokio::time::sleep;
@@ -31,8 +30,7 @@ async fn run_writes(env: &TestEnv, flags: &str) -> [CmdOutput; 5] {
 }
 
 async fn stop_pi(laptop: &Daemon, pi: &mut Daemon) {
-    pi.terminate();
-    pi.wait_exit().await;
+    pi.shut_down().await;
     laptop.wait_for_state("pi", MemberState::Stopped).await;
 }
 
@@ -42,8 +40,8 @@ async fn each_write_outlasts_a_dropout() {
     lan.address(0, "192.168.77.1/24");
     lan.address(1, "192.168.77.2/24");
     let env = TestEnv::new();
-    let pi = start(&env, lan.command_prefix(0), "pi", None, &[]).await;
-    let laptop = start(&env, lan.command_prefix(1), "laptop", Some(&pi), &[]).await;
+    let pi = env.start_on(lan.command_prefix(0), "pi", None, &[]).await;
+    let laptop = env.start_on(lan.command_prefix(1), "laptop", Some(&pi), &[]).await;
     prepare(&env).await;
     limit_rate(&lan.machines[1], "8mbit");
     lan.set_forwarding(1, false);

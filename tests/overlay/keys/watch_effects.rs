@@ -114,8 +114,7 @@ async fn a_watch_that_starts_before_its_daemon_waits_and_says_so_once() {
     let env = TestEnv::new();
     let [mut ada] = env.overlay(["ada"]).await;
     ada.write(vec![set("vimrc", "1")]).await.unwrap();
-    ada.terminate();
-    ada.wait_exit().await;
+    ada.shut_down().await;
     let _watch = watch(&env, "watch vimrc --to .vimrc", "true");
     wait_for(&env, "said", "; waiting").await;
     // Time for more attempts.

@@ -1,6 +1,6 @@
 //! Daemons whose wall clock is wrong, and is set right later.
 
-use crate::damage::lost_store::copy_dir;
+use chinwag_harness::files::copy_dir;
 use chinwag_harness::settings::libfaketime;
 use chinwag_harness::{Daemon, TestEnv, ensure, eventually, register, set, wait_converged};
 
@@ -13,18 +13,13 @@ async fn start_with_clock(env: &TestEnv, name: &str, offset: &str) -> Option<Dae
     Some(env.start_under(&program, name, &["--listen", "127.0.0.1:0"], &[]).await)
 }
 
-async fn stop(daemon: &mut Daemon) {
-    daemon.terminate();
-    daemon.wait_exit().await;
-}
-
 #[tokio::test]
 async fn starting_with_the_wall_clock_ahead_does_not_expire_values_early() {
     let env = TestEnv::new();
     let [mut alpha] = env.overlay(["alpha"]).await;
     env.run("set booking room7 --ttl 1d").await.exits(0);
     env.run("dht put ticket 42 --ttl 1d").await.exits(0);
-    stop(&mut alpha).await;
+    alpha.shut_down().await;
     let Some(mut ahead) = start_with_clock(&env, "alpha", "+365d").await else { return };
     env.run("get booking").await.exits(1);
     env.run("dht get ticket").await.exits(1);
@@ -35,7 +30,7 @@ async fn starting_with_the_wall_clock_ahead_does_not_expire_values_early() {
         ensure(keys == 1, || format!("{keys} keys"))
     })
     .await;
-    stop(&mut ahead).await;
+    ahead.shut_down().await;
     alpha.restart().await;
     assert_eq!(alpha.get("booking").await, Ok(register("room7")));
     assert_eq!(env.run("dht get ticket").await.exits(0).out, "42");
@@ -45,12 +40,12 @@ async fn starting_with_the_wall_clock_ahead_does_not_expire_values_early() {
 async fn data_dir_restored_after_a_clock_jump_rejoins() {
     let env = TestEnv::new();
     let [alpha, mut beta] = env.overlay(["alpha", "beta"]).await;
-    stop(&mut beta).await;
+    beta.shut_down().await;
     let backup = env.path().join("backup");
     copy_dir(&beta.data, &backup);
     let Some(mut ahead) = start_with_clock(&env, "beta", "+365d").await else { return };
     wait_converged(&[&alpha, &ahead]).await;
-    stop(&mut ahead).await;
+    ahead.shut_down().await;
     std::fs::remove_dir_all(&beta.data).unwrap();
     copy_dir(&backup, &beta.data);
 
@@ -69,7 +64,7 @@ async fn ttl_expires_across_short_daemon_runs() {
     let [mut alpha] = env.overlay(["alpha"]).await;
     env.run("set booking room7 --ttl 5s").await.exits(0);
     eventually("the value is deleted", async || {
-        stop(&mut alpha).await;
+        alpha.shut_down().await;
         alpha.restart().await;
         // Let the daemon run long enough for one expiry pass.
         tokio::time::sleep(std::time::Duration::from_millis(1_500)).await;

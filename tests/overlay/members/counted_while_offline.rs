@@ -1,14 +1,13 @@
 //! Offline members still count: in writes that wait for other members, `status`, `top`, `get --all`, the
 //! web page's data and the metrics.
 
-use crate::daemon::invalid_requests::{get, post, send_request};
 use chinwag_api::MemberState;
+use chinwag_harness::http::{get, post, send_request};
 use chinwag_harness::{Daemon, TestEnv, ensure, eventually, set, wait_converged};
 use std::time::{Duration, Instant};
 
-async fn shut_down(daemon: &mut Daemon, observer: &Daemon) {
-    daemon.terminate();
-    assert_eq!(daemon.wait_exit().await.code(), Some(0));
+async fn stop_and_wait_until_seen(daemon: &mut Daemon, observer: &Daemon) {
+    assert_eq!(daemon.shut_down().await.code(), Some(0));
     observer.wait_for_state(&daemon.name, MemberState::Stopped).await;
 }
 
@@ -17,8 +16,8 @@ async fn stopped_members_count_in_waits_status_and_metrics() {
     let env = TestEnv::new();
     let [mut ada, mut bob, mut cleo] = env.overlay(["ada", "bob", "cleo"]).await;
     ada.write_everywhere(vec![set("shared", "v")]).await;
-    shut_down(&mut bob, &ada).await;
-    shut_down(&mut cleo, &ada).await;
+    stop_and_wait_until_seen(&mut bob, &ada).await;
+    stop_and_wait_until_seen(&mut cleo, &ada).await;
 
     let started = Instant::now();
     for wait in ["majority", "all"] {
@@ -34,8 +33,7 @@ async fn stopped_members_count_in_waits_status_and_metrics() {
     check_counts(&env, &ada).await;
 
     // Ada stores the members and their acknowledgements on disk, so the counts survive a restart.
-    ada.terminate();
-    ada.wait_exit().await;
+    ada.shut_down().await;
     ada.restart().await;
     let status = ada.status().await;
     assert_eq!((status.members.online(), status.in_sync.of, status.only_here), (1, 3, 2));

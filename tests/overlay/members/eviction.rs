@@ -1,13 +1,10 @@
 //! Evicting members, including a stolen machine and the only admin.
 
-use crate::damage::healing::shut_down;
 use chinwag_api::{EvictRequest, JoinRequest, Kind, MemberState};
-use chinwag_harness::{Daemon, TestEnv, del, ensure, eventually, register, set, wait_converged};
+use chinwag_harness::{
+    Daemon, TestEnv, del, ensure, eventually, evict_request, register, set, wait_converged,
+};
 use std::fs;
-
-pub(crate) fn evict_request(member: &str) -> EvictRequest {
-    EvictRequest { member: member.into(), root: None, renew: None, readmit: Vec::new(), dry_run: false }
-}
 
 /// Waits until `daemon` has the grant of the member `name`, and its eviction if `is_evicted`.
 /// Equal digests show neither.
@@ -45,8 +42,7 @@ async fn evicted_member_cannot_return_by_restart_invite_or_copy() {
         env.overlay(["alpha", "beta", "gamma", "delta", "epsilon"]).await;
     let unused = alpha.invite().await;
     alpha.write_everywhere(vec![set("greeting", "hello")]).await;
-    delta.terminate();
-    delta.wait_exit().await;
+    delta.shut_down().await;
     alpha.wait_for_state("delta", MemberState::Stopped).await;
 
     assert_eq!(beta.client.evict(&evict_request("gamma")).await.unwrap_err().kind, Kind::NotAdmin);
@@ -71,8 +67,7 @@ async fn evicted_member_cannot_return_by_restart_invite_or_copy() {
         }
     };
     assert_evicted("gamma").await;
-    gamma.terminate();
-    gamma.wait_exit().await;
+    gamma.shut_down().await;
     let copy = env.data_dir("copy");
     fs::create_dir(&copy).unwrap();
     for file in ["identity.key", "overlay.toml"] {
@@ -120,8 +115,7 @@ async fn member_evicted_while_offline_rejoins_with_one_command() {
     let env = TestEnv::new();
     let [alpha, beta, mut gamma] = env.overlay(["alpha", "beta", "gamma"]).await;
     gamma.write_everywhere(vec![set("greeting", "hello")]).await;
-    gamma.terminate();
-    gamma.wait_exit().await;
+    gamma.shut_down().await;
     alpha.client.evict(&evict_request("gamma")).await.unwrap();
     gamma.restart().await;
     // Gamma learns of its eviction from the inviter.
@@ -217,8 +211,7 @@ async fn former_member_reports_its_removal_with_and_without_a_daemon() {
     env.run(&format!("up --data beta --join {}", alpha.invite().await)).await.exits(4).assert_stderr(why);
 
     // The daemon exits with success, so that a service manager doesn't restart it.
-    daemon.terminate();
-    assert!(daemon.wait_exit().await.success());
+    assert!(daemon.shut_down().await.success());
     env.run("-n beta status").await.exits(3).assert_stderr("a former member of home").assert_stderr(why);
     let doctor = env.run("doctor --data beta").await.exits(1);
     assert!(doctor.out.contains(why) && doctor.out.contains(hint), "{doctor:?}");
@@ -349,10 +342,10 @@ async fn a_readmitted_node_of_unknown_role_needs_a_new_invite() {
     let bob = start_admin(&env, "ada", "bob").await;
     wait_converged(&[&ada, &bob]).await;
     // Cleo joins and is evicted while ada is off, so ada never sees her grant.
-    shut_down(&mut ada).await;
+    ada.shut_down().await;
     let mut cleo = env.start_with("cleo", &[], &["--join", &bob.invite().await]).await;
     wait_for_grant(&bob, "cleo", false).await;
-    shut_down(&mut cleo).await;
+    cleo.shut_down().await;
     bob.client.evict(&evict_request("cleo")).await.unwrap();
     ada.restart().await;
     wait_for_grant(&ada, "cleo", true).await;
@@ -382,12 +375,12 @@ async fn an_eviction_that_ends_with_its_admin_is_reported_until_it_is_repeated()
         wait_for_grant(daemon, "bob", false).await;
     }
     wait_for_grant(&bob, "thief", false).await;
-    shut_down(&mut ada).await;
-    shut_down(&mut thief).await;
+    ada.shut_down().await;
+    thief.shut_down().await;
     bob.client.evict(&evict_request("thief")).await.unwrap();
     wait_for_grant(&cleo, "thief", true).await;
-    shut_down(&mut bob).await;
-    shut_down(&mut cleo).await;
+    bob.shut_down().await;
+    cleo.shut_down().await;
 
     ada.restart().await;
     let output = env.run("-n ada evict bob --yes").await.exits(0);
@@ -415,10 +408,10 @@ async fn an_eviction_that_misses_after_a_promotion_is_reported_until_another_adm
     let mut bob = start_admin(&env, "ada", "bob").await;
     wait_for_grant(&bob, "max", false).await;
     wait_for_grant(&max, "bob", false).await;
-    shut_down(&mut bob).await;
+    bob.shut_down().await;
     env.run("-n ada grant max --role admin").await.exits(0);
-    shut_down(&mut ada).await;
-    shut_down(&mut max).await;
+    ada.shut_down().await;
+    max.shut_down().await;
     bob.restart().await;
     env.run("-n bob evict max --yes").await.exits(0);
 

@@ -1,6 +1,6 @@
 //! Members that die, and members that only pause.
 
-use crate::faults::history::{Answer, History};
+use crate::support::history::{Answer, History};
 use chinwag_api::client::{EventItem, Events};
 use chinwag_api::{Content, Count, MemberState, WriteRequest};
 use chinwag_harness::settings::is_machine_idle;

@@ -1,13 +1,11 @@
 //! A member that joins unattended over a slow link doesn't take "not here yet" for "doesn't exist".
 
-use crate::damage::healing::run_all;
-use crate::network::lan::Lan;
-use crate::network::slow_links_and_vpns::{home_network, start};
+use chinwag_harness::lan::{Lan, home_network};
 use chinwag_harness::{Daemon, TestEnv, register, set, wait_converged};
 
 /// Starts ada with the user's choice behind other keys, and then bob, whose link needs a minute for them.
 async fn begin_slow_join(env: &TestEnv, lan: &Lan) -> [Daemon; 2] {
-    let ada = start(env, lan.command_prefix(0), "ada", None, &[]).await;
+    let ada = env.start_on(lan.command_prefix(0), "ada", None, &[]).await;
     for n in 0..20 {
         ada.write(vec![set(format!("cfg/{n}"), &"v".repeat(50_000))]).await.unwrap();
     }
@@ -17,7 +15,7 @@ async fn begin_slow_join(env: &TestEnv, lan: &Lan) -> [Daemon; 2] {
     let flags = ["--mdns=off", "--port-mapping=off"];
     let mut bob = env.spawn_under(&lan.command_prefix(1), "bob", &flags, &["--join", &ada.invite().await]);
     bob.expect_ready().await;
-    run_all(env, "bob", &["set mine v --wait 2 --timeout 20", "get mine"]).await;
+    env.run_all("bob", &["set mine v --wait 2 --timeout 20", "get mine"]).await;
     [ada, bob]
 }
 
@@ -39,12 +37,12 @@ async fn a_newcomer_denies_no_key_until_it_has_caught_up() {
     assert_bob_is_not_ready(&env).await;
     bob.kill_9();
     bob.restart().await;
-    run_all(&env, "bob", &["set mine again --wait 2 --timeout 20"]).await;
+    env.run_all("bob", &["set mine again --wait 2 --timeout 20"]).await;
     assert_bob_is_not_ready(&env).await;
     assert!(bob.status().await.healthy, "a problem of its health would change its tags");
 
     lan.limit_downlink(1, 100_000);
-    run_all(&env, "bob", &["wait", "status"]).await;
+    env.run_all("bob", &["wait", "status"]).await;
     env.run("-n bob set theme default --if absent").await.exits(6);
     assert_eq!(ada.get("theme").await, Ok(register("choice")));
 
@@ -69,7 +67,7 @@ async fn a_newcomer_whose_members_are_gone_stops_waiting_on_request_and_records_
     env.run("-n bob get theme").await.exits(1);
     std::fs::write(env.path().join("export"), "{\"key\":\"k\",\"kind\":\"register\",\"value\":\"v\"}\n")
         .unwrap();
-    run_all(&env, "bob", &["status", "data import export"]).await;
+    env.run_all("bob", &["status", "data import export"]).await;
     assert!(bob.status().await.problems.iter().all(|problem| problem.kind != "awaited"));
 
     lan.limit_downlink(1, 100_000);

@@ -13,11 +13,6 @@ async fn wait_for_removal(name: &str, removal: RemovalReason, daemon: &Daemon) {
     .await;
 }
 
-async fn shut_down(daemon: &mut Daemon) {
-    daemon.terminate();
-    assert_eq!(daemon.wait_exit().await.code(), Some(0));
-}
-
 #[tokio::test]
 async fn leave_hands_over_records_and_erases_the_key() {
     let env = TestEnv::new();
@@ -69,7 +64,7 @@ async fn top_lists_an_eviction_and_keeps_the_counts_of_earlier_writes() {
 async fn a_member_with_the_only_copy_of_data_cannot_leave_unless_forced() {
     let env = TestEnv::new();
     let [mut ada, mut bob] = env.overlay(["ada", "bob"]).await;
-    shut_down(&mut ada).await;
+    assert_eq!(ada.shut_down().await.code(), Some(0));
     bob.wait_for_state("ada", MemberState::Stopped).await;
     bob.write(vec![set("k", "v")]).await.unwrap();
     env.run("-n bob dht put motto hello").await.exits(0);
@@ -96,15 +91,15 @@ async fn leave_on_terminate_leaves_only_if_the_handoff_succeeds() {
     let mut two = env.start_with("two", &flags, &["--join", &ada.invite().await]).await;
     wait_converged(&[&ada, &one, &two]).await;
     one.write(vec![set("last", "words")]).await.unwrap();
-    shut_down(&mut one).await;
+    assert_eq!(one.shut_down().await.code(), Some(0));
     wait_for_removal("one", RemovalReason::Left, &two).await;
     wait_for_removal("one", RemovalReason::Left, &ada).await;
     wait_converged(&[&ada, &two]).await;
     assert_eq!(ada.get("last").await, Ok(register("words")));
 
-    shut_down(&mut ada).await;
+    assert_eq!(ada.shut_down().await.code(), Some(0));
     two.wait_for_state("ada", MemberState::Stopped).await;
-    shut_down(&mut two).await;
+    assert_eq!(two.shut_down().await.code(), Some(0));
     assert_eq!(two.events("leave.failed").len(), 1);
     assert!(env.data_dir("two").join("identity.key").exists());
 }
@@ -113,9 +108,9 @@ async fn leave_on_terminate_leaves_only_if_the_handoff_succeeds() {
 async fn eviction_of_a_stopped_member_survives_a_lost_store() {
     let env = TestEnv::new();
     let [mut ada, mut thief] = env.overlay(["ada", "thief"]).await;
-    shut_down(&mut thief).await;
+    assert_eq!(thief.shut_down().await.code(), Some(0));
     ada.wait_for_state("thief", MemberState::Stopped).await;
-    shut_down(&mut ada).await;
+    assert_eq!(ada.shut_down().await.code(), Some(0));
     ada.restart().await;
     assert_eq!(ada.member("thief").await.unwrap().state, MemberState::Stopped);
     env.run("-n ada evict thief --yes").await.exits(0).assert_stderr("change every password");
@@ -137,7 +132,7 @@ async fn evict_with_the_offline_for_flag_removes_only_offline_members() {
     let env = TestEnv::new();
     let [ada, mut bob, mut cleo] = env.overlay(["ada", "bob", "cleo"]).await;
     for (name, daemon) in [("bob", &mut bob), ("cleo", &mut cleo)] {
-        shut_down(daemon).await;
+        assert_eq!(daemon.shut_down().await.code(), Some(0));
         ada.wait_for_state(name, MemberState::Stopped).await;
     }
     env.run("-n ada evict --offline-for 0s --yes")
@@ -162,7 +157,7 @@ async fn evict_with_the_offline_for_flag_removes_only_offline_members() {
 async fn a_new_member_counts_members_that_stopped_before_it_joined() {
     let env = TestEnv::new();
     let [ada, mut bob, mut cleo] = env.overlay(["ada", "bob", "cleo"]).await;
-    shut_down(&mut bob).await;
+    assert_eq!(bob.shut_down().await.code(), Some(0));
     cleo.kill_9();
     let _dan = env.start("dan").await;
     let joined = env.run(&format!("-n dan join {}", ada.invite().await)).await.exits(0);
@@ -174,8 +169,8 @@ async fn a_new_member_counts_members_that_stopped_before_it_joined() {
 async fn a_missing_members_file_fails_write_waits_and_a_damaged_file_fails_startup() {
     let env = TestEnv::new();
     let [mut ada, mut bob] = env.overlay(["ada", "bob"]).await;
-    shut_down(&mut bob).await;
-    shut_down(&mut ada).await;
+    assert_eq!(bob.shut_down().await.code(), Some(0));
+    assert_eq!(ada.shut_down().await.code(), Some(0));
     let path = env.data_dir("ada").join("members");
     let bytes = std::fs::read(&path).unwrap();
     std::fs::write(&path, &bytes[..bytes.len() / 2]).unwrap();
@@ -196,8 +191,8 @@ async fn a_missing_members_file_fails_write_waits_and_a_damaged_file_fails_start
 async fn a_member_without_its_list_does_not_deny_that_the_others_exist() {
     let env = TestEnv::new();
     let [mut ada, mut bob] = env.overlay(["ada", "bob"]).await;
-    shut_down(&mut bob).await;
-    shut_down(&mut ada).await;
+    assert_eq!(bob.shut_down().await.code(), Some(0));
+    assert_eq!(ada.shut_down().await.code(), Some(0));
     std::fs::remove_file(env.data_dir("bob").join("members")).unwrap();
     bob.restart().await;
     env.run("-n bob invite").await.exits(4).assert_stderr("can't name the admins");

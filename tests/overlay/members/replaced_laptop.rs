@@ -55,8 +55,7 @@ async fn a_namesake_that_has_run_beside_the_other_is_not_taken_for_its_old_ident
     // The members are sampled once a second.
     tokio::time::sleep(Duration::from_millis(1_500)).await;
     first.write_everywhere(vec![set("k", "v")]).await;
-    first.terminate();
-    first.wait_exit().await;
+    first.shut_down().await;
     for daemon in [&ada, &second] {
         eventually("the stop", async || ensure(!daemon.status().await.offline.is_empty(), String::new)).await;
         assert_eq!(daemon.status().await.problems, []);

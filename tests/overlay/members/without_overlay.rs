@@ -1,9 +1,10 @@
 //! A daemon without valid credentials: before `init` and `join`, after its eviction,
 //! or after the loss of `overlay.toml`.
 
-use crate::members::eviction::evict_request;
 use chinwag_api::Kind;
-use chinwag_harness::{Daemon, KillOnDrop, TestEnv, del, ensure, eventually, register, set, wait_converged};
+use chinwag_harness::{
+    Daemon, KillOnDrop, TestEnv, del, ensure, eventually, evict_request, register, set, wait_converged,
+};
 use std::fs;
 use std::path::PathBuf;
 

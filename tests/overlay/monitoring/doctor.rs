@@ -1,9 +1,9 @@
 //! `chinwag doctor` reports no problem on a healthy daemon, and names each problem on a broken one.
 
-use crate::storage::full_disk::Disk;
 use chinwag_api::{CheckStatus, Doctor, Finding};
+use chinwag_harness::disk::Tmpfs;
 use chinwag_harness::settings::libfaketime;
-use chinwag_harness::{CmdOutput, TestEnv, ensure, eventually, process};
+use chinwag_harness::{CmdOutput, TestEnv, doctor_problems, ensure, eventually, process};
 use std::os::unix::fs::PermissionsExt as _;
 
 const LOOPBACK: &str = "127.0.0.1:0";
@@ -25,12 +25,6 @@ fn finding_for<'a>(report: &'a Doctor, check: &str) -> &'a Finding {
     report.findings.iter().find(|f| f.check == check).unwrap_or_else(|| panic!("no {check} in {report:#?}"))
 }
 
-/// The findings that need attention, except those that depend on this machine's load and disk.
-pub(crate) fn problems(report: &Doctor) -> Vec<&Finding> {
-    let ours = |finding: &&Finding| !["disk", "space", "files"].contains(&finding.check.as_str());
-    report.findings.iter().filter(|finding| finding.status.needs_action()).filter(ours).collect()
-}
-
 #[tokio::test]
 async fn healthy_daemon_has_no_problems() {
     let env = TestEnv::new();
@@ -43,7 +37,7 @@ async fn healthy_daemon_has_no_problems() {
         Ok(found)
     })
     .await;
-    assert_eq!(problems(&found), Vec::<&Finding>::new());
+    assert_eq!(doctor_problems(&found), Vec::<&Finding>::new());
     assert_eq!(
         (found.name.as_deref(), &found.data),
         (Some("alpha"), &env.data_dir("alpha").canonicalize().unwrap())
@@ -92,15 +86,14 @@ async fn the_last_member_that_runs_is_healthy() {
     env.run("-n alpha file put plan").await.exits(0);
     beta.kill_9();
     alpha.wait_for_state("beta", chinwag_api::MemberState::Down).await;
-    gamma.terminate();
-    gamma.wait_exit().await;
+    gamma.shut_down().await;
     alpha.wait_for_state("gamma", chinwag_api::MemberState::Stopped).await;
     env.run("-n alpha set k v").await.exits(0);
 
     assert!(env.run("-n alpha status").await.exits(0).out.contains("1 of 3 online"));
     assert!(env.run("-n alpha top --once").await.exits(0).out.contains("beta is down"));
     let found = parse_report(env.run("-n alpha doctor --json").await);
-    assert_eq!(problems(&found), Vec::<&Finding>::new());
+    assert_eq!(doctor_problems(&found), Vec::<&Finding>::new());
     for check in ["online", "down", "copies"] {
         assert_eq!(finding_for(&found, check).status, CheckStatus::Info, "{found:#?}");
     }
@@ -117,7 +110,11 @@ async fn doctor_checks_the_data_directory_without_a_daemon() {
     let data = env.data_dir("alpha");
     let doctor = ["doctor", "--json", "--data", data.to_str().unwrap()];
     let found = parse_report(env.cli(doctor).await);
-    assert_eq!(problems(&found), [finding_for(&found, "daemon")], "a machine of an overlay needs a daemon");
+    assert_eq!(
+        doctor_problems(&found),
+        [finding_for(&found, "daemon")],
+        "a machine of an overlay needs a daemon"
+    );
     assert!(finding_for(&found, "daemon").message.contains("offline in overlay home"), "{found:#?}");
     assert_eq!(finding_for(&found, "daemon").tries, [format!("chinwag up --data {}", data.display())]);
     assert!(finding_for(&found, "grant").message.contains("admin of home"), "{found:#?}");
@@ -153,7 +150,7 @@ async fn world_writable_runtime_directory_is_reported_and_checks_continue() {
 async fn full_and_read_only_disks_are_reported() {
     let env = TestEnv::new();
     let data = env.data_dir("alpha");
-    let Some(_disk) = Disk::mount(&data, "8m") else { return };
+    let Some(_disk) = Tmpfs::mount(&data, "8m") else { return };
     env.init("alpha", "home").await;
     let doctor = ["doctor", "--json", "--data", data.to_str().unwrap()];
     std::fs::write(data.join("filler"), vec![0; 8 * 1024 * 1024]).unwrap_err();

@@ -102,11 +102,9 @@ async fn concurrent_records_and_files_are_logged_as_conflicts_and_a_replaced_fil
         .await;
         env.run(&format!("-n {name} file put plan --wait 1")).await.exits(0);
     };
-    bob.terminate();
-    bob.wait_exit().await;
+    bob.shut_down().await;
     put("ada", "first").await;
-    ada.terminate();
-    ada.wait_exit().await;
+    ada.shut_down().await;
     bob.restart().await;
     put("bob", "second").await;
     ada.restart().await;
@@ -118,8 +116,7 @@ async fn concurrent_records_and_files_are_logged_as_conflicts_and_a_replaced_fil
     wait_for_lines(&bob, &conflicts).await;
 
     assert!(!bob.log().contains(".resolved"), "{}", bob.log());
-    ada.terminate();
-    ada.wait_exit().await;
+    ada.shut_down().await;
     ada.restart().await;
     env.run("-n ada wait").await.exits(0);
     put("ada", "end").await;
@@ -135,8 +132,7 @@ async fn the_logs_command_shows_past_events_across_a_restart_and_without_a_daemo
     let env = TestEnv::new();
     let [mut ada] = env.overlay_with(["ada"], &ERROR_LOG_FLAGS).await;
     ada.write(vec![set("pin", "secret")]).await.unwrap();
-    ada.terminate();
-    ada.wait_exit().await;
+    ada.shut_down().await;
     let data = ada.data.display().to_string();
     let stopped = env.cli(["logs", "--data", &data]).await.exits(0).assert_stderr("no daemon runs");
     assert!(
@@ -204,8 +200,7 @@ async fn wait_returns_when_the_members_have_confirmed_the_same_state() {
     cleo.pause();
     env.run("-n bob wait --timeout 1s").await.exits(1).assert_stderr("cleo");
     cleo.resume();
-    cleo.terminate();
-    cleo.wait_exit().await;
+    cleo.shut_down().await;
     bob.wait_for_state("cleo", chinwag_api::MemberState::Stopped).await;
     env.run("-n bob wait --timeout 1s").await.exits(1).assert_stderr("cleo offline");
     let online = env.run("-n bob wait --online --json").await.exits(0).json();
@@ -238,8 +233,7 @@ async fn a_joiner_logs_its_join_and_no_member_logs_a_leave_as_an_eviction() {
     }
 
     // A copy of the data directory dials the others after the leave, as the leaving process sometimes does.
-    bob.terminate();
-    bob.wait_exit().await;
+    bob.shut_down().await;
     assert!(env.command("cp").arg("-a").arg(&bob.data).arg(env.data_dir("copy")).status().unwrap().success());
     bob.restart().await;
     env.run("-n bob leave").await.exits(0);
@@ -265,8 +259,7 @@ async fn logs_follow_shows_each_line_once_through_restarts() {
     for key in ["first", "stopped", "killed"] {
         match key {
             "stopped" => {
-                ada.terminate();
-                ada.wait_exit().await;
+                ada.shut_down().await;
             }
             "killed" => ada.kill_9(),
             _ => {}
@@ -304,8 +297,7 @@ async fn rust_log_extends_only_the_default_filter() {
         let mut ada = Daemon::spawn(&env, "ada", command, &[]);
         ada.expect_ready().await;
         wait_for_lines(&ada, &["daemon.started"]).await;
-        ada.terminate();
-        ada.wait_exit().await;
+        ada.shut_down().await;
         let log = ada.log();
         ada.clear_log();
         log

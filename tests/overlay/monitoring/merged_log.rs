@@ -1,7 +1,7 @@
 //! `chinwag logs --all`.
 
-use crate::faults::net::Net;
-use crate::faults::recorder::Recorder;
+use crate::support::net::Net;
+use crate::support::recorder::Recorder;
 use chinwag_api::{LogQuery, MemberState};
 use chinwag_harness::settings::libfaketime;
 use chinwag_harness::{Daemon, TIMEOUT, TestEnv, ensure, eventually_with_timeout, set, wait_converged};
@@ -42,11 +42,6 @@ impl FollowedLog {
     }
 }
 
-async fn stop(daemon: &mut Daemon) {
-    daemon.terminate();
-    daemon.wait_exit().await;
-}
-
 #[tokio::test]
 async fn the_merged_log_is_filtered_and_names_a_member_that_is_offline() {
     let env = TestEnv::new();
@@ -79,7 +74,7 @@ async fn the_merged_log_is_filtered_and_names_a_member_that_is_offline() {
     env.run("-n ada logs --member nobody").await.exits(1).assert_stderr("no member has the name");
     env.run("-n ada logs --all --level debug").await.exits(2);
 
-    stop(&mut bob).await;
+    bob.shut_down().await;
     ada.wait_for_state("bob", MemberState::Stopped).await;
     let output = env.run("-n ada logs --all --unfold").await.exits(1);
     assert!(output.out.starts_with("— bob is offline —\nada"), "{output:?}");
@@ -113,7 +108,7 @@ async fn a_followed_log_has_each_line_once_through_restarts_of_both_daemons() {
     let follower = FollowedLog::start(&env, "-n ada logs --all --unfold -f --since 1h");
     for (key, restarted) in [("first", None), ("second", Some(1)), ("third", Some(0))] {
         if let Some(at) = restarted {
-            stop(&mut daemons[at]).await;
+            daemons[at].shut_down().await;
             daemons[at].restart().await;
         }
         daemons[1].write(vec![set(key, "v")]).await.unwrap();
@@ -171,7 +166,7 @@ async fn three_laptops_with_wrong_clocks_a_cut_a_sleep_and_a_restart_have_one_lo
     cleo.write(vec![set("asleep", "v")]).await.unwrap();
     text.wait_for("ada", "key=asleep").await;
     bob.resume();
-    stop(cleo).await;
+    cleo.shut_down().await;
     bob.write(vec![set("stopped", "v")]).await.unwrap();
     cleo.restart().await;
     wait_converged(&[ada, bob, cleo]).await;

@@ -2,13 +2,8 @@
 
 use chinwag_api::{KeyChangesQuery, MemberState};
 use chinwag_harness::transcript::assert_transcript;
-use chinwag_harness::{Daemon, TestEnv, del, ensure, eventually, incr, set, wait_converged};
+use chinwag_harness::{TestEnv, del, ensure, eventually, incr, set, wait_converged};
 use std::time::{Duration, Instant};
-
-async fn stop(daemon: &mut Daemon) {
-    daemon.terminate();
-    daemon.wait_exit().await;
-}
 
 #[tokio::test]
 async fn history_keys_and_get_name_the_writers_after_a_restart() {
@@ -17,7 +12,7 @@ async fn history_keys_and_get_name_the_writers_after_a_restart() {
     ada.write_everywhere(vec![set("cfg/font", "mono"), incr("visits", 1), set("a*", "star")]).await;
     bob.write_everywhere(vec![del("cfg/font")]).await;
     env.run("-n bob set cfg/user --field city Oslo --wait all").await.exits(0);
-    stop(&mut ada).await;
+    ada.shut_down().await;
     ada.restart().await;
     assert_transcript(
         &env,
@@ -64,7 +59,7 @@ async fn history_lists_the_older_writes_and_files_that_have_arrived_since_a_time
     let env = TestEnv::new();
     let [mut ada, mut bob] = env.overlay(["ada", "bob"]).await;
     bob.write_everywhere(vec![set("font", "mono"), set("old", "v")]).await;
-    stop(&mut ada).await;
+    ada.shut_down().await;
     bob.wait_for_state("ada", MemberState::Stopped).await;
     bob.write(vec![set("theme", "dark"), del("font")]).await.unwrap();
     for content in ["1", "22"] {
@@ -78,7 +73,7 @@ async fn history_lists_the_older_writes_and_files_that_have_arrived_since_a_time
     let since = str::from_utf8(&date).unwrap().trim();
     ada.restart().await;
     wait_converged(&[&ada, &bob]).await;
-    stop(&mut ada).await;
+    ada.shut_down().await;
     ada.restart().await;
     let transcript = format!(
         r#"
@@ -104,9 +99,9 @@ async fn history_lists_the_older_writes_and_files_that_have_arrived_since_a_time
     assert_transcript(&env, &transcript).await;
 
     // A write that arrives last counts as the newest, although it was made first.
-    stop(&mut ada).await;
+    ada.shut_down().await;
     bob.write(vec![set("late", "v")]).await.unwrap();
-    stop(&mut bob).await;
+    bob.shut_down().await;
     tokio::time::sleep(Duration::from_millis(2_100)).await;
     let date = env.command("date").args(["-u", "+%FT%TZ"]).output().unwrap().stdout;
     let since = str::from_utf8(&date).unwrap().trim();
@@ -146,12 +141,12 @@ async fn an_offline_member_has_a_date_and_unconfirmed_writes_after_a_restart() {
     let env = TestEnv::new();
     let [mut ada, mut bob, mut cleo] = env.overlay(["ada", "bob", "cleo"]).await;
     ada.write_everywhere(vec![set("confirmed", "v")]).await;
-    stop(&mut bob).await;
-    stop(&mut cleo).await;
+    bob.shut_down().await;
+    cleo.shut_down().await;
     ada.wait_for_state("cleo", MemberState::Stopped).await;
     let stopped_unix_ms = ada.member("cleo").await.unwrap().last_seen_unix_ms.unwrap();
     ada.write(vec![set("lunch", "v"), set("note", "v")]).await.unwrap();
-    stop(&mut ada).await;
+    ada.shut_down().await;
     ada.restart().await;
     bob.restart().await;
     for daemon in [&ada, &bob] {
@@ -173,7 +168,7 @@ async fn an_offline_member_has_a_date_and_unconfirmed_writes_after_a_restart() {
         let output = env.run(command).await.exits(0).out;
         assert!(output.contains(text), "{command}: {output}");
     }
-    stop(&mut bob).await;
+    bob.shut_down().await;
     ada.wait_for_state("bob", MemberState::Stopped).await;
     let doctor = env.run("-n ada doctor").await;
     assert!(!doctor.err.contains("No problems") && doctor.out.matches('✓').count() == 1, "{doctor:?}");
@@ -280,7 +275,7 @@ async fn each_command_that_follows_a_daemon_says_when_it_is_back() {
         }
     };
     all_print("\n").await;
-    stop(&mut ada).await;
+    ada.shut_down().await;
     all_print("; waiting").await;
     ada.restart().await;
     all_print("the daemon is back").await;

@@ -2,11 +2,10 @@
 //! about once. `gossip/src/tests/slow_links.rs` has the same situations in virtual time, with bounds on the
 //! time too.
 
-use super::slow_links_and_vpns::{home_network, received_and_sent, start};
-use crate::damage::healing::{shut_down, wait_for_problem};
-use crate::faults::net::Net;
-use crate::storage::full_disk::Disk;
+use crate::support::net::Net;
 use chinwag_base::limits::VALUE_BYTES_MAX;
+use chinwag_harness::disk::Tmpfs;
+use chinwag_harness::lan::home_network;
 use chinwag_harness::{Daemon, TestEnv, set, wait_converged};
 use std::time::{Duration, Instant};
 
@@ -43,14 +42,14 @@ async fn assert_catches_up(peer_count: usize, absence: Absence) {
     let mut peers = Vec::new();
     for machine in 1..=peer_count {
         peers.push(
-            start(&env, net.command_prefix(machine), &format!("peer{machine}"), peers.first(), flags).await,
+            env.start_on(net.command_prefix(machine), &format!("peer{machine}"), peers.first(), flags).await,
         );
     }
-    let mut laptop = start(&env, net.command_prefix(LAPTOP), "laptop", peers.first(), flags).await;
+    let mut laptop = env.start_on(net.command_prefix(LAPTOP), "laptop", peers.first(), flags).await;
     laptop.write_everywhere(vec![set("before", "v")]).await;
 
-    let (received_before, _) = received_and_sent(&laptop, "wan");
-    shut_down(&mut laptop).await;
+    let (received_before, _) = laptop.received_and_sent("wan");
+    laptop.shut_down().await;
     let needed = import(&peers[0], absence.keys, absence.value_bytes).await;
     env.run("-n peer1 wait --online").await.exits(0);
     net.change_all(|link| link.delay = Duration::from_millis(40));
@@ -72,7 +71,7 @@ async fn assert_catches_up(peer_count: usize, absence: Absence) {
 
     // Copies that are still on their way count too.
     tokio::time::sleep(Duration::from_secs(5)).await;
-    let copies = (received_and_sent(&laptop, "wan").0 - received_before) as f64 / needed as f64;
+    let copies = (laptop.received_and_sent("wan").0 - received_before) as f64 / needed as f64;
     eprintln!(
         "{peer_count} peers, {absence:?}: {copies:.2} times the bytes, {slowdown:.2} times the time, a key after {first_key:.1?}"
     );
@@ -114,17 +113,17 @@ async fn a_state_transfer_crosses_128_kbit_once() {
 async fn a_member_with_a_full_disk_downloads_nothing_until_it_has_room() {
     let Some(lan) = home_network() else { return };
     let env = TestEnv::new();
-    let Some(_disk) = Disk::mount(&env.data_dir("laptop"), "64m") else { return };
-    let home = start(&env, lan.command_prefix(0), "home", None, &[]).await;
-    let laptop = start(&env, lan.command_prefix(1), "laptop", Some(&home), &[]).await;
+    let Some(_disk) = Tmpfs::mount(&env.data_dir("laptop"), "64m") else { return };
+    let home = env.start_on(lan.command_prefix(0), "home", None, &[]).await;
+    let laptop = env.start_on(lan.command_prefix(1), "laptop", Some(&home), &[]).await;
     let filler = laptop.data.join("filler");
     std::fs::write(&filler, vec![0; 64 << 20]).unwrap_err();
 
-    let (received_before, _) = received_and_sent(&laptop, "eth0");
+    let (received_before, _) = laptop.received_and_sent("eth0");
     let needed = import(&home, 3_000, 1_000).await as u64;
-    wait_for_problem(&laptop, Some("storage")).await;
+    laptop.wait_for_problem(Some("storage")).await;
     tokio::time::sleep(Duration::from_secs(30)).await;
-    let received = received_and_sent(&laptop, "eth0").0 - received_before;
+    let received = laptop.received_and_sent("eth0").0 - received_before;
     assert!(received < needed * 13 / 10, "{received} bytes for {needed}");
 
     std::fs::remove_file(filler).unwrap();

@@ -1,8 +1,7 @@
 //! Paths that drop out, or stay cut while other paths work. Skipped without root.
 
-use crate::network::lan::Lan;
-use crate::network::slow_links_and_vpns::start;
 use chinwag_api::MemberState;
+use chinwag_harness::lan::Lan;
 use chinwag_harness::settings::{has_programs, is_machine_idle};
 use chinwag_harness::{Daemon, TestEnv, ensure, eventually_with_timeout, set, wait_converged};
 use std::time::{Duration, Instant};
@@ -22,9 +21,9 @@ fn set_addresses(lan: &Lan, addresses: [&str; 3]) {
 
 async fn start_three(env: &TestEnv, lan: &Lan, addresses: [&str; 3]) -> [Daemon; 3] {
     set_addresses(lan, addresses);
-    let ada = start(env, lan.command_prefix(0), "ada", None, &[]).await;
-    let bob = start(env, lan.command_prefix(BOB), "bob", Some(&ada), &[]).await;
-    let cleo = start(env, lan.command_prefix(CLEO), "cleo", Some(&ada), &[]).await;
+    let ada = env.start_on(lan.command_prefix(0), "ada", None, &[]).await;
+    let bob = env.start_on(lan.command_prefix(BOB), "bob", Some(&ada), &[]).await;
+    let cleo = env.start_on(lan.command_prefix(CLEO), "cleo", Some(&ada), &[]).await;
     [ada, bob, cleo]
 }
 
@@ -110,8 +109,8 @@ async fn a_live_member_that_no_member_relays_is_named_by_status_and_doctor() {
     lan.isolate(CLEO);
     let env = TestEnv::new();
     set_addresses(&lan, PRIVATE);
-    let ada = start(&env, lan.command_prefix(0), "ada", None, &["--relay=off"]).await;
-    let _bob = start(&env, lan.command_prefix(BOB), "bob", Some(&ada), &[]).await;
+    let ada = env.start_on(lan.command_prefix(0), "ada", None, &["--relay=off"]).await;
+    let _bob = env.start_on(lan.command_prefix(BOB), "bob", Some(&ada), &[]).await;
     let join = ["--join", &ada.invite().await];
     let _cleo = env.start_under(&lan.command_prefix(CLEO), "cleo", &["--mdns=off"], &join).await;
     for (command, expected) in [("status", "no connection to cleo"), ("doctor", "cleo: it is alive, but")] {

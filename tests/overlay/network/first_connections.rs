@@ -1,8 +1,7 @@
 //! First connections succeed where lasting ones survive. Skipped without root.
 
-use crate::faults::net::{NAMES, Net};
-use crate::network::lan::Lan;
-use crate::network::slow_links_and_vpns::start;
+use crate::support::net::{NAMES, Net};
+use chinwag_harness::lan::Lan;
 use chinwag_harness::settings::has_programs;
 use chinwag_harness::{Daemon, TestEnv, ensure, eventually_with_timeout, set, wait_converged};
 use std::time::Duration;
@@ -60,8 +59,7 @@ impl FirewalledLaptops {
         let mut bob = start(1, "bob", &["--join", &ada.invite().await]).await;
         wait_converged(&[&ada, &bob]).await;
         for laptop in [&mut bob, &mut ada] {
-            laptop.terminate();
-            laptop.wait_exit().await;
+            laptop.shut_down().await;
         }
         lan.machines.iter().for_each(|machine| machine.run(FIREWALL).unwrap());
         ada.restart().await;
@@ -131,7 +129,7 @@ async fn a_class_on_a_wifi_that_isolates_its_clients_works_through_one_wired_mem
     const PUPILS: usize = 20;
     let Some(lan) = home_network(1 + PUPILS) else { return };
     let env = TestEnv::new();
-    let wired = start(&env, lan.command_prefix(0), "pi", None, &[]).await;
+    let wired = env.start_on(lan.command_prefix(0), "pi", None, &[]).await;
     let mut pupils = Vec::new();
     for n in 1..=PUPILS {
         lan.isolate(n);

@@ -1,7 +1,7 @@
 //! Discovery by mDNS. Each member has a network namespace, and all share one switch. Skipped without root.
 
 use chinwag_api::CheckStatus;
-use chinwag_harness::namespace::Namespace;
+use chinwag_harness::lan::Lan;
 use chinwag_harness::settings;
 use chinwag_harness::settings::has_ipv6;
 use chinwag_harness::{Daemon, TestEnv, ensure, eventually, register, set, wait_converged};
@@ -9,83 +9,6 @@ use std::time::{Duration, Instant};
 
 /// Time to wait when no discovery may happen. It covers several of the initial mDNS queries.
 const QUIET_PERIOD: Duration = Duration::from_secs(6);
-
-/// A switch, and machines plugged into it.
-pub(crate) struct Lan {
-    switch: Namespace,
-    pub(crate) machines: Vec<Namespace>,
-}
-
-impl Lan {
-    /// Creates a switch with this many machines, without addresses.
-    /// Returns `None` and prints the reason if that fails.
-    pub(crate) fn new(machines: usize) -> Option<Self> {
-        let made = Self::build(machines);
-        if let Err(why) = &made {
-            settings::skip(&format!("no network can be built of namespaces: {why}"));
-        }
-        made.ok()
-    }
-
-    fn build(machines: usize) -> Result<Self, String> {
-        let mut lan = Lan { switch: Namespace::new("switch")?, machines: Vec::new() };
-        lan.switch.ip(&["link", "add", "br0", "type", "bridge"])?;
-        lan.switch.ip(&["link", "set", "br0", "up"])?;
-        for n in 0..machines {
-            let machine = Namespace::new("machine")?;
-            let port = format!("port{n}");
-            let pair = ["type", "veth", "peer", "name", "eth0", "netns", machine.name()];
-            lan.switch.ip(&[&["link", "add", &port], &pair[..]].concat())?;
-            lan.switch.ip(&["link", "set", &port, "master", "br0", "up"])?;
-            machine.ip(&["link", "set", "eth0", "up"])?;
-            lan.machines.push(machine);
-        }
-        Ok(lan)
-    }
-
-    /// Replaces the addresses of a machine with `address`.
-    pub(crate) fn address(&self, machine: usize, address: &str) {
-        let namespace = &self.machines[machine];
-        let family = if address.contains(':') { "-6" } else { "-4" };
-        namespace.ip(&[family, "addr", "flush", "dev", "eth0", "scope", "global"]).unwrap();
-        let mut add = vec!["addr", "add", address, "dev", "eth0"];
-        if family == "-6" {
-            add.push("nodad");
-        }
-        namespace.ip(&add).unwrap();
-    }
-
-    /// From now on the switch drops packets of more than `bytes` and reports nothing,
-    /// as some VPN and PPPoE links do.
-    fn drop_larger_than(&self, bytes: u32) {
-        for (n, machine) in self.machines.iter().enumerate() {
-            self.switch.ip(&["link", "set", &format!("port{n}"), "mtu", &bytes.to_string()]).unwrap();
-            // Disables segmentation offload, so that packets have their real size.
-            machine.ip(&["link", "set", "eth0", "gso_max_segs", "1"]).unwrap();
-        }
-    }
-
-    /// Whether the switch forwards a machine's packets. The machine notices no change of its link.
-    pub(crate) fn set_forwarding(&self, machine: usize, forwards: bool) {
-        let master = if forwards { "master br0" } else { "nomaster" };
-        self.switch.run(&format!("ip link set port{machine} {master}")).unwrap();
-    }
-
-    /// Limits all packets to a machine together, as a throttled mobile plan does.
-    pub(crate) fn limit_downlink(&self, machine: usize, kbit: u64) {
-        let limit = format!("tbf rate {kbit}kbit burst 3200 limit 18000");
-        self.switch.run(&format!("tc qdisc replace dev port{machine} root {limit}")).unwrap();
-    }
-
-    /// Keeps a machine from reaching other isolated ones, like a client of a hotel's Wi-Fi.
-    pub(crate) fn isolate(&self, machine: usize) {
-        self.switch.run(&format!("bridge link set dev port{machine} isolated on")).unwrap();
-    }
-
-    pub(crate) fn command_prefix(&self, machine: usize) -> [&str; 4] {
-        self.machines[machine].command_prefix()
-    }
-}
 
 /// Starts two members without mDNS and joins them.
 /// Separate environments prevent discovery by runtime directory.
@@ -323,8 +246,7 @@ async fn bridge_interface_addresses_do_not_displace_a_servers_reachable_address(
         return settings::skip(&format!("there is no firewall: {why}"));
     }
     let [server, mut laptop] = start_pair(&lan, [&here, &there]).await;
-    laptop.terminate();
-    laptop.wait_exit().await;
+    laptop.shut_down().await;
     server.write(vec![set("meanwhile", "v")]).await.unwrap();
     laptop.restart().await;
     wait_converged(&[&server, &laptop]).await;

@@ -2,10 +2,8 @@
 //!
 //! The scenes that take minutes run in virtual time, in `membership/src/tests/`.
 
-use crate::damage::healing::shut_down;
-use crate::network::lan::Lan;
-use crate::network::slow_links_and_vpns::start;
 use chinwag_api::MemberState;
+use chinwag_harness::lan::Lan;
 use chinwag_harness::settings::has_programs;
 use chinwag_harness::{Daemon, TestEnv, ensure, eventually, set, wait_converged};
 
@@ -18,9 +16,9 @@ async fn start_household(env: &TestEnv, lan: &Lan) -> [Daemon; 3] {
         lan.machines[machine].run("ip -6 addr flush dev eth0").unwrap();
         lan.address(machine, &format!("192.168.77.{}/24", machine + 1));
     }
-    let pi = start(env, lan.command_prefix(0), NAMES[0], None, &[]).await;
-    let bob = start(env, lan.command_prefix(BOB), NAMES[BOB], Some(&pi), &[]).await;
-    let cleo = start(env, lan.command_prefix(CLEO), NAMES[CLEO], Some(&pi), &[]).await;
+    let pi = env.start_on(lan.command_prefix(0), NAMES[0], None, &[]).await;
+    let bob = env.start_on(lan.command_prefix(BOB), NAMES[BOB], Some(&pi), &[]).await;
+    let cleo = env.start_on(lan.command_prefix(CLEO), NAMES[CLEO], Some(&pi), &[]).await;
     wait_converged(&[&pi, &bob, &cleo]).await;
     [pi, bob, cleo]
 }
@@ -32,7 +30,7 @@ async fn the_first_laptop_of_the_morning_does_not_take_a_sleeping_one_for_alive(
     let [pi, mut bob, cleo] = start_household(&env, &lan).await;
     env.run("-n cleo services add web --port 80").await.exits(0);
     wait_converged(&[&pi, &bob, &cleo]).await;
-    shut_down(&mut bob).await;
+    bob.shut_down().await;
     lan.set_forwarding(CLEO, false);
     cleo.pause();
     pi.wait_for_state("cleo", MemberState::Down).await;
@@ -63,7 +61,7 @@ async fn relayed_members_find_each_other_again_after_their_relay_has_rebooted() 
     let env = TestEnv::new();
     let [mut pi, bob, cleo] = start_household(&env, &lan).await;
     bob.write_everywhere(vec![set("before", "reboot")]).await;
-    shut_down(&mut pi).await;
+    pi.shut_down().await;
     bob.wait_for_state("cleo", MemberState::Down).await;
     cleo.wait_for_state("bob", MemberState::Down).await;
 

@@ -1,42 +1,16 @@
 //! A laptop away from home: slow and metered links, VPNs and firewalls. Skipped without root.
 
-use crate::dht::records::random_bytes;
-use crate::faults::net::Net;
-use crate::network::lan::Lan;
+use crate::support::net::Net;
 use chinwag_api::file::CHUNK_BYTES;
-use chinwag_harness::namespace::Namespace;
+use chinwag_harness::lan::{Lan, home_network, limit_rate};
+use chinwag_harness::random::random_bytes;
 use chinwag_harness::settings::has_programs;
 use chinwag_harness::{Daemon, TestEnv, ensure, eventually, eventually_with_timeout, set, wait_converged};
 use std::time::Duration;
 
-/// Starts a member on a machine. The first one founds the overlay.
-pub(crate) async fn start(
-    env: &TestEnv,
-    machine: [&str; 4],
-    name: &str,
-    inviter: Option<&Daemon>,
-    flags: &[&str],
-) -> Daemon {
-    let flags = [flags, &["--mdns=off", "--port-mapping=off"]].concat();
-    let Some(inviter) = inviter else {
-        return env.start_under(&machine, name, &flags, &["--init", "home"]).await;
-    };
-    let daemon = env.start_under(&machine, name, &flags, &["--join", &inviter.invite().await]).await;
-    daemon.wait_for_events("converged", 1).await;
-    daemon
-}
-
-/// Two machines, 192.168.77.1 and 192.168.77.2.
-pub(crate) fn home_network() -> Option<Lan> {
-    let lan = Lan::new(2)?;
-    lan.address(0, "192.168.77.1/24");
-    lan.address(1, "192.168.77.2/24");
-    Some(lan)
-}
-
 async fn start_pair(env: &TestEnv, lan: &Lan) -> [Daemon; 2] {
-    let home = start(env, lan.command_prefix(0), "home", None, &[]).await;
-    let laptop = start(env, lan.command_prefix(1), "laptop", Some(&home), &[]).await;
+    let home = env.start_on(lan.command_prefix(0), "home", None, &[]).await;
+    let laptop = env.start_on(lan.command_prefix(1), "laptop", Some(&home), &[]).await;
     [home, laptop]
 }
 
@@ -49,15 +23,8 @@ fn write_file(env: &TestEnv, name: &str, chunks: usize) -> u64 {
 
 /// The bytes that an interface of the daemon's machine has received and sent.
 fn traffic(daemon: &Daemon, interface: &str) -> u64 {
-    let (received, sent) = received_and_sent(daemon, interface);
+    let (received, sent) = daemon.received_and_sent(interface);
     received + sent
-}
-
-pub(crate) fn received_and_sent(daemon: &Daemon, interface: &str) -> (u64, u64) {
-    let devices = std::fs::read_to_string(format!("/proc/{}/net/dev", daemon.pid())).unwrap();
-    let line = devices.lines().find_map(|line| line.trim().strip_prefix(&format!("{interface}:"))).unwrap();
-    let counters: Vec<u64> = line.split_whitespace().map(|counter| counter.parse().unwrap()).collect();
-    (counters[0], counters[8])
 }
 
 /// Waits until the daemon has had a connection whose address contains `text`.
@@ -69,11 +36,6 @@ async fn wait_for_path(daemon: &Daemon, text: &str) {
         })
     };
     eventually_with_timeout(Duration::from_secs(75), &format!("a connection to {text}"), has_path).await;
-}
-
-pub(crate) fn limit_rate(machine: &Namespace, rate: &str) {
-    machine.ip(&["link", "set", "eth0", "gso_max_segs", "1"]).unwrap();
-    machine.run(&format!("tc qdisc add dev eth0 root tbf rate {rate} burst 4k latency 1s")).unwrap();
 }
 
 #[tokio::test]
@@ -93,8 +55,8 @@ async fn members_join_and_reconnect_by_quic_if_firewalls_reject_tcp() {
         // A common runtime directory would let the daemons join without the network's help.
         let here = TestEnv::new();
         let there = TestEnv::new();
-        let home = start(&here, lan.command_prefix(0), "home", None, &[]).await;
-        let mut laptop = start(&there, lan.command_prefix(1), "laptop", Some(&home), &[]).await;
+        let home = here.start_on(lan.command_prefix(0), "home", None, &[]).await;
+        let mut laptop = there.start_on(lan.command_prefix(1), "laptop", Some(&home), &[]).await;
         laptop.kill_9();
         home.write(vec![set("meanwhile", "yes")]).await.unwrap();
         laptop.restart().await;
@@ -111,9 +73,9 @@ async fn a_connection_returns_to_tcp_after_a_refusal_that_has_passed() {
     }
     let Some(lan) = home_network() else { return };
     let env = TestEnv::new();
-    let mut home = start(&env, lan.command_prefix(0), "home", None, &[]).await;
+    let mut home = env.start_on(lan.command_prefix(0), "home", None, &[]).await;
     let only_tcp = ["--listen", "/ip4/192.168.77.2/tcp/7171"];
-    let mut laptop = start(&env, lan.command_prefix(1), "laptop", Some(&home), &only_tcp).await;
+    let mut laptop = env.start_on(lan.command_prefix(1), "laptop", Some(&home), &only_tcp).await;
     home.kill_9();
     laptop.kill_9();
     for command in [
@@ -146,9 +108,9 @@ async fn a_member_that_dials_from_another_of_its_addresses_is_not_behind_a_nat()
     lan.machines[1].ip(&["addr", "add", "192.168.77.50/24", "dev", "eth0"]).unwrap();
     let here = TestEnv::new();
     let there = TestEnv::new();
-    let home = start(&here, lan.command_prefix(0), "home", None, &[]).await;
+    let home = here.start_on(lan.command_prefix(0), "home", None, &[]).await;
     let _nas =
-        start(&there, lan.command_prefix(1), "nas", Some(&home), &["--listen", "192.168.77.50:7171"]).await;
+        there.start_on(lan.command_prefix(1), "nas", Some(&home), &["--listen", "192.168.77.50:7171"]).await;
     there.run("services add wiki --port 7171 --check tcp").await.exits(0);
     eventually("the service passes", async || {
         let output = here.run("services wiki").await;
@@ -268,7 +230,7 @@ async fn a_file_crosses_the_vpn_of_a_far_laptop_once_and_by_quic() {
     let env = TestEnv::new();
     let mut daemons = Vec::new();
     for (machine, name) in ["a", "b", "c", "laptop"].into_iter().enumerate() {
-        let daemon = start(&env, net.command_prefix(machine), name, daemons.first(), &[]).await;
+        let daemon = env.start_on(net.command_prefix(machine), name, daemons.first(), &[]).await;
         daemons.push(daemon);
     }
     let mut laptop = daemons.pop().unwrap();
@@ -290,8 +252,7 @@ async fn a_file_crosses_the_vpn_of_a_far_laptop_once_and_by_quic() {
     }
 
     let before = traffic(&laptop, "wan");
-    laptop.terminate();
-    laptop.wait_exit().await;
+    laptop.shut_down().await;
     let size = write_file(&env, "missed", 24);
     env.run("-n a file put missed").await.exits(0);
     laptop.restart().await;

@@ -1,13 +1,13 @@
 //! A stranger on the local network leaves no trace. Skipped without root.
 
-use crate::network::lan::Lan;
-use crate::network::unauthenticated::invalid_quic_initial;
 use chinwag_api::MemberState;
 use chinwag_base::address::Transport;
 use chinwag_base::auth::invite::Secret;
 use chinwag_base::limits::{ADMISSIONS_MAX, GATEWAY_CONNECTIONS_PER_IP_MAX};
 use chinwag_base::{Address, Invite, Keypair, NodeId};
+use chinwag_harness::lan::Lan;
 use chinwag_harness::namespace::Namespace;
+use chinwag_harness::random::invalid_quic_initial;
 use chinwag_harness::settings::{has_ipv6, has_programs, is_machine_idle};
 use chinwag_harness::{Daemon, TestEnv, ensure, eventually, process, set, wait_converged};
 use chinwag_net::mdns::packet::{self, Announcement, Service};
@@ -68,8 +68,7 @@ impl Cafe {
         wait_converged(&[&ada, &bob]).await;
 
         let status = bob.status().await;
-        bob.terminate();
-        bob.wait_exit().await;
+        bob.shut_down().await;
         ada.wait_for_state("bob", MemberState::Stopped).await;
         let service = Service::of(status.overlay.unwrap().id);
         Some(Cafe { ada, bob, bobs_id: status.id, service, _envs: envs, lan })

@@ -97,8 +97,7 @@ async fn restart_reuses_the_previous_port() {
     eventually("a restart keeps the port", async || {
         let before = port(alpha.status().await);
         assert_ne!(before, 0);
-        alpha.terminate();
-        alpha.wait_exit().await;
+        alpha.shut_down().await;
         alpha.restart().await;
         let after = port(alpha.status().await);
         ensure(after == before, || format!("{before}, then {after}"))

@@ -1,40 +1,11 @@
 //! Unauthenticated peers at the open ports.
 
 use chinwag_base::address::Transport;
+use chinwag_harness::random::{invalid_quic_initial, random_bytes};
 use chinwag_harness::{Daemon, TIMEOUT, TestEnv, ensure, eventually, register, set, wait_converged};
 use std::io::{Read as _, Write as _};
-use std::net::{SocketAddr, TcpStream, UdpSocket};
+use std::net::{TcpStream, UdpSocket};
 use std::time::Duration;
-
-/// A daemon's listen address for a transport.
-pub(crate) async fn port(daemon: &Daemon, transport: Transport) -> SocketAddr {
-    let addresses = daemon.status().await.addresses;
-    addresses.iter().find(|address| address.transport == transport).unwrap().socket
-}
-
-pub(crate) fn random_bytes(seed: u64, bytes: usize) -> Vec<u8> {
-    let mut state = seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1;
-    let next = || {
-        state ^= state << 13;
-        state ^= state >> 7;
-        state ^= state << 17;
-        (state >> 24) as u8
-    };
-    std::iter::repeat_with(next).take(bytes).collect()
-}
-
-/// A packet with the header of QUIC's first one (RFC 9000, section 17.2.2), and a random body.
-pub(crate) fn invalid_quic_initial(seed: u64) -> Vec<u8> {
-    let connection_id = random_bytes(seed, 8);
-    let length = (0x4000_u16 + 1_200).to_be_bytes();
-    [&[0xc0, 0, 0, 0, 1, 8][..], &connection_id, &[0, 0], &length, &random_bytes(seed, 1_200)].concat()
-}
-
-pub(crate) fn resident_kib(daemon: &Daemon) -> Option<u64> {
-    let status = std::fs::read_to_string(format!("/proc/{}/status", daemon.pid())).ok()?;
-    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"))?;
-    line.trim().strip_suffix(" kB")?.trim().parse().ok()
-}
 
 /// Checks that the overlay still works and no member is suspected.
 async fn assert_healthy(alpha: &Daemon, beta: &Daemon, round: &str) {
@@ -51,8 +22,8 @@ async fn assert_healthy(alpha: &Daemon, beta: &Daemon, round: &str) {
 async fn garbage_on_the_tcp_port_does_not_affect_members() {
     let env = TestEnv::new();
     let [alpha, beta] = env.overlay(["alpha", "beta"]).await;
-    let at = port(&alpha, Transport::Tcp).await;
-    let before = resident_kib(&alpha);
+    let at = alpha.listen_address(Transport::Tcp).await;
+    let before = alpha.resident_kib();
 
     let multistream = b"\x13/multistream/1.0.0\n";
     let mut payloads: Vec<Vec<u8>> = vec![
@@ -61,12 +32,12 @@ async fn garbage_on_the_tcp_port_does_not_affect_members() {
         b"\xff\xff\xff\xff\x0f".to_vec(),
         [&multistream[..], b"\xff\xff\xff\xff\x0f/noise\n"].concat(),
         [&multistream[..], b"\x07/noise\n\xff\xff"].concat(),
-        [&multistream[..], b"\x07/noise\n\xff\xff", &random_bytes(7, 65_535)].concat(),
+        [&multistream[..], b"\x07/noise\n\xff\xff", &random_bytes(65_535, 7)].concat(),
         b"GET / HTTP/1.1\r\nhost: x\r\n\r\n".to_vec(),
         b"SSH-2.0-OpenSSH_9.9\r\n".to_vec(),
         Vec::new(),
     ];
-    payloads.extend((1..40).map(|seed| random_bytes(seed, 64 << (seed % 8))));
+    payloads.extend((1..40).map(|seed| random_bytes(64 << (seed % 8), seed)));
     for bytes in &payloads {
         let mut stream = TcpStream::connect(at).unwrap();
         // The daemon may close the connection during the write.
@@ -99,7 +70,7 @@ async fn garbage_on_the_tcp_port_does_not_affect_members() {
     let gamma = env.start_with("gamma", &["--listen", "127.0.0.1:0"], &["--join", &token]).await;
     wait_converged(&[&alpha, &beta, &gamma]).await;
     drop(slow);
-    if let (Some(before), Some(after)) = (before, resident_kib(&alpha)) {
+    if let (Some(before), Some(after)) = (before, alpha.resident_kib()) {
         eprintln!("alpha had {before} KiB resident before all that and {after} KiB after it");
         assert!(after < before + 200 * 1_024, "{before} KiB before, {after} KiB after");
     }
@@ -110,10 +81,10 @@ async fn garbage_on_the_quic_port_does_not_affect_members() {
     let env = TestEnv::new();
     let flags = ["--listen", "/ip4/127.0.0.1/udp/0/quic-v1"];
     let [alpha, beta] = env.overlay_with(["alpha", "beta"], &flags).await;
-    let at = port(&alpha, Transport::Quic).await;
+    let at = alpha.listen_address(Transport::Quic).await;
     let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
     for seed in 0..2_000u64 {
-        let mut bytes = random_bytes(seed, 1 + (seed as usize * 37) % 1_400);
+        let mut bytes = random_bytes(1 + (seed as usize * 37) % 1_400, seed);
         // Half of the datagrams look like a QUIC Initial packet: a long header and version 1.
         if seed % 2 == 0 && bytes.len() > 1_200 {
             bytes[..5].copy_from_slice(&[0xc3, 0, 0, 0, 1]);

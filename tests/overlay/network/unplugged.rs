@@ -1,8 +1,8 @@
 //! Displayed addresses, and a machine that loses or changes its network. Skipped without root.
 
-use crate::network::lan::Lan;
 use chinwag_api::CheckStatus;
-use chinwag_harness::{TestEnv, ensure, eventually, set, wait_converged};
+use chinwag_harness::lan::Lan;
+use chinwag_harness::{TestEnv, doctor_problems, ensure, eventually, set, wait_converged};
 
 #[tokio::test]
 async fn the_members_command_shows_lan_addresses_and_an_unplugged_machine_reports_offline() {
@@ -57,7 +57,7 @@ async fn the_members_command_shows_lan_addresses_and_an_unplugged_machine_report
         found.findings[0].status == CheckStatus::Info && found.findings[0].message.contains(words),
         "{found:#?}"
     );
-    assert_eq!(crate::monitoring::doctor::problems(&found), Vec::<&chinwag_api::Finding>::new());
+    assert_eq!(doctor_problems(&found), Vec::<&chinwag_api::Finding>::new());
     assert!(found.findings.iter().all(|f| !f.message.contains("UDP")), "no wrong advice: {found:#?}");
     assert!(!offline(&alpha.status().await) && !offline(&beta.status().await));
 

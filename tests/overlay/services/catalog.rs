@@ -98,8 +98,7 @@ async fn ip_prints_a_members_address_and_warns_if_it_is_offline() {
         ! try: chinwag -n alpha members
         ? 1";
     assert_transcript(&env, session).await;
-    beta.terminate();
-    beta.wait_exit().await;
+    beta.shut_down().await;
     alpha.wait_for_state("beta", chinwag_api::MemberState::Stopped).await;
     let offline =
         env.run("ip beta").await.exits(1).assert_stderr("beta is stopped; this is its last known address");

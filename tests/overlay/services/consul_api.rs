@@ -1,120 +1,16 @@
 //! The server of `--http`: access, Consul's API, and blocking queries.
 
-use chinwag_harness::{Daemon, TIMEOUT, TestEnv, add, ensure, eventually, incr, set, wait_converged};
+use chinwag_harness::http::{HttpClient, Response, token};
+use chinwag_harness::{TIMEOUT, TestEnv, add, ensure, eventually, incr, set, wait_converged};
 use serde_json::{Value, json};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
+use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::{TcpStream, UdpSocket};
 use tokio::task::JoinSet;
 
 const FLAGS: [&str; 4] = ["--listen", "127.0.0.1:0", "--http", "0"];
-
-/// A client that sends the same headers with each request.
-#[derive(Clone)]
-pub(crate) struct HttpClient {
-    address: SocketAddr,
-    headers: String,
-}
-
-#[derive(Debug)]
-struct Response {
-    status: u16,
-    head: String,
-    body: String,
-}
-
-impl HttpClient {
-    async fn without_token(daemon: &Daemon) -> Self {
-        let port = daemon.status().await.http.unwrap().port();
-        HttpClient { address: ([127, 0, 0, 1], port).into(), headers: "Host: localhost\r\n".into() }
-    }
-
-    pub(crate) async fn with_write_token(env: &TestEnv, daemon: &Daemon) -> Self {
-        let token = token(env, daemon, "--write").await;
-        Self::without_token(daemon).await.with_header(&format!("X-Consul-Token: {token}"))
-    }
-
-    fn with_header(&self, header: &str) -> Self {
-        HttpClient { headers: format!("{}{header}\r\n", self.headers), ..*self }
-    }
-
-    /// Sends `METHOD TARGET`, without waiting for the response.
-    async fn start(&self, line: &str, body: &str) -> TcpStream {
-        let mut stream = TcpStream::connect(self.address).await.unwrap();
-        let headers = &self.headers;
-        let length = body.len();
-        let request = format!(
-            "{line} HTTP/1.1\r\n{headers}Connection: close\r\nContent-Length: {length}\r\n\r\n{body}"
-        );
-        stream.write_all(request.as_bytes()).await.unwrap();
-        stream
-    }
-
-    async fn send(&self, line: &str, body: &str) -> Response {
-        Response::read(self.start(line, body).await).await
-    }
-
-    async fn get(&self, target: &str) -> Response {
-        self.send(&format!("GET {target}"), "").await
-    }
-
-    pub(crate) async fn status(&self, target: &str) -> u16 {
-        self.get(target).await.status
-    }
-
-    async fn put(&self, target: &str, body: &str) {
-        let response = self.send(&format!("PUT {target}"), body).await;
-        assert_eq!(response.status, 200, "{target}: {response:?}");
-    }
-
-    /// Starts a blocking query that only a change can end within the test's timeout.
-    async fn watch(&self, target: &str, index: u64) -> TcpStream {
-        self.start(&format!("GET {target}&index={index}&wait=10m"), "").await
-    }
-
-    async fn wait_ready(&self) {
-        eventually("the daemon has the overlay's state", async || {
-            let response = self.get("/v1/status/leader").await;
-            ensure(response.status == 200, || format!("{response:?}"))
-        })
-        .await;
-    }
-}
-
-impl Response {
-    async fn read(mut stream: TcpStream) -> Self {
-        let mut bytes = Vec::new();
-        // A server that hasn't read the whole request resets the connection after its response.
-        let _ = tokio::time::timeout(TIMEOUT, stream.read_to_end(&mut bytes)).await.expect("a response");
-        let text = String::from_utf8(bytes).unwrap();
-        let (head, body) = text.split_once("\r\n\r\n").unwrap_or_else(|| panic!("not a response: {text:?}"));
-        Response { status: head[9..12].parse().unwrap(), head: head.to_owned(), body: body.to_owned() }
-    }
-
-    fn index(&self) -> u64 {
-        let index = self.head.lines().find_map(|line| line.strip_prefix("x-consul-index: "));
-        index.unwrap_or_else(|| panic!("no index: {self:?}")).parse().unwrap()
-    }
-
-    #[track_caller]
-    fn json(&self) -> Value {
-        assert_eq!(self.status, 200, "{self:?}");
-        serde_json::from_str(&self.body).unwrap()
-    }
-
-    /// The value at `pointer` in each element of a list.
-    #[track_caller]
-    fn column(&self, pointer: &str) -> Value {
-        self.json().as_array().unwrap().iter().map(|row| row.pointer(pointer).cloned()).collect()
-    }
-}
-
-async fn token(env: &TestEnv, daemon: &Daemon, flags: &str) -> String {
-    let output = env.run(&format!("config token --data {} {flags}", daemon.data.display())).await;
-    output.exits(0).out.trim().to_owned()
-}
 
 #[tokio::test]
 async fn keys_need_a_token_and_no_token_can_invite_evict_or_run_a_command() {
@@ -144,7 +40,7 @@ async fn keys_need_a_token_and_no_token_can_invite_evict_or_run_a_command() {
     ] {
         assert_eq!(stranger.get(target).await.status, 501, "{target}");
     }
-    let rebound = HttpClient { headers: "Host: evil.example\r\n".into(), ..stranger };
+    let rebound = HttpClient::new(stranger.address()).with_header("Host: evil.example");
     assert_eq!(rebound.get("/v1/catalog/nodes").await.status, 403);
 
     let read_token = token(&env, &alpha, "").await;
@@ -366,7 +262,7 @@ async fn a_daemon_answers_503_while_it_starts_and_after_its_eviction() {
     let mut beta = env.spawn("beta", &flags, &["--join", &format!("@{}", invite.display())]);
     let exposed: SocketAddr =
         beta.wait_for_events("http.exposed", 1).await[0].field("address").parse().unwrap();
-    let stranger = HttpClient { address: ([127, 0, 0, 1], exposed.port()).into(), headers: String::new() };
+    let stranger = HttpClient::new(([127, 0, 0, 1], exposed.port()).into());
     let targets = ["/v1/catalog/services", "/v1/health/service/web", "/v1/kv/k", "/sd/prometheus", "/readyz"];
     for target in targets {
         assert_eq!(stranger.get(target).await.status, 503, "{target}");
@@ -475,7 +371,7 @@ async fn the_sockets_clients_do_not_queue_behind_a_flood_of_the_open_endpoints()
     let is_over = Arc::new(AtomicBool::new(false));
     let mut flood = JoinSet::new();
     for _ in 0..READERS {
-        let mut stream = BufReader::new(TcpStream::connect(stranger.address).await.unwrap());
+        let mut stream = BufReader::new(TcpStream::connect(stranger.address()).await.unwrap());
         let answers = answers.clone();
         let is_over = is_over.clone();
         flood.spawn(async move {

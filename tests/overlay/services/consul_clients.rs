@@ -4,8 +4,8 @@
 //! their fixed ports. The slow tests need root and the programs, which `.ci/long` installs.
 //! `.ci/consul` covers Traefik and Consul's own command.
 
-use crate::network::lan::Lan;
 use chinwag_api::MemberState;
+use chinwag_harness::lan::Lan;
 use chinwag_harness::settings::{PROGRAM_DIRS, can_run, has_programs};
 use chinwag_harness::{
     Daemon, TIMEOUT, TestEnv, ensure, eventually, eventually_with_timeout, process, program, repository,
@@ -220,8 +220,7 @@ async fn prometheus_discovers_and_scrapes_and_keeps_the_target_of_a_member_that_
     machines.wait_for_series("web_machine", &["web@ada=0", "web@bob=1"]).await;
     machines.wait_for_series(r#"chinwag_member_up{member="bob"}"#, &["@bob=1"]).await;
 
-    bob.terminate();
-    bob.wait_exit().await;
+    bob.shut_down().await;
     drop(web_of_bob);
     ada.wait_for_state("bob", MemberState::Stopped).await;
     // The new target proves that Prometheus has read the list again since the shutdown.

@@ -1,8 +1,8 @@
 //! Recovery from a backup: `export` and `import`, snapshots and `restore`.
 
-use crate::faults::rng::Rng;
 use chinwag_api::{Bytes, Cell, CellsQuery, Content, Kind, Operation, WriteOp, WriteRequest};
 use chinwag_base::limits::{MAP_FIELDS_MAX, SET_ELEMENTS_MAX, VALUE_BYTES_MAX};
+use chinwag_harness::random::Rng;
 use chinwag_harness::{Daemon, TestEnv, add, del, ensure, eventually, incr, register, rm, set};
 use std::time::{SystemTime, UNIX_EPOCH};
 

@@ -1,43 +1,14 @@
 //! A disk that is full for a while.
 
-use crate::damage::bad_blocks::Btrfs;
-use crate::damage::healing::{run_all, shut_down, wait_for_problem};
 use chinwag_api::{Kind, MemberState};
-use chinwag_harness::settings::skip;
-use chinwag_harness::{KillOnDrop, TestEnv, ensure, eventually, process, register, set, wait_converged};
-use std::path::{Path, PathBuf};
-
-/// A small separate file system, which is unmounted on drop.
-pub(crate) struct Disk(PathBuf);
-
-impl Disk {
-    pub(crate) fn mount(at: &Path, size: &str) -> Option<Self> {
-        std::fs::create_dir(at).unwrap();
-        let options = format!("size={size},mode=0700");
-        let mounted =
-            process::command("mount").args(["-t", "tmpfs", "-o", &options, "tmpfs"]).arg(at).output();
-        let why = match mounted {
-            Ok(output) if output.status.success() => return Some(Disk(at.to_owned())),
-            Ok(output) => String::from_utf8_lossy(&output.stderr).trim().to_owned(),
-            Err(error) => error.to_string(),
-        };
-        skip(&format!("no tmpfs can be mounted: {why}"));
-        None
-    }
-}
-
-impl Drop for Disk {
-    fn drop(&mut self) {
-        // Unmount lazily, because a daemon of a failed test may still have files open on the disk.
-        let _ = process::command("umount").arg("-l").arg(&self.0).status();
-    }
-}
+use chinwag_harness::disk::{Btrfs, Tmpfs};
+use chinwag_harness::{KillOnDrop, TestEnv, ensure, eventually, register, set, wait_converged};
 
 #[tokio::test]
 #[ignore = "slow"]
 async fn full_disk_refuses_writes_and_recovers_without_loss() {
     let env = TestEnv::new();
-    let Some(_disk) = Disk::mount(&env.data_dir("beta"), "12m") else { return };
+    let Some(_disk) = Tmpfs::mount(&env.data_dir("beta"), "12m") else { return };
     let filler = env.data_dir("beta").join("filler");
     let [alpha, mut beta] = env.overlay(["alpha", "beta"]).await;
     std::fs::write(&filler, vec![0; 6 * 1024 * 1024]).unwrap();
@@ -104,7 +75,7 @@ async fn full_disk_refuses_writes_and_recovers_without_loss() {
 #[tokio::test]
 async fn a_grant_fails_until_the_disk_has_it() {
     let env = TestEnv::new();
-    let Some(_disk) = Disk::mount(&env.data_dir("alpha"), "12m") else { return };
+    let Some(_disk) = Tmpfs::mount(&env.data_dir("alpha"), "12m") else { return };
     let filler = env.data_dir("alpha").join("filler");
     let [mut alpha, mut beta] = env.overlay(["alpha", "beta"]).await;
     beta.kill_9();
@@ -133,7 +104,7 @@ async fn a_grant_fails_until_the_disk_has_it() {
 async fn a_start_that_cannot_log_its_error_names_the_full_disk() {
     let env = TestEnv::new();
     let data = env.data_dir("ada");
-    let Some(_disk) = Disk::mount(&data, "4m") else { return };
+    let Some(_disk) = Tmpfs::mount(&data, "4m") else { return };
     let _daemons = KillOnDrop(&env);
     env.init("ada", "home").await;
     std::fs::write(data.join("members"), "damaged").unwrap();
@@ -147,10 +118,10 @@ async fn a_daemon_outlasts_a_full_disk_that_needs_room_to_overwrite() {
     let env = TestEnv::new();
     let Some(disk) = Btrfs::mount(env.data_dir("ada")) else { return };
     let [mut ada, mut bob, mut cleo] = env.overlay(["ada", "bob", "cleo"]).await;
-    run_all(&env, "ada", &["grant bob --role admin", "dht put record v"]).await;
-    shut_down(&mut bob).await;
-    shut_down(&mut cleo).await;
-    run_all(&env, "ada", &["set unsent v"]).await;
+    env.run_all("ada", &["grant bob --role admin", "dht put record v"]).await;
+    bob.shut_down().await;
+    cleo.shut_down().await;
+    env.run_all("ada", &["set unsent v"]).await;
 
     let value = "v".repeat(60_000);
     for _ in 0..3 {
@@ -162,14 +133,14 @@ async fn a_daemon_outlasts_a_full_disk_that_needs_room_to_overwrite() {
                 .assert_stderr("No space left");
         }
     }
-    run_all(&env, "ada", &["get unsent", "dht get record"]).await;
+    env.run_all("ada", &["get unsent", "dht get record"]).await;
 
     // A peer still gets ada's write, and she obeys an eviction that she can't store.
     bob.restart().await;
     wait_converged(&[&ada, &bob]).await;
     env.run("-n bob evict cleo --yes").await;
     ada.wait_for_events("member.evicted", 1).await;
-    shut_down(&mut bob).await;
+    bob.shut_down().await;
     cleo.restart().await;
     eventually("cleo is refused", async || {
         let problems = cleo.status().await.problems;
@@ -178,14 +149,14 @@ async fn a_daemon_outlasts_a_full_disk_that_needs_room_to_overwrite() {
     .await;
 
     // The daemon measures the free space every five seconds, and must have seen the disk full.
-    wait_for_problem(&ada, Some("storage")).await;
+    ada.wait_for_problem(Some("storage")).await;
     tokio::time::sleep(std::time::Duration::from_secs(6)).await;
     disk.make_room();
-    wait_for_problem(&ada, None).await;
-    run_all(&env, "ada", &["set later v", "doctor --store"]).await;
+    ada.wait_for_problem(None).await;
+    env.run_all("ada", &["set later v", "doctor --store"]).await;
     ada.kill_9();
     ada.restart().await;
-    run_all(&env, "ada", &["get later", "get unsent"]).await;
+    env.run_all("ada", &["get later", "get unsent"]).await;
     env.run("-n ada get refused").await.exits(1);
 }
 
@@ -195,14 +166,13 @@ async fn a_stop_needs_no_room_for_its_checkpoint_and_a_start_names_the_full_disk
     let env = TestEnv::new();
     let Some(disk) = Btrfs::mount(env.data_dir("ada")) else { return };
     let [mut ada] = env.overlay(["ada"]).await;
-    run_all(&env, "ada", &["set last v"]).await;
+    env.run_all("ada", &["set last v"]).await;
     disk.fill();
-    ada.terminate();
-    assert!(ada.wait_exit().await.success(), "{}", ada.log());
+    assert!(ada.shut_down().await.success(), "{}", ada.log());
 
     disk.fill();
     env.run_daemon("ada", &[]).await.exits(4).assert_stderr("ada is full");
     disk.make_room();
     ada.restart().await;
-    run_all(&env, "ada", &["get last", "doctor --store"]).await;
+    env.run_all("ada", &["get last", "doctor --store"]).await;
 }

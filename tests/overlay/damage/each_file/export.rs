@@ -1,10 +1,9 @@
 //! What only a damaged store had is exported, and the hints for it harm no other member.
 
 use super::files_in;
-use crate::damage::healing::{accept_and_follow_hints, flip, run_all, shut_down, zero_header};
-use crate::dht::records::random_bytes;
-use crate::files::storing::wait_for_output;
 use chinwag_api::file::CHUNK_BYTES;
+use chinwag_harness::files::{flip, zero_header};
+use chinwag_harness::random::random_bytes;
 use chinwag_harness::{Daemon, TestEnv, ensure, eventually, repository, set, wait_converged};
 use std::fs;
 
@@ -36,8 +35,8 @@ fn flip_cell(daemon: &Daemon, key: &str, text: &str) {
 /// member lacks.
 async fn damage(env: &TestEnv, daemon: &mut Daemon) {
     let marker = format!("marker-of-{}", daemon.name);
-    run_all(env, &daemon.name, &[&format!("set {marker} {marker}-value"), "data compact"]).await;
-    shut_down(daemon).await;
+    env.run_all(&daemon.name, &[&format!("set {marker} {marker}-value"), "data compact"]).await;
+    daemon.shut_down().await;
     flip(&daemon.data.join("store.redb"), format!("{marker}-value").as_bytes(), 0);
 }
 
@@ -83,23 +82,22 @@ async fn the_only_member_gets_its_keys_and_its_file_back_by_the_hints() {
     let film = random_bytes(CHUNK_BYTES + 1_000, 1);
     fs::write(env.path().join("film"), &film).unwrap();
     write_keys(&ada, "key", 2_000).await;
-    run_all(
-        &env,
+    env.run_all(
         "ada",
         &["incr stock 100", "sadd friends ann", "set gone v", "file put film", "data compact"],
     )
     .await;
-    run_all(&env, "ada", &["del gone", "data compact", "restart", "incr stock 1", "sadd friends dan"]).await;
-    shut_down(&mut ada).await;
+    env.run_all("ada", &["del gone", "data compact", "restart", "incr stock 1", "sadd friends dan"]).await;
+    ada.shut_down().await;
     flip_cell(&ada, "key/0815", "key-value-0815");
     ada.restart().await;
 
-    accept_and_follow_hints(&env).await;
+    env.accept_and_follow_hints().await;
     let hash = listed_hash(&ada, "film");
     env.run("data compact --chunks").await.exits(4).assert_stderr(&format!("film has the hash {hash}"));
-    run_all(&env, "ada", &[&format!("file get {hash} -o rescued"), "file put rescued --as film"]).await;
+    env.run_all("ada", &[&format!("file get {hash} -o rescued"), "file put rescued --as film"]).await;
     for _ in 0..2 {
-        run_all(&env, "ada", &["data compact --chunks", "file get film -o copy"]).await;
+        env.run_all("ada", &["data compact --chunks", "file get film -o copy"]).await;
         assert!(fs::read(env.path().join("copy")).unwrap() == film);
         assert_eq!(env.run("keys key/").await.exits(0).out.lines().count(), 1_999);
         for (key, expected) in [("stock", "101"), ("friends", "ann,dan"), ("gone", "absent")] {
@@ -112,7 +110,7 @@ async fn the_only_member_gets_its_keys_and_its_file_back_by_the_hints() {
     assert!(!has_salvaged_store(&ada));
 
     // The pin of the lost name doesn't keep the chunks for good.
-    run_all(&env, "ada", &["file rm film --purge"]).await;
+    env.run_all("ada", &["file rm film --purge"]).await;
     eventually("the chunks are deleted", async || {
         let left = files_in(&ada.data.join("blobs"));
         ensure(left.iter().all(|file| file.len() != 64), || format!("{left:?}"))
@@ -125,14 +123,14 @@ async fn after_a_clean_stop_a_flipped_bit_costs_the_only_member_one_key() {
     let env = TestEnv::new();
     let [mut ada] = env.overlay(["ada"]).await;
     fs::write(env.path().join("film"), "content").unwrap();
-    run_all(&env, "ada", &["incr stock 100", "file put film"]).await;
+    env.run_all("ada", &["incr stock 100", "file put film"]).await;
     write_keys(&ada, "key", 2_000).await;
-    run_all(&env, "ada", &["incr stock 1"]).await;
-    shut_down(&mut ada).await;
+    env.run_all("ada", &["incr stock 1"]).await;
+    ada.shut_down().await;
     flip(&ada.data.join("store.redb"), b"key-value-0815", 0);
     ada.restart().await;
 
-    let advice = accept_and_follow_hints(&env).await;
+    let advice = env.accept_and_follow_hints().await;
     assert!(advice.contains("replaces what was written to these keys since the damage"), "{advice}");
     assert_eq!(env.run("keys key/").await.exits(0).out.lines().count(), 1_999);
     assert_eq!(value(&env, "ada", "stock").await, "101");
@@ -148,17 +146,17 @@ async fn a_member_that_was_away_for_2000_writes_repairs_a_flipped_bit_without_a_
     let [mut ada, mut bob] = env.overlay(["ada", "bob"]).await;
     write_keys(&bob, "shared", 100).await;
     wait_converged(&[&ada, &bob]).await;
-    shut_down(&mut bob).await;
+    bob.shut_down().await;
     write_keys(&ada, "key", 2_000).await;
-    run_all(&env, "ada", &["data compact"]).await;
-    shut_down(&mut ada).await;
+    env.run_all("ada", &["data compact"]).await;
+    ada.shut_down().await;
     flip_cell(&ada, "key/0815", "key-value-0815");
     ada.restart().await;
     ada.wait_for_events("store.replaced", 1).await;
     bob.restart().await;
     wait_converged(&[&ada, &bob]).await;
     for member in ["ada", "bob"] {
-        run_all(&env, member, &["wait"]).await;
+        env.run_all(member, &["wait"]).await;
         assert_eq!(env.run(&format!("-n {member} keys")).await.exits(0).out.lines().count(), 2_100);
         assert_eq!(value(&env, member, "key/0815").await, "key-value-0815");
     }
@@ -172,18 +170,18 @@ async fn an_import_waits_for_each_member_and_omits_what_they_return() {
     for (name, text) in [("mine", "of ada"), ("theirs", "of bob")] {
         fs::write(env.path().join(name), text).unwrap();
     }
-    run_all(&env, "ada", &["incr stock 100", "set host old", "set token old", "sadd users eve --wait all"])
+    env.run_all("ada", &["incr stock 100", "set host old", "set token old", "sadd users eve --wait all"])
         .await;
-    shut_down(&mut bob).await;
+    bob.shut_down().await;
     let unsent = ["incr stock 5", "set host new", "set both of-ada", "sadd users joe", "file put mine"];
-    run_all(&env, "ada", &unsent).await;
-    run_all(&env, "ada", &["file put mine --as report"]).await;
+    env.run_all("ada", &unsent).await;
+    env.run_all("ada", &["file put mine --as report"]).await;
     overflow_log(&ada).await;
     damage(&env, &mut ada).await;
     bob.restart().await;
-    run_all(&env, "bob", &["del token", "srem users eve", "set both of-bob", "file put theirs --as report"])
+    env.run_all("bob", &["del token", "srem users eve", "set both of-bob", "file put theirs --as report"])
         .await;
-    shut_down(&mut bob).await;
+    bob.shut_down().await;
 
     ada.restart().await;
     assert!(accept_without_import(&env, "ada").await.contains("start bob"));
@@ -200,7 +198,7 @@ async fn an_import_waits_for_each_member_and_omits_what_they_return() {
     })
     .await;
     assert_eq!(ada.status().await.problems, []);
-    wait_for_output(&env, "-n ada doctor", "mine lost its name").await;
+    env.wait_for_output("-n ada doctor", "mine lost its name").await;
     assert!(accept_without_import(&env, "ada").await.contains("--dry-run"));
     let changes = env.run(&format!("{import} --dry-run")).await.exits(0).out;
     assert!(changes.contains(r#"both: "of-bob" → "of-ada""#), "{changes}");
@@ -224,7 +222,7 @@ async fn keys_that_an_earlier_build_has_saved_are_imported_and_its_file_is_rescu
     fs::rename(env.path().join("data"), env.data_dir("ada")).unwrap();
     let ada = env.start("ada").await;
 
-    accept_and_follow_hints(&env).await;
+    env.accept_and_follow_hints().await;
     assert_eq!(value(&env, "ada", "motto").await, "hello");
     assert_eq!(value(&env, "ada", "stock").await, "101");
     assert_eq!(ada.status().await.problems, []);
@@ -232,7 +230,7 @@ async fn keys_that_an_earlier_build_has_saved_are_imported_and_its_file_is_rescu
     env.run("data compact --chunks").await.exits(4).assert_stderr("film").assert_stderr("--force");
     assert_eq!(env.run(&get).await.exits(0).out, "content\n");
 
-    run_all(&env, "ada", &["data compact --chunks --force"]).await;
+    env.run_all("ada", &["data compact --chunks --force"]).await;
     assert!(!has_salvaged_store(&ada));
     eventually("the chunks are deleted", async || ensure(env.run(&get).await.code == 1, String::new)).await;
 }
@@ -241,7 +239,7 @@ async fn keys_that_an_earlier_build_has_saved_are_imported_and_its_file_is_rescu
 async fn damaged_pair(env: &TestEnv) -> [Daemon; 2] {
     let [mut ada, mut bob] = pair(env).await;
     fs::write(env.path().join("film"), "content").unwrap();
-    run_all(env, "ada", &["incr stock 100", "file put film --wait all"]).await;
+    env.run_all("ada", &["incr stock 100", "file put film --wait all"]).await;
     overflow_log(&ada).await;
     wait_converged(&[&ada, &bob]).await;
     damage(env, &mut ada).await;
@@ -257,11 +255,11 @@ async fn two_members_that_import_one_after_the_other_double_no_counter() {
     let [ada, bob] = damaged_pair(&env).await;
     wait_converged(&[&ada, &bob]).await;
     for member in [&ada, &bob] {
-        run_all(&env, &member.name, &["wait"]).await;
+        env.run_all(&member.name, &["wait"]).await;
         accept_without_import(&env, &member.name).await;
         let import =
             format!("data import {} --existing overwrite --wait all", saved(member, ".pending.jsonl"));
-        run_all(&env, &member.name, &[&import]).await;
+        env.run_all(&member.name, &[&import]).await;
     }
     wait_converged(&[&ada, &bob]).await;
     assert_eq!(value(&env, "bob", "stock").await, "100");
@@ -273,11 +271,11 @@ async fn an_outdated_list_of_members_doubles_no_counter() {
     let env = TestEnv::new();
     let [mut ada] = env.overlay(["ada"]).await;
     fs::write(env.path().join("notes"), "text").unwrap();
-    run_all(&env, "ada", &["incr stock 5", "file put notes", "restart"]).await;
+    env.run_all("ada", &["incr stock 5", "file put notes", "restart"]).await;
     let outdated = fs::read(ada.data.join("members")).unwrap();
     let mut bob = env.start_with("bob", &["--listen", "127.0.0.1:0"], &["--join", &ada.invite().await]).await;
-    run_all(&env, "bob", &["incr stock 2", "wait"]).await;
-    shut_down(&mut bob).await;
+    env.run_all("bob", &["incr stock 2", "wait"]).await;
+    bob.shut_down().await;
     damage(&env, &mut ada).await;
     fs::write(ada.data.join("members"), outdated).unwrap();
     ada.restart().await;
@@ -290,7 +288,7 @@ async fn an_outdated_list_of_members_doubles_no_counter() {
     env.run("-n ada data compact --chunks --force").await.exits(4).assert_stderr("unknown member");
     bob.restart().await;
     wait_converged(&[&ada, &bob]).await;
-    run_all(&env, "ada", &["data accept-loss"]).await;
+    env.run_all("ada", &["data accept-loss"]).await;
     assert_eq!(value(&env, "ada", "stock").await, "7");
 }
 
@@ -298,9 +296,9 @@ async fn an_outdated_list_of_members_doubles_no_counter() {
 async fn a_list_of_members_that_the_command_itself_has_accepted_leads_to_no_import() {
     let env = TestEnv::new();
     let [mut ada, mut bob] = pair(&env).await;
-    run_all(&env, "ada", &["incr stock 100 --wait all"]).await;
+    env.run_all("ada", &["incr stock 100 --wait all"]).await;
     overflow_log(&ada).await;
-    shut_down(&mut bob).await;
+    bob.shut_down().await;
     damage(&env, &mut ada).await;
     fs::remove_file(ada.data.join("members")).unwrap();
     ada.restart().await;
@@ -308,7 +306,7 @@ async fn a_list_of_members_that_the_command_itself_has_accepted_leads_to_no_impo
     accept_without_import(&env, "ada").await;
     bob.restart().await;
     wait_converged(&[&ada, &bob]).await;
-    run_all(&env, "ada", &["data accept-loss"]).await;
+    env.run_all("ada", &["data accept-loss"]).await;
     assert_eq!(value(&env, "ada", "stock").await, "100");
 }
 
@@ -317,16 +315,16 @@ async fn keys_that_were_saved_before_a_join_are_not_written_into_the_new_overlay
     let env = TestEnv::new();
     let [mut ada] = env.overlay(["ada"]).await;
     let bob = env.start_founder("bob").await;
-    run_all(&env, "ada", &["set secret v", "data compact"]).await;
+    env.run_all("ada", &["set secret v", "data compact"]).await;
     write_keys(&ada, "key", 100).await;
-    run_all(&env, "ada", &["data compact"]).await;
-    shut_down(&mut ada).await;
+    env.run_all("ada", &["data compact"]).await;
+    ada.shut_down().await;
     zero_header(&ada.data.join("store.redb"));
     fs::remove_file(ada.data.join("overlay.toml")).unwrap();
     ada.restart().await;
     let joined = env.run(&format!("-n ada join {}", bob.invite().await)).await.exits(0);
     joined.assert_stderr("data import");
     accept_without_import(&env, "ada").await;
-    run_all(&env, "ada", &["wait"]).await;
+    env.run_all("ada", &["wait"]).await;
     assert_eq!(value(&env, "bob", "secret").await, "absent");
 }

@@ -2,8 +2,8 @@
 //! the peer must not be harmed.
 
 use super::Damage;
-use crate::damage::healing::{flip, run_all, shut_down, zero_header};
-use crate::faults::rng::Rng;
+use chinwag_harness::files::{flip, zero_header};
+use chinwag_harness::random::Rng;
 use chinwag_harness::{Daemon, TestEnv, ensure, eventually_with_timeout, set, settings, wait_converged};
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -41,7 +41,7 @@ async fn follow_hints(env: &TestEnv, member: &str, restores: bool) {
         }
         // The user agrees with what the dry run shows.
         if let Some(import) = line.strip_suffix(" --dry-run") {
-            run_all(env, member, &[&format!("{import} --wait all")]).await;
+            env.run_all(member, &[&format!("{import} --wait all")]).await;
         }
         for hint in hints.find_iter(&(output.out + &output.err)) {
             let hint = hint.as_str().replace("NAME PATTERN", "latest *");
@@ -66,8 +66,7 @@ async fn values(env: &TestEnv, member: &str, keys: &str) -> String {
 async fn overlay(env: &TestEnv, kind: Peer) -> (Daemon, Option<Daemon>) {
     let [mut victim] =
         env.overlay_with(["victim"], &["--listen", "127.0.0.1:0", "--history-max", "64KiB"]).await;
-    run_all(
-        env,
+    env.run_all(
         "victim",
         &[
             "incr stock 100",
@@ -93,20 +92,20 @@ async fn overlay(env: &TestEnv, kind: Peer) -> (Daemon, Option<Daemon>) {
             .await,
         );
         wait_converged(&[&victim, peer]).await;
-        run_all(env, "peer", &["data compact"]).await;
-        shut_down(peer).await;
+        env.run_all("peer", &["data compact"]).await;
+        peer.shut_down().await;
     }
-    run_all(env, "victim", &["set diary unsent"]).await;
+    env.run_all("victim", &["set diary unsent"]).await;
     // These overwrite the journal's first rows, and the longer run also the log's.
     for batch in 0..if kind == Peer::FarBehind { 20 } else { 1 } {
         victim.write((0..100).map(|n| set(format!("k/{batch}/{n}"), "v")).collect()).await.unwrap();
     }
-    run_all(env, "victim", &["data compact"]).await;
-    shut_down(&mut victim).await;
+    env.run_all("victim", &["data compact"]).await;
+    victim.shut_down().await;
     if let Some(peer) = &mut peer {
         peer.restart().await;
-        run_all(env, "peer", &["set password new", "del token", "srem allowed eve"]).await;
-        shut_down(peer).await;
+        env.run_all("peer", &["set password new", "del token", "srem allowed eve"]).await;
+        peer.shut_down().await;
     }
     (victim, peer)
 }
@@ -144,7 +143,7 @@ async fn trial(kind: Peer, fault: Fault) {
     if let Some(peer) = &mut peer {
         if kind == Peer::DamagedToo {
             // Each follows its hints while the other is off.
-            shut_down(&mut victim).await;
+            victim.shut_down().await;
             flip(&peer.data.join("store.redb"), b"a-spare-value", 0);
             peer.restart().await;
             follow_hints(&env, "peer", true).await;
@@ -175,7 +174,7 @@ async fn trial(kind: Peer, fault: Fault) {
         _ => "100 new  joe the-real-host",
     };
     for member in [&victim].into_iter().chain(&peer) {
-        run_all(&env, &member.name, &["wait"]).await;
+        env.run_all(&member.name, &["wait"]).await;
         assert_eq!(
             values(&env, &member.name, "stock password token allowed db/host").await,
             expected,
@@ -230,12 +229,12 @@ async fn undos_are_safe_while_the_peer_is_off() {
     let env = TestEnv::new();
     let (mut victim, Some(mut peer)) = overlay(&env, Peer::Off).await else { unreachable!() };
     victim.restart().await;
-    run_all(&env, "victim", &["incr stock 5"]).await;
+    env.run_all("victim", &["incr stock 5"]).await;
     for line in ["del stock", "del db/host", "data restore latest stock"] {
         let output = env.run(&format!("-n victim {line}")).await.exits(0);
         let text = output.out + &output.err;
         let undo = text.lines().find_map(|line| line.split_once(" data import ")).expect(&text).1;
-        run_all(&env, "victim", &[&format!("data import {undo}")]).await;
+        env.run_all("victim", &[&format!("data import {undo}")]).await;
     }
     peer.restart().await;
     wait_converged(&[&victim, &peer]).await;

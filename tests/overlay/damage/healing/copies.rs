@@ -7,10 +7,10 @@ async fn overlay_after(env: &TestEnv, lines: &[&str]) -> ([Daemon; 2], Vec<u8>) 
     let [ada, mut bob] = env.overlay(["ada", "bob"]).await;
     fs::write(env.path().join("small"), "the first version of a day stays").unwrap();
     let film = film(env);
-    run_all(env, "ada", &["file put small --as film --wait all", "file put film --wait all"]).await;
-    shut_down(&mut bob).await;
-    run_all(env, "ada", lines).await;
-    run_all(env, "ada", &["config set metered on"]).await;
+    env.run_all("ada", &["file put small --as film --wait all", "file put film --wait all"]).await;
+    bob.shut_down().await;
+    env.run_all("ada", lines).await;
+    env.run_all("ada", &["config set metered on"]).await;
     bob.restart().await;
     wait_converged(&[&ada, &bob]).await;
     ([ada, bob], film)
@@ -27,9 +27,9 @@ async fn a_returning_member_keeps_the_chunks_whose_new_pins_it_has_missed() {
         let env = TestEnv::new();
         let ([mut ada, _bob], film) = overlay_after(&env, lines).await;
         // This waits for Bob's collection.
-        run_all(&env, "bob", &["wait"]).await;
-        shut_down(&mut ada).await;
-        assert_gets(&env, "bob", name, &film).await;
+        env.run_all("bob", &["wait"]).await;
+        ada.shut_down().await;
+        env.assert_gets("bob", name, &film).await;
     }
 }
 
@@ -40,17 +40,17 @@ async fn an_unreachable_manifest_keeps_purged_chunks_until_it_returns_or_they_mu
         fs::write(env.path().join("new"), "only Ada has this").unwrap();
         let [mut ada, bob] = env.overlay(["ada", "bob"]).await;
         film(&env);
-        run_all(&env, "bob", &["file put film --wait all", "config set metered on"]).await;
-        wait_for_output(&env, "-n ada status", "bob is metered").await;
-        run_all(&env, "ada", &["file put new"]).await;
-        shut_down(&mut ada).await;
+        env.run_all("bob", &["file put film --wait all", "config set metered on"]).await;
+        env.wait_for_output("-n ada status", "bob is metered").await;
+        env.run_all("ada", &["file put new"]).await;
+        ada.shut_down().await;
         env.run("-n bob file rm film --purge").await.exits(0).assert_stderr("new can't be reached");
-        wait_for_output(&env, "-n bob doctor", "released chunks are kept").await;
+        env.wait_for_output("-n bob doctor", "released chunks are kept").await;
         assert_eq!(chunks(&bob).len(), 3);
         match exit {
             "return" => ada.restart().await,
-            "compact" => run_all(&env, "bob", &["data compact --chunks"]).await,
-            _ => run_all(&env, "bob", &["config set storage_max 0", "restart"]).await,
+            "compact" => env.run_all("bob", &["data compact --chunks"]).await,
+            _ => env.run_all("bob", &["config set storage_max 0", "restart"]).await,
         }
         eventually("the chunks are deleted", async || ensure(chunks(&bob).is_empty(), || exit.to_owned()))
             .await;
@@ -61,10 +61,10 @@ async fn an_unreachable_manifest_keeps_purged_chunks_until_it_returns_or_they_mu
 async fn a_mount_point_with_other_files_is_not_taken_for_the_disk() {
     let env = TestEnv::new();
     let [mut ada, mut bob] = env.overlay(["ada", "bob"]).await;
-    shut_down(&mut bob).await;
+    bob.shut_down().await;
     let film = film(&env);
-    run_all(&env, "ada", &["file put film"]).await;
-    shut_down(&mut ada).await;
+    env.run_all("ada", &["file put film"]).await;
+    ada.shut_down().await;
     // Like `mv blobs/* /usb`, which leaves hidden files behind.
     let moved = chunks(&ada);
     let on_disk = |chunk: &PathBuf| env.path().join(chunk.file_name().unwrap());
@@ -73,13 +73,13 @@ async fn a_mount_point_with_other_files_is_not_taken_for_the_disk() {
         fs::write(ada.data.join("blobs").join(name), "").unwrap();
     }
     ada.restart().await;
-    wait_for_problem(&ada, Some("blobs")).await;
+    ada.wait_for_problem(Some("blobs")).await;
     moved.iter().for_each(|chunk| fs::rename(on_disk(chunk), chunk).unwrap());
-    wait_for_problem(&ada, None).await;
+    ada.wait_for_problem(None).await;
     bob.restart().await;
     wait_converged(&[&ada, &bob]).await;
-    run_all(&env, "ada", &["leave"]).await;
-    assert_gets(&env, "bob", "film", &film).await;
+    env.run_all("ada", &["leave"]).await;
+    env.assert_gets("bob", "film", &film).await;
 }
 
 /// The version that Bob has is deleted as a duplicate, and the last one with that content is removed.
@@ -89,10 +89,10 @@ async fn a_returning_member_keeps_the_chunks_of_a_version_that_can_be_restored()
         let env = TestEnv::new();
         let ([mut ada, _bob], film) = overlay_after(&env, &["file put film", "file put film", mistake]).await;
         // This waits for Bob's collection.
-        run_all(&env, "bob", &["wait"]).await;
-        shut_down(&mut ada).await;
-        run_all(&env, "bob", &["file restore film"]).await;
-        assert_gets(&env, "bob", "film", &film).await;
+        env.run_all("bob", &["wait"]).await;
+        ada.shut_down().await;
+        env.run_all("bob", &["file restore film"]).await;
+        env.assert_gets("bob", "film", &film).await;
     }
 }
 
@@ -107,17 +107,17 @@ async fn room_is_taken_from_a_removed_file_before_the_replaced_version_of_an_unr
     write("film", 6, 1);
     write("junk", 6, 2);
     write("new", 4, 3);
-    run_all(&env, "ada", &["file put film --wait all"]).await;
+    env.run_all("ada", &["file put film --wait all"]).await;
     let of_film = chunks(&bob);
-    run_all(&env, "ada", &["file put junk --wait all"]).await;
-    run_all(&env, "bob", &["config set metered on", "config set storage_max 6500KiB"]).await;
-    wait_for_output(&env, "-n ada status", "bob is metered").await;
+    env.run_all("ada", &["file put junk --wait all"]).await;
+    env.run_all("bob", &["config set metered on", "config set storage_max 6500KiB"]).await;
+    env.wait_for_output("-n ada status", "bob is metered").await;
     write("film", 7, 1);
-    run_all(&env, "ada", &["file put film", "set last yes --wait all"]).await;
-    shut_down(&mut ada).await;
-    shut_down(&mut bob).await;
+    env.run_all("ada", &["file put film", "set last yes --wait all"]).await;
+    ada.shut_down().await;
+    bob.shut_down().await;
     bob.restart().await;
-    run_all(&env, "bob", &["file rm junk", "config set metered off", "wait --online", "file put new"]).await;
+    env.run_all("bob", &["file rm junk", "config set metered off", "wait --online", "file put new"]).await;
     assert!(of_film.iter().all(|chunk| chunk.exists()));
 }
 
@@ -126,12 +126,12 @@ async fn a_leave_hands_over_the_chunks_of_a_disk_that_was_mounted_over_old_ones(
     let env = TestEnv::new();
     let [mut ada, mut bob] = env.overlay(["ada", "bob"]).await;
     fs::write(env.path().join("first"), "first").unwrap();
-    run_all(&env, "ada", &["file put first --wait all"]).await;
+    env.run_all("ada", &["file put first --wait all"]).await;
     let in_mount_point = chunks(&ada);
-    shut_down(&mut bob).await;
+    bob.shut_down().await;
     let film = film(&env);
-    run_all(&env, "ada", &["file put film"]).await;
-    shut_down(&mut ada).await;
+    env.run_all("ada", &["file put film"]).await;
+    ada.shut_down().await;
     let only_on_disk: Vec<_> = chunks(&ada).into_iter().filter(|it| !in_mount_point.contains(it)).collect();
     let unmounted = |chunk: &PathBuf| env.path().join(chunk.file_name().unwrap());
     only_on_disk.iter().for_each(|chunk| fs::rename(chunk, unmounted(chunk)).unwrap());
@@ -139,8 +139,8 @@ async fn a_leave_hands_over_the_chunks_of_a_disk_that_was_mounted_over_old_ones(
     bob.restart().await;
     wait_converged(&[&ada, &bob]).await;
     only_on_disk.iter().for_each(|chunk| fs::rename(unmounted(chunk), chunk).unwrap());
-    run_all(&env, "ada", &["leave"]).await;
-    assert_gets(&env, "bob", "film", &film).await;
+    env.run_all("ada", &["leave"]).await;
+    env.assert_gets("bob", "film", &film).await;
 }
 
 /// Flips a bit in each large chunk of the daemon, and returns these chunks with their right bytes.
@@ -162,20 +162,20 @@ async fn damage_that_was_found_before_a_restart_is_repaired_when_another_copy_re
         let env = TestEnv::new();
         let [mut ada, mut bob] = env.overlay(["ada", "bob"]).await;
         film(&env);
-        run_all(&env, "ada", &["file put film --wait all"]).await;
-        shut_down(&mut ada).await;
+        env.run_all("ada", &["file put film --wait all"]).await;
+        ada.shut_down().await;
         let damaged = damage_large_chunks(&bob);
         if is_found_by_daemon {
             env.run("-n bob file get film -o copy").await.exits(7);
         }
-        shut_down(&mut bob).await;
+        bob.shut_down().await;
         if !is_found_by_daemon {
             let check = format!("doctor --store --blobs --data {}", bob.data.display());
             assert!(env.run(&check).await.out.contains("a running daemon fetches them"));
         }
         bob.restart().await;
         ada.restart().await;
-        run_all(&env, "ada", &["wait"]).await;
+        env.run_all("ada", &["wait"]).await;
         assert!(damaged.iter().all(|(chunk, intact)| fs::read(chunk).unwrap() == *intact));
     }
 }
@@ -187,17 +187,17 @@ async fn one_put_from_the_original_repairs_all_damaged_chunks() {
     // More chunks than a get requests at once.
     let film = random_bytes(30 * CHUNK_BYTES, 1);
     fs::write(env.path().join("film"), &film).unwrap();
-    run_all(&env, "ada", &["file put film --wait all"]).await;
+    env.run_all("ada", &["file put film --wait all"]).await;
     // A running scrub would repair one copy from the other before both are damaged.
-    shut_down(&mut ada).await;
-    shut_down(&mut bob).await;
+    ada.shut_down().await;
+    bob.shut_down().await;
     let damaged = [damage_large_chunks(&ada), damage_large_chunks(&bob)].concat();
     ada.restart().await;
     bob.restart().await;
     wait_converged(&[&ada, &bob]).await;
     env.run("-n ada file get film -o copy").await.assert_stderr("put it again from the original");
-    run_all(&env, "ada", &["file put film --wait all"]).await;
+    env.run_all("ada", &["file put film --wait all"]).await;
     assert!(damaged.iter().all(|(chunk, intact)| fs::read(chunk).unwrap() == *intact));
-    shut_down(&mut ada).await;
-    assert_gets(&env, "bob", "film", &film).await;
+    ada.shut_down().await;
+    env.assert_gets("bob", "film", &film).await;
 }

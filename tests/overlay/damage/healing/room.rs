@@ -43,13 +43,13 @@ async fn commands_name_a_full_member() {
     let env = TestEnv::new();
     let [ada, bob] = env.overlay(["ada", "bob"]).await;
     put_on_both(&env).await;
-    run_all(&env, "bob", &["config set storage_max 1KiB", "restart"]).await;
+    env.run_all("bob", &["config set storage_max 1KiB", "restart"]).await;
 
     let film = put_film(&env, &ada, &FULL).await;
     assert_puts_name(&env, &FULL).await;
     assert_other_commands_name(&env, &FULL).await;
 
-    run_all(&env, "bob", &["config set storage_max 1GiB", "restart"]).await;
+    env.run_all("bob", &["config set storage_max 1GiB", "restart"]).await;
     assert_bob_gets_a_copy(&env, &bob, &film).await;
 }
 
@@ -58,15 +58,15 @@ async fn commands_name_a_metered_member() {
     let env = TestEnv::new();
     let [ada, bob] = env.overlay(["ada", "bob"]).await;
     put_on_both(&env).await;
-    run_all(&env, "bob", &["config set metered on"]).await;
+    env.run_all("bob", &["config set metered on"]).await;
     // No copy is missing yet.
-    wait_for_output(&env, "-n ada doctor", METERED.text).await;
+    env.wait_for_output("-n ada doctor", METERED.text).await;
 
     let film = put_film(&env, &ada, &METERED).await;
     assert_puts_name(&env, &METERED).await;
     assert_other_commands_name(&env, &METERED).await;
 
-    run_all(&env, "bob", &["config set metered off"]).await;
+    env.run_all("bob", &["config set metered off"]).await;
     assert_bob_gets_a_copy(&env, &bob, &film).await;
 }
 
@@ -74,7 +74,7 @@ async fn commands_name_a_metered_member() {
 async fn commands_other_than_put_name_a_member_that_stores_nothing() {
     let env = TestEnv::new();
     let [ada, bob] = env.overlay(["ada", "bob"]).await;
-    run_all(&env, "bob", &["config set storage_max 0", "restart"]).await;
+    env.run_all("bob", &["config set storage_max 0", "restart"]).await;
 
     let film = put_film(&env, &ada, &STORES_NOTHING).await;
     // A member that stores nothing is no owner, so a put doesn't ask it.
@@ -83,7 +83,7 @@ async fn commands_other_than_put_name_a_member_that_stores_nothing() {
     }
     assert_other_commands_name(&env, &STORES_NOTHING).await;
 
-    run_all(&env, "bob", &["config set storage_max 1GiB", "restart"]).await;
+    env.run_all("bob", &["config set storage_max 1GiB", "restart"]).await;
     assert_bob_gets_a_copy(&env, &bob, &film).await;
 }
 
@@ -111,14 +111,14 @@ async fn commands_name_a_member_whose_disk_refuses_writes() {
     let env = TestEnv::new();
     let [ada, bob] = env.overlay(["ada", "bob"]).await;
     let blobs = bob.data.join("blobs");
-    let Some(_disk) = Disk::mount(&blobs, "64m") else { return };
+    let Some(_disk) = Tmpfs::mount(&blobs, "64m") else { return };
     put_on_both(&env).await;
     remount(&blobs, "ro");
 
     let film = put_film(&env, &ada, &DISK_FAILING).await;
     assert_puts_name(&env, &DISK_FAILING).await;
     assert_other_commands_name(&env, &DISK_FAILING).await;
-    wait_for_output(&env, "-n bob doctor", "mount it for writing").await;
+    env.wait_for_output("-n bob doctor", "mount it for writing").await;
 
     remount(&blobs, "rw");
     assert_bob_gets_a_copy(&env, &bob, &film).await;
@@ -129,15 +129,15 @@ async fn a_member_that_cannot_delete_a_purged_file_does_not_send_it_again() {
     let env = TestEnv::new();
     let [ada, bob] = env.overlay(["ada", "bob"]).await;
     let blobs = bob.data.join("blobs");
-    let Some(_disk) = Disk::mount(&blobs, "64m") else { return };
+    let Some(_disk) = Tmpfs::mount(&blobs, "64m") else { return };
     film(&env);
     fs::write(env.path().join("second"), "this put reveals the fault").unwrap();
-    run_all(&env, "ada", &["file put film --wait all"]).await;
+    env.run_all("ada", &["file put film --wait all"]).await;
     remount(&blobs, "ro");
-    run_all(&env, "ada", &["file put second"]).await;
-    wait_for_output(&env, "-n ada status", "bob is unable to write").await;
+    env.run_all("ada", &["file put second"]).await;
+    env.wait_for_output("-n ada status", "bob is unable to write").await;
     // Each wait makes Bob offer his chunks, as a regular comparison does.
-    run_all(&env, "ada", &["file rm film --purge", "wait", "wait", "wait"]).await;
+    env.run_all("ada", &["file rm film --purge", "wait", "wait", "wait"]).await;
     assert_eq!((chunks(&ada).len(), chunks(&bob).len()), (2, 3));
     assert!(bob.events("handoff.done").is_empty());
 
@@ -148,15 +148,15 @@ async fn a_member_that_cannot_delete_a_purged_file_does_not_send_it_again() {
 
 async fn put_on_both(env: &TestEnv) {
     fs::write(env.path().join("first"), "first").unwrap();
-    run_all(env, "ada", &["file put first --wait all"]).await;
+    env.run_all("ada", &["file put first --wait all"]).await;
 }
 
 /// Puts a film on ada, and waits until she knows why bob takes none of it. Returns the film's bytes.
 async fn put_film(env: &TestEnv, ada: &Daemon, reason: &Reason) -> Vec<u8> {
     let film = film(env);
     // This put succeeds, although it may be the one that reveals the fault.
-    run_all(env, "ada", &["file put film"]).await;
-    wait_for_output(env, "-n ada status", reason.text).await;
+    env.run_all("ada", &["file put film"]).await;
+    env.wait_for_output("-n ada status", reason.text).await;
     assert_eq!(ada.status().await.no_room.names(reason.room), ["bob"]);
     assert!(ada.status().await.healthy);
     film
@@ -192,10 +192,10 @@ async fn assert_bob_gets_a_copy(env: &TestEnv, bob: &Daemon, film: &[u8]) {
     let blobs = bob.data.join("blobs");
     eventually("bob has the film", async || ensure(blobs.exists() && chunks(bob).len() >= 3, String::new))
         .await;
-    wait_for_problem(bob, None).await;
+    bob.wait_for_problem(None).await;
     // Without ada, the film can only come from bob's own disk.
-    run_all(env, "ada", &["leave"]).await;
-    assert_gets(env, "bob", "film", film).await;
+    env.run_all("ada", &["leave"]).await;
+    env.assert_gets("bob", "film", film).await;
 }
 
 fn remount(dir: &Path, mode: &str) {

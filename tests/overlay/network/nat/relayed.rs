@@ -6,8 +6,8 @@ use super::testbed::{Host, Internet};
 use super::{
     DIRECT, report_time, route_to_peer, under_load, wait_all_converged, wait_connected, wait_for_reach_status,
 };
-use crate::dht::records::random_bytes;
 use chinwag_api::{FilePutQuery, MemberState};
+use chinwag_harness::random::random_bytes;
 use chinwag_harness::{ensure, eventually_with_timeout};
 use std::io::Cursor;
 use std::time::{Duration, Instant};

@@ -4,8 +4,8 @@
 //! 30 ms to a server. All routers use 192.168.1.0/24, as many homes do. No namespace has a link to this
 //! machine's network.
 
-use crate::faults::net::attach_tun;
-use crate::faults::router::Router;
+use crate::support::net::attach_tun;
+use crate::support::router::Router;
 use chinwag_harness::namespace::Namespace;
 use chinwag_harness::settings::skip;
 use chinwag_harness::{CmdOutput, Daemon, TestEnv};

@@ -8,7 +8,7 @@
 //! Packets on one link stay in order: while a delay decreases, later packets wait for earlier ones.
 //! Each link has its own seeded generator for losses, so traffic on one link doesn't affect another.
 
-use super::rng::Rng;
+use chinwag_harness::random::Rng;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
