@@ -14,7 +14,10 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let dir = std::env::temp_dir().join(format!("chinwag-embed-{}", std::process::id()));
-    let member = |name: &str| Node::builder(dir.join(name)).name(name).listen("127.0.0.1:0");
+    // All members run on this machine, so they need neither the local network nor its router.
+    let member = |name: &str| {
+        Node::builder(dir.join(name)).name(name).listen("127.0.0.1:0").mdns(false).port_mapping(false)
+    };
 
     let ada = member("ada").create("demo").start().await?;
     let bob = member("bob").join(ada.invite().await?).start().await?;

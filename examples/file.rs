@@ -22,7 +22,10 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         None => (0..1_000_000_u64).map(|i| (i * i / 1_000) as u8).collect(),
     };
     let dir = std::env::temp_dir().join(format!("chinwag-file-{}", std::process::id()));
-    let member = |name: &str| Node::builder(dir.join(name)).name(name).listen("127.0.0.1:0");
+    // All members run on this machine, so they need neither the local network nor its router.
+    let member = |name: &str| {
+        Node::builder(dir.join(name)).name(name).listen("127.0.0.1:0").mdns(false).port_mapping(false)
+    };
 
     let ada = member("ada").create("demo").start().await?;
     let invite = ada.invite().uses(2).await?;

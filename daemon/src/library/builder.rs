@@ -21,6 +21,8 @@ pub struct Builder {
     invite: Option<String>,
     listen: Vec<String>,
     tags: Vec<(String, String)>,
+    mdns: Option<bool>,
+    port_mapping: Option<bool>,
     serves_api: bool,
 }
 
@@ -33,6 +35,8 @@ impl Builder {
             invite: None,
             listen: Vec::new(),
             tags: Vec::new(),
+            mdns: None,
+            port_mapping: None,
             serves_api: false,
         }
     }
@@ -72,6 +76,20 @@ impl Builder {
         self
     }
 
+    /// Whether the node announces itself on the local network by multicast DNS, and finds members there.
+    /// It is on by default. Without it, the node dials only the addresses of its invite and of known members.
+    pub fn mdns(mut self, is_on: bool) -> Self {
+        self.mdns = Some(is_on);
+        self
+    }
+
+    /// Whether the node asks the router to forward its port (PCP, NAT-PMP or UPnP) when it has no direct
+    /// connection to a member. It is on by default.
+    pub fn port_mapping(mut self, is_on: bool) -> Self {
+        self.port_mapping = Some(is_on);
+        self
+    }
+
     /// Also serves the HTTP API on a local socket, so that `chinwag -n NAME status` and the other commands
     /// reach this node.
     pub fn serve_api(mut self) -> Self {
@@ -92,6 +110,7 @@ impl Builder {
     /// Nothing is left running.
     pub async fn start(self) -> Result<Node> {
         let mut config = self.config()?;
+
         // A first join runs after the start, as `chinwag join` does,
         // because it then waits for the inviter's keys.
         let first_invite = self.invite.filter(|_| overlay_of(&self.data).is_none());
@@ -99,6 +118,7 @@ impl Builder {
             config.join = None;
         }
         let node = Node::new(Handle::start(config).await?);
+
         let opened = match first_invite {
             Some(invite) => node.join(invite).await,
             None => node.opened().await,
@@ -110,9 +130,11 @@ impl Builder {
         Ok(node)
     }
 
+    /// The settings of `config.toml`, overridden by those of this builder.
     fn config(&self) -> Result<Config> {
         let mut config =
             Config::from_args(&DaemonArgs { data: Some(self.data.clone()), ..DaemonArgs::default() })?;
+
         if let Some(name) = &self.name {
             config.name = parse("name", name)?;
         }
@@ -130,14 +152,19 @@ impl Builder {
             }
             (None, None) => {}
         }
+
         if !self.listen.is_empty() {
             config.saved.remove("listen");
             config.listen =
                 self.listen.iter().map(|address| parse("address", address)).collect::<Result<_>>()?;
         }
+        config.mdns = self.mdns.unwrap_or(config.mdns);
+        config.port_mapping = self.port_mapping.unwrap_or(config.port_mapping);
+
         config.tags.extend(self.tags.iter().cloned());
         chinwag_base::tag::check(&config.tags)
             .map_err(|why| Error::new(ErrorKind::BadRequest, why.to_string()))?;
+
         if !self.serves_api {
             config.runtime_dir = None;
         }

@@ -22,7 +22,7 @@ const SET_BODY: &str = r#"{"ops":[{"op":"set","key":"k","value":"v"}]}"#;
 const DHT_SET_BODY: &str = r#"{"op":"set","key":"k","value":"v"}"#;
 
 fn builder(dir: &TempDir, name: &str) -> Builder {
-    Node::builder(dir.path().join(name)).name(name).listen("127.0.0.1:0")
+    Node::builder(dir.path().join(name)).name(name).listen("127.0.0.1:0").mdns(false).port_mapping(false)
 }
 
 /// Starts a node that serves the API. [`Builder::serve_api`] would use the real runtime directory.
@@ -131,6 +131,23 @@ async fn invalid_settings_are_refused_before_anything_is_created() {
     }
     assert_eq!(ada().join("x").start().await.unwrap_err().kind, ErrorKind::InviteMistyped);
     assert!(!dir.path().join("ada").exists());
+}
+
+#[tokio::test]
+async fn the_builder_overrides_mdns_and_port_mapping_of_the_file_only_on_request() {
+    let dir = tempfile::tempdir().unwrap();
+    std::fs::write(dir.path().join("config.toml"), "mdns = false\nport_mapping = true\n").unwrap();
+    // Without an overlay the node opens no socket, so neither setting reaches the network.
+    let settings = async |builder: Builder| {
+        let node = builder.name("ada").start().await.unwrap();
+        let config = node.state().config().clone();
+        node.stop().await;
+        (config.mdns, config.port_mapping)
+    };
+
+    assert_eq!(settings(Node::builder(dir.path())).await, (false, true));
+    assert_eq!(settings(Node::builder(dir.path()).port_mapping(false)).await, (false, false));
+    assert_eq!(settings(Node::builder(dir.path()).mdns(true)).await, (true, true));
 }
 
 #[tokio::test]
