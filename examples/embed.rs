@@ -1,4 +1,4 @@
-//! Two members of an overlay inside one program: create, invite, join, write and read.
+//! Two members of an overlay inside one program: create, invite, join, write, read, and follow the members.
 //!
 //! ```console
 //! $ cargo run --example embed
@@ -6,7 +6,7 @@
 
 #![allow(clippy::print_stdout, reason = "an example shows what it does")]
 
-use chinwag::{Node, Wait};
+use chinwag::{MemberEvent, Node, Wait};
 use std::time::Duration;
 
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -36,7 +36,16 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     println!("ada counts {} visits", visits.unwrap_or(0));
     println!("the keys are {:?}", bob.keys("*").await?);
 
+    // A member that stops notifies the others, so they needn't wait for their failure detectors.
+    let mut events = ada.member_events();
     bob.stop().await;
+    while let Some(event) = events.next().await {
+        if let MemberEvent::Stopped { name, .. } | MemberEvent::Down { name, .. } = event? {
+            println!("ada sees that {name} is offline");
+            break;
+        }
+    }
+
     ada.stop().await;
     Ok(std::fs::remove_dir_all(dir)?)
 }

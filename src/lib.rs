@@ -29,7 +29,7 @@
 //! | write | [`Node::set`], [`Node::del`], [`Node::incr`], [`Node::sadd`], [`Node::srem`], [`Node::batch`]; options in [`Write`] |
 //! | bring keys back | [`Node::import`], [`Write::with_undo`] |
 //! | read | [`Node::get`], [`Node::keys`], [`Node::cells`], [`Node::watch`] |
-//! | see the other members | [`Node::members`], [`Node::wait_until_in_sync`], [`Node::events`] |
+//! | see the other members | [`Node::members`], [`Node::wait_until_in_sync`], [`Node::member_events`] |
 //! | share files; store records on a few members | [`Node::files`]; [`Node::dht`] |
 //! | end | [`Node::stop`], [`Node::leave`] |
 //!

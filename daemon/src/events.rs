@@ -5,7 +5,7 @@
 //!             │           ▲            ├────────► log: standard error
 //!             │  tasks, net, http      ├────────► backlog: `chinwag logs`, other members
 //!             │                        ▼
-//!             └─────── Change ──────► EventBus ─► GET /v1/events, GET /v1/watch, --on-member
+//!             └─Change, MemberEvent─► EventBus ─► GET /v1/events, GET /v1/watch, --on-member, the library
 //! ```
 //!
 //! A daemon has one [`EventSink`], which outlives its engines.
@@ -18,6 +18,7 @@ pub(crate) mod join_time;
 pub(crate) mod last_seen;
 pub mod log;
 mod log_line;
+pub(crate) mod members;
 pub(crate) mod names;
 mod notifications;
 pub(crate) mod open_warnings;

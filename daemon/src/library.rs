@@ -9,16 +9,19 @@ mod builder;
 mod dht;
 mod files;
 mod invite;
+mod members;
 mod node;
 mod watch;
 mod write;
 
+pub use crate::events::members::MemberEvent;
 pub use builder::Builder;
 pub use dht::Dht;
 pub use files::Files;
 pub use invite::InviteBuilder;
+pub use members::MemberEvents;
 pub use node::Node;
-pub use watch::{Event, Events, Watch, WatchBuilder};
+pub use watch::{Watch, WatchBuilder};
 pub use write::Write;
 
 // The types in the signatures of this module, and in their fields.

@@ -41,7 +41,12 @@ async fn embed_example_runs_two_members_in_one_program() {
     assert!(lines[0].starts_with("greeting is on 2 of 2 members after "), "{lines:?}");
     assert_eq!(
         lines[1..],
-        [r#"bob reads "hello""#, "ada counts 2 visits", r#"the keys are ["greeting", "visits"]"#]
+        [
+            r#"bob reads "hello""#,
+            "ada counts 2 visits",
+            r#"the keys are ["greeting", "visits"]"#,
+            "ada sees that bob is offline"
+        ]
     );
 }
 

@@ -29,7 +29,7 @@ fn exported_enums_are_non_exhaustive() {
     let library =
         std::fs::read_to_string(repo_root().join("daemon/src/library.rs")).expect("a source is text");
     let exported = exported_names(&library);
-    let folders = ["lib/api/src", "base/src", "daemon/src/library"];
+    let folders = ["lib/api/src", "base/src", "daemon/src/events", "daemon/src/library"];
     let sources: Vec<_> =
         folders.iter().flat_map(|folder| tree::sources(&repo_root().join(folder))).collect();
     let mut exhaustive: Vec<&str> = sources.iter().flat_map(|(_, source)| exhaustive_enums(source)).collect();

@@ -8,6 +8,7 @@
 //! with a position resumes after that position if the ring still has the later changes,
 //! and otherwise starts over.
 
+use crate::events::members::MemberChannel;
 use bytes::Bytes;
 use chinwag_api::event::{CHANGE, EVENT, EventKind, EventRule, Level, Position};
 use chinwag_api::schema::{Schema, to_json};
@@ -234,6 +235,7 @@ pub(crate) struct EventBus {
     events: [Ring; Level::ALL.len()],
     /// The events that run `--on-member`, of all levels.
     member_events: Ring,
+    member_channel: MemberChannel,
 }
 
 /// The subscription of a resumed watch, or the reason why it must start over.
@@ -248,6 +250,7 @@ impl EventBus {
             changes: Ring::new(WATCH_KEPT_MAX, WATCH_KEPT_BYTES_MAX),
             events: Level::ALL.map(|_| Ring::new(EVENTS_KEPT_MAX, EVENTS_KEPT_BYTES_MAX)),
             member_events: Ring::new(HOOK_QUEUE_MAX, EVENTS_KEPT_BYTES_MAX),
+            member_channel: MemberChannel::default(),
         }
     }
 
@@ -290,6 +293,11 @@ impl EventBus {
 
     pub(crate) fn member_events(&self) -> Subscription {
         self.member_events.subscribe()
+    }
+
+    /// The typed events about members, for the library.
+    pub(crate) fn member_channel(&self) -> &MemberChannel {
+        &self.member_channel
     }
 
     pub(crate) fn changes(&self) -> Subscription {

@@ -17,6 +17,7 @@ pub(crate) use describe::arrival_path;
 
 use crate::events::join_time::JoinTime;
 use crate::events::last_seen::LastSeen;
+use crate::events::members::MemberEvent;
 use crate::events::names::Names;
 use crate::events::{EventSink, LogEvent, LogLine};
 use absences::{Absences, EARLIER};
@@ -240,10 +241,18 @@ impl Reporter {
         }
         let line = self.absences.describe(now, event, line, node.membership(), &self.names);
         self.log_member_line(at, line);
+
+        if let Some(event) = MemberEvent::of_grant_or_tags(event, &self.names) {
+            self.events.bus().member_channel().send(event);
+        }
     }
 
     /// Logs one `member.down` for one absence, although a verdict may arrive again, as after a restart.
     fn log_member_line(&mut self, at: WallTime, mut line: LogLine) {
+        if let Some(event) = MemberEvent::of_state(line.event()) {
+            self.events.bus().member_channel().send(event);
+        }
+
         match *line.event() {
             LogEvent::MemberDown { id, .. } if self.last_seen.is_logged_offline(&id) => {
                 line = line.with_level(Level::Debug);

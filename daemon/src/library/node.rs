@@ -3,13 +3,13 @@
 use super::files::io_error;
 use super::write::wait_not_met;
 use super::{
-    Address, Builder, Bytes, Cell, Content, Convergence, Dht, Error, ErrorKind, Events, Files, ImportOptions,
-    Imported, InviteBuilder, Member, NodeId, Past, Problem, Result, Tags, Token, WatchBuilder, Write, to_ms,
+    Address, Builder, Bytes, Cell, Content, Convergence, Dht, Error, ErrorKind, Files, ImportOptions,
+    Imported, InviteBuilder, Member, MemberEvents, NodeId, Past, Problem, Result, Tags, Token, WatchBuilder,
+    Write, to_ms,
 };
 use crate::engine::{State, StopMode};
 use crate::handle::Handle;
 use crate::ops;
-use chinwag_api::event::Level;
 use chinwag_api::{CellsQuery, ConvergenceQuery, JoinRequest, KeysQuery, MembersQuery, WriteOp};
 use std::fmt;
 use std::path::PathBuf;
@@ -295,9 +295,12 @@ impl Node {
         self.state().set_tags(tags).await
     }
 
-    /// Subscribes to the events that `chinwag logs` shows, such as `member.down`.
-    pub fn events(&self) -> Events {
-        Events::new(self.state().bus().events(Level::Info))
+    /// Subscribes to the changes of members, from now on. To keep a list, subscribe first and then call
+    /// [`members`](Self::members), so that no change falls between the two.
+    ///
+    /// The node's other events, which `chinwag logs` shows, go to the program's subscriber of `tracing`.
+    pub fn member_events(&self) -> MemberEvents {
+        MemberEvents::new(self.state().bus().member_channel().subscribe())
     }
 
     /// Creates an invite, for [`Builder::join`] or `chinwag join`.

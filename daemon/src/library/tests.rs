@@ -2,6 +2,7 @@
 
 mod eviction;
 mod import;
+mod members;
 mod routes;
 mod services;
 
@@ -94,12 +95,10 @@ async fn a_node_joins_with_the_inviters_keys_and_reports_an_unmet_wait_as_an_err
     let dir = tempfile::tempdir().unwrap();
     let ada = builder(&dir, "ada").create("home").start().await.unwrap();
     let token = ada.set("early", "1").await.unwrap().token;
-    let mut events = ada.events();
     let invite = ada.invite().await.unwrap();
     let bob = builder(&dir, "bob").join(&invite).tag("zone", "a").start().await.unwrap();
     bob.wait_for_write(&token, MINUTE).await.unwrap();
     assert_eq!(text(&bob, "early").await.as_deref(), Some("1"));
-    while events.next().await.unwrap().unwrap().fields.get("name").is_none_or(|name| name != "bob") {}
     wait_until(async || ada.members().await.unwrap().iter().any(|member| member.tags.contains_key("zone")))
         .await;
     ada.wait_until_in_sync(MINUTE).await.unwrap();
@@ -223,7 +222,7 @@ async fn streams_that_are_no_longer_polled_lose_no_item_and_release_their_node()
     let dir = tempfile::tempdir().unwrap();
     let node = builder(&dir, "ada").create("home").start().await.unwrap();
     node.set("a", "v").await.unwrap();
-    let events = node.events();
+    let events = node.member_events();
     let mut watch = node.watch("*").current().await.unwrap();
     assert!(watch.next().now_or_never().is_none());
     // The watch's task runs while this waits for the disk.

@@ -1,17 +1,14 @@
-//! The library's two streams: [`Watch`] has the changes of keys, and [`Events`] the node's log.
+//! The stream of the changes of keys.
 //!
-//! Both implement [`Stream`]. Each also has a method `next` of its own, which does the same as that of
+//! [`Watch`] implements [`Stream`]. It also has a method `next` of its own, which does the same as that of
 //! `StreamExt`, so that a loop such as `while let Some(item) = watch.next().await` needs no further crate.
 
 use super::{BoxFuture, Change, Error, ErrorKind, Reset, Result, WatchItem};
 use crate::engine::State;
-use crate::events::bus::{EncodedEvent, Subscription};
+use crate::events::bus::EncodedEvent;
 use crate::ops::watch::{Watcher, WatcherOutput};
-use chinwag_api::{NodeEvent, WatchQuery};
-use futures::{Stream, StreamExt as _, stream};
-use serde::de::DeserializeOwned;
-use std::collections::BTreeMap;
-use std::fmt;
+use chinwag_api::WatchQuery;
+use futures::Stream;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -127,70 +124,8 @@ async fn next_item(watcher: &mut Watcher) -> Result<WatchItem> {
     }
 }
 
-/// An event of the node's log. The book's page "Monitoring" lists all names and fields.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Event {
-    /// The event's stable name, such as `member.down`.
-    pub name: String,
-    /// The event's fields as text, such as the member's `name`.
-    pub fields: BTreeMap<String, String>,
-}
-
-/// A [`Stream`] of the node's events from the level `info` up; see [`Node::events`](super::Node::events).
-///
-/// A reader that was too slow and has missed events gets the error `busy`, and the stream continues.
-/// It ends when the node stops.
-pub struct Events {
-    events: Pin<Box<dyn Stream<Item = Result<Event>> + Send + Sync>>,
-}
-
-impl Events {
-    pub(super) fn new(subscription: Subscription) -> Self {
-        let events = stream::unfold(subscription, |mut subscription| async move {
-            let event = match subscription.next().await? {
-                Ok(encoded) => to_event(&encoded),
-                Err(missed) => Err(Error::new(ErrorKind::Busy, missed.to_string())),
-            };
-            Some((event, subscription))
-        });
-        // Without `fuse`, a call after the end would panic.
-        Events { events: Box::pin(events.fuse()) }
-    }
-
-    /// Waits for the next event; `None` after the node has stopped. Cancel safe.
-    pub async fn next(&mut self) -> Option<Result<Event>> {
-        self.events.next().await
-    }
-}
-
-impl Stream for Events {
-    type Item = Result<Event>;
-
-    fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        self.events.as_mut().poll_next(context)
-    }
-}
-
-impl fmt::Debug for Events {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Events").finish_non_exhaustive()
-    }
-}
-
-fn to_event(encoded: &EncodedEvent) -> Result<Event> {
-    let event: NodeEvent = decode(encoded)?;
-    let mut fields = BTreeMap::new();
-    for (name, value) in event.fields {
-        let text = match value {
-            serde_json::Value::String(text) => text,
-            other => other.to_string(),
-        };
-        fields.insert(name, text);
-    }
-    Ok(Event { name: event.event, fields })
-}
-
-fn decode<T: DeserializeOwned>(event: &EncodedEvent) -> Result<T> {
-    serde_json::from_str(event.json())
-        .map_err(|why| Error::new(ErrorKind::Internal, "cannot decode an event").because(why.to_string()))
+/// The bus stores each change once, in the form that it sends to HTTP clients.
+fn decode(change: &EncodedEvent) -> Result<Change> {
+    serde_json::from_str(change.json())
+        .map_err(|why| Error::new(ErrorKind::Internal, "cannot decode a change").because(why.to_string()))
 }
