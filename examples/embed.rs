@@ -25,7 +25,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
 
     // The write returns when it is on the disks of both members, so bob's next read shows it.
     let reply = ada.set("greeting", "hello").wait(Wait::All).timeout(TIMEOUT).await?;
-    println!("greeting is on {} of {} members after {:.0} ms", reply.holders, reply.of, reply.after_ms);
+    println!("greeting is on {} of {} members after {:.0?}", reply.holders, reply.members, reply.elapsed);
     let greeting = bob.get("greeting").await?.ok_or("bob has no greeting")?;
     println!("bob reads {:?}", greeting.text().unwrap_or_default());
 

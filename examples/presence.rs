@@ -74,7 +74,7 @@ async fn follow(node: &Node, mut on_change: impl FnMut(&Online)) -> chinwag::Res
                     online.insert(current.key, address.clone());
                 }
             }
-            WatchItem::Ready(_) => is_complete = true,
+            WatchItem::Ready => is_complete = true,
             WatchItem::Change(change) => match change.what {
                 AppliedOp::Set { value } | AppliedOp::Merge { value } => {
                     online.insert(change.key, value);
@@ -85,7 +85,7 @@ async fn follow(node: &Node, mut on_change: impl FnMut(&Online)) -> chinwag::Res
                 }
             },
             // This loop was too slow and has missed changes, so the watch begins again.
-            WatchItem::Reset(_) => {
+            WatchItem::Reset => {
                 online.clear();
                 is_complete = false;
             }

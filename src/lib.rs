@@ -15,7 +15,7 @@
 //! let mut changes = node.watch("app/*").await?;
 //! while let Some(item) = changes.next().await {
 //!     if let WatchItem::Change(change) = item? {
-//!         println!("{} has changed {}", change.origin, change.key);
+//!         println!("{}: {:?}", change.key, change.what);
 //!     }
 //! }
 //! node.stop().await;
@@ -27,7 +27,7 @@
 //! |---|---|
 //! | create or join an overlay | [`Node::builder`], [`Node::invite`] |
 //! | write | [`Node::set`], [`Node::del`], [`Node::incr`], [`Node::sadd`], [`Node::srem`], [`Node::batch`]; options in [`Write`] |
-//! | bring keys back | [`Node::import`], [`Write::with_undo`] |
+//! | bring keys back | [`Node::import`], [`Node::restore`], [`Write::with_undo`] |
 //! | read | [`Node::get`], [`Node::keys`], [`Node::cells`], [`Node::watch`] |
 //! | see the other members | [`Node::members`], [`Node::wait_until_in_sync`], [`Node::member_events`] |
 //! | share files; store records on a few members | [`Node::files`]; [`Node::dht`] |
@@ -40,7 +40,7 @@
 //! The repository's `examples/` has five complete programs.
 //!
 //! **The Rust API may change before 1.0**, in any release. The promise of compatibility covers the data, the
-//! protocol, the commands and the HTTP API. An enum that a release may extend is `#[non_exhaustive]`, so a
-//! `match` on it needs a wildcard arm.
+//! protocol, the commands and the HTTP API. An enum or a struct that a release may extend is
+//! `#[non_exhaustive]`, so a `match` on it needs a wildcard arm, and a pattern needs `..`.
 
 pub use chinwag_daemon::library::*;

@@ -2,47 +2,53 @@
 //!
 //! Each method converts its arguments and calls a function of `ops`, as a route of the HTTP API does.
 //! Rules belong there.
+//!
+//! The results are structs of this module, and not those of `chinwag-api`. Those are shaped for JSON: they
+//! count milliseconds, and have many fields that only the commands need.
 
 #![warn(missing_docs)]
 
 mod builder;
+mod cell;
+mod change;
 mod dht;
 mod files;
+mod import;
 mod invite;
 mod members;
 mod node;
+mod status;
+mod time;
 mod watch;
 mod write;
 
 pub use crate::events::members::MemberEvent;
 pub use builder::Builder;
+pub use cell::{Cell, Content, PastWrite};
+pub use change::{AppliedOp, Change};
 pub use dht::Dht;
-pub use files::Files;
+pub use files::{FileInfo, FileStored, Files};
+pub use import::{Import, Imported};
 pub use invite::InviteBuilder;
-pub use members::MemberEvents;
+pub use members::{Member, MemberEvents};
 pub use node::Node;
-pub use watch::{Watch, WatchBuilder};
-pub use write::Write;
+pub use status::{Convergence, Problem};
+pub use watch::{Watch, WatchBuilder, WatchItem};
+pub use write::{Write, WriteReply};
 
-// The types in the signatures of this module, and in their fields.
+// The error, the ids and the plain enums are the same as in the HTTP API.
 pub use chinwag_api::{
-    AppliedOp, BlobHash, Bytes, Cell, CellKind, Change, Condition, Content, Convergence, Count, Digest,
-    Existing, Expiry, Failure as Error, FileInfo, FileStored, ImportQuery as ImportOptions, Imported,
-    KeyList, Kind as ErrorKind, Member, MemberState, Outcome, Past, PastWrite, PlannedChange, Position,
-    Problem, ReachMember, Ready, Reset, Sibling, SkipReason, Token, Via, Wait, WatchItem, WriteReply,
+    BlobHash, Bytes, CellKind, Condition, Digest, Existing, Failure as Error, Kind as ErrorKind, MemberState,
+    SkipReason, Token, Wait,
 };
 pub use chinwag_base::address::Transport;
-pub use chinwag_base::{Address, Generation, NodeId, Role, Tags};
+pub use chinwag_base::{Address, NodeId, Role, Tags};
 
 /// The result of every fallible call.
 pub type Result<T, E = Error> = std::result::Result<T, E>;
 
 /// The future of a call that takes options before it is awaited.
 type BoxFuture<'a, T> = std::pin::Pin<Box<dyn Future<Output = Result<T>> + Send + 'a>>;
-
-fn to_ms(duration: std::time::Duration) -> u64 {
-    duration.as_millis().try_into().unwrap_or(u64::MAX)
-}
 
 #[cfg(test)]
 mod tests;

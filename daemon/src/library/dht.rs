@@ -1,6 +1,7 @@
 //! Records in the DHT.
 
-use super::{Bytes, Content, Error, ErrorKind, Result, Wait, to_ms};
+use super::time::to_ms;
+use super::{Bytes, Content, Error, ErrorKind, Result, Wait};
 use crate::engine::State;
 use crate::ops;
 use chinwag_api::{DhtBlobQuery, DhtCellQuery, DhtOp, DhtWrite};
@@ -65,6 +66,7 @@ impl<'a> Dht<'a> {
         if reply.met {
             return Ok(reply.changed);
         }
+
         let message = format!("saved, but on {} of {} owners", reply.holders, reply.owners);
         let members = [("offline", &reply.offline), ("silent", &reply.silent)];
         let causes = members.iter().filter(|(_, names)| !names.is_empty());
@@ -78,7 +80,7 @@ impl<'a> Dht<'a> {
     pub async fn get(self, key: &str) -> Result<Option<Content>> {
         let query = DhtCellQuery { timeout_ms: self.options.timeout_ms, ..DhtCellQuery::default() };
         match ops::dht::cell(self.state, key, query).await {
-            Ok(cell) => Ok(Some(cell.content)),
+            Ok(cell) => Ok(Some(Content::new(cell.content))),
             Err(error) if error.kind == ErrorKind::NoSuchKey => Ok(None),
             Err(error) => Err(error),
         }

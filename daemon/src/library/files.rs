@@ -1,12 +1,13 @@
 //! Files by name.
 
-use super::{Error, ErrorKind, FileInfo, FileStored, Result, Wait, to_ms};
+use super::time::{from_unix_ms, to_ms};
+use super::{BlobHash, Error, ErrorKind, Result, Wait};
 use crate::engine::State;
 use crate::ops::files::{self, Put};
 use chinwag_api::file::CHUNK_BYTES;
 use chinwag_api::{FileGetQuery, FilePutQuery, FileRemoveQuery, FilesQuery};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 
 /// The overlay's files, like `chinwag file`; see [`Node::files`](super::Node::files). Every member knows
@@ -54,7 +55,7 @@ impl<'a> Files<'a> {
         let mut buffer = vec![0; CHUNK_BYTES];
         loop {
             match reader.read(&mut buffer).await.map_err(|e| io_error("the file cannot be read", &e))? {
-                0 => return put.finish().await,
+                0 => return put.finish().await.map(FileStored::new),
                 count => put.write(&buffer[..count]).await?,
             }
         }
@@ -84,7 +85,7 @@ impl<'a> Files<'a> {
     /// `bad_request` if the pattern is too long.
     pub async fn list(self, pattern: &str) -> Result<Vec<FileInfo>> {
         let query = FilesQuery { pattern: Some(pattern.to_owned()), removed: false, copies: true };
-        Ok(files::list(self.state, query).await?.files)
+        Ok(files::list(self.state, query).await?.files.into_iter().map(FileInfo::new).collect())
     }
 
     /// Removes a file. It can be [restored](Self::restore) for a week, unless its space is needed.
@@ -109,7 +110,75 @@ impl<'a> Files<'a> {
     /// # Errors
     /// As for [`get`](Self::get) and [`put`](Self::put).
     pub async fn restore(self, name_or_hash: &str) -> Result<FileStored> {
-        files::restore(self.state, name_or_hash, self.options).await
+        files::restore(self.state, name_or_hash, self.options).await.map(FileStored::new)
+    }
+}
+
+/// A file of the overlay; see [`Files::list`].
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct FileInfo {
+    /// The file's name.
+    pub name: String,
+    /// The hash that identifies the content.
+    pub hash: BlobHash,
+    /// The file's length.
+    pub bytes: u64,
+    /// Whether the bytes are a tar archive of a folder, as `chinwag file put` makes it.
+    pub is_folder: bool,
+    /// The fewest copies on online members of any chunk in a sample; `None` if they weren't counted in time.
+    pub copies: Option<u64>,
+    /// The name of the member that has put the file.
+    pub origin: String,
+    /// The time of the put, by that member's clock.
+    pub added_at: SystemTime,
+    /// When the file expires; `None` if it is kept until it is removed.
+    pub expires_at: Option<SystemTime>,
+}
+
+impl FileInfo {
+    fn new(file: chinwag_api::FileInfo) -> Self {
+        FileInfo {
+            name: file.name,
+            hash: file.hash,
+            bytes: file.bytes,
+            is_folder: file.attributes.folder,
+            copies: file.copies,
+            origin: file.by,
+            added_at: from_unix_ms(file.added_unix_ms),
+            expires_at: file.expires_unix_ms.map(from_unix_ms),
+        }
+    }
+}
+
+/// The result of [`Files::put`] and [`Files::restore`].
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct FileStored {
+    /// The file's name.
+    pub name: String,
+    /// The hash that identifies the content.
+    pub hash: BlobHash,
+    /// The file's length.
+    pub bytes: u64,
+    /// The fewest members that have confirmed storing any one chunk, or the name. More may follow.
+    pub copies: u64,
+    /// The number of owners that a chunk has while every member is online.
+    pub owners: u64,
+    /// Whether the name referred to other content before, which now counts as removed.
+    pub has_replaced: bool,
+}
+
+impl FileStored {
+    fn new(stored: chinwag_api::FileStored) -> Self {
+        FileStored {
+            name: stored.name,
+            hash: stored.hash,
+            bytes: stored.bytes,
+            copies: stored.copies,
+            owners: stored.owners,
+            has_replaced: stored.replaced,
+        }
     }
 }
 

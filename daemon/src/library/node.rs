@@ -1,11 +1,9 @@
 //! A running node.
 
-use super::files::io_error;
-use super::write::wait_not_met;
+use super::time::to_ms;
 use super::{
-    Address, Builder, Bytes, Cell, Content, Convergence, Dht, Error, ErrorKind, Files, ImportOptions,
-    Imported, InviteBuilder, Member, MemberEvents, NodeId, Past, Problem, Result, Tags, Token, WatchBuilder,
-    Write, to_ms,
+    Address, Builder, Bytes, Cell, Content, Convergence, Dht, Error, ErrorKind, Files, Import, InviteBuilder,
+    Member, MemberEvents, NodeId, PastWrite, Problem, Result, Tags, Token, WatchBuilder, Write,
 };
 use crate::engine::{State, StopMode};
 use crate::handle::Handle;
@@ -15,7 +13,7 @@ use std::fmt;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::io::{AsyncRead, AsyncReadExt as _};
+use tokio::io::AsyncRead;
 
 /// A member of an overlay, running on the current tokio runtime. Share it between tasks with an [`Arc`].
 ///
@@ -86,7 +84,7 @@ impl Node {
     /// The node's problems, such as a full disk; empty if it is healthy.
     /// It returns even while the disk hangs.
     pub async fn problems(&self) -> Vec<Problem> {
-        ops::status::health(self.state()).await.problems
+        ops::status::health(self.state()).await.problems.into_iter().map(Problem::new).collect()
     }
 }
 
@@ -136,28 +134,16 @@ impl Node {
 /// Bringing keys back.
 impl Node {
     /// Writes the keys of an export, like `chinwag data import`. `reader` is verified first, and may be a
-    /// `&[u8]` or a `tokio::fs::File`. Some values can't be written again: see [`Imported::is_complete`].
-    ///
-    /// To restore a snapshot, like `chinwag data restore`, name it in `options` and pass
-    /// `tokio::io::empty()`.
-    ///
-    /// # Errors
-    /// After `check_failed` (the file is damaged) and `no_such_key` (it has no matching key), nothing is
-    /// written. After `wait_not_met` the import has finished. Any other error of a [`Write`] names its line,
-    /// and earlier batches stay written.
-    pub async fn import(&self, reader: impl AsyncRead + Unpin, options: ImportOptions) -> Result<Imported> {
-        const PIECE_BYTES: usize = 256 * 1024;
-        let body = futures::stream::try_unfold(reader, |mut reader| async move {
-            let mut piece = Vec::with_capacity(PIECE_BYTES);
-            let count =
-                reader.read_buf(&mut piece).await.map_err(|e| io_error("the file cannot be read", &e))?;
-            Ok((count > 0).then(|| (piece.into(), reader)))
-        });
-        let done = ops::import::import(self.state(), options, body).await?;
-        match &done.replication {
-            Some(reply) if !reply.met => Err(wait_not_met(reply, done.undo_file.as_deref())),
-            _ => Ok(done),
-        }
+    /// `&[u8]` or a `tokio::fs::File`. Some values can't be written again: see
+    /// [`Imported::skipped`](super::Imported::skipped).
+    pub fn import<'a>(&'a self, reader: impl AsyncRead + Unpin + Send + 'a) -> Import<'a> {
+        Import::from_reader(self.state(), reader)
+    }
+
+    /// Writes the keys of one of this node's snapshots, like `chinwag data restore`.
+    /// `snapshot` is `latest`, `yesterday`, or the start of a snapshot's name.
+    pub fn restore(&self, snapshot: &str) -> Import<'_> {
+        Import::from_snapshot(self.state(), snapshot)
     }
 }
 
@@ -177,16 +163,17 @@ impl Node {
     /// # Errors
     /// As for [`get`](Self::get).
     pub async fn cell(&self, key: &str) -> Result<Option<Cell>> {
-        ops::read::find(self.state(), key).await
+        Ok(ops::read::find(self.state(), key).await?.map(Cell::new))
     }
 
-    /// Lists the current values of `key`, and the last ones that this node has seen replaced or deleted.
-    /// `field` is the path to a field of a map, and empty for the key itself.
+    /// Lists the current values of `key`, and the last ones that this node has seen replaced or deleted,
+    /// newest first. `field` is the path to a field of a map, and empty for the key itself.
     ///
     /// # Errors
     /// `no_such_key` or `wrong_kind` if there is no such value.
-    pub async fn past(&self, key: &str, field: &[String]) -> Result<Past> {
-        ops::past::list(self.state(), key, field).await
+    pub async fn past(&self, key: &str, field: &[String]) -> Result<Vec<PastWrite>> {
+        let past = ops::past::list(self.state(), key, field).await?;
+        Ok(past.writes.into_iter().map(PastWrite::new).collect())
     }
 
     /// Erases this node's earlier values of `key` and of its fields, and returns their number.
@@ -224,7 +211,7 @@ impl Node {
         let mut cells = Vec::new();
         loop {
             let page = ops::read::cells_of(&*self.state().member_engine().await?, query.clone()).await?;
-            cells.extend(page.cells);
+            cells.extend(page.cells.into_iter().map(Cell::new));
             query.cursor = page.next;
             if query.cursor.is_none() {
                 return Ok(cells);
@@ -283,7 +270,8 @@ impl Node {
     /// # Errors
     /// `busy` if the node is overloaded.
     pub async fn members(&self) -> Result<Vec<Member>> {
-        Ok(ops::members::list(self.state(), MembersQuery::default()).await?.members)
+        let list = ops::members::list(self.state(), MembersQuery::default()).await?;
+        Ok(list.members.into_iter().map(Member::new).collect())
     }
 
     /// Replaces this member's tags until it stops.
@@ -335,18 +323,7 @@ impl Node {
     pub async fn wait_until_in_sync(&self, timeout: Duration) -> Result<Convergence> {
         let query = ConvergenceQuery { timeout_ms: Some(to_ms(timeout)), ..ConvergenceQuery::default() };
         let reply = ops::convergence::wait(self.state(), query).await?;
-        if reply.met {
-            return Ok(reply);
-        }
-        let error = Error::new(ErrorKind::Timeout, format!("not all members are in sync after {timeout:?}"));
-        let groups = [
-            ("not in sync", reply.differing),
-            ("handing off", reply.handing_off),
-            ("offline", reply.missing),
-        ];
-        let groups = groups.into_iter().filter(|(_, names)| !names.is_empty());
-        Err(groups
-            .fold(error, |error, (state, names)| error.because(format!("{state}: {}", names.join(", ")))))
+        Convergence::new(reply, timeout)
     }
 }
 

@@ -3,6 +3,7 @@
 mod eviction;
 mod import;
 mod members;
+mod results;
 mod routes;
 mod services;
 
@@ -154,11 +155,11 @@ async fn a_batch_of_removals_can_be_repeated() {
     let dir = tempfile::tempdir().unwrap();
     let node = builder(&dir, "ada").create("home").start().await.unwrap();
     let writes = [node.set("k", "v"), node.sadd("s", "a"), node.set_flag("f", true), node.incr("n", 2)];
-    assert_eq!(node.batch(writes).await.unwrap().count(), Some(2));
+    assert_eq!(node.batch(writes).await.unwrap().count, Some(2));
     for is_first in [true, false] {
         let reply =
             node.batch([node.del("k"), node.srem("s", "a"), node.set_flag("f", false)]).await.unwrap();
-        assert_eq!(reply.results.iter().map(Outcome::is_written).collect::<Vec<_>>(), [is_first; 3]);
+        assert_eq!(reply.written, [is_first; 3]);
     }
     assert_eq!(node.srem("n", "a").await.unwrap_err().kind, ErrorKind::WrongKind);
     let waiting_part = node.batch([node.del("n").wait(Wait::All)]).await;
@@ -201,7 +202,7 @@ async fn a_watch_with_the_current_values_misses_no_change_and_ends_with_its_node
         matches!(watch.next().await.unwrap(), Ok(WatchItem::Cell(cell)) if cell.content.text() == Some("old"))
     );
     node.set("a", "new").await.unwrap();
-    assert!(matches!(watch.next().await.unwrap(), Ok(WatchItem::Ready(_))));
+    assert!(matches!(watch.next().await.unwrap(), Ok(WatchItem::Ready)));
     let Ok(WatchItem::Change(change)) = watch.next().await.unwrap() else { panic!("the change is missing") };
     assert_eq!(change.what, AppliedOp::Set { value: "new".into() });
 
@@ -210,8 +211,8 @@ async fn a_watch_with_the_current_values_misses_no_change_and_ends_with_its_node
     }
     // The watch has read one change ahead before it fell behind.
     assert!(matches!(watch.next().await.unwrap(), Ok(WatchItem::Change(_))));
-    assert!(matches!(watch.next().await.unwrap(), Ok(WatchItem::Reset(_))));
-    while !matches!(watch.next().await.unwrap().unwrap(), WatchItem::Ready(_)) {}
+    assert!(matches!(watch.next().await.unwrap(), Ok(WatchItem::Reset)));
+    while !matches!(watch.next().await.unwrap().unwrap(), WatchItem::Ready) {}
     node.stop().await;
     assert_eq!(watch.next().await.unwrap().unwrap_err().kind, ErrorKind::Leaving);
     assert!(watch.next().await.is_none());
@@ -306,7 +307,7 @@ async fn the_library_and_http_share_files_of_any_length() {
         let bytes = vec![b'x'; len];
         let mut read = Vec::new();
         let stored = files.put("f", &bytes[..]).await.unwrap();
-        assert_eq!((stored.bytes, stored.replaced), (len as u64, len > 0));
+        assert_eq!((stored.bytes, stored.has_replaced), (len as u64, len > 0));
         assert_eq!(files.get("f", &mut read).await, Ok(len as u64));
         assert!(read == bytes, "{len}");
         let tail = len.min(2);
@@ -335,7 +336,7 @@ fn futures_are_send(builder: Builder) -> impl Future<Output = Result<()>> + Send
         node.files().put("f", &b""[..]).await?;
         node.files().get("f", Vec::new()).await?;
         node.files().list("*").await?;
-        node.import(&b""[..], ImportOptions::default()).await?.is_complete();
+        node.import(&b""[..]).await?;
         node.leave(MINUTE).await
     }
 }
@@ -378,7 +379,7 @@ async fn the_library_and_http_refuse_an_evicted_node() {
     let results = [
         bob.set("k", "v").await.map(drop),
         bob.del("k").with_undo().await.map(drop),
-        bob.import(&b""[..], ImportOptions::default()).await.map(drop),
+        bob.import(&b""[..]).await.map(drop),
         bob.get("k").await.map(drop),
         bob.past("k", &[]).await.map(drop),
         bob.keys("*").await.map(drop),

@@ -3,7 +3,7 @@
 //! [`Watch`] implements [`Stream`]. It also has a method `next` of its own, which does the same as that of
 //! `StreamExt`, so that a loop such as `while let Some(item) = watch.next().await` needs no further crate.
 
-use super::{BoxFuture, Change, Error, ErrorKind, Reset, Result, WatchItem};
+use super::{BoxFuture, Cell, Change, Error, ErrorKind, Result};
 use crate::engine::State;
 use crate::events::bus::EncodedEvent;
 use crate::ops::watch::{Watcher, WatcherOutput};
@@ -87,6 +87,21 @@ impl Stream for Watch {
     }
 }
 
+/// An item of a [`Watch`].
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum WatchItem {
+    /// A key has changed.
+    Change(Change),
+    /// The current content of a key, after [`WatchBuilder::current`] or after `Reset`.
+    Cell(Cell),
+    /// All current contents have been returned, and only changes follow.
+    Ready,
+    /// The watch has missed changes, so the program must discard what it knows of the keys.
+    /// Their current contents follow, and then `Ready`.
+    Reset,
+}
+
 /// Sends the watcher's items to a [`Watch`], until the first error or until the `Watch` is dropped.
 ///
 /// This is a task of its own, because a program may stop polling a stream at any moment. A read that was left
@@ -108,16 +123,12 @@ async fn forward(mut watcher: Watcher, sender: mpsc::Sender<Result<WatchItem>>) 
 async fn next_item(watcher: &mut Watcher) -> Result<WatchItem> {
     loop {
         match watcher.next().await? {
-            WatcherOutput::Ready(ready) => return Ok(WatchItem::Ready(ready)),
-            WatcherOutput::Change { event, is_resumable } => {
-                let mut change: Change = decode(&event)?;
-                if !is_resumable {
-                    change.position = None;
-                }
-                return Ok(WatchItem::Change(change));
+            WatcherOutput::Ready(_) => return Ok(WatchItem::Ready),
+            WatcherOutput::Change { event, .. } => {
+                return Ok(WatchItem::Change(Change::new(decode(&event)?)));
             }
-            WatcherOutput::Reset(message) => return Ok(WatchItem::Reset(Reset { message })),
-            WatcherOutput::Cell(cell, _) => return Ok(WatchItem::Cell(cell)),
+            WatcherOutput::Reset(_) => return Ok(WatchItem::Reset),
+            WatcherOutput::Cell(cell, _) => return Ok(WatchItem::Cell(Cell::new(cell))),
             // Only an HTTP client needs a keep-alive.
             WatcherOutput::Idle => {}
         }
@@ -125,7 +136,7 @@ async fn next_item(watcher: &mut Watcher) -> Result<WatchItem> {
 }
 
 /// The bus stores each change once, in the form that it sends to HTTP clients.
-fn decode(change: &EncodedEvent) -> Result<Change> {
+fn decode(change: &EncodedEvent) -> Result<chinwag_api::Change> {
     serde_json::from_str(change.json())
         .map_err(|why| Error::new(ErrorKind::Internal, "cannot decode a change").because(why.to_string()))
 }

@@ -1,11 +1,12 @@
 //! A write and its options.
 
-use super::{BoxFuture, CellKind, Condition, Error, ErrorKind, Result, Wait, WriteReply, to_ms};
+use super::time::{from_fractional_ms, to_ms};
+use super::{BoxFuture, CellKind, Condition, Error, ErrorKind, Result, Token, Wait};
 use crate::engine::State;
 use crate::ops;
 use crate::ops::write::Batch;
-use chinwag_api::{Operation, WriteOp, WriteRequest};
-use std::path::Path;
+use chinwag_api::{self as api, Operation, Outcome, WriteOp, WriteRequest};
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 /// A write that runs when it is awaited. It is durable on this node when it returns, and spreads to the other
@@ -109,8 +110,12 @@ impl<'a> Write<'a> {
             )
             .hint("call `wait` on the batch"));
         }
+
         let reply = ops::write::write(self.state, Batch::new(self.request)?).await?;
-        if reply.met { Ok(reply) } else { Err(wait_not_met(&reply, reply.undo_file.as_deref())) }
+        if !reply.met {
+            return Err(wait_not_met(&reply, reply.undo_file.as_deref()));
+        }
+        Ok(WriteReply::new(reply))
     }
 }
 
@@ -123,7 +128,47 @@ impl<'a> IntoFuture for Write<'a> {
     }
 }
 
-pub(super) fn wait_not_met(reply: &WriteReply, undo_file: Option<&Path>) -> Error {
+/// The result of a [`Write`].
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct WriteReply {
+    /// Identifies the write, for [`Node::wait_for_write`](super::Node::wait_for_write) on any member.
+    pub token: Token,
+    /// The number of members that are known to store the write durably.
+    pub holders: u64,
+    /// The number of all members, online or not.
+    pub members: u64,
+    /// The duration of the write, including its [wait](Write::wait).
+    pub elapsed: Duration,
+    /// For each operation in order, whether it wrote anything. Only the removal of something absent doesn't.
+    pub written: Vec<bool>,
+    /// The counter's sum after the last increment. `None` if the write has no increment, or if this node may
+    /// have lost earlier increments.
+    pub count: Option<i128>,
+    /// The export with the deleted values, if [`Write::with_undo`] was called and there are any.
+    pub undo_file: Option<PathBuf>,
+}
+
+impl WriteReply {
+    /// Whether any operation wrote anything.
+    pub fn changed(&self) -> bool {
+        self.written.contains(&true)
+    }
+
+    fn new(reply: api::WriteReply) -> Self {
+        WriteReply {
+            count: reply.count(),
+            token: reply.token,
+            holders: reply.holders,
+            members: reply.of,
+            elapsed: from_fractional_ms(reply.after_ms),
+            written: reply.results.iter().map(Outcome::is_written).collect(),
+            undo_file: reply.undo_file,
+        }
+    }
+}
+
+pub(super) fn wait_not_met(reply: &api::WriteReply, undo_file: Option<&Path>) -> Error {
     let lacking: Vec<String> =
         reply.lacking.iter().map(|member| format!("{} ({})", member.name, member.state)).collect();
     let why = match &lacking[..] {

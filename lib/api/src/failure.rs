@@ -194,6 +194,7 @@ impl Kind {
 /// An error: what failed, why, and what to try.
 /// The daemon's error replies, the client and the CLI all use this type.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
 pub struct Failure {
     /// The machine-readable kind of the error.
     pub kind: Kind,

@@ -1,10 +1,14 @@
 //! Imports, restores, and deletes with an undo file.
+//!
+//! An export consists of the cells of the HTTP API, so these tests use its types instead of the library's.
 
 use super::*;
 use crate::ops::import::{Import, Record};
-use chinwag_api::{Operation, WriteOp, WriteRequest, export, from_json};
+use chinwag_api::{
+    Cell, CellsQuery, Content, Count, ImportQuery, Imported, Operation, WriteOp, WriteReply, WriteRequest,
+    export, from_json,
+};
 use chinwag_base::limits::{IMPORT_NAMED_KEYS_MAX, IMPORTS_MAX};
-use futures::FutureExt as _;
 use std::path::Path;
 
 fn register(key: impl Into<String>, value: &str) -> Cell {
@@ -27,12 +31,17 @@ fn registers(count: usize) -> Vec<Cell> {
     (0..count).map(|n| register(format!("k{n}"), "v")).collect()
 }
 
-fn options(existing: Existing) -> ImportOptions {
-    ImportOptions { existing, ..ImportOptions::default() }
+fn options(existing: Existing) -> ImportQuery {
+    ImportQuery { existing, ..ImportQuery::default() }
 }
 
 async fn import(node: &Node, cells: &[Cell], existing: Existing) -> Result<Imported> {
-    node.import(export::encode(cells).as_bytes(), options(existing)).await
+    import_bytes(node, export::encode(cells).as_bytes(), options(existing)).await
+}
+
+async fn import_bytes(node: &Node, bytes: &[u8], query: ImportQuery) -> Result<Imported> {
+    let body = futures::stream::iter([Ok(bytes.to_vec().into())]);
+    crate::ops::import::import(node.state(), query, body).await
 }
 
 fn without_versions(cells: impl IntoIterator<Item = Cell>) -> Vec<Cell> {
@@ -40,7 +49,17 @@ fn without_versions(cells: impl IntoIterator<Item = Cell>) -> Vec<Cell> {
 }
 
 async fn stored(node: &Node) -> Vec<Cell> {
-    without_versions(node.cells("*").await.unwrap())
+    let engine = node.state().engine().await.unwrap();
+    let mut query = CellsQuery::default();
+    let mut cells = Vec::new();
+    loop {
+        let page = crate::ops::read::cells_of(&engine, query.clone()).await.unwrap();
+        cells.extend(page.cells);
+        query.cursor = page.next;
+        if query.cursor.is_none() {
+            return without_versions(cells);
+        }
+    }
 }
 
 fn read_export(path: &Path) -> Vec<Cell> {
@@ -97,8 +116,7 @@ async fn an_existing_key_fails_its_whole_batch_or_is_kept_or_overwritten() {
         (ErrorKind::ConditionFailed, "line 2: b already exists")
     );
     assert_eq!(error.because, ["it is a register with one value", "lines 1 to 4 were not written"]);
-    let dry_run = ImportOptions { dry_run: true, ..ImportOptions::default() };
-    let foreseen = ada.import(export::encode(&four_lines()).as_bytes(), dry_run).await.unwrap_err();
+    let foreseen = ada.import(export::encode(&four_lines()).as_bytes()).dry_run().await.unwrap_err();
     assert_eq!(foreseen.message, error.message);
     assert_eq!(ada.keys("*").await.unwrap(), ["b", "c"]);
 
@@ -136,7 +154,7 @@ async fn a_conflict_of_all_types_is_overwritten() {
     let flag = Cell::new("k", Content::Flag { on: true });
     let types = [register("k", "v"), counter("k", 1), set_of("k", 1), flag, map("k", [counter("f", 1)])];
     assert_eq!(import(&ada, &types, Existing::AddType).await.unwrap().imported, 5);
-    assert_eq!(ada.get("k").await.unwrap().unwrap().types().len(), 5);
+    assert_eq!(stored(&ada).await[0].content.types().len(), 5);
     assert!(import(&ada, &[set_of("k", 2)], Existing::Overwrite).await.unwrap().is_complete());
     assert_eq!(stored(&ada).await, [set_of("k", 2)]);
     ada.stop().await;
@@ -171,17 +189,13 @@ async fn an_unmet_wait_is_reported_also_when_the_import_is_repeated() {
     let dir = tempfile::tempdir().unwrap();
     let (ada, bob) = start_pair(&dir).await;
     let file = export::encode(&registers(300));
-    let waiting = |wait| ImportOptions { wait: Some(wait), timeout_ms: Some(1), ..options(Existing::Skip) };
-    assert_eq!(
-        ada.import(file.as_bytes(), waiting(Wait::Members(3))).await.unwrap_err().kind,
-        ErrorKind::BadRequest
-    );
+    let waiting = |wait| {
+        ada.import(file.as_bytes()).existing(Existing::Skip).wait(wait).timeout(Duration::from_millis(1))
+    };
+    assert_eq!(waiting(Wait::Members(3)).await.unwrap_err().kind, ErrorKind::BadRequest);
     assert_eq!(stored(&ada).await, []);
     bob.stop().await;
-    assert_eq!(
-        ada.import(file.as_bytes(), waiting(Wait::All)).await.unwrap_err().kind,
-        ErrorKind::WaitNotMet
-    );
+    assert_eq!(waiting(Wait::All).await.unwrap_err().kind, ErrorKind::WaitNotMet);
     assert_eq!(stored(&ada).await.len(), 300);
     let (status, body) = http(&ada, "POST", "/v1/import?existing=skip&wait=all&timeout_ms=1", &file).await;
     assert!(
@@ -221,22 +235,22 @@ async fn a_damaged_truncated_or_empty_export_is_refused_before_any_write() {
     let whole = export::encode(&registers(600));
     let lines = whole.split_inclusive('\n').take(599).collect::<String>();
     let within_line = &whole[..whole.len() - 9];
-    let partial = ImportOptions { partial: true, ..options(Existing::Skip) };
+    let partial = ImportQuery { partial: true, ..options(Existing::Skip) };
     for (file, options, expected) in [
-        ("", ImportOptions::default(), "the input has no keys"),
-        (&lines, ImportOptions::default(), "the file is incomplete"),
-        (within_line, ImportOptions::default(), "the file is incomplete"),
+        ("", ImportQuery::default(), "the input has no keys"),
+        (&lines, ImportQuery::default(), "the file is incomplete"),
+        (within_line, ImportQuery::default(), "the file is incomplete"),
         (&whole.replace("k577\"", "k578\""), partial.clone(), "line 578: the file is damaged"),
     ] {
-        let error = ada.import(file.as_bytes(), options).await.unwrap_err();
+        let error = import_bytes(&ada, file.as_bytes(), options).await.unwrap_err();
         assert_eq!((error.message.as_str(), error.exit().code()), (expected, 1));
     }
     let broken_off = futures::stream::iter([Ok(whole.clone().into()), Err(Error::new(ErrorKind::Gone, ""))]);
     assert!(crate::ops::import::import(ada.state(), partial.clone(), broken_off).await.is_err());
     assert_eq!(stored(&ada).await, []);
 
-    assert_eq!(ada.import(lines.as_bytes(), partial.clone()).await.unwrap().imported, 599);
-    assert_eq!(ada.import(within_line.as_bytes(), partial).await.unwrap().unchanged, 599);
+    assert_eq!(ada.import(lines.as_bytes()).partial().await.unwrap().imported, 599);
+    assert_eq!(import_bytes(&ada, within_line.as_bytes(), partial).await.unwrap().unchanged, 599);
     ada.stop().await;
 }
 
@@ -248,7 +262,7 @@ async fn a_consul_export_is_imported_and_its_skipped_parts_are_named() {
         format!("\t{{\n\t\t\"key\": \"{key}\",\n\t\t\"flags\": {flags},\n\t\t\"value\": \"{value}\"\n\t}}")
     };
     let import = async |pairs: &[String]| {
-        ada.import(format!("[\n{}\n]\n", pairs.join(",\n")).as_bytes(), ImportOptions::default()).await
+        import_bytes(&ada, format!("[\n{}\n]\n", pairs.join(",\n")).as_bytes(), ImportQuery::default()).await
     };
     let done =
         import(&[pair("app/", 0, ""), pair("app/colour", 0, "Ymx1ZQ=="), pair("bin", 0, "/wA=")]).await;
@@ -288,14 +302,8 @@ async fn a_restore_saves_all_overwritten_values_in_one_file() {
     let name = crate::ops::snapshots::take(ada.state()).await.unwrap().name;
     ada.batch(old.iter().map(|cell| ada.set(&cell.key, "new"))).await.unwrap();
     let new = stored(&ada).await;
-    let restore = |snapshot: &str| {
-        let snapshot = Some(snapshot.to_owned());
-        let pattern = Some("other\nk*".to_owned());
-        ada.import(
-            tokio::io::empty(),
-            ImportOptions { snapshot, pattern, undo: true, ..options(Existing::Overwrite) },
-        )
-    };
+    let restore =
+        |snapshot| ada.restore(snapshot).only("k*").only("other").existing(Existing::Overwrite).with_undo();
     let done = restore("latest").await.unwrap();
     assert_eq!((done.snapshot, stored(&ada).await), (Some(name), old));
     assert_eq!(read_export(&done.undo_file.unwrap()), new);
@@ -325,7 +333,7 @@ async fn imports_beyond_the_limit_are_refused() {
     let dir = tempfile::tempdir().unwrap();
     let ada = start(&dir, "ada", None).await;
     let (_open, pipes): (Vec<_>, Vec<_>) = (0..=IMPORTS_MAX).map(|_| tokio::io::duplex(1)).unzip();
-    let imports = pipes.into_iter().map(|pipe| ada.import(pipe, ImportOptions::default()).boxed());
+    let imports = pipes.into_iter().map(|pipe| ada.import(pipe).into_future());
     assert_eq!(futures::future::select_all(imports).await.0.unwrap_err().kind, ErrorKind::Busy);
     assert!(import(&ada, &registers(1), Existing::Fail).await.is_ok());
     ada.stop().await;
@@ -357,7 +365,7 @@ async fn an_undo_file_has_exactly_the_deleted_values() {
         from_json(http(&ada, "DELETE", "/v1/keys/b?undo", "").await.1.as_bytes()).unwrap();
     for file in [first, reply.undo_file.unwrap()] {
         let file = tokio::fs::File::open(file).await.unwrap();
-        assert!(ada.import(file, options(Existing::AddType)).await.unwrap().is_complete());
+        assert!(ada.import(file).existing(Existing::AddType).await.unwrap().skipped.is_empty());
     }
     assert_eq!(stored(&ada).await, before);
     ada.stop().await;

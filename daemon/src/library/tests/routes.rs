@@ -7,7 +7,7 @@ async fn http_reads_writes_and_deletes_a_plain_value() {
     let dir = tempfile::tempdir().unwrap();
     let ada = start(&dir, "ada", None).await;
     assert_eq!(http(&ada, "PUT", "/v1/keys/app/motto?wait=1&ttl_ms=3600000", "a=b c").await.0, 200);
-    assert!(ada.cell("app/motto").await.unwrap().unwrap().expires_unix_ms.is_some());
+    assert!(ada.cell("app/motto").await.unwrap().unwrap().expires_at.is_some());
     assert_eq!(http(&ada, "GET", "/v1/keys/app%2Fmotto", "").await, (200, "a=b c".into()));
     for changed in [true, false] {
         let (status, body) = http(&ada, "DELETE", "/v1/keys/app/motto", "").await;
@@ -52,7 +52,7 @@ async fn in_every_route_a_slash_belongs_to_the_key_and_the_query_names_the_field
     assert_eq!(ada.keys("*").await.unwrap(), ["a/b"]);
 
     assert_eq!(http(&ada, "PUT", "/v1/keys/here?ephemeral", "v").await.0, 200);
-    assert!(ada.cell("here").await.unwrap().unwrap().ephemeral);
+    assert!(ada.cell("here").await.unwrap().unwrap().is_ephemeral);
     ada.stop().await;
 }
 
