@@ -5,6 +5,7 @@
 //! frames, and only then do its timers fire. Otherwise a laptop that wakes up would suspect all members.
 
 mod budgets;
+mod catalog;
 mod connections;
 mod disks;
 mod reroutes;
@@ -18,6 +19,7 @@ use super::services::Services;
 use super::{Command, KeyReader, StopMode, StopReason, awaited, health};
 use crate::events::history::Recorder;
 use crate::events::{EventSink, Reporter};
+use catalog::CatalogNotifier;
 use chinwag_base::DiskError;
 use chinwag_base::limits::TASK_STUCK_MS;
 use chinwag_base::{Core, Generation, Lane, Moment, RequestId};
@@ -74,6 +76,7 @@ pub(super) struct DriverResources {
 /// Also returns the node, if it has received its replicated state.
 pub(super) async fn run(parts: DriverResources) -> (StopReason, Option<Node>) {
     let mut driver = Driver {
+        catalog: CatalogNotifier::new(parts.services, &parts.node),
         node: parts.node,
         connections: parts.connections,
         disks: parts.disks,
@@ -86,7 +89,6 @@ pub(super) async fn run(parts: DriverResources) -> (StopReason, Option<Node>) {
         key_reader: parts.key_reader,
         events: parts.events,
         gauges: parts.gauges,
-        services: parts.services,
         clients: BTreeMap::new(),
         last_request: 0,
         clocks: (clock::now(), Instant::now()),
@@ -110,7 +112,7 @@ struct Driver {
     key_reader: KeyReader,
     events: EventSink,
     gauges: Arc<Mutex<Gauges>>,
-    services: Arc<Services>,
+    catalog: CatalogNotifier,
     /// Clients that wait for a reply of the node.
     clients: BTreeMap<RequestId, oneshot::Sender<Reply>>,
     last_request: u64,
@@ -197,15 +199,11 @@ impl Driver {
             self.handle_results_and_commands();
             let now = clock::now();
             if self.node.next_deadline().is_some_and(|deadline| deadline <= now) {
-                let was_connecting = self.node.membership().is_connecting();
                 self.handle(now, Input::Tick);
-                // No event reports that the first dials have had their time.
-                if was_connecting {
-                    self.services.invalidate_catalog();
-                }
             }
             // These run once per turn, because a turn may have handled hundreds of inputs.
             self.connections.update_routing(self.node.membership());
+            self.update_catalog();
             self.reporter.track_replication(clock::wall, self.node.gossip());
             self.reporter.flush(now, clock::wall, &self.node);
             // All members refuse a node that has left, so it stops without being asked.
@@ -238,6 +236,7 @@ impl Driver {
         // A member's addresses can change without an event.
         self.connections.mark_contacts_stale();
         self.connections.update_routing(self.node.membership());
+        self.update_catalog();
         self.disks.store_if_due(now, &mut self.node).await;
     }
 
@@ -267,7 +266,6 @@ impl Driver {
             gauges.joining = Some(problem);
         } else if self.node.gossip().is_checkpoint_done() {
             gauges.joining = None;
-            self.services.invalidate_keys();
         }
     }
 
@@ -283,17 +281,12 @@ impl Driver {
     /// Updates the addresses in our member record.
     fn advertise_addresses(&mut self, now: Moment) {
         let addresses = self.connections.advertised_addresses(now, self.node.membership());
-        self.handle_own_change(now, Membership::Addresses(addresses).into());
+        self.handle(now, Membership::Addresses(addresses));
     }
 
-    /// Handles an input that may change our member record. No event reports that, and the catalog has its
-    /// addresses and tags.
-    fn handle_own_change(&mut self, now: Moment, input: Input) {
-        let before = self.node.membership().record().clone();
-        self.handle(now, input);
-        if !Arc::ptr_eq(&before, self.node.membership().record()) {
-            self.services.invalidate_catalog();
-        }
+    fn update_catalog(&mut self) {
+        let is_joining = lock(&self.gauges).joining.is_some();
+        self.catalog.on_turn(&self.node, is_joining);
     }
 
     fn report_stall(&mut self, lasted: Duration) {
@@ -404,7 +397,6 @@ impl Driver {
         for input in self.connections.on_event(now, event, &self.node, &self.reporter) {
             self.handle(now, input);
         }
-        self.services.invalidate_catalog();
         if let Some(peer) = lookup_peer {
             self.connections.answer_lookup_dial(peer, self.node.membership());
         }
@@ -430,7 +422,6 @@ impl Driver {
                 damage.into_iter().for_each(|event| self.reporter.emit(event));
                 self.node.recover(now, clock::wall(), *gossip);
                 self.disks.on_recovered(now, &self.node);
-                self.services.invalidate_keys();
                 self.drain_outputs();
             }
             Command::Call(input, client) => {
@@ -439,7 +430,7 @@ impl Driver {
                 self.clients.insert(request, client);
                 self.handle(now, input(request));
             }
-            Command::Input(input) => self.handle_own_change(now, input),
+            Command::Input(input) => self.handle(now, input),
             Command::Snapshot(client) => self.disks.request_snapshot(client),
             Command::Compact(client) => {
                 self.disks.request_compaction(client);
@@ -460,7 +451,7 @@ impl Driver {
     }
 
     async fn close(mut self) -> Option<Node> {
-        self.services.invalidate_catalog();
+        self.catalog.close();
         self.reporter.close(clock::now(), clock::wall(), &self.node);
         self.connections.close().await;
         self.reporter.last_seen_mut().close().await;
@@ -473,13 +464,16 @@ impl Driver {
         if let Input::Frame { from, lane, bytes } = &input {
             self.reporter.on_frame(*from, self.node.membership().me(), *lane, bytes);
         }
+        self.catalog.on_input(&input, &self.node);
         self.node.handle(now, input);
         self.drain_outputs();
     }
 
     fn drain_outputs(&mut self) {
         while let Some(output) = self.node.poll_output() {
+            self.catalog.on_output(&output);
             if let Some(input) = self.perform(output) {
+                self.catalog.on_input(&input, &self.node);
                 self.node.handle(clock::now(), input);
             }
         }
@@ -520,8 +514,6 @@ impl Driver {
             }
             Output::Store { serial, members } => {
                 self.reporter.learn_names(self.node.membership());
-                // No event reports that a member has other addresses.
-                self.services.invalidate_catalog();
                 // Without an overlay there is no members file, and the node must not wait for one.
                 if self.member_results.is_none() {
                     return Some(Membership::Stored { serial }.into());
@@ -532,7 +524,6 @@ impl Driver {
                 let evictions = self.authorizer.evictions();
                 self.authorizer
                     .update(self.node.membership().access_list().clone(), self.node.protocol_min());
-                self.services.invalidate_keys();
                 // An eviction voids all open invites, including the one in the file of --invite-to.
                 if self.authorizer.evictions() != evictions {
                     self.connections.renew_invite_file();
@@ -591,10 +582,7 @@ impl Driver {
             Event::Gossip(Gossip::ExchangeAbandoned { peer, why: AbandonReason::Timeout }) => {
                 *lock(&self.gauges).stuck_exchanges.entry(*peer).or_default() += 1;
             }
-            Event::Gossip(Gossip::Complete { .. }) => {
-                lock(&self.gauges).loss = None;
-                self.services.invalidate_keys();
-            }
+            Event::Gossip(Gossip::Complete { .. }) => lock(&self.gauges).loss = None,
             Event::Dht(chinwag_dht::Event::ChunkReceived { pin, bytes }) => {
                 let chunks = &mut lock(&self.gauges).received_chunks;
                 *chunks.entry(*pin).or_default() += *bytes as u64;
@@ -623,6 +611,5 @@ impl Driver {
         let now = clock::now();
         self.recorder.on_event(now, wall, event, &self.node);
         self.reporter.on_event(now, wall, event, &self.node);
-        self.services.on_event(event);
     }
 }

@@ -8,7 +8,6 @@ pub(crate) use validate::{check_service, complete_registration};
 
 use crate::data_dir::disk;
 use chinwag_api::{Catalog, Failure, Kind, json};
-use chinwag_base::ReservedPrefix;
 use chinwag_os::hints::quote;
 use chinwag_store::{DataDir, DataFile};
 use serde::Deserialize;
@@ -164,25 +163,6 @@ impl Services {
     pub(super) fn invalidate_keys(&self) {
         self.invalidate_catalog();
         self.wakeup.notify_one();
-    }
-
-    /// Invalidates what an event of the node may have changed.
-    pub(super) fn on_event(&self, event: &chinwag_node::Event) {
-        use chinwag_gossip::Event as Gossip;
-        use chinwag_membership::Event as Membership;
-        use chinwag_node::Event;
-        let key = match event {
-            Event::Gossip(Gossip::Applied { change, .. }) => &change.key,
-            Event::Gossip(Gossip::VisibilityChanged { key, .. }) => key,
-            Event::Membership(Membership::Granted { .. }) => return self.invalidate_keys(),
-            // A TTL may have ended during a suspend, which stops the task's timer.
-            Event::Membership(Membership::SelfStalled { .. }) => return self.invalidate_keys(),
-            Event::Membership(_) => return self.invalidate_catalog(),
-            _ => return,
-        };
-        if ReservedPrefix::of(key.as_str()) == Some(ReservedPrefix::Services) {
-            self.invalidate_keys();
-        }
     }
 }
 
