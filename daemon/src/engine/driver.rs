@@ -22,11 +22,11 @@ use crate::events::{EventSink, Reporter};
 use catalog::CatalogNotifier;
 use chinwag_base::DiskError;
 use chinwag_base::limits::TASK_STUCK_MS;
-use chinwag_base::{Core, Generation, Lane, Moment, RequestId};
+use chinwag_base::{Core, Generation, Lane, Moment, NodeId, RequestId};
 use chinwag_gossip::Input as Gossip;
 use chinwag_membership::Input as Membership;
 use chinwag_net::transport::NetEvent;
-use chinwag_node::{Input, Node, Output, Reply};
+use chinwag_node::{Event, Input, Node, Output, Reply};
 use chinwag_os::clock::{self, Timer};
 use chinwag_os::{Progress, lock};
 use chinwag_store::{Past, Request};
@@ -135,6 +135,15 @@ struct PendingStopReasons {
 }
 
 impl PendingStopReasons {
+    fn on_member_event(&mut self, event: &chinwag_membership::Event) {
+        use chinwag_membership::Event;
+        match event {
+            Event::Outdated { generation } => self.outdated = self.outdated.max(Some(*generation)),
+            Event::Conflict { .. } => self.is_superseded = true,
+            _ => {}
+        }
+    }
+
     /// Returns the most urgent reason to stop now; `None` if the driver should keep running.
     fn reason(&self, now: Moment) -> Option<StopReason> {
         if self.is_superseded {
@@ -166,6 +175,7 @@ impl Driver {
         let mut turn_began = clock::now();
         let mut timer = Timer::new();
         self.reporter.learn_names(self.node.membership());
+
         loop {
             let now = clock::now();
             if now >= next_housekeeping {
@@ -174,42 +184,30 @@ impl Driver {
                 self.housekeeping(now).await;
                 next_housekeeping = clock::next_tick(now, HOUSEKEEPING_INTERVAL);
             }
-            let deadlines = [
-                self.node.next_deadline(),
-                self.exit.requested.map(|(_, deadline)| deadline),
-                self.connections.resume_lanes(now),
-                self.reporter.next_deadline(),
-            ];
+            let deadline = self.next_deadline(now, next_housekeeping);
+
+            // A stall is measured twice: as a turn that took too long, and as a wake-up that came too late.
             let turn_ended = clock::now();
-            // A stall is measured twice: as a turn that took too long, and below as a wake-up that came too
-            // late.
             self.report_stall(turn_ended.since(turn_began));
             // A deadline that has already passed is a backlog of work, not a stall.
-            let deadline =
-                deadlines.into_iter().flatten().fold(next_housekeeping, Moment::min).max(turn_ended);
-
+            let deadline = deadline.max(turn_ended);
             let wakeup = self.wait(timer.until(deadline)).await;
             turn_began = clock::now();
             self.report_stall(turn_began.since(deadline));
-            self.on_wakeup(wakeup);
+
             // Frames come before the timers. After a stall, the answers to pings are in the queue, and the
             // timers would otherwise suspect their senders.
+            self.on_wakeup(wakeup);
             let is_busy = self.handle_frames(turn_began);
             self.frames_ended = clock::now();
             self.handle_results_and_commands();
+
             let now = clock::now();
             if self.node.next_deadline().is_some_and(|deadline| deadline <= now) {
                 self.handle(now, Input::Tick);
             }
-            // These run once per turn, because a turn may have handled hundreds of inputs.
-            self.connections.update_routing(self.node.membership());
-            self.update_catalog();
-            self.reporter.track_replication(clock::wall, self.node.gossip());
-            self.reporter.flush(now, clock::wall, &self.node);
-            // All members refuse a node that has left, so it stops without being asked.
-            if self.exit.has_left {
-                self.begin_stop(StopMode::Leave);
-            }
+            self.finish_turn(now);
+
             if let Some(reason) = self.exit.reason(now) {
                 return reason;
             }
@@ -220,23 +218,51 @@ impl Driver {
         }
     }
 
+    /// Resumes the lanes that are due, and returns the time of the next work that needs no input.
+    fn next_deadline(&mut self, now: Moment, next_housekeeping: Moment) -> Moment {
+        let deadlines = [
+            self.node.next_deadline(),
+            self.exit.requested.map(|(_, deadline)| deadline),
+            self.connections.resume_lanes(now),
+            self.reporter.next_deadline(),
+        ];
+        deadlines.into_iter().flatten().fold(next_housekeeping, Moment::min)
+    }
+
+    /// Does the work that is needed only once per turn, although a turn may have handled hundreds of inputs.
+    fn finish_turn(&mut self, now: Moment) {
+        self.connections.update_routing(self.node.membership());
+        self.update_catalog();
+        self.reporter.track_replication(clock::wall, self.node.gossip());
+        self.reporter.flush(now, clock::wall, &self.node);
+
+        // All members refuse a node that has left, so it stops without being asked.
+        if self.exit.has_left {
+            self.begin_stop(StopMode::Leave);
+        }
+    }
+
     /// Passes the wall clock to the node, samples gauges and history for the API,
     /// and does the other periodic work.
     async fn housekeeping(&mut self, now: Moment) {
         self.handle(now, Input::Wall(clock::wall()));
+
         self.update_gauges(now);
         self.update_joining();
         self.recorder.sample(now, clock::wall(), &self.node);
         self.reporter.on_second(now, clock::wall(), &self.node);
         self.cancel_abandoned_requests(now);
+
         self.advertise_addresses(now);
         for ping in self.connections.seek_better_paths(now, self.node.membership()) {
             self.handle(now, ping);
         }
+
         // A member's addresses can change without an event.
         self.connections.mark_contacts_stale();
         self.connections.update_routing(self.node.membership());
         self.update_catalog();
+
         self.disks.store_if_due(now, &mut self.node).await;
     }
 
@@ -245,12 +271,14 @@ impl Driver {
         let is_partial = !self.node.membership().knows_all_members();
         let mut gauges = lock(&self.gauges);
         gauges.sample(now);
+
         // The hint follows the members' states. Only an event ends the problem: the keys may still be
         // loading.
         let hint = || awaited::hint(&self.node, &self.reporter);
         if let Some(problem) = health::loss_problem(self.node.gossip().replica().loss(), hint) {
             gauges.loss = Some(problem);
         }
+
         gauges.stuck_peers = stuck.collect();
         gauges.members_partial_since = is_partial.then_some(gauges.members_partial_since.unwrap_or(now));
     }
@@ -371,21 +399,31 @@ impl Driver {
 
     fn on_network_event(&mut self, event: NetEvent) {
         let now = clock::now();
-        if let Some((peer, lane, len)) = event.frame_header() {
-            lock(&self.gauges).in_bytes += len as u64;
-            let before = self.node.gossip().unproductive_messages();
-            for input in self.connections.on_event(now, event, &self.node, &self.reporter) {
-                self.handle(now, input);
+        match event.frame_header() {
+            Some((peer, lane, len)) => {
+                lock(&self.gauges).in_bytes += len as u64;
+                self.on_frame(now, peer, lane, event);
             }
-            let was_unproductive = self.node.gossip().unproductive_messages() > before;
-            self.connections.charge(peer, lane, now, was_unproductive);
-            return;
+            None => self.on_connection_event(now, event),
         }
+    }
+
+    /// Handles a frame, and charges its sender for the time that this takes.
+    fn on_frame(&mut self, now: Moment, peer: NodeId, lane: Lane, frame: NetEvent) {
+        let before = self.node.gossip().unproductive_messages();
+        self.pass_to_node(now, frame);
+        let was_unproductive = self.node.gossip().unproductive_messages() > before;
+        self.connections.charge(peer, lane, now, was_unproductive);
+    }
+
+    /// Handles an event about a connection, a dial or a listener.
+    fn on_connection_event(&mut self, now: Moment, event: NetEvent) {
         if let Some((peer, versions)) = event.refused_versions()
             && self.node.membership().is_member(&peer)
         {
             lock(&self.gauges).refused_versions.insert(peer, versions);
         }
+
         let affects_addresses = matches!(
             event,
             NetEvent::Connected { .. }
@@ -394,14 +432,20 @@ impl Driver {
                 | NetEvent::Listening(_)
         );
         let lookup_peer = if let NetEvent::LookupDial { peer, .. } = &event { Some(*peer) } else { None };
-        for input in self.connections.on_event(now, event, &self.node, &self.reporter) {
-            self.handle(now, input);
-        }
+        self.pass_to_node(now, event);
+
+        // Both steps depend on how the node has handled the event.
         if let Some(peer) = lookup_peer {
             self.connections.answer_lookup_dial(peer, self.node.membership());
         }
         if affects_addresses {
             self.advertise_addresses(now);
+        }
+    }
+
+    fn pass_to_node(&mut self, now: Moment, event: NetEvent) {
+        for input in self.connections.on_event(now, event, &self.node, &self.reporter) {
+            self.handle(now, input);
         }
     }
 
@@ -520,15 +564,7 @@ impl Driver {
                 }
                 self.disks.submit(Request::StoreMembers { serial, members });
             }
-            Output::AccessChanged => {
-                let evictions = self.authorizer.evictions();
-                self.authorizer
-                    .update(self.node.membership().access_list().clone(), self.node.protocol_min());
-                // An eviction voids all open invites, including the one in the file of --invite-to.
-                if self.authorizer.evictions() != evictions {
-                    self.connections.renew_invite_file();
-                }
-            }
+            Output::AccessChanged => self.on_access_changed(),
             Output::PersistRecords { batch, changes } => {
                 self.disks.submit(Request::CommitRecords { batch, changes });
             }
@@ -541,37 +577,53 @@ impl Driver {
             Output::ReadLog { peer, number, start } => {
                 return Some(Input::LogRead { peer, number, page: self.events.page(start) });
             }
-            Output::Reply { request, reply } => {
-                // Record a successful leave even if its client has disconnected,
-                // because the leave has taken effect.
-                self.exit.has_left |= matches!(reply, Reply::Left(Ok(_)));
-                if let Some(client) = self.clients.remove(&request) {
-                    let _ = client.send(reply);
-                }
-            }
+            Output::Reply { request, reply } => self.reply(request, reply),
             Output::Event(event) => self.on_node_event(&event),
             Output::ShutdownReady => self.exit.has_said_goodbye = true,
         }
         None
     }
 
-    fn on_node_event(&mut self, event: &chinwag_node::Event) {
-        use chinwag_gossip::{AbandonReason, Event as Gossip};
-        use chinwag_membership::Event as Membership;
-        use chinwag_node::Event;
-        if let Event::Membership(Membership::Alive { .. }) = event {
-            self.connections.on_member_alive();
+    fn on_access_changed(&mut self) {
+        let evictions = self.authorizer.evictions();
+        self.authorizer.update(self.node.membership().access_list().clone(), self.node.protocol_min());
+
+        // An eviction voids all open invites, including the one in the file of --invite-to.
+        if self.authorizer.evictions() != evictions {
+            self.connections.renew_invite_file();
         }
-        if let Event::Membership(
-            Membership::Down { .. }
-            | Membership::Stopped { .. }
-            | Membership::Left { .. }
-            | Membership::Granted { .. }
-            | Membership::Evicted { .. },
-        ) = event
+    }
+
+    fn reply(&mut self, request: RequestId, reply: Reply) {
+        // A successful leave counts even if its client has disconnected, because it has taken effect.
+        self.exit.has_left |= matches!(reply, Reply::Left(Ok(_)));
+        if let Some(client) = self.clients.remove(&request) {
+            let _ = client.send(reply);
+        }
+    }
+
+    /// Shows an event to each part of the daemon that follows the node.
+    fn on_node_event(&mut self, event: &Event) {
+        if let Event::Membership(event) = event {
+            self.connections.on_member_event(event);
+            self.exit.on_member_event(event);
+        }
+        self.update_gauges_for(event);
+
+        let wall = clock::wall();
+        if let Event::Gossip(chinwag_gossip::Event::Applied { change, path, .. }) = event
+            && !self.reporter.join_time().is_after(change, *path)
         {
-            self.connections.mark_contacts_stale();
+            self.past.record(wall, change, matches!(path, chinwag_gossip::Path::Transferred { .. }));
         }
+
+        let now = clock::now();
+        self.recorder.on_event(now, wall, event, &self.node);
+        self.reporter.on_event(now, wall, event, &self.node);
+    }
+
+    fn update_gauges_for(&self, event: &Event) {
+        use chinwag_gossip::{AbandonReason, Event as Gossip};
         match event {
             Event::Gossip(Gossip::ExchangeDone { peer, .. }) => {
                 let mut gauges = lock(&self.gauges);
@@ -596,20 +648,7 @@ impl Driver {
                     lock(&self.gauges).forked.insert(author);
                 }
             }
-            Event::Membership(Membership::Outdated { generation }) => {
-                self.exit.outdated = self.exit.outdated.max(Some(*generation));
-            }
-            Event::Membership(Membership::Conflict { .. }) => self.exit.is_superseded = true,
             _ => {}
         }
-        let wall = clock::wall();
-        if let Event::Gossip(Gossip::Applied { change, path, .. }) = event
-            && !self.reporter.join_time().is_after(change, *path)
-        {
-            self.past.record(wall, change, matches!(path, chinwag_gossip::Path::Transferred { .. }));
-        }
-        let now = clock::now();
-        self.recorder.on_event(now, wall, event, &self.node);
-        self.reporter.on_event(now, wall, event, &self.node);
     }
 }

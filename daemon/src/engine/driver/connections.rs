@@ -232,10 +232,20 @@ impl Connections {
         self.are_contacts_stale = true;
     }
 
-    /// Adds the first few members to the contacts at once. Further ones wait for the next
-    /// [`Connections::mark_contacts_stale`], because each update costs libp2p-kad a pass over all buckets.
-    pub(super) fn on_member_alive(&mut self) {
-        self.are_contacts_stale |= self.contacts.len() < IMMEDIATE_CONTACTS_MAX;
+    /// Marks the contacts as stale if `event` must change them at once.
+    pub(super) fn on_member_event(&mut self, event: &chinwag_membership::Event) {
+        use chinwag_membership::Event;
+        match event {
+            // Only the first few members are added at once. Further ones wait for the next
+            // `mark_contacts_stale`, because each update costs libp2p-kad a pass over all buckets.
+            Event::Alive { .. } => self.are_contacts_stale |= self.contacts.len() < IMMEDIATE_CONTACTS_MAX,
+            Event::Down { .. }
+            | Event::Stopped { .. }
+            | Event::Left { .. }
+            | Event::Granted { .. }
+            | Event::Evicted { .. } => self.mark_contacts_stale(),
+            _ => {}
+        }
     }
 
     /// Passes changed contacts to the network, and records whether requests to the DHT need a lookup.
