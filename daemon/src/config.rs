@@ -244,6 +244,7 @@ impl Config {
             }
             None => String::new(),
         };
+
         let origin = Origin::new(args, &path, &text);
         let mut config = Config { data, ..file::parse(&text, &path)? };
         if origin.source("name") == SettingSource::Default {
@@ -269,6 +270,7 @@ impl Config {
         if config.join.is_some() && config.init.is_some() {
             return Err(Failure::new(Kind::BadRequest, "--join cannot be used with `init` in config.toml"));
         }
+
         address::check_announce(&config.announce).map_err(|why| file::invalid_value("announce", why))?;
         for address in &mut config.announce {
             address.default_port_from(&config.listen);
@@ -276,6 +278,7 @@ impl Config {
         if config.on_member.as_ref().is_some_and(|command| command.trim().is_empty()) {
             config.on_member = None;
         }
+
         let runtime_dir = args.runtime_dir.clone().unwrap_or_else(|| Runtime::of_user().path().to_owned());
         config.runtime_dir = Some(runtime_dir);
         Ok(config)

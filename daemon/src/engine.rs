@@ -358,6 +358,7 @@ impl Engine {
     fn problems(&self) -> Vec<Problem> {
         use ProblemKind::{Evicted, Grant, Network, Records, Storage};
         let mut problems = Vec::new();
+
         if self.has_lost_credentials {
             let message = "this machine was a member, but overlay.toml is missing, so writes are refused";
             problems.push(Problem::new(Grant, message, "chinwag doctor"));
@@ -366,6 +367,7 @@ impl Engine {
             let hint = why.tries.last().map_or("", String::as_str);
             problems.push(Problem::new(Evicted, why.message, hint));
         }
+
         let [committing, writing, reading] = &self.storage_progress;
         for (kind, progress, message) in [
             (Storage, committing, "the disk has not finished a write"),
@@ -374,6 +376,7 @@ impl Engine {
         ] {
             problems.extend(Problem::if_stuck(kind, progress, message, &check_disk_hint()));
         }
+
         problems.extend(health::fault_problems(&lock(&self.gauges), clock::now()));
         problems.extend(self.driver_stuck_problem());
         if let Some(network) = &self.network {

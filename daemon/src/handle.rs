@@ -192,6 +192,7 @@ impl Handle {
             reason = self.state.stopped() => reason,
             Some(failure) = refused => return Err(failure),
         };
+
         match reason {
             StopReason::Failed(why) => {
                 Err(Failure::new(Kind::Storage, "the daemon has stopped because of a failure")

@@ -67,10 +67,12 @@ fn try_run(args: &DaemonArgs) -> Result<(), Failure> {
     let launch = Launch::of_process(args)?;
     config.set_launch(&launch);
     let log_file = is_detached.then(|| log_file(&config.data));
+
     if is_detached {
         process::leave_terminal();
     }
     process::raise_open_files_limit();
+
     // A request passes from task to task, and a second worker would be woken at each step.
     // Long work has threads of its own.
     let runtime = tokio::runtime::Builder::new_current_thread()
@@ -78,6 +80,7 @@ fn try_run(args: &DaemonArgs) -> Result<(), Failure> {
         .enable_all()
         .build();
     let runtime = runtime.map_err(os_failure("the system refuses threads or sockets"))?;
+
     let result = runtime.block_on(serve::serve(args, config, log_file));
     runtime.shutdown_timeout(RUNTIME_SHUTDOWN_TIMEOUT);
     match result.map_err(|failure| background::with_running_daemon_hints(failure, args))? {

@@ -33,6 +33,7 @@ pub(crate) fn spawn_all(
 ) -> Supervisor {
     let config = state.config();
     let tasks = state.new_supervisor();
+
     tasks.spawn("engine-exit", engine_exit::watch(state.clone()));
     tasks.spawn("mdns", discovery::run(state.clone()));
     tasks.spawn("health", health::check(state.clone()));
@@ -48,6 +49,7 @@ pub(crate) fn spawn_all(
     tasks.spawn("repair", repair::finish(state.clone()));
     tasks.spawn("adoption", adoption::run(state.clone()));
     tasks.spawn("reception", reception::run(state.clone()));
+
     if let Some(dir) = config.runtime_dir.clone() {
         tasks.spawn("runtime-entry", runtime_dir::publish(state.clone()));
         tasks.spawn("runtime-scan", runtime_dir::scan(state.clone(), dir));
@@ -58,6 +60,7 @@ pub(crate) fn spawn_all(
     if let Some(path) = config.invite_to.clone() {
         tasks.spawn("invite-file", unattended::maintain_invite_file(state.clone(), path));
     }
+
     if let Some(join) = config.join.clone() {
         // Reported before the API is served, so that the first client sees it.
         if let StartupJoin::Pending(failure) = &joined {
@@ -74,6 +77,7 @@ pub(crate) fn spawn_all(
             unattended::follow_invite(state, join, joined).await;
         });
     }
+
     if let Some((command, subscription)) = hook {
         tasks.spawn(
             "hook",

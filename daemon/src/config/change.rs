@@ -40,11 +40,13 @@ impl Change {
             let tag = Tag::new(tag, text).map_err(|e| file::invalid_value(TAGS, &e.to_string()))?;
             return Ok(Change { name: TAGS.into(), action: Action::SetTag(tag) });
         }
+
         let name = key.replace('-', "_");
         let Some(flag) = setting_flags().find(|flag| flag.get_id() == name.as_str()) else {
             return Err(file::unknown_setting(key, |name| format!("chinwag config set {name} …")));
         };
         let config = parse_value(&flag, text).map_err(|why| file::invalid_value(&name, &why))?;
+
         // The serialized setting shows which TOML type it has. Text stays as it was typed.
         let action = match &serde_json::to_value(&config).unwrap_or_default()[&name] {
             serde_json::Value::Object(_) => Action::ReplaceTags(config.tags),

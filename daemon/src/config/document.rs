@@ -10,8 +10,10 @@ use toml_edit::{Decor, DocumentMut, InlineTable, Item, RawString, Table, TableLi
 pub(super) fn apply(text: &str, change: &Change) -> Result<String, TomlError> {
     let mut document: DocumentMut = text.parse()?;
     let before = document.to_string();
+
     // toml_edit writes the comments of a file without keys after a new key.
     let header = if document.is_empty() { raw(Some(document.trailing())).to_owned() } else { String::new() };
+
     let orphans = match change.action() {
         Action::Set(value) => {
             set(document.as_table_mut(), change.name(), value.clone());
@@ -31,9 +33,11 @@ pub(super) fn apply(text: &str, change: &Change) -> Result<String, TomlError> {
             removed.map(|name| remove_tag(&mut document, name)).collect()
         }
     };
+
     if document.to_string() == before {
         return Ok(text.to_owned());
     }
+
     let trailing = if header.is_empty() { orphans + raw(Some(document.trailing())) } else { String::new() };
     document.set_trailing(trailing);
     let separator = if header.is_empty() || header.ends_with('\n') { "" } else { "\n" };

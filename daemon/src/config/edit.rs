@@ -27,6 +27,7 @@ pub struct Edit {
 pub fn edit(path: &Path, changes: &[Change]) -> Result<Edit, Failure> {
     let _lock = lock_dir_of(path)?;
     let before = file::read(path)?;
+
     let mut text = before.clone().unwrap_or_default();
     for change in changes {
         let changed = document::apply(&text, change).map_err(|error| {
@@ -41,6 +42,7 @@ pub fn edit(path: &Path, changes: &[Change]) -> Result<Edit, Failure> {
         }
         text = changed;
     }
+
     if !changes.iter().all(|change| matches!(change.action(), Action::Unset | Action::UnsetTag(_))) {
         file::check(&text).map_err(|failure| {
             let earlier = file::parse(before.as_deref().unwrap_or_default(), path).err();
@@ -48,6 +50,7 @@ pub fn edit(path: &Path, changes: &[Change]) -> Result<Edit, Failure> {
             same.unwrap_or(failure).because("the file was not changed")
         })?;
     }
+
     let edit = Edit { path: path.to_owned(), before, after: text };
     if edit.has_changed() {
         replace_keeping_access(path, edit.after.as_bytes()).map_err(|e| write_failure(path, &e))?;

@@ -134,6 +134,7 @@ mod tests {
             .init_overlay(&"ada".parse().unwrap(), "home".parse().unwrap(), true, clock::entropy)
             .unwrap();
         data_dir.keypair(DataFile::GatewayKey, clock::entropy).unwrap();
+
         let check = |file: &str, step: &str, read: &dyn Fn() -> Option<StoreError>| {
             let intact = std::fs::read(dir.path().join(file)).unwrap();
             for at in 0..intact.len() {
@@ -148,6 +149,7 @@ mod tests {
                 );
             }
         };
+
         check("overlay.toml", "remove it and join", &|| data_dir.credentials().err());
         check("identity.key", "remove it and overlay.toml", &|| {
             data_dir.read_key(DataFile::IdentityKey).err()

@@ -114,6 +114,7 @@ impl Query {
         });
         let mut packet =
             self.reply_packet(if self.edns_version > 0 { RCODE::BADVERS.into() } else { answer });
+
         // Records that can't fit aren't encoded, so that a large catalog doesn't make a datagram expensive.
         let mut count_max = bytes_max / RECORD_BYTES_MIN;
         loop {
@@ -122,12 +123,14 @@ impl Query {
                 packet.additional_records.clear();
                 packet.set_flags(PacketFlag::TRUNCATION);
             }
+
             let mut bytes = packet.build_bytes_vec_compressed().expect("bytes, because a vector takes all");
             // A reply without records fits, because a name has at most 255 bytes.
             if bytes.len() <= bytes_max || packet.answers.is_empty() {
                 bytes[self.name_end..self.name_end + 4].copy_from_slice(&self.type_and_class);
                 return bytes;
             }
+
             if packet.additional_records.is_empty() {
                 count_max = packet.answers.len() * bytes_max / bytes.len();
             }

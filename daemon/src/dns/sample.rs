@@ -12,6 +12,7 @@ pub fn catalog() -> Catalog {
     let name = "ada.lan~7f3a";
     let id = Keypair::from_secret([1; 32]).id();
     let lan = |host| IpAddr::from([192, 168, 1, host]);
+
     let instance = |service: &str, address, port, status, tags: &[&str]| Instance {
         member: name.into(),
         member_id: id,
@@ -28,6 +29,7 @@ pub fn catalog() -> Catalog {
             checks: Vec::new(),
         },
     };
+
     let health = HealthCheck {
         id: "serfHealth".into(),
         name: String::new(),
@@ -47,6 +49,7 @@ pub fn catalog() -> Catalog {
         tags: Default::default(),
         health,
     };
+
     let instances = vec![
         instance("down", lan(10), 80, HealthStatus::Critical, &[]),
         instance("web", lan(10), 8080, HealthStatus::Passing, &[]),

@@ -63,6 +63,7 @@ fn find<'a>(labels: &[&str], catalog: &'a Catalog) -> Option<Owner<'a>> {
         [rest @ .., last] if is_overlay(last) => rest,
         _ => labels,
     };
+
     match labels {
         [] => Some(Owner::Branch),
         [kind] if KINDS.contains(kind) => Some(Owner::Branch),

@@ -27,11 +27,13 @@ pub fn check_data_dir(dir: &Path, blobs: bool) -> Result<Check, Failure> {
         return Err(Failure::new(Kind::BadRequest, format!("there is no data directory {}", dir.display()))
             .hint("use another one: --data DIR"));
     }
+
     let data_dir = DataDir::unlocked(dir);
     let (store, dht) = data_dir.examine(blobs).map_err(store_failure)?;
     let as_disk_error =
         |damage: StoreError| DiskError::new(DiskErrorKind::Damaged, damage.because.join("; "));
     let dht = dht.map(|examined| examined.map_err(as_disk_error));
+
     let live =
         Finding::unknown("live", "no daemon is running on it, so it was not compared with a daemon's memory");
     let path = data_dir.file(DataFile::Store);
@@ -73,6 +75,7 @@ async fn check_and_repair(state: &Arc<State>, query: CheckQuery) -> Result<Check
         }
         result => result?,
     };
+
     if let Ok(records) = &mut dht {
         let repaired = ops::files::repair_blobs(&*state.engine().await?, &records.bad_blobs).await?;
         // The messages of damaged blobs contain their hashes.
@@ -86,6 +89,7 @@ async fn check_and_repair(state: &Arc<State>, query: CheckQuery) -> Result<Check
             ));
         }
     }
+
     let mut findings = vec![compare_with_replica(&examined, live)];
     let hint = "nothing is lost, but check the disk: it has lost or changed bytes";
     findings.extend(repairs.into_iter().map(|repair| Finding::warning("repair", repair, hint)));
@@ -320,6 +324,7 @@ mod tests {
             let (healthy, findings) = check(examined, live);
             assert!(!healthy && findings.contains(&finding), "{findings:?}");
         };
+
         bad(
             ExaminedStore { bad: vec!["k: wrong".into()], ..healthy_store() },
             live_summary(),

@@ -72,12 +72,14 @@ fn compare(mut readings: Vec<(String, ClockOffset)>) -> Finding {
     if readings.is_empty() {
         return Finding::unknown("clock", "not compared: the clock of no connected member has been measured");
     }
+
     let mut off: Vec<&(String, ClockOffset)> = readings.iter().filter(|(_, d)| is_clock_off(d)).collect();
     off.sort_by_key(|(_, d)| std::cmp::Reverse(min_offset_ms(d)));
     let agreeing = readings.len() - off.len();
     let Some((first, worst)) = off.first() else {
         return agreement_finding(&readings);
     };
+
     let offsets: Vec<ClockOffset> = readings.iter().map(|(_, offset)| *offset).collect();
     let (message, machine) = if do_all_differ_alike(&offsets) {
         // If all other clocks differ in the same way, this machine's is probably the wrong one.
@@ -102,6 +104,7 @@ fn compare(mut readings: Vec<(String, ClockOffset)>) -> Finding {
             n => (format!("{clocks}; {n} other members agree with it"), first.as_str()),
         }
     };
+
     let status =
         if min_offset_ms(worst) > SEVERE_OFFSET_MS { CheckStatus::Bad } else { CheckStatus::Warning };
     Finding::new("clock", status, message).hint(format!("{SYNC_CLOCK}, on {machine}"))
@@ -224,6 +227,7 @@ mod tests {
         ] {
             assert_eq!(status_and_message(readings), (status, expected));
         }
+
         assert_eq!(
             status_and_message(&[("beta", i64::MIN, Some(0)), ("gamma", i64::MAX, Some(0))]).0,
             CheckStatus::Bad

@@ -65,6 +65,7 @@ pub fn examine_data_dir(dir: &Path) -> Vec<Finding> {
             return vec![Finding::bad("data", message, "run chinwag doctor as the user of the daemon")];
         }
     };
+
     // A running daemon has the lock of the directory, so the checks must work without it.
     let data_dir = DataDir::unlocked(dir);
     let is_refused = refusal.is_some();
@@ -107,6 +108,7 @@ pub fn examine_data_dir(dir: &Path) -> Vec<Finding> {
     if let Err(failure) = Services::open(dir) {
         findings.push(failure_finding("services", &failure));
     }
+
     findings.extend(overlay_findings(&data_dir, id));
     findings.extend(unsent::list(dir).iter().map(unsent_finding));
     findings.extend(data_dir.list(FileGroup::Damaged).iter().map(|path| damaged_file_finding(path)));

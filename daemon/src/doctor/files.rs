@@ -45,12 +45,14 @@ async fn examine_copies(state: &State, engine: &Engine) -> Vec<Finding> {
     };
     let Ok(NodeStats { members, in_sync, .. }) = NodeStats::query(engine).await else { return Vec::new() };
     let is_alone = members.online() == 1 && in_sync.of > 1;
+
     let reasons = engine.query(no_room).await.unwrap_or_default().explain(state.name().as_str());
     let findings = findings(&listed, &reasons, in_sync.of == 1).into_iter();
     let mut findings: Vec<Finding> = findings.map(|finding| super::as_info_if(is_alone, finding)).collect();
     if state.config().storage_max != Some(0) && !listed.files.is_empty() {
         findings.extend(full_finding(engine).await);
     }
+
     if let Ok(Some((bytes, names))) = files::delayed_collection(engine).await {
         let message = format!(
             "{} of released chunks are kept, because an unreachable file may have them: {}",
@@ -60,6 +62,7 @@ async fn examine_copies(state: &State, engine: &Engine) -> Vec<Finding> {
         let hint = "start a member that has the file; until then they are deleted only for room, or by `data compact --chunks`";
         findings.push(Finding::info("chunks", message, hint));
     }
+
     if let Ok(bytes @ 1..) = engine.query(|node, _, _| files::unnamed_bytes(node)).await {
         let message = format!(
             "{} of chunks belong to no known file, and count towards storage_max",
@@ -104,6 +107,7 @@ fn findings(
     if let Some(names) = names(files, Some(0)) {
         findings.push(Finding::bad(CHECK, format!("no complete copy online: {names}"), missing_hint));
     }
+
     if let Some(names) = names(files, Some(1)).filter(|_| !is_only_member) {
         let mut finding = Finding::warning(CHECK, format!("a single copy online: {names}"), single_hint);
         for (reason, hint) in no_room {
@@ -112,9 +116,11 @@ fn findings(
         }
         findings.push(finding);
     }
+
     if let Some(names) = names(files, None) {
         findings.push(Finding::unknown(CHECK, format!("the copies could not be counted: {names}")));
     }
+
     if findings.is_empty() && !files.is_empty() {
         let message = if is_only_member {
             "each file has one copy, on the only member"

@@ -38,11 +38,13 @@ async fn probe_with_size(bytes: usize, to: SocketAddr, rtt: Duration) -> io::Res
     let any: IpAddr = if to.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
     let socket = UdpSocket::bind((any, 0)).await?;
     socket.connect(to).await?;
+
     // Each attempt has an id of its own, so that a late reply is timed correctly.
     let mut sent = Vec::new();
     for attempt in 1..=PROBE_ATTEMPTS {
         let source_id: [u8; CONNECTION_ID_BYTES] = rand::random();
         sent.push((source_id, Instant::now()));
+
         // A closed port makes either `send` or `recv` fail.
         let answered = async {
             socket.send(&probe_datagram(&source_id, &rand::random(), bytes)).await?;
@@ -55,6 +57,7 @@ async fn probe_with_size(bytes: usize, to: SocketAddr, rtt: Duration) -> io::Res
                 }
             }
         };
+
         let wait = if attempt < PROBE_ATTEMPTS { PROBE_INTERVAL } else { PROBE_INTERVAL + rtt * 2 };
         match timeout(wait, answered).await {
             Ok(Ok(rtt)) => return Ok(Some(rtt)),

@@ -156,12 +156,14 @@ impl Admission for Authorizer {
             }
             AdmissionProof::Invite(proof) => proof,
         };
+
         let authorizer = self.clone();
         let evictions = self.evictions();
         async move {
             if lock(&authorizer.access_list).eviction(&peer).is_some() {
                 return Err(RefusalReason::Revoked);
             }
+
             // The invite is durably bound to the joiner's key before the grant is sent, so a crash in between
             // doesn't let a second key use it.
             let redeemed =
@@ -169,6 +171,7 @@ impl Admission for Authorizer {
                     authorizer.events.emit(LogEvent::StorageFailed { entries: None, why: why.to_string() });
                     RefusalReason::Busy
                 })?;
+
             match redeemed {
                 RedeemOutcome::Admitted(role, proof) => {
                     let grant = authorizer.issue(peer, role).map_err(|_| RefusalReason::NotGranted)?;

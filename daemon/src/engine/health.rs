@@ -48,6 +48,7 @@ pub(super) fn fault_problems(gauges: &Gauges, now: Moment) -> Vec<Problem> {
     let refused = |kind, subject: &str, why: &DiskError| {
         Problem::new(kind, format!("{subject} are refused: {why}"), disk::hint(why.kind()))
     };
+
     let mut problems = Vec::new();
     problems.extend(gauges.loss.clone());
     if let Some(why) = &gauges.blobs_fault {
@@ -59,6 +60,7 @@ pub(super) fn fault_problems(gauges: &Gauges, now: Moment) -> Vec<Problem> {
             problems.push(refused(ProblemKind::Records, "chunks", why));
         }
     }
+
     if let Some(why) = &gauges.storage_fault {
         problems.push(refused(ProblemKind::Storage, "writes", why));
     }
@@ -82,6 +84,7 @@ pub(super) fn fault_problems(gauges: &Gauges, now: Moment) -> Vec<Problem> {
             problems.push(refused(ProblemKind::Records, "DHT records", why));
         }
     }
+
     if let Some(since) = gauges.members_partial_since
         && now.since(since) >= MEMBER_LIST_TIMEOUT
     {

@@ -98,6 +98,7 @@ pub(super) fn build_node(
         ProfileName::Lan => chinwag_membership::Profile::Lan,
         ProfileName::Wan => chinwag_membership::Profile::Wan,
     };
+
     let mut dht = chinwag_dht::Config::default();
     dht.limits.blob_bytes_max = config.storage_max.unwrap_or(blob_bytes_default);
     if let Some(rings) = config.sparse_rings {
@@ -105,6 +106,7 @@ pub(super) fn build_node(
         membership.rings = rings.get();
     }
     membership.ignores_unknown_members = config.ignore_unknown_members;
+
     Node::without_state(
         chinwag_node::Config {
             membership,

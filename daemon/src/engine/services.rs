@@ -52,6 +52,7 @@ impl Services {
     pub(crate) fn open(dir: &Path) -> Result<Self, Failure> {
         let data_dir = DataDir::unlocked(dir);
         let path = data_dir.file(DataFile::Services);
+
         let registry = match std::fs::read(&path) {
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(Registry::default()),
             Err(error) => Err(error.to_string()),
@@ -67,6 +68,7 @@ impl Services {
                 quote(&path)
             ))
         })?;
+
         Ok(Services {
             data_dir,
             registry: Arc::new(Mutex::new(registry)),

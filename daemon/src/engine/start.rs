@@ -45,6 +45,7 @@ impl Engine {
         let (commands, queue) = mpsc::channel(API_QUEUE_MAX);
         let startup = Startup::read_identity(state, config, commands, seed.is_some())?;
         let (stores, loader, recovered) = startup.open_storage(damage).await?;
+
         let sockets = match startup.bind_sockets(&stores.storage, &recovered.members).await {
             Ok(sockets) => sockets,
             Err(failure) => {
@@ -54,6 +55,7 @@ impl Engine {
                 return Err(failure);
             }
         };
+
         let (node, build) = recovery::build_node(
             config,
             startup.identity(stores.generation),
@@ -63,6 +65,7 @@ impl Engine {
             startup.verifier.clone(),
         );
         let engine = startup.start_driver(node, stores, sockets, queue, addresses);
+
         // The seed is dialled before the load, so that both proceed at the same time.
         if let Some((peer, addresses)) = seed {
             engine.seed(peer, addresses);
@@ -89,14 +92,17 @@ impl Engine {
         let panicked = |error: tokio::task::JoinError| {
             Failure::new(Kind::Internal, "the recovery of the state panicked").because(error.to_string())
         };
+
         let loaded = spawn_blocking(load).await.map_err(panicked)?;
         let (state, writer, damage) = loaded.map_err(store_failure)?;
         // The writer has the store open, so a stop must wait for it even if the next step panics.
         lock(&self.threads).push(writer);
+
         let gossip = spawn_blocking(move || Box::new(build(state))).await.map_err(panicked)?;
         lock(&self.gauges).loss =
             health::loss_problem(gossip.replica().loss(), || ACCEPT_LOSS_HINT.to_owned());
         lock(&self.gauges).joining = gossip.replica().loss().is_newcomer().then(inviter_problem);
+
         // If the driver has stopped meanwhile, `stopped` reports the reason, so the send error is ignored.
         let _ = self.commands.send(Command::Recover(gossip, damage)).await;
         Ok(())
@@ -152,11 +158,13 @@ impl<'a> Startup<'a> {
         let keypair = data_dir.keypair(DataFile::IdentityKey, clock::entropy).map_err(store_failure)?;
         let credentials = data_dir.credentials().map_err(store_failure)?;
         let grant = recovery::own_grant(credentials.as_ref(), &keypair)?;
+
         events.set_membership(credentials.as_ref().map(|credentials| (credentials.overlay(), keypair.id())));
         let mut reporter =
             Reporter::new(keypair.id(), state.name().clone(), events.clone(), config.log_private);
         *reporter.last_seen_mut() = LastSeen::open(data_dir.file(DataFile::LastSeen));
         reporter.set_join_time(JoinTime::new(data_dir.joined_at(), is_joining));
+
         Ok(Startup {
             state,
             config,
@@ -179,10 +187,12 @@ impl<'a> Startup<'a> {
         let opened = Storage::open(data_dir, self.keypair.id(), overlay, self.config.past, damage, report)
             .await
             .map_err(store_failure)?;
+
         for input in opened.dht_inputs {
             // The queue is new, so this can't fail, and precedes any client's request.
             let _ = self.commands.try_send(Command::Input(input.into()));
         }
+
         let disks = Disks::new(
             opened.storage.clone(),
             opened.saver,
@@ -251,13 +261,16 @@ impl<'a> Startup<'a> {
         let Startup { state, config, credentials, mut reporter, gauges, tasks, .. } = self;
         let data_dir = state.data_dir();
         reporter.start(node.membership());
+
         let external = Arc::new(Mutex::new(listen::announced_addresses(config)));
         let network = sockets.transport.as_ref().map(|(network, _)| network.clone());
         let mapper = network
             .as_ref()
             .and_then(|_| listen::start_address_tasks(config, &external, state.events(), &tasks));
+
         let past = stores.past;
         tasks.spawn("past", past.clone().persist());
+
         let driver_progress = Progress::default();
         let resources = DriverResources {
             node,
@@ -282,6 +295,7 @@ impl<'a> Startup<'a> {
             progress: driver_progress.clone(),
         };
         let (stopped, shutdown) = spawn_driver(state, &tasks, resources);
+
         Engine {
             keypair: self.keypair,
             // Only a member has the members file.

@@ -126,6 +126,7 @@ impl State {
             lan: Mutex::default(),
             reported: Arc::default(),
         };
+
         state.engine = RwLock::new(Some(state.start_engine(seed).await?));
         state.started = clock::now();
         Ok(Arc::new(state))
@@ -328,6 +329,7 @@ impl State {
         let listened = self.addresses.send_replace(Vec::new());
         // Otherwise the new engine would find its port taken, and move to another one.
         chinwag_net::transport::wait_until_released(&listened).await;
+
         let changed = self.with_data_dir(change).await;
         let failure = match self.start_engine(seed.filter(|_| changed.is_ok())).await {
             Ok(engine) => {
@@ -336,6 +338,7 @@ impl State {
             }
             Err(failure) => failure,
         };
+
         drop(slot);
         let reason = StopReason::Failed(failure.to_string());
         tokio::spawn(async move {
@@ -372,6 +375,7 @@ impl State {
         if credentials.is_some() && port.is_none() && !is_deferred {
             return;
         }
+
         let published = self.registration.publish(|socket| Entry {
             name: self.name.clone(),
             pid: std::process::id(),
@@ -382,6 +386,7 @@ impl State {
             id: engine.id(),
             addresses,
         });
+
         match (published, port) {
             // A daemon without a runtime directory writes no entry, but needs its port at the next start too.
             (Ok(is_written), Some(port)) if is_written || self.config.runtime_dir.is_none() => {

@@ -111,6 +111,7 @@ pub(super) async fn receive(body: axum::body::Body, budget: &ByteBudget) -> Resu
                 return Err(Failure::new(Kind::BadRequest, message));
             }
         };
+
         if received.bytes.len() + chunk.len() > API_BODY_BYTES_MAX {
             let message =
                 format!("a request's body has at most {API_BODY_BYTES_MAX} bytes, this one has more");
@@ -120,6 +121,7 @@ pub(super) async fn receive(body: axum::body::Body, budget: &ByteBudget) -> Resu
             let message = format!("{API_REQUESTS_BYTES_MAX} bytes of requests are already in progress");
             return Err(Failure::new(Kind::Busy, message).hint("try again in a moment"));
         };
+
         match &mut received._permit {
             Some(reserved) => reserved.merge(permit),
             none => *none = Some(permit),

@@ -49,17 +49,20 @@ async fn execute(api: &Api, request: Request) -> Result<Response, ConsulError> {
         Method::GET | Method::HEAD => budget::Body::default(),
         _ => budget::receive(body, &api.requests).await?,
     };
+
     let ConsulRequest { call, datacenter, block } = ConsulRequest::parse(&head.method, &head.uri, &body)?;
     if let Some(header) =
         precondition::refused_header(head.method.as_str(), |name| head.headers.contains_key(name))
     {
         return Err(ConsulError::refused(error::NO_TRANSACTIONS, header));
     }
+
     let current = current_catalog(state).await?;
     if let Some(other) = datacenter.filter(|name| !name.eq_ignore_ascii_case(&current.overlay_name)) {
         return Err(ConsulError::refused(error::ONE_DATACENTER, &format!("dc={other}")));
     }
     drop(current);
+
     let is_kv_or_read =
         matches!(call, Call::Read(_) | Call::PutKey(_) | Call::DeleteKey(_) | Call::DeletePrefix(_));
     let _turn = if is_kv_or_read { None } else { Some(api.registering.take().await) };

@@ -96,11 +96,13 @@ fn register_members(registry: &mut Registry, node: &Node, reporter: &Reporter, n
     let rto = GaugeFamily::default();
     let stall = GaugeFamily::default();
     let behind = GaugeFamily::default();
+
     // A state without members is reported as 0. Otherwise its series would be missing, and an alert could not
     // compare it.
     for state in ["alive", "suspect", "down", "stopped"] {
         drop(states.get_or_create(&[("state", state.to_owned())]));
     }
+
     let peers = peer_views(node);
     for member in membership.members(now) {
         states.get_or_create(&[("state", member.state.to_string())]).inc();
@@ -110,6 +112,7 @@ fn register_members(registry: &mut Registry, node: &Node, reporter: &Reporter, n
         if let Some(operations) = peers.get(&member.id).and_then(|peer| peer.behind) {
             behind.get_or_create(&label).set(operations as f64);
         }
+
         // The remaining metrics are the failure detector's view of other members.
         if member.id == membership.me() {
             continue;
@@ -119,6 +122,7 @@ fn register_members(registry: &mut Registry, node: &Node, reporter: &Reporter, n
         if let Some(heard) = member.heard {
             silence.get_or_create(&label).set(heard.as_secs_f64());
         }
+
         // In a large overlay, each node monitors only some members.
         if !member.observed || !member.state.is_online() {
             continue;
@@ -130,6 +134,7 @@ fn register_members(registry: &mut Registry, node: &Node, reporter: &Reporter, n
             rtt.get_or_create(&label).set(round_trip.as_secs_f64());
         }
     }
+
     registry.register("members", "Members by state", states);
     let help = "1 for each other member that is alive or suspect, 0 if it is down or stopped";
     registry.register("member_up", help, up);
@@ -145,6 +150,7 @@ fn register_members(registry: &mut Registry, node: &Node, reporter: &Reporter, n
     let help = "Mean stall that each monitored member reports";
     registry.register_with_unit("member_stall", help, seconds.clone(), stall);
     registry.register("member_behind_entries", "Entries that each connected member is missing", behind);
+
     let loss = ConstGauge::new(membership.loss());
     registry.register_with_unit(
         "probe_loss",
@@ -160,6 +166,7 @@ fn register_members(registry: &mut Registry, node: &Node, reporter: &Reporter, n
 
 fn register_state(registry: &mut Registry, node: &Node, reporter: &Reporter, now: Moment, gauges: &Gauges) {
     let stats = NodeStats::of(node, reporter, now);
+
     let mut gauge = |name: &str, help: &str, value: u64| {
         registry.register(name, help, ConstGauge::new(i64::try_from(value).unwrap_or(i64::MAX)));
     };
@@ -188,6 +195,7 @@ fn register_state(registry: &mut Registry, node: &Node, reporter: &Reporter, now
         "Durable writes that wait for acknowledgements from other members",
         gossip.open_waits() as u64,
     );
+
     let mut gauge_bytes = |name: &str, help: &str, bytes: usize| {
         let value = ConstGauge::new(i64::try_from(bytes).unwrap_or(i64::MAX));
         registry.register_with_unit(name, help, Unit::Bytes, value);
@@ -201,6 +209,7 @@ fn register_state(registry: &mut Registry, node: &Node, reporter: &Reporter, now
         "Size of the DHT records stored on this node",
         usize::try_from(stats.dht.bytes).unwrap_or(usize::MAX),
     );
+
     registry.register(
         "gossip_rounds",
         "Anti-entropy exchanges that have ended",

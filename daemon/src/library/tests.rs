@@ -302,6 +302,7 @@ async fn the_library_and_http_share_files_of_any_length() {
     let dir = tempfile::tempdir().unwrap();
     let ada = start(&dir, "ada", None).await;
     let files = ada.files();
+
     // Equal chunks, too.
     for len in [0, 1, CHUNK_BYTES, 3 * CHUNK_BYTES + 1] {
         let bytes = vec![b'x'; len];
@@ -317,6 +318,7 @@ async fn the_library_and_http_share_files_of_any_length() {
         );
         assert_eq!(http(&ada, "GET", &format!("/v1/files/f?offset={}", len + 1), "").await.0, 400);
     }
+
     let before = files.list("*").await.unwrap();
     files.remove("f").await.unwrap();
     assert_eq!(files.list("*").await, Ok(Vec::new()));
@@ -412,6 +414,7 @@ async fn the_library_and_http_refuse_an_evicted_node() {
         let error = http_error(&bob, method, &path.replace("HASH", &hash.to_string()), body).await;
         assert_eq!(error.map(|failure| failure.kind), Some(ErrorKind::NotMember), "{method} {path}");
     }
+
     // A former member can still export its keys.
     let export = "/v1/keys?values";
     for path in [paths::STATUS, export, paths::GRANTS, paths::LEAVE, paths::CHECK, paths::METRICS] {

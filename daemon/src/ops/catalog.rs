@@ -133,6 +133,7 @@ fn publishers(node: &Node, reporter: &Reporter, now: Moment, gauges: &Gauges) ->
         } else {
             MemberAddress::of_peer(&member.addresses, own, gauges.connections.get(&id))
         };
+
         member.tags.remove(tag::HEALTH);
         let values = keys::published_by(reader::unchecked(node), id);
         let health = member_check(&name, state, member.offline_for.is_none());

@@ -26,6 +26,7 @@ pub(crate) async fn reload(state: &State) -> Result<Settings, Failure> {
     let mut active = state.active_config().lock().await;
     let events = state.events();
     let problems = state.reported_problems();
+
     let next = match read_again(&active).await {
         Ok(next) => next,
         Err(failure) if active.origin.is_none() => return Err(failure),
@@ -44,6 +45,7 @@ pub(crate) async fn reload(state: &State) -> Result<Settings, Failure> {
         }
     };
     problems.clear(ProblemKind::Config);
+
     // An equal setting may have another source now, which decides whether `RUST_LOG` applies.
     log::set_filter(&next)?;
     active.log.clone_from(&next.log);
@@ -55,6 +57,7 @@ pub(crate) async fn reload(state: &State) -> Result<Settings, Failure> {
         state.set_metered(next.metered).await?;
         active.metered = next.metered;
     }
+
     events.emit(LogEvent::ConfigReloaded { log: active.log.to_string() });
     let settings = compare(state, &active, &next);
     let pending = settings.settings.iter().filter(|setting| setting.after_restart.is_some());

@@ -25,6 +25,7 @@ pub(crate) async fn wait(state: &State, query: ConvergenceQuery) -> Result<Conve
     // Whole microseconds, which a client can pass back without loss.
     let began = query.began.unwrap_or(u64::MAX).min(clock::now().as_nanos() / 1_000);
     let since = Moment::from_nanos(began * 1_000);
+
     let mut reply = loop {
         let engine = state.overlay_engine().await?;
         engine.send(Command::Input(gossip::Input::CompareAll { since }.into()))?;
@@ -32,12 +33,14 @@ pub(crate) async fn wait(state: &State, query: ConvergenceQuery) -> Result<Conve
         if !query.keys && engine.query(move |node, _, _| !do_keys_differ(node, since)).await? {
             engine.send(Command::Input(chinwag_dht::Input::CheckHandoffs { since }.into()))?;
         }
+
         let reply =
             engine.query(move |node, reporter, now| progress(node, reporter, query, since, now)).await?;
         if !query.online && !reply.missing.is_empty() {
             let offline = engine.query(|node, _, now| offline_members(node, now)).await?;
             engine.send(Command::Input(chinwag_membership::Input::Wanted(offline).into()))?;
         }
+
         // A damaged member is complete a moment after it agrees with a peer, unless that one is damaged too.
         let is_completing = engine.is_incomplete() && reply.members > 1;
         if reply.met && !is_completing || reply.after_ms >= query.timeout_ms.unwrap_or(CONVERGENCE_WAIT_MS) {
@@ -46,10 +49,12 @@ pub(crate) async fn wait(state: &State, query: ConvergenceQuery) -> Result<Conve
             }
             break reply;
         }
+
         drop(engine);
         let interval_ms = (reply.after_ms / 4).clamp(POLL_INTERVAL_MIN_MS, POLL_INTERVAL_MAX_MS);
         sleep(Duration::from_millis(interval_ms)).await;
     };
+
     if reply.met && !query.keys {
         for file in files::list(state, FilesQuery { copies: true, ..FilesQuery::default() }).await?.files {
             reply.unchecked += u64::from(file.copies.is_none());
@@ -84,11 +89,13 @@ fn progress(
         gossip::Convergence::Online { missing } => (query.online, Vec::new(), missing),
         gossip::Convergence::Differing { differing, missing } => (false, differing, missing),
     };
+
     let handoffs = if query.keys || !differing.is_empty() {
         Default::default()
     } else {
         node.dht().handoffs_since(since)
     };
+
     let names = |ids: &[NodeId]| {
         let mut names: Vec<String> = ids.iter().map(|id| reporter.name(id)).collect();
         names.sort();

@@ -46,11 +46,13 @@ pub(crate) async fn write(state: &State, request: DhtWrite) -> Result<DhtWritten
         DhtOp::Del {} => Edit::Delete,
     };
     let expires = expiry_after(request.ttl_ms)?;
+
     let routing =
         Routing::start(&engine, RecordKey::Cell(key.clone()), request.lookup, request.timeout_ms).await?;
     let owners = Owners::for_write(&engine, RecordKey::Cell(key.clone()), request.wait).await?;
     let ask = RecordOp::Put { key, edit, expires, quorum: owners.quorum(request.wait, request.timeout_ms)? };
     let replies = ask_routed(&engine, ask, routing).await?;
+
     // Members may have returned, or gone offline, during the wait.
     let owners = Owners::of(&engine, replies.key.clone()).await.map_err(Failure::after_write)?;
     let (changed, holders, met) = match replies.written() {
@@ -59,6 +61,7 @@ pub(crate) async fn write(state: &State, request: DhtWrite) -> Result<DhtWritten
         Err(failure) if failure.kind == Kind::NoSuchKey => (false, 0, true),
         Err(failure) => return Err(failure),
     };
+
     Ok(DhtWritten {
         key: request.key,
         changed,
@@ -79,10 +82,12 @@ pub(crate) async fn cell(state: &State, key: &str, query: DhtCellQuery) -> Resul
     let engine = state.member_engine().await?;
     let key = parse_key(key)?;
     let record_key = RecordKey::Cell(key.clone());
+
     let quorum = query.quorum.map(|n| Quorum::of(n as usize).awaiting_offline(query.timeout_ms.is_some()));
     let ask = RecordOp::Get { key: record_key.clone(), quorum };
     let routing = Routing::start(&engine, record_key, query.lookup, query.timeout_ms).await?;
     let replies = ask_routed(&engine, ask, routing).await?;
+
     let found = match replies.outcome()? {
         Outcome::Found(Some(Record { content: Content::Cell(cell), expires, .. })) => {
             cell.read_at(clock::wall()).map(|read| (read, expires))
@@ -93,6 +98,7 @@ pub(crate) async fn cell(state: &State, key: &str, query: DhtCellQuery) -> Resul
         replies.check_conclusive()?;
         return Err(no_such_cell(&engine, &key).await?);
     };
+
     let content = engine
         .query(move |_, reporter, _| {
             let author = |dot: &Dot| reporter.name(&dot.replica.node);
@@ -180,6 +186,7 @@ pub(crate) async fn put_blob(state: &State, bytes: &[u8], query: DhtBlobQuery) -
             .hint("chinwag file put PATH    splits a large file into blobs"));
     }
     super::secrets::check_values(state, &[bytes]).await?;
+
     let expires = expiry_after(query.ttl_ms)?;
     let blob = chinwag_dht::Blob::from(bytes);
     let hash = blob.hash();
@@ -188,6 +195,7 @@ pub(crate) async fn put_blob(state: &State, bytes: &[u8], query: DhtBlobQuery) -
     let quorum = owners.quorum_for_blob(query.wait, query.timeout_ms)?;
     let ask = RecordOp::PutBlob { bytes: blob, expires, quorum };
     let replies = ask_routed(&engine, ask, routing).await?;
+
     let (holders, has_quorum) = replies.written()?;
     if !has_quorum {
         let holders = owners.stored_count(holders);
@@ -196,6 +204,7 @@ pub(crate) async fn put_blob(state: &State, bytes: &[u8], query: DhtBlobQuery) -
             Failure::new(Kind::WaitNotMet, message).because("it keeps replicating, so don't repeat the put")
         );
     }
+
     Ok(DhtBlob {
         hash,
         holders: owners.stored_count(holders),

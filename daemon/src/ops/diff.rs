@@ -19,6 +19,7 @@ pub(crate) async fn diff(state: &State, name: String) -> Result<Diff, Failure> {
             return Err(Failure::new(Kind::BadRequest, format!("{} is this daemon itself", member.name)));
         }
         let Some(diff) = node.gossip().diff(member.id) else { return Err(not_connected_failure(&member)) };
+
         let more_keys = diff.keys.len().saturating_sub(KEYS_MAX) as u64;
         let keys = diff.keys.iter().take(KEYS_MAX);
         let writers = diff.we_lack.iter().map(|(id, writes)| DiffWriter {

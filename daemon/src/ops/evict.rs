@@ -38,6 +38,7 @@ pub(crate) async fn evict(state: &State, request: EvictRequest) -> Result<Evicte
     if root.is_none() {
         engine.check_member()?;
     }
+
     let members = announced_grants(&engine).await?;
     let is_renewed = |id: &NodeId| renew.as_ref().is_none_or(|ids| ids.contains(id));
     let signed = sign_changes(&engine, overlay, &members, (id, &name), root.as_ref(), is_renewed, &readmit);
@@ -48,6 +49,7 @@ pub(crate) async fn evict(state: &State, request: EvictRequest) -> Result<Evicte
             return Err(with_admins(&engine, failure, AdminTask::Evict(id), command).await);
         }
     };
+
     let labels = engine.query(move |_, reporter, _| {
         let renewed =
             renewed.into_iter().map(|(id, evicted)| Renewed { name: reporter.name(&id), id, evicted });
@@ -56,6 +58,7 @@ pub(crate) async fn evict(state: &State, request: EvictRequest) -> Result<Evicte
     let (renewed, unknown) = labels.await?;
     let role = unevicted_grant(&engine.authorizer().access_list(), &members, id).map(Grant::role);
     let offline = if role == Some(Role::Admin) { offline_members(&engine, id).await? } else { Vec::new() };
+
     let started = Instant::now();
     if !dry_run {
         engine.send(Command::Input(Input::AccessChanges(changes).into()))?;
@@ -67,6 +70,7 @@ pub(crate) async fn evict(state: &State, request: EvictRequest) -> Result<Evicte
         engine.await_receipts(peers, ACK_TIMEOUT).await.map_err(|error| Failure::from(error).after_write())?
     };
     let after_ms = started.elapsed().as_millis() as u64;
+
     if !dry_run {
         engine
             .persist_access_change(&format!(
@@ -222,6 +226,7 @@ fn sign_eviction(
     let now = clock::wall();
     let me = engine.keypair();
     let own = engine.authorizer().grant();
+
     let known = members.iter().find(|(_, grant)| grant.node() == id);
     let label = known.map_or_else(
         || id.to_string().parse().expect("a name, because an id has 52 letters and digits"),
@@ -232,10 +237,12 @@ fn sign_eviction(
         None => Removal::by_admin(me, own.clone(), id, label, now)
             .map_err(|why| not_admin_failure(engine, overlay, why))?,
     };
+
     let eviction = Arc::new(AccessChange::Removal(eviction));
     access_list
         .merge(overlay.overlay(), [eviction.clone()])
         .map_err(|e| Failure::new(Kind::Internal, e.to_string()))?;
+
     if let Some(grant) = unevicted_grant(access_list, members, id) {
         let theirs = grant.admins().count();
         let ours = own.admins().count();

@@ -26,6 +26,7 @@ pub(crate) async fn explain(
     query: ExplainQuery,
 ) -> Result<Explanation, Failure> {
     let engine = state.member_engine().await?;
+
     if query.dial {
         let name = name.clone();
         // An unknown name gets its error below.
@@ -35,6 +36,7 @@ pub(crate) async fn explain(
             dial(&engine, member.id).await?;
         }
     }
+
     let gauges = engine.gauges();
     let history = state.history().clone();
     let explain = move |node: &Node, reporter: &Reporter, now: Moment| {
@@ -42,6 +44,7 @@ pub(crate) async fn explain(
             Ok(member) => member.id,
             Err(failure) => return Err(no_longer_a_member(node, reporter, &name).unwrap_or(failure)),
         };
+
         let member =
             node.membership().member(now, &id).expect("a member, because its id came from this view");
         let member = describe(node, reporter, &peer_views(node), &gauges, member);
@@ -87,14 +90,17 @@ fn with_evidence(
     let membership = node.membership();
     let evidence =
         membership.evidence(&member.id).map(|entry| describe_evidence(reporter, now, entry)).collect();
+
     // A member on this machine is reachable even if the machine is offline,
     // so isolation doesn't explain its state.
     let is_local = address::is_here(&member.addresses, &membership.record().statement().addresses);
     let problems = isolation_problem(node, reporter, now).filter(|_| !is_local).into_iter().collect();
+
     let silences = membership.silences(&member.id).map(describe_silences);
     let own_silences =
         membership.silences(&membership.me()).filter(|_| !member.is_self).map(describe_silences);
     let down_after_ms = Some(membership.down_after(&member.id).as_millis() as u64);
+
     let failed_dial = membership.last_failed_dial(&member.id).map(|(at, why)| FailedDial {
         age_ms: now.since(*at).as_millis() as u64,
         why: dial_failure_name(why).to_owned(),

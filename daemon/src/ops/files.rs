@@ -104,6 +104,7 @@ pub(crate) async fn remove(
     let plan = if query.purge { files::purge } else { files::remove };
     let mut has_removed = false;
     let mut lacking = Vec::new();
+
     loop {
         let wanted = name.clone();
         let planned = engine.query(move |node, reporter, _| {
@@ -116,6 +117,7 @@ pub(crate) async fn remove(
         });
         let failed = move |failure: Failure| if has_removed { failure.after_write() } else { failure };
         let (ops, mut offline) = planned.await.map_err(|error| failed(error.into()))??;
+
         if !ops.is_empty() {
             lacking = commit(state, ops, Wait::Online, Some(NAME_TIMEOUT)).await.map_err(failed)?.lacking;
             has_removed = true;
@@ -150,6 +152,7 @@ pub(crate) async fn restore(
     let engine = state.member_engine().await?;
     let hash: Option<BlobHash> = name_or_hash.parse().ok();
     let name: Option<FileName> = normalize_name(name_or_hash).parse().ok();
+
     let removed = engine.query(move |node, reporter, _| {
         let scope = name.as_ref().filter(|_| hash.is_none()).map_or(Scope::All, Scope::File);
         reader::read(node, reporter, scope).map(|replica| match hash {
@@ -157,6 +160,7 @@ pub(crate) async fn restore(
             None => files::last_removed(replica, &name?),
         })
     });
+
     let Some(file) = removed.await?? else {
         return Err(Failure::new(Kind::NoSuchKey, format!("no removed file to restore: {name_or_hash}"))
             .because(if is_hash_prefix(name_or_hash) {
@@ -166,6 +170,7 @@ pub(crate) async fn restore(
             })
             .hint("chinwag file ls --removed    lists them; give a name, or all 64 digits of a hash"));
     };
+
     put_again(state, &file, query).await.map_err(explain_reclaimed)?.finish().await
 }
 

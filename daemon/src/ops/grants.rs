@@ -73,6 +73,7 @@ pub(crate) async fn grant(state: &State, request: GrantRequest) -> Result<GrantR
     let overlay = engine.require_overlay()?;
     // The refusals below must not depend on a change that a crash would undo.
     engine.persist_members("this machine cannot store its list of members").await?;
+
     let NamedNode { name, id } = resolve_with_former(&engine, request.member).await?;
     let members = announced_grants(&engine).await?;
     let mut access_list = engine.authorizer().access_list();
@@ -83,12 +84,14 @@ pub(crate) async fn grant(state: &State, request: GrantRequest) -> Result<GrantR
         return Err(Failure::new(Kind::Refused, format!("{name} is evicted from {}", overlay.name))
             .hint("invite it again: chinwag invite"));
     };
+
     let change = match (request.role, request.pardon) {
         (Some(role), false) => sign_grant(&engine, overlay, (id, &name), role).await?,
         (None, true) if is_unsettled => sign_pardon(&engine, &access_list, (id, &name)).await?,
         (None, true) => return Err(Failure::new(Kind::Refused, format!("{name} needs no pardon"))),
         _ => return Err(Failure::new(Kind::BadRequest, "a grant needs either `role` or `pardon`")),
     };
+
     let access_changes = vec![Arc::new(change.clone())];
     access_list
         .merge(overlay.overlay(), access_changes.clone())
@@ -99,12 +102,14 @@ pub(crate) async fn grant(state: &State, request: GrantRequest) -> Result<GrantR
             .because("a grant never lowers a role")
             .hint(format!("chinwag evict {name}, and then chinwag invite")));
     }
+
     engine.send(Command::Input(Input::AccessChanges(access_changes).into()))?;
     // Without this dial, the member only learns of its grant later.
     let _full = engine.send(Command::Input(Input::Wanted(vec![id]).into()));
     engine
         .persist_access_change(&format!("the change for {name} applies, but this machine could not store it"))
         .await?;
+
     let signer = grant.signer();
     let by = engine
         .query(move |_, reporter, _| reporter.name(&signer))
@@ -148,6 +153,7 @@ pub(crate) fn eviction_problems(node: &Node, reporter: &Reporter, _: Moment) -> 
     if membership.role(membership.record().grant()) != Some(Role::Admin) {
         return problems;
     }
+
     let mut add =
         |message, hint| problems.push(Problem { kind: "eviction".into(), message, hint: Some(hint) });
     for record in membership.records().chain(membership.former_records()) {
@@ -161,6 +167,7 @@ pub(crate) fn eviction_problems(node: &Node, reporter: &Reporter, _: Moment) -> 
             format!("chinwag evict {name} --dry-run    or, to keep it: chinwag grant {name} --pardon"),
         );
     }
+
     if membership.access_list().is_full() {
         let message = "an admin's key has filled the access list, so evictions may have been dropped";
         add(message.into(), "chinwag members    lists the machines that have access".into());

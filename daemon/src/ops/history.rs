@@ -17,6 +17,7 @@ pub(crate) async fn history(state: &State, query: HistoryQuery) -> Result<Histor
     if let Some(delta) = delta {
         return Ok(History::Since(delta));
     }
+
     let (ids, mut full) = {
         let ring = state.history().ring();
         let full = WholeHistory {
@@ -29,6 +30,7 @@ pub(crate) async fn history(state: &State, query: HistoryQuery) -> Result<Histor
         };
         (ring.members().collect::<Vec<NodeId>>(), full)
     };
+
     let with_names = move |_: &Node, reporter: &Reporter, _: Moment| {
         ids.iter().map(|id| HistoryMember { name: reporter.name(id), id: *id }).collect()
     };

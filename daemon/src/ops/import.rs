@@ -49,6 +49,7 @@ pub(crate) async fn import(
 ) -> Result<Imported, Failure> {
     let started = clock::now();
     state.overlay_engine().await?;
+
     if !query.dry_run {
         // A wait for more members than there are is refused before the body is read.
         write_nothing(state, &query, Some(0)).await.map_err(|mut failure| {
@@ -59,11 +60,13 @@ pub(crate) async fn import(
             failure
         })?;
     }
+
     let Some(_slot) = state.locks().imports.try_take() else {
         return Err(Failure::new(Kind::Busy, format!("{IMPORTS_MAX} imports are already running")));
     };
     let patterns = query.pattern.as_deref().unwrap_or("*").split('\n').map(|text| parse_pattern(Some(text)));
     let patterns: Vec<Pattern> = patterns.collect::<Result<_, _>>()?;
+
     let dir = state.data_dir().path();
     let mut import = Import::new(state, &query);
     let file = match &query.snapshot {
@@ -78,10 +81,12 @@ pub(crate) async fn import(
         }
     };
     let file = Arc::new(file);
+
     if !query.dry_run && !query.force {
         check_not_awaited(state, query.snapshot.is_some(), file.clone()).await?;
     }
     import.run(file.clone(), patterns).await.map_err(|failure| import.with_progress(failure))?;
+
     let has_all = import.done.kept.count == 0 && !import.done.skipped.contains_key(&SkipReason::Changed);
     if has_all && !query.dry_run && query.pattern.is_none() {
         let dir = dir.to_owned();
@@ -206,6 +211,7 @@ impl<'a> Import<'a> {
             wanted.content.types().iter().any(|content| present.content.has_type(content.kind()))
         };
         let is_added = existing == Existing::AddType && !present.as_ref().is_some_and(has_type);
+
         // For `Fail`, the key is expected to be absent. The write's condition refuses the batch, and
         // describes the key.
         let expected = if existing == Existing::Fail { None } else { present.as_ref() };
@@ -213,6 +219,7 @@ impl<'a> Import<'a> {
         let compared = if is_added { None } else { expected };
         let mut plan = Plan::new(&wanted, compared, clock::wall().unix_ms());
         plan.omitted.skipped.extend(skipped);
+
         if plan.ops.is_empty() && plan.omitted == Omitted::default() {
             if present.is_some() {
                 self.done.unchanged += 1;
@@ -223,6 +230,7 @@ impl<'a> Import<'a> {
             self.done.kept.push(&name);
             return Ok(None);
         }
+
         if is_added {
             for op in &mut plan.ops {
                 op.concurrent = true;
@@ -232,15 +240,18 @@ impl<'a> Import<'a> {
             self.count_omitted(&name, plan.omitted);
             return Ok(None);
         }
+
         let guard = plan::guard(&wanted, expected);
         let write = KeyWrite { line, name, overwritten: compared.cloned(), guard, plan };
         if !self.query.dry_run {
             return Ok(Some(write));
         }
+
         // A dry run writes nothing, so it must predict the failure of the write's condition.
         if existing == Existing::Fail && present.is_some() {
             return Err(write.refusal(Failure::new(Kind::ConditionFailed, "")));
         }
+
         let key = write.name.clone();
         let present = present.map(|cell| cell.content);
         let change = PlannedChange { key, present, wanted: wanted.content };
@@ -265,6 +276,7 @@ impl<'a> Import<'a> {
             let file = undo::save(self.state.data_dir().path(), target, cells).await?;
             self.done.undo_file = Some(file.path().to_owned());
         }
+
         self.write_guarded(&mut batch).await?;
         for write in batch {
             // A large set or map needs more operations than one write can have.
@@ -292,6 +304,7 @@ impl<'a> Import<'a> {
                 ops.extend_from_slice(&write.plan.ops[..plan::batch_len(&write.plan.ops)]);
                 positions.resize(ops.len(), position);
             }
+
             let Err(failure) = self.write(ops).await else { break };
             let at = positions[failure.op.unwrap_or(0)];
             if failure.kind != Kind::ConditionFailed || self.query.existing == Existing::Fail {
@@ -301,6 +314,7 @@ impl<'a> Import<'a> {
                 }
                 return Err(failure);
             }
+
             let name = batch.remove(at).name;
             match self.query.existing {
                 Existing::Skip => self.done.kept.push(&name),

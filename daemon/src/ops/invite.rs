@@ -64,6 +64,7 @@ pub(crate) async fn create(state: &State, uses: u32, ttl: Duration, role: Role) 
         let command = if role == Role::Admin { "chinwag invite --role admin" } else { "chinwag invite" };
         return Err(with_admins(&engine, failure, AdminTask::Grant(role), command.to_owned()).await);
     }
+
     let mut addresses = state.wait_for_listen_addresses().await;
     if addresses.is_empty() {
         return Err(
@@ -71,6 +72,7 @@ pub(crate) async fn create(state: &State, uses: u32, ttl: Duration, role: Role) 
         );
     }
     addresses.extend(engine.external_addresses().invite_addresses());
+
     // The invite is valid only with the current evictions.
     engine.persist_members("this machine cannot store its list of members").await?;
     let secret = Secret::from_bytes(rand::random());
@@ -112,17 +114,20 @@ async fn check_may_invite(engine: &Engine, credentials: &Credentials) -> Result<
         )
         .because("only an admin can invite"));
     }
+
     // Without the complete member list, this node and its invitee would assume that they are the only
     // members.
     if !engine.query(|node, _, _| node.membership().knows_all_members()).await? {
         return Err(Failure::new(Kind::Busy, "this daemon doesn't have the list of members yet")
             .hint(ACCEPT_LOSS_HINT));
     }
+
     // The invitee would take this node's keys for all, and this node would then count as repaired.
     // A new member has no such repair, and its invitee waits for the same keys.
     if engine.joining_problem().is_none() {
         reader::check_complete(engine).await?;
     }
+
     if !engine.authorizer().access_list().has_capacity() {
         return Err(Failure::new(Kind::Refused, format!("{} can't take more members", credentials.name))
             .because("its list of former members is full")

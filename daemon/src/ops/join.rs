@@ -47,6 +47,7 @@ pub(crate) async fn join(state: &Arc<State>, request: JoinRequest) -> Result<Joi
         invite: parse_invite(&request.token)?,
         timeout: request.timeout_ms.map_or(REDEEM_TIMEOUT, Duration::from_millis),
     };
+
     let _guard = state.locks().join.lock().await;
     let engine = state.engine().await?;
     if let Some(credentials) = engine.valid_credentials() {
@@ -59,6 +60,7 @@ pub(crate) async fn join(state: &Arc<State>, request: JoinRequest) -> Result<Joi
             return reconnected;
         }
     }
+
     let joined = join.join_anew().await;
     joined.map_err(|failure| {
         let saved = unsent::list(state.data_dir().path()).into_iter();
@@ -114,6 +116,7 @@ impl Join<'_> {
     /// A slow sync doesn't fail the join.
     async fn finish(&self, inviter: NodeId, address: Address) -> Result<JoinReply, Failure> {
         let engine = self.state.engine().await?;
+
         // The member's own connection and the receipt take about three times the round trips that the invite
         // has taken, which matters on a slow link.
         let round_trips = (3 * self.started.elapsed()).min(Duration::from_millis(DIAL_MS_MAX));
@@ -126,12 +129,15 @@ impl Join<'_> {
                 "check there that its daemon runs and has disk space, then join again with the same invite",
             ));
         }
+
         wait_for_sync(self.state, Some(inviter)).await?;
         engine.persist_members("this machine has joined, but could not store the list of members").await?;
         // A background task continues the adoption.
         let _ = tokio::time::timeout(ADOPTION_TIMEOUT, super::files::adopt(self.state)).await;
+
         let unsent = review_unsent(self.state).await?;
         let (unsent_files, unsent_records) = find_left_behind(self.state).await?;
+
         let stats = NodeStats::query(&engine).await?;
         let name = engine.query(move |_, reporter, _| reporter.name(&inviter)).await?;
         Ok(JoinReply {
@@ -265,6 +271,7 @@ pub(crate) async fn join_at_startup(
         }
         (InviteSource::Invite(invite), _) => invite.clone(),
     };
+
     match redeem(data_dir, &invite, REDEEM_TIMEOUT).await {
         Ok(RedeemedInvite { key, credentials, inviter, address }) => {
             data_dir.begin_membership(name, &key, &credentials).map_err(store_failure)?;

@@ -26,6 +26,7 @@ use tokio::task::yield_now;
 pub(crate) async fn list(state: &State, query: KeyChangesQuery) -> Result<KeyChanges, Failure> {
     let engine = state.member_engine().await?;
     let pattern = parse_pattern(query.pattern.as_deref())?;
+
     let arrivals = engine.past().arrivals_since(WallTime::from_unix_ms(query.since_unix_ms.unwrap_or(0)));
     let mut selection = Selection {
         since_unix_ms: query.since_unix_ms.unwrap_or(0),
@@ -37,9 +38,11 @@ pub(crate) async fn list(state: &State, query: KeyChangesQuery) -> Result<KeyCha
         selection.writer = Some(resolve_with_former(&engine, member).await?.id);
     }
     let since = WallTime::from_unix_ms(selection.since_unix_ms).max(state.data_dir().joined_at());
+
     let selection = scan_earlier_values(&engine, &pattern, selection).await?;
     let selection = scan_current_values(&engine, &pattern, selection).await?;
     let selection = scan_files(&engine, pattern, selection).await?;
+
     let more = selection.matches - selection.newest.len() as u64;
     let mut changes = Vec::new();
     let mut files = Vec::new();
@@ -118,6 +121,7 @@ async fn scan_current_values(
             }
             Ok::<_, Failure>((selection, None))
         };
+
         (selection, next) = engine.query(step).await??;
         yield_now().await;
     }

@@ -36,6 +36,7 @@ pub(crate) async fn hand_over_and_leave(
     let Some(credentials) = engine.credentials() else {
         return Err(Failure::new(Kind::NoOverlay, "this daemon belongs to no overlay").hint("chinwag down"));
     };
+
     // No member accepts data from an evicted node. A node that has left may still have to erase its key.
     if !force && engine.authorizer().access_list().leave(&engine.id()).is_none() {
         engine.check_member().map_err(|excluded| excluded.hint(FORCE_HINT))?;
@@ -44,9 +45,11 @@ pub(crate) async fn hand_over_and_leave(
         super::files::check_blob_disk(&engine).await.map_err(|failure| failure.hint(FORCE_HINT))?;
         super::files::adopt(state).await.map_err(|failure| failure.hint(FORCE_HINT))?;
     }
+
     // Without a peer the deletions would reach no member, and only count as lost writes.
     let has_peers = !engine.gauges().connections.is_empty();
     let _withdrawal = if has_peers { Some(super::services::withdraw(state).await) } else { None };
+
     let until = timeout.map(|timeout| clock::now() + timeout);
     let Reply::Left(result) = engine.call(move |request| Input::Leave { request, force, until }).await?
     else {
@@ -57,6 +60,7 @@ pub(crate) async fn hand_over_and_leave(
         (Err(excluded), Err(LeaveError::NoSuccessor(_))) => return Err(excluded.hint(FORCE_HINT)),
         (_, Err(error)) => return Err(leave_failure(state, &engine, error, &credentials.name).await),
     };
+
     Ok(LeaveReply {
         name: state.name().to_string(),
         pid: std::process::id(),
@@ -101,6 +105,7 @@ async fn leave_failure(state: &State, engine: &Engine, error: LeaveError, overla
             .hint("start another member, and leave again: chinwag members")
             .hint(FORCE_HINT)
     };
+
     match error {
         LeaveError::NoSuccessor(sole_copies) => refused(
             Kind::Refused,

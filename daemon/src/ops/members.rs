@@ -153,25 +153,30 @@ pub(super) fn describe(
 ) -> Member {
     let connections = &gauges.connections;
     let is_self = member.id == node.membership().me();
+
     // Phi and the timeout have a meaning only for an online member that this node pings.
     let observed = !is_self && member.observed && member.state.is_online();
     // In a partial mesh, a member can be known to agree although it is no peer.
     let has_our_state = is_self || node.gossip().agrees_with(member.id);
+
     sort_addresses(node, &mut member);
     // The daemon's own tag becomes a field. That of an offline member may be long out of date.
     let health_tag = member.tags.remove(tag::HEALTH);
     let health = if member.state.is_online() { health_tag } else { None };
     let unverified = is_unverified(node, &member);
+
     let (via, relay) = match node.membership().route(&member.id) {
         None => (None, None),
         Some(Route::Local | Route::Internet) => (Some(Via::Direct), None),
         Some(Route::Relay(relay)) => (Some(Via::Relay), Some(reporter.name(&relay))),
     };
+
     let last_seen_unix_ms =
         if member.state.is_online() { None } else { reporter.last_seen().unix_ms(&member.id) };
     // The age of an absence may come from a peer that was cut off from the member. `evict --offline-for` acts
     // on it, so it never exceeds what this daemon has seen itself.
     let unseen_ms = last_seen_unix_ms.map_or(u64::MAX, |seen| clock::wall().unix_ms().saturating_sub(seen));
+
     let (behind, digest) = if has_our_state {
         (Some(0), Some(reader::unchecked(node).digest()))
     } else if let Some(peer) = peers.get(&member.id) {
@@ -181,6 +186,7 @@ pub(super) fn describe(
     } else {
         (node.gossip().unconfirmed_by(member.id), None)
     };
+
     Member {
         name: reporter.name(&member.id),
         id: member.id,

@@ -54,6 +54,7 @@ pub(crate) fn has_overlay_failure(credentials: &Credentials) -> Failure {
 /// Requests a stop or restart, and returns at once, so that the reply is sent before the process exits.
 pub(crate) async fn stop(state: &State, request: StopRequest) -> Result<StopReply, Failure> {
     let reply = StopReply { name: state.name().to_string(), pid: std::process::id() };
+
     if let Some(launch) = state.config().launch().filter(|_| request.restart)
         && let Err(mut why) = launch.check().await.and(check_addresses(state).await)
     {
@@ -63,6 +64,7 @@ pub(crate) async fn stop(state: &State, request: StopRequest) -> Result<StopRepl
         why.tries.extend(file.map(|file| format!("correct {}", file.display())));
         return Err(why.because("it keeps running as before"));
     }
+
     // A daemon that is stuck may need the restart most.
     if request.restart && state.engine().await?.check_responsive().is_ok() {
         super::store::check_restart(state).await.map_err(|why| why.because("it keeps running as before"))?;
@@ -70,6 +72,7 @@ pub(crate) async fn stop(state: &State, request: StopRequest) -> Result<StopRepl
     if request.dry_run {
         return Ok(reply);
     }
+
     let (verb, mode) =
         if request.restart { ("restart", StopMode::Restart) } else { ("stop", StopMode::Stop) };
     if let Some(command) = chinwag_os::service::control_command(verb) {

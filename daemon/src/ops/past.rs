@@ -25,6 +25,7 @@ pub(crate) async fn list(state: &State, key: &str, field: &[String]) -> Result<P
     let key = parse_field(key, field)?;
     let past = engine.past().clone();
     let recording = state.config().past;
+
     // The driver records the earlier values, so in its task a value is either current or earlier.
     let list = move |node: &Node, reporter: &Reporter, _| {
         let replica = reader::read(node, reporter, Scope::Key(&key))?;
@@ -34,12 +35,14 @@ pub(crate) async fn list(state: &State, key: &str, field: &[String]) -> Result<P
         let mut writes = current_writes(&current, reporter);
         let earlier = past.timed_writes(&key, clock::wall(), |id| reporter.name(id));
         writes.extend(earlier.into_iter().map(|timed| timed.write));
+
         if writes.is_empty() {
             // The fields of a key sort directly after it.
             let mut fields = past.keys(Bound::Excluded(&key), SUGGESTED_FIELDS_MAX);
             fields.retain(|field| field.is_beneath(&key));
             return Err(no_values_failure(&key, content.as_ref(), &fields, recording));
         }
+
         let values = writes.iter_mut().filter(|write| write.what.value().is_some());
         for (write, back) in values.zip(u32::from(current.is_empty())..) {
             write.back = Some(back);

@@ -17,11 +17,13 @@ const TESTED_ROUND_TRIP_MAX: Duration = Duration::from_secs(1);
 pub(crate) async fn reach(state: &State) -> Result<Reach, Failure> {
     let engine = state.member_engine().await?;
     super::members::wait_for_first_dials(&engine).await?;
+
     let input = |request| membership::Input::Reach { request };
     let Reply::Membership(membership::Reply::Reach(reached)) = engine.call(input).await? else {
         unreachable!("`Reach` is answered by `Reply::Reach`")
     };
     let reached = reached.ok_or(EngineError::Busy)?;
+
     let with_names = move |node: &Node, reporter: &Reporter, now: Moment| {
         let me = node.membership().me();
         let answered: BTreeSet<NodeId> = reached.reports.iter().map(|(report, _)| report.by).collect();

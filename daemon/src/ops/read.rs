@@ -35,6 +35,7 @@ pub(super) async fn find_all(state: &State, keys: Vec<Option<Key>>) -> Result<Ve
     let engine = state.member_engine().await?;
     let mut keys = keys.into_iter();
     let mut cells = Vec::new();
+
     while keys.len() > 0 {
         let step = move |node: &Node, reporter: &Reporter, _| {
             let mut values = 0;
@@ -53,6 +54,7 @@ pub(super) async fn find_all(state: &State, keys: Vec<Option<Key>>) -> Result<Ve
             }
             Ok::<_, Failure>((keys, cells))
         };
+
         (keys, cells) = engine.query(step).await??;
         yield_now().await;
     }
@@ -131,6 +133,7 @@ fn no_such_key(replica: &Replica, key: &Key) -> Failure {
         |key: &str| is_suggested(key) && key.parse().is_ok_and(|key| !replica.kinds(&key).is_empty());
     let get = |key: &str| format!("chinwag get {}", quote(key));
     let root = key.root_str();
+
     let failure = Failure::new(Kind::NoSuchKey, format!("no such key: {key}"));
     if key.has_fields() {
         // The client may have meant a key that contains a slash.
@@ -139,11 +142,13 @@ fn no_such_key(replica: &Replica, key: &Key) -> Failure {
             return failure.hint(get(found));
         }
     }
+
     // `cfg`, `cfg/` and `cfg/*` probably mean all keys below `cfg/`.
     let prefix = format!("{}/", root.trim_end_matches(['*', '/']));
     if !key.has_fields() && is_suggested(&prefix) && replica.keys_with_prefix(&prefix).next().is_some() {
         return failure.hint(format!("chinwag keys -l {}", quote(prefix)));
     }
+
     match most_similar(root, neighbours(replica, key)) {
         Some(similar) => failure.hint(get(&similar)),
         None if key.has_fields() => failure.hint(get(root)),
@@ -173,10 +178,12 @@ pub(crate) async fn cells_of(engine: &Engine, query: CellsQuery) -> Result<Cells
     let CellsQuery { pattern, conflicts, siblings, limit, cursor, token, timeout_ms } = query;
     let pattern = parse_pattern(pattern.as_deref())?;
     wait_until_visible(engine, token.as_ref(), timeout_ms).await?;
+
     let limit = limit.unwrap_or(CELLS_PAGE_MAX).clamp(1, CELLS_PAGE_MAX) as usize;
     let is_full = move |page: &Cells, bytes| page.cells.len() == limit || bytes >= CELLS_PAGE_BYTES_MAX;
     let mut page = Cells { cells: Vec::new(), next: cursor };
     let mut bytes = 0;
+
     // A page of large maps or sets, or of few matching keys, takes several queries, so that the driver can
     // serve other requests in between.
     loop {
@@ -204,6 +211,7 @@ pub(crate) async fn cells_of(engine: &Engine, query: CellsQuery) -> Result<Cells
             }
             Ok::<_, Failure>((page, bytes))
         };
+
         (page, bytes) = engine.query(fill).await??;
         if page.next.is_none() || is_full(&page, bytes) {
             return Ok(page);
@@ -219,6 +227,7 @@ pub(crate) async fn keys(state: &State, query: KeysQuery) -> Result<Keys, Failur
     let pattern = parse_pattern(query.pattern.as_deref())?;
     let limit = query.limit.unwrap_or(KEYS_PAGE_MAX).clamp(1, KEYS_PAGE_MAX) as usize;
     wait_until_visible(&engine, query.token.as_ref(), query.timeout_ms).await?;
+
     let mut keys = Vec::new();
     let mut next = Some(query.cursor.unwrap_or_default());
     // A pattern may match few of many keys, so each query scans a bounded number.
@@ -237,6 +246,7 @@ pub(crate) async fn keys(state: &State, query: KeysQuery) -> Result<Keys, Failur
         (keys, next) = engine.query(scan).await??;
         yield_now().await;
     }
+
     let next = (keys.len() > limit).then(|| keys[limit - 1].key.clone());
     keys.truncate(limit);
     Ok(Keys { keys, next })

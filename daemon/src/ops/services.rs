@@ -44,6 +44,7 @@ pub(crate) async fn probe_and_register(
         return Err(Failure::new(Kind::BadRequest, format!("cannot register {id}"))
             .because("a service's name is a DNS label: letters, digits, `-` and `_`"));
     }
+
     let address = registration.address;
     let port = registration.port;
     let probes: Vec<_> = registration
@@ -53,6 +54,7 @@ pub(crate) async fn probe_and_register(
         .collect();
     let results: Vec<CheckResult> = join_all(probes).await.into_iter().flatten().collect();
     store_registration(state, &id, registration, results).await?;
+
     let me = state.engine().await.map_err(Failure::after_write)?.id();
     let catalog = catalog::current_or_partial(state).await.map_err(Failure::after_write)?;
     let instance =

@@ -199,6 +199,7 @@ async fn write(state: &State, dir: &Path, temp: &Path) -> Result<SnapshotTaken, 
     let temp = temp.to_owned();
     let paths = (dir.clone(), temp.clone());
     let mut file = on_disk(move || create(&paths.0, &paths.1)).await?;
+
     let mut keys = 0;
     let mut cursor = None;
     loop {
@@ -213,6 +214,7 @@ async fn write(state: &State, dir: &Path, temp: &Path) -> Result<SnapshotTaken, 
         }
         sleep(PAGE_DELAY).await;
     }
+
     let bytes = file.bytes();
     let data = state.data_dir().path().to_owned();
     let finished = on_disk(move || {
@@ -223,10 +225,12 @@ async fn write(state: &State, dir: &Path, temp: &Path) -> Result<SnapshotTaken, 
         {
             return Ok((newest.name.clone(), true));
         }
+
         let at = next_time(&before, clock::wall());
         let name = timestamp(at).strftime(NAME_FORMAT).to_string();
         chinwag_os::fs::rename(&temp, dir.join(format!("{name}{SUFFIX}")))?;
         sync_dir(&dir)?;
+
         for old in select_for_deletion(&list(&data)?) {
             fs::remove_file(&old.path)?;
         }
@@ -285,6 +289,7 @@ fn select_for_deletion(snapshots: &[Snapshot]) -> Vec<&Snapshot> {
     // The last 24 hours are counted back from the second newest snapshot,
     // because the newest may have a wrong date.
     let end = snapshots.get(1).map(|snapshot| snapshot.at).unwrap_or_default();
+
     let mut days = BTreeSet::new();
     let mut weeks = BTreeSet::new();
     let mut kept = Vec::new();
@@ -303,6 +308,7 @@ fn select_for_deletion(snapshots: &[Snapshot]) -> Vec<&Snapshot> {
             kept.push((2, index));
         }
     }
+
     kept.sort();
     let mut budget = SNAPSHOTS_BYTES_MAX;
     kept.retain(|(_, index)| {
@@ -311,6 +317,7 @@ fn select_for_deletion(snapshots: &[Snapshot]) -> Vec<&Snapshot> {
         budget = budget.saturating_sub(if is_kept { bytes } else { 0 });
         is_kept
     });
+
     let is_kept = |index: usize| kept.iter().any(|(_, kept)| *kept == index);
     snapshots.iter().enumerate().filter(|(index, _)| !is_kept(*index)).map(|(_, snapshot)| snapshot).collect()
 }

@@ -54,6 +54,7 @@ pub(crate) async fn status(state: &State) -> Result<Status, Failure> {
     let engine = state.engine().await?;
     // The queries below would wait forever for a stuck driver.
     engine.check_responsive()?;
+
     let gauges = engine.gauges();
     let stats = NodeStats::query(&engine).await?;
     let external_addresses = engine.external_addresses();
@@ -62,6 +63,7 @@ pub(crate) async fn status(state: &State) -> Result<Status, Failure> {
         .await?;
     let Health { ok: healthy, mut problems } = health(state).await;
     add_warnings(state, &engine, &mut problems).await?;
+
     Ok(Status {
         name: state.name().to_string(),
         id: engine.id(),
@@ -166,6 +168,7 @@ impl NodeStats {
                 state if state.is_online() => members.alive += 1,
                 _ => members.down += 1,
             }
+
             in_sync.of += 1;
             if member.id == me || !member.state.is_online() {
                 continue;
@@ -179,6 +182,7 @@ impl NodeStats {
                 });
             }
         }
+
         let replica = reader::unchecked(node);
         NodeStats {
             members,

@@ -54,6 +54,7 @@ pub(super) async fn check_room_to_rewrite(state: &State) -> Result<(), Failure> 
     let in_memory = in_memory.await.unwrap_or(0);
     // The file of a database grows by doubling.
     let needed = 2 * in_memory as u64 + FREE_BYTES_MIN;
+
     let dir = state.data_dir().path();
     let why = match chinwag_os::fs::free_bytes(dir) {
         _ if !state.data_dir().file(DataFile::IdentityKey).exists() => {
@@ -64,6 +65,7 @@ pub(super) async fn check_room_to_rewrite(state: &State) -> Result<(), Failure> 
         }
         _ => return Ok(()),
     };
+
     Err(Failure::new(Kind::Storage, "the daemon can't write a damaged database anew")
         .because(why)
         .hint("free space on the disk, and repeat the command")

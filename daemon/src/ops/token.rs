@@ -66,6 +66,7 @@ pub(crate) async fn wait_until_visible(
 ) -> Result<(), Failure> {
     let Some(token) = token else { return Ok(()) };
     let writes = decode_ranges(token)?;
+
     // Counted before they are listed, because the tokens of one request can name a million dots.
     let count: u64 = writes.iter().map(|(_, first, last)| last - first + 1).sum();
     if count > AWAITED_DOTS_MAX as u64 {
@@ -73,6 +74,7 @@ pub(crate) async fn wait_until_visible(
             "a read can wait for at most {AWAITED_DOTS_MAX} operations, and these tokens name {count}"
         )));
     }
+
     let dots: Vec<Dot> = writes.iter().flat_map(dots_of).collect();
     let timeout = timeout_ms.map_or(DEFAULT_TIMEOUT, Duration::from_millis);
     let until = clock::now() + timeout;
@@ -86,6 +88,7 @@ pub(crate) async fn wait_until_visible(
         }
         _ => {}
     }
+
     let failure = Failure::new(
         Kind::Timeout,
         format!("the token's write has not arrived within {} ms", timeout.as_millis()),

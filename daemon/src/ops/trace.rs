@@ -20,6 +20,7 @@ pub(crate) async fn trace(state: &State, key: &str, field: &[String]) -> Result<
     engine
         .query(move |node, reporter, _| reader::read(node, reporter, Scope::Key(&wanted)).map(drop))
         .await??;
+
     let wanted = key.clone();
     let input = |request| chinwag_gossip::Input::Trace { request, key: wanted };
     let Reply::Gossip(chinwag_gossip::Reply::Traced(traced)) = engine.call(input).await? else {
@@ -34,6 +35,7 @@ pub(crate) async fn trace(state: &State, key: &str, field: &[String]) -> Result<
                 chinwag_os::hints::quote(chinwag_api::Pattern::escape(key.root_str()))
             )),
     })?;
+
     let with_names = move |_: &Node, reporter: &Reporter, _| {
         let writer = traced.dot.replica.node;
         let mut members: Vec<TraceMember> =

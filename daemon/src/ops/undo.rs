@@ -90,6 +90,7 @@ fn save_within(
             return Err(Failure::new(Kind::BadRequest, format!("there is no undo file {}", path.display())));
         }
     };
+
     let failed = |error: io::Error| {
         Failure::new(Kind::Storage, "cannot save the values for an undo")
             .because(format!("{}: {error}", path.display()))
@@ -97,6 +98,7 @@ fn save_within(
     let file = open_private(&path).map_err(failed)?;
     try_lock(&file).map_err(|error| failed(error.into()))?;
     let mut file = ExportFile::from_file(&path, file).map_err(failed)?;
+
     let saved = file.append(cells, true, bytes_max).and_then(|fits| match fits {
         true => file.sync(),
         false => Err(io::Error::other(format!("it would exceed {}", human::size(bytes_max)))),
@@ -105,6 +107,7 @@ fn save_within(
         file.roll_back();
         return Err(failed(error));
     }
+
     remove_oldest(dir, &file, bytes_max);
     Ok(file)
 }

@@ -80,6 +80,7 @@ impl Watcher {
     ) -> Result<Self, Failure> {
         let engine = state.member_engine().await?;
         let pattern = parse_pattern(query.pattern.as_deref())?;
+
         let live = state.bus().changes();
         let now = live.offset();
         let (changes, phase) = match query.position.map(|at| state.bus().changes_after(&at)).transpose()? {
@@ -88,6 +89,7 @@ impl Watcher {
             Some(Ok(resumed)) => (resumed, Phase::Changes { ready_at: Some(now) }),
             Some(Err(why)) => (live, Phase::Reset(why)),
         };
+
         // Changes are true on an incomplete member too, but current values may be missing.
         if !matches!(phase, Phase::Changes { .. }) {
             let pattern = pattern.clone();
@@ -95,6 +97,7 @@ impl Watcher {
                 .query(move |node, reporter, _| reader::read(node, reporter, Scope::Keys(&pattern)).map(drop))
                 .await??;
         }
+
         let idle_at = Instant::now() + IDLE_INTERVAL;
         Ok(Watcher { state: Arc::downgrade(state), pattern, reserve, changes, phase, idle_at })
     }
@@ -154,6 +157,7 @@ impl Watcher {
                 }
             }
         };
+
         Ok(match next {
             Ok(event) => is_listed(&self.pattern, event.subject())
                 .then_some(WatcherOutput::Change { event, is_resumable }),

@@ -32,16 +32,19 @@ pub(crate) async fn write(state: &State, batch: Batch) -> Result<WriteReply, Fai
         failure.op = failure.op.and_then(|op| requested.index_of(op));
         failure
     };
+
     check_not_reserved(&ops).map_err(with_requested_index)?;
     let values: Vec<&[u8]> = ops.iter().filter_map(written_value).collect();
     super::secrets::check_values(state, &values).await?;
     let inconclusive =
         check_reads(&*state.overlay_engine().await?, &ops).await.map_err(with_requested_index)?;
+
     let written = match has_undo {
         true => undo::commit(state, ops, wait, timeout, undo_file).await,
         false => commit(state, ops, wait, timeout).await.map(|written| (written, None)),
     };
     let (written, undo_file) = written.map_err(with_requested_index)?;
+
     Ok(WriteReply {
         token: token::encode(&written.token),
         holders: written.holders as u64,

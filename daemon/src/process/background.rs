@@ -79,6 +79,7 @@ impl Background {
         let mut log =
             private_options().read(true).append(true).create(true).open(&path).map_err(&unwritable)?;
         let log_offset = log.seek(SeekFrom::End(0)).unwrap_or(0);
+
         let mut child = Launch::in_background(&self.args)?
             .detached()
             .stdin(Stdio::null())
@@ -160,6 +161,7 @@ fn check_compatible(args: &DaemonArgs, config: &Config, entry: &Entry) -> Result
         let message = format!("{} (pid {}) already runs on {}", entry.name, entry.pid, entry.data.display());
         Failure::new(Kind::Taken, message).because(reason)
     };
+
     // A daemon whose name was taken has a suffix: ada-2.
     let suffix =
         |name: &Name| entry.name.as_str().strip_prefix(name.as_str())?.strip_prefix('-')?.parse::<u32>().ok();
@@ -167,6 +169,7 @@ fn check_compatible(args: &DaemonArgs, config: &Config, entry: &Entry) -> Result
         let reason = format!("a daemon named {name} needs a data directory of its own");
         return Err(conflict(reason).hint(format!("chinwag -n {name} up --data DIR")));
     }
+
     match (&config.init, &config.join, &DataDir::unlocked(&config.data).credentials().map_err(store_failure)?)
     {
         (Some(overlay), _, None) => {

@@ -23,11 +23,13 @@ pub(super) async fn serve(
 ) -> Result<StopMode, Failure> {
     let _log = log::install(&config, log_file)?;
     let ignored_filter = config.log_filter().ok().and_then(|(_, why)| why);
+
     // The handlers are installed before the start, or a signal during it would kill the process.
     let mut stop = stop_requests(args.stop_on_stdin_close)?;
     let mut hangup = listen_for_signals(&[ProcessSignal::Hangup])?;
     // On a terminal, a hangup means that it was closed. Elsewhere it asks for a reload, by convention.
     let is_on_terminal = io::stdin().is_terminal();
+
     notify(Notification::Starting(&startup_status(&config)));
     let start = Handle::start(config);
     #[cfg(feature = "mimalloc")]
@@ -38,10 +40,12 @@ pub(super) async fn serve(
         _ = stop.recv() => return Ok(StopMode::Stop),
         () = hangup.recv(), if is_on_terminal => return Ok(StopMode::Stop),
     };
+
     log_started(&daemon).await;
     if let Some(why) = ignored_filter {
         daemon.event_sink().emit(LogEvent::FilterIgnored { variable: "RUST_LOG", why });
     }
+
     let handle_hangups = async {
         loop {
             hangup.recv().await;
@@ -62,10 +66,12 @@ pub(super) async fn serve(
         () = service::report_status(&daemon) => Ok(StopMode::Stop),
         () = handle_hangups => Ok(StopMode::Stop),
     };
+
     if let Err(failure) = &stopped {
         // Log the error as an event too, because `chinwag logs` can't read standard error.
         daemon.event_sink().emit(LogEvent::DaemonFailed { why: failure.to_string() });
     }
+
     let mode = stopped.as_ref().copied().unwrap_or_default();
     notify(match mode {
         // After `Stopping`, the service manager would kill the restarted process.

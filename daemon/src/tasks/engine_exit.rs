@@ -8,6 +8,7 @@ use std::sync::Arc;
 pub(super) async fn watch(state: Arc<State>) {
     let mut raises = 0;
     let mut rewrites = 0;
+
     while let Ok(stopped) = state.engine().await.map(|engine| engine.stopped()) {
         let reason = stopped.await;
         if let StopReason::Outdated(generation) = reason
@@ -19,6 +20,7 @@ pub(super) async fn watch(state: Arc<State>) {
                 Err(failure) => return state.stop(StopReason::Failed(failure.to_string())),
             }
         }
+
         match state.engine().await {
             // A restart has stopped the engine, and started the next one.
             Ok(engine) if !engine.has_stopped() => continue,
@@ -36,6 +38,7 @@ pub(super) async fn watch(state: Arc<State>) {
             // A restart has failed, and stops the daemon with its own error.
             Err(_) => return,
         }
+
         if matches!(reason, StopReason::Superseded | StopReason::Outdated(_)) {
             // If the file that marks the node as superseded can't be written, `Handle::stopped` reports that.
             let _ = state.data_dir().mark_superseded();

@@ -74,6 +74,7 @@ async fn run_once(command: &str, name: &str, event: &NodeEvent, time_limit: Dura
         .stdin(Stdio::piped())
         .stdout(Stdio::null())
         .stderr(Stdio::piped());
+
     // The group is dropped, and so killed, on a timeout and at shutdown.
     let (mut child, group) =
         ProcessGroup::spawn(&mut shell).map_err(|e| format!("it cannot be started: {e}"))?;
@@ -103,6 +104,7 @@ async fn communicate(child: &mut Child, event: &str) -> Result<(), String> {
             let _ = tokio::io::copy(&mut stderr.into_inner(), &mut tokio::io::sink()).await;
         }
     };
+
     let run = async {
         if let Some(mut stdin) = stdin {
             // The command need not read its input.
@@ -110,6 +112,7 @@ async fn communicate(child: &mut Child, event: &str) -> Result<(), String> {
         }
         child.wait().await.map_err(|e| e.to_string())
     };
+
     let status = {
         tokio::pin!(receive, run);
         let mut is_closed = false;
@@ -124,6 +127,7 @@ async fn communicate(child: &mut Child, event: &str) -> Result<(), String> {
         }
         status
     };
+
     if status.success() {
         return Ok(());
     }

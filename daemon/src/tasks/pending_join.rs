@@ -38,9 +38,11 @@ pub(super) async fn retry(state: &Arc<State>, source: &InviteSource, first: Fail
     let log = |failure: &Failure| {
         state.events().emit(LogEvent::JoinRetrying { why: describe(failure) });
     };
+
     log(&first);
     let mut logged = first.message;
     let mut backoff = Backoff::new(DELAY_MIN, DELAY_MAX);
+
     loop {
         let delay = backoff.next_delay();
         // A client's `join` or `init` changes the addresses, and ends the wait.
@@ -52,6 +54,7 @@ pub(super) async fn retry(state: &Arc<State>, source: &InviteSource, first: Fail
                 Ok(()) = addresses.changed() => {}
             }
         }
+
         let result = match current_token(source) {
             Some(token) if !has_overlay(state).await => {
                 let request = JoinRequest { token, timeout_ms: None };
@@ -63,6 +66,7 @@ pub(super) async fn retry(state: &Arc<State>, source: &InviteSource, first: Fail
             state.reported_problems().clear(ProblemKind::Join);
             return Ok(());
         }
+
         match result {
             Ok(()) => {}
             Err(failure) if failure.kind == Kind::InviterUnreachable => {

@@ -143,6 +143,7 @@ pub(crate) async fn maintain_invite_file(state: Arc<State>, path: PathBuf) {
         addresses.mark_unchanged();
         let renewed = renew(&state, &path).await;
         let wait = if renewed.is_ok() { RENEW_INTERVAL } else { RETRY_INTERVAL };
+
         match &renewed {
             Ok(()) => state.reported_problems().clear(ProblemKind::Invite),
             Err(failure) => state.reported_problems().report(Problem::new(
@@ -151,11 +152,13 @@ pub(crate) async fn maintain_invite_file(state: Arc<State>, path: PathBuf) {
                 failure.tries.first().map_or("see `invite.write_failed` in the daemon's log", String::as_str),
             )),
         }
+
         let why = renewed.err().map(|failure| failure.to_string());
         if let Some(why) = why.as_ref().filter(|why| last_error.as_ref() != Some(*why)) {
             state.events().emit(LogEvent::InviteWriteFailed { file: path.to_owned(), why: why.clone() });
         }
         last_error = why;
+
         if timeout(wait, addresses.changed()).await.is_ok() {
             sleep(DEBOUNCE).await;
         }
@@ -231,6 +234,7 @@ impl InviteFollower {
             self.text = text;
             self.invite = usable.ok();
         }
+
         let Some(invite) = &self.invite else { return };
         if Instant::now() >= self.next_attempt && !self.has_found_member(engine).await {
             self.inviter = identify(engine.keypair(), invite, IDENTIFY_TIMEOUT).await.ok();
@@ -240,6 +244,7 @@ impl InviteFollower {
                 engine.dial_unverified(inviter, address);
             }
         }
+
         if let Some((inviter, _)) = self.inviter
             && self.has_found_member(engine).await
         {

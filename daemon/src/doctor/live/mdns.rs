@@ -70,6 +70,7 @@ fn examine_interface(link: &LinkStatus) -> Finding {
             "allow UDP port 5353 in this machine's packet filter, or turn it off: --mdns off",
         );
     }
+
     match others {
         0 if *sent == 0 => Finding::unknown("multicast", format!("nothing has been sent on {ip} yet")),
         0 => Finding::good(
@@ -103,6 +104,7 @@ mod tests {
             assert!(findings.iter().all(|f| f.status.needs_action() != f.tries.is_empty()), "{findings:?}");
             findings.iter().map(|f| f.status).collect::<Vec<_>>()
         };
+
         let all = MdnsStatus::new(vec![
             link(3, 2, 0, None),
             link(3, 0, 0, None),

@@ -91,12 +91,14 @@ pub(super) fn connections_finding(peers: &[Peer], gauges: &Gauges) -> Finding {
     if peers.is_empty() {
         return Finding::unknown("members", "there is no other member yet").hint("chinwag invite");
     }
+
     let connections = &gauges.connections;
     if connections.is_empty() && peers.iter().all(|peer| peer.state == MemberState::Stopped) {
         let message =
             "all other members were shut down when last seen, so new writes are only on this machine";
         return Finding::info("members", message, on_member("one of them", "chinwag up"));
     }
+
     if connections.is_empty() {
         let at = |peer: &Peer| {
             let remote: Vec<Address> =
@@ -111,6 +113,7 @@ pub(super) fn connections_finding(peers: &[Peer], gauges: &Gauges) -> Finding {
         return Finding::info("members", message, "check that their daemons run, and this machine's network")
             .hint("if all of their addresses have changed: `chinwag invite` on one of them, and chinwag join TOKEN here");
     }
+
     let count_of = |transport| {
         connections.values().filter_map(|path| path.address).filter(|at| at.transport == transport).count()
     };

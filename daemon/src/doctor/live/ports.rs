@@ -28,6 +28,7 @@ pub(super) async fn listener_findings(addresses: &[Address]) -> Vec<Finding> {
     if addresses.is_empty() {
         return vec![Finding::unknown("listen", "it has no address, so it can only dial other members")];
     }
+
     let probed = join_all(
         addresses
             .iter()
@@ -35,6 +36,7 @@ pub(super) async fn listener_findings(addresses: &[Address]) -> Vec<Finding> {
             .map(async |address| (address, accepts_connections(address).await)),
     )
     .await;
+
     let closed: Vec<String> =
         probed.iter().filter(|(_, accepts)| !accepts).map(|(a, _)| a.to_string()).collect();
     // Both transports share a port.
@@ -118,6 +120,7 @@ pub(super) async fn udp_findings(peers: &[Peer], gauges: &Gauges) -> Vec<Finding
         let message = "not checked: no connected member has an open QUIC port and answers within a second";
         return vec![Finding::unknown("udp", message)];
     }
+
     let probes = targets.iter().map(|(peer, _, to)| quic::probe(*to, peer.rtt.unwrap_or_default()));
     let answers = join_all(probes).await;
     let mut reached = Vec::new();
@@ -143,6 +146,7 @@ pub(super) async fn udp_findings(peers: &[Peer], gauges: &Gauges) -> Vec<Finding
             format!("for QUIC, allow UDP port {} in the packet filters of both machines", to.port()),
         ));
     }
+
     if let Some((.., slowest)) = reached.iter().max_by_key(|(.., rtt)| *rtt) {
         let names = reached.iter().map(|(name, ..)| *name).collect::<Vec<_>>().join(", ");
         findings.insert(

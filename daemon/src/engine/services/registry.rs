@@ -143,6 +143,7 @@ impl Registry {
                 format!("a member has at most {MEMBER_SERVICES_MAX} services"),
             ));
         }
+
         // The catalog adds the checks `serfHealth` and `chinwagRoute` itself.
         let mut taken = BTreeSet::from(["", "serfHealth", "chinwagRoute"]);
         for (other_id, other) in &self.0 {
@@ -155,6 +156,7 @@ impl Registry {
                 return Err(refused(Kind::BadRequest, format!("the check id `{check}` is taken")));
             }
         }
+
         let old = self.0.remove(id);
         let mut results = Vec::new();
         for check in &registration.checks {
@@ -172,6 +174,7 @@ impl Registry {
             }
             results.push(state);
         }
+
         let service =
             LocalService { registration, results, maintenance: old.and_then(|old| old.maintenance) };
         Ok(self.0.entry(id.to_owned()).or_insert(service))

@@ -21,11 +21,13 @@ pub(crate) fn complete_registration(
     let refused =
         |kind, why: String| Failure::new(kind, format!("cannot register {}", printable(id))).because(why);
     let invalid = |why: String| refused(Kind::BadRequest, why);
+
     check_identity(id, &registration.name, registration.address).map_err(invalid)?;
     let count = registration.checks.len();
     if count > SERVICE_CHECKS_MAX {
         return Err(refused(Kind::TooLarge, format!("a service has at most {SERVICE_CHECKS_MAX} checks")));
     }
+
     let socket = SocketAddr::from((Ipv4Addr::LOCALHOST, registration.port));
     for (number, check) in (1..).zip(&mut registration.checks) {
         let suffix = if count == 1 { String::new() } else { format!(":{number}") };
@@ -52,6 +54,7 @@ pub(crate) fn complete_registration(
             )));
         }
     }
+
     let bytes = serde_json::to_vec(&registration).map_or(usize::MAX, |json| json.len());
     if bytes > SERVICE_BYTES_MAX {
         let why =

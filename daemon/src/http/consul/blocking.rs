@@ -17,6 +17,7 @@ pub(super) async fn read(api: &Api, read: &Read, block: Option<Block>) -> Result
     let state = &*api.state;
     let Block { index: known, wait } = block.unwrap_or(Block { index: 0, wait: Duration::ZERO });
     let deadline = Instant::now() + wait;
+
     loop {
         // Subscribed before the read, so that no change falls between the two.
         // Keys need the catalog's signal too: it includes an eviction, and a join that replaces all keys.
@@ -26,6 +27,7 @@ pub(super) async fn read(api: &Api, read: &Read, block: Option<Block>) -> Result
             Read::Kv(kv) if block.is_some() => Some((kv, state.bus().changes())),
             _ => None,
         };
+
         // A waiting request holds no answer, because an answer can have megabytes.
         {
             let answer = current_answer(api, read).await?;
@@ -34,6 +36,7 @@ pub(super) async fn read(api: &Api, read: &Read, block: Option<Block>) -> Result
                 return Ok(answer.into_response(index));
             }
         }
+
         tokio::select! {
             Ok(()) = catalog_changes.changed() => {}
             Some(()) = key_change(key_changes) => {}

@@ -105,6 +105,7 @@ async fn read_keys(state: &State, prefix: &str, separator: Option<&str>) -> Resu
     let mut list = JsonList::default();
     let mut cursor = None;
     let mut last = String::new();
+
     loop {
         let query = KeysQuery { pattern: Some(pattern_of(prefix)), cursor, ..KeysQuery::default() };
         let page = read::keys(state, query).await?;
@@ -119,6 +120,7 @@ async fn read_keys(state: &State, prefix: &str, separator: Option<&str>) -> Resu
                 name.clone_into(&mut last);
             }
         }
+
         cursor = page.next;
         if cursor.is_none() {
             // Consul's root always exists.

@@ -20,6 +20,7 @@ pub(super) fn parse(body: &[u8]) -> Result<(String, Registration), ConsulError> 
         fields.take("Name")?.ok_or_else(|| ConsulError::invalid("the service needs a `Name`"))?;
     let id = fields.take("ID")?.unwrap_or_else(|| name.clone());
     let address: Option<String> = fields.take("Address")?;
+
     // Consul accepts one check, a list of checks, or both.
     let mut checks: Vec<Map<String, Value>> = Vec::new();
     if let Some(check) = fields.take("Check")? {
@@ -29,6 +30,7 @@ pub(super) fn parse(body: &[u8]) -> Result<(String, Registration), ConsulError> 
         checks.append(&mut list);
     }
     checks.retain(|check| !check.values().all(is_zero));
+
     let registration = Registration {
         name,
         port: fields.take("Port")?.unwrap_or_default(),
@@ -88,6 +90,7 @@ fn parse_check(mut fields: Fields) -> Result<CheckDefinition, ConsulError> {
     let deregister_after_ms =
         fields.take_ms("DeregisterCriticalServiceAfter")?.map(|ms| ms.max(CONSUL_DEREGISTER_MS_MIN));
     fields.finish()?;
+
     let probe = match (url, address, ttl_ms, interval_ms) {
         (Some(url), ..) if url.to_ascii_lowercase().starts_with("https:") => {
             return Err(ConsulError::refused(error::OTHER_CHECKS, "an HTTPS check"));

@@ -89,6 +89,7 @@ impl ConsulRequest {
     pub(super) fn parse(method: &Method, uri: &Uri, body: &[u8]) -> Result<Self, ConsulError> {
         let mut parameters = Parameters::of(uri)?;
         let method = if *method == Method::HEAD { "GET" } else { method.as_str() };
+
         // Only the last part of a path is decoded, so that access control and this function see the same
         // endpoint.
         let path = uri.path().strip_prefix("/v1/").unwrap_or_default();
@@ -100,14 +101,17 @@ impl ConsulRequest {
             _ => None,
         };
         let call = call.ok_or_else(|| unknown_endpoint(method, uri.path()))?;
+
         // Go's client adds a configured `wait` to every request.
         let block = Block::parse(parameters.take("index").as_deref(), parameters.take("wait").as_deref())?;
         let block = block.filter(|_| matches!(section, "kv" | "catalog" | "health"));
+
         // Traefik reads keys with `consistent`, has no option to omit it,
         // and routes nothing if it is refused.
         if !matches!(section, "catalog" | "health") {
             parameters.take("consistent");
         }
+
         let datacenter = parameters.take("dc");
         parameters.finish()?;
         Ok(ConsulRequest { call, datacenter, block })
@@ -120,6 +124,7 @@ fn kv_call(method: &str, key: String, parameters: &mut Parameters) -> Result<Opt
         let command = reserved.command();
         return Err(ConsulError::invalid(format!("the keys under {prefix} belong to `{command}`")));
     }
+
     let named = |key: String| {
         if key.is_empty() { Err(ConsulError::invalid("the path has no key: /v1/kv/KEY")) } else { Ok(key) }
     };
@@ -162,6 +167,7 @@ fn catalog_read(section: &str, rest: &str, parameters: &mut Parameters) -> Resul
         ("status", "peers", "") => CatalogRead::Peers,
         _ => return Ok(None),
     };
+
     let mut filter = CatalogFilter::default();
     if matches!(section, "catalog" | "health") {
         filter.node_meta = parameters.take_all("node-meta");
@@ -180,6 +186,7 @@ fn agent_write(rest: &str, parameters: &mut Parameters, body: &[u8]) -> Result<O
     let noun = parts.next().unwrap_or_default();
     let verb = parts.next().unwrap_or_default();
     let id = parts.next().unwrap_or_default();
+
     let (status, output) = match (noun, verb) {
         ("service", "register") if id.is_empty() => {
             let (id, registration) = registration::parse(body)?;

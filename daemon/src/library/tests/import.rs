@@ -264,6 +264,7 @@ async fn a_consul_export_is_imported_and_its_skipped_parts_are_named() {
     let import = async |pairs: &[String]| {
         import_bytes(&ada, format!("[\n{}\n]\n", pairs.join(",\n")).as_bytes(), ImportQuery::default()).await
     };
+
     let done =
         import(&[pair("app/", 0, ""), pair("app/colour", 0, "Ymx1ZQ=="), pair("bin", 0, "/wA=")]).await;
     assert!(done.unwrap().is_complete());

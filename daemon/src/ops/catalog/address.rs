@@ -39,6 +39,7 @@ impl MemberAddress {
         let Some(path) = connection else {
             return MemberAddress { socket, location: location_without_connection(announced, own) };
         };
+
         let peer = match path.address {
             Some(peer) if path.is_direct() => peer,
             // A client can't use the relay through which this daemon reaches the member.
@@ -47,6 +48,7 @@ impl MemberAddress {
         if peer.is_loopback() {
             return MemberAddress { socket, location: Location::ThisMachine };
         }
+
         let reachable = ipv4_instead_of(peer, announced, own)
             .or(tcp_at(announced, peer.socket.ip()))
             .or(other_address(peer, announced, own));

@@ -113,6 +113,7 @@ impl Routing {
         let listed = engine
             .query(|node, _, _| BTreeSet::from_iter(node.membership().records().map(|it| it.id())))
             .await?;
+
         let timeout = match cause {
             LookupCause::Requested => self.time_for_lookup(),
             _ => self.time_for_lookup().min(LOOKUP_TIMEOUT.saturating_sub(self.elapsed())),
@@ -124,6 +125,7 @@ impl Routing {
         if let Some(lookup) = &lookup {
             self.wait_until_listed(engine, &lookup.nearest).await?;
         }
+
         let after_ms = self.elapsed().as_millis() as u64;
         let key = self.key.to_string();
         let report = engine.query(move |_, reporter, _| {

@@ -48,15 +48,18 @@ pub(super) async fn ask_routed(
     let is_find = matches!(ask, RecordOp::Find { .. });
     let is_write = is_write(&ask);
     let unanswered = |failure: Failure| if is_write { failure.after_write() } else { failure };
+
     let mut reply = send(engine, ask.clone(), routing.deadline()).await?;
     // A removal that misses has written nothing, so it can be repeated like a get.
     if is_miss(&reply) && routing.look_up_after_miss(engine).await? {
         reply = send(engine, ask, routing.deadline()).await?;
     }
+
     // A repetition should find the members that were missing. Lists and dashboards only find, and dial none.
     if !is_find && (!reply.unasked.is_empty() || matches!(reply.result, Err(DhtError::Timeout { .. }))) {
         dial_offline_members(engine).await.map_err(unanswered)?;
     }
+
     let after_ms = routing.elapsed().as_secs_f64() * 1_000.0;
     let (key, lookup) = routing.into_parts();
     let replies = engine.query(move |node, reporter, _| {
@@ -237,6 +240,7 @@ fn trace_entry(asked: &Attempt, owners: usize, reporter: &Reporter) -> DhtTraceE
         AttemptStatus::Absent => DhtResponse::Absent,
         AttemptStatus::Refused(_) => DhtResponse::Refused,
     };
+
     let micros = |duration: Duration| duration.as_micros() as u64;
     DhtTraceEntry {
         name: reporter.name(&asked.node),

@@ -38,6 +38,7 @@ pub(crate) async fn adopt(state: &State) -> Result<(), Failure> {
     let engine = state.engine().await?;
     let Some(adopted) = engine.adopted_pins() else { return Ok(()) };
     engine.check_member()?;
+
     let mut adopted = adopted.lock().await;
     let earlier = std::mem::take(&mut *adopted);
     let mut failure = None;
@@ -54,6 +55,7 @@ pub(crate) async fn adopt(state: &State) -> Result<(), Failure> {
                 Err(why) => failure = Some(why),
             }
         }
+
         if let Some(failure) = failure {
             let failure = failure.because("this member may have chunks of it that are not adopted yet");
             return if engine.query(|node, _, _| unindexed_bytes(node)).await? > 0 {
@@ -72,12 +74,14 @@ async fn adopt_file(state: &State, engine: &Engine, file: &FileVersion) -> Resul
     let mut manifests = vec![file.hash];
     let mut seen = BTreeSet::new();
     let mut count = 0;
+
     while let Some(hash) = manifests.pop() {
         let blob = match read_local(engine, hash).await? {
             Some(blob) => blob,
             None => source.blob(state, hash).await?,
         };
         let manifest = Manifest::from_blob(&blob).map_err(|why| source.invalid(&why))?;
+
         let mut hashes: Vec<BlobHash> = manifest.children().iter().map(|child| child.hash).collect();
         if manifest.height() > 0 {
             for child in hashes.drain(..) {
@@ -86,6 +90,7 @@ async fn adopt_file(state: &State, engine: &Engine, file: &FileVersion) -> Resul
                 }
             }
         }
+
         // The manifest comes last. While it is unindexed, a restart repeats the adoption.
         hashes.push(hash);
         let found = engine.query(move |node, _, _| {
@@ -97,6 +102,7 @@ async fn adopt_file(state: &State, engine: &Engine, file: &FileVersion) -> Resul
             count += try_join_all(adoptions).await?.into_iter().sum::<u64>();
         }
     }
+
     if count > 0 {
         state.events().emit(LogEvent::FileAdopted { name: file.name.as_str().to_owned(), blobs: count });
     }
@@ -174,6 +180,7 @@ pub(crate) async fn delete_unindexed(state: &State, is_forced: bool) -> Result<u
     // This waits until the lost pins are dropped, because the next process would take them for unknown ones.
     super::delayed_collection(&engine).await?;
     engine.send(Command::Input(Input::DeleteUnnamed.into()))?;
+
     let progress = |node: &Node, _: &_, _| {
         let store = node.dht().store();
         (store.unindexed().len(), store.unnamed().any(|id| store.staged(&id).is_some()))

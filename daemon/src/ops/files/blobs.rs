@@ -64,9 +64,11 @@ pub(super) async fn store(
             Owners::for_write(&engine, key.clone(), wait).await?.quorum_for_blob(wait, query.timeout_ms)?
         }
     };
+
     let len = blob.len();
     let put = RecordOp::PutChunk { bytes: blob, pin, may_be_stored, quorum };
     let replies = ask(slot, &engine, put, key, query.timeout_ms).await?;
+
     let refusing = [Refusal::Full, Refusal::Disk(Text::new(""))].map(|why| replies.refusers(&why)).concat();
     if replies.result.is_err() && refusing.iter().all(|name| *name == state.name().as_str()) {
         // To the DHT, a member without its disk has no room.
@@ -75,11 +77,13 @@ pub(super) async fn store(
     if matches!(replies.result, Err(DhtError::Refused { why: Refusal::Full })) {
         return Ok(StoreResult::Full(refusing.into_iter().collect()));
     }
+
     // Like a write, a file stands although its wait is not met.
     let has_missed_wait = quorum.is_some() && matches!(replies.result, Err(DhtError::Timeout { .. }));
     if !has_missed_wait {
         replies.outcome()?;
     }
+
     let (copies, is_wait_met) = replies.stored()?;
     let sent_bytes = if replies.has_sent_record { len } else { 0 };
     let is_only_pinned = may_be_stored && !replies.has_sent_record;
@@ -131,6 +135,7 @@ pub(super) async fn read_local(engine: &Engine, hash: BlobHash) -> Result<Option
 pub(crate) async fn repair(engine: &Engine, damaged: &[BlobHash]) -> Result<Vec<BlobHash>, Failure> {
     /// The time for which a blob is awaited. After that, no owner that has it seems to be online.
     const TIMEOUT: Duration = Duration::from_secs(3);
+
     let mut is_waiting = true;
     let mut repaired = Vec::new();
     for &hash in damaged {
@@ -138,6 +143,7 @@ pub(crate) async fn repair(engine: &Engine, damaged: &[BlobHash]) -> Result<Vec<
         // The node drops a damaged blob from its index even if no owner has it now,
         // so a later handoff brings it.
         engine.send(Command::Input(Input::Scrub(vec![id]).into()))?;
+
         let began = Instant::now();
         loop {
             let is_intact = read_local(engine, hash).await.is_ok_and(|blob| blob.is_some());

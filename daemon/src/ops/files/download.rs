@@ -31,6 +31,7 @@ impl Download {
         // A get waits for no flush, so it needs no wide window.
         let fetches = Pipeline::new(state, |_| false)?;
         let mut tree = Tree::open(state, FileSource::new(hash, label, query.timeout_ms)).await?;
+
         let offset = query.offset.unwrap_or(0);
         let len = tree.file_bytes().checked_sub(offset).ok_or_else(|| {
             Failure::new(
@@ -39,6 +40,7 @@ impl Download {
             )
         })?;
         let skip = tree.chunk_at(state, offset).await?.map_or(0, |(start, _)| offset - start);
+
         Ok(Download {
             state: state.clone(),
             tree,

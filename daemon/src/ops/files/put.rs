@@ -64,18 +64,22 @@ impl Put {
         if query.ttl_ms.is_some_and(|ms| !(1..=TTL_MS_MAX).contains(&ms)) {
             return Err(Failure::new(Kind::BadRequest, "the ttl is between a millisecond and ten years"));
         }
+
         // A pin is quick even on a slow link, where a wide window of the next new chunks would time out.
         let may_widen =
             |result: &StoreResult| matches!(result, StoreResult::Stored { is_only_pinned: false, .. });
         let stores = Pipeline::new(state, may_widen)?;
         let started = Instant::now();
+
         let wanted = name.clone();
         let is_repeat =
             engine.query(move |node, _, _| files::was_put_before(reader::unchecked(node), &wanted)).await?;
+
         // On a task of its own, so that the pin gets its guard even if the caller is cancelled during the
         // write.
         let pin = tokio::spawn(PinGuard::write(state.clone(), name.clone())).await;
         let pin = pin.map_err(|error| Failure::new(Kind::Internal, error.to_string()))??;
+
         Ok(Put {
             state: state.clone(),
             name,

@@ -20,6 +20,7 @@ pub(crate) async fn count_owned_chunks(state: &State, file: &FileVersion) -> Res
     let mut manifests = vec![file.hash];
     // A chunk that repeats is stored once.
     let mut seen = BTreeSet::new();
+
     while let Some(hash) = manifests.pop() {
         let blob = source.blob(state, hash).await?;
         let manifest = Manifest::from_blob(&blob).map_err(|why| source.invalid(&why))?;
@@ -29,6 +30,7 @@ pub(crate) async fn count_owned_chunks(state: &State, file: &FileVersion) -> Res
             0 => blobs.extend(unseen),
             _ => manifests.extend(unseen.map(|child| child.hash)),
         }
+
         let counted = engine.query(move |node, _, _| {
             let dht = node.dht();
             for chunk in blobs.iter().filter(|chunk| dht.owns(&RecordKey::Blob(chunk.hash))) {

@@ -29,12 +29,14 @@ pub(super) fn refusal(
     let room: Vec<u64> = free.iter().map(|(_, bytes)| *bytes).collect();
     // Most files fit, and need no search of the others.
     let excess = len.checked_sub(largest_file_bytes(&room))?;
+
     // An earlier version or a copy of the file may have most of its chunks, and those need no room.
     let named = files::list(reader::unchecked(node));
     let similar = named.iter().filter(|file| file.name == *name || file.size == len);
     if excess <= similar.map(|file| file.size).max().unwrap_or(0) {
         return None;
     }
+
     let mut members: Vec<String> =
         free.iter().map(|(id, bytes)| format!("{} ({})", reporter.name(id), human::size(*bytes))).collect();
     members.sort();
@@ -46,12 +48,14 @@ pub(super) fn refusal(
                 .hint(disk::hint(DiskErrorKind::Absent)),
         );
     }
+
     let piped = format!("chinwag file put - --as {} < PATH", quote(name.as_str()));
     let failure = Failure::new(Kind::Storage, format!("{name} does not fit")).because(format!(
         "too full for {}: {}",
         human::size(len),
         members.join(", ")
     ));
+
     // For this file, the members with some room are full too.
     let full = free.iter().map(|(id, _)| (reporter.name(id), Room::Full));
     let reasons = NoRoom(full.chain(no_room(node, reporter, now).0).collect());

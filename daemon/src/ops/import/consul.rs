@@ -59,6 +59,7 @@ fn parse(text: &[u8]) -> serde_json::Result<Vec<Record>> {
     let pairs: Vec<Pair> = serde_json::from_slice(text)?;
     // The parser reports no positions, but a raw value borrows from the text.
     let sources: Vec<&RawValue> = serde_json::from_slice(text)?;
+
     let mut records = Vec::new();
     let mut line = 1;
     let mut counted = 0;
@@ -66,6 +67,7 @@ fn parse(text: &[u8]) -> serde_json::Result<Vec<Record>> {
         let offset = source.get().as_ptr().addr() - text.as_ptr().addr();
         line += text[counted..offset].iter().filter(|byte| **byte == b'\n').count() as u64;
         counted = offset;
+
         let Base64(value) = value.unwrap_or_default();
         let skipped = match key.parse::<Key>() {
             Err(_) => Some(SkipReason::InvalidKey),

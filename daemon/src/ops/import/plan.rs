@@ -65,6 +65,7 @@ impl Plan {
             omitted.skipped.insert(SkipReason::Reserved);
             return Plan { ops: Vec::new(), omitted };
         }
+
         let wanted = flatten_cell(wanted);
         let present = present.map(flatten_cell).unwrap_or_default();
         let (outcome, written) = select_values_to_write(&wanted, &present, now_unix_ms, &mut omitted);
@@ -72,6 +73,7 @@ impl Plan {
         if outcome.is_empty() {
             return Plan { ops: Vec::new(), omitted };
         }
+
         let mut plan = Plan { ops: Vec::new(), omitted };
         plan.remove(key, &wanted, &present, &outcome, &written);
         for (place, values) in written {
@@ -111,6 +113,7 @@ impl Plan {
                 Some(_) if *kind == CellKind::Register && concurrent && written.contains_key(place) => false,
                 Some(_) => outcome.contains_key(place) || !concurrent,
             };
+
             if !stays {
                 self.ops.push(Operation {
                     field: field.clone(),
@@ -118,6 +121,7 @@ impl Plan {
                 });
                 continue;
             }
+
             let is_wanted = |element| wanted.get(place).is_some_and(|wanted| wanted.contains_key(element));
             for element in values.keys().filter(|element| !is_wanted(element)).flatten() {
                 let op = WriteOp::Rm { key: key(), elements: vec![element.clone()] };
@@ -149,6 +153,7 @@ fn select_values_to_write(
             }
         }
     }
+
     let mut written = Values::new();
     for (place, element, (value, lifetime)) in missing {
         let is_too_large = match (value, outcome.get(place)) {

@@ -34,10 +34,12 @@ pub(super) async fn receive(
             .because(error.to_string())
             .because("nothing was written")
     };
+
     let path = dir.join(format!("import-{:016x}", rand::random::<u64>()));
     let create = move || open_private(&path).and_then(|file| std::fs::remove_file(&path).map(|()| file));
     let created = tokio::task::spawn_blocking(create).await.unwrap_or_else(|panic| Err(panic.into()));
     let mut file = tokio::fs::File::from_std(created.map_err(failed)?);
+
     let mut body = pin!(body);
     let mut bytes = 0;
     while let Some(piece) = body.try_next().await? {
@@ -48,6 +50,7 @@ pub(super) async fn receive(
         }
         file.write_all(&piece).await.map_err(failed)?;
     }
+
     file.flush().await.map_err(failed)?;
     Ok(file.into_std().await)
 }
@@ -66,6 +69,7 @@ pub(super) fn send_pages(
     pages: &Sender<Vec<Record>>,
 ) -> Result<(), Failure> {
     read(file, is_partial, &mut |_| !pages.is_closed())?;
+
     let mut page = Vec::<Record>::new();
     let mut bytes = 0;
     read(file, is_partial, &mut |record| {
@@ -81,6 +85,7 @@ pub(super) fn send_pages(
         }
         !pages.is_closed()
     })?;
+
     if !page.is_empty() {
         let _ = pages.blocking_send(page);
     }
@@ -91,6 +96,7 @@ pub(super) fn send_pages(
 fn read(mut file: &File, is_partial: bool, take: &mut dyn FnMut(Record) -> bool) -> Result<(), Failure> {
     file.rewind().map_err(|error| Failure::new(Kind::Storage, error.to_string()))?;
     let mut lines = Lines::new(BufReader::new(file), "the input", CELL_JSON_BYTES_MAX)?;
+
     let mut verifier = Verifier::default();
     let mut is_first = true;
     let mut has_checksums = false;
@@ -104,6 +110,7 @@ fn read(mut file: &File, is_partial: bool, take: &mut dyn FnMut(Record) -> bool)
             return Ok(());
         }
         is_first = false;
+
         let has_valid_checksum = match verifier.line(&line.bytes) {
             Ok(has_checksum) => has_checksum,
             Err(damage @ Damage::Checksum) => {
@@ -116,6 +123,7 @@ fn read(mut file: &File, is_partial: bool, take: &mut dyn FnMut(Record) -> bool)
             }
         };
         has_checksums |= has_valid_checksum;
+
         let cell = match from_json(&line.bytes) {
             Ok(cell) => cell,
             Err(why) if has_valid_checksum => {
@@ -129,6 +137,7 @@ fn read(mut file: &File, is_partial: bool, take: &mut dyn FnMut(Record) -> bool)
             return Ok(());
         }
     }
+
     match verifier.finish() {
         Ok(()) => Ok(()),
         Err(damage) => refuse_unless_partial(damage, is_partial),

@@ -26,6 +26,7 @@ fn select_for_host(listening: &[Address], host: &Host) -> Vec<Address> {
             ips.push(address.socket.ip());
         }
     }
+
     let has_default_v4 = ips.iter().any(|ip| ip.is_ipv4() && host.is_default(*ip));
     // Each filter rule applies only if at least one address passes it.
     let rules: [&dyn Fn(&IpAddr) -> bool; 3] = [
@@ -39,6 +40,7 @@ fn select_for_host(listening: &[Address], host: &Host) -> Vec<Address> {
             ips.retain(rule);
         }
     }
+
     ips.truncate(IPS_MAX);
     ips.iter()
         .flat_map(|ip| listening.iter().filter(move |address| address.socket.ip() == *ip))

@@ -24,6 +24,7 @@ pub(crate) async fn find_left_behind(
 ) -> Result<(BTreeMap<String, BlobHash>, Vec<String>), Failure> {
     let engine = state.engine().await?;
     let events = state.events();
+
     let known = engine.query(overlay_clock).await?;
     let (files, mut entries) = state
         .with_data_dir(move |dir| dir.read_old(&known).map_err(store_failure))
@@ -32,10 +33,12 @@ pub(crate) async fn find_left_behind(
             events.emit(LogEvent::StorageFailed { entries: None, why: why.to_string() });
             Default::default()
         });
+
     for file in &files {
         events
             .emit(LogEvent::FileUnsent { name: file.name.as_str().to_owned(), hash: file.hash.to_string() });
     }
+
     entries.retain(|entry| {
         entry.pins.is_empty() && !entry.is_tombstone() && entry.expiry().is_none_or(|end| end > clock::wall())
     });
@@ -47,6 +50,7 @@ pub(crate) async fn find_left_behind(
             records.push(record_name(&entry.key));
         }
     }
+
     for key in records.iter().take(LOGGED_RECORDS_MAX) {
         events.emit(LogEvent::RecordUnsent { key: key.to_string() });
     }

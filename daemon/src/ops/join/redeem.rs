@@ -35,12 +35,14 @@ pub(super) async fn redeem(
     } else {
         data_dir.keypair(DataFile::IdentityKey, clock::entropy).map_err(store_failure)?
     };
+
     let mut redeemed = transport::redeem(&key, invite, timeout).await;
     // Without its credentials, a node learns of its eviction only here.
     if let Err(RedeemError::Failed(DialFailure::Denied(RefusalReason::Revoked))) = redeemed {
         key = new_key();
         redeemed = transport::redeem(&key, invite, timeout).await;
     }
+
     let Redeemed { grant, inviter, address } =
         redeemed.map_err(|e| redeem_failure(&e, &invite.addresses, invite.host.as_ref()))?;
     Ok(RedeemedInvite {
@@ -68,6 +70,7 @@ fn redeem_failure(error: &RedeemError, tried: &[Address], host: Option<&HostAddr
         None => format_sockets(tried),
     };
     let new_invite = "create a new invite on the machine that created this one: `chinwag invite`";
+
     match error {
         RedeemError::Failed(DialFailure::Denied(RefusalReason::InviteExpired)) => {
             Failure::new(Kind::InviteExpired, "the invite has expired").hint(new_invite)

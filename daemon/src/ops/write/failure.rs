@@ -16,6 +16,7 @@ pub(super) fn write_failure(error: WriteError) -> Failure {
         }
         error => (None, error),
     };
+
     let message = match &error {
         // The content that the key has instead becomes a cause, below.
         WriteError::Op(OpError::Unmet { key, .. }) => format!("the condition on {key} is not met"),
@@ -24,6 +25,7 @@ pub(super) fn write_failure(error: WriteError) -> Failure {
     let kind = failure_kind(&error);
     let mut failure = Failure::new(kind, message);
     failure.op = op;
+
     match (kind, error) {
         (_, WriteError::Storage(why)) => failure.hint(disk::hint(why.kind())),
         (Kind::ConditionFailed, WriteError::Op(OpError::Unmet { key, found, version })) => {

@@ -37,10 +37,12 @@ pub(super) async fn commit(
 ) -> Result<(Written, Option<PathBuf>), Failure> {
     super::check_limits(&ops)?;
     let deletions = deletions_of(&ops)?;
+
     let mut contended = 0;
     for _ in 0..ATTEMPTS_MAX {
         let cells = read::find_all(state, deletions.keys().cloned().map(Some).collect()).await?;
         let DeleteAttempt { guarded, saved, is_one_type, retried } = plan_attempt(&ops, &deletions, cells);
+
         let mut file = None;
         if !saved.is_empty() {
             let target = match &earlier {
@@ -50,20 +52,24 @@ pub(super) async fn commit(
             let saved = undo::save(state.data_dir().path(), target, saved).await;
             file = Some(saved.map_err(|failure| failure.because("nothing was deleted"))?);
         }
+
         let failure = match super::commit(state, guarded, wait, timeout).await {
             Ok(written) => return Ok((written, file.map(|file| file.path().to_owned()))),
             Err(failure) => failure,
         };
+
         // A daemon that stops may have applied the write, and then the saved values are needed.
         let may_be_applied = matches!(failure.kind, Kind::Gone | Kind::Timeout | Kind::Internal);
         if !may_be_applied && let Some(file) = file {
             file.roll_back();
         }
+
         contended = failure.op.unwrap_or(0);
         if failure.kind != Kind::ConditionFailed || !retried.contains(&contended) {
             return Err(failure);
         }
     }
+
     Err(Failure::new(Kind::Busy, format!("{} was not deleted", ops[contended].key()))
         .because("other clients keep writing it, so its last value can't be saved for an undo")
         .at(contended))
@@ -88,6 +94,7 @@ fn plan_attempt(ops: &[Op], deletions: &BTreeMap<Key, Deletion>, cells: Vec<Opti
     let mut saved = Vec::new();
     let mut is_one_type = false;
     let mut retried = Vec::new();
+
     for (deletion, cell) in deletions.values().zip(cells) {
         let op = &ops[deletion.first];
         let condition = match cell.as_ref().and_then(|cell| cell.version) {
@@ -98,6 +105,7 @@ fn plan_attempt(ops: &[Op], deletions: &BTreeMap<Key, Deletion>, cells: Vec<Opti
         if meets_own_condition(op, cell.as_ref()) {
             retried.push(deletion.first);
         }
+
         if let Some(cell) = cell {
             let contents = cell.content.types();
             let deleted: Vec<Content> =

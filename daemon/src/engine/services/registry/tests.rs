@@ -167,6 +167,7 @@ fn invalid_and_excessive_registrations_are_refused_and_change_nothing() {
     let named = |name: &str| Registration { name: name.into(), ..web(vec![]) };
     let with_id = |id: &str| web(vec![CheckDefinition { id: Some(id.into()), ..ttl() }]);
     let forever = CheckDefinition::new(Probe::Ttl { ttl_ms: u64::MAX });
+
     for (id, registration, kind) in [
         ("web", named(""), Kind::BadRequest),
         ("web", named("a b"), Kind::BadRequest),
@@ -183,6 +184,7 @@ fn invalid_and_excessive_registrations_are_refused_and_change_nothing() {
         assert_eq!(register(&mut registry, now, id, registration).unwrap_err().kind, kind, "{id}");
         assert_eq!(registry.services(), before);
     }
+
     for number in 1..MEMBER_SERVICES_MAX {
         register(&mut registry, now, &number.to_string(), named("a")).unwrap();
     }
