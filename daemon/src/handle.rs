@@ -64,23 +64,17 @@ impl Handle {
             });
             events.save();
         }
+
         // The checks come first, so that a start that they refuse has claimed no name and used no invite.
         check_not_superseded(&data_dir)?;
         unattended::check(&data_dir, &config)?;
         let claim =
             config.runtime_dir.as_ref().map(|dir| Runtime::at(dir).claim(&config.name)).transpose()?;
-        let deferred = DeferredAddresses::new(events.clone());
+
         // Bound before the join, so that a port that is in use doesn't use up the invite.
-        let tcp_server = match config.http.map(ServerAddress::socket) {
-            Some(at) => {
-                deferred.record(&config, ("http", Listen::Socket(at)), TcpServer::bind(at, &events).await)?
-            }
-            None => None,
-        };
-        let dns_server = match config.dns.map(ServerAddress::socket) {
-            Some(at) => deferred.record(&config, ("dns", Listen::Socket(at)), DnsServer::bind(at).await)?,
-            None => None,
-        };
+        let deferred = DeferredAddresses::new(events.clone());
+        let (tcp_server, dns_server) = bind_addresses(&config, &deferred, &events).await?;
+
         // Subscribed before the engine starts, so that the hook misses no event.
         let hook = config.on_member.clone().map(|command| (command, events.bus().member_events()));
         // The invite of an earlier run may have old addresses, and another machine may read it at any time.
@@ -89,6 +83,7 @@ impl Handle {
         }
         // The claimed name differs from the configured one if another daemon has that.
         let name = claim.as_ref().map_or(&config.name, Claim::name);
+
         // An engine runs for one overlay, so the overlay is created or joined before the engine starts.
         if let Some(overlay) = &config.init {
             unattended::init_overlay(&data_dir, name, overlay)?;
@@ -97,10 +92,12 @@ impl Handle {
             Some(join) => ops::join::join_at_startup(&data_dir, name, join, &events).await?,
             None => StartupJoin::WasMember,
         };
+
         let socket = claim.as_ref().map(|claim| claim.socket().to_owned());
         let state =
             State::start(config, data_dir, claim, events, deferred, joined.seed(), ops::answers::read)
                 .await?;
+
         // The socket appears only now, when the state is loaded, so that no client sees an empty state.
         let mut listener = match socket.as_deref().map(http::bind).transpose() {
             Ok(listener) => listener,
@@ -110,15 +107,10 @@ impl Handle {
                 return Err(failure);
             }
         };
+
         let (refused, refusal) = watch::channel(None);
         let tasks = Arc::new(tasks::spawn_all(&state, hook, joined, refused));
-        tasks.spawn("deferred-addresses", bind_deferred(state.clone(), tasks.clone()));
-        if let Some(server) = tcp_server {
-            server.serve(&state, &tasks).await;
-        }
-        if let Some(server) = dns_server {
-            server.serve(&state, &tasks).await;
-        }
+        serve_addresses(&state, &tasks, tcp_server, dns_server).await;
         if listener.is_some() {
             // The API task restarts after a panic, because clients could not learn of the panic otherwise.
             let state = state.clone();
@@ -251,6 +243,41 @@ impl Handle {
         self.state.registration().release();
         self.state.data_dir().release();
         archived
+    }
+}
+
+/// Binds the addresses of `--http` and `--dns`. A server is `None` if it is not configured, or is deferred.
+async fn bind_addresses(
+    config: &Config,
+    deferred: &DeferredAddresses,
+    events: &EventSink,
+) -> Result<(Option<TcpServer>, Option<DnsServer>), Failure> {
+    let tcp_server = match config.http.map(ServerAddress::socket) {
+        Some(at) => {
+            deferred.record(config, ("http", Listen::Socket(at)), TcpServer::bind(at, events).await)?
+        }
+        None => None,
+    };
+    let dns_server = match config.dns.map(ServerAddress::socket) {
+        Some(at) => deferred.record(config, ("dns", Listen::Socket(at)), DnsServer::bind(at).await)?,
+        None => None,
+    };
+    Ok((tcp_server, dns_server))
+}
+
+/// Serves the addresses that are bound, and keeps trying to bind the deferred ones.
+async fn serve_addresses(
+    state: &Arc<State>,
+    tasks: &Arc<Supervisor>,
+    tcp_server: Option<TcpServer>,
+    dns_server: Option<DnsServer>,
+) {
+    tasks.spawn("deferred-addresses", bind_deferred(state.clone(), tasks.clone()));
+    if let Some(server) = tcp_server {
+        server.serve(state, tasks).await;
+    }
+    if let Some(server) = dns_server {
+        server.serve(state, tasks).await;
     }
 }
 

@@ -99,23 +99,10 @@ pub(super) async fn start_transport(
     verifier: &Verifier,
 ) -> Result<Started, Failure> {
     let config = state.config();
-    let usable = usable(state, "listen")?;
-    let mut candidates: VecDeque<Vec<Address>> = if config.listen.is_empty() {
-        // Prefer the previous port, so that the addresses which other members have stored stay valid.
-        // Fall back to the default port, and then to any free port.
-        let mut ports: Vec<u16> = state.data_dir().last_port().into_iter().chain([PORT, 0]).collect();
-        ports.dedup();
-        ports.into_iter().map(wildcard_addresses).collect()
-    } else {
-        // Another program can take a free port between its choice and the bind,
-        // so port 0 gets several candidates.
-        let has_port_zero = usable.iter().any(|listen| listen.first().socket.port() == 0);
-        let count = if has_port_zero { FREE_PORT_CANDIDATES } else { 1 };
-        let candidate = |_| usable.iter().copied().flat_map(addresses_to_bind).collect();
-        (0..count).map(candidate).collect()
-    };
+    let mut candidates = listen_candidates(state)?;
     let mut failure = None;
     let mut udp_fault = None;
+
     while let Some(mut listen) = candidates.pop_front() {
         let network = NetworkConfig {
             keypair: keypair.clone(),
@@ -125,6 +112,7 @@ pub(super) async fn start_transport(
             verifier: verifier.clone(),
             relays: config.relay,
         };
+
         match transport::start(network).await {
             Ok((network, inbox)) => {
                 network.cut(stored_lab_cut(state)?.ids.into_iter().collect());
@@ -154,6 +142,25 @@ pub(super) async fn start_transport(
         }
     }
     Err(failure.unwrap_or_else(|| Failure::new(Kind::Internal, "there is no address to listen on")))
+}
+
+/// The sets of addresses to listen on, in the order in which they are tried.
+fn listen_candidates(state: &State) -> Result<VecDeque<Vec<Address>>, Failure> {
+    let usable = usable(state, "listen")?;
+    if state.config().listen.is_empty() {
+        // Prefer the previous port, so that the addresses which other members have stored stay valid.
+        // Fall back to the default port, and then to any free port.
+        let mut ports: Vec<u16> = state.data_dir().last_port().into_iter().chain([PORT, 0]).collect();
+        ports.dedup();
+        return Ok(ports.into_iter().map(wildcard_addresses).collect());
+    }
+
+    // Another program can take a free port between its choice and the bind,
+    // so port 0 gets several candidates.
+    let has_port_zero = usable.iter().any(|listen| listen.first().socket.port() == 0);
+    let count = if has_port_zero { FREE_PORT_CANDIDATES } else { 1 };
+    let candidate = |_| usable.iter().copied().flat_map(addresses_to_bind).collect();
+    Ok((0..count).map(candidate).collect())
 }
 
 /// The members from which `chinwag lab` has cut this daemon off. A request from the lab would come too late,

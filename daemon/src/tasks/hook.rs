@@ -61,23 +61,11 @@ fn runs_command(event: &NodeEvent) -> bool {
 
 /// Runs the command for one event.
 async fn run_once(command: &str, name: &str, event: &NodeEvent, time_limit: Duration) -> Result<(), String> {
-    let member = event.text(FieldRole::Subject).unwrap_or_default();
-    let mut shell = process::shell(command);
-    for name in ENV_VARS_NOT_INHERITED {
-        shell.env_remove(name);
-    }
-    let mut shell = Command::from(shell);
-    shell
-        .env("CHINWAG_EVENT", &event.event)
-        .env("CHINWAG_MEMBER", member)
-        .env("CHINWAG_NAME", name)
-        .stdin(Stdio::piped())
-        .stdout(Stdio::null())
-        .stderr(Stdio::piped());
-
+    let mut shell = shell_for(command, name, event);
     // The group is dropped, and so killed, on a timeout and at shutdown.
     let (mut child, group) =
         ProcessGroup::spawn(&mut shell).map_err(|e| format!("it cannot be started: {e}"))?;
+
     match timeout(time_limit, communicate(&mut child, &(to_json(event) + "\n"))).await {
         Ok(result) => {
             group.release();
@@ -89,6 +77,25 @@ async fn run_once(command: &str, name: &str, event: &NodeEvent, time_limit: Dura
             Err(format!("it was killed because it ran for more than {} s", time_limit.as_secs_f64()))
         }
     }
+}
+
+/// The shell that runs `command`, with the event and the daemon's `name` in its environment.
+fn shell_for(command: &str, name: &str, event: &NodeEvent) -> Command {
+    let member = event.text(FieldRole::Subject).unwrap_or_default();
+    let mut shell = process::shell(command);
+    for name in ENV_VARS_NOT_INHERITED {
+        shell.env_remove(name);
+    }
+
+    let mut shell = Command::from(shell);
+    shell
+        .env("CHINWAG_EVENT", &event.event)
+        .env("CHINWAG_MEMBER", member)
+        .env("CHINWAG_NAME", name)
+        .stdin(Stdio::piped())
+        .stdout(Stdio::null())
+        .stderr(Stdio::piped());
+    shell
 }
 
 /// Writes the event to the command's standard input, and collects its standard error until it exits.

@@ -216,23 +216,7 @@ impl InviteFollower {
     async fn poll(&mut self, engine: &Engine, problems: &Problems, events: &EventSink) {
         let Some(credentials) = engine.credentials() else { return };
         if let Some(text) = self.read_if_changed() {
-            self.next_attempt = Instant::now();
-            self.backoff = POLL_INTERVAL;
-            self.inviter = None;
-            let usable = parse_usable(&text, credentials);
-            match &usable {
-                Ok(_) => problems.clear(ProblemKind::Join),
-                Err(failure) => {
-                    let invite = self.source();
-                    let why = failure.to_string();
-                    events.emit(LogEvent::InviteIgnored { invite: invite.to_string(), why });
-                    let message = format!("the invite in {invite} is ignored: {}", failure.message);
-                    let hint = failure.tries.first().map_or("remove --join", String::as_str);
-                    problems.report(Problem::new(ProblemKind::Join, message, hint));
-                }
-            }
-            self.text = text;
-            self.invite = usable.ok();
+            self.replace_invite(text, credentials, problems, events);
         }
 
         let Some(invite) = &self.invite else { return };
@@ -251,6 +235,35 @@ impl InviteFollower {
             // The membership protocol dials the inviter, unless the inviter is already connected.
             engine.seed(inviter, invite.addresses.clone());
         }
+    }
+
+    /// Starts over with the invite in `text`, or reports why that is unusable.
+    fn replace_invite(
+        &mut self,
+        text: String,
+        credentials: &Credentials,
+        problems: &Problems,
+        events: &EventSink,
+    ) {
+        self.next_attempt = Instant::now();
+        self.backoff = POLL_INTERVAL;
+        self.inviter = None;
+
+        let usable = parse_usable(&text, credentials);
+        match &usable {
+            Ok(_) => problems.clear(ProblemKind::Join),
+            Err(failure) => {
+                let invite = self.source();
+                let why = failure.to_string();
+                events.emit(LogEvent::InviteIgnored { invite: invite.to_string(), why });
+                let message = format!("the invite in {invite} is ignored: {}", failure.message);
+                let hint = failure.tries.first().map_or("remove --join", String::as_str);
+                problems.report(Problem::new(ProblemKind::Join, message, hint));
+            }
+        }
+
+        self.text = text;
+        self.invite = usable.ok();
     }
 
     /// Whether the node that has answered at the invite's addresses is a member, or was one. On another

@@ -1,6 +1,6 @@
 //! The rules for a registration, and for a service that a member has published.
 
-use chinwag_api::{CheckKind, Failure, Kind, Probe, Registration, Service};
+use chinwag_api::{CheckDefinition, CheckKind, Failure, Kind, Probe, Registration, Service};
 use chinwag_base::address::Network;
 use chinwag_base::key::{is_unprintable, printable};
 use chinwag_base::limits::{
@@ -34,25 +34,7 @@ pub(crate) fn complete_registration(
         check.id.get_or_insert_with(|| format!("service:{id}{suffix}"));
         check.name.get_or_insert_with(|| format!("Service '{}' check", registration.name));
         HealthProbe::new(&check.probe, socket).map_err(invalid)?;
-        let (period_ms, timeout_ms) = match &mut check.probe {
-            Probe::Http { interval_ms, timeout_ms, .. } | Probe::Tcp { interval_ms, timeout_ms, .. } => {
-                *interval_ms = (*interval_ms).max(CHECK_INTERVAL_MS_MIN);
-                (*interval_ms, *timeout_ms)
-            }
-            Probe::Ttl { ttl_ms } => (*ttl_ms, None),
-        };
-        if [Some(period_ms), check.deregister_after_ms]
-            .iter()
-            .flatten()
-            .any(|ms| !(1..=TTL_MS_MAX).contains(ms))
-        {
-            return Err(invalid("the times of a check are between a millisecond and ten years".into()));
-        }
-        if timeout_ms.is_some_and(|ms| !(1..=CHECK_TIMEOUT_MS_MAX).contains(&ms)) {
-            return Err(invalid(format!(
-                "the timeout of a check is between 1 and {CHECK_TIMEOUT_MS_MAX} ms"
-            )));
-        }
+        complete_times(check).map_err(invalid)?;
     }
 
     let bytes = serde_json::to_vec(&registration).map_or(usize::MAX, |json| json.len());
@@ -62,6 +44,26 @@ pub(crate) fn complete_registration(
         return Err(refused(Kind::TooLarge, why));
     }
     Ok(registration)
+}
+
+/// Raises a short interval of a check, and returns the reason if one of its times is invalid.
+fn complete_times(check: &mut CheckDefinition) -> Result<(), String> {
+    let (period_ms, timeout_ms) = match &mut check.probe {
+        Probe::Http { interval_ms, timeout_ms, .. } | Probe::Tcp { interval_ms, timeout_ms, .. } => {
+            *interval_ms = (*interval_ms).max(CHECK_INTERVAL_MS_MIN);
+            (*interval_ms, *timeout_ms)
+        }
+        Probe::Ttl { ttl_ms } => (*ttl_ms, None),
+    };
+
+    let is_invalid = |ms: u64| !(1..=TTL_MS_MAX).contains(&ms);
+    if is_invalid(period_ms) || check.deregister_after_ms.is_some_and(is_invalid) {
+        return Err("the times of a check are between a millisecond and ten years".into());
+    }
+    if timeout_ms.is_some_and(|ms| !(1..=CHECK_TIMEOUT_MS_MAX).contains(&ms)) {
+        return Err(format!("the timeout of a check is between 1 and {CHECK_TIMEOUT_MS_MAX} ms"));
+    }
+    Ok(())
 }
 
 /// Checks a service from the replicated state, where a faulty member may have written anything.
