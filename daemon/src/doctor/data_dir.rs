@@ -24,6 +24,7 @@ const FREE_BYTES_BAD: u64 = 16 * 1024 * 1024;
 const FREE_BYTES_WARNING: u64 = 256 * 1024 * 1024;
 /// A slower fsync is a warning, because every write waits for one or two fsyncs.
 const FSYNC_SLOW: Duration = Duration::from_millis(100);
+const FREE_SPACE_HINT: &str = "free space on the disk, or move the data directory to another one";
 /// Number of fsyncs that are timed. The finding reports their median.
 const FSYNC_SAMPLES: usize = 5;
 /// Bytes written before each fsync: one page of the store.
@@ -79,29 +80,7 @@ pub fn examine_data_dir(dir: &Path) -> Vec<Finding> {
         findings.extend(settings_finding(dir));
     }
 
-    let id = match data_dir.read_key(DataFile::IdentityKey).map_err(store_failure) {
-        Ok(Some(key)) => {
-            findings.push(Finding::good(
-                "key",
-                format!("identity.key is private to you; this member's id is {}", key.id().short()),
-            ));
-            Some(key.id())
-        }
-        Ok(None) => {
-            findings.push(Finding::unknown("key", "it does not exist yet; the first start creates it"));
-            None
-        }
-        Err(failure) => {
-            findings.push(failure_finding("key", &failure));
-            None
-        }
-    };
-    // This check reads the key too, and would report an unreadable one a second time.
-    if id.is_some()
-        && let Err(failure) = check_not_superseded(&data_dir)
-    {
-        findings.push(failure_finding("key", &failure));
-    }
+    let id = examine_identity(&data_dir, &mut findings);
     if let Err(failure) = data_dir.read_key(DataFile::GatewayKey).map_err(store_failure) {
         findings.push(failure_finding("gateway", &failure));
     }
@@ -114,6 +93,28 @@ pub fn examine_data_dir(dir: &Path) -> Vec<Finding> {
     findings.extend(data_dir.list(FileGroup::Damaged).iter().map(|path| damaged_file_finding(path)));
     findings.extend(past_damage_findings(&stored_events(dir).unwrap_or_default(), clock::wall()));
     findings
+}
+
+/// Adds the findings about the member's key, and returns its id if the key is readable.
+fn examine_identity(data_dir: &DataDir, findings: &mut Vec<Finding>) -> Option<NodeId> {
+    let id = match data_dir.read_key(DataFile::IdentityKey).map_err(store_failure) {
+        Ok(Some(key)) => key.id(),
+        Ok(None) => {
+            findings.push(Finding::unknown("key", "it does not exist yet; the first start creates it"));
+            return None;
+        }
+        Err(failure) => {
+            findings.push(failure_finding("key", &failure));
+            return None;
+        }
+    };
+
+    let message = format!("identity.key is private to you; this member's id is {}", id.short());
+    findings.push(Finding::good("key", message));
+    if let Err(failure) = check_not_superseded(data_dir) {
+        findings.push(failure_finding("key", &failure));
+    }
+    Some(id)
 }
 
 /// Checks the files that make the node `id` a member. `id` is `None` if its key is missing or unreadable.
@@ -215,24 +216,27 @@ fn failure_finding(check: &str, failure: &Failure) -> Finding {
 }
 
 fn disk_findings(dir: &Path) -> Vec<Finding> {
-    let mut findings = Vec::new();
-    let free_space_hint = "free space on the disk, or move the data directory to another one";
-    match free_bytes(dir) {
-        Ok(free) => {
-            let message = format!("{} free", human::size(free));
-            findings.push(match free {
-                _ if free < FREE_BYTES_BAD => {
-                    Finding::bad("space", format!("{message}: writes may soon be refused"), free_space_hint)
-                }
-                _ if free < FREE_BYTES_WARNING => Finding::warning("space", message, free_space_hint),
-                _ => Finding::good("space", message),
-            });
-        }
-        Err(error) => {
-            findings.push(Finding::unknown("space", format!("the free space is not known: {error}")))
-        }
+    vec![space_finding(dir), fsync_finding(dir)]
+}
+
+fn space_finding(dir: &Path) -> Finding {
+    let free = match free_bytes(dir) {
+        Ok(free) => free,
+        Err(error) => return Finding::unknown("space", format!("the free space is not known: {error}")),
+    };
+
+    let message = format!("{} free", human::size(free));
+    if free < FREE_BYTES_BAD {
+        Finding::bad("space", format!("{message}: writes may soon be refused"), FREE_SPACE_HINT)
+    } else if free < FREE_BYTES_WARNING {
+        Finding::warning("space", message, FREE_SPACE_HINT)
+    } else {
+        Finding::good("space", message)
     }
-    findings.push(match fsync_median(dir) {
+}
+
+fn fsync_finding(dir: &Path) -> Finding {
+    match fsync_median(dir) {
         Ok(median) if median > FSYNC_SLOW => {
             let message = format!(
                 "syncing 4 KiB to the disk takes {}, and every write waits for that",
@@ -251,13 +255,12 @@ fn disk_findings(dir: &Path) -> Vec<Finding> {
                 std::io::ErrorKind::ReadOnlyFilesystem => {
                     "mount the disk for writing, or use another one: --data DIR"
                 }
-                std::io::ErrorKind::StorageFull | std::io::ErrorKind::QuotaExceeded => free_space_hint,
+                std::io::ErrorKind::StorageFull | std::io::ErrorKind::QuotaExceeded => FREE_SPACE_HINT,
                 _ => "use a directory that this user can write to: --data DIR",
             };
             Finding::bad("disk", message, hint)
         }
-    });
-    findings
+    }
 }
 
 /// The median time to write and fsync one page in `dir`.

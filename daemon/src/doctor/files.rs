@@ -53,6 +53,13 @@ async fn examine_copies(state: &State, engine: &Engine) -> Vec<Finding> {
         findings.extend(full_finding(engine).await);
     }
 
+    findings.extend(unused_chunk_findings(engine, &listed).await);
+    findings
+}
+
+/// The findings about chunks that take room although no listed file needs them.
+async fn unused_chunk_findings(engine: &Engine, listed: &Files) -> Vec<Finding> {
+    let mut findings = Vec::new();
     if let Ok(Some((bytes, names))) = files::delayed_collection(engine).await {
         let message = format!(
             "{} of released chunks are kept, because an unreachable file may have them: {}",

@@ -129,6 +129,7 @@ async fn examine_member(state: &State, engine: &Engine, gauges: Gauges) -> Resul
     findings.extend(members::fork_findings(&gauges, &names));
     let ids = names.keys().copied().collect();
     findings.extend(version_and_eviction_findings(engine, gauges.clone(), ids).await?);
+
     let stats = NodeStats::query(engine).await?;
     let is_offline = isolation.as_ref().is_some_and(|problem| problem.kind == OFFLINE_PROBLEM);
     let online = if is_offline { None } else { Some(stats.members.online()) };
@@ -163,13 +164,7 @@ async fn examine_member(state: &State, engine: &Engine, gauges: Gauges) -> Resul
         findings.push(members::causes_finding());
         clocks::examine(engine, &BTreeMap::new()).await
     } else {
-        findings.extend(peers.iter().filter_map(members::health_tag_finding));
-        findings.extend(members::down_members_findings(&peers));
-        let is_unexplained =
-            |peer: &Peer| peer.state == MemberState::Down && !gauges.refused_versions.contains_key(&peer.id);
-        if peers.iter().any(is_unexplained) {
-            findings.push(members::causes_finding());
-        }
+        findings.extend(unhealthy_member_findings(&peers, &gauges));
         let (listen, udp, clock) = tokio::join!(
             ports::listener_findings(&addresses),
             ports::udp_findings(&peers, &gauges),
@@ -182,10 +177,24 @@ async fn examine_member(state: &State, engine: &Engine, gauges: Gauges) -> Resul
         findings.extend(udp);
         clock
     };
+
     findings.extend(nat.finding().map(|finding| super::as_info_if(is_alone, finding)));
     findings.extend(mdns::examine(state.config().mdns, &lock(state.mdns_status())));
     findings.push(clock);
     Ok(findings)
+}
+
+/// The findings about single members that report a problem or are down.
+fn unhealthy_member_findings(peers: &[Peer], gauges: &Gauges) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    findings.extend(peers.iter().filter_map(members::health_tag_finding));
+    findings.extend(members::down_members_findings(peers));
+    let is_unexplained =
+        |peer: &Peer| peer.state == MemberState::Down && !gauges.refused_versions.contains_key(&peer.id);
+    if peers.iter().any(is_unexplained) {
+        findings.push(members::causes_finding());
+    }
+    findings
 }
 
 fn other_members(node: &Node, reporter: &Reporter, now: Moment) -> Vec<Peer> {

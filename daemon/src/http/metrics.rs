@@ -50,7 +50,9 @@ async fn collect(state: &State) -> Result<Registry, Failure> {
         register_process(&mut registry, uptime);
         register_health(&mut registry, &problems);
         register_members(&mut registry, node, reporter, now);
-        register_state(&mut registry, node, reporter, now, &gauges);
+        register_detector(&mut registry, node);
+        register_state(&mut registry, node, reporter, now);
+        register_traffic(&mut registry, &gauges);
         register_kad(&mut registry, &kad);
         storage.register_metrics(&mut registry);
         register_events(&mut registry, reporter);
@@ -148,9 +150,13 @@ fn register_members(registry: &mut Registry, node: &Node, reporter: &Reporter, n
     let help = "Ping timeout of each monitored member";
     registry.register_with_unit("member_timeout", help, seconds.clone(), rto);
     let help = "Mean stall that each monitored member reports";
-    registry.register_with_unit("member_stall", help, seconds.clone(), stall);
+    registry.register_with_unit("member_stall", help, seconds, stall);
     registry.register("member_behind_entries", "Entries that each connected member is missing", behind);
+}
 
+/// The metrics of this daemon's own failure detector and connections.
+fn register_detector(registry: &mut Registry, node: &Node) {
+    let membership = node.membership();
     let loss = ConstGauge::new(membership.loss());
     registry.register_with_unit(
         "probe_loss",
@@ -159,12 +165,12 @@ fn register_members(registry: &mut Registry, node: &Node, reporter: &Reporter, n
         loss,
     );
     let own = ConstGauge::new(membership.stall_mean().as_secs_f64());
-    registry.register_with_unit("stall", "Mean stall that this daemon reports", seconds, own);
+    registry.register_with_unit("stall", "Mean stall that this daemon reports", Unit::Seconds, own);
     let connections = ConstGauge::new(membership.connected().count() as i64);
     registry.register("connections", "Members that are connected", connections);
 }
 
-fn register_state(registry: &mut Registry, node: &Node, reporter: &Reporter, now: Moment, gauges: &Gauges) {
+fn register_state(registry: &mut Registry, node: &Node, reporter: &Reporter, now: Moment) {
     let stats = NodeStats::of(node, reporter, now);
 
     let mut gauge = |name: &str, help: &str, value: u64| {
@@ -209,7 +215,9 @@ fn register_state(registry: &mut Registry, node: &Node, reporter: &Reporter, now
         "Size of the DHT records stored on this node",
         usize::try_from(stats.dht.bytes).unwrap_or(usize::MAX),
     );
+}
 
+fn register_traffic(registry: &mut Registry, gauges: &Gauges) {
     registry.register(
         "gossip_rounds",
         "Anti-entropy exchanges that have ended",

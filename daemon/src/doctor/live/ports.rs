@@ -102,20 +102,7 @@ pub(super) fn inbound_connection_finding(
 
 /// Probes the QUIC ports of connected members.
 pub(super) async fn udp_findings(peers: &[Peer], gauges: &Gauges) -> Vec<Finding> {
-    let targets: Vec<(&Peer, Address, SocketAddr)> = peers
-        .iter()
-        // The connection to a killed process, or to a closed laptop, outlives it for some seconds.
-        .filter(|peer| peer.state == MemberState::Alive && peer.rtt <= Some(PROBED_ROUND_TRIP_MAX))
-        .filter_map(|peer| {
-            let connected = gauges.connections.get(&peer.id)?.address?;
-            // A NAT drops the probe, because its source port differs from the connection's.
-            if connected.is_public() && !peer.addresses.iter().any(Address::is_open) {
-                return None;
-            }
-            Some((peer, connected, quic_port(peer, &connected)?))
-        })
-        .take(PROBED_PEERS_MAX)
-        .collect();
+    let targets = udp_targets(peers, gauges);
     if targets.is_empty() {
         let message = "not checked: no connected member has an open QUIC port and answers within a second";
         return vec![Finding::unknown("udp", message)];
@@ -123,6 +110,7 @@ pub(super) async fn udp_findings(peers: &[Peer], gauges: &Gauges) -> Vec<Finding
 
     let probes = targets.iter().map(|(peer, _, to)| quic::probe(*to, peer.rtt.unwrap_or_default()));
     let answers = join_all(probes).await;
+
     let mut reached = Vec::new();
     let mut findings = Vec::new();
     for ((peer, connected, to), answer) in targets.iter().zip(answers) {
@@ -156,6 +144,24 @@ pub(super) async fn udp_findings(peers: &[Peer], gauges: &Gauges) -> Vec<Finding
     }
     findings.extend(large_packets_finding(&reached).await);
     findings
+}
+
+/// The peers to probe, each with the address of its connection and with its QUIC port.
+fn udp_targets<'a>(peers: &'a [Peer], gauges: &Gauges) -> Vec<(&'a Peer, Address, SocketAddr)> {
+    peers
+        .iter()
+        // The connection to a killed process, or to a closed laptop, outlives it for some seconds.
+        .filter(|peer| peer.state == MemberState::Alive && peer.rtt <= Some(PROBED_ROUND_TRIP_MAX))
+        .filter_map(|peer| {
+            let connected = gauges.connections.get(&peer.id)?.address?;
+            // A NAT drops the probe, because its source port differs from the connection's.
+            if connected.is_public() && !peer.addresses.iter().any(Address::is_open) {
+                return None;
+            }
+            Some((peer, connected, quic_port(peer, &connected)?))
+        })
+        .take(PROBED_PEERS_MAX)
+        .collect()
 }
 
 /// Finds MTU black holes. The finding needs no action, because chinwag's own packets are small enough.
