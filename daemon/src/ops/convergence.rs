@@ -56,13 +56,19 @@ pub(crate) async fn wait(state: &State, query: ConvergenceQuery) -> Result<Conve
     };
 
     if reply.met && !query.keys {
-        for file in files::list(state, FilesQuery { copies: true, ..FilesQuery::default() }).await?.files {
-            reply.unchecked += u64::from(file.copies.is_none());
-            reply.unavailable.extend((file.copies == Some(0)).then_some(file.name));
-        }
-        reply.unavailable.dedup();
+        add_unavailable_files(state, &mut reply).await?;
     }
     Ok(reply)
+}
+
+/// Names the files without a copy on the online members, and counts those that could not be checked.
+async fn add_unavailable_files(state: &State, reply: &mut Convergence) -> Result<(), Failure> {
+    for file in files::list(state, FilesQuery { copies: true, ..FilesQuery::default() }).await?.files {
+        reply.unchecked += u64::from(file.copies.is_none());
+        reply.unavailable.extend((file.copies == Some(0)).then_some(file.name));
+    }
+    reply.unavailable.dedup();
+    Ok(())
 }
 
 fn offline_members(node: &Node, now: Moment) -> Vec<NodeId> {

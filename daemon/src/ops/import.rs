@@ -246,9 +246,19 @@ impl<'a> Import<'a> {
         if !self.query.dry_run {
             return Ok(Some(write));
         }
+        self.record_dry_run(write, present, wanted)?;
+        Ok(None)
+    }
 
+    /// Counts and lists a write that a dry run leaves out.
+    fn record_dry_run(
+        &mut self,
+        write: KeyWrite,
+        present: Option<Cell>,
+        wanted: Cell,
+    ) -> Result<(), Failure> {
         // A dry run writes nothing, so it must predict the failure of the write's condition.
-        if existing == Existing::Fail && present.is_some() {
+        if self.query.existing == Existing::Fail && present.is_some() {
             return Err(write.refusal(Failure::new(Kind::ConditionFailed, "")));
         }
 
@@ -260,7 +270,7 @@ impl<'a> Import<'a> {
             self.done.changes.push(change);
         }
         self.count_written(write);
-        Ok(None)
+        Ok(())
     }
 
     /// Saves the values that the batch overwrites, and writes it without the keys that other clients have

@@ -5,7 +5,7 @@ use crate::engine::{EngineError, State};
 use crate::events::Reporter;
 use chinwag_api::{Failure, Reach, ReachAnswer, ReachFailure, UnreachableMember};
 use chinwag_base::{MemberState, Moment, NodeId};
-use chinwag_membership::{self as membership, ReachReport};
+use chinwag_membership::{self as membership, ReachReport, ReachResult};
 use chinwag_node::{Node, Reply};
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -24,42 +24,47 @@ pub(crate) async fn reach(state: &State) -> Result<Reach, Failure> {
     };
     let reached = reached.ok_or(EngineError::Busy)?;
 
-    let with_names = move |node: &Node, reporter: &Reporter, now: Moment| {
-        let me = node.membership().me();
-        let answered: BTreeSet<NodeId> = reached.reports.iter().map(|(report, _)| report.by).collect();
-        let mut missing = Vec::new();
-        let mut down = Vec::new();
-        for member in node.membership().members(now).filter(|m| !answered.contains(&m.id)) {
-            let summary = summarize(reporter, &member);
-            #[warn(clippy::wildcard_enum_match_arm)]
-            match member.state {
-                _ if reached.asked.contains(&member.id) => missing.push(summary),
-                MemberState::Connecting => missing.push(summary),
-                MemberState::Down | MemberState::Stopped => down.push(summary),
-                // The member came online after the request was sent.
-                MemberState::Alive | MemberState::Suspect => {}
-                state if state.is_online() => {}
-                _ => down.push(summary),
-            }
+    Ok(engine.query(move |node, reporter, now| describe(node, reporter, now, reached)).await?)
+}
+
+/// Adds the members' names to their reports, and sorts the members without a report by the reason.
+fn describe(node: &Node, reporter: &Reporter, now: Moment, reached: ReachResult) -> Reach {
+    let me = node.membership().me();
+    let answered: BTreeSet<NodeId> = reached.reports.iter().map(|(report, _)| report.by).collect();
+
+    let mut missing = Vec::new();
+    let mut down = Vec::new();
+    for member in node.membership().members(now).filter(|m| !answered.contains(&m.id)) {
+        let summary = summarize(reporter, &member);
+        #[warn(clippy::wildcard_enum_match_arm)]
+        match member.state {
+            _ if reached.asked.contains(&member.id) => missing.push(summary),
+            MemberState::Connecting => missing.push(summary),
+            MemberState::Down | MemberState::Stopped => down.push(summary),
+            // The member came online after the request was sent.
+            MemberState::Alive | MemberState::Suspect => {}
+            state if state.is_online() => {}
+            _ => down.push(summary),
         }
-        for members in [&mut missing, &mut down] {
-            members.sort_by(|a, b| (&a.name, a.id).cmp(&(&b.name, b.id)));
-        }
-        let is_participant = |id: &NodeId| answered.contains(id) || reached.asked.contains(id);
-        let answers = reached.reports.into_iter().map(|(mut report, after)| {
-            report.unreachable.retain(|unreachable| is_participant(&unreachable.id));
-            to_answer(reporter, report, after)
-        });
-        let mut answers: Vec<ReachAnswer> = answers.collect();
-        answers.sort_by(|a, b| (a.id != me, &a.name, a.id).cmp(&(b.id != me, &b.name, b.id)));
-        let after_ms = reached.after.as_secs_f64() * 1_000.0;
-        let is_slow = |member: &membership::Member| {
-            member.state == MemberState::Alive && member.connected && member.rtt > Some(TESTED_ROUND_TRIP_MAX)
-        };
-        let slow = node.membership().members(now).filter(is_slow).map(|member| summarize(reporter, &member));
-        without_slow_members(Reach { after_ms, answers, missing, down, slow: slow.collect() })
+    }
+    for members in [&mut missing, &mut down] {
+        members.sort_by(|a, b| (&a.name, a.id).cmp(&(&b.name, b.id)));
+    }
+
+    let is_participant = |id: &NodeId| answered.contains(id) || reached.asked.contains(id);
+    let answers = reached.reports.into_iter().map(|(mut report, after)| {
+        report.unreachable.retain(|unreachable| is_participant(&unreachable.id));
+        to_answer(reporter, report, after)
+    });
+    let mut answers: Vec<ReachAnswer> = answers.collect();
+    answers.sort_by(|a, b| (a.id != me, &a.name, a.id).cmp(&(b.id != me, &b.name, b.id)));
+
+    let after_ms = reached.after.as_secs_f64() * 1_000.0;
+    let is_slow = |member: &membership::Member| {
+        member.state == MemberState::Alive && member.connected && member.rtt > Some(TESTED_ROUND_TRIP_MAX)
     };
-    Ok(engine.query(with_names).await?)
+    let slow = node.membership().members(now).filter(is_slow).map(|member| summarize(reporter, &member));
+    without_slow_members(Reach { after_ms, answers, missing, down, slow: slow.collect() })
 }
 
 /// Removes the silences that a slow link explains.

@@ -219,25 +219,31 @@ async fn write(state: &State, dir: &Path, temp: &Path) -> Result<SnapshotTaken, 
     let data = state.data_dir().path().to_owned();
     let finished = on_disk(move || {
         file.sync()?;
-        let before = list(&data)?;
-        if let Some(newest) = before.first().filter(|newest| newest.bytes == bytes)
-            && hash_of(&newest.path)? == hash_of(&temp)?
-        {
-            return Ok((newest.name.clone(), true));
-        }
-
-        let at = next_time(&before, clock::wall());
-        let name = timestamp(at).strftime(NAME_FORMAT).to_string();
-        chinwag_os::fs::rename(&temp, dir.join(format!("{name}{SUFFIX}")))?;
-        sync_dir(&dir)?;
-
-        for old in select_for_deletion(&list(&data)?) {
-            fs::remove_file(&old.path)?;
-        }
-        Ok((name, false))
+        keep_if_changed(&data, &dir, &temp, bytes)
     });
     let (name, unchanged) = finished.await?;
     Ok(SnapshotTaken { name, keys, bytes, unchanged })
+}
+
+/// Makes `temp`, which has this many `bytes`, the newest snapshot in `dir`, unless it equals the newest one.
+/// Returns the name of the newest snapshot, and whether that is unchanged.
+fn keep_if_changed(data: &Path, dir: &Path, temp: &Path, bytes: u64) -> io::Result<(String, bool)> {
+    let before = list(data)?;
+    if let Some(newest) = before.first().filter(|newest| newest.bytes == bytes)
+        && hash_of(&newest.path)? == hash_of(temp)?
+    {
+        return Ok((newest.name.clone(), true));
+    }
+
+    let at = next_time(&before, clock::wall());
+    let name = timestamp(at).strftime(NAME_FORMAT).to_string();
+    chinwag_os::fs::rename(temp, dir.join(format!("{name}{SUFFIX}")))?;
+    sync_dir(dir)?;
+
+    for old in select_for_deletion(&list(data)?) {
+        fs::remove_file(&old.path)?;
+    }
+    Ok((name, false))
 }
 
 /// Runs `work` on a thread that may block.

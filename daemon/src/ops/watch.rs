@@ -8,10 +8,12 @@ use super::key::{is_listed, parse_pattern};
 use super::read::to_cell;
 use super::reader::{self, Scope};
 use crate::engine::{State, stopping};
+use crate::events::Reporter;
 use crate::events::bus::{EncodedEvent, Subscription};
 use chinwag_api::cell::CELLS_PAGE_MAX;
 use chinwag_api::{Cell, Failure, Pattern, Ready, WatchQuery};
 use chinwag_base::limits::{API_SMALL_ANSWER_BYTES, QUERY_STEP_VALUES_MAX};
+use chinwag_crdt::Replica;
 use std::collections::VecDeque;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -180,42 +182,58 @@ impl Watcher {
         let reserve = self.reserve.clone();
         let after = cursor.clone();
         let page = engine.query(move |node, reporter, _| {
-            let mut page = ScannedCells { cursor: after.clone(), ..ScannedCells::default() };
-            let mut bytes = 0;
-            let mut values = 0;
             let replica = reader::read(node, reporter, Scope::Keys(&pattern))?;
-            let keys = replica.keys_after(pattern.prefix(), after.as_deref().unwrap_or(""));
-            for (scanned, key) in keys.enumerate() {
-                // Keys that don't match cost time too, so the scan has its own limit.
-                let is_full = page.cells.len() == CELLS_PAGE_MAX as usize || bytes >= API_SMALL_ANSWER_BYTES;
-                if is_full || values >= QUERY_STEP_VALUES_MAX || scanned == 16 * CELLS_PAGE_MAX as usize {
-                    return Ok(page);
-                }
-                if is_listed(&pattern, key.as_str())
-                    && let Some(read) = replica.get(&key)
-                {
-                    let cell = to_cell(replica, reporter, &key, &read, false);
-                    let cell_bytes = cell.content.bytes();
-                    let mut permit = None;
-                    if let Some(reserve) = reserve.as_ref().filter(|_| cell_bytes > API_SMALL_ANSWER_BYTES) {
-                        permit = reserve(cell_bytes);
-                        if permit.is_none() {
-                            return Ok(page);
-                        }
-                    }
-                    bytes += key.as_str().len() + cell_bytes;
-                    values += read.values();
-                    page.cells.push_back((cell, permit));
-                }
-                page.cursor = Some(key.to_string());
-            }
-            page.is_last = true;
-            Ok::<_, Failure>(page)
+            Ok::<_, Failure>(scan_page(replica, reporter, &pattern, after, reserve.as_ref()))
         });
         let page = page.await??;
+
+        // A page makes no progress only if no memory could be reserved for its first cell.
         if !page.is_last && page.cursor == cursor {
             sleep(RESERVE_RETRY_DELAY).await;
         }
         Ok(Phase::Cells { page, changes_to: state.bus().changes().offset() })
     }
+}
+
+/// Collects the matching cells behind the key `after`, until the page is full or a reservation fails.
+fn scan_page(
+    replica: &Replica,
+    reporter: &Reporter,
+    pattern: &Pattern,
+    after: Option<String>,
+    reserve: Option<&Reserve>,
+) -> ScannedCells {
+    let mut page = ScannedCells { cursor: after.clone(), ..ScannedCells::default() };
+    let mut bytes = 0;
+    let mut values = 0;
+
+    let keys = replica.keys_after(pattern.prefix(), after.as_deref().unwrap_or(""));
+    for (scanned, key) in keys.enumerate() {
+        // Keys that don't match cost time too, so the scan has its own limit.
+        let is_full = page.cells.len() == CELLS_PAGE_MAX as usize || bytes >= API_SMALL_ANSWER_BYTES;
+        if is_full || values >= QUERY_STEP_VALUES_MAX || scanned == 16 * CELLS_PAGE_MAX as usize {
+            return page;
+        }
+
+        if is_listed(pattern, key.as_str())
+            && let Some(read) = replica.get(&key)
+        {
+            let cell = to_cell(replica, reporter, &key, &read, false);
+            let cell_bytes = cell.content.bytes();
+            let mut permit = None;
+            if let Some(reserve) = reserve.filter(|_| cell_bytes > API_SMALL_ANSWER_BYTES) {
+                permit = reserve(cell_bytes);
+                if permit.is_none() {
+                    return page;
+                }
+            }
+            bytes += key.as_str().len() + cell_bytes;
+            values += read.values();
+            page.cells.push_back((cell, permit));
+        }
+        page.cursor = Some(key.to_string());
+    }
+
+    page.is_last = true;
+    page
 }

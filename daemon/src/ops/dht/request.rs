@@ -64,29 +64,34 @@ pub(super) async fn ask_routed(
     let (key, lookup) = routing.into_parts();
     let replies = engine.query(move |node, reporter, _| {
         let owners = node.dht().owners_of(&key).len();
-        let trace = reply.trace.iter().map(|asked| trace_entry(asked, owners, reporter)).collect();
-        let unasked = unasked_names(node, reporter, reply.unasked.into_iter());
-        let unanswered = reply.trace.iter().filter(|asked| asked.took.is_none()).map(|asked| asked.node);
-        let silent = unanswered.filter(|id| node.membership().state(id) != Some(MemberState::Alive));
-        let silent = Vec::from_iter(silent.map(|id| reporter.name(&id)).collect::<BTreeSet<_>>());
-        let was_sent = |asked: &Attempt| {
-            matches!(asked.status, AttemptStatus::Waiting | AttemptStatus::Late | AttemptStatus::Stored)
-        };
-        let mut others = reply.trace.iter().filter(|asked| asked.node != node.membership().me());
-        let has_sent_record = others.any(|asked| was_sent(asked) && !asked.is_pin);
         OwnerReplies {
             key,
+            trace: reply.trace.iter().map(|asked| trace_entry(asked, owners, reporter)).collect(),
+            unasked: unasked_names(node, reporter, reply.unasked.into_iter()),
+            silent: silent_names(node, reporter, &reply.trace),
+            has_sent_record: has_sent_record(node.membership().me(), &reply.trace),
             result: reply.result,
-            trace,
-            unasked,
-            silent,
-            has_sent_record,
             owners,
             after_ms,
             lookup,
         }
     });
     replies.await.map_err(|error| unanswered(error.into()))
+}
+
+/// See [`OwnerReplies::silent`].
+fn silent_names(node: &Node, reporter: &Reporter, attempts: &[Attempt]) -> Vec<String> {
+    let unanswered = attempts.iter().filter(|asked| asked.took.is_none()).map(|asked| asked.node);
+    let silent = unanswered.filter(|id| node.membership().state(id) != Some(MemberState::Alive));
+    Vec::from_iter(silent.map(|id| reporter.name(&id)).collect::<BTreeSet<_>>())
+}
+
+/// See [`OwnerReplies::has_sent_record`].
+fn has_sent_record(me: NodeId, attempts: &[Attempt]) -> bool {
+    let was_sent = |asked: &Attempt| {
+        matches!(asked.status, AttemptStatus::Waiting | AttemptStatus::Late | AttemptStatus::Stored)
+    };
+    attempts.iter().any(|asked| asked.node != me && was_sent(asked) && !asked.is_pin)
 }
 
 /// Whether the request is a client's write. A chunk isn't, because its file is stored only with its name.

@@ -180,14 +180,19 @@ pub(crate) async fn delete_unindexed(state: &State, is_forced: bool) -> Result<u
     // This waits until the lost pins are dropped, because the next process would take them for unknown ones.
     super::delayed_collection(&engine).await?;
     engine.send(Command::Input(Input::DeleteUnnamed.into()))?;
+    wait_until_deleted(&engine).await?;
+    Ok(bytes)
+}
 
+/// Waits until the disk has finished the deletions, and fails if an unindexed blob remains.
+async fn wait_until_deleted(engine: &Engine) -> Result<(), Failure> {
     let progress = |node: &Node, _: &_, _| {
         let store = node.dht().store();
         (store.unindexed().len(), store.unnamed().any(|id| store.staged(&id).is_some()))
     };
     loop {
         match engine.query(progress).await? {
-            (0, false) => return Ok(bytes),
+            (0, false) => return Ok(()),
             (_, true) => tokio::time::sleep(DELETION_POLL_INTERVAL).await,
             (_, false) => {
                 return Err(Failure::new(Kind::Storage, "cannot delete the chunks").hint("chinwag doctor"));

@@ -3,7 +3,7 @@
 use super::blobs::{self, StoreResult};
 use super::pipeline::Pipeline;
 use super::{NAME_TIMEOUT, parse_name, room};
-use crate::engine::State;
+use crate::engine::{Engine, State};
 use crate::ops::dht::owners::Owners;
 use crate::ops::reader;
 use crate::ops::secrets;
@@ -16,7 +16,7 @@ use chinwag_base::limits::TTL_MS_MAX;
 use chinwag_base::{Blob, FileAttributes, FileName};
 use chinwag_crdt::Op;
 use chinwag_dht::RecordKey;
-use chinwag_gossip::Wait;
+use chinwag_gossip::{Wait, Written};
 use chinwag_node::files::{self, Upload};
 use chinwag_os::clock;
 use std::collections::BTreeSet;
@@ -26,6 +26,15 @@ use tokio::time::Instant;
 
 /// The pause before an abort that the disk has refused is written again.
 const ABORT_RETRY_DELAY: Duration = Duration::from_secs(1);
+
+/// The write that gives a file its name.
+struct Naming {
+    ops: Vec<Op>,
+    /// See [`FileStored::replaced`].
+    replaced: bool,
+    /// See [`FileStored::replaced_put_by`].
+    replaced_put_by: Option<String>,
+}
 
 /// A running put. Dropping it before [`Put::finish`] has named the file releases the chunks that it has
 /// stored, after a day if the put may be repeated.
@@ -184,58 +193,10 @@ impl Put {
         let Child { hash, len } = self.store_remaining_blobs().await?;
         let engine = self.state.member_engine().await?;
         let owners = Owners::of(&engine, RecordKey::Blob(hash)).await?;
-        let upload = self.pin.upload.clone();
-        let name = self.name.clone();
-        let ttl_ms = self.query.ttl_ms;
-        let FilePutQuery { folder, mode, modified_unix_s, .. } = self.query;
-        let attributes = FileAttributes { folder, mode, modified_unix_s };
-        // The write removes the name's present versions, so it is planned on the driver's task, which has the
-        // replica.
-        let planned = engine.query(move |node, reporter, _| {
-            let replica = reader::unchecked(node);
-            let mut replaced = files::versions(replica, &name);
-            replaced.retain(|old| old.hash != hash);
-            let other = replaced
-                .iter()
-                .find(|old| old.by != node.membership().me())
-                .map(|old| reporter.name(&old.by));
-            (upload.finish(replica, hash, len, attributes, ttl_ms), !replaced.is_empty(), other)
-        });
-        let (ops, replaced, replaced_put_by) = planned.await?;
-        let expires = ttl_ms.map(|ms| clock::wall().plus_ms(ms).unix_ms());
-        let timeout = self.query.timeout_ms.map(Duration::from_millis);
-        // The name waits for the online members even without --wait, so that a command that follows on one of
-        // them finds the file.
-        let named = commit(&self.state, ops, Wait::Online, timeout.or(Some(NAME_TIMEOUT))).await;
-        let mut written = named.map_err(explain_ended_upload)?;
-        // From here on an error must not release the chunks.
-        self.pin.is_named = true;
 
-        let needed = owners.needed(self.query.wait);
-        if let Some(needed) = needed
-            && self.is_wait_met
-            && written.holders < needed
-        {
-            // The chunks have met --wait, but the name hasn't. A write that changes nothing waits for all
-            // earlier writes, so it continues the wait for the name.
-            let rest = timeout.map(|timeout| timeout.saturating_sub(written.after));
-            written = commit(&self.state, vec![no_change()], Wait::Count(needed), rest)
-                .await
-                .map_err(Failure::after_write)?;
-        }
-        // A file is only as safe as its least copied part, and that includes its name.
-        let copies = owners.stored_count(self.fewest_copies.min(written.holders));
-        let has_name_met_wait = match needed {
-            Some(needed) => written.holders >= needed,
-            None => written.met,
-        };
-        if self.query.wait.is_some() && !(self.is_wait_met && has_name_met_wait) {
-            let message =
-                format!("{} is saved, but on {copies} of {} members", self.name, owners.full_count());
-            return Err(Failure::new(Kind::WaitNotMet, message)
-                .because("--wait is not met; the file keeps replicating, so don't repeat the put")
-                .hint("chinwag members"));
-        }
+        let Naming { ops, replaced, replaced_put_by } = self.plan_naming(&engine, hash, len).await?;
+        let expires = self.query.ttl_ms.map(|ms| clock::wall().plus_ms(ms).unix_ms());
+        let (written, copies) = self.write_name(ops, &owners).await?;
 
         let full_count = owners.full_count();
         let offline = owners.into_offline();
@@ -263,6 +224,69 @@ impl Put {
             after_ms: self.started.elapsed().as_secs_f64() * 1_000.0,
             expires_unix_ms: expires,
         })
+    }
+
+    /// Plans the write that names the content with this root `hash` and length.
+    async fn plan_naming(&mut self, engine: &Engine, hash: BlobHash, len: u64) -> Result<Naming, Failure> {
+        let upload = self.pin.upload.clone();
+        let name = self.name.clone();
+        let ttl_ms = self.query.ttl_ms;
+        let FilePutQuery { folder, mode, modified_unix_s, .. } = self.query;
+        let attributes = FileAttributes { folder, mode, modified_unix_s };
+
+        // The write removes the name's present versions, so it is planned on the driver's task, which has the
+        // replica.
+        let planned = engine.query(move |node, reporter, _| {
+            let replica = reader::unchecked(node);
+            let mut replaced = files::versions(replica, &name);
+            replaced.retain(|old| old.hash != hash);
+            let other = replaced
+                .iter()
+                .find(|old| old.by != node.membership().me())
+                .map(|old| reporter.name(&old.by));
+            let ops = upload.finish(replica, hash, len, attributes, ttl_ms);
+            Naming { ops, replaced: !replaced.is_empty(), replaced_put_by: other }
+        });
+        Ok(planned.await?)
+    }
+
+    /// Writes the name, and waits for it as for the chunks. Also returns the number of the file's copies.
+    async fn write_name(&mut self, ops: Vec<Op>, owners: &Owners) -> Result<(Written, u64), Failure> {
+        let timeout = self.query.timeout_ms.map(Duration::from_millis);
+        // The name waits for the online members even without --wait, so that a command that follows on one of
+        // them finds the file.
+        let named = commit(&self.state, ops, Wait::Online, timeout.or(Some(NAME_TIMEOUT))).await;
+        let mut written = named.map_err(explain_ended_upload)?;
+        // From here on an error must not release the chunks.
+        self.pin.is_named = true;
+
+        let needed = owners.needed(self.query.wait);
+        if let Some(needed) = needed
+            && self.is_wait_met
+            && written.holders < needed
+        {
+            // The chunks have met --wait, but the name hasn't. A write that changes nothing waits for all
+            // earlier writes, so it continues the wait for the name.
+            let rest = timeout.map(|timeout| timeout.saturating_sub(written.after));
+            written = commit(&self.state, vec![no_change()], Wait::Count(needed), rest)
+                .await
+                .map_err(Failure::after_write)?;
+        }
+
+        // A file is only as safe as its least copied part, and that includes its name.
+        let copies = owners.stored_count(self.fewest_copies.min(written.holders));
+        let has_name_met_wait = match needed {
+            Some(needed) => written.holders >= needed,
+            None => written.met,
+        };
+        if self.query.wait.is_some() && !(self.is_wait_met && has_name_met_wait) {
+            let message =
+                format!("{} is saved, but on {copies} of {} members", self.name, owners.full_count());
+            return Err(Failure::new(Kind::WaitNotMet, message)
+                .because("--wait is not met; the file keeps replicating, so don't repeat the put")
+                .hint("chinwag members"));
+        }
+        Ok((written, copies))
     }
 
     /// Stores the last chunk and the manifests, and returns the root of the file's tree.
