@@ -133,85 +133,128 @@ fn sign_changes(
     is_renewed: impl Fn(&NodeId) -> bool,
     readmit: &[NodeId],
 ) -> Result<SignedEviction, Failure> {
-    let me = engine.keypair();
-    let mut own = engine.authorizer().grant();
+    let own = engine.authorizer().grant();
     let before = engine.authorizer().access_list();
     // The eviction is tried on a copy of the access list. The difference shows which grants and evictions it
     // voids.
     let mut after = before.clone();
     let eviction = sign_eviction(engine, overlay, members, (id, name), root, &mut after)?;
 
-    let mut changes = Vec::new();
-    // An eviction by the root may void this node's own grant, if the evicted admin had signed it.
-    if let Some(RootCode(root)) = root {
-        match after.grant(&own) {
-            Ok(grant) if grant.role() == Role::Admin => own = grant.clone(),
-            _ => {
-                own = Grant::by_root(root, me.id(), Role::Admin);
-                changes.push(AccessChange::Grant(own.clone()));
-            }
-        }
+    let mut renewer =
+        Renewer { engine, overlay, members, own, before, after, changes: Vec::new(), renewed: Vec::new() };
+    if let Some(root) = root {
+        renewer.keep_own_role(root);
     }
-    let grant = |node| {
-        let grant = Grant::by_admin(me, &own, node, Role::Member);
-        grant.map(AccessChange::Grant).map_err(|why| not_admin_failure(engine, overlay, why))
-    };
-
-    let mut renewed = Vec::new();
-    for (_, announced) in members {
-        let node = announced.node();
-        if node == id || node == me.id() {
-            continue;
-        }
-        let loses_grant = before.admits(announced) && !after.admits(announced);
-        let is_evicted = after.eviction(&node).is_some();
-        if loses_grant && !is_evicted && is_renewed(&node) {
-            changes.push(grant(node)?);
-            renewed.push((node, false));
-        }
-    }
-
-    // The evictions of the nodes in `readmit` are void now.
-    // So are their grants, if the evicted admin had invited them.
-    let mut unknown = Vec::new();
-    for node in readmit {
-        let is_voided = before.eviction(node).is_some() && after.removal(node).is_none();
-        if !is_voided || *node == me.id() {
-            continue;
-        }
-        match members.iter().map(|(_, announced)| announced).find(|announced| announced.node() == *node) {
-            Some(announced) if after.admits(announced) => {}
-            Some(_) => changes.push(grant(*node)?),
-            // The readmitted node was evicted before this node joined. Without its grant, nothing shows that
-            // it ever was a member: a stolen admin may have evicted a key of its own. So it gets no grant.
-            None => unknown.push(*node),
-        }
-        // Without a pardon, each admin would be warned that an evicted node is a member.
-        changes.extend(after.sign_pardon(me, own.clone(), *node));
-    }
+    renewer.renew_grants(|node| *node != id && is_renewed(node))?;
+    let unknown = renewer.readmit(readmit)?;
     // The root code vouches for this machine, which the evicted admin may have evicted.
     if root.is_some() {
-        changes.extend(after.sign_pardon(me, own.clone(), me.id()));
+        renewer.pardon(engine.id());
     }
+    renewer.renew_evictions(|node| is_renewed(node) && !readmit.contains(node))?;
 
-    let must_evict_again = |evicted: &&Removal| {
-        let node = evicted.node();
-        // An eviction that missed because of rank is not renewed,
-        // or a stolen admin could have its equals evicted.
-        let has_ended = unevicted_grant(&before, members, node).is_none() && after.eviction(&node).is_none();
-        has_ended && is_renewed(&node) && !readmit.contains(&node) && node != me.id()
-    };
-    for evicted in before.evicted().filter(must_evict_again) {
-        let id = evicted.node();
-        let name = evicted.name().clone();
-        renewed.push((id, true));
-        let eviction = Removal::by_admin(me, own.clone(), id, name, evicted.at());
-        changes.push(AccessChange::Removal(eviction.map_err(|why| not_admin_failure(engine, overlay, why))?));
-    }
+    let Renewer { changes, renewed, .. } = renewer;
     let mut changes: Vec<Arc<AccessChange>> = changes.into_iter().map(Arc::new).collect();
     // The eviction comes last, so that a member has the renewals before the originals become void.
     changes.push(eviction);
     Ok(SignedEviction { changes, renewed, unknown })
+}
+
+/// Signs again the grants and evictions that one eviction voids.
+struct Renewer<'a> {
+    engine: &'a Engine,
+    overlay: &'a Credentials,
+    members: &'a [(Name, Grant)],
+    /// The grant with which this node signs.
+    own: Grant,
+    /// The access list without the eviction.
+    before: AccessList,
+    /// The access list with the eviction, but without `changes`.
+    after: AccessList,
+    changes: Vec<AccessChange>,
+    /// See [`SignedEviction::renewed`].
+    renewed: Vec<(NodeId, bool)>,
+}
+
+impl Renewer<'_> {
+    /// Keeps this node an admin. An eviction by the root voids its grant if the evicted admin had signed it.
+    fn keep_own_role(&mut self, RootCode(root): &RootCode) {
+        match self.after.grant(&self.own) {
+            Ok(grant) if grant.role() == Role::Admin => self.own = grant.clone(),
+            _ => {
+                self.own = Grant::by_root(root, self.engine.id(), Role::Admin);
+                self.changes.push(AccessChange::Grant(self.own.clone()));
+            }
+        }
+    }
+
+    fn renew_grants(&mut self, is_selected: impl Fn(&NodeId) -> bool) -> Result<(), Failure> {
+        for (_, announced) in self.members {
+            let node = announced.node();
+            let loses_grant = self.before.admits(announced) && !self.after.admits(announced);
+            let is_evicted = self.after.eviction(&node).is_some();
+            if loses_grant && !is_evicted && is_selected(&node) && node != self.engine.id() {
+                self.grant(node)?;
+                self.renewed.push((node, false));
+            }
+        }
+        Ok(())
+    }
+
+    /// Pardons those `nodes` whose eviction is void now, and renews their grants if the evicted admin had
+    /// invited them. Returns the nodes whose grants are unknown.
+    fn readmit(&mut self, nodes: &[NodeId]) -> Result<Vec<NodeId>, Failure> {
+        let mut unknown = Vec::new();
+        for &node in nodes {
+            let is_voided = self.before.eviction(&node).is_some() && self.after.removal(&node).is_none();
+            if !is_voided || node == self.engine.id() {
+                continue;
+            }
+
+            match self.members.iter().find(|(_, announced)| announced.node() == node) {
+                Some((_, announced)) if self.after.admits(announced) => {}
+                Some(_) => self.grant(node)?,
+                // The node was evicted before this node joined. Without its grant, nothing shows that it ever
+                // was a member: a stolen admin may have evicted a key of its own. So it gets no grant.
+                None => unknown.push(node),
+            }
+            // Without a pardon, each admin would be warned that an evicted node is a member.
+            self.pardon(node);
+        }
+        Ok(unknown)
+    }
+
+    fn renew_evictions(&mut self, is_selected: impl Fn(&NodeId) -> bool) -> Result<(), Failure> {
+        for evicted in self.before.evicted() {
+            let node = evicted.node();
+            // An eviction that missed because of rank is not renewed,
+            // or a stolen admin could have its equals evicted.
+            let has_ended = unevicted_grant(&self.before, self.members, node).is_none()
+                && self.after.eviction(&node).is_none();
+            if !has_ended || !is_selected(&node) || node == self.engine.id() {
+                continue;
+            }
+
+            let name = evicted.name().clone();
+            let eviction =
+                Removal::by_admin(self.engine.keypair(), self.own.clone(), node, name, evicted.at());
+            let eviction = eviction.map_err(|why| not_admin_failure(self.engine, self.overlay, why))?;
+            self.changes.push(AccessChange::Removal(eviction));
+            self.renewed.push((node, true));
+        }
+        Ok(())
+    }
+
+    fn grant(&mut self, node: NodeId) -> Result<(), Failure> {
+        let grant = Grant::by_admin(self.engine.keypair(), &self.own, node, Role::Member);
+        let grant = grant.map_err(|why| not_admin_failure(self.engine, self.overlay, why))?;
+        self.changes.push(AccessChange::Grant(grant));
+        Ok(())
+    }
+
+    fn pardon(&mut self, node: NodeId) {
+        self.changes.extend(self.after.sign_pardon(self.engine.keypair(), self.own.clone(), node));
+    }
 }
 
 /// Signs the eviction of `id` and applies it to `access_list`. Fails if this node doesn't outrank `id`.
