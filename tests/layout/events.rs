@@ -19,7 +19,7 @@ fn errors(fields: &str, event: &str) -> String {
             use super::{{FieldWriter, Level, declaration::*}};
             events! {{
                 /// The disk is full.
-                DiskFull = "disk.full", Warn, Shared {{ {fields} }};
+                DiskFull = "disk.full", Store, Warn, Shared {{ {fields} }};
             }}
         }}
         use table::*;

@@ -300,12 +300,14 @@ fn events_reference_matches_the_table_of_events() {
     let page = std::fs::read_to_string(book_source_dir().join("reference/events.md")).unwrap();
     let (introduction, _) = page.split_once("| event |").unwrap();
     let rows: String = EventKind::ALL.iter().copied().map(event_row).collect();
-    let head = "| event | level | when | shared fields | private fields |\n|---|---|---|---|---|\n";
+    let head =
+        "| event | area | level | when | shared fields | private fields |\n|---|---|---|---|---|---|\n";
     check_generated_page("reference/events.md", &format!("{introduction}{head}{rows}"));
 }
 
 fn event_row(kind: EventKind) -> String {
     let row = kind.declaration();
+    let area = row.area.target().trim_start_matches("chinwag::");
     let levels = Vec::from_iter(row.levels.iter().map(|level| level.as_str())).join(", ");
     let mut when = row.doc.trim().to_owned();
     let ended = Vec::from_iter(kind.ends().map(|warning| format!("`{warning}`")));
@@ -319,7 +321,7 @@ fn event_row(kind: EventKind) -> String {
         |fields: Vec<&Field>| Vec::from_iter(fields.iter().map(|it| format!("`{}`", it.name()))).join(" ");
     let (shared, private) = row.fields.iter().partition(|field| field.is_shared());
     let shared = if row.sharing == Sharing::Private { "not shared".to_owned() } else { names(shared) };
-    format!("| `{kind}` | {levels} | {when} | {shared} | {} |\n", names(private))
+    format!("| `{kind}` | {area} | {levels} | {when} | {shared} | {} |\n", names(private))
 }
 
 #[test]

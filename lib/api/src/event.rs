@@ -15,7 +15,7 @@ mod read;
 mod table;
 mod values;
 
-pub use declaration::{Declaration, EventRule, Field, FieldRole, Sharing};
+pub use declaration::{Area, Declaration, EventRule, Field, FieldRole, Sharing};
 pub use table::{EventKind, LogEvent};
 pub use values::{LoggedEffect, LoggedOp, MemberNames};
 

@@ -11,6 +11,8 @@ pub struct Declaration {
     pub name: &'static str,
     /// When the event happens, in Markdown.
     pub doc: &'static str,
+    /// The part of the daemon that the event is about.
+    pub area: Area,
     /// The levels that the event can have, the usual one first.
     pub levels: &'static [Level],
     /// Whether other members may read the event.
@@ -19,6 +21,41 @@ pub struct Declaration {
     pub rules: &'static [EventRule],
     /// The fields, in the order of the log.
     pub fields: &'static [Field],
+}
+
+/// A part of the daemon whose events a log filter can select, as in `chinwag::membership=debug`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Area {
+    /// The member list and failure detection; invites, joins and evictions.
+    Membership,
+    /// Writes, conflicts and anti-entropy.
+    Gossip,
+    /// Records and files.
+    Dht,
+    /// Sockets, connections, admission, NAT traversal and discovery.
+    Net,
+    /// The data directory.
+    Store,
+    /// The rest: start and stop, settings, health, the HTTP API, services and hooks.
+    Daemon,
+}
+
+impl Area {
+    /// All areas.
+    pub const ALL: [Area; 6] =
+        [Area::Membership, Area::Gossip, Area::Dht, Area::Net, Area::Store, Area::Daemon];
+
+    /// The area's target in `tracing`.
+    pub const fn target(self) -> &'static str {
+        match self {
+            Area::Membership => "chinwag::membership",
+            Area::Gossip => "chinwag::gossip",
+            Area::Dht => "chinwag::dht",
+            Area::Net => "chinwag::net",
+            Area::Store => "chinwag::store",
+            Area::Daemon => "chinwag::daemon",
+        }
+    }
 }
 
 /// What other members may read of an event. They never get one below the level `info`.
@@ -122,7 +159,7 @@ impl Field {
 macro_rules! events {
     ($(
         $(#[doc = $doc:literal])+
-        $variant:ident = $name:literal, $($level:ident)|+, $sharing:ident
+        $variant:ident = $name:literal, $area:ident, $($level:ident)|+, $sharing:ident
         $([$($rule:ident $(($other:ident))?),+])?
         $({$(
             $shared_or_private:ident $field:ident: $type:ty $([$($role:ident $(($rank:literal))?),+])?
@@ -144,6 +181,7 @@ macro_rules! events {
         static DECLARATIONS: &[Declaration] = &[$(Declaration {
             name: $name,
             doc: concat!($($doc),+),
+            area: Area::$area,
             levels: &[$(Level::$level),+],
             sharing: Sharing::$sharing,
             rules: &[$($(EventRule::$rule $((EventKind::$other))?),+)?],

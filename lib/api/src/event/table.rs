@@ -1,13 +1,13 @@
 //! The table of all events of the log.
 //!
-//! A row has the event's variant and name, its usual level and the others that it can have, its
+//! A row has the event's variant and name, its [`Area`], its usual level and the others that it can have, its
 //! [`Sharing`], and its [`EventRule`]s. Each field is `shared` with the other members or `private`, and has a
 //! type and its [`FieldRole`]s. The log prints the fields in this order. The row's comment is for the book.
 //!
 //! Keep a field private if it has an invite, a path, a setting, a value, or the free text of an error.
 
 use super::Level;
-use super::declaration::{Declaration, EventRule, Field, FieldRole, Sharing, events};
+use super::declaration::{Area, Declaration, EventRule, Field, FieldRole, Sharing, events};
 use super::values::{FieldWriter, LoggedEffect, LoggedOp, MemberNames};
 use crate::TracePath;
 use chinwag_base::{Digest, Generation, NodeId, Role};
@@ -20,7 +20,7 @@ type Word = &'static str;
 
 events! {
     /// The daemon is ready; earlier warnings about links, sockets and settings have ended.
-    DaemonStarted = "daemon.started", Info, Shared {
+    DaemonStarted = "daemon.started", Daemon, Info, Shared {
         shared name: String,
         private overlay: String,
         shared release: Word,
@@ -28,22 +28,22 @@ events! {
         private next: Word,
     };
     /// The daemon cannot continue, and why.
-    DaemonFailed = "daemon.failed", Error, Redacted { private why: String };
+    DaemonFailed = "daemon.failed", Daemon, Error, Redacted { private why: String };
     /// The daemon has closed its store.
-    DaemonStopped = "daemon.stopped", Info, Shared;
+    DaemonStopped = "daemon.stopped", Daemon, Info, Shared;
     /// The daemon cannot do its work: see [health](../operating/watching.md#health).
-    DaemonUnhealthy = "daemon.unhealthy", Warn, Redacted {
+    DaemonUnhealthy = "daemon.unhealthy", Daemon, Warn, Redacted {
         shared kinds: Vec<Word>,
         private problems: String,
     };
     /// The daemon can do its work again.
-    DaemonHealthy = "daemon.healthy", Info, Shared [Ends(DaemonUnhealthy)];
+    DaemonHealthy = "daemon.healthy", Daemon, Info, Shared [Ends(DaemonUnhealthy)];
     /// Older events up to this level were dropped; warnings stay longer than writes.
-    LogTruncated = "log.truncated", Info | Debug | Warn | Error, Shared { shared lost: String };
+    LogTruncated = "log.truncated", Daemon, Info | Debug | Warn | Error, Shared { shared lost: String };
     /// The `variable` with a filter for the log doesn't parse, so the default filter applies.
-    FilterIgnored = "filter.ignored", Warn, Redacted { private variable: Word, private why: String };
+    FilterIgnored = "filter.ignored", Daemon, Warn, Redacted { private variable: Word, private why: String };
     /// A member is new, with its `role` and the admin that it was `invited_by`.
-    MemberJoined = "member.joined", Info, Shared [RunsHook, CommonFact] {
+    MemberJoined = "member.joined", Membership, Info, Shared [RunsHook, CommonFact] {
         shared name: String [Subject],
         shared id: NodeId [Id],
         private incarnation: Option<u64> [Measured],
@@ -52,7 +52,7 @@ events! {
         private invited_by: String,
     };
     /// A member is found after a start, or is back after being `away`.
-    MemberAlive = "member.alive", Info | Debug, Shared
+    MemberAlive = "member.alive", Membership, Info | Debug, Shared
     [RunsHook, CommonFact, Ends(MemberSuspect), Ends(MemberDown)] {
         shared name: String [Subject],
         shared id: NodeId [Id],
@@ -62,16 +62,16 @@ events! {
         shared away_ms: Option<Duration> [Detail(1)],
     };
     /// This daemon has started, and no member has answered, though the `missing` ones hadn't stopped.
-    MemberUnreached = "member.unreached", Info, Shared { shared missing: MemberNames };
+    MemberUnreached = "member.unreached", Membership, Info, Shared { shared missing: MemberNames };
     /// A member has other tags.
-    MemberTagged = "member.tagged", Info, Private [RunsHook, CommonFact] {
+    MemberTagged = "member.tagged", Membership, Info, Private [RunsHook, CommonFact] {
         private name: String [Subject],
         private tags: String,
         private id: NodeId [Id],
     };
     /// A member is suspected: `by` this member, with this phi; `debug`, like its end, while the link is
     /// `unstable`.
-    MemberSuspect = "member.suspect", Warn | Debug, Shared [RunsHook, CommonFact] {
+    MemberSuspect = "member.suspect", Membership, Warn | Debug, Shared [RunsHook, CommonFact] {
         shared name: String [Subject],
         shared id: NodeId [Id],
         private incarnation: Option<u64> [Measured],
@@ -86,7 +86,7 @@ events! {
     /// that. With `connection=refused`, its address has refused a connection of this daemon or of a prober,
     /// so phi rises without a wait. With `before_start`, it was online when this daemon last ran, and has not
     /// answered since, while others have. `debug` if this absence was logged already.
-    MemberDown = "member.down", Warn | Debug, Shared [RunsHook, CommonFact] {
+    MemberDown = "member.down", Membership, Warn | Debug, Shared [RunsHook, CommonFact] {
         shared name: String [Subject],
         shared id: NodeId [Id],
         private incarnation: Option<u64> [Measured],
@@ -102,7 +102,7 @@ events! {
     /// The link to a member was silent `count` times in ten minutes, for `mean` on average; the member is now
     /// `down_after` this time. If the name is that of this daemon, it has lost all its peers at once so
     /// often.
-    LinkUnstable = "link.unstable", Warn, Shared {
+    LinkUnstable = "link.unstable", Membership, Warn, Shared {
         shared name: String [Subject],
         shared id: NodeId [Id],
         shared count: u32,
@@ -110,99 +110,111 @@ events! {
         shared down_after_ms: Duration,
     };
     /// Such a link has had no silence for ten minutes.
-    LinkSteady = "link.steady", Info, Shared [Ends(LinkUnstable)] {
+    LinkSteady = "link.steady", Membership, Info, Shared [Ends(LinkUnstable)] {
         shared name: String [Subject],
         shared id: NodeId [Id],
     };
     /// A member was shut down; it stays a member.
-    MemberStopped = "member.stopped", Info, Shared [RunsHook, CommonFact] {
+    MemberStopped = "member.stopped", Membership, Info, Shared [RunsHook, CommonFact] {
         shared name: String [Subject],
         shared id: NodeId [Id],
         shared time: Option<Word>,
     };
     /// A member has left the overlay permanently.
-    MemberLeft = "member.left", Info, Shared [RunsHook, CommonFact] { shared name: String [Subject] };
+    MemberLeft = "member.left", Membership, Info, Shared [RunsHook, CommonFact] {
+        shared name: String [Subject],
+    };
     /// A member has another role.
-    MemberGranted = "member.granted", Info, Shared [CommonFact] {
+    MemberGranted = "member.granted", Membership, Info, Shared [CommonFact] {
         shared name: String [Subject],
         shared role: Role,
     };
     /// An admin has evicted a member.
-    MemberEvicted = "member.evicted", Warn, Shared [RunsHook, CommonFact] {
+    MemberEvicted = "member.evicted", Membership, Warn, Shared [RunsHook, CommonFact] {
         shared name: String [Subject],
         shared by: String,
     };
     /// The node `name` is a member although `by` has evicted it: [evict or pardon
     /// it](../operating/stolen.md#an-eviction-has-no-effect).
-    EvictionUnsettled = "eviction.unsettled", Warn, Shared {
+    EvictionUnsettled = "eviction.unsettled", Membership, Warn, Shared {
         shared name: String [Subject],
         shared by: String,
         shared id: NodeId [Id],
     };
     /// It was evicted or pardoned.
-    EvictionSettled = "eviction.settled", Info, Shared [Ends(EvictionUnsettled)] {
+    EvictionSettled = "eviction.settled", Membership, Info, Shared [Ends(EvictionUnsettled)] {
         shared name: String [Subject],
         shared id: NodeId [Id],
     };
     /// With `--leave-on-terminate`, the handoff failed and the daemon stays a member, or the leave is
     /// unconfirmed.
-    LeaveFailed = "leave.failed", Warn, Redacted { private why: String };
+    LeaveFailed = "leave.failed", Membership, Warn, Redacted { private why: String };
     /// The file `members` is gone; another member sends the list again.
-    MembersMissing = "members.missing", Warn, Redacted { private path: PathBuf, private why: Word };
+    MembersMissing = "members.missing", Membership, Warn, Redacted {
+        private path: PathBuf,
+        private why: Word,
+    };
     /// Two live members have the same name; use their ids.
-    MemberNameConflict = "member.name_conflict", Warn, Shared [RunsHook, CommonFact] {
+    MemberNameConflict = "member.name_conflict", Membership, Warn, Shared [RunsHook, CommonFact] {
         shared name: String [Subject],
         shared first: String,
         shared second: String,
         private id: NodeId [Id],
     };
     /// One of them was renamed or removed.
-    NamesDistinct = "names.distinct", Info, Shared [Ends(MemberNameConflict)] {
+    NamesDistinct = "names.distinct", Membership, Info, Shared [Ends(MemberNameConflict)] {
         shared name: String [Subject],
     };
     /// A peer sent an invalid record of a member, and why.
-    MemberRecordRefused = "member.record_refused", Warn, Redacted [CommonFact] {
+    MemberRecordRefused = "member.record_refused", Membership, Warn, Redacted [CommonFact] {
         shared peer: String,
         private name: String [Subject],
         private why: String,
     };
     /// This daemon has joined an `overlay`, with this `role`.
-    SelfJoined = "self.joined", Info, Private { private overlay: String, private role: Role };
+    SelfJoined = "self.joined", Membership, Info, Private { private overlay: String, private role: Role };
     /// Other members suspected this daemon, and it has refuted that.
-    SelfRefuted = "self.refuted", Debug, Private { private incarnation: u64 [Measured] };
+    SelfRefuted = "self.refuted", Membership, Debug, Private { private incarnation: u64 [Measured] };
     /// This process did not run for a while; `debug` below a second.
-    SelfStalled = "self.stalled", Info | Debug, Shared { shared lasted_ms: u64 };
+    SelfStalled = "self.stalled", Membership, Info | Debug, Shared { shared lasted_ms: u64 };
     /// This machine was suspended, or this process did not run for more than 30 s.
-    SelfSlept = "self.slept", Info, Shared { shared lasted_ms: u64 };
+    SelfSlept = "self.slept", Membership, Info, Shared { shared lasted_ms: u64 };
     /// Members remember a higher generation of this daemon, as after a restore; its node restarts above it.
-    SelfOutdated = "self.outdated", Warn, Redacted { private generation: Generation };
+    SelfOutdated = "self.outdated", Membership, Warn, Redacted { private generation: Generation };
     /// Another live process has this daemon's key; the older one stops.
-    SelfConflict = "self.conflict", Error, Redacted { private generation: Generation };
+    SelfConflict = "self.conflict", Membership, Error, Redacted { private generation: Generation };
     /// A peer has another view of the members; they compare.
-    ViewDiverged = "view.diverged", Debug, Private { private peer: String, private digest: Digest [State] };
+    ViewDiverged = "view.diverged", Membership, Debug, Private {
+        private peer: String,
+        private digest: Digest [State],
+    };
     /// This daemon has sent or received a ping of SWIM.
-    SwimPing = "swim.ping", Trace, Private {
+    SwimPing = "swim.ping", Membership, Trace, Private {
         private from: String,
         private to: String,
         private sequence: u64,
     };
     /// The answer to the ping with this `sequence`.
-    SwimAck = "swim.ack", Trace, Private { private from: String, private to: String, private sequence: u64 };
+    SwimAck = "swim.ack", Membership, Trace, Private {
+        private from: String,
+        private to: String,
+        private sequence: u64,
+    };
     /// An indirect probe: one member asks another to ping the `subject`, which has not answered.
-    SwimPingReq = "swim.ping_req", Trace, Private {
+    SwimPingReq = "swim.ping_req", Membership, Trace, Private {
         private from: String,
         private to: String,
         private subject: String,
     };
     /// The `result` of an indirect probe: `alive`, `silent` or `refused`.
-    SwimProbed = "swim.probed", Trace, Private {
+    SwimProbed = "swim.probed", Membership, Trace, Private {
         private from: String,
         private to: String,
         private subject: String,
         private result: Word,
     };
     /// A client of this daemon has written.
-    WriteLocal = "write.local", Info, Shared [LoggedByAuthor] {
+    WriteLocal = "write.local", Gossip, Info, Shared [LoggedByAuthor] {
         shared key: String [Subject, Keys],
         shared field: Vec<String> [KeyPath, IfSet],
         shared op: Option<LoggedOp> [Op],
@@ -211,7 +223,7 @@ events! {
     /// A write `from` another member is visible here; `delay` is by the two machines' clocks. With
     /// `overwritten`, a later write had arrived first, so reads never show this one.
     /// With `by=anti-entropy`, this daemon had missed the write, and has fetched it.
-    WriteReceived = "write.received", Info, Shared [ReceiptOf(WriteLocal)] {
+    WriteReceived = "write.received", Gossip, Info, Shared [ReceiptOf(WriteLocal)] {
         shared key: String [Subject, Keys],
         shared field: Vec<String> [KeyPath, IfSet],
         shared op: Option<LoggedOp> [Op],
@@ -223,7 +235,7 @@ events! {
     };
     /// A state transfer from `peer` has changed a key. The line has only the result of the writes that this
     /// daemon missed, and not their order; `from` is absent if the writer is unknown, as for a removal.
-    WriteTransferred = "write.transferred", Info, Shared {
+    WriteTransferred = "write.transferred", Gossip, Info, Shared {
         shared key: String [Subject, Keys],
         shared field: Vec<String> [KeyPath, IfSet],
         shared op: Option<LoggedOp> [Op],
@@ -233,7 +245,7 @@ events! {
         shared overwritten: bool [IfSet],
     };
     /// The numbers of these three within a second, and their `keys`, under load.
-    Writes = "writes", Info, Shared {
+    Writes = "writes", Gossip, Info, Shared {
         shared local: u64 [IfSet],
         shared received: u64 [IfSet],
         shared transferred: u64 [IfSet],
@@ -242,7 +254,7 @@ events! {
     };
     /// Each write, also under load, with the `path` that it took; the only line for a removal of `expired`
     /// values.
-    WriteApplied = "write.applied", Debug, Private {
+    WriteApplied = "write.applied", Gossip, Debug, Private {
         private key: String [Subject, Keys],
         private origin: Option<String>,
         private dot: Option<String>,
@@ -257,7 +269,7 @@ events! {
     };
     /// Concurrent writes have left several values on a key, the one `shown` and `also` others, or several
     /// `types`.
-    Conflict = "conflict", Warn, Shared {
+    Conflict = "conflict", Gossip, Warn, Shared {
         shared key: String [Subject, Keys],
         shared field: Vec<String> [KeyPath, IfSet],
         shared shown: Option<String> [Author],
@@ -266,14 +278,14 @@ events! {
         private r#try: String [Measured, Detail(1)],
     };
     /// The conflict is resolved.
-    ConflictResolved = "conflict.resolved", Info, Shared [Ends(Conflict)] {
+    ConflictResolved = "conflict.resolved", Gossip, Info, Shared [Ends(Conflict)] {
         shared key: String [Subject, Keys],
         shared field: Vec<String> [KeyPath, IfSet],
     };
     /// A peer has connected, or is alive again.
-    SyncBegan = "sync.began", Debug, Private;
+    SyncBegan = "sync.began", Gossip, Debug, Private;
     /// This daemon and such peers hold each other's writes; `debug` if none was missing.
-    SyncDone = "sync.done", Info | Debug, Shared {
+    SyncDone = "sync.done", Gossip, Info | Debug, Shared {
         shared peer: MemberNames [Measured, Detail(3)],
         shared received: u64,
         shared sent: u64 [Measured],
@@ -281,10 +293,10 @@ events! {
         shared after_ms: Duration [Detail(1)],
     };
     /// Values of a key may have been hidden or shown again, because of a lease.
-    LeaseToggled = "lease.toggled", Trace, Private { private key: String [Subject, Keys] };
+    LeaseToggled = "lease.toggled", Gossip, Trace, Private { private key: String [Subject, Keys] };
     /// All members are known to hold the same state; `took` is the time since all were reachable, and in JSON
     /// `after_ms` that since the first write that one of them was missing; `debug` after a mere expiry.
-    Converged = "converged", Info | Debug, Shared {
+    Converged = "converged", Gossip, Info | Debug, Shared {
         shared members: usize,
         shared of: usize,
         shared keys: usize [Redundant],
@@ -293,14 +305,14 @@ events! {
         shared took_ms: Duration,
     };
     /// The online members hold the same state, and the `missing` ones are offline.
-    SyncPartial = "sync.partial", Info | Debug, Shared {
+    SyncPartial = "sync.partial", Gossip, Info | Debug, Shared {
         shared members: usize,
         shared of: usize,
         shared missing: MemberNames,
         shared digest: Digest [State],
     };
     /// A difference with a connected member has made no progress for a minute.
-    SyncStuck = "sync.stuck", Warn, Shared {
+    SyncStuck = "sync.stuck", Gossip, Warn, Shared {
         shared peer: String [Peer],
         shared they_lack: u64,
         shared we_lack: u64,
@@ -308,16 +320,16 @@ events! {
         shared id: NodeId [Id],
     };
     /// Both have the same state again.
-    SyncResumed = "sync.resumed", Info, Shared [Ends(SyncStuck)] {
+    SyncResumed = "sync.resumed", Gossip, Info, Shared [Ends(SyncStuck)] {
         shared peer: String,
         shared id: NodeId [Id],
     };
     /// The live members no longer hold the same state.
-    Diverged = "diverged", Debug, Private { private digest: Digest [State] };
+    Diverged = "diverged", Gossip, Debug, Private { private digest: Digest [State] };
     /// A peer is missing writes, and how many.
-    SyncBehind = "sync.behind", Debug, Private { private peer: String, private ops: u64 };
+    SyncBehind = "sync.behind", Gossip, Debug, Private { private peer: String, private ops: u64 };
     /// An exchange with a peer has ended: entries sent and received.
-    SyncRound = "sync.round", Debug | Trace, Private {
+    SyncRound = "sync.round", Gossip, Debug | Trace, Private {
         private peer: String,
         private equal: bool,
         private sent: usize,
@@ -325,16 +337,16 @@ events! {
         private after_ms: Duration,
     };
     /// An exchange has not ended, and why.
-    SyncAbandoned = "sync.abandoned", Debug, Private { private peer: String, private why: String };
+    SyncAbandoned = "sync.abandoned", Gossip, Debug, Private { private peer: String, private why: String };
     /// This daemon was away for longer than the other members' logs reach and receives a state transfer:
     /// the keys `copied` so far, and the total in `of`.
-    TransferProgress = "transfer.progress", Info, Shared {
+    TransferProgress = "transfer.progress", Gossip, Info, Shared {
         shared peer: String,
         shared copied: usize,
         shared of: Option<usize>,
     };
     /// A state transfer has ended.
-    TransferDone = "transfer.done", Info, Shared {
+    TransferDone = "transfer.done", Gossip, Info, Shared {
         shared peer: String,
         shared copied: usize,
         shared after_ms: Duration [Detail(1)],
@@ -342,7 +354,7 @@ events! {
     /// A state transfer from this peer has deleted `keys` keys here, and given `overwritten` others a new
     /// value (`info` if that is all); `file` has their former content ([Keys have
     /// disappeared](../operating/troubleshooting.md#keys-have-disappeared)).
-    StateReplaced = "state.replaced", Warn | Info, Shared {
+    StateReplaced = "state.replaced", Gossip, Warn | Info, Shared {
         shared peer: String,
         shared keys: usize,
         shared overwritten: usize,
@@ -350,47 +362,55 @@ events! {
     };
     /// This daemon has lost writes to unknown keys (`lost`), and [refuses to read
     /// keys](../operating/troubleshooting.md#a-store-is-lost-or-damaged).
-    StateIncomplete = "state.incomplete", Error, Shared { shared lost: Word };
+    StateIncomplete = "state.incomplete", Gossip, Error, Shared { shared lost: Word };
     /// The incomplete state was ended `by` `peers` or `accept-loss`.
-    StateComplete = "state.complete", Info, Shared [Ends(StateIncomplete)] { shared by: Word [Detail(1)] };
+    StateComplete = "state.complete", Gossip, Info, Shared [Ends(StateIncomplete)] {
+        shared by: Word [Detail(1)],
+    };
     /// A state transfer from a peer was refused, and why.
-    TransferRefused = "transfer.refused", Warn, Redacted { shared peer: String [Peer], private why: String };
+    TransferRefused = "transfer.refused", Gossip, Warn, Redacted {
+        shared peer: String [Peer],
+        private why: String,
+    };
     /// Two members have equal clocks and unequal digests: please report it.
-    StateCorrupt = "state.corrupt", Error, Redacted {
+    StateCorrupt = "state.corrupt", Gossip, Error, Redacted {
         shared peer: String,
         private ours: Digest,
         private theirs: Digest,
     };
     /// A peer's clock is more than half a second ahead of this one.
-    ClockAhead = "clock.ahead", Warn, Shared {
+    ClockAhead = "clock.ahead", Gossip, Warn, Shared {
         shared peer: String [Peer],
         shared ahead_ms: u64,
         shared id: NodeId [Id],
     };
     /// Its writes have the right time again.
-    ClockCorrected = "clock.corrected", Info, Shared [Ends(ClockAhead)] {
+    ClockCorrected = "clock.corrected", Gossip, Info, Shared [Ends(ClockAhead)] {
         shared peer: String,
         shared id: NodeId [Id],
     };
     /// A write from a peer was refused, and why.
-    EntryRefused = "entry.refused", Warn, Redacted {
+    EntryRefused = "entry.refused", Gossip, Warn, Redacted {
         shared peer: String [Peer],
         private dot: String,
         private why: String,
     };
     /// `author` has signed two versions of one write, and members hold different values: evict it.
-    WriteForked = "write.forked", Error, Redacted { shared author: String, private dot: String };
+    WriteForked = "write.forked", Gossip, Error, Redacted { shared author: String, private dot: String };
     /// A member has removed or covered writes that this node hadn't made; it doesn't use their numbers,
     /// `from` to `to`.
-    WritesSkipped = "writes.skipped", Warn, Redacted { private from: u64, private to: u64 };
+    WritesSkipped = "writes.skipped", Gossip, Warn, Redacted { private from: u64, private to: u64 };
     /// A peer sent more entries than the queue holds; the rest is fetched later.
-    EntriesDropped = "entries.dropped", Warn, Redacted { shared peer: String [Peer], private entries: usize };
+    EntriesDropped = "entries.dropped", Gossip, Warn, Redacted {
+        shared peer: String [Peer],
+        private entries: usize,
+    };
     /// The `--on-member` command failed, with the first line of its standard error.
-    HookFailed = "hook.failed", Warn, Redacted { private of: String, private why: String };
+    HookFailed = "hook.failed", Daemon, Warn, Redacted { private of: String, private why: String };
     /// An event came faster than the command could run, and `suppressed` more.
-    HookDropped = "hook.dropped", Warn, Redacted;
+    HookDropped = "hook.dropped", Daemon, Warn, Redacted;
     /// A file has a name here; `from` another member if it was put there.
-    FilePut = "file.put", Info, Shared [LoggedByAuthor] {
+    FilePut = "file.put", Dht, Info, Shared [LoggedByAuthor] {
         shared name: String [Subject, Keys],
         shared bytes: u64,
         shared from: Option<String> [Author],
@@ -398,40 +418,48 @@ events! {
     };
     /// Other members have sent the last chunk that this daemon must store of a file; `size` is less than the
     /// file if it owns only some.
-    FileReceived = "file.received", Info, Shared { shared name: String [Subject, Keys], shared bytes: u64 };
+    FileReceived = "file.received", Dht, Info, Shared {
+        shared name: String [Subject, Keys],
+        shared bytes: u64,
+    };
     /// This daemon has [adopted](edge-cases.md#chunks-without-an-index) `blobs` of a file.
-    FileAdopted = "file.adopted", Info, Shared { shared name: String [Subject, Keys], shared blobs: u64 };
+    FileAdopted = "file.adopted", Dht, Info, Shared {
+        shared name: String [Subject, Keys],
+        shared blobs: u64,
+    };
     /// A file was removed, here or `from` another member.
     /// With `by=state-transfer` or `by=later-write`, the member that has removed it may be unknown.
-    FileRemoved = "file.removed", Info, Shared [LoggedByAuthor] {
+    FileRemoved = "file.removed", Dht, Info, Shared [LoggedByAuthor] {
         shared name: String [Subject, Keys],
         shared from: Option<String> [Author],
         shared by: Option<Word> [Detour, Detail(1)],
     };
     /// Concurrent puts have left several files with one name: `chinwag file ls` lists them.
-    FileConflict = "file.conflict", Warn, Shared {
+    FileConflict = "file.conflict", Dht, Warn, Shared {
         shared name: String [Subject, Keys],
         shared shown: String [Author],
         shared also: MemberNames,
     };
     /// The conflict is resolved.
-    FileResolved = "file.resolved", Info, Shared [Ends(FileConflict)] { shared name: String [Subject, Keys] };
+    FileResolved = "file.resolved", Dht, Info, Shared [Ends(FileConflict)] {
+        shared name: String [Subject, Keys],
+    };
     /// A chunk of a file is stored here.
-    ChunkReceived = "chunk.received", Trace, Private;
+    ChunkReceived = "chunk.received", Dht, Trace, Private;
     /// This daemon has stored a record for its own client; only owners store and log a record.
-    RecordPut = "record.put", Info, Shared [LoggedByAuthor] { shared key: String [Subject, Keys] };
+    RecordPut = "record.put", Dht, Info, Shared [LoggedByAuthor] { shared key: String [Subject, Keys] };
     /// This daemon has stored a record that another member has sent; its new value is `from` this writer.
-    RecordReceived = "record.received", Info, Shared [ReceiptOf(RecordPut)] {
+    RecordReceived = "record.received", Dht, Info, Shared [ReceiptOf(RecordPut)] {
         shared key: String [Subject, Keys],
         shared from: String [Author],
     };
     /// As these two, if the change has deleted the record.
-    RecordRemoved = "record.removed", Info, Shared [LoggedByAuthor] {
+    RecordRemoved = "record.removed", Dht, Info, Shared [LoggedByAuthor] {
         shared key: String [Subject, Keys],
         shared from: Option<String> [Author],
     };
     /// As `conflict`, for a record.
-    RecordConflict = "record.conflict", Warn, Shared {
+    RecordConflict = "record.conflict", Dht, Warn, Shared {
         shared key: String [Subject, Keys],
         shared field: Vec<String> [KeyPath, IfSet],
         shared shown: Option<String> [Author],
@@ -439,38 +467,38 @@ events! {
         private r#try: String [Measured],
     };
     /// The conflict is resolved.
-    RecordResolved = "record.resolved", Info, Shared [Ends(RecordConflict)] {
+    RecordResolved = "record.resolved", Dht, Info, Shared [Ends(RecordConflict)] {
         shared key: String [Subject, Keys],
         shared field: Vec<String> [KeyPath, IfSet],
     };
     /// An owner has stored the records and chunks that it needed: the owner (`to`), their number and `size`,
     /// and the time.
-    HandoffDone = "handoff.done", Debug, Private {
+    HandoffDone = "handoff.done", Dht, Debug, Private {
         private to: String [Peer],
         private records: usize,
         private bytes: usize,
         private after_ms: Duration [Detail(1)],
     };
     /// A record of the DHT was refused, and why.
-    RecordRefused = "record.refused", Warn, Redacted {
+    RecordRefused = "record.refused", Dht, Warn, Redacted {
         private key: String [Subject, Keys],
         shared peer: String,
         private why: String,
     };
     /// A record of the DHT is damaged on this disk; the other owners are asked for it.
-    RecordDamaged = "record.damaged", Error, Shared {
+    RecordDamaged = "record.damaged", Dht, Error, Shared {
         shared key: String [Subject, Keys],
         private why: String,
     };
     /// Another owner had the record, or its file is back on this disk.
-    RecordRepaired = "record.repaired", Info, Shared [Ends(RecordDamaged)] {
+    RecordRepaired = "record.repaired", Dht, Info, Shared [Ends(RecordDamaged)] {
         shared key: String [Subject, Keys],
     };
     /// No other owner had the record.
-    RecordIrreparable = "record.irreparable", Error, Shared { shared key: String [Subject, Keys] };
+    RecordIrreparable = "record.irreparable", Dht, Error, Shared { shared key: String [Subject, Keys] };
     /// A Kademlia lookup has `asked` each `peer`; `debug` unless it was requested.
     /// It may have `found` new members.
-    RecordLookup = "record.lookup", Info | Debug, Shared {
+    RecordLookup = "record.lookup", Dht, Info | Debug, Shared {
         shared key: String [Subject, Keys],
         shared cause: String,
         shared finished: bool,
@@ -480,34 +508,34 @@ events! {
         shared after_ms: u64,
     };
     /// A read found owners with an older copy, and has updated them.
-    RecordReadRepaired = "record.read_repaired", Debug, Private {
+    RecordReadRepaired = "record.read_repaired", Dht, Debug, Private {
         private key: String [Subject, Keys],
         private owners: usize,
     };
     /// This daemon no longer owns these records; all of their owners have them.
-    RecordDropped = "record.dropped", Debug, Private { private records: usize };
+    RecordDropped = "record.dropped", Dht, Debug, Private { private records: usize };
     /// Chunks were deleted: their files are purged or expired, or removed and the space is needed.
-    RecordCollected = "record.collected", Debug, Private { private records: usize };
+    RecordCollected = "record.collected", Dht, Debug, Private { private records: usize };
     /// Records have expired.
-    RecordExpired = "record.expired", Debug, Private { private records: usize };
+    RecordExpired = "record.expired", Dht, Debug, Private { private records: usize };
     /// A frame from a peer is not valid.
-    FrameRefused = "frame.refused", Warn, Redacted {
+    FrameRefused = "frame.refused", Net, Warn, Redacted {
         shared peer: String [Peer],
         private lane: Option<String>,
         private why: String,
     };
     /// A present or former member was refused, or has refused this daemon; logged once in ten minutes for
     /// each member and reason.
-    GrantRefused = "grant.refused", Warn, Redacted {
+    GrantRefused = "grant.refused", Net, Warn, Redacted {
         shared peer: String [Peer],
         private why: String,
         private address: Option<String>,
     };
     /// All other refusals since the last such line, counted by reason: of unknown peers or by them, of slow
     /// handshakes, and at the gateway. Logged at most once in ten minutes, and at a stop.
-    PeersRefused = "peers.refused", Info, Private { private times: u64, private why: String };
+    PeersRefused = "peers.refused", Net, Info, Private { private times: u64, private why: String };
     /// A connection to a member has opened.
-    ConnectionOpened = "connection.opened", Debug, Private {
+    ConnectionOpened = "connection.opened", Net, Debug, Private {
         private peer: String,
         private address: Option<String>,
         private relay: Option<String>,
@@ -515,7 +543,7 @@ events! {
     };
     /// Another connection to a member has taken over, for example a direct one; the requests that were in
     /// flight are repeated.
-    ConnectionReplaced = "connection.replaced", Debug, Private {
+    ConnectionReplaced = "connection.replaced", Net, Debug, Private {
         private peer: String,
         private address: Option<String>,
         private relay: Option<String>,
@@ -523,169 +551,193 @@ events! {
     };
     /// The connection to `peer` has gone through this `relay` for ten seconds; logged again only if the route
     /// changes.
-    ConnectionRelayed = "connection.relayed", Debug, Private { private peer: String, private relay: String };
+    ConnectionRelayed = "connection.relayed", Net, Debug, Private {
+        private peer: String,
+        private relay: String,
+    };
     /// That member has been connected directly again for ten seconds.
-    ConnectionDirect = "connection.direct", Debug, Private { private peer: String };
+    ConnectionDirect = "connection.direct", Net, Debug, Private { private peer: String };
     /// A member without a direct connection was asked to dial this one.
-    HolepunchSent = "holepunch.sent", Debug, Private { private peer: String };
+    HolepunchSent = "holepunch.sent", Net, Debug, Private { private peer: String };
     /// An interface has gained or lost an address; members are dialled anew.
-    NetworkChanged = "network.changed", Info, Shared;
+    NetworkChanged = "network.changed", Net, Info, Shared;
     /// The DNS name in `announce` has these addresses now.
-    HostResolved = "host.resolved", Info, Shared [Ends(HostUnresolved)] {
+    HostResolved = "host.resolved", Net, Info, Shared [Ends(HostUnresolved)] {
         private addresses: String,
         private host: String,
     };
     /// The DNS name in `announce` does not resolve; the daemon keeps trying.
-    HostUnresolved = "host.unresolved", Warn, Redacted { private why: String, private host: String };
+    HostUnresolved = "host.unresolved", Net, Warn, Redacted { private why: String, private host: String };
     /// A socket for members has failed, and why; if it has closed, the daemon opens it again within five
     /// seconds.
-    ListenerFailed = "listener.failed", Warn, Redacted { private why: String };
+    ListenerFailed = "listener.failed", Net, Warn, Redacted { private why: String };
     /// The router forwards `address` to this machine; `debug` when that repeats within ten minutes.
-    PortMapped = "port.mapped", Info | Debug, Private {
+    PortMapped = "port.mapped", Net, Info | Debug, Private {
         private address: String,
         private by: Word [Detail(1)],
     };
     /// The router maps no port, and why; `debug` when that repeats.
-    PortRefused = "port.refused", Info | Debug, Private { private why: String };
+    PortRefused = "port.refused", Net, Info | Debug, Private { private why: String };
     /// A connection has closed, and why.
-    ConnectionClosed = "connection.closed", Debug, Private { private peer: String, private reason: String };
+    ConnectionClosed = "connection.closed", Net, Debug, Private {
+        private peer: String,
+        private reason: String,
+    };
     /// A client has added or replaced a `service` of this member.
-    ServiceRegistered = "service.registered", Info, Shared { shared service: String, private port: u16 };
+    ServiceRegistered = "service.registered", Daemon, Info, Shared {
+        shared service: String,
+        private port: u16,
+    };
     /// A client has removed it; `warn` if a check was critical for too long.
-    ServiceDeregistered = "service.deregistered", Info | Warn, Shared {
+    ServiceDeregistered = "service.deregistered", Daemon, Info | Warn, Shared {
         shared service: String [Subject],
         private why: Option<Word>,
     };
     /// A check has its first result, or a new `status`; `warn` unless it is passing.
-    ServiceChecked = "service.checked", Info | Warn, Shared {
+    ServiceChecked = "service.checked", Daemon, Info | Warn, Shared {
         shared service: String [Subject],
         shared check: String,
         shared status: Word,
         private output: String,
     };
     /// A service, here or `from` another member, has this `status`.
-    ServiceChanged = "service.changed", Info, Shared [LoggedByAuthor] {
+    ServiceChanged = "service.changed", Daemon, Info, Shared [LoggedByAuthor] {
         shared name: String [Subject],
         shared status: Word,
         shared from: Option<String> [Author],
         shared by: Option<Word> [Detour, Detail(1)],
     };
     /// A client has enabled or disabled a service's maintenance.
-    ServiceMaintenance = "service.maintenance", Info, Private {
+    ServiceMaintenance = "service.maintenance", Daemon, Info, Private {
         private service: String,
         private enabled: bool,
     };
     /// This many `keys` of this member's services differed from `services.json`, and were corrected.
-    ServiceRepublished = "service.republished", Debug, Private { private keys: usize };
+    ServiceRepublished = "service.republished", Daemon, Debug, Private { private keys: usize };
     /// These keys can't be written, so members see an old status; the daemon keeps trying.
-    ServiceUnpublished = "service.unpublished", Warn, Redacted { private why: String };
+    ServiceUnpublished = "service.unpublished", Daemon, Warn, Redacted { private why: String };
     /// All keys were written to a snapshot.
-    SnapshotTaken = "snapshot.taken", Debug, Private {
+    SnapshotTaken = "snapshot.taken", Store, Debug, Private {
         private name: String [Subject],
         private keys: u64,
         private bytes: u64,
     };
     /// No snapshot could be taken; the next try is an hour later.
-    SnapshotFailed = "snapshot.failed", Warn, Redacted { private why: String };
+    SnapshotFailed = "snapshot.failed", Store, Warn, Redacted { private why: String };
     /// The disk refused a write.
-    StorageFailed = "storage.failed", Error, Redacted { private entries: Option<usize>, private why: String };
+    StorageFailed = "storage.failed", Store, Error, Redacted {
+        private entries: Option<usize>,
+        private why: String,
+    };
     /// The disk refused a checkpoint; the daemon tries again, and the log on disk grows meanwhile.
-    CheckpointFailed = "checkpoint.failed", Error, Redacted { private keys: usize, private why: String };
+    CheckpointFailed = "checkpoint.failed", Store, Error, Redacted {
+        private keys: usize,
+        private why: String,
+    };
     /// This daemon has run before, and a database, its journal, `overlay.toml` or blobs are gone.
-    StoreMissing = "store.missing", Warn, Redacted { private path: PathBuf, private why: String };
+    StoreMissing = "store.missing", Store, Warn, Redacted { private path: PathBuf, private why: String };
     /// A start has replaced the damaged database `path` by its intact rows; the damaged file is `kept`, and
     /// `unreadable` names the first keys whose own rows are damaged.
-    StoreReplaced = "store.replaced", Error, Redacted {
+    StoreReplaced = "store.replaced", Store, Error, Redacted {
         private path: PathBuf,
         private why: String,
         private kept: Option<PathBuf>,
         private unreadable: Option<String>,
     };
     /// The same from memory, without a loss.
-    StoreRewritten = "store.rewritten", Error, Redacted {
+    StoreRewritten = "store.rewritten", Store, Error, Redacted {
         private path: PathBuf,
         private why: String,
         private kept: Option<PathBuf>,
     };
     /// An operator has given up the absent disk of `blobs`.
-    BlobsGivenUp = "blobs.given_up", Warn, Redacted;
+    BlobsGivenUp = "blobs.given_up", Store, Warn, Redacted;
     /// `rows` rows of the journal are damaged or missing; peers send those that they have.
-    StoreRowsLost = "store.rows_lost", Error, Redacted { private rows: usize, private why: Word };
+    StoreRowsLost = "store.rows_lost", Store, Error, Redacted { private rows: usize, private why: Word };
     /// The daemon waits for a file with an invite.
-    JoinWaiting = "join.waiting", Info, Private { private file: PathBuf };
+    JoinWaiting = "join.waiting", Membership, Info, Private { private file: PathBuf };
     /// The inviter of `--join` is unreachable or busy, and why; the daemon keeps trying.
-    JoinRetrying = "join.retrying", Warn, Redacted { private why: String };
+    JoinRetrying = "join.retrying", Membership, Warn, Redacted { private why: String };
     /// The daemon cannot write its entry in the runtime directory.
-    RuntimeUnwritable = "runtime.unwritable", Warn | Debug, Redacted { private why: String };
+    RuntimeUnwritable = "runtime.unwritable", Daemon, Warn | Debug, Redacted { private why: String };
     /// The socket of the API was deleted, and is now here: `socket`.
-    RuntimeMoved = "runtime.moved", Debug, Private { private socket: PathBuf };
+    RuntimeMoved = "runtime.moved", Daemon, Debug, Private { private socket: PathBuf };
     /// A group had access to the keys in the data directory, and the daemon has taken it away.
-    DataRestricted = "data.restricted", Warn, Redacted { private path: PathBuf, private why: Word };
+    DataRestricted = "data.restricted", Store, Warn, Redacted { private path: PathBuf, private why: Word };
     /// The file with the recorded minutes is damaged, another daemon's, or from a newer release, and why; it
     /// is written anew.
-    HistoryUnreadable = "history.unreadable", Warn, Redacted { private path: PathBuf, private why: String };
+    HistoryUnreadable = "history.unreadable", Store, Warn, Redacted {
+        private path: PathBuf,
+        private why: String,
+    };
     /// The last minute was not written, and why.
-    HistoryWriteFailed = "history.write_failed", Debug, Private { private why: String };
+    HistoryWriteFailed = "history.write_failed", Store, Debug, Private { private why: String };
     /// Discovery runs on this interface.
-    LanOpened = "lan.opened", Debug, Private { private ip: IpAddr, private service: String };
+    LanOpened = "lan.opened", Net, Debug, Private { private ip: IpAddr, private service: String };
     /// A machine on the local network, or at an invite's address, claims to be the member `peer`.
-    LanFound = "lan.found", Debug, Private {
+    LanFound = "lan.found", Net, Debug, Private {
         private peer: NodeId,
         private address: String,
         private known: bool,
     };
     /// A saved address can't be bound now, and why.
-    AddressDeferred = "address.deferred", Warn, Redacted { private why: String };
+    AddressDeferred = "address.deferred", Net, Warn, Redacted { private why: String };
     /// The daemon has bound such an address.
-    AddressBound = "address.bound", Info, Shared [Ends(AddressDeferred)] {
+    AddressBound = "address.bound", Net, Info, Shared [Ends(AddressDeferred)] {
         private setting: Word,
         private address: String,
     };
     /// The daemon cannot listen on UDP, and why; it goes on by TCP.
-    ListenNoUdp = "listen.no_udp", Warn, Redacted { private why: String };
+    ListenNoUdp = "listen.no_udp", Net, Warn, Redacted { private why: String };
     /// Multicast does not work on this interface, and why.
-    LanUnusable = "lan.unusable", Debug, Private { private ip: IpAddr, private why: String };
+    LanUnusable = "lan.unusable", Net, Debug, Private { private ip: IpAddr, private why: String };
     /// External clients can connect to this address.
-    GatewayOpened = "gateway.opened", Info, Private { private peer: String, private addresses: String };
+    GatewayOpened = "gateway.opened", Net, Info, Private { private peer: String, private addresses: String };
     /// The gateway opens once the daemon belongs to an overlay.
-    GatewayDeferred = "gateway.deferred", Info, Private { private why: Word };
+    GatewayDeferred = "gateway.deferred", Net, Info, Private { private why: Word };
     /// An external client tried to put a record, or exceeded a limit.
-    GatewayRefused = "gateway.refused", Debug, Private {
+    GatewayRefused = "gateway.refused", Net, Debug, Private {
         private peer: String,
         private reason: Word,
         private why: String,
     };
     /// The settings were read again.
-    ConfigReloaded = "config.reloaded", Info, Private { private log: String };
+    ConfigReloaded = "config.reloaded", Daemon, Info, Private { private log: String };
     /// These settings have changed, and take effect after a restart.
-    ConfigNeedsRestart = "config.needs_restart", Warn, Redacted { private settings: String };
+    ConfigNeedsRestart = "config.needs_restart", Daemon, Warn, Redacted { private settings: String };
     /// The settings are not valid, and the earlier ones stay in force.
-    ConfigRefused = "config.refused", Error, Redacted { private why: String };
+    ConfigRefused = "config.refused", Daemon, Error, Redacted { private why: String };
     /// The file for invites cannot be written, and why.
-    InviteWriteFailed = "invite.write_failed", Warn, Redacted { private file: PathBuf, private why: String };
+    InviteWriteFailed = "invite.write_failed", Membership, Warn, Redacted {
+        private file: PathBuf,
+        private why: String,
+    };
     /// This member cannot use the invite that it was started with, and why.
-    InviteIgnored = "invite.ignored", Warn, Redacted { private invite: String, private why: String };
+    InviteIgnored = "invite.ignored", Membership, Warn, Redacted {
+        private invite: String,
+        private why: String,
+    };
     /// At a start, a join or the end of a repair: this file has keys from before `init` or `join`, or from a
     /// damaged store, that the overlay may not have.
-    KeysUnsent = "keys.unsent", Warn, Redacted { private keys: u64, private file: String };
+    KeysUnsent = "keys.unsent", Gossip, Warn, Redacted { private keys: u64, private file: String };
     /// At a join: this machine had this file, and the overlay doesn't have it.
-    FileUnsent = "file.unsent", Warn, Redacted [Unlimited] {
+    FileUnsent = "file.unsent", Dht, Warn, Redacted [Unlimited] {
         private name: String [Subject, Keys],
         private hash: String,
     };
     /// The same for a record of the DHT; the first 100 are logged.
-    RecordUnsent = "record.unsent", Warn, Redacted { private key: String [Subject, Keys] };
+    RecordUnsent = "record.unsent", Dht, Warn, Redacted { private key: String [Subject, Keys] };
     /// A client's request, and the status of its reply.
-    ApiCall = "api.call", Debug, Private { private call: String, private status: u16 };
+    ApiCall = "api.call", Daemon, Debug, Private { private call: String, private status: u16 };
     /// A client's connection ended before its reply did.
-    ApiDisconnected = "api.disconnected", Debug, Private { private why: String };
+    ApiDisconnected = "api.disconnected", Daemon, Debug, Private { private why: String };
     /// A program of another user tried to connect to the API.
-    ApiRefused = "api.refused", Warn, Redacted { private why: Word };
+    ApiRefused = "api.refused", Daemon, Warn, Redacted { private why: Word };
     /// `--http` listens beyond loopback, and has no TLS.
-    HttpExposed = "http.exposed", Warn, Redacted { private address: String, private why: Word };
+    HttpExposed = "http.exposed", Daemon, Warn, Redacted { private address: String, private why: Word };
     /// A program has asked for a part of [Consul's API](../reference/consul.md#errors) that chinwag refuses:
     /// `what`, `why`; once a minute for each reason.
-    ConsulRefused = "consul.refused", Warn, Redacted { private what: String, private why: Word };
+    ConsulRefused = "consul.refused", Daemon, Warn, Redacted { private what: String, private why: Word };
     /// The API cannot accept connections at present, and why.
-    ApiAcceptFailed = "api.accept_failed", Warn, Redacted { private why: String };
+    ApiAcceptFailed = "api.accept_failed", Daemon, Warn, Redacted { private why: String };
 }
