@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! Node ──► Reporter ── LogEvent ──► EventSink ──► counts for /metrics
-//!             │           ▲            ├────────► log: standard error
+//!             │           ▲            ├────────► `tracing`: the log on standard error
 //!             │  tasks, net, http      ├────────► backlog: `chinwag logs`, other members
 //!             │                        ▼
 //!             └─Change, MemberEvent─► EventBus ─► GET /v1/events, GET /v1/watch, --on-member, the library
@@ -26,6 +26,7 @@ mod rate_limit;
 pub(crate) mod reporter;
 pub(crate) mod shared;
 mod sink;
+mod trace;
 
 pub(crate) use chinwag_api::event::LogEvent;
 pub(crate) use log_line::LogLine;

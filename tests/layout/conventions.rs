@@ -108,7 +108,7 @@ fn daemon_events_go_through_the_event_sink() {
         .iter()
         .flat_map(|dir| tree::files(&repo_root().join(dir)))
     {
-        let is_exempt = path.ends_with("daemon/src/events/sink.rs") || path.ends_with("tests.rs");
+        let is_exempt = path.ends_with("tests.rs");
         let text = std::fs::read_to_string(&path).unwrap();
         assert!(is_exempt || !bypasses(&text), "{}: use EventSink::emit", repo_relative_path(&path));
     }

@@ -6,7 +6,7 @@ use serde::de::{Deserialize, Deserializer, Error};
 use tracing::level_filters::LevelFilter;
 use tracing_subscriber::filter::Targets;
 
-/// The target of chinwag's events. A target matches as a prefix, so it covers `chinwag_net` too.
+/// The prefix of the targets of chinwag's events, such as `chinwag::membership`.
 const OWN_TARGET: &str = "chinwag";
 
 impl Config {
@@ -91,12 +91,13 @@ pub(super) fn deserialize<'de, D: Deserializer<'de>>(d: D) -> Result<String, D::
 #[cfg(test)]
 mod tests {
     use super::*;
+    use chinwag_api::event::Area;
     use tracing::Level;
 
     /// The most detailed levels of chinwag and of a library.
     fn levels(filter: &Targets) -> [&'static str; 2] {
         let all = [Level::TRACE, Level::DEBUG, Level::INFO, Level::WARN, Level::ERROR];
-        ["chinwag_net", "hyper"].map(|target| {
+        ["chinwag::net", "hyper"].map(|target| {
             all.iter().find(|level| filter.would_enable(target, level)).map_or("OFF", Level::as_str)
         })
     }
@@ -110,6 +111,15 @@ mod tests {
             ("warn,chinwag=debug", ["DEBUG", "WARN"]),
         ] {
             assert_eq!(levels(&parse(filter).unwrap()), expected, "{filter}");
+        }
+    }
+
+    #[test]
+    fn rust_log_with_an_area_changes_the_level_of_that_area_alone() {
+        let filter = add(parse("error,chinwag=info").unwrap(), "chinwag::membership=debug").unwrap();
+        for area in Area::ALL {
+            assert!(filter.would_enable(area.target(), &Level::INFO), "{area:?}");
+            assert_eq!(filter.would_enable(area.target(), &Level::DEBUG), area == Area::Membership);
         }
     }
 

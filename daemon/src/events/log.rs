@@ -4,6 +4,10 @@
 //! The log is written to standard error. For a background daemon that is a file, which is rotated by copying
 //! it to `chinwag.log.1` and truncating it. The file is opened by its path for each line, because a person or
 //! logrotate may have moved or removed it.
+//!
+//! `Log` is a layer of the process's `tracing` subscriber, behind the filter of `--log`. It gets the events
+//! of the table whole, through `Log::write`, because the fields of `tracing` can't hold their lists. All
+//! other events, such as those of libp2p, arrive through `tracing`, and are named after their target.
 
 mod line;
 
@@ -25,12 +29,9 @@ use std::sync::OnceLock;
 use terminal_size::{Width, terminal_size_of};
 use tracing::field::{Field, Visit};
 use tracing::{Event, Subscriber};
-use tracing_appender::non_blocking::{NonBlockingBuilder, WorkerGuard};
+use tracing_appender::non_blocking::{NonBlocking, NonBlockingBuilder, WorkerGuard};
 use tracing_subscriber::filter::Targets;
-use tracing_subscriber::fmt::format::Writer;
-use tracing_subscriber::fmt::{FmtContext, FormatEvent, FormatFields};
-use tracing_subscriber::layer::SubscriberExt;
-use tracing_subscriber::registry::LookupSpan;
+use tracing_subscriber::layer::{Context, Layer, SubscriberExt};
 use tracing_subscriber::{Registry, reload};
 
 /// Maximum number of lines buffered for a slow reader, such as a paused terminal. Further lines are dropped:
@@ -87,14 +88,11 @@ pub(crate) fn install(config: &Config, file: Option<PathBuf>) -> Result<Guard, F
         .lossy(true)
         .thread_name("log")
         .finish(Stderr(file));
+    let log = Log { writer, format: Format::new(config.log_format) };
+
     let (filter, handle) = reload::Layer::new(filter);
-    let lines = tracing_subscriber::fmt::layer()
-        .with_writer(writer)
-        // Otherwise the layer would report a write error on the stream that has just failed, and panic.
-        .log_internal_errors(false)
-        .event_format(Formatter::new(config.log_format));
     // A program that embeds a daemon may have a subscriber of its own, which then stays.
-    let _ = tracing::subscriber::set_global_default(Registry::default().with(filter).with(lines));
+    let _ = tracing::subscriber::set_global_default(Registry::default().with(filter).with(log));
     let _ = FILTER.set(handle);
     Ok(Guard { writer: guard })
 }
@@ -150,18 +148,18 @@ fn rotate(path: &Path) -> io::Result<()> {
     log.set_len(0)
 }
 
-enum Formatter {
+enum Format {
     Json,
     Text(Style),
 }
 
-impl Formatter {
+impl Format {
     fn new(format: LogFormat) -> Self {
         let is_terminal = io::stderr().is_terminal();
         let wants_color = std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty());
         match format {
-            LogFormat::Json => Formatter::Json,
-            LogFormat::Text => Formatter::Text(Style {
+            LogFormat::Json => Format::Json,
+            LogFormat::Text => Format::Text(Style {
                 for_terminal: is_terminal,
                 color: is_terminal && wants_color,
                 ..Style::default()
@@ -170,16 +168,38 @@ impl Formatter {
     }
 }
 
-impl<S, N> FormatEvent<S, N> for Formatter
-where
-    S: Subscriber + for<'a> LookupSpan<'a>,
-    N: for<'a> FormatFields<'a> + 'static,
-{
-    fn format_event(&self, _: &FmtContext<'_, S, N>, mut out: Writer<'_>, event: &Event<'_>) -> fmt::Result {
-        let mut parts = FieldVisitor::default();
-        event.record(&mut parts);
-        let mut event = NodeEvent {
-            at_unix_ms: parts.at_unix_ms.unwrap_or_else(|| clock::wall().unix_ms()),
+/// Formats events as lines, and queues them for the thread that writes them.
+pub(super) struct Log {
+    writer: NonBlocking,
+    format: Format,
+}
+
+impl Log {
+    /// Writes an event that has passed the filter.
+    pub(super) fn write(&self, mut event: NodeEvent) {
+        let mut line = match self.format {
+            Format::Json => json!(event).to_string(),
+            Format::Text(style) => {
+                let columns = terminal_size_of(io::stderr()).map(|(Width(columns), _)| usize::from(columns));
+                if let Some(columns) = columns {
+                    shorten_list(&mut event, style, columns);
+                }
+                wrap(&line_parts(&event, style), columns)
+            }
+        };
+        line.push('\n');
+
+        // The writer drops a line that doesn't fit into its queue, and never fails.
+        let _ = self.writer.clone().write_all(line.as_bytes());
+    }
+}
+
+impl<S: Subscriber> Layer<S> for Log {
+    fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
+        let mut fields = FieldVisitor::default();
+        event.record(&mut fields);
+        self.write(NodeEvent {
+            at_unix_ms: clock::wall().unix_ms(),
             level: match *event.metadata().level() {
                 tracing::Level::TRACE => Level::Trace,
                 tracing::Level::DEBUG => Level::Debug,
@@ -187,56 +207,27 @@ where
                 tracing::Level::WARN => Level::Warn,
                 tracing::Level::ERROR => Level::Error,
             },
-            event: parts.event.unwrap_or_else(|| event.metadata().target().to_owned()),
-            fields: parts.fields,
-        };
-        match self {
-            Formatter::Json => writeln!(out, "{}", json!(event)),
-            Formatter::Text(style) => {
-                let columns = terminal_size_of(io::stderr()).map(|(Width(columns), _)| usize::from(columns));
-                if let Some(columns) = columns {
-                    shorten_list(&mut event, *style, columns);
-                }
-                writeln!(out, "{}", wrap(&line_parts(&event, *style), columns))
-            }
-        }
+            event: event.metadata().target().to_owned(),
+            fields: fields.0,
+        });
     }
 }
 
 /// Collects the fields of a `tracing` event.
-/// chinwag's fields arrive as one JSON object, those of libraries one by one.
 #[derive(Default)]
-struct FieldVisitor {
-    event: Option<String>,
-    at_unix_ms: Option<u64>,
-    fields: Map<String, Value>,
-}
+struct FieldVisitor(Map<String, Value>);
 
 impl Visit for FieldVisitor {
     fn record_str(&mut self, field: &Field, value: &str) {
-        if field.name() == "event" {
-            self.event = Some(value.to_owned());
-        } else {
-            self.fields.insert(field.name().to_owned(), value.into());
-        }
+        self.0.insert(field.name().to_owned(), value.into());
     }
 
     fn record_u64(&mut self, field: &Field, value: u64) {
-        if field.name() == "at_unix_ms" {
-            self.at_unix_ms = Some(value);
-        } else {
-            self.fields.insert(field.name().to_owned(), value.into());
-        }
+        self.0.insert(field.name().to_owned(), value.into());
     }
 
     fn record_debug(&mut self, field: &Field, value: &dyn fmt::Debug) {
-        let text = format!("{value:?}");
-        match (field.name(), serde_json::from_str::<Map<String, Value>>(&text)) {
-            ("fields", Ok(fields)) => self.fields.extend(fields),
-            (name, _) => {
-                self.fields.insert(name.to_owned(), text.into());
-            }
-        }
+        self.record_str(field, &format!("{value:?}"));
     }
 }
 
@@ -244,6 +235,49 @@ impl Visit for FieldVisitor {
 mod tests {
     use super::*;
     use crate::config::log_filter::parse;
+    use crate::events::{EventSink, LogEvent};
+    use chinwag_base::WallTime;
+
+    /// What a log with this format and filter writes while `run` runs.
+    fn logged(format: Format, filter: &str, run: impl FnOnce()) -> String {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let (writer, guard) = tracing_appender::non_blocking(file.reopen().unwrap());
+        let subscriber = Registry::default().with(parse(filter).unwrap()).with(Log { writer, format });
+        tracing::subscriber::with_default(subscriber, run);
+        drop(guard);
+        fs::read_to_string(file.path()).unwrap()
+    }
+
+    #[test]
+    fn a_line_has_the_time_and_the_lists_of_its_event() {
+        let emit = || {
+            let sink = EventSink::in_memory();
+            let at = WallTime::from_unix_ms(1_500);
+            let missing = ["bob".to_owned(), "cleo".to_owned()].into_iter().collect();
+            sink.emit_at(at, LogEvent::MemberUnreached { missing });
+            // The filter hides this one.
+            sink.emit_at(at, LogEvent::SyncBegan);
+        };
+        assert_eq!(
+            logged(Format::Text(Style::default()), "info", emit),
+            "1970-01-01T00:00:01.500Z INFO  member.unreached missing=bob,cleo\n"
+        );
+        assert_eq!(
+            logged(Format::Json, "info", emit).trim_end(),
+            concat!(
+                r#"{"at_unix_ms":1500,"level":"info","event":"member.unreached","#,
+                r#""fields":{"missing":["bob","cleo"]}}"#
+            )
+        );
+    }
+
+    #[test]
+    fn an_event_outside_the_table_is_named_after_its_target() {
+        let emit = || tracing::debug!(target: "chinwag::net", port = 7171_u16, to = "bob", "no circuit");
+        let event: NodeEvent = serde_json::from_str(&logged(Format::Json, "debug", emit)).unwrap();
+        assert_eq!(event.event, "chinwag::net");
+        assert_eq!(json!(event.fields), json!({"message": "no circuit", "port": 7171, "to": "bob"}));
+    }
 
     #[test]
     fn rotation_bounds_the_log_and_keeps_the_newest_lines() {

@@ -164,7 +164,7 @@ impl Reporter {
                 self.events.bus().publish_changes(changes);
                 // Without debug logging the event is only counted, because building it takes longer than
                 // applying the write.
-                if self.events.is_enabled(Level::Debug) {
+                if self.events.is_enabled(EventKind::WriteApplied) {
                     self.events.emit_at(at, self.describe(at, event, node));
                 } else {
                     self.events.count(EventKind::WriteApplied);
@@ -273,8 +273,9 @@ impl Reporter {
     /// Traces a frame that this node sends or receives. It isn't counted, because the count would depend on
     /// the readers.
     pub(crate) fn on_frame(&self, from: NodeId, to: NodeId, lane: Lane, bytes: &[u8]) {
+        // All events about probes have the area and the level of a ping.
         if lane == Lane::Probe
-            && self.events.is_enabled(Level::Trace)
+            && self.events.is_enabled(EventKind::SwimPing)
             && let Some(line) = probes::line(from, to, bytes, &self.names)
         {
             self.events.publish(clock::wall(), line.into());

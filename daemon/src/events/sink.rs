@@ -1,16 +1,14 @@
 //! The event sink, through which every event of the daemon passes on its way to the log and to clients.
 
-use crate::events::LogLine;
 use crate::events::backlog::{Backlog, BacklogFile};
 use crate::events::bus::{EncodedEvent, EventBus, Subscription};
 use crate::events::open_warnings::Warning;
 use crate::events::rate_limit::RateLimit;
-use chinwag_api::NodeEvent;
+use crate::events::{LogLine, trace};
 use chinwag_api::event::{EventKind, Level};
 use chinwag_base::{NodeId, OverlayId, WallTime, codec};
 use chinwag_node::queries::{EventPage, PageStart};
 use chinwag_os::{clock, lock};
-use serde_json::json;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
@@ -97,7 +95,7 @@ impl EventSink {
             }
         }
         drop(inner);
-        events.iter().for_each(trace);
+        events.into_iter().for_each(trace::emit);
     }
 
     /// Logs the summary of the warnings beyond the rate limit, when their second ends. Never returns.
@@ -119,9 +117,10 @@ impl EventSink {
         self.publish_from(clock::wall(), RateLimit::take_all);
     }
 
-    /// Whether the log or a subscriber wants this level. Check it before building an event on a hot path.
-    pub(crate) fn is_enabled(&self, level: Level) -> bool {
-        is_logged(level) || self.bus.has_event_subscribers(level)
+    /// Whether the log or a subscriber wants this event at its usual level. Check it before building an event
+    /// on a hot path.
+    pub(crate) fn is_enabled(&self, kind: EventKind) -> bool {
+        trace::is_enabled(kind, kind.level()) || self.bus.has_event_subscribers(kind.level())
     }
 
     /// Occurrences of each event since the start.
@@ -179,40 +178,6 @@ impl EventSink {
     }
 }
 
-/// Passes an event to `tracing` under the target `chinwag`, with its fields as one JSON object.
-fn trace(event: &NodeEvent) {
-    // Levels of `tracing` are static, hence a macro.
-    macro_rules! at {
-        ($level:ident) => {
-            tracing::event!(
-                target: "chinwag",
-                tracing::Level::$level,
-                event = event.event.as_str(),
-                at_unix_ms = event.at_unix_ms,
-                fields = %json!(event.fields)
-            )
-        };
-    }
-    match event.level {
-        Level::Trace => at!(TRACE),
-        Level::Debug => at!(DEBUG),
-        Level::Info => at!(INFO),
-        Level::Warn => at!(WARN),
-        Level::Error => at!(ERROR),
-    }
-}
-
-/// Whether the log wants chinwag's events of this level.
-fn is_logged(level: Level) -> bool {
-    match level {
-        Level::Trace => tracing::enabled!(target: "chinwag", tracing::Level::TRACE),
-        Level::Debug => tracing::enabled!(target: "chinwag", tracing::Level::DEBUG),
-        Level::Info => tracing::enabled!(target: "chinwag", tracing::Level::INFO),
-        Level::Warn => tracing::enabled!(target: "chinwag", tracing::Level::WARN),
-        Level::Error => tracing::enabled!(target: "chinwag", tracing::Level::ERROR),
-    }
-}
-
 #[cfg(test)]
 impl EventSink {
     pub(crate) fn in_memory() -> Self {
@@ -220,7 +185,7 @@ impl EventSink {
     }
 
     /// The backlog from `level` up.
-    pub(crate) fn backlog(&self, level: Level) -> Vec<NodeEvent> {
+    pub(crate) fn backlog(&self, level: Level) -> Vec<chinwag_api::NodeEvent> {
         let (past, _) = self.subscribe(level, Some(WallTime::default()));
         past.iter().map(|encoded| serde_json::from_str(encoded.json()).unwrap()).collect()
     }
@@ -232,8 +197,10 @@ mod tests {
     use crate::events::rate_limit::WARNINGS_PER_SECOND;
     use crate::events::rate_limit::refusals::REFUSAL_INTERVAL_MS;
     use crate::events::{LogEvent, backlog};
+    use chinwag_api::NodeEvent;
     use chinwag_api::event::LoggedOp;
     use chinwag_base::limits::{BACKLOG_BYTES_MAX, BACKLOG_WARNING_BYTES_MAX};
+    use serde_json::json;
 
     const EVENT_TIME: WallTime = WallTime::from_unix_ms(1_000_000);
 

@@ -16,7 +16,7 @@ use axum::http::{StatusCode, Uri, header};
 use axum::middleware::{self, Next};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
-use chinwag_api::event::Level;
+use chinwag_api::event::EventKind;
 use chinwag_api::json::parse;
 use chinwag_api::{
     Catalog, Deregistered, DhtBlobQuery, DhtCellQuery, DhtTimeQuery, DhtWrite, Failure, Index, Kind,
@@ -175,7 +175,7 @@ pub(super) async fn budget_and_log(State(api): State<Api>, request: Request, nex
     let response = budget::charge(&api.responses, next.run(request).await).await;
     let events = api.state.events();
     // A client that follows the logs of all members would fill this one.
-    if events.is_enabled(Level::Debug) && !uri.path().starts_with(paths::LOGS) {
+    if events.is_enabled(EventKind::ApiCall) && !uri.path().starts_with(paths::LOGS) {
         // The query may contain a token, and so may a path of Consul's ACL API.
         let path = if uri.path().starts_with("/v1/acl/") { "/v1/acl" } else { uri.path() };
         events

@@ -136,11 +136,28 @@ pub struct LoggedEffect {
     pub total: Option<Count>,
 }
 
+impl LoggedEffect {
+    /// The names of the fields that an effect can become.
+    pub const FIELDS: [&str; 9] =
+        ["kind", "value", "was", "concurrent", "hidden", "survives", "by", "taken", "total"];
+}
+
 impl FieldValue for Box<LoggedEffect> {
     fn insert_into(&self, fields: &mut Map<String, Value>, _: &str) {
         if let Value::Object(mut parts) = json!(self) {
             parts.retain(|_, value| !value.is_null() && *value != false && *value != json!([]));
             fields.extend(parts);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_list_of_an_effects_fields_is_complete() {
+        let effect = json!(LoggedEffect::default());
+        assert_eq!(Vec::from_iter(effect.as_object().unwrap().keys()), LoggedEffect::FIELDS);
     }
 }
