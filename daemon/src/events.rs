@@ -33,3 +33,4 @@ pub(crate) use log_line::LogLine;
 pub(crate) use notifications::notifier;
 pub(crate) use reporter::Reporter;
 pub(crate) use sink::EventSink;
+pub(crate) use trace::node_span;

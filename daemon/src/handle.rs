@@ -5,7 +5,7 @@ use crate::data_dir::{self, check_not_superseded, store_failure, superseded_fail
 use crate::dns::DnsServer;
 use crate::engine::{DeferredAddresses, State, StopMode, StopReason, Supervisor, check_files};
 use crate::events::bus::EventBus;
-use crate::events::{EventSink, LogEvent};
+use crate::events::{EventSink, LogEvent, node_span};
 use crate::http::{self, TcpServer};
 use crate::ops;
 use crate::ops::join::StartupJoin;
@@ -19,6 +19,7 @@ use futures::{FutureExt as _, TryFutureExt as _};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
+use tracing::{Instrument as _, Span};
 
 /// The timeout for handing data over before leaving on TERM. Together with the leave's confirmation, it stays
 /// within the ten seconds after which Docker kills a container.
@@ -48,6 +49,12 @@ impl Handle {
     /// # Errors
     /// The first step that fails. Nothing is left running.
     pub(crate) async fn start(config: Config) -> Result<Handle, Failure> {
+        let span = node_span();
+        Handle::start_in(span.clone(), config).instrument(span).await
+    }
+
+    /// [`Handle::start`], inside the node's span.
+    async fn start_in(span: Span, config: Config) -> Result<Handle, Failure> {
         data_dir::check_writers(&config.data)?;
         let was_shared = restrict_to_owner(&config.data);
         // No later start finds that access again, so it is reported even if this start fails.
@@ -56,7 +63,8 @@ impl Handle {
             false => failure,
         })?;
         // The random number tells a watch's position in this process from a position in an earlier one.
-        let events = EventSink::open(EventBus::new(rand::random()), data_dir.file(DataFile::Events));
+        let events =
+            EventSink::open(EventBus::new(rand::random()), data_dir.file(DataFile::Events)).in_span(span);
         if was_shared {
             events.emit(LogEvent::DataRestricted {
                 path: data_dir.path().to_owned(),
@@ -71,6 +79,10 @@ impl Handle {
         let claim =
             config.runtime_dir.as_ref().map(|dir| Runtime::at(dir).claim(&config.name)).transpose()?;
 
+        // The claimed name differs from the configured one if another daemon has that.
+        let name = claim.as_ref().map_or(&config.name, Claim::name);
+        events.set_node_name(name);
+
         // Bound before the join, so that a port that is in use doesn't use up the invite.
         let deferred = DeferredAddresses::new(events.clone());
         let (tcp_server, dns_server) = bind_addresses(&config, &deferred, &events).await?;
@@ -81,8 +93,6 @@ impl Handle {
         if let Some(path) = &config.invite_to {
             unattended::clear_invite_file(path)?;
         }
-        // The claimed name differs from the configured one if another daemon has that.
-        let name = claim.as_ref().map_or(&config.name, Claim::name);
 
         // An engine runs for one overlay, so the overlay is created or joined before the engine starts.
         if let Some(overlay) = &config.init {

@@ -26,6 +26,7 @@ use std::time::Duration;
 use tokio::sync::{RwLock, watch};
 use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
+use tracing::Instrument as _;
 
 /// Time for the sockets of a new engine to open.
 const LISTEN_TIMEOUT: Duration = Duration::from_secs(2);
@@ -297,7 +298,8 @@ impl State {
         seed: Option<Seed>,
         change: impl FnOnce(&DataDir) -> Result<T, Failure> + Send + 'static,
     ) -> Result<T, Failure> {
-        tokio::spawn(self.clone().replace_engine(seed, change)).await.unwrap_or_else(|panic| {
+        let replace = self.clone().replace_engine(seed, change).instrument(self.events.span().clone());
+        tokio::spawn(replace).await.unwrap_or_else(|panic| {
             self.stop(StopReason::Failed(panic.to_string()));
             Err(Failure::new(Kind::Internal, "the restart of the node panicked").because(panic.to_string()))
         })
@@ -314,9 +316,12 @@ impl State {
         work: impl FnOnce(&DataDir) -> Result<T, Failure> + Send + 'static,
     ) -> Result<T, Failure> {
         let state = self.clone();
-        spawn_blocking(move || work(&state.data_dir)).await.map_err(|panic| {
-            Failure::new(Kind::Internal, "a change of the data directory panicked").because(panic.to_string())
-        })?
+        spawn_blocking(move || state.events.span().in_scope(|| work(&state.data_dir))).await.map_err(
+            |panic| {
+                Failure::new(Kind::Internal, "a change of the data directory panicked")
+                    .because(panic.to_string())
+            },
+        )?
     }
 
     async fn replace_engine<T: Send + 'static>(

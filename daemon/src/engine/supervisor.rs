@@ -15,6 +15,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
+use tracing::Instrument as _;
 
 /// Delay before a panicked task is restarted, so that a repeated panic is no busy loop.
 const RESTART_DELAY: Duration = Duration::from_millis(250);
@@ -99,6 +100,7 @@ enum Outcome {
 
 impl PanicMonitor {
     async fn run(self, name: &'static str, task: BoxFuture<'static, ()>) -> Outcome {
+        let task = task.instrument(self.events.span().clone());
         #[cfg(test)]
         let task = async {
             let mut injected = self.injected.subscribe();

@@ -6,7 +6,7 @@ use crate::events::open_warnings::Warning;
 use crate::events::rate_limit::RateLimit;
 use crate::events::{LogLine, trace};
 use chinwag_api::event::{EventKind, Level};
-use chinwag_base::{NodeId, OverlayId, WallTime, codec};
+use chinwag_base::{Name, NodeId, OverlayId, WallTime, codec};
 use chinwag_node::queries::{EventPage, PageStart};
 use chinwag_os::{clock, lock};
 use std::collections::BTreeMap;
@@ -14,6 +14,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::sync::Notify;
+use tracing::Span;
 
 /// Minimum time between two writes of the backlog's file.
 const SAVE_SPACING: Duration = Duration::from_millis(100);
@@ -27,6 +28,8 @@ pub(crate) struct EventSink {
     new_deadline: Arc<Notify>,
     /// The file of the backlog (past events). It has a lock of its own, because a write to the disk may hang.
     file: Option<Arc<Mutex<BacklogFile>>>,
+    /// The node's span. It is kept here, because the tasks of an embedding program emit events too.
+    span: Span,
 }
 
 #[derive(Debug, Default)]
@@ -42,7 +45,23 @@ impl EventSink {
     pub(crate) fn open(bus: EventBus, path: PathBuf) -> Self {
         let (file, backlog) = BacklogFile::open(path);
         let inner = Arc::new(Mutex::new(SinkState { backlog, ..SinkState::default() }));
-        EventSink { bus, inner, new_deadline: Arc::default(), file: Some(Arc::new(Mutex::new(file))) }
+        let file = Some(Arc::new(Mutex::new(file)));
+        EventSink { bus, inner, new_deadline: Arc::default(), file, span: Span::none() }
+    }
+
+    /// Logs all events in `span`, which [`trace::node_span`] has opened.
+    pub(crate) fn in_span(self, span: Span) -> Self {
+        EventSink { span, ..self }
+    }
+
+    /// The node's span, for its tasks and threads.
+    pub(crate) fn span(&self) -> &Span {
+        &self.span
+    }
+
+    /// Records the node's name in its span. Call it once.
+    pub(crate) fn set_node_name(&self, name: &Name) {
+        self.span.record(trace::NODE_NAME, name.as_str());
     }
 
     pub(crate) fn bus(&self) -> &EventBus {
@@ -95,7 +114,10 @@ impl EventSink {
             }
         }
         drop(inner);
-        events.into_iter().for_each(trace::emit);
+
+        for event in events {
+            trace::emit(&self.span, event);
+        }
     }
 
     /// Logs the summary of the warnings beyond the rate limit, when their second ends. Never returns.
@@ -120,7 +142,7 @@ impl EventSink {
     /// Whether the log or a subscriber wants this event at its usual level. Check it before building an event
     /// on a hot path.
     pub(crate) fn is_enabled(&self, kind: EventKind) -> bool {
-        trace::is_enabled(kind, kind.level()) || self.bus.has_event_subscribers(kind.level())
+        trace::is_enabled(&self.span, kind, kind.level()) || self.bus.has_event_subscribers(kind.level())
     }
 
     /// Occurrences of each event since the start.
@@ -161,6 +183,7 @@ impl EventSink {
     /// Appends new events to the backlog's file. Blocks.
     pub(crate) fn save(&self) {
         if let Some(file) = &self.file {
+            let _entered = self.span.enter();
             lock(file).save(|first| lock(&self.inner).backlog.events_to_save_from(first));
         }
     }
@@ -181,7 +204,13 @@ impl EventSink {
 #[cfg(test)]
 impl EventSink {
     pub(crate) fn in_memory() -> Self {
-        EventSink { bus: EventBus::new(1), inner: Arc::default(), new_deadline: Arc::default(), file: None }
+        EventSink {
+            bus: EventBus::new(1),
+            inner: Arc::default(),
+            new_deadline: Arc::default(),
+            file: None,
+            span: Span::none(),
+        }
     }
 
     /// The backlog from `level` up.

@@ -7,7 +7,8 @@
 //! ```
 //!
 //! The target is the event's area, and the message is its name. Numbers, flags and strings keep their types.
-//! A list becomes one string with commas, because `tracing` has no lists.
+//! A list becomes one string with commas, because `tracing` has no lists. The span `node` tells the nodes of
+//! one program apart.
 //!
 //! The macros of `tracing` need the level, the target and the names of the fields at compile time. They would
 //! expand to code for each level of each of some 150 events. Instead, this module makes a *callsite*, which
@@ -15,35 +16,55 @@
 
 use super::log::Log;
 use chinwag_api::NodeEvent;
-use chinwag_api::event::{EventKind, Field, Level, LoggedEffect};
+use chinwag_api::event::{Area, EventKind, Field, Level, LoggedEffect};
 use serde_json::Value as Json;
-use std::sync::OnceLock;
+use std::sync::{LazyLock, OnceLock};
 use tracing::level_filters::{LevelFilter, STATIC_MAX_LEVEL};
-use tracing::{Event, Metadata, Value, dispatcher};
+use tracing::{Event, Metadata, Span, Value, dispatcher};
 use tracing_core::field::FieldSet;
 use tracing_core::{Interest, Kind, identify_callsite};
 
 /// The field that subscribers print first, and without its name.
 const MESSAGE: &str = "message";
+/// The field of a node's span.
+pub(super) const NODE_NAME: &str = "name";
 /// Maximum number of fields of an event. `tracing` takes the values as an array of a fixed length.
 const FIELDS_MAX: usize = 32;
 
-/// Whether the current subscriber wants this event at this level.
-pub(super) fn is_enabled(kind: EventKind, level: Level) -> bool {
-    is_level_enabled(to_tracing(level)) && is_wanted(event_metadata(kind, level))
+/// Opens the span of a node. Its name is recorded later, because that may get a suffix during the start.
+///
+/// A filter applies to spans too, so `chinwag::net=warn` would hide a span with any other target, or with a
+/// lower level. Therefore the span has the level `error`, and the first target that the subscriber wants.
+pub(crate) fn node_span() -> Span {
+    static METADATA: LazyLock<Vec<&Metadata>> = LazyLock::new(|| {
+        let targets = ["chinwag"].into_iter().chain(Area::ALL.map(Area::target));
+        let level = tracing::Level::ERROR;
+        targets.map(|target| Callsite::register(Kind::SPAN, "node", target, level, &[NODE_NAME])).collect()
+    });
+
+    match METADATA.iter().find(|metadata| is_wanted(metadata)) {
+        Some(metadata) => Span::new(metadata, &metadata.fields().value_set(&[])),
+        None => Span::none(),
+    }
 }
 
-/// Passes an event to the current subscriber, if that wants it.
-pub(super) fn emit(event: NodeEvent) {
+/// Whether the current subscriber wants this event of the node with this span.
+pub(super) fn is_enabled(node: &Span, kind: EventKind, level: Level) -> bool {
+    // The span is entered, because a filter may select the events of one node.
+    is_level_enabled(to_tracing(level)) && node.in_scope(|| is_wanted(event_metadata(kind, level)))
+}
+
+/// Passes an event of the node with this span to the current subscriber, if that wants it.
+pub(super) fn emit(node: &Span, event: NodeEvent) {
     let kind = event.kind().expect("a row in the table, because the event was made from one");
-    if !is_enabled(kind, event.level) {
+    if !is_enabled(node, kind, event.level) {
         return;
     }
 
     let subscriber = dispatcher::get_default(tracing::Dispatch::clone);
     match subscriber.downcast_ref::<Log>() {
         Some(log) => log.write(event),
-        None => dispatch(event_metadata(kind, event.level), &event),
+        None => node.in_scope(|| dispatch(event_metadata(kind, event.level), &event)),
     }
 }
 

@@ -79,6 +79,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use task::{Command, Task};
 use tokio::sync::{Semaphore, mpsc, oneshot};
+use tracing::Instrument as _;
 
 /// Timeout for binding the listeners.
 const LISTEN_MS_MAX: u64 = 3_000;
@@ -335,7 +336,7 @@ pub async fn start(config: NetworkConfig) -> Result<(Network, Inbox), NetworkErr
             .await?;
     let (commands, commands_out) = mpsc::channel(COMMANDS_MAX);
     let progress = Progress::default();
-    tokio::spawn(task.run(commands_out, progress.clone()));
+    tokio::spawn(task.run(commands_out, progress.clone()).in_current_span());
     let lookup_permits = Arc::new(Semaphore::new(KAD_LOOKUPS_MAX));
     Ok((Network { connected_peers, shared, commands, progress, lookup_permits, kad_stats }, inbox))
 }

@@ -100,3 +100,22 @@ fn the_fields_of_each_event_fit_and_have_distinct_names() {
         assert_eq!(std::collections::BTreeSet::from_iter(&names).len(), names.len(), "{kind}");
     }
 }
+
+#[test]
+fn a_line_names_its_node_under_any_filter_that_shows_the_line() {
+    for filter in ["trace", "chinwag=warn", "chinwag::dht=warn"] {
+        let lines = printed(filter, || {
+            let sinks = ["ada", "bob"].map(|name| {
+                let sink = EventSink::in_memory().in_span(node_span());
+                sink.set_node_name(&name.parse().unwrap());
+                sink
+            });
+            for sink in sinks {
+                sink.emit(LogEvent::RecordUnsent { key: "k".into() });
+            }
+        });
+
+        let line = |name| format!(r#"WARN node{{name="{name}"}}: chinwag::dht: record.unsent key="k""#);
+        assert_eq!(lines, ["ada", "bob"].map(line), "{filter}");
+    }
+}
