@@ -93,8 +93,10 @@ impl Sockets {
             // An error concerns one datagram: Windows reports here that it was too long,
             // or that an earlier reply was lost.
             let Ok((length, client)) = self.udp.recv_from(&mut buffer).await else { continue };
-            if let Some(reply) = reply_from_state(&buffer[..length], Transport::Udp, state).await {
-                let _ = self.udp.send_to(&reply, client).await;
+            if let Some(reply) = reply_from_state(&buffer[..length], Transport::Udp, state).await
+                && let Err(error) = self.udp.send_to(&reply, client).await
+            {
+                tracing::debug!(target: "chinwag::daemon", %client, %error, "cannot send a DNS reply");
             }
         }
     }
@@ -107,7 +109,10 @@ impl Sockets {
                 // Further clients wait in the listener's backlog.
                 accepted = self.tcp.accept(), if connections.len() < DNS_CONNECTIONS_MAX => match accepted {
                     Ok((stream, _)) => connections.push(serve_connection(stream, state)),
-                    Err(_) => sleep(ACCEPT_RETRY_DELAY).await,
+                    Err(error) => {
+                        tracing::debug!(target: "chinwag::daemon", %error, "cannot accept a DNS client");
+                        sleep(ACCEPT_RETRY_DELAY).await;
+                    }
                 },
             }
         }

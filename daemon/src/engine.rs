@@ -431,7 +431,9 @@ impl Engine {
         let events = shutdown.events.clone();
         let report = move |notice| events.emit(recovery::notice_event(notice));
         let close = move || storage.close(threads, node.as_deref_mut(), is_clean, report);
-        shutdown.has_rewritten |= tokio::task::spawn_blocking(close).await.unwrap_or_default();
+        let span = shutdown.events.span().clone();
+        shutdown.has_rewritten |=
+            tokio::task::spawn_blocking(move || span.in_scope(close)).await.unwrap_or_default();
         reason
     }
 

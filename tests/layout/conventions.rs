@@ -2,6 +2,7 @@
 
 use crate::scan::Source;
 use crate::{repo_relative_path, repo_root, tree};
+use chinwag_api::event::Area;
 use std::path::PathBuf;
 
 pub(crate) fn inherits_lints(manifest: &toml::Table) -> bool {
@@ -111,6 +112,25 @@ fn daemon_events_go_through_the_event_sink() {
         let is_exempt = path.ends_with("tests.rs");
         let text = std::fs::read_to_string(&path).unwrap();
         assert!(is_exempt || !bypasses(&text), "{}: use EventSink::emit", repo_relative_path(&path));
+    }
+}
+
+/// The default target is the path of the module, which the filter of an area doesn't match.
+#[test]
+fn each_debug_line_has_the_target_of_an_area() {
+    let lacks_area = |text: &str| {
+        let targets = Area::ALL.map(|area| format!("target: {:?},", area.target()));
+        let mut calls = ["debug!(", "trace!("].into_iter().flat_map(|name| text.split(name).skip(1));
+        calls.any(|call| !targets.iter().any(|target| call.trim_start().starts_with(target)))
+    };
+    assert!(lacks_area(r#"tracing::debug!(%peer, "no circuit");"#));
+    assert!(lacks_area(r#"tracing::debug!(target: "chinwag::nett", "no circuit");"#));
+    assert!(!lacks_area(r#"tracing::debug!(target: "chinwag::net", "no circuit");"#));
+
+    for dir in ["lib/store/src", "lib/net/src", "daemon/src"] {
+        for (path, text) in tree::sources(&repo_root().join(dir)) {
+            assert!(!lacks_area(&text), "{}: name the target of an area", repo_relative_path(&path));
+        }
     }
 }
 

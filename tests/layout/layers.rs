@@ -11,6 +11,7 @@ const LAYERS: [(&str, &[&str]); 3] = [
         "lib/store",
         &[
             "layout",
+            "span",
             "error",
             "disk",
             "plain_file",

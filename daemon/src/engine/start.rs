@@ -93,7 +93,9 @@ impl Engine {
             Failure::new(Kind::Internal, "the recovery of the state panicked").because(error.to_string())
         };
 
-        let loaded = spawn_blocking(load).await.map_err(panicked)?;
+        // The writer thread inherits the span.
+        let span = tracing::Span::current();
+        let loaded = spawn_blocking(move || span.in_scope(load)).await.map_err(panicked)?;
         let (state, writer, damage) = loaded.map_err(store_failure)?;
         // The writer has the store open, so a stop must wait for it even if the next step panics.
         lock(&self.threads).push(writer);

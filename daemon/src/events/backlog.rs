@@ -268,7 +268,11 @@ impl BacklogFile {
             _ => {
                 let all = events_from(0);
                 let text = to_json_lines(&all);
-                (all, plain_file::replace(&self.path, &[text.as_bytes()]).ok().map(|()| text.len()))
+                let replaced = plain_file::replace(&self.path, &[text.as_bytes()]);
+                if let Err(error) = &replaced {
+                    tracing::debug!(target: "chinwag::store", %error, "cannot save the past events");
+                }
+                (all, replaced.ok().map(|()| text.len()))
             }
         };
         self.bytes = bytes;

@@ -133,9 +133,13 @@ impl LastSeen {
     fn save(&self) -> Option<JoinHandle<()>> {
         let path = self.path.clone().filter(|_| !self.times.last_seen.is_empty())?;
         let json = serde_json::to_vec(&self.times).ok()?;
+        let span = tracing::Span::current();
         Some(spawn_blocking(move || {
+            let _entered = span.enter();
             // After a failure the file keeps its older times, and the next save tries again.
-            let _ = plain_file::replace(&path, &[&json]);
+            if let Err(error) = plain_file::replace(&path, &[&json]) {
+                tracing::debug!(target: "chinwag::store", %error, "cannot save when members were last seen");
+            }
         }))
     }
 }

@@ -79,7 +79,10 @@ pub(crate) async fn evict(state: &State, request: EvictRequest) -> Result<Evicte
             .await?;
         // The catalog ignores the keys of a former member, so the eviction is complete even if this daemon
         // can't write.
-        let _ = super::services::keys::replace(state, id, Vec::new()).await;
+        if let Err(error) = super::services::keys::replace(state, id, Vec::new()).await {
+            let _entered = state.events().span().enter();
+            tracing::debug!(target: "chinwag::daemon", %id, %error, "cannot delete a member's services");
+        }
     }
     Ok(Evicted { name, id, renewed, unknown, offline, informed, connected, after_ms })
 }

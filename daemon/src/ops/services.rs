@@ -207,7 +207,9 @@ pub(crate) async fn advance_checks(
     }
     // `repair` follows each save, and reports a failure to publish. An outdated file costs only an old status
     // after a restart.
-    let _ = save_and_publish(state, registry).await;
+    if let Err(error) = save_and_publish(state, registry).await {
+        tracing::debug!(target: "chinwag::daemon", %error, "cannot save the status of services");
+    }
     next
 }
 

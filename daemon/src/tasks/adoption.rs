@@ -12,7 +12,9 @@ pub(super) async fn run(state: Arc<State>) {
     while state.engine().await.is_ok() {
         let began = Instant::now();
         // The doctor reports the chunks that remain.
-        let _ = adopt(&state).await;
+        if let Err(error) = adopt(&state).await {
+            tracing::debug!(target: "chinwag::dht", %error, "cannot adopt the chunks without an index");
+        }
         // Each round lists all files, which must take a small part of the driver's time.
         tokio::time::sleep((20 * began.elapsed()).clamp(PAUSE_MIN, PAUSE_MAX)).await;
     }

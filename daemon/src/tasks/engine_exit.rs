@@ -41,7 +41,9 @@ pub(super) async fn watch(state: Arc<State>) {
 
         if matches!(reason, StopReason::Superseded | StopReason::Outdated(_)) {
             // If the file that marks the node as superseded can't be written, `Handle::stopped` reports that.
-            let _ = state.data_dir().mark_superseded();
+            if let Err(error) = state.data_dir().mark_superseded() {
+                tracing::debug!(target: "chinwag::store", %error, "cannot mark the node as superseded");
+            }
         }
         return state.stop(reason);
     }

@@ -29,7 +29,9 @@ pub(super) async fn watch_databases(state: Arc<State>) {
         }
         if is_damaged {
             // The health check reports a file that stays missing.
-            let _ = rewrite_databases(&state).await;
+            if let Err(error) = rewrite_databases(&state).await {
+                tracing::debug!(target: "chinwag::store", %error, "cannot rewrite a damaged database");
+            }
         }
     }
 }

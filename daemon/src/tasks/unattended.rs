@@ -221,7 +221,11 @@ impl InviteFollower {
 
         let Some(invite) = &self.invite else { return };
         if Instant::now() >= self.next_attempt && !self.has_found_member(engine).await {
-            self.inviter = identify(engine.keypair(), invite, IDENTIFY_TIMEOUT).await.ok();
+            let inviter = identify(engine.keypair(), invite, IDENTIFY_TIMEOUT).await;
+            if let Err(error) = &inviter {
+                tracing::debug!(target: "chinwag::membership", %error, "cannot reach the inviter");
+            }
+            self.inviter = inviter.ok();
             self.next_attempt = Instant::now() + self.backoff;
             self.backoff = (2 * self.backoff).min(BACKOFF_MAX);
             if let Some((inviter, address)) = self.inviter {

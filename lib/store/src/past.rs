@@ -13,6 +13,7 @@ pub use values::TimedWrite;
 
 use crate::plain_file;
 use crate::rows::{row_at, to_row};
+use crate::span::in_current_span;
 use arrivals::Arrivals;
 use chinwag_base::limits::{PAST_BYTES_MAX, PAST_TTL_MS};
 use chinwag_base::{Key, NodeId, ReservedPrefix, WallTime};
@@ -177,7 +178,7 @@ impl Past {
             loop {
                 self.0.has_unsaved.notified().await;
                 let past = self.clone();
-                let _ = tokio::task::spawn_blocking(move || past.save()).await;
+                let _ = tokio::task::spawn_blocking(in_current_span(move || past.save())).await;
                 tokio::time::sleep(SAVE_SPACING).await;
             }
         };
@@ -185,7 +186,7 @@ impl Past {
             loop {
                 self.0.has_unsaved_arrivals.notified().await;
                 let past = self.clone();
-                let _ = tokio::task::spawn_blocking(move || past.save_arrivals()).await;
+                let _ = tokio::task::spawn_blocking(in_current_span(move || past.save_arrivals())).await;
                 tokio::time::sleep(ARRIVALS_SAVE_SPACING).await;
             }
         };
@@ -193,7 +194,8 @@ impl Past {
             loop {
                 clock::tick(EXPIRY_INTERVAL).await;
                 let past = self.clone();
-                let _ = tokio::task::spawn_blocking(move || past.expire(clock::wall())).await;
+                let _ =
+                    tokio::task::spawn_blocking(in_current_span(move || past.expire(clock::wall()))).await;
             }
         };
 
@@ -219,7 +221,9 @@ impl Past {
         let file_bytes_max = (2 * kept_bytes).clamp(REWRITE_BYTES_MIN, FILE_BYTES_MAX);
         if bytes > PAST_BYTES_MAX || !unsaved.is_empty() && file.append(&unsaved, file_bytes_max).is_err() {
             // After a failure the next save tries again.
-            let _ = self.rewrite(file);
+            if let Err(error) = self.rewrite(file) {
+                tracing::debug!(target: "chinwag::store", %error, "cannot save the past values");
+            }
         }
     }
 
@@ -230,7 +234,8 @@ impl Past {
             return;
         }
         let bytes = lock(&self.0.memory).arrivals.encode();
-        if plain_file::replace(&file.path.with_file_name(ARRIVALS), &[&bytes]).is_err() {
+        if let Err(error) = plain_file::replace(&file.path.with_file_name(ARRIVALS), &[&bytes]) {
+            tracing::debug!(target: "chinwag::store", %error, "cannot save the arrivals of writes");
             lock(&self.0.memory).have_arrivals_changed = true;
         }
     }
@@ -242,8 +247,10 @@ impl Past {
         let rows = memory.values.all().count();
         drop(memory);
         let Some(file) = file.as_mut() else { return };
-        if file.rows != rows {
-            let _ = self.rewrite(file);
+        if file.rows != rows
+            && let Err(error) = self.rewrite(file)
+        {
+            tracing::debug!(target: "chinwag::store", %error, "cannot save the past values");
         }
         let old = file.path.with_file_name(OLD_PAST);
         let age = old.metadata().and_then(|about| about.modified()).ok().and_then(|at| at.elapsed().ok());

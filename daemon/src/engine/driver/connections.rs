@@ -17,6 +17,7 @@ use chinwag_os::{clock, lock};
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 use tokio::sync::watch;
+use tracing::Instrument as _;
 
 /// Enough contacts for a lookup to reach any member.
 const IMMEDIATE_CONTACTS_MAX: usize = 8;
@@ -301,7 +302,7 @@ impl Connections {
         if let Some((network, record)) = self.network().zip(membership.record_of(&peer))
             && record.statement().host.is_some()
         {
-            tokio::spawn(dial_host(network.clone(), record.clone(), addresses));
+            tokio::spawn(dial_host(network.clone(), record.clone(), addresses).in_current_span());
         }
         let why = chinwag_membership::DialFailure::Other;
         (!has_started).then(|| Membership::DialFailed { peer, why }.into())
@@ -354,7 +355,10 @@ fn dial_failure_inputs(
 async fn dial_host(network: Network, record: Arc<Record>, dialled: Vec<Address>) {
     let Some(host) = &record.statement().host else { return };
     // The next dial retries a failed lookup, and `chinwag doctor` reports it.
-    let mut addresses = dns::resolve(host, LOOKUP_TIMEOUT).await.unwrap_or_default();
+    let mut addresses = dns::resolve(host, LOOKUP_TIMEOUT).await.unwrap_or_else(|error| {
+        tracing::debug!(target: "chinwag::net", %host, %error, "cannot resolve a member's name");
+        Vec::new()
+    });
     // The membership protocol has already decided which addresses of the record to dial.
     addresses.retain(|at| !record.statement().addresses.contains(at) && !dialled.contains(at));
     if !addresses.is_empty() {

@@ -397,7 +397,7 @@ impl ConnectionManager {
     fn remove(&mut self, peer: NodeId, id: ConnectionId, reason: DisconnectReason) {
         let Some(path) = self.link(&peer, id).map(Link::path) else { return };
         let Some(links) = self.peers.get_mut(&peer) else { return };
-        tracing::debug!(%peer, ?path, ?reason, "connection closed");
+        tracing::debug!(target: "chinwag::net", %peer, ?path, ?reason, "connection closed");
         self.shared.on_connection_closed();
         let disconnected = links.remove(id, reason.clone());
         if links.all().is_empty() {
@@ -420,6 +420,11 @@ impl ConnectionManager {
 
     fn on_dial_error(&mut self, peer: NodeId, id: ConnectionId, error: &DialError) {
         let why = failure_of(error, &self.own);
+        // A denial has its own event. Only membership can tell an eviction from this node's own leave.
+        if !why.is_denial() {
+            tracing::debug!(target: "chinwag::net", %peer, %why, "dial failed");
+        }
+
         if self.discovered_dials.remove(&id).is_some() {
             // Only a denial is known to come from the peer, which has proved its key by then.
             if why.is_denial() && !self.peers.contains_key(&peer) {
@@ -447,7 +452,7 @@ impl ConnectionManager {
         } else if self.relay_dials.get(&peer).is_some_and(|(running, _)| *running == id)
             && let Some((_, relays)) = self.relay_dials.remove(&peer)
         {
-            tracing::debug!(%peer, %why, "no circuit");
+            tracing::debug!(target: "chinwag::net", %peer, %why, "no circuit");
             self.try_relays(peer, &relays);
         }
         self.report_dial_failure(peer);
@@ -501,7 +506,8 @@ impl NetworkBehaviour for ConnectionManager {
                 }
             }
             FromSwarm::ListenFailure(failure) => {
-                tracing::debug!(from = %failure.send_back_addr, error = %failure.error, "no connection");
+                let from = failure.send_back_addr;
+                tracing::debug!(target: "chinwag::net", %from, error = %failure.error, "no connection");
             }
             _ => {}
         }

@@ -69,9 +69,13 @@ impl Listening {
     /// Tries to open the listeners that are missing. Call it every few seconds.
     pub(crate) fn open_missing<B: NetworkBehaviour>(&mut self, swarm: &mut Swarm<B>) {
         for address in std::mem::take(&mut self.missing) {
-            match check_free(&address).ok().and_then(|()| swarm.listen_on(to_multiaddr(&address)).ok()) {
-                Some(listener) => drop(self.listeners.insert(listener, address)),
-                None => drop(self.missing.insert(address)),
+            let listen = |()| swarm.listen_on(to_multiaddr(&address)).map_err(system_error);
+            match check_free(&address).and_then(listen) {
+                Ok(listener) => drop(self.listeners.insert(listener, address)),
+                Err(error) => {
+                    tracing::debug!(target: "chinwag::net", %address, %error, "cannot listen");
+                    self.missing.insert(address);
+                }
             }
         }
     }

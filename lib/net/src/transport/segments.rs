@@ -100,7 +100,7 @@ async fn connect(to: SocketAddr) -> io::Result<TcpStream> {
         && let Err(error) = chinwag_os::net::set_max_segment_size(SockRef::from(&socket), SEGMENT_BYTES_MAX)
     {
         // The connection still works on every path that carries large packets.
-        tracing::debug!(%to, %error, "the segment size stays as the system chooses it");
+        tracing::debug!(target: "chinwag::net", %to, %error, "cannot limit the segment size");
     }
     Ok(TcpStream(socket.connect(to).await?))
 }

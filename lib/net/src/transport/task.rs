@@ -272,7 +272,8 @@ impl Task {
                 connection_id,
             })) => {
                 let observed = from_multiaddr(&info.observed_addr);
-                tracing::debug!(peer = %peer_id, agent = info.agent_version.escape_debug().to_string(), ?observed, "identified");
+                let agent = info.agent_version.escape_debug().to_string();
+                tracing::debug!(target: "chinwag::net", peer = %peer_id, agent, ?observed, "identified");
                 if let Some((by, at)) = to_node(&peer_id).zip(observed)
                     && let Some(link) = self.swarm.behaviour().connections.link(&by, connection_id)
                     && link.path().route == Route::Internet

@@ -134,7 +134,9 @@ impl BlobFiles {
         // The length is only a hint: a FUSE file system may report 0 for a new file.
         let mut bytes = Vec::with_capacity(file.metadata()?.len().min(len_max) as usize);
         // A bad sector is damage like any other: the bytes before it have the wrong hash.
-        let _ = (&file).take(len_max).read_to_end(&mut bytes);
+        if let Err(error) = (&file).take(len_max).read_to_end(&mut bytes) {
+            tracing::debug!(target: "chinwag::store", %id, %error, "cannot read a blob");
+        }
         drop_from_cache(&file);
         Ok(Some(Blob::new(bytes)))
     }
@@ -184,7 +186,9 @@ impl BlobFiles {
 
     /// Removes a file, if it exists. Errors are ignored: the next start finds the file unindexed.
     pub(super) fn remove(&self, id: &Id) {
-        let _ = fs::remove_file(self.path(id));
+        if let Err(error) = if_exists(fs::remove_file(self.path(id))) {
+            tracing::debug!(target: "chinwag::store", %id, %error, "cannot delete a blob");
+        }
     }
 
     fn marker_path(&self, id: &Id) -> PathBuf {

@@ -6,6 +6,7 @@ use super::{INDEX, LOST, META, RecordFiles, RecordReader, space};
 use crate::database::catch_damage;
 use crate::disk;
 use crate::rows::Checksummed as _;
+use crate::span::in_current_span;
 use chinwag_base::NodeId;
 use chinwag_base::limits::COMMIT_STUCK_MS;
 use chinwag_base::{DiskError, DiskErrorKind};
@@ -91,7 +92,8 @@ impl RecordStorage {
         // Reported before the node starts, so that its first put already keeps the reserve.
         writer.report_space();
         writer.report_damage();
-        let writing = Builder::new().name("records".into()).spawn(move || writer.run(&queue))?;
+        let writing =
+            Builder::new().name("records".into()).spawn(in_current_span(move || writer.run(&queue)))?;
         let storage = RecordStorage { batches, loads, reader, writing: writes, reading: reads };
         Ok((storage, [writing, reading]))
     }
@@ -135,7 +137,7 @@ fn spawn_reader(
     progress: Progress,
     events: mpsc::UnboundedSender<RecordStorageEvent>,
 ) -> std::io::Result<JoinHandle<()>> {
-    Builder::new().name("records-reader".into()).spawn(move || {
+    Builder::new().name("records-reader".into()).spawn(in_current_span(move || {
         for job in queue {
             progress.begin(COMMIT_STUCK_MS);
             let event = match job {
@@ -146,7 +148,7 @@ fn spawn_reader(
             progress.end();
             let _ = events.send(event);
         }
-    })
+    }))
 }
 
 struct Writer {

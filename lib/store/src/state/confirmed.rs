@@ -42,11 +42,14 @@ pub(super) fn write(store: &Path, clock: &Clock) {
     }
     let has_room = !bytes.is_empty() && bytes.len() < 2 * clock.weight() + SLACK_BYTES;
     // The store reports a disk that refuses writes, and the next save tries again.
-    if is_intact && has_room && clock.contains_all(&stored) {
+    let written = if is_intact && has_room && clock.contains_all(&stored) {
         let changed = clock.only(clock.minus(&stored).map(|(writer, _)| writer));
-        let _ = append(&path, &to_rows(&changed));
+        append(&path, &to_rows(&changed))
     } else {
-        let _ = replace(&path, &to_rows(clock));
+        replace(&path, &to_rows(clock))
+    };
+    if let Err(error) = written {
+        tracing::debug!(target: "chinwag::store", %error, "cannot save the confirmed clock");
     }
 }
 

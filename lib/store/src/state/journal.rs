@@ -176,7 +176,9 @@ impl Journal {
         if let (Some(file), Ok(earlier)) = (&self.end_mark, existing.len().try_into()) {
             let mark = Batch { id: *id, earlier, first: first + rows.len() as u64, rows: Cow::default() };
             // An error is ignored: the rows are durable even without the end mark.
-            let _ = write_all_at(file, &mark.to_block(), 0);
+            if let Err(error) = write_all_at(file, &mark.to_block(), 0) {
+                tracing::debug!(target: "chinwag::store", %error, "cannot write the journal's end mark");
+            }
         }
         Ok(true)
     }

@@ -6,6 +6,7 @@ use super::job::{Compacted, Job, StorageEvent};
 use super::writer::Writer;
 use super::{CommitMetrics, StateFiles};
 use crate::disk;
+use crate::span::in_current_span;
 use chinwag_base::auth::invite::Secret;
 use chinwag_base::limits::DISK_PROBE_MS;
 use chinwag_base::{DiskError, NodeId, WallTime};
@@ -43,7 +44,7 @@ impl PendingWriter {
     pub(crate) fn start(self, store: StateFiles) -> std::io::Result<JoinHandle<()>> {
         let PendingWriter { me, queue, events, storage: StateStorage { metrics, progress, .. } } = self;
         let writer = Writer::new(me, store, events, metrics, progress);
-        std::thread::Builder::new().name("storage".into()).spawn(move || writer.run(&queue))
+        std::thread::Builder::new().name("storage".into()).spawn(in_current_span(move || writer.run(&queue)))
     }
 }
 

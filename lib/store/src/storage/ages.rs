@@ -6,6 +6,7 @@
 //! The file `scrub` beside it has the progress of the scrub, and is written at the same times.
 
 use crate::rows::{Checksummed as _, to_row};
+use crate::span::in_current_span;
 use crate::state::replaced::FileAges;
 use chinwag_base::Moment;
 use chinwag_dht::ScrubProgress;
@@ -74,15 +75,17 @@ impl AgesFile {
         let mut files = self.finish().await;
         let path = self.path.clone();
         let elapsed = now.since(std::mem::replace(&mut self.saved, now));
-        self.writing = Some(tokio::task::spawn_blocking(move || {
+        self.writing = Some(tokio::task::spawn_blocking(in_current_span(move || {
             files.remove_old(path.parent().unwrap_or(Path::new(".")), elapsed);
             // A disk that refuses writes is reported by the store, and the next interval tries again.
-            let _ = replace(&path, &to_row(&(ages, &files)));
+            if let Err(error) = replace(&path, &to_row(&(ages, &files))) {
+                tracing::debug!(target: "chinwag::store", %error, "cannot save the ages of values");
+            }
             if has_scrubbed {
                 let _ = replace(&scrub_path(&path), &to_row(&progress));
             }
             files
-        }));
+        })));
     }
 
     async fn finish(&mut self) -> FileAges {

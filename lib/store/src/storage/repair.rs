@@ -107,7 +107,9 @@ fn write_last_checkpoint(store: &Path, node: &mut Node) {
     while let Some(output) = node.poll_output() {
         if let Output::Checkpoint { checkpoint, cut } = output {
             // After a failure the log still has each write.
-            let _ = state::write_last_checkpoint(store, generation, &checkpoint, cut);
+            if let Err(error) = state::write_last_checkpoint(store, generation, &checkpoint, cut) {
+                tracing::debug!(target: "chinwag::store", %error, "cannot write the last checkpoint");
+            }
         }
     }
 }
