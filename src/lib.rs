@@ -36,8 +36,12 @@
 //! Depend on this crate with `default-features = false`. Its default feature `cli` adds nothing to the
 //! library: it builds the program `chinwag`, with its commands and its allocator.
 //!
+//! A node logs through the crate `tracing`, in a span `node` with its name. The targets are
+//! `chinwag::membership`, `chinwag::gossip`, `chinwag::dht`, `chinwag::net`, `chinwag::store` and
+//! `chinwag::daemon`. Install your subscriber before you start a node.
+//!
 //! Every failure is an [`Error`]; match on its `kind`.
-//! The repository's `examples/` has five complete programs.
+//! The repository's `examples/` has six complete programs.
 //!
 //! **The Rust API may change before 1.0**, in any release. The promise of compatibility covers the data, the
 //! protocol, the commands and the HTTP API. An enum or a struct that a release may extend is

@@ -2,6 +2,7 @@
 
 use chinwag_harness::process;
 use chinwag_harness::settings::skip;
+use regex_lite::Regex;
 use std::path::Path;
 use std::process::Stdio;
 use std::time::Duration;
@@ -26,13 +27,16 @@ fn command(name: &str) -> Option<Command> {
 
 /// Runs an example and returns its output; `None` if it isn't built.
 async fn run(name: &str) -> Option<Vec<String>> {
-    let mut example = command(name)?;
+    Some(output_of(name, command(name)?).await)
+}
+
+async fn output_of(name: &str, mut example: Command) -> Vec<String> {
     let output = tokio::time::timeout(EXAMPLE_TIMEOUT, example.output()).await;
     let output = output.unwrap_or_else(|_| panic!("{name} runs for longer than a minute")).unwrap();
     let out = String::from_utf8_lossy(&output.stdout).into_owned();
     assert!(output.status.success(), "{name}: {out}{}", String::from_utf8_lossy(&output.stderr));
     eprintln!("{name}:\n{out}");
-    Some(out.lines().map(str::to_owned).collect())
+    out.lines().map(str::to_owned).collect()
 }
 
 #[tokio::test]
@@ -48,6 +52,36 @@ async fn embed_example_runs_two_members_in_one_program() {
             "ada sees that bob is offline"
         ]
     );
+}
+
+#[tokio::test]
+async fn logs_example_prints_typed_fields_and_tells_the_nodes_apart() {
+    let Some(lines) = run("logs").await else { return };
+
+    // The subscriber quotes strings, and no numbers.
+    for pattern in [
+        r#"INFO node\{name="ada"\}: chinwag::membership: member.joined name="bob" "#,
+        r#"INFO node\{name="ada"\}: chinwag::gossip: write.local key="greeting" op="set"$"#,
+        r#"INFO node\{name="bob"\}: chinwag::gossip: write.received key="greeting" .* delay_ms=\d+"#,
+    ] {
+        let pattern = Regex::new(pattern).unwrap();
+        assert!(lines.iter().any(|line| pattern.is_match(line)), "no line matches {pattern}");
+    }
+}
+
+#[tokio::test]
+async fn logs_example_shows_only_the_area_that_rust_log_names() {
+    let Some(mut example) = command("logs") else { return };
+    example.env("RUST_LOG", "chinwag::net=debug");
+    let lines = output_of("logs", example).await;
+
+    // The first is an event of the table, and the second a `debug!` in the task of the transport.
+    assert!(lines.iter().any(|line| line.contains("connection.opened")));
+    assert!(lines.iter().any(|line| line.contains("identified")));
+    let start = Regex::new(r#"^\S+ +[A-Z]+ node\{name="(ada|bob)"\}: chinwag::net: "#).unwrap();
+    for line in &lines {
+        assert!(start.is_match(line), "{line}");
+    }
 }
 
 /// An example that runs one member until the test ends it.
