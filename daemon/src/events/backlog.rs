@@ -117,22 +117,26 @@ impl Backlog {
             encoded,
         };
         self.next += 1;
+
         self.open_warnings.on_event(event, self.membership);
         match event.level {
             Level::Trace => {}
             Level::Debug => self.debug.push_and_truncate(entry, BACKLOG_DEBUG_BYTES_MAX),
-            Level::Info | Level::Warn | Level::Error => {
-                for old in self.recent.push(entry, BACKLOG_BYTES_MAX) {
-                    let name = old.encoded.subject();
-                    // A private warning is about an outside client, which can repeat it at will.
-                    let is_warning = old.level >= Level::Warn && shared::is_shared(old.level, name);
-                    let is_end = EventKind::from_name(name).is_some_and(|kind| kind.ends().next().is_some());
-                    if is_warning || is_end {
-                        self.older_warnings.push_and_truncate(old, BACKLOG_WARNING_BYTES_MAX);
-                    } else {
-                        self.recent.note_dropped(old);
-                    }
-                }
+            Level::Info | Level::Warn | Level::Error => self.push_recent(entry),
+        }
+    }
+
+    /// Adds an event from `info` up. If it displaces a warning, or the end of one, that is kept longer.
+    fn push_recent(&mut self, entry: Entry) {
+        for old in self.recent.push(entry, BACKLOG_BYTES_MAX) {
+            let name = old.encoded.subject();
+            // A private warning is about an outside client, which can repeat it at will.
+            let is_warning = old.level >= Level::Warn && shared::is_shared(old.level, name);
+            let is_end = EventKind::from_name(name).is_some_and(|kind| kind.ends().next().is_some());
+            if is_warning || is_end {
+                self.older_warnings.push_and_truncate(old, BACKLOG_WARNING_BYTES_MAX);
+            } else {
+                self.recent.note_dropped(old);
             }
         }
     }
@@ -171,10 +175,12 @@ impl Backlog {
         {
             return EventPage { cursor, read_at: now, ..EventPage::default() };
         }
+
         let events = self.persistent(0);
         let times = in_order(&Vec::from_iter(events.iter().map(|entry| entry.cursor.at)), now);
         let (first, has_gap) = self.find(&events, &times, start, now);
         let cursor = first.checked_sub(1).map(|last| events[last].cursor).unwrap_or_default();
+
         let mut page = EventPage { cursor, has_gap, read_at: now, ..EventPage::default() };
         for (entry, at) in events.iter().zip(times).skip(first) {
             let event = self.is_shared(entry).then(|| shared::parse(entry.encoded.json())).flatten();

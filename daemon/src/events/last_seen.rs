@@ -89,6 +89,7 @@ impl LastSeen {
         for record in membership.records() {
             self.times.first_listed.entry(record.id()).or_insert(wall.unix_ms());
         }
+
         let mut alive = Vec::new();
         let is_in_contact = membership
             .liveness(now)
@@ -103,12 +104,19 @@ impl LastSeen {
                 self.times.last_seen.insert(member.id, wall.unix_ms().saturating_sub(age.as_millis() as u64));
             }
         }
+
+        self.save_if_due(now, alive, membership);
+    }
+
+    /// `alive` are the other members that are alive now.
+    fn save_if_due(&mut self, now: Moment, alive: Vec<NodeId>, membership: &Membership) {
         let (saved_at, saved_alive) = &self.saved;
         let interval = if self.has_write_since_save { BUSY_SAVE_INTERVAL } else { IDLE_SAVE_INTERVAL };
         let is_too_soon = now.since(*saved_at) < SAVE_INTERVAL_PER_MEMBER * saved_alive.len() as u32;
         let is_due = self.has_unsaved_absence
             || alive != *saved_alive && !is_too_soon
             || !alive.is_empty() && now.since(*saved_at) > interval;
+
         if is_due && self.writer.as_ref().is_none_or(JoinHandle::is_finished) {
             self.times.last_seen.retain(|id, _| membership.is_member(id));
             self.times.first_listed.retain(|id, _| membership.is_member(id));

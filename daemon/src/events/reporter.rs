@@ -26,8 +26,8 @@ use chinwag_api::Writes;
 use chinwag_api::event::{EventKind, Level};
 use chinwag_base::limits::LOG_LINES_PER_SECOND_MAX;
 use chinwag_base::{Address, Digest, Lane, Moment, Name, NodeId, ReservedPrefix, WallTime};
-use chinwag_crdt::ChangeKind;
-use chinwag_gossip::{Event as Gossip, Gossip as Replication};
+use chinwag_crdt::{Change, ChangeKind, Replica};
+use chinwag_gossip::{Event as Gossip, Gossip as Replication, Path};
 use chinwag_membership::Event as Membership;
 use chinwag_net::transport::admission::RefusalReason;
 use chinwag_node::{Event, Node};
@@ -142,26 +142,13 @@ impl Reporter {
             self.learn_names(node.membership());
         }
         self.warnings.on_event(at, event);
+
         let replica = node.gossip().replica();
         match event {
             Event::Gossip(Gossip::Applied { change, path, age_ms }) => {
                 self.last_seen.on_write();
-                let changes = self.changes.on_applied(at, change, *path, *age_ms, replica, &self.names);
-                let is_before_join = self.join_time.is_after(change, *path);
-                // The latest writes are those of users, so the daemon's own keys are left out.
-                if let Some(dot) = change
-                    .dot
-                    .filter(|_| ReservedPrefix::of(change.key.as_str()).is_none() && !is_before_join)
-                {
-                    // A change without a writer is not this write's own effect.
-                    let written = changes.iter().filter(|seen| !seen.origin.is_empty());
-                    written.for_each(|seen| self.latest.push(dot, seen, &change.what, *age_ms));
-                }
-                // A state transfer has no entries, so an expiry shows only as a removal that no reader sees.
-                let is_unseen_removal = changes.is_empty()
-                    && matches!(change.what, ChangeKind::Deleted { .. } | ChangeKind::Removed { .. });
-                let is_expiry = change.is_expiry || change.dot.is_none() && is_unseen_removal;
-                self.events.bus().publish_changes(changes);
+                let is_seen = self.publish_write(at, change, *path, *age_ms, replica);
+
                 // Without debug logging the event is only counted, because building it takes longer than
                 // applying the write.
                 if self.events.is_enabled(EventKind::WriteApplied) {
@@ -169,30 +156,11 @@ impl Reporter {
                 } else {
                     self.events.count(EventKind::WriteApplied);
                 }
-                if is_expiry {
-                    return self.writes.on_expiry();
-                }
-                self.writes.on_news();
-                if is_before_join {
-                    return;
-                }
-                // A file or a service is logged by its name, and not by its key.
-                let writer = || attribution(change, *path, &self.names);
-                let line = match ReservedPrefix::of(change.key.as_str()) {
-                    Some(ReservedPrefix::Files) => self.records.on_applied(change, *path, writer(), replica),
-                    Some(ReservedPrefix::Services) => service_line(change, writer()),
-                    _ => {
-                        return self.writes.on_applied(
-                            (now, at),
-                            change,
-                            (*path, *age_ms),
-                            replica,
-                            &self.names,
-                        );
-                    }
-                };
-                if let Some(line) = line {
-                    self.writes.log((now, at), line);
+
+                if is_expiry(change, is_seen) {
+                    self.writes.on_expiry();
+                } else {
+                    self.log_write((now, at), change, (*path, *age_ms), replica);
                 }
             }
             Event::Gossip(Gossip::VisibilityChanged { key, stored }) => {
@@ -218,8 +186,61 @@ impl Reporter {
             }
             Event::FrameRefused { .. } => self.events.emit_at(at, self.describe(at, event, node)),
         }
+
         if let Event::Gossip(Gossip::Converged { .. } | Gossip::Partial { .. }) = event {
             self.absences.on_members_known(node.membership());
+        }
+    }
+
+    /// Sends an applied write to the watching clients, and adds it to the latest writes. Returns whether a
+    /// reader sees a change.
+    fn publish_write(
+        &mut self,
+        at: WallTime,
+        change: &Change,
+        path: Path,
+        age_ms: u64,
+        replica: &Replica,
+    ) -> bool {
+        let changes = self.changes.on_applied(at, change, path, age_ms, replica, &self.names);
+        let is_seen = !changes.is_empty();
+
+        // The latest writes are those of users, so the daemon's own keys are left out.
+        if let Some(dot) = change.dot
+            && ReservedPrefix::of(change.key.as_str()).is_none()
+            && !self.join_time.is_after(change, path)
+        {
+            // A change without a writer is not this write's own effect.
+            let written = changes.iter().filter(|seen| !seen.origin.is_empty());
+            written.for_each(|seen| self.latest.push(dot, seen, &change.what, age_ms));
+        }
+
+        self.events.bus().publish_changes(changes);
+        is_seen
+    }
+
+    /// Logs a write at the level `info`, unless it was made before this node joined.
+    fn log_write(
+        &mut self,
+        now: (Moment, WallTime),
+        change: &Change,
+        (path, age_ms): (Path, u64),
+        replica: &Replica,
+    ) {
+        self.writes.on_news();
+        if self.join_time.is_after(change, path) {
+            return;
+        }
+
+        // A file or a service is logged by its name, and not by its key.
+        let writer = || attribution(change, path, &self.names);
+        let line = match ReservedPrefix::of(change.key.as_str()) {
+            Some(ReservedPrefix::Files) => self.records.on_applied(change, path, writer(), replica),
+            Some(ReservedPrefix::Services) => service_line(change, writer()),
+            _ => return self.writes.on_applied(now, change, (path, age_ms), replica, &self.names),
+        };
+        if let Some(line) = line {
+            self.writes.log(now, line);
         }
     }
 
@@ -359,6 +380,13 @@ impl Reporter {
     fn describe(&self, at: WallTime, event: &Event, node: &Node) -> LogLine {
         Describer::new(&self.names, self.is_private).describe(at, event, node)
     }
+}
+
+/// Whether a change only removes expired values. `is_seen` is whether a reader sees the change.
+fn is_expiry(change: &Change, is_seen: bool) -> bool {
+    // A state transfer has no entries, so an expiry shows only as a removal that no reader sees.
+    let is_removal = matches!(change.what, ChangeKind::Deleted { .. } | ChangeKind::Removed { .. });
+    change.is_expiry || change.dot.is_none() && is_removal && !is_seen
 }
 
 pub(crate) fn is_or_was_member(node: &Node, id: &NodeId) -> bool {

@@ -25,6 +25,8 @@ use unicode_width::UnicodeWidthStr as _;
 const NAME_WIDTH: usize = 15;
 const COMPACT_NAME_WIDTH: usize = 12;
 
+const ANSI_FAINT: &str = "2";
+
 const RECORD_WRITES: [EventKind; 3] =
     [EventKind::RecordPut, EventKind::RecordReceived, EventKind::RecordRemoved];
 
@@ -40,6 +42,16 @@ pub struct Style {
     pub compact: bool,
     /// Whether each duration is the longest of several, and is shown as `took≤40ms`.
     pub upper_bounds: bool,
+}
+
+impl Style {
+    /// Wraps `text` in an ANSI colour code, if this style has colours.
+    fn paint(self, code: &str, text: &str) -> String {
+        match self.color && !code.is_empty() {
+            true => format!("\x1b[{code}m{text}\x1b[0m"),
+            false => text.to_owned(),
+        }
+    }
 }
 
 /// Formats an event as one line, without a line break. Control characters are escaped.
@@ -65,29 +77,8 @@ pub fn shorten_list(event: &mut NodeEvent, style: Style, columns: usize) {
 /// The parts between which a [`line()`] may break: its head, and each field. A field without a name is its
 /// value.
 pub fn line_parts(event: &NodeEvent, style: Style) -> Vec<String> {
-    let paint = |sgr: &str, text: &str| match style.color && !sgr.is_empty() {
-        true => format!("\x1b[{sgr}m{text}\x1b[0m"),
-        false => text.to_owned(),
-    };
-    const ANSI_FAINT: &str = "2";
-    let (of_level, of_name) = match event.level {
-        Level::Trace | Level::Debug => (ANSI_FAINT, ANSI_FAINT),
-        Level::Info if event.is(EventKind::Converged) => ("32", "1;32"),
-        Level::Info => ("32", ""),
-        Level::Warn => ("33", "1;33"),
-        Level::Error => ("31", "1;31"),
-    };
-    let at = format_time(event.at_unix_ms, style.for_terminal.then(ZonedDateTime::now).as_ref());
-    let (at, level_width, name_width) = match at.rsplit_once('.').filter(|_| style.compact) {
-        Some((seconds, rest)) => {
-            (seconds.to_owned() + rest.trim_start_matches(char::is_numeric), 4, COMPACT_NAME_WIDTH)
-        }
-        None => (at, 5, NAME_WIDTH),
-    };
-    let level = format!("{:<level_width$}", event.level.as_str().to_uppercase());
-    let name = format!("{:<name_width$}", printable(&event.event));
-    let mut parts =
-        vec![format!("{} {} {}", paint(ANSI_FAINT, &at), paint(of_level, &level), paint(of_name, &name))];
+    let mut parts = vec![head(event, style)];
+
     for (field, value) in &event.fields {
         if style.for_terminal
             && let Some(words) = plain_words(event, field, value)
@@ -95,6 +86,7 @@ pub fn line_parts(event: &NodeEvent, style: Style) -> Vec<String> {
             parts.extend(words);
             continue;
         }
+
         let sign = if style.upper_bounds && field.ends_with("_ms") { '≤' } else { '=' };
         let (field, value) = match (field.as_str(), field.strip_suffix("_ms").zip(value.as_f64())) {
             ("id", _) => continue,
@@ -112,10 +104,11 @@ pub fn line_parts(event: &NodeEvent, style: Style) -> Vec<String> {
             (_, Some((field, ms))) => (field, format_duration(ms)),
             (field, None) => (field, format_value(value)),
         };
+
         let label = if field.is_empty() {
             String::new()
         } else {
-            paint(ANSI_FAINT, &format!("{}{sign}", printable(field)))
+            style.paint(ANSI_FAINT, &format!("{}{sign}", printable(field)))
         };
         parts.push(label + &value);
     }
@@ -125,6 +118,30 @@ pub fn line_parts(event: &NodeEvent, style: Style) -> Vec<String> {
         parts.push("(in the DHT)".to_owned());
     }
     parts
+}
+
+/// The start of a line: the event's time, level and name.
+fn head(event: &NodeEvent, style: Style) -> String {
+    let (of_level, of_name) = match event.level {
+        Level::Trace | Level::Debug => (ANSI_FAINT, ANSI_FAINT),
+        Level::Info if event.is(EventKind::Converged) => ("32", "1;32"),
+        Level::Info => ("32", ""),
+        Level::Warn => ("33", "1;33"),
+        Level::Error => ("31", "1;31"),
+    };
+
+    let at = format_time(event.at_unix_ms, style.for_terminal.then(ZonedDateTime::now).as_ref());
+    let (at, level_width, name_width) = match at.rsplit_once('.').filter(|_| style.compact) {
+        Some((seconds, rest)) => {
+            (seconds.to_owned() + rest.trim_start_matches(char::is_numeric), 4, COMPACT_NAME_WIDTH)
+        }
+        None => (at, 5, NAME_WIDTH),
+    };
+    let level = format!("{:<level_width$}", event.level.as_str().to_uppercase());
+    let name = format!("{:<name_width$}", printable(&event.event));
+
+    let parts = [style.paint(ANSI_FAINT, &at), style.paint(of_level, &level), style.paint(of_name, &name)];
+    parts.join(" ")
 }
 
 /// The parts that stand for a field on a terminal; `None` if the field keeps its usual form.

@@ -58,15 +58,70 @@ fn convert(
     replica: &Replica,
     names: &Names,
 ) -> Vec<Change> {
-    use ChangeKind as From;
     if let Some(removal) = &change.overwritten {
         let steps = steps_of_overwritten(change, removal);
         return steps.iter().flat_map(|step| convert(at, step, path, age_ms, replica, names)).collect();
     }
-    let mut was: Vec<Bytes> = Vec::new();
+
     let is_conflict = change.siblings.windows(2).any(|pair| pair[0] != pair[1]);
+    let Effects { ops, mut was, deleted } = effects_of(change, is_conflict);
+    if ops.is_empty() {
+        return Vec::new();
+    }
+
+    // A deleted set may have had megabytes of elements, and changes are kept in memory for the watchers.
+    let mut budget = CHANGE_OLD_VALUES_BYTES_MAX;
+    was.retain(|value| {
+        let fits = value.as_bytes().len() <= budget;
+        budget = budget.saturating_sub(value.as_bytes().len());
+        fits
+    });
+
+    let write = change.dot.filter(|_| !change.is_expiry);
+    let origin = write.map(|dot| names.label(&dot.replica.node)).unwrap_or_default();
+    let transferred_from =
+        if let Path::Transferred { from } = path { Some(names.label(&from)) } else { None };
+    let mut kinds = replica.kinds(&change.key);
+    kinds.retain(|kind| change.kinds.contains(kind));
+    let kinds: Vec<CellKind> = kinds.into_iter().map(cell_kind).collect();
+
+    let to_change = |what: AppliedOp| Change {
+        at_unix_ms: at.unix_ms(),
+        key: change.key.root_str().to_owned(),
+        field: change.key.fields().map(str::to_owned).collect(),
+        other_kinds: kinds
+            .iter()
+            .copied()
+            .filter(|kind| ![what.kind(), deleted].contains(&Some(*kind)))
+            .collect(),
+        what,
+        origin: origin.clone(),
+        transferred_from: transferred_from.clone(),
+        age_ms,
+        // Only the first of several changes lists the previous values.
+        was: std::mem::take(&mut was),
+        concurrent: is_conflict,
+        position: None,
+    };
+    ops.into_iter().map(to_change).collect()
+}
+
+/// What one change of the replica means for a watching client.
+struct Effects {
+    ops: Vec<AppliedOp>,
+    /// The values that were replaced or deleted, or have lost to a concurrent one.
+    was: Vec<Bytes>,
+    /// The type that a `del` has removed.
+    deleted: Option<CellKind>,
+}
+
+/// `is_conflict` is whether the key has different concurrent values after the change.
+fn effects_of(change: &chinwag_crdt::Change, is_conflict: bool) -> Effects {
+    use ChangeKind as From;
+
+    let mut was: Vec<Bytes> = Vec::new();
     let mut deleted = None;
-    let effects = match &change.what {
+    let ops = match &change.what {
         From::Set { value, was: replaced, concurrent, .. } if !concurrent || !is_conflict => {
             was = replaced.iter().map(Bytes::from).collect();
             vec![AppliedOp::Set { value: value.into() }]
@@ -98,41 +153,9 @@ fn convert(
         From::Added { element } => vec![AppliedOp::Add { value: element.into() }],
         From::Removed { element } => vec![AppliedOp::Rm { value: element.into() }],
         From::Enabled => vec![AppliedOp::Enable {}],
-        From::NoEffect => return Vec::new(),
+        From::NoEffect => Vec::new(),
     };
-    // A deleted set may have had megabytes of elements, and changes are kept in memory for the watchers.
-    let mut budget = CHANGE_OLD_VALUES_BYTES_MAX;
-    was.retain(|value| {
-        let fits = value.as_bytes().len() <= budget;
-        budget = budget.saturating_sub(value.as_bytes().len());
-        fits
-    });
-    let write = change.dot.filter(|_| !change.is_expiry);
-    let origin = write.map(|dot| names.label(&dot.replica.node)).unwrap_or_default();
-    let transferred_from =
-        if let Path::Transferred { from } = path { Some(names.label(&from)) } else { None };
-    let mut kinds = replica.kinds(&change.key);
-    kinds.retain(|kind| change.kinds.contains(kind));
-    let kinds: Vec<CellKind> = kinds.into_iter().map(cell_kind).collect();
-    let to_change = |what: AppliedOp| Change {
-        at_unix_ms: at.unix_ms(),
-        key: change.key.root_str().to_owned(),
-        field: change.key.fields().map(str::to_owned).collect(),
-        other_kinds: kinds
-            .iter()
-            .copied()
-            .filter(|kind| ![what.kind(), deleted].contains(&Some(*kind)))
-            .collect(),
-        what,
-        origin: origin.clone(),
-        transferred_from: transferred_from.clone(),
-        age_ms,
-        // Only the first of several changes lists the previous values.
-        was: std::mem::take(&mut was),
-        concurrent: is_conflict,
-        position: None,
-    };
-    effects.into_iter().map(to_change).collect()
+    Effects { ops, was, deleted }
 }
 
 /// What a watch shows of a write that was overwritten before it arrived, and has only made this `removal`.
