@@ -74,6 +74,7 @@ impl History {
             }
             Err(why) => unreadable(why),
         }
+
         let inner = SharedHistory {
             me,
             path,
@@ -188,16 +189,19 @@ impl Recorder {
         let gossip = node.gossip();
         let clock = std::mem::replace(&mut self.clock, gossip.replica().clock().clone());
         let gap = now.since(std::mem::replace(&mut self.sampled_at, now));
+
         // Compare with the previous sample's clock, so that a write in flight doesn't count as missing.
         let is_running = gap <= SAMPLE_GAP_MAX;
         let clock = if is_running { clock } else { Clock::default() };
         if !is_running {
             self.started = now;
         }
+
         let missing: BTreeMap<NodeId, Option<u64>> = gossip.missing_per_peer(&clock).collect();
         let own = gossip.transfer_progress().map_or(MemberHealth::IN_SYNC, |coming| {
             MemberHealth::behind(coming.of.map_or(1, |of| of.saturating_sub(coming.cells).max(1)) as u64)
         });
+
         let me = node.membership().me();
         let is_new = now.since(self.started) < SILENT_AFTER;
         let samples = node.membership().liveness(now).map(|member| Sample {
@@ -253,6 +257,7 @@ mod tests {
             observed: true,
         };
         let kind = |member: &Liveness| health_mark(member, Some(0), false).kind();
+
         assert_eq!(
             kind(&member),
             HealthKind::InSync,
@@ -268,6 +273,7 @@ mod tests {
             MemberHealth::IN_SYNC,
             "this process has just begun to listen"
         );
+
         assert_eq!(health_mark(&member, None, false), MemberHealth::INDIRECT);
         assert_eq!(health_mark(&member, Some(16), false), MemberHealth::behind(16));
         assert_eq!(

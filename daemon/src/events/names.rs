@@ -90,6 +90,7 @@ pub(crate) fn find(members: &[(NodeId, String)], query: &str) -> Result<NodeId, 
         Failure::new(Kind::NoSuchMember, format!("no member has the name or id {}", query.escape_debug()))
             .hint("chinwag members")
     };
+
     // An id is shown as `12D3…q7Vf`, its end alone as `~q7Vf`.
     let part = query.trim_start_matches('~');
     if part.is_empty() {
@@ -102,6 +103,8 @@ pub(crate) fn find(members: &[(NodeId, String)], query: &str) -> Result<NodeId, 
                 || id.ends_with(part)
                 || part.len() > ID_PREFIX.len() && id.starts_with(part))
     };
+
+    // A whole id or label takes precedence over a name, and a name over a part of an id.
     let mut found = [const { Vec::new() }; 3];
     for (id, label) in members {
         let name = label.split('~').next().unwrap_or(label);
@@ -115,10 +118,12 @@ pub(crate) fn find(members: &[(NodeId, String)], query: &str) -> Result<NodeId, 
         };
         found[rank].push((id, label.as_str()));
     }
+
     let matches = found.into_iter().find(|matches| !matches.is_empty()).ok_or_else(unknown)?;
     if let [(id, _)] = matches.as_slice() {
         return Ok(**id);
     }
+
     let mut labels: Vec<&str> = matches.iter().map(|(_, label)| *label).take(LISTED_CANDIDATES_MAX).collect();
     if matches.len() > LISTED_CANDIDATES_MAX {
         labels.push("…");

@@ -38,12 +38,14 @@ impl RateLimit {
     pub(super) fn offer(&mut self, at: WallTime, line: LogLine) -> Vec<LogLine> {
         let mut lines = self.take_due(at);
         let kind = line.kind();
+
         if kind.has(EventRule::RunsHook)
             && let Some(member) = line.member_id()
         {
             lines.extend(self.members.offer(at, member, line));
             return lines;
         }
+
         // A deferred line about a member must not follow its removal, or the end of its name conflict.
         if kind.has(EventRule::RunsHook) || kind.ends().any(|warning| warning.has(EventRule::RunsHook)) {
             lines.extend(self.members.take_all());
@@ -56,6 +58,7 @@ impl RateLimit {
             lines.push(line);
             return lines;
         }
+
         if let LogEvent::GrantRefused { peer, why, .. } = line.event()
             && !self.refusals.offer(at, peer, why)
         {

@@ -127,6 +127,7 @@ impl Ring {
             self.sampled_at.replace(now).filter(|sampled_at| sampled_at.plus_ms(SAMPLE_GAP_MS_MAX) >= now);
         let first = sampled_at.map_or(self.second, |sampled_at| sampled_at.unix_ms() / 1_000 + 1);
         let seconds = first.min(self.second)..=self.second;
+
         let mut rowless = Vec::new();
         for member in samples {
             match self.row_of(&member.id) {
@@ -138,6 +139,7 @@ impl Ring {
                 None => rowless.push(member),
             }
         }
+
         // Once a member gets no row, those of lower priority get none either.
         rowless.sort_by_key(|member| Reverse(member.priority()));
         let mut is_full = false;

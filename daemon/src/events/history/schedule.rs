@@ -62,6 +62,7 @@ mod tests {
         let path = dir.path().join("history");
         let at = |minute: u64| WallTime::from_unix_ms((START + minute) * 60_000);
         let mut ring = Ring::new(me, 0, at(0));
+
         let mut written = None;
         let mut updates = Vec::new();
         for minute in 0..=1_500 {
@@ -76,6 +77,7 @@ mod tests {
             update.write(&path).unwrap();
             updates.push((minute, matches!(update, Update::Rewrite(_))));
         }
+
         let minutes: Vec<u64> = updates.iter().map(|(minute, _)| *minute).collect();
         assert_eq!(minutes[..10], [0, 10, 20, 30, 34, 39, 49, 59, 69, 79]);
         updates.retain(|(_, is_rewrite)| *is_rewrite);

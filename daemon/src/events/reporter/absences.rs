@@ -163,6 +163,7 @@ impl Absences {
             self.since.remove(id);
             self.found.remove(id);
         }
+
         let mut is_repeated = false;
         match &mut line {
             LogEvent::MemberAlive { name, id, incarnation, generation, unstable, away_ms } => {
@@ -201,6 +202,7 @@ impl Absences {
             }
             _ => {}
         }
+
         let is_brief = matches!(event, Event::SelfStalled { ms: ..LOGGED_STALL_MS_MIN, is_sleep: false });
         if is_routine || is_repeated || is_brief { LogLine::at(Level::Debug, line) } else { line.into() }
     }

@@ -67,11 +67,13 @@ impl HiddenCells {
         };
         let siblings = LeasedParts::of(content.as_ref()).siblings;
         let siblings = Vec::from_iter(siblings.iter().map(|sibling| sibling.value.clone()));
+
         if has_hidden {
             let is_register = matches!(stored.last(), Some(KeyContent::Register { .. }));
             self.0
                 .insert(key.clone(), SentContent { content, stored: replica.cell_digest(key), is_register });
         }
+
         let to_change = |what| Change {
             siblings: siblings.clone(),
             kinds: replica.kinds(key),
@@ -109,6 +111,7 @@ fn changes_between(before: Option<&KeyContent>, after: Option<&KeyContent>) -> V
     let after = LeasedParts::of(after);
     let deleted = |kind, was| ChangeKind::Deleted { kind, was, survives: false };
     let mut effects = Vec::new();
+
     let was: Vec<Value> = before.value.into_iter().cloned().collect();
     match after.value {
         Some(value) if before.value != after.value => {
@@ -122,6 +125,7 @@ fn changes_between(before: Option<&KeyContent>, after: Option<&KeyContent>) -> V
         None if before.value.is_some() => effects.push(deleted(Kind::Register, was)),
         _ => {}
     }
+
     effects.extend(
         before
             .elements
@@ -131,6 +135,7 @@ fn changes_between(before: Option<&KeyContent>, after: Option<&KeyContent>) -> V
     effects.extend(
         after.elements.difference(&before.elements).map(|new| ChangeKind::Added { element: (*new).clone() }),
     );
+
     if before.is_on != after.is_on {
         effects.push(if after.is_on { ChangeKind::Enabled } else { deleted(Kind::Flag, Vec::new()) });
     }

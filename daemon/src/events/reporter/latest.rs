@@ -49,6 +49,7 @@ impl LatestWrites {
             (AppliedOp::Merge { .. }, _) => AppliedOp::Del {},
             (what, _) => what.clone(),
         });
+
         let shown = LatestWrite {
             at_unix_ms: change.at_unix_ms,
             key: change.key.clone(),
@@ -63,6 +64,7 @@ impl LatestWrites {
             lacked_by: Vec::new(),
         };
         self.changes.push_back(TrackedWrite { dot, shown, age_ms, members: None });
+
         if self.changes.len() > LATEST_WRITES_MAX {
             self.changes.pop_front();
             self.complete = self.complete.saturating_sub(1);

@@ -60,6 +60,7 @@ impl RecordLog {
         let (ChangeKind::Set { was, .. } | ChangeKind::Deleted { was, .. }) = change.visible() else {
             return None;
         };
+
         if let ChangeKind::Set { value, .. } = change.visible()
             && let Some((name, size)) = named_by(value)
         {
@@ -68,6 +69,7 @@ impl RecordLog {
             self.last_put = Some(FilePut { writer, name: name.clone(), version: change.key.clone() });
             return Some(LogEvent::FilePut { name: name.into(), bytes: size, from, by });
         }
+
         let (name, _) = was.iter().find_map(named_by)?;
         // A put also removes the versions that it replaces. The replica can't show that, because it may have
         // later puts and removals of the same commit. But it must serve for changes that arrive out of order.
@@ -91,6 +93,7 @@ impl RecordLog {
         if !self.has_changed {
             return Vec::new();
         }
+
         let has_settled = |changed: Moment| now.is_none_or(|now| now.since(changed) >= SETTLE_TIME);
         let line = |(key, _)| {
             let (shown, also) = authors(&conflict(&key, at, node)?, names);
@@ -103,6 +106,7 @@ impl RecordLog {
         self.records = unsettled;
         let mut lines: Vec<_> = settled.into_iter().filter_map(line).collect();
         self.has_changed = !self.records.is_empty();
+
         for name in &std::mem::take(&mut self.files) {
             if let [shown, others @ ..] = &conflicting_versions(name, node)[..] {
                 lines.push(LogEvent::FileConflict {

@@ -77,6 +77,7 @@ impl World {
             slept_ms: 0,
             requests: 0,
         };
+
         for host in 0..NAMES.len() {
             let (config, me) = settings(host);
             let id = me.keypair.id();
@@ -331,6 +332,7 @@ fn each_member_logs_a_partition_its_sync_and_its_conflict() {
         let (world, since) = partition(lasts);
         let conflict = "conflict key=note shown=cleo also=bob try=\"chinwag get note --siblings\"";
         let converged = "converged members=3/3 keys=8";
+
         for host in [0, 1] {
             let sync = "sync.done peer=cleo received=5 sent=4 by=anti-entropy";
             world.assert_logs(
@@ -339,6 +341,7 @@ fn each_member_logs_a_partition_its_sync_and_its_conflict() {
                 &["member.down name=cleo", "member.alive name=cleo away=", sync, conflict, converged],
             );
         }
+
         for name in ["ada", "bob"] {
             let [missing, back] = ["down", "alive"].map(|state| format!("member.{state} name={name}"));
             world.assert_logs(CLEO, since, &[&missing, &back, converged]);
@@ -347,6 +350,7 @@ fn each_member_logs_a_partition_its_sync_and_its_conflict() {
             world.assert_logs(CLEO, since, &[&format!("write.received key={key} "), converged]);
         }
         world.assert_logs(CLEO, since, &["sync.done peer=ada,bob received=4 sent=5", conflict, converged]);
+
         for host in 0..3 {
             let events = world.events(host, since);
             assert!(
@@ -383,12 +387,14 @@ fn ten_thousand_writes_a_second_give_at_most_ten_lines_a_second_and_all_are_coun
     const SECONDS: u64 = 3;
     let mut world = World::new();
     let since = world.wall();
+
     // Two members write the same keys, so there are conflicts too.
     for n in 0..5_000 * SECONDS {
         [0, CLEO].into_iter().for_each(|host| world.set(host, &format!("k{}", n % 500), NAMES[host]));
         world.run(Duration::from_micros(200));
     }
     world.run(5 * SECOND);
+
     for (host, name) in NAMES.into_iter().enumerate() {
         let events = world.events(host, since);
         let lines = world.lines(host, since);
@@ -398,6 +404,7 @@ fn ten_thousand_writes_a_second_give_at_most_ten_lines_a_second_and_all_are_coun
                 "{lines:#?}"
             );
         }
+
         let writes = |event: &NodeEvent| match event.event.as_str() {
             "write.local" | "write.received" => 1,
             _ => ["local", "received"].iter().filter_map(|field| event.fields.get(*field)?.as_u64()).sum(),
@@ -406,6 +413,7 @@ fn ten_thousand_writes_a_second_give_at_most_ten_lines_a_second_and_all_are_coun
         assert!(lines.iter().any(|line| line.starts_with("conflict")), "{name}: {lines:#?}");
         assert!(lines.last().unwrap().starts_with("converged members=3/3"), "{name}: {lines:#?}");
     }
+
     assert!(world.lines(1, since).iter().any(|line| line.starts_with("writes")
         && line.contains("from=ada,cleo keys=k")
         && line.ends_with(",…")));
@@ -447,6 +455,7 @@ fn conflicts_of_values_and_of_types_end_once_also_after_a_restart() {
     world.run(SECOND);
     world.is_cut = false;
     world.run(30 * SECOND);
+
     let events = world.reporters[1].events.clone();
     world.reporters[1] = Reporter::new(world.hosts.id(1), "bob".parse().unwrap(), events, false);
     let ends = |world: &World| {

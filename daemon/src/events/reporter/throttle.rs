@@ -282,6 +282,7 @@ mod tests {
             let mut now = Moment::ZERO;
             let mut offered = 0;
             let mut logged = Vec::new();
+
             for (pause, which) in steps {
                 now += Duration::from_millis(pause);
                 logged.extend(throttle.flush(now, &names).into_iter().map(|line| (now, line)));
@@ -302,6 +303,7 @@ mod tests {
                 now = now.max(due);
                 logged.extend(throttle.flush(now, &names).into_iter().map(|line| (now, line)));
             }
+
             for lines in logged.windows(LOG_LINES_PER_SECOND_MAX + 1) {
                 prop_assert!(lines[0].0 + SECOND <= lines[LOG_LINES_PER_SECOND_MAX].0, "{lines:?}");
             }

@@ -48,6 +48,7 @@ impl WarningResolver {
         {
             return None;
         }
+
         match warning {
             Warning::Conflict(key) => {
                 let is_resolved = node.gossip().replica().conflict(&key).is_none();

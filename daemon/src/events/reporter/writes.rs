@@ -104,6 +104,7 @@ impl WriteLog {
                 self.more_conflicts += 1;
             }
         }
+
         let author = author(change, path);
         let (source, kind) = match path {
             Path::Local => (WriteSource::Local, EventKind::WriteLocal),
@@ -132,6 +133,7 @@ impl WriteLog {
             Event::Converged { .. } | Event::Partial { .. } => Priority::Convergence,
             _ => Priority::Normal,
         };
+
         match event {
             Event::CatchUpBegan => self.is_catching_up = true,
             Event::CaughtUp { .. } => self.is_catching_up = false,
@@ -148,6 +150,7 @@ impl WriteLog {
             }
             _ => {}
         }
+
         if priority == Priority::Urgent && line.level() >= Level::Info {
             self.throttle.expire_now(now.0);
             self.log_deferred(now, names);
@@ -219,6 +222,7 @@ fn write_line(change: &Change, path: Path, age_ms: u64, names: &Names) -> LogEve
     let from = author(change, path).map(|author| names.label(&author));
     let delay_ms = (from.is_some() && change.hlc.is_some()).then_some(age_ms);
     let overwritten = change.overwritten.is_some();
+
     match path {
         Path::Local => LogEvent::WriteLocal { key, field, op, unchanged },
         Path::Transferred { from: peer } => LogEvent::WriteTransferred {

@@ -180,6 +180,7 @@ fn the_per_minute_history_is_restored_from_its_file_except_damaged_minutes() {
     }
     Update::minutes(&ring, ring.minute() - 1..ring.minute() + 1).write(&path).unwrap();
     assert!(std::fs::metadata(&path).unwrap().len() < 4_096, "a new daemon's file fits a page");
+
     let restored = |path| {
         let recorded = file::read(path, id(0)).unwrap();
         let mut restored = Ring::new(id(0), 8, wall_time(620.0));
@@ -189,6 +190,7 @@ fn the_per_minute_history_is_restored_from_its_file_except_damaged_minutes() {
     let (again, damaged) = restored(&path);
     ring.sample(wall_time(620.0), []);
     assert!(again.minutes() == ring.minutes() && damaged == 0, "each minute is the same as before");
+
     // A day later all restored minutes have expired.
     let recorded = file::read(&path, id(0)).unwrap();
     let mut late = Ring::new(id(0), 9, wall_time(90_000.0));
@@ -196,6 +198,7 @@ fn the_per_minute_history_is_restored_from_its_file_except_damaged_minutes() {
     assert!(late.minutes().rows.iter().all(|row| row.0.iter().all(|byte| *byte == 0)));
 
     assert!(file::read(&path, id(5)).unwrap_err().contains("another daemon"));
+
     let mut bytes = std::fs::read(&path).unwrap();
     let last = bytes.len() - 1;
     bytes[last] ^= 1;
@@ -203,6 +206,7 @@ fn the_per_minute_history_is_restored_from_its_file_except_damaged_minutes() {
     assert_eq!(restored(&path).1, 1);
     std::fs::write(&path, &bytes[..last]).unwrap();
     assert_eq!(restored(&path).1, 1, "a torn column loses only its minute");
+
     bytes[60] ^= 1;
     std::fs::write(&path, &bytes).unwrap();
     assert!(file::read(&path, id(0)).unwrap_err().contains("checksum"));
@@ -227,6 +231,7 @@ proptest! {
                 ring.sample(now, [sample(member, mark), sample((member + 1) % 6, MemberHealth::IN_SYNC)]);
             }
         }
+
         let seconds = ring.seconds();
         let minutes = ring.minutes();
         let rows = |rows: &HistoryRows| [&rows.rows[..], std::slice::from_ref(&rows.others)].concat();
@@ -251,6 +256,7 @@ proptest! {
         let mut rev = 0;
         let mut rows = Vec::new();
         let mut next = 0;
+
         for (ms, member, byte) in steps {
             now = now.plus_ms(ms);
             ring.sample(now, [sample(member, MemberHealth::from_byte(byte))]);
@@ -270,6 +276,7 @@ proptest! {
                     rows = all.rows.into_iter().map(|row| row.0).collect();
                 }
             }
+
             for (followed, row) in rows.iter().zip(ring.seconds().rows) {
                 prop_assert!(followed.ends_with(&row.0[row.0.len().saturating_sub(followed.len())..]));
             }

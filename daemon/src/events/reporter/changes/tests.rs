@@ -23,6 +23,7 @@ fn apply_to_mirror(mirror: &mut Leaves, change: &Change) {
         let goes_beneath = !other_kinds.contains(&CellKind::Map);
         !(is_here && goes || is_beneath && goes_beneath)
     });
+
     let Some(kind) = what.kind() else { return };
     let place = (key.clone(), field.clone(), kind);
     let leaf = mirror.entry(place.clone()).or_default();
@@ -60,6 +61,7 @@ fn visible_leaves(replica: &Replica) -> Leaves {
         };
         leaves.insert((key.to_owned(), field.to_owned(), kind.unwrap()), leaf);
     }
+
     let mut leaves = Leaves::new();
     for key in replica.keys() {
         add(replica.get(&key).unwrap(), key.as_str(), &[], &mut leaves);
@@ -98,6 +100,7 @@ impl WatchedReplica {
         for (key, stored) in self.replica.take_keys_hidden_or_shown_by_leases() {
             seen.extend(self.feed.on_visibility_changed(NOW, &key, &stored, &self.replica, &names));
         }
+
         seen.iter().for_each(|change| apply_to_mirror(&mut self.mirror, change));
         prop_assert_eq!(
             &self.mirror,
@@ -287,6 +290,7 @@ fn op() -> impl Strategy<Value = Op> {
         prop_oneof![2 => Just(key), 1 => prop::sample::select(fields.to_vec())]
     });
     let term = prop::option::of(prop_oneof![Just(LeaseDuration::Ephemeral), Just(LeaseDuration::Ms(5_000))]);
+
     let bare = (key, 0_u8..9, 0_u8..4).prop_map(|(key, which, n)| {
         let value = CellValue::new(vec![b'a' + n]).unwrap();
         match which {
@@ -299,6 +303,7 @@ fn op() -> impl Strategy<Value = Op> {
             _ => Op::Delete { key, kind: Kind::ALL.get(usize::from(n)).copied().filter(|_| n > 0) },
         }
     });
+
     (bare, term).prop_map(|(op, term)| match (&op, term) {
         (Op::Set { .. } | Op::Add { .. } | Op::Enable { .. }, Some(term)) => {
             Op::Leased { term, op: Box::new(op) }
