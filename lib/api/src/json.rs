@@ -41,6 +41,7 @@ pub fn plain(words: &str) -> String {
     if let Some(field) = words.strip_prefix("missing field ") {
         return format!("{field} is missing");
     }
+
     for (prefix, noun) in [("unknown field ", "field"), ("unknown variant ", "value")] {
         if let Some((name, known)) = words.strip_prefix(prefix).and_then(|rest| rest.split_once(", ")) {
             let known = known.strip_prefix("expected ").unwrap_or(known).replacen("one of ", "", 1);
@@ -50,6 +51,7 @@ pub fn plain(words: &str) -> String {
             };
         }
     }
+
     for prefix in ["invalid type: ", "invalid value: ", "invalid length "] {
         if let Some((found, expected)) =
             words.strip_prefix(prefix).and_then(|rest| rest.rsplit_once(", expected "))
@@ -123,12 +125,14 @@ mod tests {
             assert_eq!(failure.kind, Kind::BadRequest);
             failure.because.join("; ")
         }
+
         assert_eq!(parse_error_text::<JoinRequest>(""), "it is empty, and JSON is expected");
         assert_eq!(parse_error_text::<JoinRequest>(r#"{"token":"#), "the JSON ends too early");
         assert_eq!(
             parse_error_text::<JoinRequest>("{token}"),
             "it is not JSON: key must be a string (line 1, column 2)"
         );
+
         assert_eq!(parse_error_text::<JoinRequest>("{}"), "`token` is missing (line 1, column 2)");
         assert_eq!(
             parse_error_text::<JoinRequest>(r#"{"token":5}"#),
@@ -146,6 +150,7 @@ mod tests {
             parse_error_text::<KeysQuery>(r#"{"patern":"x"}"#)
                 .starts_with("there is no field `patern`; there is `pattern`, ")
         );
+
         for body in [
             "null",
             "7",

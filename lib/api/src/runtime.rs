@@ -193,6 +193,7 @@ impl Runtime {
         if !meta.is_dir() {
             return Err(RuntimeError::NotADirectory { path: path() });
         }
+
         let access = Access::of(&self.path, &meta).map_err(|error| RuntimeError::Io {
             what: "inspect",
             path: path(),

@@ -592,6 +592,7 @@ mod tests {
             ("enable", &[5]),
             ("disable", &[5]),
         ];
+
         for (op, own) in valid {
             for (index, field) in fields.iter().enumerate() {
                 let text =
@@ -623,6 +624,7 @@ mod tests {
             let line = format!(r#"{{"op":"set","key":"k","value":"v","if":{condition}}}"#);
             Operation::from_json(line.as_bytes())
         };
+
         let version = "9c1fa07e000000000000000000000000";
         for (json, condition) in [
             (r#""absent""#, Condition::Absent),
@@ -635,10 +637,12 @@ mod tests {
             let text = format!(r#"{{"op":"set","key":"k","value":"v","if":{json}}}"#);
             assert_eq!(serde_json::to_string(&op).unwrap(), text);
         }
+
         assert_eq!(op("null").unwrap().condition, None);
         for bad in [r#""present""#, "{}", r#"{"value":"a","version":"b"}"#, r#"{"version":"9c"}"#, "7"] {
             assert!(op(bad).is_err(), "{bad}");
         }
+
         let typed = |text: &str| text.parse::<Condition>();
         assert_eq!(typed("absent"), Ok(Condition::Absent));
         assert_eq!(typed("value="), Ok(Condition::Value("".into())));

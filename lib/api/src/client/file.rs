@@ -73,6 +73,7 @@ impl Client {
         let (sender, pieces) = mpsc::channel(1);
         let response = self.send_body(method, path, UploadBody { pieces }, Some(OCTETS), JSON);
         let mut reply = pin!(read_write_reply(response));
+
         let send = async move {
             let mut read = read_in_background(reader);
             let mut sent = 0;
@@ -87,6 +88,7 @@ impl Client {
             }
             Ok::<(), Failure>(())
         };
+
         tokio::select! {
             biased;
             sent = send => sent?,
@@ -124,6 +126,7 @@ impl Client {
             Failure::new(Kind::Incompatible, format!("{hash} is not a valid file: {error}"))
         };
         let mut cursor = TreeCursor::new(hash, &self.dht_blob(hash, timeout_ms).await?).map_err(invalid)?;
+
         let mut offset = 0;
         let mut chunks = Vec::new();
         loop {

@@ -133,6 +133,7 @@ impl Client {
         // The connection task ends when the reply is read or dropped.
         // Connection errors surface when the reply is read.
         tokio::spawn(connection);
+
         let mut request =
             Request::builder().method(method).uri(path).header(HOST, "chinwag").header(ACCEPT, accept);
         request = request.header(USER_AGENT, USER_AGENT_VALUE);
@@ -142,6 +143,7 @@ impl Client {
         let request = request.body(body).map_err(|e| {
             Failure::new(Kind::BadRequest, format!("{path} is not a valid request")).because(e.to_string())
         })?;
+
         let response = sender.send_request(request).await.map_err(|e| connection_lost(&e))?;
         if response.status().is_success() {
             Ok(response.into_body())

@@ -70,6 +70,7 @@ impl Cutter {
             self.pending.extend_from_slice(&bytes[..count]);
             *bytes = &bytes[count..];
             self.header_ends_in -= count as u64;
+
             if self.header_ends_in == 0
                 && let Some(start) = self.read_header().filter(|start| start.offset > 0)
             {
@@ -78,6 +79,7 @@ impl Cutter {
                 }
                 self.starts.push(start);
             }
+
             if self.pending.len() == CHUNK_BYTES {
                 let preferred = self.starts.iter().filter(|start| start.offset >= PREFERRED_BYTES_MIN);
                 // A cut within an entry would move with each earlier change, and one before it doesn't.

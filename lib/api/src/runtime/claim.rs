@@ -49,6 +49,7 @@ impl Runtime {
     fn try_claim(&self, name: Name) -> Result<Option<Claim>, RuntimeError> {
         let lock = self.path().join(format!(".{name}.lock"));
         let failed = |what, path: &Path, error| RuntimeError::Io { what, path: path.to_owned(), error };
+
         let held = private_options()
             .create(true)
             .truncate(false)
@@ -60,6 +61,7 @@ impl Runtime {
             Err(std::fs::TryLockError::WouldBlock) => return Ok(None),
             Err(std::fs::TryLockError::Error(error)) => return Err(failed("lock", &lock, error)),
         }
+
         let file = self.path().join(format!("{name}.json"));
         let socket = self.socket_of(&name)?;
         // The lock is free, so the name's files are stale, unless a temp-file cleaner has deleted the lock
@@ -67,6 +69,7 @@ impl Runtime {
         if read(&file).is_ok_and(|e| process::is_running(e.pid) && socket::is_listening(&e.socket)) {
             return Ok(None);
         }
+
         for path in [&file, &socket] {
             remove(path).map_err(|error| failed("remove", path, error))?;
         }
