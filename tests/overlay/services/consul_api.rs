@@ -83,6 +83,32 @@ async fn keys_need_a_token_and_no_token_can_invite_evict_or_run_a_command() {
 }
 
 #[tokio::test]
+async fn tokens_from_before_a_leave_are_refused_in_the_next_overlay() {
+    let env = TestEnv::new();
+    let [mut alpha] = env.overlay_with(["alpha"], &FLAGS).await;
+    let mut old_tokens = Vec::new();
+    for flags in ["", "--write"] {
+        let token = token(&env, &alpha, flags).await;
+        let client = HttpClient::without_token(&alpha).await;
+        assert_eq!(client.status(&format!("/v1/kv/password?token={token}")).await, 404);
+        old_tokens.push(token);
+    }
+
+    let (left, _) = tokio::join!(env.run("-n alpha leave"), alpha.wait_exit());
+    left.exits(0);
+    alpha.restart().await;
+    env.run("-n alpha init work").await.exits(0);
+    alpha.write(vec![set("password", "hunter2")]).await.unwrap();
+
+    let client = HttpClient::without_token(&alpha).await;
+    for token in old_tokens {
+        assert_eq!(client.status(&format!("/v1/kv/password?token={token}")).await, 403);
+    }
+    let writer = HttpClient::with_write_token(&env, &alpha).await;
+    assert_eq!(writer.get("/v1/kv/password?raw").await.body, "hunter2");
+}
+
+#[tokio::test]
 async fn keys_are_read_written_and_listed_and_bad_requests_change_nothing() {
     let env = TestEnv::new();
     let [alpha] = env.overlay_with(["alpha"], &FLAGS).await;

@@ -7,9 +7,10 @@
 //! have, and [`DataDir::reduce_unsent`] removes those from the export.
 //!
 //! **Leaving.** [`DataDir::archive`] moves the data into a directory of its own. It erases only the files of
-//! the membership itself, such as the node's private key, its name and the member list.
+//! the membership itself, such as the node's private key, its name and the member list. The secret of the
+//! HTTP tokens is among them, because a program with a token for one overlay must not get into the next.
 
-use super::{Credentials, DataDir};
+use super::{Credentials, DataDir, http_secret};
 use crate::dht::read_entries;
 use crate::error::{ErrorKind, StoreError};
 use crate::layout::{ARCHIVE_PREFIX, DataFile, FileGroup, journal_path, matching_paths};
@@ -248,7 +249,16 @@ impl DataDir {
     fn erase_identity(&self) -> Result<(), StoreError> {
         let exists = |file: &&str| self.path().join(file).exists();
         // The private key is removed last, because a daemon refuses to start with credentials but no key.
-        let identity = ["port", "last-seen", JOINED, "overlay.toml", "members", "name", "identity.key"];
+        let identity = [
+            http_secret::FILE,
+            "port",
+            "last-seen",
+            JOINED,
+            "overlay.toml",
+            "members",
+            "name",
+            "identity.key",
+        ];
         let mut first_failure = None;
         for file in identity.into_iter().filter(exists) {
             // A file that can't be removed must not keep the key on the disk.

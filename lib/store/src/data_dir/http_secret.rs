@@ -11,7 +11,7 @@ use chinwag_os::fs::{create_private_dir_all, replace_keeping_access};
 use std::fs::{self, File};
 use std::io;
 
-const FILE: &str = "http.key";
+pub(super) const FILE: &str = "http.key";
 
 impl DataDir {
     /// The secret; `None` if none was created yet.
