@@ -205,6 +205,35 @@ fn an_unreachable_member_is_asked_once_it_connects() {
 }
 
 #[test]
+fn a_read_at_an_outdated_owner_returns_the_last_answered_put() {
+    let mut world = World::with_nodes(5);
+    world.put(1, "k", "old");
+    world.run(ms(100));
+    let outdated = [4, 5].map(|n| (n, world.disk(n).clone()));
+    assert!(world.put(1, "k", "new").0.result.is_ok());
+
+    // Only a bare majority keeps the put, and those three owners hang.
+    world.run(ms(100));
+    for (n, disk) in outdated {
+        world.stop(n);
+        *world.disk(n) = disk;
+        world.restart(n);
+    }
+    for n in [1, 2, 3] {
+        world.hang(n);
+    }
+
+    // The two outdated owners answer first, and are no majority.
+    let read = world.submit(4, get("k"));
+    world.run(2 * ROUND_TRIP);
+    assert!(world.take_reply(read).is_none());
+
+    world.resume(3);
+    world.run(2 * ROUND_TRIP);
+    assert_eq!(values(&world.take_reply(read).unwrap()), ["new"]);
+}
+
+#[test]
 fn a_read_repairs_stale_owners() {
     let mut world = World::with_nodes(5);
     world.put(1, "k", "one");

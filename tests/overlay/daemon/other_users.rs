@@ -163,3 +163,21 @@ async fn another_user_can_neither_read_nor_plant_an_invite_in_a_shared_directory
     let refused = machine.sh("ada ./chinwag daemon --init home --invite-to shared/planted").await;
     refused.exits(4).assert_stderr("belongs to user 60002");
 }
+
+#[tokio::test]
+async fn the_socket_is_private_and_refuses_another_user_even_if_its_mode_is_opened() {
+    let Some(machine) = Machine::new().await else { return };
+    let alpha = machine.0.start_founder("alpha").await;
+    let runtime = machine.0.runtime();
+    let socket = runtime.join("alpha.sock");
+    let modes = [&alpha.data, &socket].map(|path| path.metadata().unwrap().permissions().mode() & 0o777);
+    assert_eq!(modes, [0o700, 0o600]);
+
+    std::fs::set_permissions(runtime, std::fs::Permissions::from_mode(0o755)).unwrap();
+    std::fs::set_permissions(&socket, std::fs::Permissions::from_mode(0o666)).unwrap();
+    let write = machine.sh(&format!("ada ./chinwag --socket {} set k v", socket.display())).await;
+
+    assert_ne!(write.code, 0, "{write:?}");
+    alpha.wait_for_events("api.refused", 1).await;
+    assert_eq!(alpha.status().await.keys, 0);
+}

@@ -106,6 +106,18 @@ async fn each_kind_of_bad_invite_has_its_own_error() {
 }
 
 #[tokio::test]
+async fn an_invite_is_valid_for_at_most_30_days() {
+    const MONTH_S: u64 = 30 * 24 * 3_600;
+    let env = TestEnv::new();
+    let alpha = env.start_founder("alpha").await;
+    let valid_for = |seconds| InviteRequest { expires_s: Some(seconds), ..InviteRequest::default() };
+
+    alpha.client.invite(&valid_for(MONTH_S)).await.unwrap();
+    let refused = alpha.client.invite(&valid_for(MONTH_S + 1)).await.unwrap_err();
+    assert_eq!(refused.kind, Kind::BadRequest);
+}
+
+#[tokio::test]
 async fn invite_for_another_overlay_is_refused() {
     let x = TestEnv::new();
     let y = TestEnv::new();

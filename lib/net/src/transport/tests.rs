@@ -3,6 +3,7 @@
 mod admission;
 mod connections;
 mod discovered;
+mod encryption;
 mod frames;
 mod harness;
 mod lookups;
