@@ -8,6 +8,7 @@
 mod conventions;
 mod dependencies;
 mod events;
+mod guarantees;
 mod layers;
 mod library;
 mod purity;
