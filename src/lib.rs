@@ -43,8 +43,8 @@
 //! Every failure is an [`Error`]; match on its `kind`.
 //! The repository's `examples/` has six complete programs.
 //!
-//! **The Rust API may change before 1.0**, in any release. The promise of compatibility covers the data, the
-//! protocol, the commands and the HTTP API. An enum or a struct that a release may extend is
-//! `#[non_exhaustive]`, so a `match` on it needs a wildcard arm, and a pattern needs `..`.
+//! **The Rust API may change before 1.0**, in any release. The book's page *What stays stable* lists what
+//! does not. An enum or a struct that a release may extend is `#[non_exhaustive]`, so a `match` on it needs a
+//! wildcard arm, and a pattern needs `..`.
 
 pub use chinwag_daemon::library::*;

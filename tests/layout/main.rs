@@ -13,6 +13,7 @@ mod layers;
 mod library;
 mod purity;
 mod scan;
+mod stability;
 mod store;
 mod style;
 mod tracked;

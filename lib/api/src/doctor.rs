@@ -29,7 +29,7 @@ impl CheckStatus {
 /// The result of one check, with its message and hints.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Finding {
-    /// The check's stable name, such as `clock`. Several findings may have the same name.
+    /// The check's name, such as `clock`. Several findings may have the same name.
     pub check: String,
     /// The result.
     pub status: CheckStatus,

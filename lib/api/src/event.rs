@@ -277,7 +277,7 @@ pub struct NodeEvent {
     pub at_unix_ms: u64,
     /// The severity.
     pub level: Level,
-    /// The event's stable name, such as `member.suspect`.
+    /// The event's name, such as `member.suspect`.
     pub event: String,
     /// The event's fields, named as in the log.
     #[serde(default)]

@@ -7,7 +7,7 @@ use super::{EventKind, Level};
 /// One row of the table of events.
 #[derive(Debug)]
 pub struct Declaration {
-    /// The stable name, such as `member.suspect`.
+    /// The name, such as `member.suspect`.
     pub name: &'static str,
     /// When the event happens, in Markdown.
     pub doc: &'static str,

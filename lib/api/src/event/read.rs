@@ -27,7 +27,7 @@ static COMMON_FIELDS: [Field; 6] =
     [Field::SUPPRESSED, Field::MORE, Field::OTHERS, Field::TIME, Field::PRIVATE, Field::FROM];
 
 impl EventKind {
-    /// The stable name, such as `member.suspect`.
+    /// The name, such as `member.suspect`.
     pub fn name(self) -> &'static str {
         self.declaration().name
     }
