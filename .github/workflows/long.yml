@@ -1,4 +1,4 @@
-# The third tier of tests, with a job for each part of .ci/long.
+# The third tier of tests, with a job for each part of .ci/long, and one for .ci/upgrade.
 name: Long
 on:
   schedule:
@@ -33,3 +33,19 @@ jobs:
         with: { tool: cargo-nextest }
       # Root: some tests make network namespaces and mount small disks.
       - run: sudo --preserve-env=HOME env "PATH=$PATH" bash .ci/long ${{ matrix.part }}
+
+  upgrade:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@v4
+        # With all tags, because the script builds the previous release.
+        with: { fetch-depth: 0 }
+      - run: rustup toolchain install stable --profile minimal --no-self-update
+      # The script builds a pretended release offline.
+      - run: cargo fetch --locked
+      - name: Upgrade from the previous release, or to a pretended next one while there is none
+        run: |
+          previous=$(git for-each-ref --merged HEAD --no-contains HEAD --sort=-version:refname --count=1 \
+            --format='%(refname:short)' 'refs/tags/v[0-9]*')
+          .ci/upgrade ${previous:+"$previous"}
