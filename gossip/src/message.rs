@@ -1,19 +1,23 @@
 //! The messages between replicas, and the lane on which each travels (see the [terms](crate#terms)).
 //!
 //! For example, ada sends a new write to bob in a `Push`, and he returns an `Ack` once he has stored it. The
-//! encoding identifies a variant by its position, so the enum isn't sorted by topic. This table is:
+//! messages are sorted by topic, like the crate's folders, and `gossip/dispatch.rs` has the handler of each.
 //!
 //! | purpose | messages | explained in |
 //! |---|---|---|
 //! | spread new writes | `Push`, `Relay`, `Ack`, `Prune`, `Graft` | `broadcast` |
-//! | stop pushes that would be dropped | `PausePushes`, `ResumePushes` | `push_pauses` |
-//! | learn which members are in sync | `Summary`, `Agreeing` | `summaries`, `agreement/indirect` |
-//! | find a difference | `Compare`, `Same`, `Report`, `WantClock`, `Latest` | `anti_entropy` |
-//! | fetch missing writes | `Want`, `Chunk` | `pull` |
-//! | begin a state transfer | `Open`, `Context`, `NextPiece`, `Piece` | `transfer` |
-//! | find the cells that differ | `MoreSymbols`, `Symbols` | `transfer` |
-//! | copy cells | `Cells`, `NextSlice`, `Slice` | `transfer` |
-//! | answer `GET /v1/trace` | `Trace`, `Traced` | `trace` |
+//! | stop pushes that would be dropped | `PausePushes`, `ResumePushes` | `broadcast/push_pauses` |
+//! | compare digests | `Summary`, `Compare`, `Same`, `Latest` | `anti_entropy` |
+//! | exchange clocks | `Report`, `WantClock` | `anti_entropy` |
+//! | fetch missing writes | `Want`, `Chunk` | `anti_entropy/pull` |
+//! | begin a state transfer | `Open`, `Context`, `NextPiece`, `Piece` | `anti_entropy/transfer` |
+//! | find the cells that differ | `MoreSymbols`, `Symbols` | `anti_entropy/transfer` |
+//! | copy cells | `Cells`, `NextSlice`, `Slice` | `anti_entropy/transfer` |
+//! | learn which unconnected members are in sync | `Agreeing` | `agreement/indirect` |
+//! | answer `GET /v1/trace` | `Trace`, `Traced` | `diagnosis/trace` |
+//!
+//! The encoding identifies a variant by its position. So once these messages are released, a new one goes at
+//! the end of the enum, whatever its topic (`docs/src/releases.md`).
 
 use crate::{After, AgreementBitmap, Arrival};
 use chinwag_base::{Digest, Key, Lane, ReplicaId};
@@ -57,11 +61,20 @@ impl Summary {
 /// and the message fits one frame of that lane.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub enum Message {
+    // Broadcast.
     /// Gossip lane: entries written by the sender, as soon as its disk can no longer refuse them.
     Push {
         #[serde(with = "packed::bundles")]
         bundles: Vec<Arc<Bundle>>,
         /// What the first bundle follows. The others are the writer's next bundles.
+        after: After,
+    },
+    /// Gossip lane: entries of any author that travel along the broadcast tree.
+    /// A receiver forwards the entries that it hasn't seen before.
+    Relay {
+        #[serde(with = "packed::bundles")]
+        bundles: Vec<Arc<Bundle>>,
+        /// Like that of a `Push`.
         after: After,
     },
     /// Gossip lane: the durable clock of the sender for some replicas,
@@ -70,6 +83,17 @@ pub enum Message {
         /// The sender's clock, restricted to the acknowledged replicas.
         clock: Clock,
     },
+    /// Gossip lane: a forwarded entry was a duplicate; the connection becomes lazy in both directions.
+    Prune,
+    /// Gossip lane: an announced entry didn't arrive along the tree;
+    /// the connection becomes eager in both directions.
+    Graft,
+    /// Bulk lane: the sender would drop a `Push` or a `Relay`, so it gets none for the next 30 s.
+    PausePushes,
+    /// Bulk lane: ends that pause.
+    ResumePushes,
+
+    // Anti-entropy, step 1: digests.
     /// Gossip lane: a summary of the sender's durable state, sent shortly after a change.
     Summary {
         summary: Summary,
@@ -95,6 +119,14 @@ pub enum Message {
         /// prove that the cells match the clock, so an unsettled receiver stays unsettled.
         unsettled: bool,
     },
+    /// Bulk lane: the sender's latest bundles, for a peer with the same clock and another state. The receiver
+    /// only compares them with its own, to find an author that has signed two versions of one write.
+    Latest {
+        #[serde(with = "packed::bundles")]
+        bundles: Vec<Arc<Bundle>>,
+    },
+
+    // Anti-entropy, step 2: clocks, and the missing entries.
     /// Bulk lane, clock exchange: the sender's whole clock, or the changes since the sender's last report.
     Report(Report),
     /// Bulk lane, clock exchange: requests the receiver's whole clock. Sent when a report of changes refers
@@ -108,6 +140,8 @@ pub enum Message {
         number: u32,
         answer: LogAnswer,
     },
+
+    // Anti-entropy, step 3: a state transfer. Each request precedes its answer.
     /// Bulk lane, state transfer: opens the transfer by requesting the receiver's causal context.
     Open {
         number: u32,
@@ -125,6 +159,37 @@ pub enum Message {
         /// Number of cells, for progress reports.
         cells: u64,
         /// The sketch of the sender's cells, taken at the same moment as the context.
+        #[serde(with = "packed::symbols")]
+        symbols: Vec<Symbol>,
+    },
+    /// Bulk lane, state transfer: requests the next part of a transfer context that exceeds one frame.
+    NextPiece { number: u32 },
+    /// Bulk lane, state transfer: one part (piece) of a transfer context that doesn't fit one frame.
+    /// The last piece is sent as a `Context` message.
+    Piece {
+        /// The `number` of the request that this message answers.
+        number: u32,
+        /// Some of the context's pending removals and reset baselines, or its clock for some replicas.
+        piece: TransferContext,
+    },
+    /// Bulk lane, transfer of differing cells: requests more symbols of a sketch.
+    MoreSymbols {
+        number: u32,
+        /// Number of symbols already received.
+        have: u32,
+        /// The first symbol received, which sums all cells. If the receiver's first symbol differs, its cells
+        /// have changed, and it sends a new context with all symbols and a quarter more.
+        #[serde(with = "packed::symbols::one")]
+        first: Symbol,
+        /// Total number of symbols wanted.
+        symbols: u32,
+    },
+    /// Bulk lane, transfer of differing cells: the answer to `MoreSymbols`,
+    /// if the sender's cells haven't changed.
+    Symbols {
+        /// The `number` of the request that this message answers.
+        number: u32,
+        /// The additional symbols.
         #[serde(with = "packed::symbols")]
         symbols: Vec<Symbol>,
     },
@@ -160,6 +225,16 @@ pub enum Message {
         /// Whether some requested cell ids are unknown to the sender. Then all cells must be sent.
         stale: bool,
     },
+
+    // Agreement.
+    /// Gossip lane, in a partial mesh: the members that are known to have the sender's state.
+    Agreeing {
+        bitmap: AgreementBitmap,
+        /// Whether the sender requests the receiver's bitmap, because its own is incomplete.
+        ask: bool,
+    },
+
+    // Diagnosis.
     /// Bulk lane: asks how and when a write arrived at the receiver, for `GET /v1/trace`.
     Trace { number: u32, dot: Dot },
     /// Bulk lane: the answer to a `Trace`.
@@ -171,66 +246,6 @@ pub enum Message {
         /// How and when the write arrived, if the sender still has that record.
         arrival: Option<Arrival>,
     },
-    /// Gossip lane: entries of any author that travel along the broadcast tree.
-    /// A receiver forwards the entries that it hasn't seen before.
-    Relay {
-        #[serde(with = "packed::bundles")]
-        bundles: Vec<Arc<Bundle>>,
-        /// Like that of a `Push`.
-        after: After,
-    },
-    /// Gossip lane: a forwarded entry was a duplicate; the connection becomes lazy in both directions.
-    Prune,
-    /// Gossip lane: an announced entry didn't arrive along the tree;
-    /// the connection becomes eager in both directions.
-    Graft,
-    /// Bulk lane, transfer of differing cells: requests more symbols of a sketch.
-    MoreSymbols {
-        number: u32,
-        /// Number of symbols already received.
-        have: u32,
-        /// The first symbol received, which sums all cells. If the receiver's first symbol differs, its cells
-        /// have changed, and it sends a new context with all symbols and a quarter more.
-        #[serde(with = "packed::symbols::one")]
-        first: Symbol,
-        /// Total number of symbols wanted.
-        symbols: u32,
-    },
-    /// Bulk lane, transfer of differing cells: the answer to `MoreSymbols`,
-    /// if the sender's cells haven't changed.
-    Symbols {
-        /// The `number` of the request that this message answers.
-        number: u32,
-        /// The additional symbols.
-        #[serde(with = "packed::symbols")]
-        symbols: Vec<Symbol>,
-    },
-    /// Bulk lane, state transfer: one part (piece) of a transfer context that doesn't fit one frame.
-    /// The last piece is sent as a `Context` message.
-    Piece {
-        /// The `number` of the request that this message answers.
-        number: u32,
-        /// Some of the context's pending removals and reset baselines, or its clock for some replicas.
-        piece: TransferContext,
-    },
-    /// Bulk lane, state transfer: requests the next part of a transfer context that exceeds one frame.
-    NextPiece { number: u32 },
-    /// Gossip lane, in a partial mesh: the members that are known to have the sender's state.
-    Agreeing {
-        bitmap: AgreementBitmap,
-        /// Whether the sender requests the receiver's bitmap, because its own is incomplete.
-        ask: bool,
-    },
-    /// Bulk lane: the sender's latest bundles, for a peer with the same clock and another state. The receiver
-    /// only compares them with its own, to find an author that has signed two versions of one write.
-    Latest {
-        #[serde(with = "packed::bundles")]
-        bundles: Vec<Arc<Bundle>>,
-    },
-    /// Bulk lane: the sender would drop a `Push` or a `Relay`, so it gets none for the next 30 s.
-    PausePushes,
-    /// Bulk lane: ends that pause.
-    ResumePushes,
 }
 
 /// A request for the next bundles of the receiver's log that the sender lacks.
@@ -332,26 +347,26 @@ impl Message {
         match self {
             Message::Push { .. }
             | Message::Relay { .. }
+            | Message::Ack { .. }
             | Message::Prune
             | Message::Graft
-            | Message::Ack { .. }
-            | Message::Agreeing { .. }
-            | Message::Summary { .. } => Lane::Gossip,
-            Message::Compare { .. }
+            | Message::Summary { .. }
+            | Message::Agreeing { .. } => Lane::Gossip,
+            Message::PausePushes
+            | Message::ResumePushes
+            | Message::Compare { .. }
             | Message::Same { .. }
+            | Message::Latest { .. }
             | Message::Report(_)
             | Message::WantClock
-            | Message::PausePushes
-            | Message::ResumePushes
             | Message::Want(_)
-            | Message::Latest { .. }
             | Message::Chunk { .. }
             | Message::Open { .. }
             | Message::Context { .. }
+            | Message::NextPiece { .. }
+            | Message::Piece { .. }
             | Message::MoreSymbols { .. }
             | Message::Symbols { .. }
-            | Message::Piece { .. }
-            | Message::NextPiece { .. }
             | Message::Cells { .. }
             | Message::NextSlice { .. }
             | Message::Slice { .. }
@@ -425,23 +440,23 @@ impl Message {
                 let parts = slice.cells.iter().flat_map(|(_, parts)| parts);
                 highest_counter(parts.map(Part::newest), writer)
             }
-            Message::Summary { .. }
+            Message::Prune
+            | Message::Graft
+            | Message::PausePushes
+            | Message::ResumePushes
+            | Message::Summary { .. }
             | Message::Compare { .. }
             | Message::Same { .. }
             | Message::WantClock
-            | Message::PausePushes
-            | Message::ResumePushes
             | Message::Open { .. }
             | Message::Context { context: None, .. }
-            | Message::Cells { .. }
-            | Message::NextSlice { .. }
-            | Message::Traced { .. }
-            | Message::Prune
-            | Message::Graft
+            | Message::NextPiece { .. }
             | Message::MoreSymbols { .. }
             | Message::Symbols { .. }
-            | Message::NextPiece { .. }
-            | Message::Agreeing { .. } => 0,
+            | Message::Cells { .. }
+            | Message::NextSlice { .. }
+            | Message::Agreeing { .. }
+            | Message::Traced { .. } => 0,
         }
     }
 
@@ -450,29 +465,29 @@ impl Message {
         match self {
             Message::Push { .. } => "push",
             Message::Relay { .. } => "relay",
+            Message::Ack { .. } => "ack",
             Message::Prune => "prune",
             Message::Graft => "graft",
             Message::PausePushes => "pause-pushes",
             Message::ResumePushes => "resume-pushes",
-            Message::Ack { .. } => "ack",
             Message::Summary { .. } => "summary",
-            Message::Agreeing { .. } => "agreeing",
             Message::Compare { .. } => "compare",
             Message::Same { .. } => "same",
+            Message::Latest { .. } => "latest",
             Message::Report(_) => "report",
             Message::WantClock => "want-clock",
             Message::Want(_) => "want",
-            Message::Latest { .. } => "latest",
             Message::Chunk { .. } => "chunk",
             Message::Open { .. } => "open",
             Message::Context { .. } => "context",
+            Message::NextPiece { .. } => "next-piece",
+            Message::Piece { .. } => "piece",
             Message::MoreSymbols { .. } => "more-symbols",
             Message::Symbols { .. } => "symbols",
-            Message::Piece { .. } => "piece",
-            Message::NextPiece { .. } => "next-piece",
             Message::Cells { .. } => "cells",
             Message::NextSlice { .. } => "next-slice",
             Message::Slice { .. } => "slice",
+            Message::Agreeing { .. } => "agreeing",
             Message::Trace { .. } => "trace",
             Message::Traced { .. } => "traced",
         }

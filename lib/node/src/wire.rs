@@ -85,10 +85,10 @@ pub fn may_be_signed(bytes: &[u8]) -> bool {
     const GOSSIP: u8 = 1;
     const DHT: u8 = 2;
     const PUSH: u8 = 0;
-    const CHUNK: u8 = 8;
-    const RELAY: u8 = 16;
-    const LATEST: u8 = 24;
-    matches!(bytes, [_, GOSSIP, PUSH | CHUNK | RELAY | LATEST, ..] | [_, DHT, ..])
+    const RELAY: u8 = 1;
+    const LATEST: u8 = 10;
+    const CHUNK: u8 = 14;
+    matches!(bytes, [_, GOSSIP, PUSH | RELAY | LATEST | CHUNK, ..] | [_, DHT, ..])
 }
 
 /// Decodes a frame received on `lane`.

@@ -92,6 +92,24 @@ fn released_signatures_stay_valid() {
     }
 }
 
+/// `may_be_signed` has its own copy of the tags, which the compiler doesn't compare with the enums.
+#[test]
+fn frames_with_bundles_are_recognised_by_their_tags() {
+    for (_, frame) in frames() {
+        let Frame::Gossip(message) = &frame else { continue };
+        // The tags don't show whether a chunk has bundles.
+        let is_chunk = matches!(message, chinwag_gossip::Message::Chunk { .. });
+        let may_have_bundles = is_chunk || !message.bundles().is_empty();
+        assert_eq!(wire::may_be_signed(&wire::encode(&frame)), may_have_bundles, "{frame:?}");
+    }
+}
+
+/// Version 11 had gossip's messages in another order, so its `Graft` would now be read as a `Piece`.
+#[test]
+fn a_frame_from_before_the_first_release_is_refused() {
+    assert_eq!(wire::decode(Lane::Gossip, &[11, 1, 18]), Err(wire::WireError::Version(11)));
+}
+
 #[test]
 fn a_message_is_sent_from_the_version_that_brought_it() {
     let frames = frames();
