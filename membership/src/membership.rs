@@ -511,7 +511,7 @@ impl Membership {
         cx.connections_mut().insert(peer, now, is_outbound);
         self.detector.on_connected(cx, peer);
 
-        self.view_sync.send_hello(cx, view, peer);
+        self.view_sync.on_connected(cx, view, peer);
         self.leaves.announce(cx, peer);
         self.on_frame(peer);
         // Measures the round trip, and sends the peer the version that we hold for it.

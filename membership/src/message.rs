@@ -229,6 +229,8 @@ pub struct Hello {
     /// Whether the sender vouches for no other member, as after a start or a sleep, or may lack members.
     /// The sender is then sent the whole view.
     pub newcomer: bool,
+    /// Whether this answers a repeated `Hello` of the receiver. It then gets no answer in turn.
+    pub is_answer: bool,
 }
 
 /// Digests of the 2^`bits` parts (id-prefix ranges) of a view.

@@ -56,10 +56,10 @@ pub(crate) struct ViewSync {
     is_overlay_growing: bool,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct PeerSyncState {
-    /// Time of our last `Hello` to the peer.
-    last_hello: Moment,
+    /// Whether a `Hello` of the peer has arrived.
+    has_greeted: bool,
     /// Digest of the peer's view, as last received.
     digest: Option<Digest>,
     /// The last time at which the peer has sent a digest that differed from ours.
@@ -68,10 +68,6 @@ struct PeerSyncState {
 }
 
 impl PeerSyncState {
-    fn new(last_hello: Moment) -> Self {
-        PeerSyncState { last_hello, digest: None, last_difference: None, last_attempt: None }
-    }
-
     /// The last reconciliation with the peer, if neither its view nor ours has changed since.
     fn fruitless_attempt(&self, own_digest: Digest) -> Option<ReconciliationAttempt> {
         self.last_attempt.filter(|last| last.own_digest == own_digest && last.their_digest == self.digest)
@@ -141,20 +137,9 @@ impl ViewSync {
 
 /// The exchange on a new connection.
 impl ViewSync {
-    pub(crate) fn send_hello(&mut self, cx: &mut Context, view: &View, to: NodeId) {
-        let peer = self.peers.entry(to).or_insert(PeerSyncState::new(cx.now()));
-        peer.last_hello = cx.now();
-        let hello = Hello {
-            record: view.own_record().clone(),
-            digest: view.digest(),
-            access_list: view.access().digest(),
-            newcomer: view.is_partial() || !view.vouches_for_a_peer(),
-        };
-        let is_newcomer = hello.newcomer;
-        cx.send(to, Lane::Bulk, Message::Hello(hello));
-        if !is_newcomer {
-            ask_about_unconfirmed(cx, view, to);
-        }
+    pub(crate) fn on_connected(&mut self, cx: &mut Context, view: &View, peer: NodeId) {
+        self.peers.entry(peer).or_default().has_greeted = false;
+        send_hello(cx, view, peer, false);
     }
 
     /// Answers a `Hello` whose record has been merged.
@@ -166,10 +151,14 @@ impl ViewSync {
         hello: &Hello,
         is_broadcasting: bool,
     ) {
-        // The peer reconnected before this end noticed the loss: it sent a `Hello` and expects one.
-        if self.peers.get(&from).is_none_or(|peer| cx.now().since(peer.last_hello) >= RECONCILE_DELAY) {
-            self.send_hello(cx, view, from);
+        // A second `Hello` shows that the peer has reconnected before this end noticed the loss, and so it
+        // expects a second one too.
+        let peer = self.peers.entry(from).or_default();
+        if peer.has_greeted && !hello.is_answer {
+            send_hello(cx, view, from, true);
         }
+        peer.has_greeted = true;
+
         if hello.newcomer && view.contains(&from) {
             let ids: Vec<NodeId> = view.ids().filter(|id| *id != from).collect();
             send_updates(cx, view, from, &ids, Message::View);
@@ -187,6 +176,7 @@ impl ViewSync {
                 self.plan(cx, view, from, at, POSTPONEMENTS_MAX);
             }
         }
+
         // The peer has our record from our `Hello`, but doesn't know that we consider it suspect or offline.
         if view.state(&from).is_some_and(|state| state != State::Alive) {
             cx.effect(Effect::SendBelief(from, None));
@@ -332,6 +322,21 @@ impl ViewSync {
     }
 }
 
+fn send_hello(cx: &mut Context, view: &View, to: NodeId, is_answer: bool) {
+    let is_newcomer = view.is_partial() || !view.vouches_for_a_peer();
+    let hello = Hello {
+        record: view.own_record().clone(),
+        digest: view.digest(),
+        access_list: view.access().digest(),
+        newcomer: is_newcomer,
+        is_answer,
+    };
+    cx.send(to, Lane::Bulk, Message::Hello(hello));
+    if !is_newcomer {
+        ask_about_unconfirmed(cx, view, to);
+    }
+}
+
 /// Asks a new peer about the members that this node hasn't heard of since its start or sleep. The first peer,
 /// which has sent its whole view, may have slept too. And digests don't show that another peer knows when an
 /// absence began.
@@ -347,7 +352,35 @@ fn ask_about_unconfirmed(cx: &mut Context, view: &View, peer: NodeId) {
 mod tests {
     use super::*;
     use crate::Output;
-    use crate::tests::network::{context_and_view, keypair};
+    use crate::tests::network::{context_and_view, keypair, record};
+
+    /// Passes a `Hello` of node 1 to `sync`. Returns the `Hello`s that it sends.
+    fn greet(sync: &mut ViewSync, cx: &mut Context, view: &View, is_answer: bool) -> Vec<Hello> {
+        let digest = view.digest();
+        let hello =
+            Hello { record: record(1, 1, 1), digest, access_list: digest, newcomer: false, is_answer };
+        while cx.poll_output().is_some() {}
+        sync.on_hello(cx, view, keypair(1).id(), &hello, false);
+
+        let sent_hello = |output| match output {
+            Output::Send { message: Message::Hello(hello), .. } => Some(hello),
+            _ => None,
+        };
+        std::iter::from_fn(|| cx.poll_output()).filter_map(sent_hello).collect()
+    }
+
+    #[test]
+    fn only_a_repeated_hello_is_answered_however_late_it_is() {
+        let (mut cx, view) = context_and_view(2);
+        let mut sync = ViewSync::default();
+        sync.on_connected(&mut cx, &view, keypair(1).id());
+        cx.set_now(cx.now() + Duration::from_secs(3));
+
+        assert_eq!(greet(&mut sync, &mut cx, &view, false), []);
+        let answers = greet(&mut sync, &mut cx, &view, false);
+        assert!(matches!(answers[..], [Hello { is_answer: true, .. }]), "{answers:?}");
+        assert_eq!(greet(&mut sync, &mut cx, &view, true), []);
+    }
 
     #[test]
     fn a_postponed_reconciliation_does_not_delay_a_due_one() {
@@ -362,7 +395,7 @@ mod tests {
             // been postponed before.
             let digest = Some(if n == 0 { view.digest() } else { stale });
             let (at, postponements) = if n == 22 { (later, POSTPONEMENTS_MAX) } else { (now, 0) };
-            sync.peers.insert(*id, PeerSyncState { digest, ..PeerSyncState::new(now) });
+            sync.peers.insert(*id, PeerSyncState { digest, ..PeerSyncState::default() });
             sync.planned.insert(*id, Reconciliation { at, postponements, own_digest: stale });
         }
         cx.set_now(later);

@@ -198,7 +198,7 @@ fn a_messages_size_estimate_is_at_least_its_encoded_size() {
         Message::PingReqReply(PingReqReply { subject: id, nonce, result: ProbeResult::Refused }),
         Message::Updates(updates),
         Message::Want(vec![id; 300]),
-        Message::Hello(Hello { record, digest, access_list: digest, newcomer: true }),
+        Message::Hello(Hello { record, digest, access_list: digest, newcomer: true, is_answer: false }),
         Message::Summary(Summary { bits: 3, parts: vec![u64::MAX; 8], access_list: digest }),
         Message::ViewParts(ViewParts {
             bits: 10,
@@ -329,9 +329,13 @@ fn any_message() -> impl Strategy<Value = Message> {
         prop::collection::vec(any_id(), 0..9).prop_map(Message::Want),
         (any_update(), digest(), any::<bool>()).prop_filter_map("a record", |(update, digest, newcomer)| {
             match update {
-                Update::Record(record) => {
-                    Some(Message::Hello(Hello { record, digest, access_list: digest, newcomer }))
-                }
+                Update::Record(record) => Some(Message::Hello(Hello {
+                    record,
+                    digest,
+                    access_list: digest,
+                    newcomer,
+                    is_answer: false,
+                })),
                 _ => None,
             }
         }),

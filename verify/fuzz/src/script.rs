@@ -327,7 +327,13 @@ impl World {
             let digest = samples::digest(how);
             (
                 Lane::Bulk,
-                Message::Hello(Hello { record, digest, access_list: digest, newcomer: how & 4 == 0 }),
+                Message::Hello(Hello {
+                    record,
+                    digest,
+                    access_list: digest,
+                    newcomer: how & 4 == 0,
+                    is_answer: how & 8 != 0,
+                }),
             )
         } else {
             (Lane::Gossip, Message::Updates(vec![Update::Record(record)]))
