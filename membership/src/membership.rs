@@ -373,8 +373,11 @@ impl Membership {
                 dialer.drop_plan(&id);
             }
             Effect::OwnAccessChanged => self.local.update_grant(cx, view),
-            // The stored list is still marked as partial, which would block all waits again after a restart.
-            Effect::ViewCompleted => self.snapshots.on_changed(cx, true),
+            Effect::ViewCompleted => {
+                // The stored list is still marked as partial, which would block all waits after a restart.
+                self.snapshots.on_changed(cx, true);
+                self.view_sync.on_view_completed(cx, view);
+            }
 
             Effect::Output(output) => cx.output(output),
         }
@@ -616,7 +619,7 @@ impl Membership {
                 self.broadcasts.remove_alive(&self.view, &new);
             }
             Message::ViewEnd if cx.config().ignores_unknown_members => {}
-            Message::ViewEnd => self.view_sync.on_view_end(cx, view),
+            Message::ViewEnd => self.view_sync.on_view_end(cx, view, from),
             Message::Want(ids) => view_diff::on_want(cx, view, from, &ids),
             Message::Hello(hello) => self.on_hello(from, &hello),
             Message::Summary(summary) => {

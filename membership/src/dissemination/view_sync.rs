@@ -4,7 +4,7 @@
 //! that and each ping and ack carry the *digest* of the sender's view, a hash of all its entries.
 //!
 //! - A *newcomer*, which has just joined, started or woken up, is sent the whole view, offline members
-//!   included.
+//!   included. A node that may lack members itself sends its view again once that is complete.
 //! - If another peer's digest differs from ours, a *reconciliation* is planned. It usually waits for a
 //!   second, because the missing update may be in flight. [`view_diff`](super::view_diff) then finds and
 //!   sends the difference.
@@ -60,6 +60,8 @@ pub(crate) struct ViewSync {
 struct PeerSyncState {
     /// Whether a `Hello` of the peer has arrived.
     has_greeted: bool,
+    /// Whether the peer is a newcomer that was sent our view while that was partial.
+    awaits_whole_view: bool,
     /// Digest of the peer's view, as last received.
     digest: Option<Digest>,
     /// The last time at which the peer has sent a digest that differed from ours.
@@ -160,11 +162,8 @@ impl ViewSync {
         peer.has_greeted = true;
 
         if hello.newcomer && view.contains(&from) {
-            let ids: Vec<NodeId> = view.ids().filter(|id| *id != from).collect();
-            send_updates(cx, view, from, &ids, Message::View);
-            if !view.is_partial() {
-                cx.send(from, Lane::Bulk, Message::ViewEnd);
-            }
+            peer.awaits_whole_view = view.is_partial();
+            send_view(cx, view, from);
         } else if hello.digest != view.digest() {
             self.set_digest(from, hello.digest);
             if is_broadcasting {
@@ -183,9 +182,22 @@ impl ViewSync {
         }
     }
 
-    pub(crate) fn on_view_end(&mut self, cx: &mut Context, view: &mut View) {
+    pub(crate) fn on_view_end(&mut self, cx: &mut Context, view: &mut View, from: NodeId) {
         self.has_finished_exchange = true;
+        if let Some(peer) = self.peers.get_mut(&from) {
+            peer.awaits_whole_view = false;
+        }
         merge::view_end(cx, view);
+    }
+
+    /// Sends the view, which is complete now, to the newcomers that have got only a part of it. In a crowd,
+    /// all peers of a newcomer may be newcomers too.
+    pub(crate) fn on_view_completed(&mut self, cx: &mut Context, view: &View) {
+        for (id, peer) in &mut self.peers {
+            if std::mem::take(&mut peer.awaits_whole_view) {
+                send_view(cx, view, *id);
+            }
+        }
     }
 
     /// Allows the next reconciliation at once, because the frames of the last one may be lost.
@@ -334,6 +346,15 @@ fn send_hello(cx: &mut Context, view: &View, to: NodeId, is_answer: bool) {
     cx.send(to, Lane::Bulk, Message::Hello(hello));
     if !is_newcomer {
         ask_about_unconfirmed(cx, view, to);
+    }
+}
+
+/// Sends a newcomer all entries of the view, and [`Message::ViewEnd`] if those are all members.
+fn send_view(cx: &mut Context, view: &View, to: NodeId) {
+    let ids: Vec<NodeId> = view.ids().filter(|id| *id != to).collect();
+    send_updates(cx, view, to, &ids, Message::View);
+    if !view.is_partial() {
+        cx.send(to, Lane::Bulk, Message::ViewEnd);
     }
 }
 

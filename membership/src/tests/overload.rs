@@ -1,8 +1,8 @@
 //! Members that wait for a processor most of the time. Failure detection must not add to their load.
 
-use crate::tests::network::{Network, World, ms, s};
-use crate::{Event, Input, Profile};
-use chinwag_base::MemberState;
+use crate::tests::network::{Network, World, identity, keypair, ms, root, s};
+use crate::{Event, Identity, Input, Profile};
+use chinwag_base::{Grant, MemberState, Role};
 
 const MEMBERS: usize = 30;
 const RINGS: usize = 4;
@@ -132,4 +132,26 @@ fn short_stalls_keep_the_backoff_of_dials_and_a_long_one_ends_it() {
     network.resume(0);
     network.run(ms(100));
     assert_eq!(network.refusals, 1);
+}
+
+/// Adds a node that has joined by an invite of node 0, and so knows that it may lack members.
+fn add_newcomer(network: &mut Network, n: usize) {
+    let inviter = Grant::by_root(&root(), keypair(0).id(), Role::Admin);
+    let grant = inviter.issue(&keypair(0), keypair(n).id(), Role::Member).unwrap();
+    network.add_as(Identity { grant, ..identity(n, 1) });
+}
+
+#[test]
+fn a_newcomer_gets_the_whole_view_as_soon_as_the_newcomer_that_it_has_met_has_it() {
+    let mut network = Network::new(Profile::Lan, 8);
+    network.admins.insert(0);
+    network.add(0);
+    (1..=2).for_each(|n| add_newcomer(&mut network, n));
+    network.partition(&[0], &[2]);
+    network.seed(2, 1);
+    network.run(s(1));
+    assert!(!network.membership(2).knows_all_members());
+
+    network.seed(1, 0);
+    network.wait_for(s(1), |network| network.membership(2).knows_all_members());
 }
