@@ -284,6 +284,10 @@ impl Membership {
             Timer::Reconcile => self.reconcile_views(),
             Timer::Refute => self.local.refute(cx, view),
             Timer::Reach => self.reach.on_timer(cx, view),
+            // The snapshot would be outdated at once. Changes of the access list don't wait for this timer.
+            Timer::Snapshot if self.dialer.is_overloaded_by_growth(cx, detector.links()) => {
+                cx.set_timer(Timer::Snapshot, cx.now() + cx.period());
+            }
             Timer::Snapshot => self.snapshots.store(cx, view, self.leaves.unstored_leaves()),
             Timer::Housekeeping => self.run_housekeeping(),
             Timer::Shutdown => {
@@ -416,8 +420,9 @@ impl Membership {
 
     fn on_stalled(&mut self, stall: Stall) {
         let Membership { cx, view, .. } = self;
-        self.local.on_stalled(cx, view, stall);
         self.dialer.on_stalled(cx);
+        let is_due_to_growth = self.dialer.is_overloaded_by_growth(cx, self.detector.links());
+        self.local.on_stalled(cx, view, stall, is_due_to_growth);
 
         let floor = cx.config().profile.stall_floor();
         if stall.unreported() < floor {
@@ -699,7 +704,7 @@ impl Membership {
         let Membership { cx, view, .. } = self;
         // A newer generation would be another process with our key, which only its signed record proves.
         let is_newer_generation = self.local.on_belief(cx, view, from, belief);
-        if is_newer_generation && self.view_sync.may_request(cx, cx.me()) {
+        if is_newer_generation && self.view_sync.may_request(cx, self.detector.links(), cx.me()) {
             cx.send(from, Lane::Gossip, Message::Want(vec![cx.me()]));
         }
         self.apply_effects();
@@ -728,7 +733,7 @@ impl Membership {
                 merge::update(cx, view, self.detector.links(), from, update)
             };
             self.apply_effects();
-            if needs_record && self.view_sync.may_request(&self.cx, id) {
+            if needs_record && self.view_sync.may_request(&self.cx, self.detector.links(), id) {
                 missing.push(id);
             }
         }

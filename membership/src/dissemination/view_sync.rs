@@ -14,6 +14,8 @@
 //! that haven't changed since their last reconciliation are compared again only at growing intervals.
 
 use crate::context::{Context, Effect};
+use crate::detector::estimate::RTO_MAX;
+use crate::detector::links::Links;
 use crate::dissemination::view_diff::{send_summary, send_updates};
 use crate::event::Event;
 use crate::message::{Hello, Message};
@@ -116,8 +118,10 @@ impl ViewSync {
 /// Requests for single records.
 impl ViewSync {
     /// Returns whether this member's record may be requested now, and if so, records the request.
-    pub(crate) fn may_request(&mut self, cx: &Context, id: NodeId) -> bool {
-        let is_open = |requested: &Moment| cx.now().since(*requested) < REQUEST_TIMEOUT;
+    pub(crate) fn may_request(&mut self, cx: &Context, links: &Links, id: NodeId) -> bool {
+        // On an overloaded machine the answer is probably waiting in this node's own queue.
+        let timeout = if links.is_overloaded(cx) { RTO_MAX } else { REQUEST_TIMEOUT };
+        let is_open = |requested: &Moment| cx.now().since(*requested) < timeout;
         if self.requested.get(&id).is_some_and(is_open) {
             return false;
         }

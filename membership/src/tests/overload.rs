@@ -2,7 +2,7 @@
 
 use crate::tests::network::{Network, World, identity, keypair, ms, root, s};
 use crate::{Event, Identity, Input, Profile};
-use chinwag_base::{Grant, MemberState, Role};
+use chinwag_base::{Grant, Incarnation, MemberState, Role};
 
 const MEMBERS: usize = 30;
 const RINGS: usize = 4;
@@ -137,7 +137,7 @@ fn short_stalls_keep_the_backoff_of_dials_and_a_long_one_ends_it() {
 /// Adds a node that has joined by an invite of node 0, and so knows that it may lack members.
 fn add_newcomer(network: &mut Network, n: usize) {
     let inviter = Grant::by_root(&root(), keypair(0).id(), Role::Admin);
-    let grant = inviter.issue(&keypair(0), keypair(n).id(), Role::Member).unwrap();
+    let grant = Grant::by_admin(&keypair(0), &inviter, keypair(n).id(), Role::Member).unwrap();
     network.add_as(Identity { grant, ..identity(n, 1) });
 }
 
@@ -154,4 +154,38 @@ fn a_newcomer_gets_the_whole_view_as_soon_as_the_newcomer_that_it_has_met_has_it
 
     network.seed(1, 0);
     network.wait_for(s(1), |network| network.membership(2).knows_all_members());
+}
+
+/// Lets a crowd join, and stalls node 0 for a second in each of the next `seconds`.
+fn crowd_with_a_stalling_member(seconds: usize) -> Network {
+    let mut network = Network::on_loopback(9, MEMBERS, ms(900));
+    for n in MEMBERS..MEMBERS + seconds {
+        network.add(n);
+        network.seed(n, 0);
+        network.run(s(1));
+        network.handle(0, Input::Stalled { lasted: s(1) });
+    }
+    network
+}
+
+#[test]
+fn a_member_advertises_only_the_stalls_after_a_crowd_has_joined() {
+    let mut network = crowd_with_a_stalling_member(4);
+    let incarnation = |network: &Network| network.record(0).version().incarnation;
+    assert_eq!(incarnation(&network), Incarnation::new(1));
+
+    for _ in 0..2 {
+        network.run(s(20));
+        network.handle(0, Input::Stalled { lasted: s(1) });
+    }
+    assert_eq!(incarnation(&network), Incarnation::new(2));
+}
+
+#[test]
+fn an_overloaded_member_stores_a_crowd_once_it_has_joined() {
+    let mut network = crowd_with_a_stalling_member(6);
+    assert!(network.nodes[0].stored.members.len() <= MEMBERS + 1);
+
+    network.run(s(3));
+    assert_eq!(network.nodes[0].stored.members.len(), MEMBERS + 5);
 }

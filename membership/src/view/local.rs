@@ -124,7 +124,16 @@ impl LocalMember {
 
     /// Reports a stall or a sleep of this process, and records a stall that is long enough to cause a
     /// suspicion.
-    pub(crate) fn on_stalled(&mut self, cx: &mut Context, view: &mut View, stall: Stall) {
+    ///
+    /// A stall that `is_due_to_growth` of the overlay isn't recorded, because it says nothing about later
+    /// ones. And if each member of a crowd signed a new record, all would have to be spread a second time.
+    pub(crate) fn on_stalled(
+        &mut self,
+        cx: &mut Context,
+        view: &mut View,
+        stall: Stall,
+        is_due_to_growth: bool,
+    ) {
         let lasted = stall.lasted();
         let is_sleep = stall.is_sleep();
         let floor = cx.config().profile.stall_floor();
@@ -143,7 +152,8 @@ impl LocalMember {
                 self.sleep_notice_until = cx.now() + recognised;
                 self.publish_next(cx, view);
             }
-        } else if lasted >= cx.config().usual_curve().silence_at(cx.config().phi_suspect) {
+        } else if !is_due_to_growth && lasted >= cx.config().usual_curve().silence_at(cx.config().phi_suspect)
+        {
             self.stalls.record(cx.now(), lasted);
         }
         self.advertise_pauses(cx, view, self.dropout_stretch);
