@@ -23,6 +23,10 @@ impl AgreementBitmap {
         AgreementBitmap { subject, bits: vec![0; members.div_ceil(8)] }
     }
 
+    pub(crate) fn subject(&self) -> Digest {
+        self.subject
+    }
+
     /// Whether the bitmap is longer than the largest overlay needs.
     pub(crate) fn is_too_long(&self) -> bool {
         self.bits.len() > MEMBERS_MAX.div_ceil(8)

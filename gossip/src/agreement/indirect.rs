@@ -22,6 +22,10 @@ use std::collections::BTreeMap;
 /// Rounds without a new member before the next step. A bitmap is valid for one list of members, so in a crowd
 /// that starts together each bitmap would be void on its arrival.
 const JOIN_DELAY_ROUNDS: u32 = 2;
+/// The steps for one state that follow each other quickly: as many as a large mesh has hops.
+const QUICK_STEPS: u32 = 4;
+/// Further steps only add the members that are late, so the time between them doubles, this many times.
+const DOUBLINGS_MAX: u32 = 4;
 
 /// Exchanges [`AgreementBitmap`]s with the peers, and records the result in [`State`].
 #[derive(Debug, Default)]
@@ -29,9 +33,11 @@ pub(crate) struct IndirectAgreement {
     links: BTreeMap<NodeId, BitmapExchange>,
     /// When to merge and send next. The delay lets the bitmaps of many peers share one step.
     due: Option<Moment>,
-    /// No step is taken before this time, because more members may be about to join.
+    /// No step is taken before this time, because more members may be about to join or to agree.
     delayed_until: Moment,
-    /// Whether the next step asks the peers for their bitmaps, because a message may have been lost.
+    /// The subject of the last bitmap that was sent, and the number of steps that have sent one for it.
+    steps: (Digest, u32),
+    /// Whether the next step asks a peer for its bitmap, because a message may have been lost.
     should_ask: bool,
 }
 
@@ -45,6 +51,11 @@ struct BitmapExchange {
 }
 
 impl BitmapExchange {
+    fn on_sent(&mut self, bitmap: &AgreementBitmap) {
+        self.has_asked = false;
+        self.sent = Some(bitmap.clone());
+    }
+
     /// Whether the peer has sent or received each bit of `bitmap` already.
     fn has_all_of(&self, bitmap: &AgreementBitmap) -> bool {
         self.received.as_ref().is_some_and(|received| received.contains_all(bitmap))
@@ -71,7 +82,8 @@ impl IndirectAgreement {
         }
     }
 
-    /// Asks the peers again in each anti-entropy round, until all online members are known to agree.
+    /// Asks a random peer again in each anti-entropy round, until all online members are known to agree. One
+    /// is enough, because each bit arrives from many peers.
     pub(crate) fn on_round(&mut self, cx: &Context, state: &State, online_members_agree: bool) {
         if state.members().has_partial_mesh() && !online_members_agree {
             self.should_ask = true;
@@ -108,9 +120,9 @@ impl IndirectAgreement {
             return;
         }
         self.due = None;
-        let ask = std::mem::take(&mut self.should_ask);
+        let should_ask = std::mem::take(&mut self.should_ask);
 
-        let in_sync: Vec<NodeId> =
+        let mut in_sync: Vec<NodeId> =
             state.live_peers().filter(|(_, peer)| state.is_in_sync(peer)).map(|(id, _)| id).collect();
         if in_sync.is_empty() {
             return;
@@ -118,19 +130,38 @@ impl IndirectAgreement {
         let bitmap = self.merge_into(state, cx.me().node);
 
         let has_partial_mesh = state.members().has_partial_mesh();
+        if should_ask && has_partial_mesh {
+            let peer = in_sync.swap_remove(cx.random(in_sync.len()));
+            self.links.entry(peer).or_default().on_sent(&bitmap);
+            cx.send(peer, Message::Agreeing { bitmap: bitmap.clone(), ask: true });
+        }
+
         let mut receivers = Vec::new();
         for peer in in_sync {
             if !has_partial_mesh && !self.links.contains_key(&peer) {
                 continue;
             }
             let link = self.links.entry(peer).or_default();
-            if link.has_asked || ask || !link.has_all_of(&bitmap) {
-                link.has_asked = false;
-                link.sent = Some(bitmap.clone());
+            if link.has_asked || !link.has_all_of(&bitmap) {
+                link.on_sent(&bitmap);
                 receivers.push(peer);
             }
         }
-        cx.send_all(receivers, Message::Agreeing { bitmap, ask });
+        if !receivers.is_empty() {
+            self.count_step(cx, bitmap.subject());
+            cx.send_all(receivers, Message::Agreeing { bitmap, ask: false });
+        }
+    }
+
+    /// Delays the next step if this `subject` has had many. Otherwise each late member would make all
+    /// members send to all their peers.
+    fn count_step(&mut self, cx: &Context, subject: Digest) {
+        let (last_subject, earlier_steps) = self.steps;
+        let steps = if subject == last_subject { earlier_steps.saturating_add(1) } else { 1 };
+        self.steps = (subject, steps);
+
+        let doublings = steps.saturating_sub(QUICK_STEPS).min(DOUBLINGS_MAX);
+        self.delayed_until = cx.now() + cx.config().summary_spacing * 2_u32.pow(doublings);
     }
 
     /// Records the members that a peer reports to have the local state,

@@ -118,3 +118,20 @@ fn no_bitmap_is_sent_while_members_keep_joining() {
     world.run(2 * SECOND);
     assert!((0..NODES + 5).all(|node| world.gossip(node).is_converged()));
 }
+
+#[test]
+fn a_member_that_is_late_costs_each_other_one_a_single_question_in_each_round() {
+    let mut world = ring();
+    for node in 0..NODES {
+        world.connect(node, (node + 2) % NODES);
+        world.connect(node, (node + 3) % NODES);
+    }
+    world.set_disk_full(6, true);
+    world.write(0, vec![set("k", "v")]);
+    world.run(5 * SECOND);
+
+    world.traffic = Traffic::default();
+    world.run(10 * SECOND);
+    let questions_and_answers = 2 * NODES * 10;
+    assert!(bitmaps_sent(&world) <= questions_and_answers, "{}", bitmaps_sent(&world));
+}
