@@ -366,7 +366,10 @@ impl AntiEntropy {
 
     /// Sends a summary to each peer that isn't in sync, and begins an exchange with one peer.
     fn begin_round(&mut self, cx: &mut Context, state: &State) {
-        let differing = state.peers().iter().filter(|(_, peer)| !state.is_in_sync(peer));
+        // A new peer whose first summary is late has been asked for it already.
+        let differs = |peer: &Peer| peer.summary().is_some() && !state.is_in_sync(peer);
+        let differing = state.peers().iter().filter(|(_, peer)| differs(peer));
+
         // A planned summary shows that writes are going on. Then each peer sends its summary in its own
         // round, and needn't be asked for it. The same holds while this node catches up.
         let ask = self.summaries.next_deadline().is_none() && !self.is_catching_up();
