@@ -260,7 +260,7 @@ impl Handoff {
 /// Changes of members, connections and records.
 impl Handoff {
     pub(crate) fn on_placement_changed(&mut self, cx: &Context, members: &Members) {
-        self.sums.invalidate(cx.now());
+        self.sums.invalidate(cx.now(), members.ids().count());
         self.changed_at = cx.now();
         self.finished.clear();
         self.sessions.retain(|peer, _| members.can_own(peer));

@@ -16,7 +16,11 @@ use std::time::Duration;
 
 /// Delay between a change of the placement and the recount (recomputation of all sums), because members often
 /// join and leave in bursts.
-const RECOUNT_DELAY: Duration = Duration::from_millis(500);
+const RECOUNT_DELAY_MIN: Duration = Duration::from_millis(500);
+/// The delay for each member, because the joins of a crowd take longer to arrive, and each recount ends with
+/// a message to every peer.
+const RECOUNT_DELAY_PER_MEMBER: Duration = Duration::from_millis(40);
+const RECOUNT_DELAY_MAX: Duration = Duration::from_secs(2);
 
 /// Number of shared records, and the sum of their digests.
 pub(super) type DigestSum = (u64, Digest);
@@ -80,8 +84,10 @@ impl DigestSums {
         }
     }
 
-    pub(super) fn invalidate(&mut self, now: Moment) {
-        self.state = RecountState::Outdated { recount_at: now + RECOUNT_DELAY };
+    pub(super) fn invalidate(&mut self, now: Moment, member_count: usize) {
+        let delay =
+            (RECOUNT_DELAY_PER_MEMBER * member_count as u32).clamp(RECOUNT_DELAY_MIN, RECOUNT_DELAY_MAX);
+        self.state = RecountState::Outdated { recount_at: now + delay };
     }
 
     pub(super) fn next_deadline(&self) -> Option<Moment> {
