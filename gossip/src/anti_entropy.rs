@@ -368,12 +368,15 @@ impl AntiEntropy {
     fn begin_round(&mut self, cx: &mut Context, state: &State) {
         // A new peer whose first summary is late has been asked for it already.
         let differs = |peer: &Peer| peer.summary().is_some() && !state.is_in_sync(peer);
-        let differing = state.peers().iter().filter(|(_, peer)| differs(peer));
+        let differing: Vec<NodeId> =
+            state.peers().iter().filter(|(_, peer)| differs(peer)).map(|(id, _)| *id).collect();
 
-        // A planned summary shows that writes are going on. Then each peer sends its summary in its own
-        // round, and needn't be asked for it. The same holds while this node catches up.
-        let ask = self.summaries.next_deadline().is_none() && !self.is_catching_up();
-        self.summaries.send(cx, state, differing.map(|(id, _)| *id), ask);
+        if self.summaries.on_round(!differing.is_empty()) {
+            // A planned summary shows that writes are going on. Then each peer sends its summary in its own
+            // round, and needn't be asked for it. The same holds while this node catches up.
+            let ask = self.summaries.next_deadline().is_none() && !self.is_catching_up();
+            self.summaries.send(cx, state, differing, ask);
+        }
 
         if let Some(peer) = self.exchanges.pick_peer(cx) {
             self.begin_exchange(cx, state, peer);

@@ -14,6 +14,11 @@ use chinwag_base::{Moment, NodeId};
 /// The time between two summaries grows by one `summary_spacing` for every 32 peers, which bounds the number
 /// of messages in a second.
 const PEERS_PER_SPACING: u32 = 32;
+/// The rounds of a difference in each of which an unchanged summary is repeated, because it may be lost.
+const QUICK_REPEATS: u32 = 3;
+/// Later it is repeated in one round of this many. A peer that differs for so long may be catching up on a
+/// slow link, which the summaries of all its peers would share.
+const ROUNDS_PER_LATE_REPEAT: u32 = 8;
 
 #[derive(Debug, Default)]
 pub(crate) struct Summaries {
@@ -24,6 +29,8 @@ pub(crate) struct Summaries {
     sent: Option<Moment>,
     /// When the local state last changed.
     changed: Option<Moment>,
+    /// The number of consecutive rounds in which a peer has differed.
+    differing_rounds: u32,
 }
 
 impl Summaries {
@@ -66,6 +73,15 @@ impl Summaries {
             self.sent = Some(cx.now());
             self.send(cx, state, state.peers().keys().copied(), false);
         }
+    }
+
+    /// Begins a round. Returns whether to send a summary to the peers that differ.
+    pub(crate) fn on_round(&mut self, does_a_peer_differ: bool) -> bool {
+        self.differing_rounds = if does_a_peer_differ { self.differing_rounds.wrapping_add(1) } else { 0 };
+        let has_unsent_change = self.due.is_some();
+        has_unsent_change
+            || self.differing_rounds <= QUICK_REPEATS
+            || self.differing_rounds.is_multiple_of(ROUNDS_PER_LATE_REPEAT)
     }
 
     /// Sends a summary to the peers `to`. With `ask`, each peer replies with its own summary.

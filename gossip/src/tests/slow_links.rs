@@ -331,3 +331,15 @@ fn an_arriving_answer_is_not_requested_again_on_a_new_connection() {
         }
     });
 }
+
+#[test]
+fn peers_rarely_repeat_their_summaries_while_a_member_catches_up() {
+    let mut world = overlay(6, Config::default());
+    let needed = miss(&mut world, 16, VALUE_BYTES_MAX, 1);
+    world.traffic = Traffic::default();
+    assert_catches_up(&mut world, Downlink::new(128), needed);
+
+    // Each of the 16 writes that the laptop stores is worth a summary to each peer.
+    let summaries = world.traffic.by_name["summary"];
+    assert!(summaries <= 4 * 16 * 6, "{summaries}");
+}
