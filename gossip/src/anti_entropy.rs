@@ -196,6 +196,11 @@ impl AntiEntropy {
             Ok(has_base) => has_base,
             Err(why) => return cx.refuse(from, why),
         };
+
+        if let Some(asked_at) = self.exchanges.first_report_awaited_since(from) {
+            let took = cx.now().since(asked_at);
+            cx.pacing_mut().on_first_report(took);
+        }
         let is_clock_complete = has_base && !report.more;
         self.exchanges.on_clock_report(from, is_clock_complete, cx.now());
         if report.more {
@@ -478,7 +483,7 @@ impl AntiEntropy {
     }
 
     /// Records that the first `bytes` of a bulk frame from `peer` have arrived.
-    pub(crate) fn on_partial_frame(&mut self, cx: &mut Context, peer: NodeId, bytes: usize) {
+    pub(crate) fn on_partial_frame(&mut self, cx: &Context, peer: NodeId, bytes: usize) {
         if bytes > 0 {
             self.pull.on_partial_frame(cx, peer, bytes);
         }

@@ -241,6 +241,12 @@ impl Exchanges {
         Some((clock, version))
     }
 
+    /// When the first exchange with a new peer began, as long as the peer hasn't sent its clock.
+    pub(crate) fn first_report_awaited_since(&self, peer: NodeId) -> Option<Moment> {
+        let exchange = self.open.get(&peer)?;
+        (self.is_first_contact(peer) && !exchange.has_reported).then_some(exchange.began)
+    }
+
     /// Records that the peer has sent a part of its clock. `all` means that the clock is now complete.
     pub(crate) fn on_clock_report(&mut self, peer: NodeId, all: bool, now: Moment) {
         if let Some(exchange) = self.open.get_mut(&peer) {

@@ -117,11 +117,17 @@ impl Pacing {
         self.peers.insert(peer, Pace { bytes_max, slow_until });
     }
 
-    /// Records that a peer was still sending after a second one had been asked. The slow link may be this
-    /// node's own, where each further copy would make all answers later. So the deadlines are longer until an
-    /// answer is quick, as after a spurious timeout of TCP (RFC 4015).
-    pub(crate) fn on_spurious_timeout(&mut self) {
+    /// Records that a second peer is asked for an overdue answer. The slow link may be this node's own, where
+    /// each further copy would make all answers later. So the deadlines are longer until an answer is quick,
+    /// as after a timeout of TCP (RFC 6298, section 5.5).
+    pub(crate) fn on_request_repeated(&mut self) {
         self.is_congested = true;
+    }
+
+    /// Records how long a peer's first report of its clock has taken. That small answer is late if the
+    /// handshakes of a return still fill the link, and then the first chunk will be late too.
+    pub(crate) fn on_first_report(&mut self, took: Duration) {
+        self.is_congested |= took >= QUICK_ANSWER;
     }
 
     /// Forgets a peer whose connection has ended or was replaced, because the next one may take another path.

@@ -124,8 +124,6 @@ struct Request {
     number: u32,
     sent_at: Moment,
     answer: PartialAnswer,
-    /// Whether the turn has passed to another peer because the answer is overdue.
-    is_repeated: bool,
     position: u64,
     accepts_gaps: bool,
     /// The writes that this node had when it sent the request.
@@ -449,9 +447,12 @@ impl Pull {
         peer: NodeId,
         began: Moment,
     ) {
-        for (other, request) in &mut self.requests {
-            request.is_repeated |= request.overdue_at(cx, *other) <= cx.now();
+        let is_overdue =
+            |turn: Turn| turn.progress == Progress::Overdue && self.requests.contains_key(&turn.peer);
+        if self.turn.is_some_and(is_overdue) {
+            cx.pacing_mut().on_request_repeated();
         }
+
         self.request(cx, state, backlog, peer, None);
         let progress = if self.is_long_fetch(peer, state) { Progress::Long } else { Progress::Short };
         self.turn = Some(Turn { peer, began, progress });
@@ -498,12 +499,9 @@ impl Pull {
     }
 
     /// Records that the first `bytes` of a frame from `peer` have arrived.
-    pub(crate) fn on_partial_frame(&mut self, cx: &mut Context, peer: NodeId, bytes: usize) {
+    pub(crate) fn on_partial_frame(&mut self, cx: &Context, peer: NodeId, bytes: usize) {
         let Some(request) = self.requests.get_mut(&peer) else { return };
         request.answer.record(bytes, cx.now());
-        if std::mem::take(&mut request.is_repeated) {
-            cx.pacing_mut().on_spurious_timeout();
-        }
 
         // An urgent or a late answer takes a free turn, so that no other peer is asked for the same bytes.
         if self.turn.is_none() && cx.now() < request.overdue_at(cx, peer) {

@@ -135,3 +135,26 @@ fn after_a_slow_answer_a_quick_peer_keeps_the_turn() {
     world.run_until(6_000 * MS, "it has caught up", |w| w.is_settled());
     assert_eq!((count_fetched_from(&world, SLOW), world.traffic.pulled), (1, WRITES));
 }
+
+#[test]
+fn a_third_peer_is_not_asked_at_once_if_the_second_is_silent_too() {
+    let mut world = World::new(4, 1);
+    world.partition(&[3]);
+    world.write(0, vec![set("k", "v")]);
+    world.run(100 * MS);
+
+    world.traffic = Traffic::default();
+    world.connect(0, 3);
+    world.run_until(100 * MS, "it has asked", |w| w.traffic.by_name.contains_key("want"));
+    world.conditions.detours.insert((0, 3), 7_000 * MS);
+    for peer in [1, 2] {
+        world.connect(peer, 3);
+    }
+    world.run(1_500 * MS);
+    for peer in [1, 2] {
+        world.conditions.detours.insert((peer, 3), 7_000 * MS);
+    }
+
+    world.run(5_000 * MS);
+    assert_eq!(world.traffic.by_name["want"], 2);
+}

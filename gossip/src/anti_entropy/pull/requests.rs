@@ -53,7 +53,6 @@ impl Pull {
             number,
             sent_at: cx.now(),
             answer: PartialAnswer::new(cx.now()),
-            is_repeated: false,
             position,
             accepts_gaps,
             had,
@@ -119,9 +118,6 @@ impl Pull {
         let now = cx.now();
         let is_full = matches!(answer, LogAnswer::Bundles { next: Some(_), .. });
         cx.pacing_mut().on_request_ended(from, request.sent_at, now, is_full && !self.is_closing_gap(now));
-        if is_full && request.is_repeated {
-            cx.pacing_mut().on_spurious_timeout();
-        }
 
         let (bundles, next) = match answer {
             // This node doesn't need that write, or has asked for the rest of the log without it.
