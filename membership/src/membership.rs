@@ -285,7 +285,10 @@ impl Membership {
             Timer::Refute => self.local.refute(cx, view),
             Timer::Reach => self.reach.on_timer(cx, view),
             // The snapshot would be outdated at once. Changes of the access list don't wait for this timer.
-            Timer::Snapshot if self.dialer.is_overloaded_by_growth(cx, detector.links()) => {
+            Timer::Snapshot
+                if !self.snapshots.is_awaited()
+                    && self.dialer.is_overloaded_by_growth(cx, detector.links()) =>
+            {
                 cx.set_timer(Timer::Snapshot, cx.now() + cx.period());
             }
             Timer::Snapshot => self.snapshots.store(cx, view, self.leaves.unstored_leaves()),

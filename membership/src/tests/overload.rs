@@ -1,7 +1,7 @@
 //! Members that wait for a processor most of the time. Failure detection must not add to their load.
 
 use crate::tests::network::{Network, World, identity, keypair, ms, root, s};
-use crate::{Event, Identity, Input, Profile};
+use crate::{Event, Identity, Input, Message, Profile};
 use chinwag_base::{Grant, Incarnation, MemberState, Role};
 
 const MEMBERS: usize = 30;
@@ -179,6 +179,19 @@ fn a_member_advertises_only_the_stalls_after_a_crowd_has_joined() {
         network.handle(0, Input::Stalled { lasted: s(1) });
     }
     assert_eq!(incarnation(&network), Incarnation::new(2));
+}
+
+#[test]
+fn an_overloaded_inviter_stores_a_joiner_that_waits_for_its_receipt() {
+    let mut network = crowd_with_a_stalling_member(6);
+    network.handle(0, Input::Message { from: network.id(MEMBERS + 5), message: Message::ReceiptRequest });
+    for n in MEMBERS + 6..MEMBERS + 8 {
+        network.add(n);
+        network.seed(n, 0);
+        network.run(s(1));
+        network.handle(0, Input::Stalled { lasted: s(1) });
+    }
+    assert!(network.nodes[0].stored.members.len() >= MEMBERS + 5);
 }
 
 #[test]

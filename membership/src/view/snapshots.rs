@@ -38,6 +38,8 @@ pub(crate) struct Snapshots {
     members: u32,
     /// The members that the last snapshot may lack.
     added: BTreeSet<NodeId>,
+    /// Whether one of those members waits for its receipt.
+    is_awaited: bool,
     /// The serial number of the last durable snapshot.
     durable: u64,
     own_leave: Option<Arc<AccessChange>>,
@@ -71,6 +73,7 @@ impl Snapshots {
         self.serial += 1;
         self.members = view.len() as u32;
         self.added.clear();
+        self.is_awaited = false;
         self.last_taken = Some(cx.now());
         cx.cancel_timer(Timer::Snapshot);
         cx.output(Output::Store { serial: self.serial, members });
@@ -105,7 +108,8 @@ impl Snapshots {
     }
 
     /// Sends a receipt if the disk has the peer and the whole access list, whose changes are stored at once.
-    pub(crate) fn on_receipt_request(&self, cx: &mut Context, view: &View, from: NodeId) {
+    pub(crate) fn on_receipt_request(&mut self, cx: &mut Context, view: &View, from: NodeId) {
+        self.is_awaited |= self.added.contains(&from);
         if self.is_durable() && view.contains(&from) && !self.added.contains(&from) {
             cx.send(from, Lane::Gossip, Message::Receipt(view.access().digest()));
         }
@@ -132,6 +136,11 @@ impl Snapshots {
 
     pub(crate) fn next_serial(&self) -> u64 {
         self.serial + 1
+    }
+
+    /// Whether a new member has asked for a receipt that needs the next snapshot.
+    pub(crate) fn is_awaited(&self) -> bool {
+        self.is_awaited
     }
 
     /// Whether the last snapshot is durable.
