@@ -204,10 +204,12 @@ impl ViewSync {
         }
     }
 
-    /// Allows the next reconciliation at once, because the frames of the last one may be lost.
+    /// Allows the next reconciliation at once, because the frames of the last one may be lost. So may
+    /// both greetings, and so the peer's next one is answered.
     pub(crate) fn on_connection_replaced(&mut self, peer: &NodeId) {
         if let Some(peer) = self.peers.get_mut(peer) {
             peer.last_attempt = None;
+            peer.has_greeted = true;
         }
     }
 
@@ -405,6 +407,15 @@ mod tests {
         let answers = greet(&mut sync, &mut cx, &view, false);
         assert!(matches!(answers[..], [Hello { is_answer: true, .. }]), "{answers:?}");
         assert_eq!(greet(&mut sync, &mut cx, &view, true), []);
+    }
+
+    #[test]
+    fn the_first_hello_on_a_replaced_connection_is_answered() {
+        let (mut cx, view) = context_and_view(2);
+        let mut sync = ViewSync::default();
+        sync.on_connected(&mut cx, &view, keypair(1).id());
+        sync.on_connection_replaced(&keypair(1).id());
+        assert_eq!(greet(&mut sync, &mut cx, &view, false).len(), 1);
     }
 
     #[test]
