@@ -198,8 +198,8 @@ impl AntiEntropy {
         };
 
         if let Some(asked_at) = self.exchanges.first_report_awaited_since(from) {
-            let took = cx.now().since(asked_at);
-            cx.pacing_mut().on_first_report(took);
+            let now = cx.now();
+            cx.pacing_mut().on_first_report(asked_at, now);
         }
         let is_clock_complete = has_base && !report.more;
         self.exchanges.on_clock_report(from, is_clock_complete, cx.now());
@@ -369,7 +369,7 @@ impl AntiEntropy {
         }
     }
 
-    /// Sends a summary to each peer that isn't in sync, and begins an exchange with one peer.
+    /// Sends a summary to each peer that differs, if a repeat is due, and begins an exchange with one peer.
     fn begin_round(&mut self, cx: &mut Context, state: &State) {
         // A new peer whose first summary is late has been asked for it already.
         let differs = |peer: &Peer| peer.summary().is_some() && !state.is_in_sync(peer);

@@ -29,7 +29,8 @@ const ANSWER_TIME_MAX: Duration = Duration::from_millis(SLOW_REQUEST_MS_MAX);
 #[derive(Debug, Default)]
 pub(crate) struct Pacing {
     peers: BTreeMap<NodeId, Pace>,
-    is_congested: bool,
+    /// The requests before this time get longer deadlines.
+    congested_until: Moment,
 }
 
 #[derive(Debug)]
@@ -73,13 +74,13 @@ impl Pacing {
     }
 
     /// Whether the link may be too full for the first bytes of an answer to arrive in the usual time.
-    pub(crate) fn is_congested(&self) -> bool {
-        self.is_congested
+    pub(crate) fn is_congested(&self, now: Moment) -> bool {
+        now < self.congested_until
     }
 
     /// When a second peer may be asked for the bytes of `answer`. The first bytes may take `timeout`.
     pub(crate) fn overdue_at(&self, peer: NodeId, answer: PartialAnswer, timeout: Duration) -> Moment {
-        let factor = if self.is_congested { CONGESTION_FACTOR } else { 1 };
+        let factor = if self.is_congested(answer.asked_at) { CONGESTION_FACTOR } else { 1 };
 
         // The slower a link is, the longer a lost packet stalls it. So a long answer may make a longer pause.
         let pause_max = timeout * factor + answer.last_bytes_at.since(answer.asked_at);
@@ -98,7 +99,9 @@ impl Pacing {
         // A longer time means that this process was suspended.
         let took = now.since(asked_at).min(ANSWER_TIME_MAX);
         if took < QUICK_ANSWER {
-            self.is_congested = false;
+            self.congested_until = Moment::ZERO;
+        } else if self.is_congested(asked_at) {
+            self.on_congestion(now);
         }
 
         // One answer may double the size several times, so the small start costs a fast link one round trip.
@@ -117,17 +120,19 @@ impl Pacing {
         self.peers.insert(peer, Pace { bytes_max, slow_until });
     }
 
-    /// Records that a second peer is asked for an overdue answer. The slow link may be this node's own, where
-    /// each further copy would make all answers later. So the deadlines are longer until an answer is quick,
-    /// as after a timeout of TCP (RFC 6298, section 5.5).
-    pub(crate) fn on_request_repeated(&mut self) {
-        self.is_congested = true;
+    /// Records that an answer is late. The slow link may be this node's own, where each further copy would
+    /// make all answers later. So the deadlines are longer, as after a timeout of TCP (RFC 6298, section
+    /// 5.5), until an answer is quick or none has been late for a minute.
+    pub(crate) fn on_congestion(&mut self, now: Moment) {
+        self.congested_until = now + ANSWER_TIME_MAX;
     }
 
-    /// Records how long a peer's first report of its clock has taken. That small answer is late if the
+    /// Records the arrival of a peer's first report of its clock. That small answer is late if the
     /// handshakes of a return still fill the link, and then the first chunk will be late too.
-    pub(crate) fn on_first_report(&mut self, took: Duration) {
-        self.is_congested |= took >= QUICK_ANSWER;
+    pub(crate) fn on_first_report(&mut self, asked_at: Moment, now: Moment) {
+        if now.since(asked_at) >= QUICK_ANSWER {
+            self.on_congestion(now);
+        }
     }
 
     /// Forgets a peer whose connection has ended or was replaced, because the next one may take another path.
@@ -157,6 +162,17 @@ mod tests {
         assert_eq!(kib_after(0, true), 256);
         assert_eq!(kib_after(3_000, true), 128);
         assert_eq!(kib_after(60_000, false), 16);
+    }
+
+    #[test]
+    fn a_late_first_report_lengthens_the_deadlines_for_a_minute() {
+        let at = Moment::from_millis;
+        let mut pacing = Pacing::default();
+        pacing.on_first_report(at(0), at(900));
+        assert!(!pacing.is_congested(at(900)));
+
+        pacing.on_first_report(at(0), at(1_000));
+        assert_eq!([60_999, 61_000].map(|now| pacing.is_congested(at(now))), [true, false]);
     }
 
     #[test]

@@ -450,7 +450,8 @@ impl Pull {
         let is_overdue =
             |turn: Turn| turn.progress == Progress::Overdue && self.requests.contains_key(&turn.peer);
         if self.turn.is_some_and(is_overdue) {
-            cx.pacing_mut().on_request_repeated();
+            let now = cx.now();
+            cx.pacing_mut().on_congestion(now);
         }
 
         self.request(cx, state, backlog, peer, None);
@@ -594,7 +595,7 @@ impl Pull {
     /// has begun, and on a slow link the move from TCP to QUIC always meets one.
     pub(crate) fn on_connection_replaced(&mut self, cx: &Context, peer: NodeId) {
         let is_arriving = |request: &Request| {
-            (request.answer.has_begun() || cx.pacing().is_congested())
+            (request.answer.has_begun() || cx.pacing().is_congested(cx.now()))
                 && cx.now() < request.overdue_at(cx, peer)
         };
         if !self.requests.get(&peer).is_some_and(is_arriving) {
