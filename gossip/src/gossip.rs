@@ -335,7 +335,7 @@ impl Gossip {
         let mut members = state.take_indirectly_agreeing();
         members.extend(state.peers().keys());
         self.agreement.compare_peers(state, members);
-        self.indirect_agreement.plan(cx, state);
+        self.indirect_agreement.on_local_change(cx, state);
         self.anti_entropy.state_changed(cx, state);
         true
     }

@@ -33,8 +33,10 @@ pub(crate) struct IndirectAgreement {
     links: BTreeMap<NodeId, BitmapExchange>,
     /// When to merge and send next. The delay lets the bitmaps of many peers share one step.
     due: Option<Moment>,
-    /// No step is taken before this time, because more members may be about to join or to agree.
+    /// No step is taken before this time, because more members may be about to join.
     delayed_until: Moment,
+    /// Nor before this time, unless the local state changes.
+    spaced_until: Moment,
     /// The subject of the last bitmap that was sent, and the number of steps that have sent one for it.
     steps: (Digest, u32),
     /// Whether the next step asks a peer for its bitmap, because a message may have been lost.
@@ -65,14 +67,20 @@ impl BitmapExchange {
 
 impl IndirectAgreement {
     pub(crate) fn next_deadline(&self) -> Option<Moment> {
-        self.due.map(|due| due.max(self.delayed_until))
+        self.due.map(|due| due.max(self.delayed_until).max(self.spaced_until))
     }
 
     pub(crate) fn on_member_added(&mut self, cx: &Context) {
         self.delayed_until = cx.now() + cx.config().round * JOIN_DELAY_ROUNDS;
     }
 
-    /// Schedules a step, because the local state, a member or a peer's state has changed.
+    /// Schedules the first step for a new local state.
+    pub(crate) fn on_local_change(&mut self, cx: &Context, state: &State) {
+        self.spaced_until = Moment::ZERO;
+        self.plan(cx, state);
+    }
+
+    /// Schedules a step, because a member or a peer's state has changed.
     ///
     /// A node with a full mesh needs no bitmaps itself. But members may switch to a partial mesh at different
     /// sizes of the overlay, so it still serves the peers that have sent it one.
@@ -161,7 +169,7 @@ impl IndirectAgreement {
         self.steps = (subject, steps);
 
         let doublings = steps.saturating_sub(QUICK_STEPS).min(DOUBLINGS_MAX);
-        self.delayed_until = cx.now() + cx.config().summary_spacing * 2_u32.pow(doublings);
+        self.spaced_until = cx.now() + cx.config().summary_spacing * 2_u32.pow(doublings);
     }
 
     /// Records the members that a peer reports to have the local state,
