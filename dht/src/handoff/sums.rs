@@ -21,6 +21,8 @@ const RECOUNT_DELAY_MIN: Duration = Duration::from_millis(500);
 /// a message to every peer.
 const RECOUNT_DELAY_PER_MEMBER: Duration = Duration::from_millis(40);
 const RECOUNT_DELAY_MAX: Duration = Duration::from_secs(2);
+/// Further changes postpone a recount for at most this long, so that constant churn doesn't stop the handoff.
+const POSTPONEMENT_MAX: Duration = Duration::from_secs(10);
 
 /// Number of shared records, and the sum of their digests.
 pub(super) type DigestSum = (u64, Digest);
@@ -28,7 +30,7 @@ pub(super) type DigestSum = (u64, Digest);
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum RecountState {
     /// The placement has changed, and a recount starts at this time.
-    Outdated { recount_at: Moment },
+    Outdated { recount_at: Moment, since: Moment },
     /// The sums cover the records up to `cursor`.
     Recounting { cursor: Option<Id> },
     /// The sums cover all records.
@@ -87,12 +89,17 @@ impl DigestSums {
     pub(super) fn invalidate(&mut self, now: Moment, member_count: usize) {
         let delay =
             (RECOUNT_DELAY_PER_MEMBER * member_count as u32).clamp(RECOUNT_DELAY_MIN, RECOUNT_DELAY_MAX);
-        self.state = RecountState::Outdated { recount_at: now + delay };
+        let since = match self.state {
+            RecountState::Outdated { since, .. } => since,
+            RecountState::Recounting { .. } | RecountState::Ready => now,
+        };
+        self.state =
+            RecountState::Outdated { recount_at: (now + delay).min(since + POSTPONEMENT_MAX), since };
     }
 
     pub(super) fn next_deadline(&self) -> Option<Moment> {
         match self.state {
-            RecountState::Outdated { recount_at } => Some(recount_at),
+            RecountState::Outdated { recount_at, .. } => Some(recount_at),
             RecountState::Recounting { .. } => Some(Moment::ZERO),
             RecountState::Ready => None,
         }
@@ -100,7 +107,7 @@ impl DigestSums {
 
     /// Resets the sums if a recount is due. Returns whether the recount has started.
     pub(super) fn start_recount_if_due(&mut self, now: Moment) -> bool {
-        let is_due = matches!(self.state, RecountState::Outdated { recount_at } if recount_at <= now);
+        let is_due = matches!(self.state, RecountState::Outdated { recount_at, .. } if recount_at <= now);
         if is_due {
             *self = DigestSums::default();
         }
@@ -127,5 +134,20 @@ impl DigestSums {
             _ => RecountState::Ready,
         };
         Some(slice)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn changes_postpone_a_recount_longer_in_a_large_overlay_but_not_for_ever() {
+        let at = Moment::from_millis;
+        let mut sums = DigestSums::default();
+        for (now_ms, member_count, due_ms) in [(0, 3, 500), (400, 100, 2_400), (9_000, 100, 10_000)] {
+            sums.invalidate(at(now_ms), member_count);
+            assert_eq!(sums.next_deadline(), Some(at(due_ms)));
+        }
     }
 }
