@@ -6,7 +6,8 @@
 //!
 //! For example, bob joins. A timer soon takes snapshot 7, which leaves this crate as [`Output::Store`]. When
 //! [`Input::Stored`](crate::Input::Stored) returns that serial number, the snapshot is *durable*. From then
-//! on bob can get a *receipt*: this node's confirmation that it will still know him after a crash.
+//! on bob can get a *receipt*: this node's confirmation that it will still know him after a crash. While
+//! a crowd overloads this node, the timer waits for up to half a minute, unless a peer asks for a receipt.
 
 use crate::context::Context;
 use crate::io::Output;
