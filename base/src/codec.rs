@@ -10,6 +10,11 @@ use self::no_prealloc::NoPrealloc;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+/// bincode's own limit, for the largest input of 4 MiB. It counts decoded bytes, and a number of eight bytes
+/// may be encoded in one. A smaller input needs no smaller limit, because [`NoPrealloc`] allocates only for
+/// bytes that it has read.
+const MEMORY_MAX: usize = 8 * 4_194_304;
+
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum DecodeError {
     /// The input exceeds the limit.
@@ -49,7 +54,7 @@ pub fn encode_into<T: Serialize>(value: &T, bytes: &mut Vec<u8>) {
 /// Decodes the value at the start of `bytes`, and returns it with its length. It is for a search in a damaged
 /// file, where most offsets have no value, so it builds no error.
 pub fn decode_prefix<T: DeserializeOwned>(bytes: &[u8]) -> Option<(T, usize)> {
-    decode_with_memory_limit::<{ 8 * 4_194_304 }, T>(bytes).ok()
+    decode_with_memory_limit(bytes).ok()
 }
 
 /// Decodes a value that fills `bytes` exactly, which must not exceed `LIMIT`. Memory use is proportional to
@@ -62,33 +67,25 @@ pub fn decode<const LIMIT: usize, T: DeserializeOwned>(bytes: &[u8]) -> Result<T
     if bytes.len() > LIMIT {
         return Err(DecodeError::TooLong { len: bytes.len(), max: LIMIT });
     }
-    // bincode's limit counts memory, where an eight-byte number may be encoded in one byte. So a valid frame
-    // may count eight times its size. The limit is chosen from four fixed sizes because it is a const
-    // parameter.
-    let (value, read) = match bytes.len() {
-        0..=1_024 => decode_with_memory_limit::<{ 8 * 1_024 }, T>(bytes),
-        1_025..=16_384 => decode_with_memory_limit::<{ 8 * 16_384 }, T>(bytes),
-        16_385..=262_144 => decode_with_memory_limit::<{ 8 * 262_144 }, T>(bytes),
-        _ => decode_with_memory_limit::<{ 8 * 4_194_304 }, T>(bytes),
-    }
-    .map_err(|e| DecodeError::Malformed(truncate_error_text(&e.to_string())))?;
+    let (value, read) = decode_with_memory_limit(bytes).map_err(malformed)?;
     if read != bytes.len() {
         return Err(DecodeError::Trailing(bytes.len() - read));
     }
     Ok(value)
 }
 
-fn decode_with_memory_limit<const MEMORY: usize, T: DeserializeOwned>(
+/// All decoding uses this one configuration, because each further one compiles every decoder again.
+fn decode_with_memory_limit<T: DeserializeOwned>(
     bytes: &[u8],
 ) -> Result<(T, usize), bincode::error::DecodeError> {
-    let config = bincode::config::standard().with_limit::<MEMORY>();
+    let config = bincode::config::standard().with_limit::<MEMORY_MAX>();
     bincode::serde::borrow_decode_from_slice(bytes, config).map(|(NoPrealloc(value), read)| (value, read))
 }
 
-/// Truncates an error text, so that a peer can't choose its length in the log.
-fn truncate_error_text(text: &str) -> String {
+/// Truncates the error's text, so that a peer can't choose its length in the log.
+fn malformed(error: bincode::error::DecodeError) -> DecodeError {
     const CHARS_MAX: usize = 120;
-    crate::escape::printable(text).chars().take(CHARS_MAX).collect()
+    DecodeError::Malformed(crate::escape::printable(&error.to_string()).chars().take(CHARS_MAX).collect())
 }
 
 /// Serializes bytes as one block instead of a sequence of numbers: the same encoding, but faster.
