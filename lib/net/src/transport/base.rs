@@ -1,6 +1,7 @@
 //! The base transports: TCP, QUIC and relay circuits, encrypted and multiplexed, but without admission.
 
 use super::backpressure::{WithBackpressure, limit_unsent_bytes};
+use super::dialling::on_tcp_accepted;
 use super::first_answer::FirstAnswer;
 use super::quic::Quic;
 use super::relay::Circuits;
@@ -100,6 +101,7 @@ fn tcp_and_quic(
     let keypair = libp2p_keypair(keypair)?;
 
     let tcp = SmallSegmentTcp::new(answer_timeout).map(|stream, _| {
+        on_tcp_accepted();
         limit_unsent_bytes(&stream);
         BufReader::with_capacity(READ_BUFFER_BYTES, stream)
     });

@@ -3,7 +3,12 @@
 //! TCP first between addresses of one machine, one LAN or one VPN, because it shows refusals and resets at
 //! once, which QUIC hides; QUIC first elsewhere. Within each transport the order of [`address::sort`]
 //! decides. Each next address starts when all earlier ones have failed, or a quarter of a second after the
-//! one before it (Happy Eyeballs, RFC 8305; not on loopback), and the first connection wins. Where TCP was
+//! one before it (Happy Eyeballs, RFC 8305; not on loopback), and the first connection wins.
+//!
+//! Once a host has accepted TCP, the other attempts at its IP address wait for the result of that handshake.
+//! On a slow link it takes seconds, and a second one would only take the bandwidth that it needs.
+//!
+//! Where TCP was
 //! refused or cut off, QUIC at the same IP address is not waited for: the process is gone, or overloaded.
 //! But a firewall may refuse TCP too, so QUIC gets a dial of its own afterwards ([`remote_quic`]).
 //! That dial repeats its packets for seconds, so it also reaches a daemon that restarts in that time. If it
@@ -131,12 +136,27 @@ fn transport_dial_failure(error: &TransportError<io::Error>) -> DialFailure {
     }
 }
 
-/// The failures of one dial so far, shared by its attempts at the peer's addresses.
+/// The results of one dial so far, shared by its attempts at the peer's addresses.
 #[derive(Default, Clone)]
 struct DialProgress {
     failed: usize,
+    /// The addresses that have accepted TCP, while their handshake is running.
+    accepted: Vec<Address>,
     /// The IP addresses at which TCP was refused or reset, with the failure.
     tcp_failures: Vec<(IpAddr, DialFailure)>,
+}
+
+tokio::task_local! {
+    /// The address and the dial of the attempt that is being polled. libp2p's transports have no parameter
+    /// through which an attempt could report its progress.
+    static ATTEMPT: (Address, Arc<watch::Sender<DialProgress>>);
+}
+
+/// Records that the host of the current attempt has accepted TCP. Does nothing for an incoming connection.
+pub(super) fn on_tcp_accepted() {
+    let _not_a_dial = ATTEMPT.try_with(|(address, progress)| {
+        progress.send_modify(|progress| progress.accepted.push(*address));
+    });
 }
 
 /// Ends a dial at a deadline, or as soon as its handle is dropped.
@@ -221,6 +241,7 @@ impl DialSlot {
         attempt: impl Future<Output = Result<T, DialFailure>>,
     ) -> Result<T, DialFailure> {
         let Some(slot) = slot else { return attempt.await };
+        let attempt = ATTEMPT.scope((slot.address, slot.progress.clone()), attempt);
         let result = tokio::select! {
             // The TCP failure is checked first, so that no QUIC attempt starts after TCP was refused at the
             // same IP address.
@@ -231,6 +252,7 @@ impl DialSlot {
         if let Err(failure) = &result {
             slot.progress.send_modify(|progress| {
                 progress.failed += 1;
+                progress.accepted.retain(|address| *address != slot.address);
                 if slot.address.transport == Transport::Tcp
                     && matches!(failure, DialFailure::Refused | DialFailure::Reset)
                 {
@@ -241,7 +263,8 @@ impl DialSlot {
         result
     }
 
-    /// Waits until all earlier attempts have failed, or the stagger delay has passed.
+    /// Waits until all earlier attempts have failed, or the stagger delay has passed. Then waits for a
+    /// handshake that is running at the same IP address.
     async fn wait(&self) {
         let mut progress = self.progress.subscribe();
         // TCP on loopback is slow only on a busy machine, where a second handshake would make it slower.
@@ -250,6 +273,9 @@ impl DialSlot {
             _ = progress.wait_for(|progress| progress.failed >= self.rank) => {}
             () = sleep(Duration::from_millis(DIAL_STAGGER_MS * self.rank as u64)), if !is_spare => {}
         }
+
+        let is_same_host = |other: &Address| other.socket.ip() == self.address.socket.ip();
+        let _closed = progress.wait_for(|progress| !progress.accepted.iter().any(is_same_host)).await;
     }
 
     /// Resolves when the attempt at this address must end without a result.
@@ -357,6 +383,30 @@ mod tests {
             let _elapsed = tokio::time::timeout(Duration::from_secs(60), second.wait()).await;
             assert_eq!(start_time.elapsed(), Duration::from_millis(ms));
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_handshake_over_tcp_delays_only_the_attempts_at_its_ip() {
+        const HANDSHAKE: Duration = Duration::from_secs(5);
+        let order =
+            ["/ip4/10.0.0.1/tcp/1", "/ip4/10.8.0.1/tcp/1", "/ip4/10.0.0.1/udp/1/quic-v1"].map(address);
+        let began = Instant::now();
+
+        let attempts = DialSlot::for_each(&order).map(|slot| {
+            let is_first = slot.rank == 0;
+            DialSlot::run(Some(slot), async move {
+                if !is_first {
+                    return Ok(began.elapsed());
+                }
+                on_tcp_accepted();
+                sleep(HANDSHAKE).await;
+                Err(DialFailure::TimedOut)
+            })
+        });
+
+        let stagger = Duration::from_millis(DIAL_STAGGER_MS);
+        let starts = futures::future::join_all(attempts).await;
+        assert_eq!(starts, [Err(DialFailure::TimedOut), Ok(stagger), Ok(HANDSHAKE)]);
     }
 
     #[tokio::test(start_paused = true)]
