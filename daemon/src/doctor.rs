@@ -20,6 +20,7 @@ pub use limits::examine_limits;
 use crate::engine::State;
 use crate::engine::problem::check_disk_hint;
 use chinwag_api::{CheckStatus, Doctor, Failure, Finding, Kind};
+use chinwag_os::task::spawn_blocking;
 use std::time::Duration;
 use tokio::time::timeout;
 
@@ -53,7 +54,7 @@ async fn examine_data_dir_with_timeout(state: &State) -> Result<Vec<Finding>, Fa
         return Ok(disk_hangs());
     };
     let dir = state.data_dir().path().to_owned();
-    let task = tokio::task::spawn_blocking(move || {
+    let task = spawn_blocking(move || {
         let _guard = guard;
         examine_data_dir(&dir)
     });

@@ -43,6 +43,7 @@ use chinwag_net::kad;
 use chinwag_net::nat::ExternalAddresses;
 use chinwag_net::transport::{Network, PeerClocks};
 use chinwag_node::{Input, Node, Reply};
+use chinwag_os::task::spawn_blocking;
 use chinwag_os::{Progress, clock, lock};
 use chinwag_store::{Credentials, Past, Storage};
 pub(crate) use gauges::Gauges;
@@ -432,8 +433,7 @@ impl Engine {
         let report = move |notice| events.emit(recovery::notice_event(notice));
         let close = move || storage.close(threads, node.as_deref_mut(), is_clean, report);
         let span = shutdown.events.span().clone();
-        shutdown.has_rewritten |=
-            tokio::task::spawn_blocking(move || span.in_scope(close)).await.unwrap_or_default();
+        shutdown.has_rewritten |= spawn_blocking(move || span.in_scope(close)).await.unwrap_or_default();
         reason
     }
 

@@ -11,7 +11,6 @@ const LAYERS: [(&str, &[&str]); 3] = [
         "lib/store",
         &[
             "layout",
-            "span",
             "error",
             "disk",
             "plain_file",

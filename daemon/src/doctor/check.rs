@@ -5,6 +5,7 @@ use crate::engine::{Command, ReplicaSummary, State};
 use crate::ops::{self, snapshots};
 use chinwag_api::{BlobHash, Check, CheckQuery, CheckedRecords, CheckedStore, Failure, Finding, Kind};
 use chinwag_base::{DiskError, DiskErrorKind};
+use chinwag_os::task::spawn_blocking;
 use chinwag_store::{DataDir, DataFile, ExaminedRecords, ExaminedStore, StoreError};
 use std::path::Path;
 use std::sync::Arc;
@@ -112,7 +113,7 @@ async fn examine_running(
     let (snapshot, live) =
         engine.request(Command::Snapshot).await?.map_err(|why| damaged("store.redb", why.to_string()))?;
     let storage = engine.storage().clone();
-    let task = tokio::task::spawn_blocking(move || {
+    let task = spawn_blocking(move || {
         let (examined, records) = storage.examine(snapshot, query.blobs).map_err(store_failure)?;
         let Some(records) = records else { return Err(damaged("the store", list_first(&examined.bad, 0))) };
         Ok((examined, records, live))

@@ -15,6 +15,7 @@ use chinwag_net::kad::BlobStore;
 use chinwag_node::Reply;
 use chinwag_os::clock;
 use chinwag_os::lock;
+use chinwag_os::task::spawn_blocking;
 use chinwag_store::Storage;
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::{Arc, Mutex};
@@ -105,13 +106,15 @@ impl OverlayBlobStore {
     fn load_in_background(&self, hash: BlobHash) {
         // Without a tokio runtime there is no swarm that would request the blob again,
         // so loading it is pointless.
-        let Ok(runtime) = Handle::try_current() else { return };
+        if Handle::try_current().is_err() {
+            return;
+        }
         if !lock(&self.cache).start_load(hash) {
             return;
         }
         let reader = self.reader.clone();
         let cache = self.cache.clone();
-        runtime.spawn_blocking(move || {
+        spawn_blocking(move || {
             let key = RecordKey::Blob(hash);
             let record =
                 reader.get(&key.id()).ok().flatten().and_then(|stored| to_verified_record(stored, &key));

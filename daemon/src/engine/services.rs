@@ -9,6 +9,7 @@ pub(crate) use validate::{check_service, complete_registration};
 use crate::data_dir::disk;
 use chinwag_api::{Catalog, Failure, Kind, json};
 use chinwag_os::hints::quote;
+use chinwag_os::task::spawn_blocking;
 use chinwag_store::{DataDir, DataFile};
 use serde::Deserialize;
 use std::path::Path;
@@ -95,7 +96,7 @@ impl Services {
         next: Registry,
     ) -> (RegistryGuard, Result<(), Failure>) {
         let services = self.clone();
-        let save = tokio::task::spawn_blocking(move || {
+        let save = spawn_blocking(move || {
             let saved = services.write_file(&next);
             if saved.is_ok() {
                 *guard = next;

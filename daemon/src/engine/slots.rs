@@ -1,6 +1,7 @@
 //! A limit on the number of operations that run at once.
 
 use chinwag_api::{Failure, Kind};
+use chinwag_os::task::spawn_blocking;
 use std::sync::Arc;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
@@ -34,7 +35,7 @@ impl<const N: usize> Slots<N> {
     ) -> Result<T, Failure> {
         let slot = self.take().await;
         let work = prepare.await?;
-        let done = tokio::task::spawn_blocking(move || (work(), slot)).await;
+        let done = spawn_blocking(move || (work(), slot)).await;
         done.map(|(result, _slot)| result).map_err(|panic| Failure::new(Kind::Internal, panic.to_string()))
     }
 }

@@ -23,12 +23,12 @@ use chinwag_membership::StoredMembers;
 use chinwag_net::kad::KadGateway;
 use chinwag_net::transport::{Inbox, Network};
 use chinwag_node::{Identity, Node, Recovered};
+use chinwag_os::task::spawn_blocking;
 use chinwag_os::{Progress, clock, lock};
 use chinwag_store::{Credentials, DataFile, Loader, Past, Storage};
 use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 use tokio::sync::{mpsc, oneshot, watch};
-use tokio::task::spawn_blocking;
 
 impl Engine {
     /// Opens the stores, binds the sockets and starts the driver, from which point the node takes part in
@@ -94,8 +94,7 @@ impl Engine {
         };
 
         // The writer thread inherits the span.
-        let span = tracing::Span::current();
-        let loaded = spawn_blocking(move || span.in_scope(load)).await.map_err(panicked)?;
+        let loaded = spawn_blocking(load).await.map_err(panicked)?;
         let (state, writer, damage) = loaded.map_err(store_failure)?;
         // The writer has the store open, so a stop must wait for it even if the next step panics.
         lock(&self.threads).push(writer);

@@ -17,6 +17,7 @@ use chinwag_api::{Failure, Kind};
 use chinwag_base::limits::{FILE_CHUNKS_MAX, FILE_TRANSFERS_MAX, IMPORTS_MAX, QUICK_PUT_CHUNKS_MAX};
 use chinwag_base::{Address, Generation, Moment, Name, Tags, tag};
 use chinwag_net::mdns::MdnsStatus;
+use chinwag_os::task::spawn_blocking;
 use chinwag_os::{clock, lock};
 use chinwag_store::{DataDir, DataFile};
 use std::net::SocketAddr;
@@ -24,7 +25,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 use tokio::sync::{RwLock, watch};
-use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
 use tracing::Instrument as _;
 

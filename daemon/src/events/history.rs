@@ -18,6 +18,7 @@ use chinwag_membership::{Event as Membership, Liveness};
 use chinwag_node::{Event, Node};
 use chinwag_os::clock;
 use chinwag_os::lock;
+use chinwag_os::task::spawn_blocking;
 use phi::PhiSamples;
 use ring::{Ring, Sample};
 use schedule::WrittenMinutes;
@@ -123,7 +124,7 @@ impl History {
             sleep(Duration::from_secs(60) - into_minute + WRITE_DELAY).await;
             let history = self.clone();
             // The write runs on a blocking thread, because a disk may hang.
-            let _ = tokio::task::spawn_blocking(move || history.write(false)).await;
+            let _ = spawn_blocking(move || history.write(false)).await;
         }
     }
 }

@@ -7,13 +7,13 @@
 
 use chinwag_base::{MemberState, Moment, NodeId, WallTime};
 use chinwag_membership::Membership;
+use chinwag_os::task::{BlockingTask, spawn_blocking};
 use chinwag_store::plain_file;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::PathBuf;
 use std::time::Duration;
-use tokio::task::{JoinHandle, spawn_blocking};
 
 /// The interval of saves while no member comes or goes. After a crash, a time is too early by up to this. It
 /// is as long as that of the history's file, so that an idle disk can rest.
@@ -42,7 +42,7 @@ pub(crate) struct LastSeen {
     saved: (Moment, Vec<NodeId>),
     has_write_since_save: bool,
     has_unsaved_absence: bool,
-    writer: Option<JoinHandle<()>>,
+    writer: Option<BlockingTask<()>>,
 }
 
 impl LastSeen {
@@ -117,7 +117,7 @@ impl LastSeen {
             || alive != *saved_alive && !is_too_soon
             || !alive.is_empty() && now.since(*saved_at) > interval;
 
-        if is_due && self.writer.as_ref().is_none_or(JoinHandle::is_finished) {
+        if is_due && self.writer.as_ref().is_none_or(BlockingTask::is_finished) {
             self.times.last_seen.retain(|id, _| membership.is_member(id));
             self.times.first_listed.retain(|id, _| membership.is_member(id));
             self.times.logged_offline.get_or_insert_default().retain(|id| membership.is_member(id));
@@ -138,12 +138,10 @@ impl LastSeen {
         }
     }
 
-    fn save(&self) -> Option<JoinHandle<()>> {
+    fn save(&self) -> Option<BlockingTask<()>> {
         let path = self.path.clone().filter(|_| !self.times.last_seen.is_empty())?;
         let json = serde_json::to_vec(&self.times).ok()?;
-        let span = tracing::Span::current();
         Some(spawn_blocking(move || {
-            let _entered = span.enter();
             // After a failure the file keeps its older times, and the next save tries again.
             if let Err(error) = plain_file::replace(&path, &[&json]) {
                 tracing::debug!(target: "chinwag::store", %error, "cannot save when members were last seen");

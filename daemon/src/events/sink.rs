@@ -8,6 +8,7 @@ use crate::events::{LogLine, trace};
 use chinwag_api::event::{EventKind, Level};
 use chinwag_base::{Name, NodeId, OverlayId, WallTime, codec};
 use chinwag_node::queries::{EventPage, PageStart};
+use chinwag_os::task::spawn_blocking;
 use chinwag_os::{clock, lock};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -193,7 +194,7 @@ impl EventSink {
         let mut events = self.bus.events(Level::Info);
         loop {
             let sink = self.clone();
-            let _ = tokio::task::spawn_blocking(move || sink.save()).await;
+            let _ = spawn_blocking(move || sink.save()).await;
             tokio::time::sleep(SAVE_SPACING).await;
             events.next().await;
             while events.try_next().is_some() {}

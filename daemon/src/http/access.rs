@@ -18,6 +18,7 @@ use axum::extract::Request;
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
+use chinwag_os::task::spawn_blocking;
 use std::net::{Ipv4Addr, Ipv6Addr};
 
 /// Middleware that answers 403 unless the request has the token that it needs.
@@ -84,7 +85,7 @@ async fn check(state: &State, needed: Option<TokenScope>, token: Option<&str>) -
     };
     let dir = state.data_dir().path().to_owned();
     // The error has a path, and the client may be a stranger, so only the command shows it.
-    let Ok(Ok(tokens)) = tokio::task::spawn_blocking(move || HttpTokens::read(&dir)).await else {
+    let Ok(Ok(tokens)) = spawn_blocking(move || HttpTokens::read(&dir)).await else {
         return Err(format!("the daemon's tokens are unusable; try: {command}"));
     };
     match tokens.and_then(|tokens| tokens.scope_of(token)) {

@@ -4,6 +4,7 @@ use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use chinwag_api::schema::{Schema, to_json};
 use chinwag_api::{Failure, Kind};
+use chinwag_os::task::spawn_blocking;
 use tokio::sync::Semaphore;
 
 /// Larger JSON, such as a few hundred small operations, is parsed or encoded on a blocking thread.
@@ -61,5 +62,5 @@ pub(super) async fn offload<T: Send + 'static>(
         let _permit = permit;
         work()
     };
-    tokio::task::spawn_blocking(work).await.map_err(|error| Failure::new(Kind::Internal, error.to_string()))
+    spawn_blocking(work).await.map_err(|error| Failure::new(Kind::Internal, error.to_string()))
 }

@@ -6,6 +6,7 @@ use crate::engine::State;
 use crate::engine::problem::{Problem, ProblemKind};
 use crate::events::{LogEvent, log};
 use chinwag_api::{Failure, Kind, Settings};
+use chinwag_os::task::spawn_blocking;
 
 /// Lists the settings in effect, and those that the file would change at a restart.
 pub(crate) async fn list(state: &State) -> Settings {
@@ -73,7 +74,7 @@ async fn read_again(active: &Config) -> Result<Config, Failure> {
         return Err(Failure::new(Kind::Refused, "this daemon has no configuration file")
             .because("the program that embeds it chooses its settings"));
     };
-    tokio::task::spawn_blocking(move || origin.read_again()).await.map_err(|panic| {
+    spawn_blocking(move || origin.read_again()).await.map_err(|panic| {
         Failure::new(Kind::Internal, "reading the settings panicked").because(panic.to_string())
     })?
 }

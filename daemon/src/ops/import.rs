@@ -27,6 +27,7 @@ use chinwag_api::{
 use chinwag_base::ReservedPrefix;
 use chinwag_base::limits::{IMPORT_CHANGES_BYTES_MAX, IMPORTS_MAX, KEY_BYTES_MAX};
 use chinwag_os::clock;
+use chinwag_os::task::spawn_blocking;
 use chinwag_store::unsent;
 use futures::{Stream, TryStreamExt as _};
 use plan::{Omitted, Plan};
@@ -34,7 +35,6 @@ use std::fs::File;
 use std::io;
 use std::pin::pin;
 use std::sync::Arc;
-use tokio::task::spawn_blocking;
 
 /// Imports `body`, or the snapshot that `query` names. Skipped values and an unmet wait are not errors: see
 /// [`Imported::is_complete`].

@@ -15,10 +15,10 @@ use chinwag_base::NodeId;
 use chinwag_crdt::Replica;
 use chinwag_node::files::{self, FileVersion};
 use chinwag_node::{Input, Node};
+use chinwag_os::task::spawn_blocking;
 use chinwag_store::{FileGroup, salvaged};
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use tokio::task::spawn_blocking;
 
 /// Ends the incomplete state, or gives up the absent disk of the chunks.
 ///

@@ -10,6 +10,7 @@ use chinwag_base::Key;
 use chinwag_crdt::{KeyContent, Sibling};
 use chinwag_node::Node;
 use chinwag_os::clock;
+use chinwag_os::task::spawn_blocking;
 use chinwag_store::DataFile;
 use std::ops::Bound;
 
@@ -98,7 +99,7 @@ fn no_values_failure(key: &Key, content: Option<&KeyContent>, fields: &[Key], is
 pub(crate) async fn clear(state: &State, key: &str, field: &[String]) -> Result<PastCleared, Failure> {
     let past = state.engine().await?.past().clone();
     let key = parse_field(key, field)?;
-    let cleared = tokio::task::spawn_blocking(move || past.clear(&key)).await;
+    let cleared = spawn_blocking(move || past.clear(&key)).await;
     match cleared.map_err(|panic| Failure::new(Kind::Internal, panic.to_string()))? {
         Ok(values) => Ok(PastCleared { values }),
         Err(error) => Err(Failure::new(Kind::Storage, "the earlier values may still be on the disk")

@@ -7,6 +7,7 @@ use crate::engine::State;
 use chinwag_api::file::cut::BLOCK_BYTES;
 use chinwag_api::{Failure, Kind};
 use chinwag_base::{Keypair, NodeId, OverlayId, hex};
+use chinwag_os::task::spawn_blocking;
 use chinwag_store::{DataDir, FileGroup};
 use std::path::Path;
 
@@ -66,9 +67,7 @@ async fn find<T: Send + 'static>(
         };
         candidates.into_iter().find(|(_, secret)| is_secret(secret)).map(|(label, _)| label)
     };
-    tokio::task::spawn_blocking(compare)
-        .await
-        .map_err(|panic| Failure::new(Kind::Internal, panic.to_string()))
+    spawn_blocking(compare).await.map_err(|panic| Failure::new(Kind::Internal, panic.to_string()))
 }
 
 fn own_secrets(dir: &Path) -> Vec<[u8; 32]> {

@@ -22,6 +22,7 @@ use chinwag_base::key::printable;
 use chinwag_base::limits::{SNAPSHOT_FREE_BYTES_MIN, SNAPSHOTS_BYTES_MAX};
 use chinwag_os::clock;
 use chinwag_os::fs::{create_private_dir_all, free_bytes, sync_dir};
+use chinwag_os::task::spawn_blocking;
 use chinwag_store::unsent;
 use jiff::tz::TimeZone;
 use jiff::{Timestamp, ZonedDateTime};
@@ -250,7 +251,7 @@ fn keep_if_changed(data: &Path, dir: &Path, temp: &Path, bytes: u64) -> io::Resu
 async fn on_disk<T: Send + 'static>(
     work: impl FnOnce() -> io::Result<T> + Send + 'static,
 ) -> Result<T, Failure> {
-    let result = tokio::task::spawn_blocking(work).await.unwrap_or_else(|panic| Err(panic.into()));
+    let result = spawn_blocking(work).await.unwrap_or_else(|panic| Err(panic.into()));
     result.map_err(|why| Failure::new(Kind::Storage, "cannot take a snapshot").because(why.to_string()))
 }
 

@@ -8,6 +8,7 @@ use chinwag_api::export::{ExportFile, UNDO_PREFIX};
 use chinwag_api::{Cell, Failure, Kind, human};
 use chinwag_base::limits::{UNDO_BYTES_MAX, UNDO_FILES_MAX};
 use chinwag_os::fs::{open_private, try_lock};
+use chinwag_os::task::spawn_blocking;
 use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
@@ -67,7 +68,7 @@ pub fn is_one_type(path: &Path) -> bool {
 /// file in `dir`. The file is unchanged then.
 pub(crate) async fn save(dir: &Path, target: UndoTarget, cells: Vec<Cell>) -> Result<ExportFile, Failure> {
     let dir = dir.to_owned();
-    let saved = tokio::task::spawn_blocking(move || save_within(&dir, target, &cells, UNDO_BYTES_MAX));
+    let saved = spawn_blocking(move || save_within(&dir, target, &cells, UNDO_BYTES_MAX));
     saved.await.map_err(|error| Failure::new(Kind::Internal, error.to_string()))?
 }
 

@@ -8,6 +8,7 @@ use chinwag_api::human;
 use chinwag_base::DiskErrorKind;
 use chinwag_base::limits::{DISK_QUERY_STUCK_MS, FREE_BYTES_MIN, SYNC_STUCK_MS};
 use chinwag_os::clock;
+use chinwag_os::task::spawn_blocking;
 use chinwag_store::{DataDir, DataFile};
 use std::path::PathBuf;
 use std::sync::{Arc, mpsc};
@@ -94,7 +95,7 @@ struct FreeSpaceThread(mpsc::Sender<oneshot::Sender<Option<u64>>>);
 impl FreeSpaceThread {
     fn start(dir: PathBuf) -> Self {
         let (sender, queries) = mpsc::channel::<oneshot::Sender<_>>();
-        tokio::task::spawn_blocking(move || {
+        spawn_blocking(move || {
             for reply in queries {
                 let _ = reply.send(chinwag_os::fs::free_bytes(&dir).ok());
             }

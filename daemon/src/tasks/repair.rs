@@ -6,6 +6,7 @@ use crate::ops::join::{reduce_unsent, review_unsent, wait_for_sync};
 use crate::ops::loss;
 use crate::ops::store::{is_database_missing, rewrite_databases};
 use chinwag_os::clock;
+use chinwag_os::task::spawn_blocking;
 use chinwag_store::FileGroup;
 use std::sync::Arc;
 use std::time::Duration;
@@ -70,7 +71,7 @@ async fn finish_repairs(state: &Arc<State>) {
     // A daemon that stops has not finished.
     if state.engine().await.is_ok_and(|engine| !engine.is_incomplete()) {
         let state = state.clone();
-        let _ = tokio::task::spawn_blocking(move || state.data_dir().end_repairs()).await;
+        let _ = spawn_blocking(move || state.data_dir().end_repairs()).await;
     }
 }
 

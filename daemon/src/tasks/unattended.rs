@@ -22,6 +22,7 @@ use chinwag_net::transport::identify;
 use chinwag_os::clock;
 use chinwag_os::fs::{find_other_writer, replace_in_shared_dir};
 use chinwag_os::hints::quote;
+use chinwag_os::task::spawn_blocking;
 use chinwag_store::{Credentials, DataDir, FileGroup};
 use std::fs;
 use std::io::ErrorKind;
@@ -169,8 +170,7 @@ async fn renew(state: &Arc<State>, path: &Path) -> Result<(), Failure> {
     let invite = invite::create(state, INVITE_USES_MAX, INVITE_TTL, Role::Member).await?;
     let file = path.to_owned();
     let written =
-        tokio::task::spawn_blocking(move || replace_in_shared_dir(&file, format!("{invite}\n").as_bytes()))
-            .await;
+        spawn_blocking(move || replace_in_shared_dir(&file, format!("{invite}\n").as_bytes())).await;
     written.unwrap_or_else(|panic| Err(panic.into())).map_err(|e| {
         Failure::new(Kind::Storage, format!("cannot write {}", path.display())).because(e.to_string())
     })

@@ -24,6 +24,8 @@ pub mod service;
 pub mod signal;
 pub mod socket;
 pub mod stdio;
+#[cfg(feature = "tokio")]
+pub mod task;
 mod user;
 #[cfg(windows)]
 mod windows;

@@ -20,7 +20,6 @@
 //! | module | contents |
 //! |---|---|
 //! | `layout` | the names of the files |
-//! | `span` | the node's span of `tracing`, on other threads |
 //! | `error`, `disk` | the errors for the caller, and those for the node |
 //! | [`plain_file`] | appending to a file, and replacing it, without an fsync |
 //! | `rows` | values with a checksum |
@@ -49,7 +48,6 @@ mod past;
 pub mod plain_file;
 mod repair;
 mod rows;
-mod span;
 mod state;
 mod storage;
 pub mod unsent;

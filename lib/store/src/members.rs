@@ -12,12 +12,13 @@ use chinwag_base::limits::MEMBERS_FILE_BYTES_MAX;
 use chinwag_base::{DiskError, OverlayId, codec};
 use chinwag_membership::StoredMembers;
 use chinwag_os::fs::{replace, sync_dir};
+use chinwag_os::task::spawn_blocking;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
-use tokio::task::{JoinHandle, spawn_blocking};
+use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
 /// The delay before a failed write of a snapshot is retried.

@@ -13,12 +13,12 @@ pub use values::TimedWrite;
 
 use crate::plain_file;
 use crate::rows::{row_at, to_row};
-use crate::span::in_current_span;
 use arrivals::Arrivals;
 use chinwag_base::limits::{PAST_BYTES_MAX, PAST_TTL_MS};
 use chinwag_base::{Key, NodeId, ReservedPrefix, WallTime};
 use chinwag_crdt::Change;
 use chinwag_os::fs::{private_options, sync_dir};
+use chinwag_os::task::spawn_blocking;
 use chinwag_os::{clock, lock};
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Read as _};
@@ -178,7 +178,7 @@ impl Past {
             loop {
                 self.0.has_unsaved.notified().await;
                 let past = self.clone();
-                let _ = tokio::task::spawn_blocking(in_current_span(move || past.save())).await;
+                let _ = spawn_blocking(move || past.save()).await;
                 tokio::time::sleep(SAVE_SPACING).await;
             }
         };
@@ -186,7 +186,7 @@ impl Past {
             loop {
                 self.0.has_unsaved_arrivals.notified().await;
                 let past = self.clone();
-                let _ = tokio::task::spawn_blocking(in_current_span(move || past.save_arrivals())).await;
+                let _ = spawn_blocking(move || past.save_arrivals()).await;
                 tokio::time::sleep(ARRIVALS_SAVE_SPACING).await;
             }
         };
@@ -194,8 +194,7 @@ impl Past {
             loop {
                 clock::tick(EXPIRY_INTERVAL).await;
                 let past = self.clone();
-                let _ =
-                    tokio::task::spawn_blocking(in_current_span(move || past.expire(clock::wall()))).await;
+                let _ = spawn_blocking(move || past.expire(clock::wall())).await;
             }
         };
 

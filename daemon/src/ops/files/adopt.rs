@@ -18,6 +18,7 @@ use chinwag_dht::{Input, RecordKey};
 use chinwag_node::files::{self, FileVersion};
 use chinwag_node::{Node, Reply};
 use chinwag_os::clock;
+use chinwag_os::task::spawn_blocking;
 use chinwag_store::DataDir;
 use futures::future::try_join_all;
 use std::collections::BTreeSet;
@@ -206,7 +207,7 @@ async fn list_files_of_earlier_memberships(state: &State) -> Result<Vec<FileVers
     let engine = state.engine().await?;
     let known = engine.query(|node, _, _| reader::unchecked(node).applied_or_removed()).await?;
     let dir = DataDir::unlocked(state.data_dir().path());
-    let read = tokio::task::spawn_blocking(move || dir.read_old(&known)).await;
+    let read = spawn_blocking(move || dir.read_old(&known)).await;
     let (mut earlier, _) =
         read.map_err(|panic| Failure::new(Kind::Internal, panic.to_string()))?.map_err(store_failure)?;
 

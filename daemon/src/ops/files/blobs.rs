@@ -13,6 +13,7 @@ use chinwag_base::{Blob, DiskErrorKind};
 use chinwag_crdt::Dot;
 use chinwag_dht::{Content, DhtError, Input, Outcome, Record, RecordKey, RecordOp, Refusal, Text};
 use chinwag_node::{Node, files};
+use chinwag_os::task::spawn_blocking;
 use std::collections::BTreeSet;
 use std::pin::pin;
 use std::time::{Duration, Instant};
@@ -124,7 +125,7 @@ async fn fetch(state: &State, hash: BlobHash, timeout_ms: Option<u64>) -> Result
 /// Reads a blob from this member's disk, indexed or not; `None` if it is missing or damaged.
 pub(super) async fn read_local(engine: &Engine, hash: BlobHash) -> Result<Option<Blob>, Failure> {
     let storage = engine.storage().clone();
-    let read = tokio::task::spawn_blocking(move || storage.blob(&RecordKey::Blob(hash).id())).await;
+    let read = spawn_blocking(move || storage.blob(&RecordKey::Blob(hash).id())).await;
     let read = read.map_err(|panic| Failure::new(Kind::Internal, panic.to_string()))?;
     let blob = read.map_err(|why| disk::failure("cannot read a chunk", why))?;
     Ok(blob.filter(|blob| blob.hash() == hash))

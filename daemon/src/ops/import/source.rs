@@ -10,6 +10,7 @@ use chinwag_api::lines::{Lines, at_line};
 use chinwag_api::{Failure, Kind, Pattern, from_json, human};
 use chinwag_base::limits::{CELL_JSON_BYTES_MAX, IMPORT_BYTES_MAX};
 use chinwag_os::fs::open_private;
+use chinwag_os::task::spawn_blocking;
 use futures::{Stream, TryStreamExt as _};
 use std::fs::File;
 use std::io::{self, BufReader, Seek as _};
@@ -37,7 +38,7 @@ pub(super) async fn receive(
 
     let path = dir.join(format!("import-{:016x}", rand::random::<u64>()));
     let create = move || open_private(&path).and_then(|file| std::fs::remove_file(&path).map(|()| file));
-    let created = tokio::task::spawn_blocking(create).await.unwrap_or_else(|panic| Err(panic.into()));
+    let created = spawn_blocking(create).await.unwrap_or_else(|panic| Err(panic.into()));
     let mut file = tokio::fs::File::from_std(created.map_err(failed)?);
 
     let mut body = pin!(body);

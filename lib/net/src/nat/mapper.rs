@@ -11,13 +11,13 @@ use crate::{Notification, Notifier};
 use chinwag_base::{Address, Moment};
 use chinwag_membership::{Membership, Route};
 use chinwag_os::net::default_gateway;
+use chinwag_os::task::spawn_blocking;
 use chinwag_os::{clock, lock};
 use futures::future::join_all;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::sync::{Notify, watch};
-use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
 /// Time without a direct connection before a mapping is requested: enough for hole punching.

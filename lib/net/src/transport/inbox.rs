@@ -11,6 +11,7 @@ use chinwag_base::{Lane, Moment, NodeId, OverlayId};
 use chinwag_crdt::{Bundle, Verifier};
 use chinwag_node::wire::{self, Frame};
 use chinwag_os::lock;
+use chinwag_os::task::spawn_blocking;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use futures::task::AtomicWaker;
@@ -136,7 +137,7 @@ impl FrameSender {
             Some(frame) => NetEvent::DecodedFrame { peer, lane, frame: Box::new(frame), len: bytes.len() },
             None => NetEvent::Frame { peer, lane, bytes },
         };
-        let verified = slot.then(|slot| tokio::task::spawn_blocking(move || (verify(), slot)));
+        let verified = slot.then(|slot| spawn_blocking(move || (verify(), slot)));
         verified.map(|done| Some(done.ok()?.0)).boxed()
     }
 

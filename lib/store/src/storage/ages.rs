@@ -6,15 +6,14 @@
 //! The file `scrub` beside it has the progress of the scrub, and is written at the same times.
 
 use crate::rows::{Checksummed as _, to_row};
-use crate::span::in_current_span;
 use crate::state::replaced::FileAges;
 use chinwag_base::Moment;
 use chinwag_dht::ScrubProgress;
 use chinwag_node::{Ages, Node};
 use chinwag_os::fs::{open_private, replace};
+use chinwag_os::task::{BlockingTask, spawn_blocking};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
-use tokio::task::JoinHandle;
 
 /// The first interval between saves, which then doubles. It is short so that values age even if every process
 /// is killed early.
@@ -28,7 +27,7 @@ pub(crate) struct AgesFile {
     saved: Moment,
     interval: Duration,
     /// The write in progress. It returns the ages of the `replaced-*.jsonl` files.
-    writing: Option<JoinHandle<FileAges>>,
+    writing: Option<BlockingTask<FileAges>>,
     /// The ages of the `replaced-*.jsonl` files as read at the start. The first write takes them.
     recovered: FileAges,
     /// The content of the file `scrub`.
@@ -54,7 +53,7 @@ impl AgesFile {
     pub(crate) fn is_due(&self, now: Moment, has_values: bool) -> bool {
         // Without values only the `replaced-*.jsonl` files age, and they are kept for weeks.
         let interval = if has_values { self.interval } else { SAVE_EVERY_MAX };
-        now.since(self.saved) >= interval && self.writing.as_ref().is_none_or(JoinHandle::is_finished)
+        now.since(self.saved) >= interval && self.writing.as_ref().is_none_or(BlockingTask::is_finished)
     }
 
     /// Writes the file a last time.
@@ -75,7 +74,7 @@ impl AgesFile {
         let mut files = self.finish().await;
         let path = self.path.clone();
         let elapsed = now.since(std::mem::replace(&mut self.saved, now));
-        self.writing = Some(tokio::task::spawn_blocking(in_current_span(move || {
+        self.writing = Some(spawn_blocking(move || {
             files.remove_old(path.parent().unwrap_or(Path::new(".")), elapsed);
             // A disk that refuses writes is reported by the store, and the next interval tries again.
             if let Err(error) = replace(&path, &to_row(&(ages, &files))) {
@@ -85,7 +84,7 @@ impl AgesFile {
                 let _ = replace(&scrub_path(&path), &to_row(&progress));
             }
             files
-        })));
+        }));
     }
 
     async fn finish(&mut self) -> FileAges {

@@ -13,8 +13,8 @@ use crate::{dht, state};
 use chinwag_base::{Core as _, Key};
 use chinwag_node::{Node, Output};
 use chinwag_os::clock;
+use chinwag_os::task::spawn_blocking;
 use std::path::{Path, PathBuf};
-use tokio::task::spawn_blocking;
 
 /// A loss or a repair that the operator should know of. `kept` is the new path of a damaged file.
 #[derive(Debug)]
