@@ -15,7 +15,7 @@ use chinwag_net::kad::BlobStore;
 use chinwag_node::Reply;
 use chinwag_os::clock;
 use chinwag_os::lock;
-use chinwag_os::task::spawn_blocking;
+use chinwag_os::task::{spawn_blocking, spawn_detached};
 use chinwag_store::Storage;
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::{Arc, Mutex};
@@ -163,7 +163,7 @@ impl BlobStore for OverlayBlobStore {
             return;
         }
         let cache = self.cache.clone();
-        tokio::spawn(async move {
+        spawn_detached(async move {
             let (reply, answer) = oneshot::channel();
             let ask = RecordOp::Get { key: RecordKey::Blob(hash), quorum: None };
             let until = clock::now() + FETCH_TIMEOUT;

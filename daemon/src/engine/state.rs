@@ -17,7 +17,7 @@ use chinwag_api::{Failure, Kind};
 use chinwag_base::limits::{FILE_CHUNKS_MAX, FILE_TRANSFERS_MAX, IMPORTS_MAX, QUICK_PUT_CHUNKS_MAX};
 use chinwag_base::{Address, Generation, Moment, Name, Tags, tag};
 use chinwag_net::mdns::MdnsStatus;
-use chinwag_os::task::spawn_blocking;
+use chinwag_os::task::{spawn_blocking, spawn_detached};
 use chinwag_os::{clock, lock};
 use chinwag_store::{DataDir, DataFile};
 use std::net::SocketAddr;
@@ -346,7 +346,7 @@ impl State {
 
         drop(slot);
         let reason = StopReason::Failed(failure.to_string());
-        tokio::spawn(async move {
+        spawn_detached(async move {
             sleep(EXIT_DELAY).await;
             self.stop(reason);
         });

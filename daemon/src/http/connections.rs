@@ -13,6 +13,7 @@ use chinwag_base::limits::{
 };
 use chinwag_os::User;
 use chinwag_os::socket::{LocalListener, LocalStream};
+use chinwag_os::task::spawn_detached;
 use hyper::server::conn::http1;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
@@ -96,7 +97,7 @@ impl Connections {
         let is_crowded = API_CONNECTIONS_MAX - self.slots.available_permits() > API_CONNECTIONS_CROWDED;
         let idle = if is_crowded { CROWDED_IDLE_TIMEOUT } else { Duration::from_millis(API_RECEIVE_MS_MAX) };
         let events = self.events.clone();
-        tokio::spawn(async move {
+        spawn_detached(async move {
             let _slot = slot;
             serve_connection(stream, router, idle, &events).await;
         });

@@ -8,6 +8,7 @@ use crate::engine::State;
 use crate::events::bus::EncodedEvent;
 use crate::ops::watch::{Watcher, WatcherOutput};
 use chinwag_api::WatchQuery;
+use chinwag_os::task::spawn_detached;
 use futures::Stream;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -53,7 +54,7 @@ impl<'a> IntoFuture for WatchBuilder<'a> {
                 watcher.next().await?;
             }
             let (sender, items) = mpsc::channel(1);
-            tokio::spawn(forward(watcher, sender));
+            spawn_detached(forward(watcher, sender));
             Ok(Watch { items })
         })
     }

@@ -11,6 +11,7 @@ use crate::handle::Handle;
 use chinwag_api::{Failure, Kind};
 use chinwag_os::service::{Notification, notify};
 use chinwag_os::signal::{ProcessSignal, Signals};
+use chinwag_os::task::spawn_detached;
 use std::io::{self, IsTerminal as _};
 use std::path::PathBuf;
 use tokio::sync::mpsc;
@@ -123,7 +124,7 @@ fn stop_requests(on_stdin_close: bool) -> Result<mpsc::Receiver<()>, Failure> {
             let _ = sender.blocking_send(());
         });
     }
-    tokio::spawn(async move {
+    spawn_detached(async move {
         loop {
             signals.recv().await;
             let _ = sender.try_send(());

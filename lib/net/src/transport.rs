@@ -72,6 +72,7 @@ use chinwag_base::{Address, Keypair, Lane, NodeId};
 use chinwag_crdt::Verifier;
 use chinwag_os::Progress;
 use chinwag_os::lock;
+use chinwag_os::task::spawn_detached;
 use connection::Peer;
 use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroUsize;
@@ -336,7 +337,7 @@ pub async fn start(config: NetworkConfig) -> Result<(Network, Inbox), NetworkErr
             .await?;
     let (commands, commands_out) = mpsc::channel(COMMANDS_MAX);
     let progress = Progress::default();
-    tokio::spawn(task.run(commands_out, progress.clone()).in_current_span());
+    spawn_detached(task.run(commands_out, progress.clone()).in_current_span());
     let lookup_permits = Arc::new(Semaphore::new(KAD_LOOKUPS_MAX));
     Ok((Network { connected_peers, shared, commands, progress, lookup_permits, kad_stats }, inbox))
 }

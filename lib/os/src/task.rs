@@ -45,6 +45,15 @@ impl<T: 'static> Future for BlockingTask<T> {
     }
 }
 
+/// Starts a task that runs until `task` ends or the runtime shuts down.
+pub fn spawn_detached(task: impl Future<Output = ()> + Send + 'static) {
+    spawn_boxed_future(Box::pin(task));
+}
+
+fn spawn_boxed_future(task: Pin<Box<dyn Future<Output = ()> + Send>>) {
+    tokio::spawn(task);
+}
+
 /// Returns a function that runs `work` in the span that is current now, so that a `debug!` on another thread
 /// names its node.
 pub fn in_current_span<T>(work: impl FnOnce() -> T) -> impl FnOnce() -> T {

@@ -13,6 +13,7 @@ use chinwag_net::kad::Contacts;
 use chinwag_net::nat::{ExternalAddresses, Mapper};
 use chinwag_net::transport::{DialFailure, DisconnectReason, Inbox, NetEvent, Network, Path, SendError};
 use chinwag_node::{Input, Node};
+use chinwag_os::task::spawn_detached;
 use chinwag_os::{clock, lock};
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
@@ -302,7 +303,7 @@ impl Connections {
         if let Some((network, record)) = self.network().zip(membership.record_of(&peer))
             && record.statement().host.is_some()
         {
-            tokio::spawn(dial_host(network.clone(), record.clone(), addresses).in_current_span());
+            spawn_detached(dial_host(network.clone(), record.clone(), addresses).in_current_span());
         }
         let why = chinwag_membership::DialFailure::Other;
         (!has_started).then(|| Membership::DialFailed { peer, why }.into())

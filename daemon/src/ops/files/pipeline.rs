@@ -3,6 +3,7 @@
 use crate::engine::State;
 use chinwag_api::{Failure, Kind};
 use chinwag_base::limits::{FILE_TRANSFER_CHUNKS_MAX, FILE_TRANSFERS_MAX, QUICK_PUT_CHUNKS_MAX};
+use chinwag_os::task::spawn_detached;
 use futures::FutureExt as _;
 use futures::future::RemoteHandle;
 use std::collections::VecDeque;
@@ -51,7 +52,7 @@ impl<T: Send + 'static> Pipeline<T> {
     pub(super) fn start(&mut self, operation: impl Future<Output = Result<T, Failure>> + Send + 'static) {
         let started = Instant::now();
         let (task, handle) = operation.map(move |result| (result, started.elapsed())).remote_handle();
-        tokio::spawn(task);
+        spawn_detached(task);
         self.running.push_back(handle);
     }
 

@@ -20,6 +20,7 @@ use chinwag_base::NodeId;
 use chinwag_base::limits::{
     ADMISSION_LINGER_MS, ADMISSION_MS_MAX, CONNECTIONS_MAX, DIAL_MS_MAX, MEMBERS_MAX,
 };
+use chinwag_os::task::spawn_detached;
 use chinwag_os::{clock, lock};
 use futures::FutureExt;
 use futures::future::BoxFuture;
@@ -254,7 +255,7 @@ impl Shared {
     /// admission answer.
     fn linger(&self, from: &Multiaddr, muxer: StreamMuxerBox, stream: impl Send + 'static) {
         let Some(evicted) = self.lingering.enter(ConnectionSource::of(from)) else { return };
-        tokio::spawn(async move {
+        spawn_detached(async move {
             tokio::select! {
                 _ = timeout(Duration::from_millis(ADMISSION_LINGER_MS), exchange::linger(muxer)) => {}
                 _ = evicted => {}
