@@ -46,6 +46,7 @@ use chinwag_node::{Input, Node, Reply};
 use chinwag_os::task::spawn_blocking;
 use chinwag_os::{Progress, clock, lock};
 use chinwag_store::{Credentials, Past, Storage};
+use command::{Query, QueryAnswer};
 pub(crate) use gauges::Gauges;
 use problem::{Problem, ProblemKind, RESTART_HINT, check_disk_hint};
 use std::collections::{BTreeMap, BTreeSet};
@@ -214,12 +215,16 @@ impl Engine {
         &self,
         query: impl FnOnce(&Node, &Reporter, Moment) -> T + Send + 'static,
     ) -> Result<T, EngineError> {
-        self.request(|reply| {
-            Command::Query(Box::new(move |node, reporter, now| {
-                let _ = reply.send(query(node, reporter, now));
-            }))
-        })
-        .await
+        let query: Query = Box::new(move |node, reporter, now| Box::new(query(node, reporter, now)));
+        let answer = self.run_query(query).await?;
+        Ok(*answer.downcast::<T>().expect("a `T`, because the query has returned one"))
+    }
+
+    /// The part of [`Engine::query`] that is not generic, so that it is compiled once for all callers.
+    async fn run_query(&self, query: Query) -> Result<QueryAnswer, EngineError> {
+        let (reply, receiver) = oneshot::channel();
+        self.send(Command::Query(query, reply))?;
+        receiver.await.map_err(|_| EngineError::Stopping)
     }
 
     /// Stores an invite durably, after which its secret may be handed out.

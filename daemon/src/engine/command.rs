@@ -7,6 +7,7 @@ use chinwag_base::{Digest, Generation, Key, Moment, RequestId};
 use chinwag_node::queries::KeyAnswer;
 use chinwag_node::{Input, Node, Reply};
 use chinwag_store::{Compacted, Snapshot};
+use std::any::Any;
 use tokio::sync::oneshot;
 
 #[expect(clippy::large_enum_variant, reason = "a box would cost each input an allocation")]
@@ -18,7 +19,7 @@ pub(crate) enum Command {
     /// Pass an input without a reply to the node.
     Input(Input),
     /// Run a closure on the driver's task. The closure must be quick, because it blocks the node.
-    Query(Query),
+    Query(Query, oneshot::Sender<QueryAnswer>),
     /// Return a snapshot of the store, and a summary of the replica at the same commit.
     Snapshot(oneshot::Sender<Result<(Snapshot, ReplicaSummary), DiskError>>),
     /// Write a checkpoint, and compact the store's file.
@@ -40,7 +41,10 @@ pub(crate) struct ReplicaSummary {
 }
 
 /// A closure that reads the node's state, and runs on the driver's task.
-pub(crate) type Query = Box<dyn FnOnce(&Node, &Reporter, Moment) + Send>;
+pub(crate) type Query = Box<dyn FnOnce(&Node, &Reporter, Moment) -> QueryAnswer + Send>;
+
+/// The result of a [`Query`]. Its type is erased, so that all queries use one type of channel.
+pub(crate) type QueryAnswer = Box<dyn Any + Send>;
 
 /// Answers a peer's query for a key. The rules for reads are in a higher layer, which passes this function.
 pub(crate) type KeyReader = fn(&Node, &Reporter, &Key) -> KeyAnswer;

@@ -480,7 +480,9 @@ impl Driver {
                 self.disks.request_compaction(client);
                 self.handle(now, Gossip::RequestCheckpoint);
             }
-            Command::Query(query) => query(&self.node, &self.reporter, now),
+            Command::Query(query, client) => {
+                let _ = client.send(query(&self.node, &self.reporter, now));
+            }
             Command::Stop(mode) => self.begin_stop(mode),
         }
     }
