@@ -27,7 +27,10 @@ pub fn to_json<T: Schema>(reply: &T) -> String {
 /// Like [`to_json`], but escapes every character that can control a terminal; JSON itself escapes only the
 /// ASCII ones. Such characters occur only in strings, so the meaning is unchanged.
 pub fn to_printable_json<T: Schema>(reply: &T) -> String {
-    let text = to_json(reply);
+    escape_unprintable(to_json(reply))
+}
+
+fn escape_unprintable(text: String) -> String {
     if !text.contains(is_unprintable) {
         return text;
     }
@@ -47,15 +50,20 @@ pub fn to_printable_json<T: Schema>(reply: &T) -> String {
 /// # Errors
 /// The parser's message, or the mismatch of the schemas.
 pub fn from_json<T: Schema + DeserializeOwned>(json: &[u8]) -> Result<T, String> {
+    check_schema(json, T::SCHEMA)?;
+    serde_json::from_slice(json).map_err(|e| e.to_string())
+}
+
+fn check_schema(json: &[u8], expected: &str) -> Result<(), String> {
     #[derive(serde::Deserialize)]
     struct Named {
         schema: Option<String>,
     }
     let named: Named = serde_json::from_slice(json).map_err(|e| e.to_string())?;
-    if let Some(schema) = named.schema.filter(|schema| schema != T::SCHEMA) {
-        return Err(format!("it is {}, and {} was expected", printable(&schema), T::SCHEMA));
+    if let Some(schema) = named.schema.filter(|schema| schema != expected) {
+        return Err(format!("it is {}, and {expected} was expected", printable(&schema)));
     }
-    serde_json::from_slice(json).map_err(|e| e.to_string())
+    Ok(())
 }
 
 /// Implements [`Schema`] for each listed type.

@@ -45,11 +45,7 @@ impl Client {
     where
         T: Schema + DeserializeOwned,
     {
-        let body = encode(body);
-        let reply = async {
-            read_body(self.send(Method::POST, path, body, JSON, JSON).await?, REPLY_BYTES_MAX).await
-        };
-        parse(&with_timeout(timeout, reply).await?)
+        parse(&self.post_body(path, encode(body), timeout).await?)
     }
 
     /// Like `post`, for a request that stores something.
@@ -90,6 +86,14 @@ impl Client {
     ) -> Result<Bytes, Failure> {
         let reply = async {
             read_body(self.send(Method::GET, path, Bytes::new(), JSON, accept).await?, bytes_max).await
+        };
+        with_timeout(timeout, reply).await
+    }
+
+    /// Posts JSON, and returns the unparsed reply.
+    async fn post_body(&self, path: &str, body: Bytes, timeout: Duration) -> Result<Bytes, Failure> {
+        let reply = async {
+            read_body(self.send(Method::POST, path, body, JSON, JSON).await?, REPLY_BYTES_MAX).await
         };
         with_timeout(timeout, reply).await
     }
@@ -233,9 +237,11 @@ pub(super) async fn read_body(body: Incoming, bytes_max: usize) -> Result<Bytes,
 
 /// Parses a body of `T`'s schema.
 pub(super) fn parse<T: Schema + DeserializeOwned>(body: &[u8]) -> Result<T, Failure> {
-    from_json(body).map_err(|why| {
-        Failure::new(Kind::Incompatible, "the reply has an unexpected type")
-            .because(why)
-            .hint("chinwag restart    if the daemon is older than this program")
-    })
+    from_json(body).map_err(unexpected_reply)
+}
+
+fn unexpected_reply(why: String) -> Failure {
+    Failure::new(Kind::Incompatible, "the reply has an unexpected type")
+        .because(why)
+        .hint("chinwag restart    if the daemon is older than this program")
 }
