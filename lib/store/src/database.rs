@@ -254,14 +254,19 @@ pub(crate) fn read_guarded<T>(
     path: &Path,
     read: impl FnOnce() -> Result<T, ReadError>,
 ) -> Result<T, StoreError> {
-    let why = match catch_damage(path, read) {
-        Ok(Ok(found)) => return Ok(found),
-        Ok(Err(ReadError::Disk(error))) if is_damage(&error) => error.to_string(),
-        Ok(Err(ReadError::Disk(error))) => return Err(access_failed(path, error)),
-        Ok(Err(ReadError::Damaged(why))) => why,
-        Err(_panic) => "its pages are inconsistent".to_owned(),
-    };
-    Err(damaged_database(path, &why))
+    match catch_damage(path, read) {
+        Ok(Ok(found)) => Ok(found),
+        Ok(Err(error)) => Err(read_failed(path, error)),
+        Err(_panic) => Err(damaged_database(path, "its pages are inconsistent")),
+    }
+}
+
+fn read_failed(path: &Path, error: ReadError) -> StoreError {
+    match error {
+        ReadError::Disk(error) if is_damage(&error) => damaged_database(path, &error.to_string()),
+        ReadError::Disk(error) => access_failed(path, error),
+        ReadError::Damaged(why) => damaged_database(path, &why),
+    }
 }
 
 /// Whether the bytes of the file cause this error, and not the disk, a permission or another process.
@@ -285,12 +290,14 @@ fn damaged_database(path: &Path, why: &str) -> StoreError {
 /// were damaged after the start's check. If redb panics again while it unwinds, the process aborts. The next
 /// start then finds the damage.
 pub(crate) fn catch_damage<T>(path: &Path, work: impl FnOnce() -> T) -> Result<T, DiskError> {
-    catch_unwind(AssertUnwindSafe(work)).map_err(|_panic| {
-        let path = path.display();
-        disk::damaged(format!(
-            "the pages of {path} are inconsistent; the next start replaces it if it is damaged"
-        ))
-    })
+    catch_unwind(AssertUnwindSafe(work)).map_err(|_panic| inconsistent_pages(path))
+}
+
+fn inconsistent_pages(path: &Path) -> DiskError {
+    let path = path.display();
+    disk::damaged(format!(
+        "the pages of {path} are inconsistent; the next start replaces it if it is damaged"
+    ))
 }
 
 /// Closes a database whose pages may have been damaged since its check. redb's close commits, so it can
