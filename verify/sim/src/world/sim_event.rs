@@ -180,7 +180,7 @@ impl SimEvent {
             SimEvent::Idle { .. } => 13,
             SimEvent::LogWritten { .. } => 45,
             SimEvent::LogSynced { .. } => 14,
-            SimEvent::CheckpointWritten { .. } => 17,
+            SimEvent::CheckpointWritten { .. } => 46,
             SimEvent::RecordsWritten { .. } => 15,
             SimEvent::Loaded { .. } => 16,
             SimEvent::Measured { .. } => 44,
