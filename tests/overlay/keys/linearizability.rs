@@ -4,12 +4,13 @@
 use chinwag_api::{CellQuery, Client, Condition, Content, Kind, Operation, WriteRequest};
 use chinwag_harness::random::Rng;
 use chinwag_harness::{TestEnv, set};
-use stateright::semantics::{ConsistencyTester, LinearizabilityTester, SequentialSpec};
-use std::sync::{Arc, Mutex};
+use std::ops::Range;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use tokio::task::JoinSet;
 
 const CLIENTS: usize = 6;
-/// The tester's time is exponential in the length of a history, so there are many short ones.
+/// The search's time is exponential in the length of a history, so there are many short ones.
 /// Every second one has a new key.
 const HISTORIES: usize = 40;
 
@@ -34,11 +35,8 @@ enum Answer {
 #[derive(Debug, Clone, Default)]
 struct Register(Option<String>);
 
-impl SequentialSpec for Register {
-    type Op = Request;
-    type Ret = Answer;
-
-    fn invoke(&mut self, request: &Request) -> Answer {
+impl Register {
+    fn apply(&mut self, request: &Request) -> Answer {
         match request {
             Request::Get => Answer::Value(self.0.clone()),
             Request::SetIf { expected, .. } if *expected != self.0 => Answer::Refused,
@@ -50,7 +48,34 @@ impl SequentialSpec for Register {
     }
 }
 
-type History = LinearizabilityTester<usize, Register>;
+/// A request with its answer. The times are readings of a counter that all clients share.
+#[derive(Debug, Clone)]
+struct Call {
+    request: Request,
+    answer: Answer,
+    time: Range<u64>,
+}
+
+/// Whether the calls have an order in which `register` gives the same answers, and in which no call precedes
+/// one that had ended before it began. This is the search of Wing and Gong (1993).
+fn is_linearizable(register: &Register, calls: &[Call]) -> bool {
+    let Some(first_end) = calls.iter().map(|call| call.time.end).min() else { return true };
+
+    for (index, call) in calls.iter().enumerate() {
+        let mut register = register.clone();
+        let can_be_first = call.time.start < first_end && register.apply(&call.request) == call.answer;
+        if !can_be_first {
+            continue;
+        }
+
+        let mut rest = calls.to_vec();
+        rest.remove(index);
+        if is_linearizable(&register, &rest) {
+            return true;
+        }
+    }
+    false
+}
 
 async fn send(client: &Client, key: &str, request: Request) -> Answer {
     let (value, condition) = match request {
@@ -84,17 +109,21 @@ async fn run_client(
     id: usize,
     key: String,
     initial: Option<String>,
-    history: Arc<Mutex<History>>,
+    clock: Arc<AtomicU64>,
     is_conditional: bool,
-) {
+) -> Vec<Call> {
     let value = format!("{}{id}", initial.as_deref().unwrap_or_default());
     let write =
         if is_conditional { Request::SetIf { expected: initial, value } } else { Request::Set(value) };
+
+    let mut calls = Vec::new();
     for request in [write, Request::Get] {
-        history.lock().unwrap().on_invoke(id, request.clone()).unwrap();
-        let answer = send(&client, &key, request).await;
-        history.lock().unwrap().on_return(id, answer).unwrap();
+        let start = clock.fetch_add(1, Ordering::SeqCst);
+        let answer = send(&client, &key, request.clone()).await;
+        let end = clock.fetch_add(1, Ordering::SeqCst);
+        calls.push(Call { request, answer, time: start..end });
     }
+    calls
 }
 
 #[tokio::test]
@@ -105,11 +134,13 @@ async fn six_clients_that_get_set_and_compare_have_a_linearizable_history() {
     for number in 0..HISTORIES {
         let key = format!("k{}", number / 2);
         let Answer::Value(initial) = send(&daemon.client, &key, Request::Get).await else { unreachable!() };
-        let history = Arc::new(Mutex::new(History::new(Register(initial.clone()))));
-        let mut clients = JoinSet::new();
+
         // Keeps the disk busy, so that the clients' first writes share the next commit.
         let other = daemon.client.clone();
-        clients.spawn(async move { drop(send(&other, "other", Request::Set("v".into())).await) });
+        let busy = tokio::spawn(async move { send(&other, "other", Request::Set("v".into())).await });
+
+        let clock = Arc::new(AtomicU64::new(0));
+        let mut clients = JoinSet::new();
         for id in 0..CLIENTS {
             let client = daemon.client.clone();
             let is_conditional = rng.number_below(6) > 0;
@@ -118,25 +149,30 @@ async fn six_clients_that_get_set_and_compare_have_a_linearizable_history() {
                 id,
                 key.clone(),
                 initial.clone(),
-                history.clone(),
+                clock.clone(),
                 is_conditional,
             ));
         }
-        clients.join_all().await;
-        let history = history.lock().unwrap();
-        assert!(history.is_consistent(), "{history:?}");
+        let history = clients.join_all().await.concat();
+        busy.await.unwrap();
+
+        assert!(is_linearizable(&Register(initial.clone()), &history), "from {initial:?}: {history:#?}");
     }
 }
 
 #[test]
 fn a_refusal_whose_cause_a_later_read_misses_is_not_linearizable() {
     let acquire = |value: &str| Request::SetIf { expected: None, value: value.into() };
-    for (read, is_linearizable) in [(Some("ada".to_owned()), true), (None, false)] {
-        let mut history = History::new(Register::default());
-        history.on_invoke(0, acquire("ada")).unwrap();
-        history.on_invret(1, acquire("bob"), Answer::Refused).unwrap();
-        history.on_invret(1, Request::Get, Answer::Value(read)).unwrap();
-        history.on_return(0, Answer::Written).unwrap();
-        assert_eq!(history.is_consistent(), is_linearizable);
-    }
+    let history = |read: Option<&str>, time| {
+        [
+            Call { request: acquire("ada"), answer: Answer::Written, time: 0..9 },
+            Call { request: acquire("bob"), answer: Answer::Refused, time: 1..3 },
+            Call { request: Request::Get, answer: Answer::Value(read.map(str::to_owned)), time },
+        ]
+    };
+
+    assert!(!is_linearizable(&Register::default(), &history(None, 4..5)));
+    assert!(is_linearizable(&Register::default(), &history(Some("ada"), 4..5)));
+    // A read that overlaps the refusal may take effect before its cause.
+    assert!(is_linearizable(&Register::default(), &history(None, 2..5)));
 }
