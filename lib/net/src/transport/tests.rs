@@ -6,6 +6,7 @@ mod discovered;
 mod encryption;
 mod frames;
 mod harness;
+mod hostile_relay;
 mod lookups;
 mod relays;
 mod slow_links;

@@ -13,8 +13,9 @@ use chinwag_crdt::Verifier;
 use futures::future::BoxFuture;
 use futures::{AsyncReadExt, AsyncWriteExt, FutureExt};
 use libp2p::core::Endpoint;
-use libp2p::core::muxing::{StreamMuxerBox, SubstreamBox};
+use libp2p::core::muxing::{StreamMuxerBox, StreamMuxerExt, SubstreamBox};
 use libp2p::core::transport::{Boxed, DialOpts, PortUse, Transport};
+use std::future::poll_fn;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -282,6 +283,17 @@ pub(super) async fn pair(listen: &str) -> (Node, Node) {
     (a, b)
 }
 
+/// The messages of multistream-select that propose the protocol `name`. The same messages accept it.
+fn protocol_messages(name: &str) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    for text in ["/multistream/1.0.0", name] {
+        bytes.push(text.len() as u8 + 1);
+        bytes.extend(text.as_bytes());
+        bytes.push(b'\n');
+    }
+    bytes
+}
+
 /// A peer without a swarm, whose substreams the test writes byte by byte.
 pub(super) struct RawPeer {
     pub(super) muxer: StreamMuxerBox,
@@ -318,13 +330,25 @@ impl RawPeer {
     /// Opens a substream and negotiates the protocol `name` with multistream-select.
     /// Also returns the name if the node agreed.
     pub(super) async fn negotiate(&mut self, name: &str) -> (SubstreamBox, Option<String>) {
-        let message = |text: &str| {
-            let mut bytes = vec![text.len() as u8 + 1];
-            bytes.extend(text.as_bytes());
-            bytes.push(b'\n');
-            bytes
-        };
-        let mut stream = self.open_with(&[message("/multistream/1.0.0"), message(name)].concat()).await;
+        let mut stream = self.open_with(&protocol_messages(name)).await;
+        let agreed = self.read_protocol(&mut stream).await;
+        (stream, agreed.filter(|agreed| agreed == name))
+    }
+
+    /// Accepts the next substream on which the node proposes the protocol `name`, and drops the others.
+    pub(super) async fn accept(&mut self, name: &str) -> SubstreamBox {
+        loop {
+            let inbound = poll_fn(|cx| self.muxer.poll_inbound_unpin(cx));
+            let mut stream = timeout(TIMEOUT, inbound).await.expect("in time").unwrap();
+            if self.read_protocol(&mut stream).await.as_deref() == Some(name) {
+                self.write(&mut stream, &protocol_messages(name)).await;
+                return stream;
+            }
+        }
+    }
+
+    /// Reads the node's two messages of multistream-select, and returns the second one.
+    async fn read_protocol(&mut self, stream: &mut SubstreamBox) -> Option<String> {
         let read = async {
             let mut last = String::new();
             for _ in 0..2 {
@@ -336,9 +360,7 @@ impl RawPeer {
             }
             Ok(last)
         };
-        let agreed =
-            timeout(TIMEOUT, exchange::run_with_muxer(&mut self.muxer, read)).await.expect("in time").ok();
-        (stream, agreed.filter(|agreed| agreed == name))
+        timeout(TIMEOUT, exchange::run_with_muxer(&mut self.muxer, read)).await.expect("in time").ok()
     }
 
     /// Opens the substreams of the three lanes.
