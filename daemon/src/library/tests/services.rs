@@ -6,6 +6,7 @@ use crate::ops::{catalog, services};
 use chinwag_api::{CheckDefinition, HealthStatus, Probe, Registration};
 use chinwag_base::Value;
 use chinwag_crdt::Op;
+use std::collections::BTreeMap;
 
 fn web(checks: Vec<CheckDefinition>) -> Registration {
     Registration { name: "web".into(), port: 80, checks, ..Registration::default() }
@@ -84,6 +85,33 @@ async fn ttl_reports_and_maintenance_reach_the_other_members() {
     register(&ada, "web", vec![short]).await;
     wait_for_catalog(&bob, "").await;
     assert!(services::local(ada.state()).await.unwrap().is_empty());
+    tokio::join!(ada.stop(), bob.stop());
+}
+
+#[tokio::test]
+async fn other_members_receive_the_output_of_a_check_but_not_its_request() {
+    let dir = tempfile::tempdir().unwrap();
+    let (ada, bob) = start_pair(&dir).await;
+    // It never answers, so the check times out.
+    let server = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = server.local_addr().unwrap().to_string();
+    let probe = Probe::Http {
+        url: format!("http://{address}/secret-path?secret-query"),
+        method: Some("POST".into()),
+        headers: BTreeMap::from([("x-secret-name".into(), vec!["secret-value".into()])]),
+        body: "secret-body".into(),
+        interval_ms: 3_600_000,
+        timeout_ms: Some(20),
+    };
+    let registration = web(vec![CheckDefinition::new(probe)]);
+    services::probe_and_register(ada.state(), "web".into(), registration).await.unwrap();
+    wait_for_catalog(&bob, "ada/web critical").await;
+
+    let key = key_of(&ada, "web").await;
+    assert_eq!(bob.keys("_services/").await.unwrap(), [key.as_str()]);
+    let published = text(&bob, &key).await.unwrap();
+    assert!(published.contains("no answer within"), "{published}");
+    assert!(!published.contains("secret") && !published.contains(&address), "{published}");
     tokio::join!(ada.stop(), bob.stop());
 }
 
