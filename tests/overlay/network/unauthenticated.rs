@@ -1,11 +1,24 @@
 //! Unauthenticated peers at the open ports.
 
+use chinwag_api::Status;
 use chinwag_base::address::Transport;
+use chinwag_base::{Grant, Keypair, NodeId, OverlayId, PROTOCOL_VERSION_MIN, Removal, Role, WallTime};
+use chinwag_crdt::Verifier;
 use chinwag_harness::random::{invalid_quic_initial, random_bytes};
 use chinwag_harness::{Daemon, TIMEOUT, TestEnv, ensure, eventually, register, set, wait_converged};
+use chinwag_net::kad::BUCKET_SIZE;
+use chinwag_net::transport::admission::{Admission, AdmissionProof, Admitted, RefusalReason};
+use chinwag_net::transport::{self, DialFailure, NetEvent, NetworkConfig};
+use rustix::process::{Pid, Signal, kill_process};
 use std::io::{Read as _, Write as _};
 use std::net::{TcpStream, UdpSocket};
+use std::pin::Pin;
+use std::process::Stdio;
+use std::sync::Arc;
 use std::time::Duration;
+use tokio::io::{AsyncBufReadExt as _, BufReader};
+use tokio::process::Command;
+use tokio::time::timeout;
 
 /// Checks that the overlay still works and no member is suspected.
 async fn assert_healthy(alpha: &Daemon, beta: &Daemon, round: &str) {
@@ -117,7 +130,7 @@ async fn peer_without_a_valid_grant_is_refused() {
     };
     let _listener = std::os::unix::net::UnixListener::bind(&forged.socket).unwrap();
     std::fs::write(there.runtime().join("liar.json"), chinwag_api::schema::to_json(&forged)).unwrap();
-    tokio::time::timeout(TIMEOUT, async {
+    timeout(TIMEOUT, async {
         eventually("mallory is refused", async || {
             let has_reason = |daemon: &Daemon| {
                 daemon
@@ -134,4 +147,83 @@ async fn peer_without_a_valid_grant_is_refused() {
     assert!(alpha.events("grant.refused").is_empty(), "a stranger gets no line of its own");
     assert_eq!(alpha.client.members().await.unwrap().members.len(), 1);
     assert_eq!(mallory.client.members().await.unwrap().members.len(), 1);
+}
+
+/// A stranger that names the right overlay, but has signed its own grant. It admits every member.
+struct Impostor {
+    overlay: OverlayId,
+    grant: Grant,
+}
+
+impl Admission for Impostor {
+    fn overlay(&self) -> OverlayId {
+        self.overlay
+    }
+
+    fn grant(&self) -> Grant {
+        self.grant.clone()
+    }
+
+    fn protocol_min(&self) -> u16 {
+        PROTOCOL_VERSION_MIN
+    }
+
+    fn now(&self) -> WallTime {
+        chinwag_os::clock::wall()
+    }
+
+    fn eviction(&self, _: &Grant) -> Option<Box<Removal>> {
+        None
+    }
+
+    fn admit(
+        &self,
+        _: NodeId,
+        proof: AdmissionProof,
+    ) -> Pin<Box<dyn Future<Output = Result<Admitted, RefusalReason>> + Send>> {
+        let AdmissionProof::Grant(grant) = proof else { unreachable!("a listener shows a grant") };
+        Box::pin(std::future::ready(Ok(Admitted::Member(Box::new(grant)))))
+    }
+}
+
+/// Dials the daemon with this status as an [`Impostor`].
+async fn dial_with_a_self_signed_grant(daemon: Status) -> Result<(), DialFailure> {
+    let keypair = Keypair::from_secret([7; 32]);
+    let grant = Grant::by_root(&keypair, keypair.id(), Role::Member);
+    let config = NetworkConfig {
+        keypair,
+        listen: Vec::new(),
+        admission: Arc::new(Impostor { overlay: daemon.overlay.unwrap().id, grant }),
+        bucket_size: BUCKET_SIZE,
+        relays: false,
+        verifier: Verifier::default(),
+    };
+    let (network, mut inbox) = transport::start(config).await.unwrap();
+
+    assert!(network.dial(daemon.id, daemon.addresses));
+    loop {
+        match timeout(TIMEOUT, inbox.next()).await.expect("the dial ends").expect("the network runs") {
+            NetEvent::Connected { .. } => return Ok(()),
+            NetEvent::DialFailed { why, .. } => return Err(why),
+            _ => {}
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_daemon_of_the_lab_refuses_a_self_signed_grant() {
+    let env = TestEnv::new();
+    let mut command = Command::from(env.chinwag());
+    command.args(["lab", "2", "--json"]).env("TMPDIR", env.path());
+    let mut lab = command.stdout(Stdio::piped()).stderr(Stdio::null()).kill_on_drop(true).spawn().unwrap();
+    let mut lines = BufReader::new(lab.stdout.take().unwrap()).lines();
+    timeout(2 * TIMEOUT, lines.next_line()).await.unwrap().unwrap().expect("the lab starts");
+
+    let status = env.run("-n alpha --json status").await.out;
+    let status: Status = chinwag_api::from_json(status.as_bytes()).unwrap();
+    let dialled = dial_with_a_self_signed_grant(status).await;
+    assert_eq!(dialled, Err(DialFailure::Denied(RefusalReason::Foreign)));
+
+    kill_process(Pid::from_raw(lab.id().unwrap().try_into().unwrap()).unwrap(), Signal::INT).unwrap();
+    timeout(TIMEOUT, lab.wait()).await.expect("Ctrl-C ends the lab").unwrap();
 }
