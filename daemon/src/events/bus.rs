@@ -1,8 +1,12 @@
-//! Fan-out of key changes and log events to clients. Each item is encoded once and stored once.
+//! Fan-out of key changes and log events to clients. Each item is stored once.
 //!
 //! A [`Ring`] holds the latest items, bounded in number and in bytes. A [`Subscription`] is an offset into
 //! it, so a client that doesn't read costs no memory. If the ring overtakes a subscription, the subscription
 //! returns the number of missed items.
+//!
+//! An item is normally stored as a server-sent event, so that all HTTP clients share one encoding. A change
+//! keeps its type instead if it has no subscriber, or while the library watches ([`TypedChanges`]). An HTTP
+//! client then encodes the changes that it reads.
 //!
 //! Each change has a *position*: the id of this run of the daemon, and a counter. A client that reconnects
 //! with a position resumes after that position if the ring still has the later changes,
@@ -18,7 +22,7 @@ use chinwag_base::limits::{
 };
 use chinwag_os::lock;
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, Weak};
 use tokio::sync::watch;
 
 /// Encodes a server-sent event with this name, data and id.
@@ -74,11 +78,11 @@ impl EncodedEvent {
     }
 }
 
+/// A change or an event, in the form in which its ring stores it.
 #[derive(Debug, Clone)]
-enum BufferedEvent {
+pub(crate) enum BufferedEvent {
     Encoded(EncodedEvent),
-    /// A change that had no subscriber, with the parts of its position.
-    /// It is encoded only if a client resumes.
+    /// A change that has kept its type, with the parts of its position.
     Unencoded {
         change: Arc<Change>,
         run_id: u64,
@@ -87,7 +91,15 @@ enum BufferedEvent {
 }
 
 impl BufferedEvent {
-    fn into_encoded(self) -> EncodedEvent {
+    /// The key of a change, or the name of an event.
+    pub(crate) fn subject(&self) -> &str {
+        match self {
+            BufferedEvent::Encoded(item) => item.subject(),
+            BufferedEvent::Unencoded { change, .. } => &change.key,
+        }
+    }
+
+    pub(crate) fn into_encoded(self) -> EncodedEvent {
         match self {
             BufferedEvent::Encoded(item) => item,
             BufferedEvent::Unencoded { change, run_id, count } => EncodedEvent::from_change(&Change {
@@ -106,6 +118,23 @@ impl BufferedEvent {
                 let values = change.was.iter().chain(change.what.value()).map(|value| value.as_bytes().len());
                 size_of::<Change>() + names.chain(values).map(|len| size_of::<String>() + len).sum::<usize>()
             }
+        }
+    }
+}
+
+/// A guard that makes the bus store each new change with its type, until it is dropped.
+#[derive(Debug)]
+pub(crate) struct TypedChanges {
+    _reader: Weak<()>,
+}
+
+impl TypedChanges {
+    /// Returns the change in `item`, without its position.
+    /// `item` must come from a call of [`EventBus::changes`] after the creation of this guard.
+    pub(crate) fn read(&self, item: BufferedEvent) -> Change {
+        match item {
+            BufferedEvent::Unencoded { change, .. } => Arc::unwrap_or_clone(change),
+            BufferedEvent::Encoded(_) => unreachable!("the bus encodes no change while this guard exists"),
         }
     }
 }
@@ -194,19 +223,29 @@ impl Buffer {
 impl Subscription {
     /// Waits for the next item; `None` after the daemon has stopped. Cancel safe.
     pub(crate) async fn next(&mut self) -> Option<Result<EncodedEvent, Missed>> {
-        loop {
-            self.wakeup.mark_unchanged();
-            if let Some(next) = self.try_next() {
-                return Some(next);
-            }
-            if self.wakeup.changed().await.is_err() {
-                return self.try_next();
-            }
-        }
+        Some(self.next_buffered().await?.map(BufferedEvent::into_encoded))
     }
 
     /// Returns the next item without waiting.
     pub(crate) fn try_next(&mut self) -> Option<Result<EncodedEvent, Missed>> {
+        Some(self.try_next_buffered()?.map(BufferedEvent::into_encoded))
+    }
+
+    /// Like [`Subscription::next`], but encodes nothing.
+    pub(crate) async fn next_buffered(&mut self) -> Option<Result<BufferedEvent, Missed>> {
+        loop {
+            self.wakeup.mark_unchanged();
+            if let Some(next) = self.try_next_buffered() {
+                return Some(next);
+            }
+            if self.wakeup.changed().await.is_err() {
+                return self.try_next_buffered();
+            }
+        }
+    }
+
+    /// Like [`Subscription::try_next`], but encodes nothing.
+    pub(crate) fn try_next_buffered(&mut self) -> Option<Result<BufferedEvent, Missed>> {
         let buffer = lock(&self.buffer);
         let oldest = buffer.oldest_offset();
         if self.next < oldest {
@@ -216,8 +255,7 @@ impl Subscription {
         }
         let item = buffer.items.get(usize::try_from(self.next - oldest).ok()?)?.clone();
         self.next += 1;
-        drop(buffer);
-        Some(Ok(item.into_encoded()))
+        Some(Ok(item))
     }
 
     /// The offset of the next item.
@@ -231,6 +269,8 @@ impl Subscription {
 pub(crate) struct EventBus {
     run_id: u64,
     changes: Ring,
+    /// Has one weak reference for each [`TypedChanges`].
+    typed_readers: Arc<()>,
     /// One ring for each minimum level, so that debug events don't make a subscriber of warnings miss any.
     events: [Ring; Level::ALL.len()],
     /// The events that run `--on-member`, of all levels.
@@ -248,6 +288,7 @@ impl EventBus {
         EventBus {
             run_id,
             changes: Ring::new(WATCH_KEPT_MAX, WATCH_KEPT_BYTES_MAX),
+            typed_readers: Arc::new(()),
             events: Level::ALL.map(|_| Ring::new(EVENTS_KEPT_MAX, EVENTS_KEPT_BYTES_MAX)),
             member_events: Ring::new(HOOK_QUEUE_MAX, EVENTS_KEPT_BYTES_MAX),
             member_channel: MemberChannel::default(),
@@ -272,7 +313,10 @@ impl EventBus {
     pub(crate) fn publish_changes(&self, changes: impl IntoIterator<Item = Change>) {
         for mut change in changes {
             self.changes.push(|count| {
-                if self.changes.has_subscribers() {
+                // This runs under the ring's lock, which a new subscription takes too. So it sees the guard
+                // of each typed reader that will get the change.
+                let has_typed_readers = Arc::weak_count(&self.typed_readers) > 0;
+                if self.changes.has_subscribers() && !has_typed_readers {
                     change.position = Some(self.position(count));
                     BufferedEvent::Encoded(EncodedEvent::from_change(&change))
                 } else {
@@ -302,6 +346,10 @@ impl EventBus {
 
     pub(crate) fn changes(&self) -> Subscription {
         self.changes.subscribe()
+    }
+
+    pub(crate) fn keep_changes_typed(&self) -> TypedChanges {
+        TypedChanges { _reader: Arc::downgrade(&self.typed_readers) }
     }
 
     /// Subscribes to the changes after `position`.
@@ -406,6 +454,24 @@ mod tests {
         assert_eq!(read(&mut here), [""; 0]);
         publish_set(&bus, "d");
         assert_eq!(read(&mut here), ["d"]);
+    }
+
+    #[test]
+    fn changes_keep_their_type_only_while_the_library_watches() {
+        let bus = EventBus::new(7);
+        let mut client = bus.changes();
+        let typed = bus.keep_changes_typed();
+        let mut library = bus.changes();
+
+        publish_set(&bus, "a");
+        let change = typed.read(library.try_next_buffered().unwrap().unwrap());
+        assert_eq!(change.what, AppliedOp::Set { value: "a".into() });
+        let expected = Change { position: Some(bus.position(1)), ..change };
+        assert_eq!(client.try_next(), Some(Ok(EncodedEvent::from_change(&expected))));
+
+        drop(typed);
+        publish_set(&bus, "b");
+        assert!(matches!(client.try_next_buffered(), Some(Ok(BufferedEvent::Encoded(_)))));
     }
 
     #[test]

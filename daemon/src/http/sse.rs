@@ -1,7 +1,7 @@
 //! Streams changes and events as server-sent events.
 //!
-//! A frame is produced only when the connection can send it, and all clients share the frames of the
-//! [bus](crate::events::bus). So a client that stops reading makes the daemon hold only a few frames.
+//! A frame is produced only when the connection can send it, and clients share the frames that the
+//! [bus](crate::events::bus) stores. So a client that stops reading makes the daemon hold only a few frames.
 
 use super::Api;
 use super::budget::with_permit;
@@ -47,8 +47,8 @@ pub(super) async fn watch(
 fn watch_frame(item: WatcherOutput) -> Bytes {
     match item {
         WatcherOutput::Ready(ready) => encode(READY, &ready, ready.position.as_ref()).into(),
-        WatcherOutput::Change { event, is_resumable: true } => event.frame(),
-        WatcherOutput::Change { event, is_resumable: false } => event.frame_without_position(),
+        WatcherOutput::Change { event, is_resumable: true } => event.into_encoded().frame(),
+        WatcherOutput::Change { event, is_resumable: false } => event.into_encoded().frame_without_position(),
         WatcherOutput::Reset(why) => reset_frame(why),
         WatcherOutput::Cell(cell, None) => encode(CELL, &cell, None).into(),
         WatcherOutput::Cell(cell, Some(permit)) => with_permit(encode(CELL, &cell, None).into(), permit),

@@ -3,9 +3,9 @@
 //! [`Watch`] implements [`Stream`]. It also has a method `next` of its own, which does the same as that of
 //! `StreamExt`, so that a loop such as `while let Some(item) = watch.next().await` needs no further crate.
 
-use super::{BoxFuture, Cell, Change, Error, ErrorKind, Result};
+use super::{BoxFuture, Cell, Change, Result};
 use crate::engine::State;
-use crate::events::bus::EncodedEvent;
+use crate::events::bus::TypedChanges;
 use crate::ops::watch::{Watcher, WatcherOutput};
 use chinwag_api::WatchQuery;
 use chinwag_os::task::spawn_detached;
@@ -48,13 +48,15 @@ impl<'a> IntoFuture for WatchBuilder<'a> {
     fn into_future(self) -> Self::IntoFuture {
         Box::pin(async move {
             let is_current = self.query.current;
+            // The guard must exist before the watcher subscribes.
+            let typed = self.state.bus().keep_changes_typed();
             let mut watcher = Watcher::open(self.state, self.query, None).await?;
             if !is_current {
                 // The first item is `Ready`, which the return from this call already implies.
                 watcher.next().await?;
             }
             let (sender, items) = mpsc::channel(1);
-            spawn_detached(forward(watcher, sender));
+            spawn_detached(forward(watcher, typed, sender));
             Ok(Watch { items })
         })
     }
@@ -107,10 +109,10 @@ pub enum WatchItem {
 ///
 /// This is a task of its own, because a program may stop polling a stream at any moment. A read that was left
 /// half done would keep the daemon's state alive, and could hold the lock that `Node::stop` waits for.
-async fn forward(mut watcher: Watcher, sender: mpsc::Sender<Result<WatchItem>>) {
+async fn forward(mut watcher: Watcher, typed: TypedChanges, sender: mpsc::Sender<Result<WatchItem>>) {
     while let Ok(slot) = sender.reserve().await {
         let item = tokio::select! {
-            item = next_item(&mut watcher) => item,
+            item = next_item(&mut watcher, &typed) => item,
             () = sender.closed() => return,
         };
         let is_last = item.is_err();
@@ -121,12 +123,12 @@ async fn forward(mut watcher: Watcher, sender: mpsc::Sender<Result<WatchItem>>) 
     }
 }
 
-async fn next_item(watcher: &mut Watcher) -> Result<WatchItem> {
+async fn next_item(watcher: &mut Watcher, typed: &TypedChanges) -> Result<WatchItem> {
     loop {
         match watcher.next().await? {
             WatcherOutput::Ready(_) => return Ok(WatchItem::Ready),
             WatcherOutput::Change { event, .. } => {
-                return Ok(WatchItem::Change(Change::new(decode(&event)?)));
+                return Ok(WatchItem::Change(Change::new(typed.read(event))));
             }
             WatcherOutput::Reset(_) => return Ok(WatchItem::Reset),
             WatcherOutput::Cell(cell, _) => return Ok(WatchItem::Cell(Cell::new(cell))),
@@ -134,10 +136,4 @@ async fn next_item(watcher: &mut Watcher) -> Result<WatchItem> {
             WatcherOutput::Idle => {}
         }
     }
-}
-
-/// The bus stores each change once, in the form that it sends to HTTP clients.
-fn decode(change: &EncodedEvent) -> Result<chinwag_api::Change> {
-    serde_json::from_str(change.json())
-        .map_err(|why| Error::new(ErrorKind::Internal, "cannot decode a change").because(why.to_string()))
 }

@@ -9,7 +9,7 @@ use super::read::to_cell;
 use super::reader::{self, Scope};
 use crate::engine::{State, stopping};
 use crate::events::Reporter;
-use crate::events::bus::{EncodedEvent, Subscription};
+use crate::events::bus::{BufferedEvent, Subscription};
 use chinwag_api::cell::CELLS_PAGE_MAX;
 use chinwag_api::{Cell, Failure, Pattern, Ready, WatchQuery};
 use chinwag_base::limits::{API_SMALL_ANSWER_BYTES, QUERY_STEP_VALUES_MAX};
@@ -34,7 +34,7 @@ pub(crate) enum WatcherOutput {
     Ready(Ready),
     /// A client can't resume at a change that comes between the current values,
     /// because it lacks the remaining ones.
-    Change { event: EncodedEvent, is_resumable: bool },
+    Change { event: BufferedEvent, is_resumable: bool },
     /// The client has missed changes, for this reason. The current values follow.
     Reset(String),
     /// The current value of a key, with its reservation if it is large.
@@ -126,7 +126,7 @@ impl Watcher {
                 let position = Some(state.bus().position(self.changes.offset()));
                 return Ok(Some(WatcherOutput::Ready(Ready { name: state.name().to_string(), position })));
             }
-            Phase::Changes { .. } => match timeout_at(self.idle_at, self.changes.next()).await {
+            Phase::Changes { .. } => match timeout_at(self.idle_at, self.changes.next_buffered()).await {
                 Ok(next) => (next.ok_or_else(stopping)?, true),
                 Err(_) => {
                     self.state()?.member_engine().await?;
@@ -145,7 +145,7 @@ impl Watcher {
                     return Ok(Some(WatcherOutput::Cell(cell, permit)));
                 }
                 if self.changes.offset() < *changes_to
-                    && let Some(next) = self.changes.try_next()
+                    && let Some(next) = self.changes.try_next_buffered()
                 {
                     (next, false)
                 } else {

@@ -56,6 +56,6 @@ async fn current_answer(api: &Api, read: &Read) -> Result<Answer, ConsulError> {
 /// Waits until a key of the read may have changed. Returns `None` if there are no changes to wait for.
 async fn key_change(changes: Option<(&kv::KvRead, Subscription)>) -> Option<()> {
     let (read, mut changes) = changes?;
-    while changes.next().await?.is_ok_and(|change| !read.includes(change.subject())) {}
+    while changes.next_buffered().await?.is_ok_and(|change| !read.includes(change.subject())) {}
     Some(())
 }
