@@ -9,7 +9,9 @@ use super::address::{
 };
 use super::auth::Shared;
 use super::connection::Connection;
-use super::dialling::{DialLimit, dial_order, failure_of, near_tcp, refused_addresses, remote_quic};
+use super::dialling::{
+    DialHandle, DialLimit, dial_order, failure_of, near_tcp, refused_addresses, remote_quic,
+};
 use super::handler::{Handler, HandlerEvent};
 use super::host::Host;
 use super::inbox::{FrameSender, QueuedEvent};
@@ -40,7 +42,7 @@ use tokio::sync::watch;
 /// The state of a direct dial whose result has not been reported to the driver yet.
 enum Dial {
     /// In progress, to these addresses.
-    Running(ConnectionId, Vec<Address>),
+    Running(ConnectionId, Vec<Address>, DialHandle),
     /// The dial has failed. The report is delayed while another connection to the peer is opening.
     Failed(DialFailure),
 }
@@ -75,7 +77,7 @@ pub(super) struct ConnectionManager {
     peers: BTreeMap<NodeId, Links>,
     dials: BTreeMap<NodeId, Dial>,
     /// At most [`DIALS_MAX`].
-    extra_dials: BTreeMap<NodeId, (ConnectionId, ExtraDial)>,
+    extra_dials: BTreeMap<NodeId, (ConnectionId, ExtraDial, DialHandle)>,
     /// At most one for each announcement that membership holds.
     discovered_dials: BTreeMap<ConnectionId, DiscoveredDial>,
     /// The IP address of the last direct connection to each peer, for up to [`MEMBERS_MAX`] peers.
@@ -117,7 +119,7 @@ impl ConnectionManager {
         let mut order = dial_order(addresses, &self.own);
         address::cut(&mut order, |ip| self.last_ips.get(&peer) == Some(&ip));
         if self.is_direct(&peer)
-            || matches!(self.dials.get(&peer), Some(Dial::Running(_, to)) if *to == order)
+            || matches!(self.dials.get(&peer), Some(Dial::Running(_, to, _)) if *to == order)
         {
             return;
         }
@@ -125,8 +127,8 @@ impl ConnectionManager {
             self.dials.insert(peer, Dial::Failed(DialFailure::NoAddress));
             return self.report_dial_failure(peer);
         };
-        let id = self.start_direct_dial(peer_id, &order, None);
-        self.dials.insert(peer, Dial::Running(id, order));
+        let (id, handle) = self.start_direct_dial(peer_id, &order, None);
+        self.dials.insert(peer, Dial::Running(id, order, handle));
     }
 
     /// See [`Network::dial_discovered`](super::Network::dial_discovered).
@@ -139,7 +141,7 @@ impl ConnectionManager {
         let Some(peer_id) = to_peer(&peer) else { return };
 
         let (limit, handle) = DialLimit::new(timeout);
-        let id = self.start_direct_dial(peer_id, &order, Some(limit));
+        let (id, _) = self.start_direct_dial(peer_id, &order, Some(limit));
         self.discovered_dials.insert(id, DiscoveredDial { peer, order, _handle: handle });
     }
 
@@ -181,14 +183,14 @@ impl ConnectionManager {
     fn start_extra_dial(&mut self, peer: NodeId, order: &[Address], dial: ExtraDial) {
         let may_start = self.extra_dials.len() < DIALS_MAX && !self.extra_dials.contains_key(&peer);
         if let Some(peer_id) = to_peer(&peer).filter(|_| may_start && !order.is_empty()) {
-            let id = self.start_direct_dial(peer_id, order, None);
-            self.extra_dials.insert(peer, (id, dial));
+            let (id, handle) = self.start_direct_dial(peer_id, order, None);
+            self.extra_dials.insert(peer, (id, dial, handle));
         }
     }
 
     fn end_extra_dial(&mut self, peer: NodeId, id: ConnectionId) -> Option<ExtraDial> {
-        self.extra_dials.get(&peer).filter(|(running, _)| *running == id)?;
-        self.extra_dials.remove(&peer).map(|(_, dial)| dial)
+        self.extra_dials.get(&peer).filter(|(running, ..)| *running == id)?;
+        self.extra_dials.remove(&peer).map(|(_, dial, _)| dial)
     }
 
     fn start_direct_dial(
@@ -196,10 +198,21 @@ impl ConnectionManager {
         peer_id: PeerId,
         order: &[Address],
         limit: Option<DialLimit>,
-    ) -> ConnectionId {
+    ) -> (ConnectionId, DialHandle) {
         let multiaddrs: Vec<Multiaddr> = order.iter().map(to_multiaddr).collect();
-        self.shared.dial_plans().register(peer_id, &multiaddrs, limit);
-        self.start_dial(peer_id, multiaddrs)
+        let handle = self.shared.dial_plans().register(peer_id, &multiaddrs, limit);
+        (self.start_dial(peer_id, multiaddrs), handle)
+    }
+
+    /// Ends the dials that were to open a first direct connection to `peer`, because it has one now. The peer
+    /// can't abandon its own dial in turn, since this node opens no lane before the admission has ended.
+    fn abandon_dials(&mut self, peer: &NodeId) {
+        if let Some(Dial::Running(_, _, handle)) = self.dials.remove(peer) {
+            handle.abandon();
+        }
+        if let Some((_, ExtraDial { is_reroute: false, .. }, handle)) = self.extra_dials.get(peer) {
+            handle.abandon();
+        }
     }
 
     /// See [`Network::dial_through`](super::Network::dial_through).
@@ -342,7 +355,7 @@ impl ConnectionManager {
             self.last_ips.insert(peer, address.socket.ip());
         }
         if self.is_direct(&peer) {
-            self.dials.remove(&peer);
+            self.abandon_dials(&peer);
         }
         self.report_dial_failure(peer);
     }
@@ -447,7 +460,7 @@ impl ConnectionManager {
     /// Records that the dial `id` has failed, if it was still running.
     /// After a dial through a relay, tries the next relay.
     fn end_dial(&mut self, peer: NodeId, id: ConnectionId, why: DialFailure) {
-        if matches!(self.dials.get(&peer), Some(Dial::Running(running, _)) if *running == id) {
+        if matches!(self.dials.get(&peer), Some(Dial::Running(running, ..)) if *running == id) {
             self.dials.insert(peer, Dial::Failed(why));
         } else if self.relay_dials.get(&peer).is_some_and(|(running, _)| *running == id)
             && let Some((_, relays)) = self.relay_dials.remove(&peer)

@@ -6,11 +6,11 @@
 //! one before it (Happy Eyeballs, RFC 8305; not on loopback), and the first connection wins.
 //!
 //! Once a host has accepted TCP, the other attempts at its IP address wait for the result of that handshake.
-//! On a slow link it takes seconds, and a second one would only take the bandwidth that it needs.
+//! On a slow link it takes seconds, and a second one would only take the bandwidth that it needs. For the same
+//! reason a dial ends when the peer's own dial is quicker ([`DialHandle`]).
 //!
-//! Where TCP was
-//! refused or cut off, QUIC at the same IP address is not waited for: the process is gone, or overloaded.
-//! But a firewall may refuse TCP too, so QUIC gets a dial of its own afterwards ([`remote_quic`]).
+//! Where TCP was refused or cut off, QUIC at the same IP address is not waited for: the process is gone, or
+//! overloaded. But a firewall may refuse TCP too, so QUIC gets a dial of its own afterwards ([`remote_quic`]).
 //! That dial repeats its packets for seconds, so it also reaches a daemon that restarts in that time. If it
 //! succeeds, TCP is therefore tried once more ([`near_tcp`]), or QUIC would hide that daemon's next crash.
 
@@ -144,6 +144,17 @@ struct DialProgress {
     accepted: Vec<Address>,
     /// The IP addresses at which TCP was refused or reset, with the failure.
     tcp_failures: Vec<(IpAddr, DialFailure)>,
+    is_abandoned: bool,
+}
+
+/// The handle of a running dial. The dial goes on if it is dropped.
+pub(super) struct DialHandle(Arc<watch::Sender<DialProgress>>);
+
+impl DialHandle {
+    /// Ends all attempts that haven't passed admission, because the peer has connected to this node.
+    pub(super) fn abandon(&self) {
+        self.0.send_modify(|progress| progress.is_abandoned = true);
+    }
 }
 
 tokio::task_local! {
@@ -200,12 +211,16 @@ pub(super) struct DialPlans {
 
 impl DialPlans {
     /// Registers the order in which to try `peer`'s addresses. Call this before the swarm dials them.
-    pub(super) fn register(&self, peer: PeerId, order: &[Multiaddr], limit: Option<DialLimit>) {
+    pub(super) fn register(&self, peer: PeerId, order: &[Multiaddr], limit: Option<DialLimit>) -> DialHandle {
         let addresses: Vec<Address> = order.iter().filter_map(from_multiaddr).collect();
+        let progress = Arc::new(watch::Sender::default());
+
         let mut slots = lock(&self.slots);
         for slot in DialSlot::for_each(&addresses) {
-            slots.push((peer, to_multiaddr(&slot.address), DialSlot { limit: limit.clone(), ..slot }));
+            let slot = DialSlot { limit: limit.clone(), progress: progress.clone(), ..slot };
+            slots.push((peer, to_multiaddr(&slot.address), slot));
         }
+        DialHandle(progress)
     }
 
     /// Removes the slot of an address. The transport takes all slots of a dial at once, so none leaks.
@@ -247,6 +262,7 @@ impl DialSlot {
             // same IP address.
             biased;
             failure = slot.cancelled() => Err(failure),
+            () = slot.abandoned() => Err(DialFailure::Other("another connection has opened".to_owned())),
             result = async { slot.wait().await; attempt.await } => result,
         };
         if let Err(failure) = &result {
@@ -276,6 +292,11 @@ impl DialSlot {
 
         let is_same_host = |other: &Address| other.socket.ip() == self.address.socket.ip();
         let _closed = progress.wait_for(|progress| !progress.accepted.iter().any(is_same_host)).await;
+    }
+
+    async fn abandoned(&self) {
+        let mut progress = self.progress.subscribe();
+        let _closed = progress.wait_for(|progress| progress.is_abandoned).await;
     }
 
     /// Resolves when the attempt at this address must end without a result.
@@ -311,6 +332,7 @@ impl DialSlot {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use futures::FutureExt as _;
 
     fn address(text: &str) -> Address {
         text.parse().unwrap()
@@ -407,6 +429,23 @@ mod tests {
         let stagger = Duration::from_millis(DIAL_STAGGER_MS);
         let starts = futures::future::join_all(attempts).await;
         assert_eq!(starts, [Err(DialFailure::TimedOut), Ok(stagger), Ok(HANDSHAKE)]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_abandoned_dial_ends_its_running_and_its_waiting_attempts() {
+        let dial_plans = DialPlans::default();
+        let peer = PeerId::random();
+        let order: [Multiaddr; 2] =
+            ["/ip4/10.0.0.1/tcp/1", "/ip4/10.8.0.1/tcp/1"].map(|at| at.parse().unwrap());
+        let handle = dial_plans.register(peer, &order, None);
+        let attempts = order.map(|at| {
+            let slot = dial_plans.take(&at.with_p2p(peer).unwrap());
+            DialSlot::run(slot, sleep(Duration::from_secs(1)).map(Ok))
+        });
+
+        let abandon = sleep(Duration::from_millis(DIAL_STAGGER_MS / 2)).map(|()| handle.abandon());
+        let (results, ()) = tokio::join!(futures::future::join_all(attempts), abandon);
+        assert!(results.iter().all(Result::is_err), "{results:?}");
     }
 
     #[tokio::test(start_paused = true)]
