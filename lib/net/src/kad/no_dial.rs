@@ -66,8 +66,8 @@ pub(crate) struct NoDialKad {
     me: KBucketKey<PeerId>,
     /// Whether `chinwag lab` has partitioned this node from a peer, so that requests to it are dropped.
     is_cut: Box<dyn Fn(&PeerId) -> bool + Send>,
-    /// Whether a contact was added since the last poll, which may have scheduled a bootstrap.
-    has_new_contact: bool,
+    /// Whether a contact was added to a small table since the last poll, which schedules a bootstrap.
+    may_bootstrap: bool,
     events: VecDeque<KadEvent>,
 }
 
@@ -80,7 +80,7 @@ impl NoDialKad {
             kad,
             me: me.into(),
             is_cut: Box::new(|_| false),
-            has_new_contact: false,
+            may_bootstrap: false,
             events: VecDeque::new(),
         }
     }
@@ -107,12 +107,15 @@ impl NoDialKad {
 
     /// Adds a member to its k-bucket, which must have room.
     pub(super) fn add_contact(&mut self, peer: &PeerId, addresses: impl Iterator<Item = Multiaddr>) {
+        // Even a cancelled bootstrap is costly, because each of its queries walks through all 256 buckets.
+        let contacts: usize = self.kad.kbuckets().map(|bucket| bucket.num_entries()).sum();
+        self.may_bootstrap |= contacts < kad::K_VALUE.get();
+
         // libp2p-kad needs an address for each contact, and a member that is reached only through relays may
         // have none.
         for address in addresses.chain([Multiaddr::empty()]) {
             self.kad.add_address(peer, address);
         }
-        self.has_new_contact = true;
     }
 
     pub(super) fn remove_contact(&mut self, peer: &PeerId) {
@@ -167,7 +170,7 @@ impl NoDialKad {
     fn cancel_bootstraps(&mut self) {
         // A started bootstrap replaces the scheduled one, which would send requests in the very poll that
         // starts it.
-        if std::mem::take(&mut self.has_new_contact) {
+        if std::mem::take(&mut self.may_bootstrap) {
             let _no_contacts = self.kad.bootstrap();
         }
         for mut query in self.kad.iter_queries_mut() {
