@@ -21,8 +21,8 @@ const IDLE_SAVE_INTERVAL: Duration = Duration::from_secs(600);
 /// The interval after a write to a key, which has used the disk anyway.
 const BUSY_SAVE_INTERVAL: Duration = Duration::from_secs(5);
 /// The least time between two saves for each member, because a crowd that joins changes the file every
-/// second.
-const SAVE_INTERVAL_PER_MEMBER: Duration = Duration::from_millis(50);
+/// second, and the cost of a save grows with the file.
+const SAVE_INTERVAL_PER_MEMBER: Duration = Duration::from_millis(250);
 const CONTACT_AGE_MAX: Duration = Duration::from_secs(3);
 
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -112,7 +112,7 @@ impl LastSeen {
     fn save_if_due(&mut self, now: Moment, alive: Vec<NodeId>, membership: &Membership) {
         let (saved_at, saved_alive) = &self.saved;
         let interval = if self.has_write_since_save { BUSY_SAVE_INTERVAL } else { IDLE_SAVE_INTERVAL };
-        let is_too_soon = now.since(*saved_at) < SAVE_INTERVAL_PER_MEMBER * saved_alive.len() as u32;
+        let is_too_soon = now.since(*saved_at) < SAVE_INTERVAL_PER_MEMBER * alive.len() as u32;
         let is_due = self.has_unsaved_absence
             || alive != *saved_alive && !is_too_soon
             || !alive.is_empty() && now.since(*saved_at) > interval;
