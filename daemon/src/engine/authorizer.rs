@@ -22,7 +22,7 @@ const SHOW_EVICTION: &str = "chinwag status    shows who did it, and when";
 #[derive(Clone)]
 pub(crate) struct Authorizer {
     keypair: Keypair,
-    /// This node's grant as it was issued.
+    /// This node's grant as it was issued. The start has verified it.
     grant: Grant,
     access_list: Arc<Mutex<AccessList>>,
     protocol_min: Arc<Mutex<u16>>,
@@ -147,10 +147,12 @@ impl Admission for Authorizer {
     ) -> BoxFuture<'static, Result<Admitted, RefusalReason>> {
         let proof = match proof {
             AdmissionProof::Grant(grant) => {
-                let admitted = grant.verify(self.overlay(), peer).map_err(RefusalReason::from);
-                let admitted = admitted.and_then(|_| match lock(&self.access_list).admits(&grant) {
-                    true => Ok(Admitted::Member(Box::new(grant))),
-                    false => Err(RefusalReason::Revoked),
+                let verified = grant.verify_given(Some(&self.grant), self.overlay(), peer);
+                let admitted = verified.map_err(RefusalReason::from).and_then(|_| {
+                    match lock(&self.access_list).admits(&grant) {
+                        true => Ok(Admitted::Member(Box::new(grant))),
+                        false => Err(RefusalReason::Revoked),
+                    }
                 });
                 return std::future::ready(admitted).boxed();
             }

@@ -1,9 +1,11 @@
-//! A complete daemon: a start that fails, and panics in its tasks as its clients see them.
+//! A complete daemon: a start that fails, panics in its tasks as its clients see them, and its admission.
 
 use crate::config::Config;
 use crate::engine::StopMode;
 use crate::handle::Handle;
 use chinwag_api::paths;
+use chinwag_base::{Grant, Keypair, codec};
+use chinwag_net::transport::admission::{Admission as _, AdmissionProof, RefusalReason};
 use chinwag_os::socket::LocalStream;
 use std::time::Duration;
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
@@ -104,4 +106,31 @@ async fn a_start_that_fails_has_logged_that_it_restricted_the_keys() {
     // A file can't be the runtime directory.
     assert!(Handle::start(Config { runtime_dir: Some(key), ..config }).await.is_err());
     assert_eq!(crate::events::log::stored_events(dir.path()).unwrap()[0].event, "data.restricted");
+}
+
+#[tokio::test]
+async fn a_copy_of_the_daemons_own_grant_admits_no_other_key() {
+    let dir = tempfile::tempdir().unwrap();
+    let config = Config {
+        init: Some("home".parse().unwrap()),
+        listen: vec!["127.0.0.1:0".parse().unwrap()],
+        mdns: false,
+        port_mapping: false,
+        runtime_dir: None,
+        ..Config::new(dir.path().join("data"), "ada".parse().unwrap())
+    };
+    let daemon = Handle::start(config).await.unwrap();
+    let engine = daemon.state.engine().await.unwrap();
+
+    // The copy has the right root and the original signature, but names the stranger.
+    let stranger = Keypair::from_secret([7; 32]).id();
+    let mut bytes = codec::encode(&engine.authorizer().grant());
+    let at = bytes.windows(32).rposition(|window| window == engine.id().as_bytes()).unwrap();
+    bytes[at..at + 32].copy_from_slice(stranger.as_bytes());
+    let forged: Grant = codec::decode::<1_024, _>(&bytes).unwrap();
+    assert_eq!(forged.node(), stranger);
+
+    let admitted = engine.authorizer().admit(stranger, AdmissionProof::Grant(forged)).await;
+    assert_eq!(admitted, Err(RefusalReason::NotGranted));
+    daemon.shut_down(StopMode::Stop).await.unwrap();
 }
