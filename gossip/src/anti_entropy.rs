@@ -46,6 +46,8 @@ use std::sync::Arc;
 #[derive(Debug)]
 pub(crate) struct AntiEntropy {
     summaries: Summaries,
+    /// Whether the state has changed during a transfer, whose end the summary waits for.
+    needs_summary: bool,
     exchanges: Exchanges,
     pull: Pull,
     transfer: Transfer,
@@ -58,7 +60,14 @@ impl AntiEntropy {
     pub(crate) fn new(cx: &mut Context) -> Self {
         let exchanges = Exchanges::new(cx);
         let transfer = Transfer::new(cx.now());
-        AntiEntropy { summaries: Summaries::default(), exchanges, pull: Pull::new(), transfer, requests: 0 }
+        AntiEntropy {
+            summaries: Summaries::default(),
+            needs_summary: false,
+            exchanges,
+            pull: Pull::new(),
+            transfer,
+            requests: 0,
+        }
     }
 }
 
@@ -395,6 +404,8 @@ impl AntiEntropy {
         state: &State,
         backlog: Backlog<'_>,
     ) {
+        self.plan_summary(cx, state);
+
         let AntiEntropy { exchanges, pull, transfer, .. } = self;
         if !pull.is_paused() {
             pull.plan(cx, state, backlog);
@@ -519,7 +530,15 @@ impl AntiEntropy {
 
     /// Schedules a summary for the peers after the local state has changed.
     pub(crate) fn state_changed(&mut self, cx: &Context, state: &State) {
-        self.summaries.plan(cx, state.peers().len());
+        self.needs_summary = true;
+        self.plan_summary(cx, state);
+    }
+
+    fn plan_summary(&mut self, cx: &Context, state: &State) {
+        // Each slice of a transfer changes the state, but only the last one can make it equal to a peer's.
+        if self.transfer.peer().is_none() && std::mem::take(&mut self.needs_summary) {
+            self.summaries.plan(cx, state.peers().len());
+        }
     }
 
     /// Called while the rounds have work to do, so that they don't become rarer.

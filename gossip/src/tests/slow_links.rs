@@ -343,3 +343,15 @@ fn peers_rarely_repeat_their_summaries_while_a_member_catches_up() {
     let summaries = world.traffic.by_name["summary"];
     assert!(summaries <= 4 * 16 * 6, "{summaries}");
 }
+
+#[test]
+fn the_slices_of_a_transfer_cause_no_summaries() {
+    let mut world = overlay(6, without_log());
+    let needed = miss(&mut world, 250, 4_000, 50);
+    world.traffic = Traffic::default();
+    assert_catches_up(&mut world, Downlink::new(128), needed);
+
+    // The rounds still send some, but fewer than one to each peer for each slice.
+    let [slices, summaries] = ["slice", "summary"].map(|name| world.traffic.by_name[name]);
+    assert!(summaries < slices * 6, "{summaries} summaries for {slices} slices");
+}
