@@ -213,6 +213,7 @@ impl ConnectionManager {
         if let Some((_, ExtraDial { is_reroute: false, .. }, handle)) = self.extra_dials.get(peer) {
             handle.abandon();
         }
+        self.discovered_dials.retain(|_, dial| dial.peer != *peer);
     }
 
     /// See [`Network::dial_through`](super::Network::dial_through).

@@ -5,12 +5,13 @@
 //! decides. Each next address starts when all earlier ones have failed, or a quarter of a second after the
 //! one before it (Happy Eyeballs, RFC 8305; not on loopback), and the first connection wins.
 //!
-//! Once a host has accepted TCP, the other attempts at its IP address wait for the result of that handshake.
-//! On a slow link it takes seconds, and a second one would only take the bandwidth that it needs. For the same
-//! reason a dial ends when the peer's own dial is quicker ([`DialHandle`]).
+//! Once a host has accepted TCP, the other attempts at its IP address wait for that handshake, up to
+//! [`HANDSHAKE_WAIT_MAX`]. On a slow link it takes seconds, and a second one would only take the bandwidth
+//! that it needs. For the same reason a dial ends when the peer's own dial is quicker ([`DialHandle`]).
 //!
 //! Where TCP was refused or cut off, QUIC at the same IP address is not waited for: the process is gone, or
-//! overloaded. But a firewall may refuse TCP too, so QUIC gets a dial of its own afterwards ([`remote_quic`]).
+//! overloaded. But a firewall may refuse TCP too, so QUIC gets a dial of its own afterwards
+//! ([`remote_quic`]).
 //! That dial repeats its packets for seconds, so it also reaches a daemon that restarts in that time. If it
 //! succeeds, TCP is therefore tried once more ([`near_tcp`]), or QUIC would hide that daemon's next crash.
 
@@ -30,6 +31,10 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout_at};
+
+/// The time from the start of a dial after which no attempt waits for a handshake over TCP any more, because
+/// a proxy may accept TCP and never answer.
+const HANDSHAKE_WAIT_MAX: Duration = Duration::from_secs(3);
 
 /// Sorts a peer's addresses into the order in which to dial them, and removes duplicates, unusable addresses
 /// and this node's `own`. Loopback comes last for a peer that seems to be on another machine.
@@ -282,7 +287,9 @@ impl DialSlot {
     /// Waits until all earlier attempts have failed, or the stagger delay has passed. Then waits for a
     /// handshake that is running at the same IP address.
     async fn wait(&self) {
+        let began = Instant::now();
         let mut progress = self.progress.subscribe();
+
         // TCP on loopback is slow only on a busy machine, where a second handshake would make it slower.
         let is_spare = self.follows_loopback && self.address.is_loopback();
         tokio::select! {
@@ -291,7 +298,8 @@ impl DialSlot {
         }
 
         let is_same_host = |other: &Address| other.socket.ip() == self.address.socket.ip();
-        let _closed = progress.wait_for(|progress| !progress.accepted.iter().any(is_same_host)).await;
+        let handshake_ended = progress.wait_for(|progress| !progress.accepted.iter().any(is_same_host));
+        let _ended_or_elapsed = timeout_at(began + HANDSHAKE_WAIT_MAX, handshake_ended).await;
     }
 
     async fn abandoned(&self) {
@@ -408,7 +416,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_handshake_over_tcp_delays_only_the_attempts_at_its_ip() {
+    async fn a_handshake_over_tcp_delays_only_the_attempts_at_its_ip_and_not_for_long() {
         const HANDSHAKE: Duration = Duration::from_secs(5);
         let order =
             ["/ip4/10.0.0.1/tcp/1", "/ip4/10.8.0.1/tcp/1", "/ip4/10.0.0.1/udp/1/quic-v1"].map(address);
@@ -428,7 +436,7 @@ mod tests {
 
         let stagger = Duration::from_millis(DIAL_STAGGER_MS);
         let starts = futures::future::join_all(attempts).await;
-        assert_eq!(starts, [Err(DialFailure::TimedOut), Ok(stagger), Ok(HANDSHAKE)]);
+        assert_eq!(starts, [Err(DialFailure::TimedOut), Ok(stagger), Ok(HANDSHAKE_WAIT_MAX)]);
     }
 
     #[tokio::test(start_paused = true)]
