@@ -132,7 +132,8 @@ fn sleep(network: &mut Network, time: Duration, wifi_delay: Duration) {
 fn a_laptop_that_advertises_dropouts_still_advertises_its_sleeps() {
     let mut network = after_four_dropouts(4);
     let learned = network.membership(0).silences(&network.id(LAPTOP)).unwrap();
-    let allowance = down_after(&network, LAPTOP, LAPTOP);
+    let allowance = down_after(&network, 0, LAPTOP);
+    assert!(allowance >= down_after(&network, LAPTOP, LAPTOP) && allowance > 7, "{allowance} s");
     for _ in 0..3 {
         sleep(&mut network, s(5), s(0));
     }
