@@ -163,6 +163,10 @@ impl Links {
         link.unanswered.clear();
         link.failed_dial = None;
         link.last_belief_sent = None;
+
+        // A laptop may return on a far slower path. With the timeout of its old one, each observer and prober
+        // would repeat its ping many times before the first ack, and fill that path.
+        link.rtt = RoundTrip::default();
         link.shortest_rtt = None;
     }
 
@@ -350,5 +354,25 @@ impl Links {
     #[cfg(test)]
     pub(super) fn unanswered_pings(&self, peer: &NodeId) -> usize {
         self.links[peer].unanswered.len()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::detector::estimate::RTO_MIN;
+    use crate::tests::network::{context_and_view, keypair};
+
+    #[test]
+    fn a_new_connection_begins_with_the_initial_timeout() {
+        let (mut cx, _) = context_and_view(2);
+        let peer = keypair(1).id();
+        let mut links = Links::default();
+        let sequence = links.on_ping_sent(&mut cx, peer);
+        links.on_ack(&mut cx, peer, sequence);
+        assert_eq!(links.rto(&cx, &peer), RTO_MIN);
+
+        links.on_connected(peer);
+        assert_eq!(links.rto(&cx, &peer), cx.config().profile.rto_initial());
     }
 }
