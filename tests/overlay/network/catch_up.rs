@@ -10,7 +10,7 @@ use chinwag_harness::{Daemon, TestEnv, set, wait_converged};
 use std::time::{Duration, Instant};
 
 const LAPTOP: usize = 0;
-/// The bound for all bytes on the link, as a multiple of the missed ones. Several peers still exceed it, as
+/// The bound for all bytes on the link, as a multiple of the missed ones. Six peers sometimes exceed it, as
 /// the book's limits say.
 const COPIES_MAX: f64 = 1.3;
 
