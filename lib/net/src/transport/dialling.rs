@@ -33,8 +33,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout_at};
 
 /// The time from the start of a dial after which no attempt waits for a handshake over TCP any more, because
-/// a proxy may accept TCP and never answer. It is the longest delay of RFC 8305, section 5, and it ends
-/// before the three seconds for which a node waits for its members after a start.
+/// a proxy may accept TCP and never answer. It is the longest delay of RFC 8305, section 5.
 const HANDSHAKE_WAIT_MAX: Duration = Duration::from_secs(2);
 
 /// Sorts a peer's addresses into the order in which to dial them, and removes duplicates, unusable addresses
