@@ -123,6 +123,8 @@ enum Progress {
 struct Request {
     number: u32,
     sent_at: Moment,
+    /// If its connection was replaced: when the request counts as lost, unless the answer has begun.
+    lost_at: Option<Moment>,
     answer: PartialAnswer,
     position: u64,
     accepts_gaps: bool,
@@ -546,7 +548,11 @@ impl Request {
     }
 
     fn timeout(&self, cx: &Context, peer: &NodeId) -> Moment {
-        cx.deadline(peer, self.sent_at, cx.config().exchange_timeout)
+        let deadline = cx.deadline(peer, self.sent_at, cx.config().exchange_timeout);
+        match self.lost_at {
+            Some(lost_at) if !self.answer.has_begun() => deadline.min(lost_at),
+            _ => deadline,
+        }
     }
 }
 
@@ -591,15 +597,19 @@ impl Pull {
         }
     }
 
-    /// Starts anew with a peer, unless its answer is arriving. The old connection finishes a frame that it
-    /// has begun, and on a slow link the move from TCP to QUIC always meets one.
+    /// Starts anew with a peer, unless a second copy of its answer would be expensive. The old connection
+    /// finishes a frame that it has begun, and on a slow link the move from TCP to QUIC always meets one.
     pub(crate) fn on_connection_replaced(&mut self, cx: &Context, peer: NodeId) {
-        let is_arriving = |request: &Request| {
-            (request.answer.has_begun() || cx.pacing().is_congested(cx.now()))
-                && cx.now() < request.overdue_at(cx, peer)
-        };
-        if !self.requests.get(&peer).is_some_and(is_arriving) {
-            self.on_peer_connected(peer);
+        let now = cx.now();
+        let is_link_busy = self.long_fetch_began.is_some() || cx.pacing().is_congested(now);
+        let request = self.requests.get_mut(&peer).filter(|request| now < request.overdue_at(cx, peer));
+        match request {
+            Some(request) if request.answer.has_begun() || is_link_busy => {
+                // A fetch that has lasted long is on a slow link, where the first bytes take long too.
+                let lasted = now.since(self.long_fetch_began.unwrap_or(now));
+                request.lost_at.get_or_insert(now + cx.config().turn_timeout + lasted);
+            }
+            _ => self.on_peer_connected(peer),
         }
     }
 

@@ -1,7 +1,7 @@
 //! A node that has missed writes fetches them from one peer at a time.
 
 use super::world::*;
-use crate::{Event, Input, Path};
+use crate::{AbandonReason, Event, Input, Path};
 use std::time::Duration;
 
 const MS: Duration = Duration::from_millis(1);
@@ -157,4 +157,39 @@ fn a_third_peer_is_not_asked_at_once_if_the_second_is_silent_too() {
 
     world.run(5_000 * MS);
     assert_eq!(world.traffic.by_name["want"], 2);
+}
+
+#[test]
+fn a_request_that_is_lost_with_its_connection_is_repeated_despite_congestion() {
+    let mut world = World::new(2, 1);
+    world.partition(&[1]);
+    world.write(0, vec![set("k", "v")]);
+    world.run(100 * MS);
+
+    // The late first report lengthens the deadlines.
+    world.traffic = Traffic::default();
+    world.conditions.detours.insert((0, 1), 1_500 * MS);
+    world.connect(0, 1);
+    world.run_until(2_000 * MS, "it has asked", |w| w.traffic.by_name.contains_key("want"));
+
+    world.conditions.detours.clear();
+    world.replace_connection(0, 1);
+    world.run_until(2_200 * MS, "it has caught up", |w| w.read(1, "k").is_some());
+}
+
+#[test]
+fn a_long_fetch_awaits_the_answer_of_a_replaced_connection() {
+    for delay in [300 * MS, 3_000 * MS] {
+        let mut world = world_with_a_first_request(delay);
+        world.run_until(2 * delay, "it has asked again", |w| w.traffic.by_name["want"] == 2);
+        world.handle(BEHIND, Input::ConnectionReplaced { peer: id(SLOW) });
+
+        world.run_until(50 * delay, "it has caught up", |w| count_fetched_from(w, SLOW) == WRITES);
+        assert_eq!(world.traffic.pulled, WRITES);
+        assert_eq!(
+            world
+                .count(|event| matches!(event, Event::ExchangeAbandoned { why: AbandonReason::Timeout, .. })),
+            0
+        );
+    }
 }

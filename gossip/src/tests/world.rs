@@ -390,6 +390,16 @@ impl World {
         }
     }
 
+    /// Replaces a connection, and loses the frames on the old one.
+    pub(super) fn replace_connection(&mut self, a: usize, b: usize) {
+        self.number += 1;
+        self.connections.insert(ordered_pair(a, b), self.number);
+        self.bulk_arrives.remove(&(a, b));
+        self.bulk_arrives.remove(&(b, a));
+        self.handle(a, Input::ConnectionReplaced { peer: id(b) });
+        self.handle(b, Input::ConnectionReplaced { peer: id(a) });
+    }
+
     pub(super) fn cut(&mut self, a: usize, b: usize) {
         if self.connections.remove(&ordered_pair(a, b)).is_some() {
             self.bulk_arrives.remove(&(a, b));

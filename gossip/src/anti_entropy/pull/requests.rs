@@ -52,6 +52,7 @@ impl Pull {
         let request = Request {
             number,
             sent_at: cx.now(),
+            lost_at: None,
             answer: PartialAnswer::new(cx.now()),
             position,
             accepts_gaps,
