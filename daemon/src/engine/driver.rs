@@ -284,7 +284,8 @@ impl Driver {
     }
 
     /// Updates the wait of a new member. It ends only with the checkpoint that records its end, so that a
-    /// member which was ready is also ready after a crash.
+    /// member which was ready is also ready after a crash. A refused checkpoint ends it too, because a member
+    /// with a full disk still answers reads.
     fn update_joining(&mut self) {
         let mut gauges = lock(&self.gauges);
         if gauges.joining.is_none() || !self.node.is_recovered() {

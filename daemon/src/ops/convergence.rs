@@ -34,19 +34,24 @@ pub(crate) async fn wait(state: &State, query: ConvergenceQuery) -> Result<Conve
             engine.send(Command::Input(chinwag_dht::Input::CheckHandoffs { since }.into()))?;
         }
 
-        let reply =
+        let mut reply =
             engine.query(move |node, reporter, now| progress(node, reporter, query, since, now)).await?;
         if !query.online && !reply.missing.is_empty() {
             let offline = engine.query(|node, _, now| offline_members(node, now)).await?;
             engine.send(Command::Input(chinwag_membership::Input::Wanted(offline).into()))?;
         }
 
-        // A damaged member is complete a moment after it agrees with a peer, unless that one is damaged too.
-        let is_completing = engine.is_incomplete() && reply.members > 1;
-        if reply.met && !is_completing || reply.after_ms >= query.timeout_ms.unwrap_or(CONVERGENCE_WAIT_MS) {
-            if reply.met {
+        let has_timed_out = reply.after_ms >= query.timeout_ms.unwrap_or(CONVERGENCE_WAIT_MS);
+        if reply.met {
+            // A new or damaged member is ready a moment after it agrees with a peer, unless that one is
+            // incomplete too.
+            let is_completing = engine.is_incomplete() && reply.members > 1;
+            if has_timed_out || !is_completing {
                 reader::check_complete(&engine).await?;
             }
+            reply.met = !engine.is_incomplete();
+        }
+        if reply.met || has_timed_out {
             break reply;
         }
 

@@ -1,10 +1,12 @@
 //! A member that joins unattended over a slow link doesn't take "not here yet" for "doesn't exist".
 
 use chinwag_harness::lan::{Lan, home_network};
+use chinwag_harness::settings::can_run;
 use chinwag_harness::{Daemon, TestEnv, register, set, wait_converged};
 
 /// Starts ada with the user's choice behind other keys, and then bob, whose link needs a minute for them.
-async fn begin_slow_join(env: &TestEnv, lan: &Lan) -> [Daemon; 2] {
+/// His daemon runs under the command `wrapper`.
+async fn begin_slow_join(env: &TestEnv, lan: &Lan, wrapper: &[&str]) -> [Daemon; 2] {
     let ada = env.start_on(lan.command_prefix(0), "ada", None, &[]).await;
     for n in 0..20 {
         ada.write(vec![set(format!("cfg/{n}"), &"v".repeat(50_000))]).await.unwrap();
@@ -13,7 +15,8 @@ async fn begin_slow_join(env: &TestEnv, lan: &Lan) -> [Daemon; 2] {
 
     lan.limit_downlink(1, 128);
     let flags = ["--mdns=off", "--port-mapping=off"];
-    let mut bob = env.spawn_under(&lan.command_prefix(1), "bob", &flags, &["--join", &ada.invite().await]);
+    let prefix = [&lan.command_prefix(1), wrapper].concat();
+    let mut bob = env.spawn_under(&prefix, "bob", &flags, &["--join", &ada.invite().await]);
     bob.expect_ready().await;
     env.run_all("bob", &["set mine v --wait 2 --timeout 20", "get mine"]).await;
     [ada, bob]
@@ -33,7 +36,7 @@ async fn assert_bob_is_not_ready(env: &TestEnv) {
 async fn a_newcomer_denies_no_key_until_it_has_caught_up() {
     let Some(lan) = home_network() else { return };
     let env = TestEnv::new();
-    let [mut ada, mut bob] = begin_slow_join(&env, &lan).await;
+    let [mut ada, mut bob] = begin_slow_join(&env, &lan, &[]).await;
     assert_bob_is_not_ready(&env).await;
     bob.kill_9();
     bob.restart().await;
@@ -54,11 +57,31 @@ async fn a_newcomer_denies_no_key_until_it_has_caught_up() {
     assert!(bob.events("state.incomplete").is_empty() && bob.events("daemon.unhealthy").is_empty());
 }
 
+/// `chinwag wait` continues its request twice a second. On this slow disk, one request times out between the
+/// arrival of the last key and the checkpoint that makes the member ready.
+#[tokio::test]
+async fn a_wait_succeeds_only_once_the_newcomer_is_ready() {
+    let Some(lan) = home_network() else { return };
+    if !can_run("strace -o /dev/null true") {
+        return;
+    }
+    let env = TestEnv::new();
+    let database = env.data_dir("bob").join("store.redb");
+    let mut slow_disk =
+        vec!["strace", "--daemonize", "--follow-forks", "--seccomp-bpf", "--output=/dev/null"];
+    slow_disk.extend(["--trace=fdatasync", "--inject=fdatasync:delay_exit=800ms"]);
+    slow_disk.extend(["--trace-path", database.to_str().unwrap()]);
+    let _daemons = begin_slow_join(&env, &lan, &slow_disk).await;
+
+    lan.limit_downlink(1, 100_000);
+    env.run_all("bob", &["wait --keys", "status"]).await;
+}
+
 #[tokio::test]
 async fn a_newcomer_whose_members_are_gone_stops_waiting_on_request_and_records_no_loss() {
     let Some(lan) = home_network() else { return };
     let env = TestEnv::new();
-    let [mut ada, bob] = begin_slow_join(&env, &lan).await;
+    let [mut ada, bob] = begin_slow_join(&env, &lan, &[]).await;
     ada.kill_9();
     assert_bob_is_not_ready(&env).await;
 
