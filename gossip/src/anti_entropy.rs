@@ -46,7 +46,7 @@ use std::sync::Arc;
 #[derive(Debug)]
 pub(crate) struct AntiEntropy {
     summaries: Summaries,
-    /// Whether the state has changed during a transfer, whose end the summary waits for.
+    /// Whether the state has changed during a catch-up, whose end the summary waits for.
     needs_summary: bool,
     exchanges: Exchanges,
     pull: Pull,
@@ -378,7 +378,8 @@ impl AntiEntropy {
         }
     }
 
-    /// Sends a summary to each peer that differs, if a repeat is due, and begins an exchange with one peer.
+    /// Sends a summary to each peer that differs, if a repeat is due, and begins an exchange with one peer,
+    /// unless a transfer is running.
     fn begin_round(&mut self, cx: &mut Context, state: &State) {
         // A new peer whose first summary is late has been asked for it already.
         let differs = |peer: &Peer| peer.summary().is_some() && !state.is_in_sync(peer);
@@ -392,7 +393,11 @@ impl AntiEntropy {
             self.summaries.send(cx, state, differing, ask);
         }
 
-        if let Some(peer) = self.exchanges.pick_peer(cx) {
+        // During a transfer, each exchange would find the same difference. The summaries still show a peer's
+        // new writes, and the peers begin their own exchanges.
+        if self.transfer.peer().is_none()
+            && let Some(peer) = self.exchanges.pick_peer(cx)
+        {
             self.begin_exchange(cx, state, peer);
         }
     }
@@ -404,8 +409,6 @@ impl AntiEntropy {
         state: &State,
         backlog: Backlog<'_>,
     ) {
-        self.plan_summary(cx, state);
-
         let AntiEntropy { exchanges, pull, transfer, .. } = self;
         if !pull.is_paused() {
             pull.plan(cx, state, backlog);
@@ -417,6 +420,9 @@ impl AntiEntropy {
             exchanges.postpone(cx);
         }
         exchanges.finish_completed(cx, |peer| pull.awaits_writes_of(peer, state, backlog));
+
+        // The planning may have ended a catch-up.
+        self.plan_summary(cx, state);
     }
 }
 
@@ -535,8 +541,8 @@ impl AntiEntropy {
     }
 
     fn plan_summary(&mut self, cx: &Context, state: &State) {
-        // Each slice of a transfer changes the state, but only the last one can make it equal to a peer's.
-        if self.transfer.peer().is_none() && std::mem::take(&mut self.needs_summary) {
+        // Each chunk or slice changes the state, but only the last one can make it equal to a peer's.
+        if !self.is_catching_up() && std::mem::take(&mut self.needs_summary) {
             self.summaries.plan(cx, state.peers().len());
         }
     }

@@ -5,6 +5,7 @@
 //! wasteful, because each member would send it to every other, and the next write would outdate it. So it is
 //! sent once the writes seem to have ended: by default 20 ms after a single write, or 30 ms after the last of
 //! several that came 15 ms apart. While writes go on, the rounds of anti-entropy send summaries instead.
+//! A catch-up counts as one change, because only its last step can make the state equal to a peer's.
 
 use crate::context::Context;
 use crate::state::State;

@@ -339,9 +339,9 @@ fn peers_rarely_repeat_their_summaries_while_a_member_catches_up() {
     world.traffic = Traffic::default();
     assert_catches_up(&mut world, Downlink::new(128), needed);
 
-    // Each of the 16 writes that the laptop stores is worth a summary to each peer.
+    // Only the rounds send summaries. One to each peer after each chunk would be 96 more.
     let summaries = world.traffic.by_name["summary"];
-    assert!(summaries <= 4 * 16 * 6, "{summaries}");
+    assert!(summaries <= 280, "{summaries}");
 }
 
 #[test]
@@ -354,4 +354,16 @@ fn the_slices_of_a_transfer_cause_no_summaries() {
     // The rounds still send some, but fewer than one to each peer for each slice.
     let [slices, summaries] = ["slice", "summary"].map(|name| world.traffic.by_name[name]);
     assert!(summaries < slices * 6, "{summaries} summaries for {slices} slices");
+}
+
+#[test]
+fn the_receiver_of_a_transfer_leaves_the_exchanges_to_its_peers() {
+    let mut world = overlay(6, without_log());
+    let needed = miss(&mut world, 250, 4_000, 50);
+    world.traffic = Traffic::default();
+    assert_catches_up(&mut world, Downlink::new(128), needed);
+
+    // In these 70 s the peers together begin about one exchange a second with it, and each has two reports.
+    let reports = world.traffic.by_name["report"];
+    assert!(reports <= 3 * 70, "{reports}");
 }
