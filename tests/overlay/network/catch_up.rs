@@ -48,7 +48,6 @@ async fn assert_catches_up(peer_count: usize, absence: Absence) {
     let mut laptop = env.start_on(net.command_prefix(LAPTOP), "laptop", peers.first(), flags).await;
     laptop.write_everywhere(vec![set("before", "v")]).await;
 
-    let (received_before, _) = laptop.received_and_sent("wan");
     laptop.shut_down().await;
     let needed = import(&peers[0], absence.keys, absence.value_bytes).await;
     env.run("-n peer1 wait --online").await.exits(0);
@@ -71,7 +70,7 @@ async fn assert_catches_up(peer_count: usize, absence: Absence) {
 
     // Copies that are still on their way count too.
     tokio::time::sleep(Duration::from_secs(5)).await;
-    let copies = (laptop.received_and_sent("wan").0 - received_before) as f64 / needed as f64;
+    let copies = net.downlink_bytes() as f64 / needed as f64;
     eprintln!(
         "{peer_count} peers, {absence:?}: {copies:.2} times the bytes, {slowdown:.2} times the time, a key after {first_key:.1?}"
     );

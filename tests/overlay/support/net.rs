@@ -88,6 +88,11 @@ impl Net {
         }
     }
 
+    /// The bytes that have crossed the slow line of [`Net::limit_downlink`], with all headers.
+    pub(crate) fn downlink_bytes(&self) -> usize {
+        self.router.downlink_bytes()
+    }
+
     pub(crate) fn stats(&self) -> Stats {
         self.router.stats()
     }

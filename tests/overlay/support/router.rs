@@ -91,6 +91,7 @@ struct Downlink {
     machine: usize,
     byte_time: Duration,
     busy_until: Instant,
+    carried_bytes: usize,
 }
 
 impl Downlink {
@@ -100,6 +101,7 @@ impl Downlink {
             return None;
         }
         self.busy_until = self.busy_until.max(now) + self.byte_time * bytes as u32;
+        self.carried_bytes += bytes;
         Some(self.busy_until)
     }
 }
@@ -195,7 +197,12 @@ impl Router {
     /// Makes all packets to `machine` share one line of this speed.
     pub(crate) fn limit_downlink(&self, machine: usize, kbit: u32) {
         let byte_time = Duration::from_millis(8) / kbit;
-        self.topology().downlink = Some(Downlink { machine, byte_time, busy_until: Instant::now() });
+        self.topology().downlink =
+            Some(Downlink { machine, byte_time, busy_until: Instant::now(), carried_bytes: 0 });
+    }
+
+    pub(crate) fn downlink_bytes(&self) -> usize {
+        self.topology().downlink.as_ref().expect("a limited downlink").carried_bytes
     }
 
     /// The router's packet counters so far.
