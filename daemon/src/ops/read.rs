@@ -82,9 +82,15 @@ pub(crate) async fn plain_value(
     field: &[String],
     query: KeyQuery,
 ) -> Result<(Bytes, usize), Failure> {
-    let query = CellQuery { siblings: false, token: query.token, timeout_ms: query.timeout_ms };
-    let cell = cell(state, key, field, query).await?;
-    match cell.content {
+    let engine = state.member_engine().await?;
+    let parsed = parse_field(key, field)?;
+    wait_until_visible(&engine, query.token.as_ref(), query.timeout_ms).await?;
+
+    let read = move |node: &Node, reporter: &Reporter, _| {
+        let replica = reader::read(node, reporter, Scope::Key(&parsed))?;
+        get(replica, &parsed).map(|read| to_content(reporter, &read, false))
+    };
+    match engine.query(read).await?? {
         Content::Register { value, siblings } => Ok((value, siblings.len().saturating_sub(1))),
         Content::Counter { count } => Ok((count.to_string().into(), 0)),
         other => Err(Failure::new(
@@ -108,16 +114,20 @@ pub(crate) async fn cell(
     wait_until_visible(&engine, query.token.as_ref(), query.timeout_ms).await?;
     let read = move |node: &Node, reporter: &Reporter, _| {
         let replica = reader::read(node, reporter, Scope::Key(&key))?;
-        if let Some(read) = replica.get(&key) {
-            return Ok(to_cell(replica, reporter, &key, &read, query.siblings));
-        }
-        let failure = no_such_key(replica, &key);
-        match is_file(replica, &key) {
-            true => Err(failure.hint("chinwag file --help    a shared file has this name")),
-            false => Err(failure),
-        }
+        get(replica, &key).map(|read| to_cell(replica, reporter, &key, &read, query.siblings))
     };
     engine.query(read).await?
+}
+
+fn get(replica: &Replica, key: &Key) -> Result<KeyContent, Failure> {
+    if let Some(read) = replica.get(key) {
+        return Ok(read);
+    }
+    let failure = no_such_key(replica, key);
+    match is_file(replica, key) {
+        true => Err(failure.hint("chinwag file --help    a shared file has this name")),
+        false => Err(failure),
+    }
 }
 
 fn is_file(replica: &Replica, key: &Key) -> bool {
@@ -164,8 +174,12 @@ pub(crate) fn to_cell(
     read: &KeyContent,
     siblings: bool,
 ) -> Cell {
-    let content = content(read, siblings, &|dot| reporter.name(&dot.replica.node));
+    let content = to_content(reporter, read, siblings);
     Cell { version: replica.version(key), ..to_api_cell(key, content, &replica.expiries(key)) }
+}
+
+fn to_content(reporter: &Reporter, read: &KeyContent, siblings: bool) -> Content {
+    content(read, siblings, &|dot| reporter.name(&dot.replica.node))
 }
 
 /// Returns one page of cells. A former member may still call it, to export its keys.
