@@ -32,11 +32,14 @@ use axum::extract::FromRef;
 use budget::ByteBudget;
 use chinwag_base::limits::{API_ANSWERS_BYTES_MAX, API_REQUESTS_BYTES_MAX};
 use chinwag_os::socket::LocalListener;
+use std::ops::Deref;
 use std::sync::Arc;
 
-/// The state that the handlers of one server share.
+/// The state that the handlers of one server share. The router clones it several times for each request.
 #[derive(Clone)]
-struct Api {
+struct Api(Arc<ApiInner>);
+
+struct ApiInner {
     state: Arc<State>,
     /// Bounds the bodies of requests in progress.
     requests: ByteBudget,
@@ -51,14 +54,22 @@ struct Api {
 
 impl Api {
     fn new(state: Arc<State>) -> Self {
-        Api {
+        Api(Arc::new(ApiInner {
             state,
             requests: ByteBudget::new(API_REQUESTS_BYTES_MAX),
             responses: ByteBudget::new(API_ANSWERS_BYTES_MAX),
             rendering: Slots::default(),
             registering: Slots::default(),
             refusals: consul::RefusalLog::default(),
-        }
+        }))
+    }
+}
+
+impl Deref for Api {
+    type Target = ApiInner;
+
+    fn deref(&self) -> &ApiInner {
+        &self.0
     }
 }
 

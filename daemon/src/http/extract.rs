@@ -43,7 +43,10 @@ pub(super) struct QueryParser<'a> {
 
 impl<'a> QueryParser<'a> {
     pub(super) fn new(uri: &'a Uri) -> Self {
-        QueryParser { rest: uri.query().unwrap_or_default().split('&').collect(), taken: Vec::new() }
+        QueryParser {
+            rest: uri.query().unwrap_or_default().split_terminator('&').collect(),
+            taken: Vec::new(),
+        }
     }
 
     /// Removes each parameter with this name, and returns their values in order.
@@ -72,8 +75,12 @@ impl<'a> QueryParser<'a> {
         paths::parse_flag(&value).map_err(|why| invalid_query(&format!("{name}: {why}")))
     }
 
-    /// Parses the remaining parameters.
-    pub(super) fn finish<T: DeserializeOwned>(self) -> Result<T, Failure> {
+    /// Parses the remaining parameters, which are all optional.
+    pub(super) fn finish<T: DeserializeOwned + Default>(self) -> Result<T, Failure> {
+        if self.rest.is_empty() {
+            return Ok(T::default());
+        }
+
         let uri = Uri::try_from(format!("/?{}", self.rest.join("&")));
         let uri = uri.map_err(|error| invalid_query(&error.to_string()))?;
         // The error for an unknown parameter lists only those of `T`.

@@ -9,12 +9,12 @@
 
 use super::budget::{self, Body};
 use super::extract::{Daemon, Query, QueryParser, Segment};
-use super::response::{ApiResult, Json, LARGE_JSON_BYTES, json, offload, write_status};
+use super::response::{ApiResult, Json, LARGE_JSON_BYTES, json, offload, with_content_type, write_status};
 use super::{Api, sse};
 use crate::ops::write::Batch;
 use crate::ops::{self, history, key_changes, read};
 use axum::Router;
-use axum::http::{Uri, header};
+use axum::http::Uri;
 use axum::response::IntoResponse as _;
 use axum::routing::{get, post};
 use chinwag_api::{Failure, ImportQuery, KeyWriteQuery, WriteOp, WriteRequest, paths};
@@ -51,12 +51,16 @@ async fn get_key(daemon: Daemon, Segment(key): Segment, uri: Uri) -> ApiResult {
         let is_large = cell.content.bytes() > LARGE_JSON_BYTES;
         return Ok(offload(is_large, || Json(cell).into_response()).await?);
     }
+
     let (value, losers) = read::plain_value(&daemon, &key, &field, query.finish()?).await?;
     let content_type =
         if value.as_text().is_some() { "text/plain; charset=utf-8" } else { "application/octet-stream" };
-    // Of concurrent values the body has only the winner, so a header shows how many there are.
-    let conflict = (losers > 0).then(|| [("chinwag-conflict", losers + 1)]);
-    Ok(([(header::CONTENT_TYPE, content_type)], conflict, value.as_bytes().to_vec()).into_response())
+    let mut response = with_content_type(content_type, value.as_bytes().to_vec());
+    if losers > 0 {
+        // Of concurrent values the body has only the winner, so a header shows how many there are.
+        response.headers_mut().insert("chinwag-conflict", (losers + 1).into());
+    }
+    Ok(response)
 }
 
 async fn put_key(daemon: Daemon, Segment(key): Segment, uri: Uri, body: Body) -> ApiResult {
@@ -115,7 +119,7 @@ async fn clear_past(daemon: Daemon, Segment(key): Segment, uri: Uri) -> ApiResul
 /// Returns the field that a query names, and refuses all other parameters. If they were ignored, a request
 /// with a mistyped `field` would apply to the whole key.
 fn only_field(uri: &Uri) -> Result<Vec<String>, Failure> {
-    #[derive(serde::Deserialize)]
+    #[derive(Default, serde::Deserialize)]
     #[serde(deny_unknown_fields)]
     struct NoOptions {}
 

@@ -1,6 +1,6 @@
 //! Encodes replies and errors as JSON.
 
-use axum::http::{StatusCode, header};
+use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use chinwag_api::schema::{Schema, to_json};
 use chinwag_api::{Failure, Kind};
@@ -15,8 +15,15 @@ pub(super) struct Json<T>(pub(super) T);
 
 impl<T: Schema> IntoResponse for Json<T> {
     fn into_response(self) -> Response {
-        ([(header::CONTENT_TYPE, "application/json")], to_json(&self.0) + "\n").into_response()
+        with_content_type("application/json", (to_json(&self.0) + "\n").into_bytes())
     }
+}
+
+/// A response with the status 200.
+pub(super) fn with_content_type(content_type: &'static str, body: Vec<u8>) -> Response {
+    let mut response = Response::new(body.into());
+    response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static(content_type));
+    response
 }
 
 /// An error response. The failure's kind determines the status code.

@@ -32,10 +32,12 @@ pub(super) fn router(api: Api) -> Router {
         .merge(service_routes())
         .merge(super::files::routes())
         .merge(dht_routes())
-        .route_layer(middleware::from_fn(refuse_preconditions))
         .fallback(unknown_path)
         .method_not_allowed_fallback(wrong_method)
-        .layer(middleware::from_fn_with_state(api.clone(), budget_and_log))
+        // Both steps share a layer, because each layer costs a read several allocations.
+        .layer(middleware::from_fn_with_state(api.clone(), |State(api), request, next| {
+            budget_and_log(api, request, |request| refuse_preconditions(request, next))
+        }))
         .with_state(api)
 }
 
@@ -168,11 +170,15 @@ async fn get_blob(daemon: Daemon, Segment(hash): Segment, Query(query): Query<Dh
     Ok(([(header::CONTENT_TYPE, "application/octet-stream")], bytes).into_response())
 }
 
-/// Middleware that charges each response to the byte budget for responses, and logs the call.
-pub(super) async fn budget_and_log(State(api): State<Api>, request: Request, next: Next) -> Response {
+/// Passes the request to `respond`, charges the response to the byte budget, and logs the call.
+pub(super) async fn budget_and_log<F: Future<Output = Response>>(
+    api: Api,
+    request: Request,
+    respond: impl FnOnce(Request) -> F,
+) -> Response {
     let method = request.method().clone();
     let uri = request.uri().clone();
-    let response = budget::charge(&api.responses, next.run(request).await).await;
+    let response = budget::charge(&api.responses, respond(request).await).await;
     let events = api.state.events();
     // A client that follows the logs of all members would fill this one.
     if events.is_enabled(EventKind::ApiCall) && !uri.path().starts_with(paths::LOGS) {
@@ -184,7 +190,7 @@ pub(super) async fn budget_and_log(State(api): State<Api>, request: Request, nex
     response
 }
 
-/// Middleware that refuses a write with `If-Match` or a similar header, before its route changes anything.
+/// Refuses a write with `If-Match` or a similar header, before its route changes anything.
 async fn refuse_preconditions(request: Request, next: Next) -> Response {
     match precondition::refused_header(request.method().as_str(), |name| request.headers().contains_key(name))
     {

@@ -34,7 +34,7 @@ pub(super) async fn watch(
     // `Last-Event-ID`.
     let header = headers.get("last-event-id").and_then(|id| id.to_str().ok()).filter(|id| !id.is_empty());
     query.position = query.position.or_else(|| header.map(|id| Position(id.to_owned())));
-    let budget = api.responses;
+    let budget = api.responses.clone();
     // JSON at most doubles the size, except for control characters.
     let reserve = move |bytes: usize| budget.try_reserve(2 * bytes);
     let watcher = Watcher::open(&api.state, query, Some(Arc::new(reserve))).await?;

@@ -76,7 +76,9 @@ fn routes(state: &Arc<State>) -> Router {
         .route("/sd/prometheus", get(prometheus_targets))
         .fallback(consul::handle)
         .layer(from_fn_with_state(state.clone(), access::guard))
-        .layer(from_fn_with_state(api.clone(), router::budget_and_log))
+        .layer(from_fn_with_state(api.clone(), |extract::State(api), request, next: Next| {
+            router::budget_and_log(api, request, |request| next.run(request))
+        }))
         .layer(from_fn_with_state(Slots::<1>::default(), admit))
         .with_state(api)
 }
