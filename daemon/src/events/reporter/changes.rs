@@ -81,7 +81,11 @@ fn convert(
     let origin = write.map(|dot| names.label(&dot.replica.node)).unwrap_or_default();
     let transferred_from =
         if let Path::Transferred { from } = path { Some(names.label(&from)) } else { None };
-    let mut kinds = replica.kinds(&change.key);
+
+    // Almost every key has only the kind of its write, and then needs no lookup.
+    let is_other_kind = |kind: &Kind| ops.iter().any(|op| op.kind() != Some(cell_kind(*kind)));
+    let mut kinds =
+        if change.kinds.iter().any(is_other_kind) { replica.kinds(&change.key) } else { Vec::new() };
     kinds.retain(|kind| change.kinds.contains(kind));
     let kinds: Vec<CellKind> = kinds.into_iter().map(cell_kind).collect();
 
