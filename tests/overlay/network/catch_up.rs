@@ -10,9 +10,6 @@ use chinwag_harness::{Daemon, TestEnv, set, wait_converged};
 use std::time::{Duration, Instant};
 
 const LAPTOP: usize = 0;
-/// The bound for all bytes on the link, as a multiple of the missed ones. Six peers sometimes exceed it, as
-/// the book's limits say.
-const COPIES_MAX: f64 = 1.3;
 
 #[derive(Debug, Clone, Copy)]
 struct Absence {
@@ -21,9 +18,12 @@ struct Absence {
     value_bytes: usize,
     /// Whether the peers have dropped the missed writes from their logs.
     needs_transfer: bool,
+    /// The bound for all bytes on the link, as a multiple of the missed ones.
+    copies_max: f64,
 }
 
-const IMPORT: Absence = Absence { kbit: 128, keys: 1_000, value_bytes: 1_000, needs_transfer: false };
+const IMPORT: Absence =
+    Absence { kbit: 128, keys: 1_000, value_bytes: 1_000, needs_transfer: false, copies_max: 1.3 };
 
 /// Returns the size of the keys and values, which is a little less than any message with them needs.
 async fn import(daemon: &Daemon, keys: usize, value_bytes: usize) -> usize {
@@ -74,7 +74,7 @@ async fn assert_catches_up(peer_count: usize, absence: Absence) {
     eprintln!(
         "{peer_count} peers, {absence:?}: {copies:.2} times the bytes, {slowdown:.2} times the time, a key after {first_key:.1?}"
     );
-    assert!(copies <= COPIES_MAX, "{}", laptop.log());
+    assert!(copies <= absence.copies_max, "{}", laptop.log());
     assert_eq!(laptop.events("transfer.done").len(), usize::from(absence.needs_transfer));
 }
 
@@ -82,10 +82,11 @@ async fn assert_catches_up_from_any_number_of_peers(absence: Absence) {
     tokio::join!(assert_catches_up(1, absence), assert_catches_up(3, absence), assert_catches_up(6, absence));
 }
 
+/// Pings and handshakes take twice the share of this link, so the bound of 1.3 holds only in virtual time.
 #[tokio::test]
 #[ignore = "slow"]
 async fn an_import_crosses_64_kbit_once() {
-    assert_catches_up(3, Absence { kbit: 64, keys: 600, ..IMPORT }).await;
+    assert_catches_up(3, Absence { kbit: 64, keys: 600, copies_max: 1.5, ..IMPORT }).await;
 }
 
 #[tokio::test]
