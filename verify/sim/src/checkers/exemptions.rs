@@ -34,6 +34,8 @@ pub(super) struct Exemptions {
     /// For each host, the hosts that it was cut off from in either direction.
     /// Covers the time since the first cut that is still open or within its grace period.
     cut_from: BTreeMap<Host, BTreeSet<Host>>,
+    /// For each host, the hosts whose connections it refuses, because it has stored their eviction.
+    evictions: BTreeMap<Host, BTreeSet<Host>>,
     /// Hosts that were paused, started or stopped during the time that `cut_from` covers.
     disturbed: BTreeSet<Host>,
     /// When a link was last cut.
@@ -69,6 +71,7 @@ impl Exemptions {
             grace_period,
             faults: Faults::default(),
             cut_from: BTreeMap::new(),
+            evictions: BTreeMap::new(),
             disturbed: BTreeSet::new(),
             cut_until: None,
             probes_stalled_until: BTreeMap::new(),
@@ -119,6 +122,10 @@ impl Exemptions {
                 self.cut_from.entry(*from).or_default().insert(*to);
                 self.cut_from.entry(*to).or_default().insert(*from);
             }
+            Fact::Evicted { host, about } => _ = self.evictions.entry(*host).or_default().insert(*about),
+            Fact::EvictionOverruled { host, about, .. } => {
+                self.evictions.entry(*host).or_default().remove(about);
+            }
             Fact::ProbesStalled { from, to, lasts } => {
                 self.probes_stalled_until.insert((*from, *to), now + *lasts);
             }
@@ -156,9 +163,18 @@ impl Exemptions {
     }
 
     fn may_be_cut_off(&self, host: Host, about: Host, alone: bool) -> bool {
-        let cut_from = self.cut_from.get(&about);
-        self.disturbed.contains(&about)
-            || cut_from.is_some_and(|cut_from| cut_from.len() > 1 || alone && cut_from.contains(&host))
+        if self.disturbed.contains(&about) {
+            return true;
+        }
+        let Some(cut_from) = self.cut_from.get(&about) else { return false };
+        cut_from.len() > 1 || cut_from.contains(&host) && (alone || self.refuses_a_witness(about, host))
+    }
+
+    /// Whether `about` has stored the eviction of a member that `observer` still asks for indirect probes.
+    /// Those probes fail, as if that link were cut too.
+    fn refuses_a_witness(&self, about: Host, observer: Host) -> bool {
+        let is_evicted_at = |host, it| self.evictions.get(&host).is_some_and(|evicted| evicted.contains(it));
+        self.stalls.keys().any(|it| is_evicted_at(about, it) && !is_evicted_at(observer, it))
     }
 
     /// Whether the advertised stall time covers the latest pause of a host.

@@ -6,6 +6,8 @@
 //!
 //! - the member was cut off from two hosts or more, or, for a belief by silence alone, from the observer; or
 //!   it was disturbed while other links were cut, which delays updates;
+//! - the member was cut off from the observer, and has stored an eviction that the observer lacks, so it
+//!   refuses the evicted member's indirect probes;
 //! - for a belief by silence alone, repeated loss of one packet stalls the member's probes to the observer;
 //! - for a belief by silence alone, the two can't dial each other, and a possible relay recently had a fault;
 //! - the observer or the member is or recently was paused, or its process recently started or ended, so that
@@ -177,6 +179,21 @@ mod tests {
             1,
             "all but one can reach it"
         );
+    }
+
+    #[test]
+    fn an_eviction_counts_as_a_second_cut_only_while_the_observer_lacks_it() {
+        let evicted = |host| Fact::Evicted { host: Host(host), about: Host(2) };
+        let overruled = Fact::EvictionOverruled { host: Host(1), about: Host(2), is_listed: true };
+        let verdict_after = |facts: Vec<Fact>| {
+            let history = facts.into_iter().map(|fact| (600, fact));
+            violations(history.chain([(9000, declared_down_fact())]).collect())
+        };
+
+        assert_eq!(verdict_after(vec![cut(1, 0), evicted(1)]), 0);
+        assert_eq!(verdict_after(vec![cut(1, 0), evicted(1), evicted(0)]), 1);
+        assert_eq!(verdict_after(vec![cut(1, 0), evicted(1), overruled]), 1);
+        assert_eq!(verdict_after(vec![evicted(1)]), 1, "the observer can reach it");
     }
 
     #[test]

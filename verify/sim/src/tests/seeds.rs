@@ -44,7 +44,7 @@ const REGRESSIONS: [(u64, &str); 20] = [
 ];
 
 /// Seeds with laptop behaviour that have failed in the past, each with the cause.
-const LAPTOP_REGRESSIONS: [(u64, &str); 19] = [
+const LAPTOP_REGRESSIONS: [(u64, &str); 20] = [
     (55, "the replay of an old slice, from a peer that was behind, counted as the repair of a damaged store"),
     (409, "a hostile writer sent a value without its lease, so it never expired"),
     (1416, "the last skip was longer than a tombstone's longest retention, and a stray copy was left"),
@@ -79,6 +79,7 @@ const LAPTOP_REGRESSIONS: [(u64, &str); 19] = [
     (1798887250154, "the checker knew no write when a peer stored an expiry before its writer did"),
     (1798887250493, "a member that was evicted for a while counted the denials of its peers as silences"),
     (1798985422446, "a request was lost with a replaced connection, and kept the turn for eight seconds"),
+    (1799024400301, "a member was cut off from one peer, and then evicted the other one"),
 ];
 
 /// Seeds of households that have failed in the past, each with the cause.
