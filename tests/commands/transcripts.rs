@@ -159,6 +159,7 @@ async fn three_member_output_matches_its_transcript() {
     alpha.write_everywhere(vec![set("k", "v")]).await;
     wait_converged(&[&alpha, &beta, &gamma]).await;
     beta.wait_connected().await;
+
     assert_transcript(
         &env,
         r#"
@@ -206,6 +207,7 @@ async fn three_member_output_matches_its_transcript() {
 async fn watch_output_matches_its_transcript() {
     let env = TestEnv::new();
     let alpha = env.start_founder("alpha").await;
+
     let writes = async {
         // The text output doesn't signal when the watch is ready, so keep writing until it exits.
         for n in 0u64.. {
@@ -213,6 +215,7 @@ async fn watch_output_matches_its_transcript() {
             tokio::time::sleep(std::time::Duration::from_millis(5)).await;
         }
     };
+
     let session = assert_transcript(
         &env,
         r#"
@@ -224,6 +227,7 @@ async fn watch_output_matches_its_transcript() {
         {"schema":"chinwag.change/1","at_unix_ms":[..],"key":"w/[..]","what":"set","value":"v","origin":"alpha","age_ms":[..],"was":[],"concurrent":false,"position":"[..]"}
         "#,
     );
+
     tokio::select! {
         () = session => {}
         () = writes => unreachable!("it writes forever"),

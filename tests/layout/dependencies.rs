@@ -74,6 +74,7 @@ fn check_manifest(folder: &str, manifest: &toml::Table) -> Vec<String> {
     if allowed_dependencies_of(folder).is_none() {
         found.push(format!("no row for {folder}"));
     }
+
     let per_target = manifest.get("target").and_then(|t| t.as_table());
     let tables = per_target.into_iter().flat_map(|t| t.values()).filter_map(|t| t.as_table());
     for table in tables.chain([manifest]) {
@@ -94,6 +95,7 @@ fn check_manifest(folder: &str, manifest: &toml::Table) -> Vec<String> {
             }
         }
     }
+
     found
 }
 

@@ -26,9 +26,11 @@ fn errors(fields: &str, event: &str) -> String {
         fn make() -> LogEvent {{ {event} }}
         "#
     );
+
     let dir = tempfile::tempdir().expect("a temporary directory");
     let source = dir.path().join("table.rs");
     std::fs::write(&source, program).expect("the directory is writable");
+
     let mut rustc = Command::new(std::env::var_os("RUSTC").unwrap_or("rustc".into()));
     rustc.args(["--edition=2024", "--crate-type=lib", "--emit=metadata", "--allow=warnings", "--out-dir"]);
     let output = rustc.arg(dir.path()).arg(source).output().expect("rustc runs");

@@ -135,6 +135,7 @@ fn violations(source: &Source, aliases: &Aliases, whole_file_is_test: bool) -> V
             found.push((HIDING_IMPORT_RULE, import.line));
         }
     }
+
     for usage in &source.usages {
         let paths = aliases.resolve(&usage.path);
         for rule in RULES.iter().filter(|rule| rule.in_tests || !(usage.is_test || whole_file_is_test)) {
@@ -149,6 +150,7 @@ fn violations(source: &Source, aliases: &Aliases, whole_file_is_test: bool) -> V
             }
         }
     }
+
     found
 }
 

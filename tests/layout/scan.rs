@@ -64,11 +64,13 @@ impl Source {
     fn parse(text: &str) -> Result<Self, LexError> {
         let mut tokens = Vec::new();
         flatten_tokens(text.parse::<TokenStream>()?, &mut tokens);
+
         let test_token_ranges = test_token_ranges(&tokens);
         let mut source =
             Source { test_modules: test_modules(&tokens, &test_token_ranges), ..Source::default() };
         let is_test = |at: usize| test_token_ranges.iter().any(|(from, to)| (*from..*to).contains(&at));
         let modules = inline_modules(&tokens);
+
         let mut at = 0;
         while at < tokens.len() {
             let depth = modules.iter().filter(|(from, to)| (*from..*to).contains(&at)).count();
@@ -116,6 +118,7 @@ impl Source {
                 _ => at += 1,
             }
         }
+
         Ok(source)
     }
 
@@ -152,6 +155,7 @@ impl Source {
                         path.push(word.clone());
                     }
                     at += 1;
+
                     if !matches!(tokens.get(at), Some((Token::Mark("::"), _))) {
                         let name = path.last().cloned();
                         let path = path.clone();
@@ -176,6 +180,7 @@ impl Source {
                 _ => return at,
             }
         }
+
         at
     }
 }

@@ -158,6 +158,7 @@ fn anchors(text: &str) -> Vec<String> {
 fn every_console_block_of_the_book_is_run_or_counted_as_skipped() {
     let mut not_run: BTreeMap<String, usize> = BTreeMap::new();
     let mut commands_run = 0;
+
     let readme = repository().join("README.md");
     for path in pages().iter().chain([&readme]) {
         let page = BookPage::read(path);
@@ -177,6 +178,7 @@ fn every_console_block_of_the_book_is_run_or_counted_as_skipped() {
             "{short} has transcripts, and no test in `pages!` plays it"
         );
     }
+
     eprintln!("{commands_run} commands are played; blocks that are not: {not_run:#?}");
     let counted: Vec<(&str, usize)> = not_run.iter().map(|(why, n)| (why.as_str(), *n)).collect();
     assert_eq!(counted, NOT_RUN, "every skipped block must be counted in NOT_RUN");
@@ -240,11 +242,13 @@ fn every_file_and_every_limit_that_the_book_names_exists() {
         Regex::new(r"`((?:cli|crdt|daemon|dht|examples|gossip|lib|membership|tests|verify)/[\w/.-]+)`")
             .unwrap();
     let limit = Regex::new(r"`([A-Z][A-Z0-9]+(?:_[A-Z0-9]+)+)`").unwrap();
+
     let topics =
         std::fs::read_dir(repository().join("base/src/limits")).unwrap().map(|it| it.unwrap().path());
     let sources =
         topics.chain(["base/src/version.rs", "lib/node/src/wire.rs"].map(|path| repository().join(path)));
     let limits: String = sources.map(|path| std::fs::read_to_string(path).unwrap()).collect();
+
     let mut files = 0;
     let mut named = 0;
     for path in pages_with_guides() {
@@ -253,6 +257,7 @@ fn every_file_and_every_limit_that_the_book_names_exists() {
             assert!(repository().join(&found[1]).exists(), "{}: there is no {}", path.display(), &found[1]);
             files += 1;
         }
+
         // All other upper-case names are environment variables.
         let is_variable = |name: &str| ["CHINWAG_", "RUST_", "XDG_"].iter().any(|it| name.starts_with(it));
         for found in limit.captures_iter(&text).filter(|found| !is_variable(&found[1])) {
@@ -261,6 +266,7 @@ fn every_file_and_every_limit_that_the_book_names_exists() {
             named += 1;
         }
     }
+
     assert!(files >= 20 && named >= 10, "{files} files, {named} limits");
 }
 
@@ -277,13 +283,16 @@ fn book_lists_all_routes_files_and_errors() {
         let missing: Vec<&String> = names.iter().filter(|name| !text.contains(&format!("`{name}"))).collect();
         assert!(missing.is_empty(), "{page} lacks these {what}: {missing:?}");
     };
+
     // A path may have a method before it and a query after it, so any occurrence counts.
     let text = read("docs/src/reference/http.md");
     for path in all(&read("lib/api/src/paths.rs"), r#"pub const \w+: &str = "([^"]+)""#) {
         assert!(text.contains(&path), "docs/src/reference/http.md lacks {path}");
     }
+
     let data_dir = read("lib/store/src/data_dir.rs");
     missing("files", all(&data_dir, r"//! \| `([\w.]+)` \|"), "docs/src/reference/data-directory.md", 7);
+
     // Each error kind must have a table row with its exit code and its HTTP status.
     for (kind, exit, status) in chinwag_api::Kind::TABLE {
         if kind == chinwag_api::Kind::Unknown {

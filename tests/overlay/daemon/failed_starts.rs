@@ -61,6 +61,7 @@ async fn invalid_setting_is_reported_with_line_and_column() {
     let file = env.data_dir("alpha").join("config.toml");
     std::fs::create_dir(env.data_dir("alpha")).unwrap();
     let error_prefix = |at: &str| format!("error: {}:{at}: ", file.display());
+
     for (text, at, expected) in [
         ("# mine\nlog = \"info\"\n  nmae = \"ada\"\n", "3:3", "there is no setting `nmae`"),
         ("profile = 3\n", "1:11", ""),
@@ -76,11 +77,14 @@ async fn invalid_setting_is_reported_with_line_and_column() {
             output.assert_stderr("try: name = ");
         }
     }
+
     std::fs::write(&file, [0xff, 0xfe]).unwrap();
     env.run_daemon_unnamed("alpha").await.exits(2).assert_stderr("config.toml");
+
     std::fs::remove_file(&file).unwrap();
     let output = env.run_daemon("alpha", &["--config", "missing.toml"]).await.exits(2);
     output.assert_stderr("there is no file missing.toml");
+
     env.run_daemon("alpha", &["--listen", "nowhere"]).await.exits(2).assert_stderr("expected PORT, IP");
     env.run_daemon("alpha", &["--log", "chinwag=loud"]).await.exits(2).assert_stderr("not a log filter");
     env.run_daemon("alpha", &["--lisen", "127.0.0.1:0"]).await.exits(2).assert_stderr("--listen");

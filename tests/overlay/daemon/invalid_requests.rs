@@ -166,10 +166,12 @@ async fn a_watch_ends_with_an_error_when_its_daemon_is_killed() {
 async fn slow_watcher_gets_a_reset_for_missed_changes() {
     let env = TestEnv::new();
     let alpha = env.start_founder("alpha").await;
+
     let mut watch = alpha.client.watch(None).await.unwrap();
     for _ in 0..24 {
         alpha.write((0..1_000).map(|_| incr("n", 1)).collect()).await.unwrap();
     }
+
     let mut changes = 0;
     let mut resets = 0;
     let mut last = Count(0);
@@ -198,6 +200,7 @@ async fn slow_watcher_gets_a_reset_for_missed_changes() {
             other => panic!("{other:?}"),
         }
     }
+
     eprintln!("{changes} of 24,000 changes were received, with {resets} gaps");
     assert!(changes == 24_000 || resets > 0, "{changes} changes and no reset");
     assert_eq!(alpha.status().await.keys, 1);
@@ -214,9 +217,11 @@ async fn watch_reset_completes_under_concurrent_writes() {
     for from in (0..1_000).step_by(50) {
         alpha.write((from..from + 50).map(|n| set(format!("k{n:04}"), &value)).collect()).await.unwrap();
     }
+
     let elsewhere = Position("0000000000000001.0".into());
     let query = chinwag_api::WatchQuery { position: Some(elsewhere), ..Default::default() };
     let mut watch = alpha.client.watch_with_query(&query).await.unwrap();
+
     let mut cells = 0;
     let mut resets = 0;
     let mut last = Count(0);
@@ -245,6 +250,7 @@ async fn watch_reset_completes_under_concurrent_writes() {
             other => panic!("{other:?}"),
         }
     };
+
     assert!(resets == 1 && cells >= 1_000 && position.is_some(), "{resets} resets, {cells} cells");
     assert!(last > Count(4_096), "{last:?}");
 }
@@ -263,8 +269,10 @@ async fn clients_that_do_not_read_cost_little_memory() {
         let ops: Vec<_> = (0..50).map(|n| set(format!("k{n}"), &value)).collect();
         alpha.write(ops).await.unwrap();
     };
+
     write().await;
     let before = resident();
+
     let unread: Vec<UnixStream> = (0..300)
         .map(|n| {
             let mut stream = UnixStream::connect(socket).unwrap();
@@ -275,6 +283,7 @@ async fn clients_that_do_not_read_cost_little_memory() {
     for _ in 0..6 {
         write().await;
     }
+
     let after = resident();
     eprintln!("{before} MiB before, {after} MiB with 300 clients that do not read");
     assert!(after < before + 250, "{before} MiB, then {after}");
@@ -365,6 +374,7 @@ async fn metrics_are_valid_openmetrics_and_track_members() {
     let [alpha, _beta, mut gamma] = env.overlay(["alpha", "beta", "gamma"]).await;
     alpha.wait_connected().await;
     alpha.write_everywhere(vec![set("k", "v")]).await;
+
     let text = || {
         let reply = send_request(alpha.client.socket(), &get("/metrics"));
         let (head, body) = reply.split_once("\r\n\r\n").unwrap();
@@ -374,6 +384,7 @@ async fn metrics_are_valid_openmetrics_and_track_members() {
     let value = |text: &str, series: &str| -> Option<f64> {
         text.lines().find_map(|line| line.strip_prefix(series)?.strip_prefix(' ')?.parse().ok())
     };
+
     let seen = text();
     assert!(seen.ends_with("# EOF\n"), "{seen}");
     let mut described = None;
@@ -386,6 +397,7 @@ async fn metrics_are_valid_openmetrics_and_track_members() {
             assert!(series.starts_with(described.unwrap()), "{line} stands under {described:?}");
         }
     }
+
     for (series, expected) in [
         ("chinwag_members{state=\"alive\"}", 3.0),
         ("chinwag_members{state=\"down\"}", 0.0),
@@ -407,6 +419,7 @@ async fn metrics_are_valid_openmetrics_and_track_members() {
         assert_eq!(value(&seen, series), Some(1.0), "{series} in {seen}");
     }
     assert!(value(&seen, "chinwag_received_bytes_total").is_some_and(|bytes| bytes > 0.0), "{seen}");
+
     gamma.kill_9();
     eventually("gamma is down in the metrics", async || {
         let seen = text();

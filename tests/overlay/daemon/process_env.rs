@@ -133,6 +133,7 @@ fn the_up_command_finds_the_daemon_of_an_earlier_login_session() {
     if !can_run(&format!("unshare --mount --net --pid --fork --mount-proc sh -ec '{abilities}'")) {
         return;
     }
+
     let script = r#"
         mount -t tmpfs -o mode=755 none /run; mkdir /run/bin /run/user; install -m 755 "$0" /run/bin
         mount -t tmpfs none /tmp; cd /; install -d -o 4711 /run/home
@@ -144,6 +145,7 @@ fn the_up_command_finds_the_daemon_of_an_earlier_login_session() {
         timeout 30 sh -c 'until ls /tmp/chinwag-4711/*.json; do sleep 0.1; done'
         login; c up; c get greeting
     "#;
+
     let mut command = process::command("unshare");
     command.args([
         "--mount",
@@ -156,6 +158,7 @@ fn the_up_command_finds_the_daemon_of_an_earlier_login_session() {
         "-ec",
         script,
     ]);
+
     let output: Output = command.arg(program()).output().unwrap();
     let out = String::from_utf8_lossy(&output.stdout);
     assert!(

@@ -203,11 +203,13 @@ async fn tags_reach_other_members_and_reload_on_sighup() {
     let file = env.data_dir("alpha").join("config.toml");
     std::fs::create_dir(env.data_dir("alpha")).unwrap();
     std::fs::write(&file, "[tags]\nrole = \"web\"\n").unwrap();
+
     let any = ["--listen", "127.0.0.1:0"];
     let init_flags = ["--init", "home", "--invite-to", invite.to_str().unwrap(), "--tags", "zone=a"];
     let alpha = Service::start(&env, "alpha", &[&any[..], &init_flags].concat(), &[]);
     let from = format!("@{}", invite.display());
     let beta = Service::start(&env, "beta", &[&any[..], &["--join", &from]].concat(), &[]);
+
     let wait_for_tags = async |expected: &[(&str, &str)]| {
         let expected = expected.iter().map(|(n, v)| ((*n).to_owned(), (*v).to_owned())).collect();
         eventually("beta sees alpha's tags", async || {
@@ -218,11 +220,13 @@ async fn tags_reach_other_members_and_reload_on_sighup() {
         .await;
     };
     wait_for_tags(&[("role", "web"), ("zone", "a")]).await;
+
     std::fs::write(&file, "[tags]\nrole = \"db\"\n").unwrap();
     alpha.signal(Signal::HUP);
     wait_for_tags(&[("role", "db"), ("zone", "a")]).await;
     beta.wait_for_log("member.tagged name=alpha tags=\"role=db zone=a\"").await;
     assert!(!alpha.log().contains("needs_restart"), "{}", alpha.log());
+
     alpha.stop().await;
     beta.stop().await;
 }
@@ -239,9 +243,11 @@ async fn on_member_hook_runs_for_each_member_event() {
     );
     let init_flags = ["--init", "home", "--invite-to", invite.to_str().unwrap(), "--on-member", &line];
     let alpha = Service::start(&env, "alpha", &[&any[..], &init_flags].concat(), &[]);
+
     let from = format!("@{}", invite.display());
     let join_flags = [&any[..], &["--join", &from]].concat();
     let mut beta = Service::start(&env, "beta", &join_flags, &[]);
+
     let wait_for_hook_log = async |lines: &str| {
         eventually(&format!("the hook has logged {lines:?}"), async || {
             let hook_log = std::fs::read_to_string(&hook_log).map_err(|e| e.to_string())?;
@@ -253,10 +259,12 @@ async fn on_member_hook_runs_for_each_member_event() {
         .await;
     };
     wait_for_hook_log("alpha beta member.joined\n").await;
+
     beta.signal(Signal::KILL);
     beta.wait_exit().await;
     let beta = Service::start(&env, "beta", &join_flags, &[]);
     wait_for_hook_log("alpha beta member.joined\nalpha beta member.alive\n").await;
+
     beta.stop().await;
     alpha.wait_for_log("hook.failed of=member.stopped why=\"exit status: 1\"").await;
     let all = std::fs::read_to_string(&hook_log).unwrap();

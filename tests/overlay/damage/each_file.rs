@@ -130,13 +130,16 @@ impl Overlay {
         {
             self.env.run(&format!("-n victim {line}")).await.exits(0);
         }
+
         self.write((0..20).map(|n| set(format!("key/{n:02}0"), &format!("a new value {n}"))).collect()).await;
         self.write(vec![del("key/001"), add("set", &["c"]), incr("count", 2)]).await;
         self.env.run("-n victim data snapshots --take").await.exits(0);
         wait_converged(&self.peers.iter().chain([&self.victim]).collect::<Vec<_>>()).await;
+
         for daemon in self.peers.iter_mut() {
             daemon.shut_down().await;
         }
+
         for place in ["cell", "log", "journal"] {
             for n in 0..4 {
                 self.write(vec![set(format!("unsent/{place}/{n}"), &format!("unsent {place} {n}"))]).await;
@@ -150,6 +153,7 @@ impl Overlay {
                 _ => {}
             }
         }
+
         self.keys
             .insert("set".into(), Some(Content::Set { elements: ["a", "b", "c"].map(Into::into).into() }));
         self.keys.insert("count".into(), Some(Content::Counter { count: Count(7) }));
@@ -201,11 +205,13 @@ impl Overlay {
                 Err(format!("it does not start: {status}: {log}"))
             };
         }
+
         if let Outcome::Reports(kind) = outcome {
             let problems = self.victim.status().await.problems;
             return ensure(problems.iter().any(|it| it.kind == kind), || format!("{problems:?}"))
                 .map(|()| "reported");
         }
+
         let is_incomplete = self.check_answers().await?;
         if self.peers.is_empty() {
             // Without peers, only the command ends the state.
@@ -221,6 +227,7 @@ impl Overlay {
             ensure(file.starts_with("store."), || format!("{lost} unsent writes are lost"))?;
             return Ok("lost unsent writes, and logged that");
         }
+
         ensure(self.victim.exit_status().is_none(), || format!("it has ended: {}", self.victim.log()))?;
         Ok(if is_incomplete { "incomplete at first" } else { "complete" })
     }
@@ -249,12 +256,14 @@ impl Overlay {
         }
         let all: Vec<&Daemon> = self.peers.iter().chain([&self.victim]).collect();
         wait_converged(&all).await;
+
         let victim = &self.victim;
         eventually("the victim is healthy", async || {
             let status = victim.status().await;
             ensure(status.healthy, || format!("{:?}", status.problems))
         })
         .await;
+
         let saved = files_in(&victim.data).into_iter().filter(|file| file.starts_with("unsent-"));
         let saved: String =
             saved.map(|file| fs::read_to_string(victim.data.join(file)).unwrap_or_default()).collect();
@@ -267,9 +276,11 @@ impl Overlay {
                 found => return Err(format!("{key} has become {found:?}, and not {expected:?}")),
             }
         }
+
         let got = self.env.run("-n victim file get film -o copy").await;
         let copy = fs::read(self.env.path().join("copy")).ok();
         ensure(got.code == 0 && copy.as_ref() == Some(&self.film), || format!("the file is wrong: {got:?}"))?;
+
         // This mends damage that no start reads, so the second check must be clean.
         let mut check = victim.client.check(&CheckQuery { blobs: true }).await;
         if !check.as_ref().is_ok_and(|check| check.healthy) {

@@ -126,22 +126,27 @@ async fn a_damaged_cell_makes_the_keys_inconclusive_also_in_consuls_api() {
     let [mut ada] = env.overlay(["ada"]).await;
     env.run_all("ada", &["set cfg/lost easy-to-find", "set cfg/kept v", "set other v", "data compact"]).await;
     env.run("config set http 0").await.exits(0);
+
     ada.shut_down().await;
     flip(&ada.data.join("store.redb"), b"easy-to-find", 0);
     ada.restart().await;
     assert_eq!(ada.wait_for_events("store.replaced", 1).await[0].field("unreadable"), "cfg/lost");
+
     env.run_all("ada", &["set new v", "set new w --if value=v"]).await;
     for line in ["get cfg/lost", "keys cfg/"] {
         env.run(&format!("-n ada {line}")).await.exits(7);
     }
+
     let consul = HttpClient::with_write_token(&env, &ada).await;
     for path in ["cfg/lost", "cfg/?recurse", "cfg/kept", "none"] {
         assert_eq!(consul.status(&format!("/v1/kv/{path}")).await, 503, "{path}");
     }
+
     env.accept_and_follow_hints().await;
     for (path, status) in [("cfg/kept", 200), ("none", 404)] {
         assert_eq!(consul.status(&format!("/v1/kv/{path}")).await, status, "{path}");
     }
+
     ada.kill_9();
     ada.restart().await;
     env.run("get cfg/lost").await.exits(1);
@@ -233,11 +238,13 @@ async fn chunks_outlive_their_name_until_they_are_deleted_by_command() {
     let film = film(&env);
     let hash = env.run("file put film --json").await.exits(0).json()["hash"].as_str().unwrap().to_owned();
     env.run_all("ada", &["data compact"]).await;
+
     ada.shut_down().await;
     // The hash is in the value that names the file.
     flip(&ada.data.join("store.redb"), &chinwag_base::hex::decode(&hash).unwrap(), 0);
     ada.restart().await;
     env.assert_gets("ada", &hash, &film).await;
+
     env.run("data accept-loss").await.exits(0);
     for _ in 0..2 {
         eventually("the doctor reports the chunks", async || {
@@ -249,9 +256,11 @@ async fn chunks_outlive_their_name_until_they_are_deleted_by_command() {
         ada.shut_down().await;
         ada.restart().await;
     }
+
     // The states of the pins follow a start by a second.
     tokio::time::sleep(Duration::from_secs(2)).await;
     assert_eq!(chunks(&ada).len(), 3);
+
     env.run_all("ada", &["data compact --chunks"]).await;
     eventually("the chunks are deleted", async || ensure(chunks(&ada).is_empty(), String::new)).await;
 }
@@ -267,19 +276,23 @@ async fn a_running_daemon_writes_a_damaged_or_deleted_database_anew() {
         &["set precious the-only-copy", "dht put record the-only-copy", "data compact", "doctor --store"],
     )
     .await;
+
     for file in [&store, &records] {
         flip(file, b"the-only-copy", 4);
         assert!(env.run("doctor --store").await.exits(1).out.contains("written it anew"));
         env.run_all("ada", &["doctor --store"]).await;
     }
+
     for file in [&store, &records] {
         flip(file, b"the-only-copy", 4);
     }
     env.run_all("ada", &["restart"]).await;
+
     for file in [&store, &records] {
         fs::remove_file(file).unwrap();
     }
     ada.wait_for_events("store.rewritten", 6).await;
+
     env.run_all("ada", &["set later v"]).await;
     ada.kill_9();
     ada.restart().await;

@@ -57,11 +57,13 @@ async fn corrupt_store_is_set_aside_unchanged() {
     let noise: Vec<u8> = (0u32..65_536).map(|n| (n.wrapping_mul(2_654_435_761) >> 13) as u8).collect();
     let cut = &whole[..whole.len() / 2];
     let headless = [&noise[..512], &whole[512..]].concat();
+
     for (number, bytes) in (1..).zip([&noise[..], &noise[..100], b"SQLite format 3\0", cut, &headless]) {
         fs::write(&store, bytes).unwrap();
         let mut alpha = env.start("alpha").await;
         assert_eq!(alpha.get("k49").await.unwrap_err().kind, Kind::Inconclusive);
         assert_eq!(fs::read(store.with_file_name(format!("store-damaged-{number}.redb"))).unwrap(), bytes);
+
         if bytes == headless {
             env.accept_and_follow_hints().await;
         } else {
@@ -71,6 +73,7 @@ async fn corrupt_store_is_set_aside_unchanged() {
         eventually("the repair has ended", async || ensure(!marker.exists(), || alpha.log())).await;
         alpha.kill_9();
     }
+
     // Rows are found without the header of their file.
     let alpha = env.start("alpha").await;
     assert_eq!(alpha.get("k49").await, Ok(register("value number 49")));
@@ -274,6 +277,7 @@ async fn no_command_changes_the_data_directory_of_an_earlier_build() {
     let [beta, mut alpha] = env.overlay(["beta", "alpha"]).await;
     alpha.write(vec![set("k", "v")]).await.unwrap();
     alpha.kill_9();
+
     let data = &alpha.data;
     let invite = beta.invite().await;
     let assert_refused = async |file: &str| {
@@ -291,11 +295,14 @@ async fn no_command_changes_the_data_directory_of_an_earlier_build() {
         assert!(doctor.out.contains(&why) && !doctor.out.contains("damaged"), "{doctor:?}");
         assert!(files_in(data) == before, "a file has changed beside an older {file}");
     };
+
     fs::write(data.join("overlay.toml"), "format = 2\n").unwrap();
     assert_refused("overlay.toml").await;
+
     fs::remove_file(data.join("overlay.toml")).unwrap();
     fs::write(data.join("members"), "chinwag members 1\n").unwrap();
     assert_refused("members").await;
+
     fs::remove_file(data.join("members")).unwrap();
     set_older_format(&data.join("store.redb"));
     assert_refused("store.redb").await;

@@ -242,6 +242,7 @@ async fn look_up_random_keys(machines: &[Machine]) {
     let mut repeated = 0;
     let mut verdicts = false_verdicts(machines);
     settle(machines).await;
+
     for n in 0..KEYS {
         let key = format!("{random:x}/{}/{n}", machines.len());
         let asker = &machines[n % machines.len()].daemon;
@@ -259,6 +260,7 @@ async fn look_up_random_keys(machines: &[Machine]) {
                 Ok(lookup) => lookup.steps.iter().any(|step| !step.answered),
                 Err(failure) => failure.kind == Kind::Timeout,
             };
+
             // Only a machine so busy that a live member seems dead excuses a wrong result.
             let before = std::mem::replace(&mut verdicts, false_verdicts(machines));
             attempts += 1;
@@ -269,11 +271,13 @@ async fn look_up_random_keys(machines: &[Machine]) {
                 settle(machines).await;
             }
         };
+
         near.insert(asker.name.clone());
         far_owners += expected.iter().filter(|owner| !near.contains(*owner)).count();
         asked += lookup.steps.len();
         dialled += lookup.steps.iter().filter(|step| step.dialled).count();
     }
+
     eprintln!(
         "{KEYS} lookups among {} members found the right owners in {:?}: {asked} FIND_NODE requests, {dialled} after a dial; \
          {far_owners} owners were neither connected nor in the asker's buckets; {repeated} lookups were repeated",
@@ -294,6 +298,7 @@ async fn get_with_an_incomplete_list(machines: &[Machine]) {
         ensure(!buckets.is_empty(), || "its buckets are empty".into())
     })
     .await;
+
     let position = Id::of_node(&newcomer.status().await.id);
     let mut keys = (0..100_000).map(|n| format!("far/{n}"));
     let (key, known, lookup) = eventually_with_timeout(
@@ -302,6 +307,7 @@ async fn get_with_an_incomplete_list(machines: &[Machine]) {
         async || {
             let members = newcomer.client.members().await.unwrap().members;
             let known: BTreeSet<String> = members.into_iter().map(|member| member.name).collect();
+
             // A majority of unknown owners means that no quorum of known members has the record.
             // The newcomer must not own it.
             let is_far = |key: &String| {
@@ -311,11 +317,13 @@ async fn get_with_an_incomplete_list(machines: &[Machine]) {
                     && true_owners(machines, key).iter().filter(|owner| !known.contains(*owner)).count() >= 3
             };
             let key = keys.find(is_far).expect("a key with unknown owners");
+
             let put = DhtWrite {
                 timeout_ms: REQUEST_MS,
                 ..DhtWrite::new(&key, DhtOp::Set { value: "far".into() })
             };
             machines[0].daemon.client.dht_write(&put).await.map_err(|e| e.to_string())?;
+
             let query = DhtCellQuery { trace: true, timeout_ms: REQUEST_MS, ..DhtCellQuery::default() };
             let cell = newcomer.client.dht_cell(&key, &query).await.map_err(|e| e.to_string())?;
             assert_eq!(cell.content, register("far"));
@@ -327,6 +335,7 @@ async fn get_with_an_incomplete_list(machines: &[Machine]) {
         },
     )
     .await;
+
     assert_eq!(lookup.cause, LookupCause::IncompleteList);
     eprintln!(
         "a member that knew {known} members got {key} from {:?} after {} FIND_NODE requests; its list gave {:?}",

@@ -119,6 +119,7 @@ async fn record_put_on_one_member_is_readable_on_all() {
 async fn concurrent_puts_are_both_kept() {
     let env = TestEnv::new();
     let [alpha, beta] = env.overlay(["alpha", "beta"]).await;
+
     // If one put completes before the other starts, they aren't concurrent, so retry with another key.
     for n in 0..100 {
         let key = format!("k{n}");
@@ -129,10 +130,12 @@ async fn concurrent_puts_are_both_kept() {
         if siblings.len() < 2 {
             continue;
         }
+
         let mut origins: Vec<&str> = siblings.iter().map(|s| s.origin.as_str()).collect();
         origins.sort_unstable();
         assert_eq!(origins, ["alpha", "beta"]);
         assert_eq!(siblings[0].value, value, "the winner first");
+
         // A put that has seen both siblings replaces both.
         put(&beta, &key, "three").await;
         let cell = beta.client.dht_cell(&key, &query).await.unwrap();
@@ -141,6 +144,7 @@ async fn concurrent_puts_are_both_kept() {
         assert_eq!(values, [&Bytes::from("three")]);
         return;
     }
+
     panic!("of 100 pairs of puts none was concurrent");
 }
 
@@ -250,10 +254,12 @@ async fn corrupt_blob_is_detected_logged_and_repaired() {
         ensure(rows.iter().any(|row| row.hash == Some(hash)), || format!("{rows:?}"))
     })
     .await;
+
     gamma.shut_down().await;
     assert_eq!(flip_bit(&gamma.data.join("blobs"), bytes.len()), 1);
     gamma.restart().await;
     wait_converged(&[&alpha, &beta, &gamma]).await;
+
     assert_eq!(gamma.client.dht_blob(hash, None).await.unwrap(), bytes, "a read never returns corrupt bytes");
     eventually("gamma logs the damage and the repair", async || {
         let damaged = gamma.events("record.damaged").len();
@@ -359,10 +365,12 @@ async fn a_record_on_an_offline_member_is_not_reported_as_absent() {
     let env = TestEnv::new();
     let [desk, mut travel] = env.overlay(["desk", "travel"]).await;
     env.run("-n travel dht get ticket").await.exits(1);
+
     env.run("-n travel down").await.exits(0);
     desk.wait_for_state("travel", MemberState::Stopped).await;
     put(&desk, "ticket", "42").await;
     env.run("-n desk down").await.exits(0);
+
     travel = env.start(&travel.name).await;
     eventually("travel knows that desk is offline", async || {
         let got = get(&travel, "ticket").await;
@@ -370,10 +378,12 @@ async fn a_record_on_an_offline_member_is_not_reported_as_absent() {
         ensure(got == Err(Kind::Inconclusive), || format!("{got:?}"))
     })
     .await;
+
     let by_hash = format!("file get {}", BlobHash::of(b"photo"));
     for command in ["dht get ticket", "dht del ticket", "dht find ticket", "dht ls", &by_hash] {
         env.run(&format!("-n travel {command}")).await.exits(7).assert_stderr("desk could not be asked");
     }
+
     let _desk = env.start(&desk.name).await;
     eventually("the record is read", async || {
         let got = get(&travel, "ticket").await;

@@ -52,6 +52,7 @@ async fn all_members_detect_a_crash_despite_delay_and_loss() {
     let mut daemons = net.overlay(&env, &recorder).await;
     let (lost, others) = daemons.split_last_mut().unwrap();
     let load = Load::begin("all", others, &recorder);
+
     lost.kill_9();
     recorder.record_kill(Host(others.len() as u32));
     let killed = Instant::now();
@@ -66,6 +67,7 @@ async fn all_members_detect_a_crash_despite_delay_and_loss() {
     })
     .await;
     let known = killed.elapsed();
+
     let history = load.stop_and_take_history().await;
     check_converged(&history, others).await;
     // Check only that the crash was detected, not how long detection took.
@@ -99,6 +101,7 @@ async fn no_member_is_declared_down_during_a_one_way_cut() {
     let env = TestEnv::new();
     let recorder = Recorder::default();
     let daemons = net.overlay(&env, &recorder).await;
+
     let mut history = History::default();
     let duration = Duration::from_secs(if is_long_run() { 20 } else { 8 });
     // One pair is connected by TCP, the other by QUIC.
@@ -106,6 +109,7 @@ async fn no_member_is_declared_down_during_a_one_way_cut() {
         let load = Load::begin(NAMES[from], &daemons, &recorder);
         let before = net.stats().cut;
         net.cut(&[from], &[to], &recorder);
+
         let mut around = History::default();
         let until = tokio::time::sleep(duration);
         // Run `reach` (every member pings its peers) on an uninvolved member, and on both ends of the cut.
@@ -123,12 +127,14 @@ async fn no_member_is_declared_down_during_a_one_way_cut() {
             ensure(end.relay.is_some(), || format!("{end:?}"))
         })
         .await;
+
         net.heal(&[from], &[to], &recorder);
         history.append(load.stop_and_take_history().await);
         history.append(around);
         let converged_after = check_converged(&history, &daemons).await;
         eprintln!("all agree {converged_after:?} after the cut from {} to {}", NAMES[from], NAMES[to]);
     }
+
     recorder.check(&daemons.each_ref(), &[], TIMEOUT).await;
     // The three other members reach both ends of the cut, so indirect probes succeed.
     assert_eq!(logged_down_declarations(&daemons), []);
@@ -157,18 +163,22 @@ async fn partition_loses_no_write_of_either_side() {
     let recorder = Recorder::default();
     let daemons = net.overlay(&env, &recorder).await;
     let load = Load::begin("all", &daemons, &recorder);
+
     let few = [0, 1];
     let many = [2, 3, 4];
     net.cut(&few, &many, &recorder);
     net.cut(&many, &few, &recorder);
     tokio::time::sleep(Duration::from_secs(if is_long_run() { 40 } else { 20 })).await;
+
     let history = load.stop_and_take_history().await;
     let digests = [daemons[0].status().await.digest, daemons[4].status().await.digest];
     assert_ne!(digests[0], digests[1], "both sides wrote");
+
     net.heal(&few, &many, &recorder);
     net.heal(&many, &few, &recorder);
     let converged_after = check_converged(&history, &daemons).await;
     recorder.check(&daemons.each_ref(), &[], TIMEOUT).await;
+
     let writes = history.count(Answer::Acknowledged);
     eprintln!("{writes} writes in the partition; all equal {converged_after:?} after it; {:?}", net.stats());
     assert!(net.stats().cut > 0, "the cut was real");
@@ -211,11 +221,13 @@ async fn read_with_a_token_waits_until_the_cut_heals() {
     let env = TestEnv::new();
     let recorder = Recorder::default();
     let daemons = net.overlay(&env, &recorder).await;
+
     let here = &ALL[..1];
     let there = &ALL[1..];
     net.cut(here, there, &recorder);
     net.cut(there, here, &recorder);
     let token = daemons[0].write(vec![set("k", "from beyond")]).await.unwrap().token;
+
     let read = async |timeout_ms| {
         let query =
             CellQuery { token: Some(token.clone()), timeout_ms: Some(timeout_ms), ..CellQuery::default() };
@@ -225,6 +237,7 @@ async fn read_with_a_token_waits_until_the_cut_heals() {
     assert_eq!(late.kind, Kind::Timeout, "{late}");
     assert!(late.because[0].contains("alpha"), "{late}");
     assert_eq!(daemons[3].get("k").await.unwrap_err().kind, Kind::NoSuchKey, "the cut was real");
+
     let timeout = 3 * TIMEOUT;
     let (found, ()) = tokio::join!(read(timeout.as_millis() as u64), async {
         net.heal(here, there, &recorder);

@@ -123,6 +123,7 @@ async fn bit_flips_in_one_store_lose_no_replicated_write() {
     let env = TestEnv::new();
     let [alpha, beta, mut gamma] = env.overlay(["alpha", "beta", "gamma"]).await;
     let mut written = WrittenValues::default();
+
     for round in 0..rounds {
         if round > 0 {
             gamma.kill_9();
@@ -134,14 +135,17 @@ async fn bit_flips_in_one_store_lose_no_replicated_write() {
                 bytes[at] ^= 1 << rng.number_below(8);
             }
             std::fs::write(&store, bytes).unwrap();
+
             // Also flip one bit in the used part of the journal.
             let journal = gamma.data.join("store.journal");
             let mut bytes = std::fs::read(&journal).unwrap();
             let used = bytes.iter().rposition(|byte| *byte != 0).unwrap();
             bytes[rng.number_below(used as u64) as usize] ^= 1 << rng.number_below(8);
             std::fs::write(&journal, bytes).unwrap();
+
             // The other members still accept writes.
             alpha.write(vec![set("meanwhile", &round.to_string())]).await.unwrap();
+
             if gamma.try_restart().await.is_err() {
                 // The number of the format has no checksum, so a damaged one is taken for another release's.
                 assert!(gamma.log().contains("its format is"), "{}", gamma.log());
@@ -149,6 +153,7 @@ async fn bit_flips_in_one_store_lose_no_replicated_write() {
                 gamma.restart().await;
             }
         }
+
         for n in 0..3 {
             // A write fails if it is the one that finds the damage.
             written.write([&alpha, &beta, &gamma][n], n == 2, round).await;

@@ -28,6 +28,7 @@ async fn garbage_connections_do_not_disrupt_writes() {
     let daemons = env.overlay(["alpha", "beta", "gamma"]).await;
     let before = daemons[0].resident_kib();
     let load = Load::begin("all", &daemons, &recorder);
+
     let at = daemons[0].listen_address(Transport::Tcp).await;
     let started = Instant::now();
     let connect_all = move || {
@@ -43,9 +44,11 @@ async fn garbage_connections_do_not_disrupt_writes() {
         }
         held
     };
+
     let held = tokio::task::spawn_blocking(connect_all).await.unwrap();
     let took = started.elapsed();
     let writes = load.done();
+
     // On a fast machine the connections end after a few writes,
     // but the checkers need some writes of each kind.
     let more = async || ensure(load.done() >= WRITES_MIN, || format!("{} writes", load.done()));
@@ -53,6 +56,7 @@ async fn garbage_connections_do_not_disrupt_writes() {
     let history = load.stop_and_take_history().await;
     check_converged(&history, &daemons).await;
     drop(held);
+
     eprintln!("{CONNECTIONS} connections in {took:?}, and {writes} writes meanwhile");
     assert!(writes > 0 && history.count(Answer::None) == 0, "all are answered");
     recorder.check(&daemons.each_ref(), &[], TIMEOUT).await;

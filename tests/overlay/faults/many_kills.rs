@@ -27,13 +27,16 @@ async fn store_passes_check_after_each_of_many_kills() {
     let writer = |n| Writer::new(format!("w{n}"), daemon.client.clone(), Arc::clone(&done));
     let mut writers: Vec<Writer> = (0..WRITERS).map(writer).collect();
     let data = daemon.data.display().to_string();
+
     for n in 1..=kills {
         let load = Load::resume(writers, &daemon);
         load.run_for(&Uptime::random(&mut rng)).await;
         daemon.kill_9();
         writers = load.stop().await;
+
         let output = env.cli(["doctor", "--store", "--data", &data]).await;
         assert_eq!(output.code, 0, "after kill {n}: {}{}", output.out, output.err);
+
         daemon.restart().await;
         if n == kills || n % KILLS_BETWEEN_CHECKS == 0 {
             let violations = history_of(&writers).violations(&state(&daemon).await);
@@ -42,6 +45,7 @@ async fn store_passes_check_after_each_of_many_kills() {
             assert!(check.healthy, "after kill {n}: {check:#?}");
         }
     }
+
     let history = history_of(&writers);
     let [acknowledged, refused, unanswered] =
         [Answer::Acknowledged, Answer::Refused, Answer::None].map(|a| history.count(a));

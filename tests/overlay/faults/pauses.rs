@@ -24,6 +24,7 @@ async fn repeated_pauses_lose_no_write_and_no_running_member_is_declared_down() 
     (0..3).for_each(|host| recorder.record_start(Host(host)));
     let daemons = env.overlay(["alpha", "beta", "gamma"]).await;
     let load = Load::begin("all", &daemons, &recorder);
+
     let duration = Duration::from_secs(if is_long_run() { 40 } else { 8 });
     let started = Instant::now();
     let mut pauses = 0;
@@ -38,9 +39,11 @@ async fn repeated_pauses_lose_no_write_and_no_running_member_is_declared_down() 
         tokio::time::sleep(Duration::from_millis(rng.number_below(RUN_MS_MAX))).await;
         pauses += 1;
     }
+
     let history = load.stop_and_take_history().await;
     let converged_after = check_converged(&history, &daemons).await;
     recorder.check(&daemons.each_ref(), &[], TIMEOUT).await;
+
     let writes = history.count(Answer::Acknowledged);
     let dead = logged_down_declarations(&daemons);
     eprintln!(

@@ -91,6 +91,7 @@ impl Writer {
         self.started += 1;
         let name = self.name.clone();
         let element = format!("{name}-{n}");
+
         // Each writer has few keys, so most writes replace a value. Increments are small and different, so a
         // sum shows which of them it includes. The simulator's checkers know the rules for a key from its
         // namespace: values in `count/` only grow.
@@ -116,6 +117,7 @@ impl Writer {
             6 => self.increment("count/all", n as i64 + 1).await,
             _ => self.increment(&format!("sum/{name}"), 3 - n as i64).await,
         }
+
         self.done.fetch_add(1, Ordering::Relaxed);
     }
 

@@ -164,6 +164,7 @@ async fn several_files_keep_their_modes_and_times() {
     }
     let files = [("a.key", 0o600), ("b.sh", 0o755), ("c.sh", 0o444), (".hidden", 0o644)];
     files.iter().for_each(|(name, mode)| create(&env.path().join("in").join(name), name, *mode));
+
     let session = "
         $ chinwag file put in/a.key out/a.key
         ! error: out/a.key needs another name
@@ -210,6 +211,7 @@ async fn several_files_keep_their_modes_and_times() {
         b.sh purged
         c.sh purged";
     assert_transcript(&env, session).await;
+
     for (name, _) in &files {
         assert_eq!(describe(&env.path().join("out").join(name)), describe(&env.path().join("in").join(name)));
     }
@@ -236,6 +238,7 @@ async fn a_file_that_is_rewritten_during_its_put_is_not_stored() {
     let [ada] = env.overlay(["ada"]).await;
     fs::create_dir(env.path().join("db")).unwrap();
     let path = env.path().join("db/ledger");
+
     for argument in ["db/ledger", "db"] {
         create(&path, &"x".repeat(8 << 20), 0o644);
         // The put reads a few chunks ahead, and then waits for the daemon.
@@ -247,8 +250,10 @@ async fn a_file_that_is_rewritten_during_its_put_is_not_stored() {
             ensure(read > 512 << 10, || io)
         })
         .await;
+
         File::options().write(true).open(&path).unwrap().write_all_at(b"new", 0).unwrap();
         ada.resume();
+
         let output = put.wait_with_output().unwrap();
         let error = String::from_utf8(output.stderr).unwrap();
         assert!(
@@ -256,5 +261,6 @@ async fn a_file_that_is_rewritten_during_its_put_is_not_stored() {
             "{error}"
         );
     }
+
     assert_eq!(env.run("file ls --json").await.json()["files"], serde_json::json!([]));
 }

@@ -226,12 +226,14 @@ async fn a_member_that_lacks_chunks_is_not_in_sync_and_logs_the_file_once() {
     let film = random_bytes(3 * CHUNK_BYTES, 1);
     write(&env, "film", &film);
     env.run("-n ada file put film").await.exits(0);
+
     // One chunk can't be read for now, so it arrives late.
     let key = chinwag_dht::RecordKey::Blob(chinwag_api::BlobHash::of(&film[..CHUNK_BYTES]));
     let chunk = ada.data.join("blobs").join(key.id().to_string());
     let aside = env.path().join("chunk");
     fs::rename(&chunk, &aside).unwrap();
     symlink(&chunk, &chunk).unwrap();
+
     bob.restart().await;
     let text = "bob is receiving film: 1.0 MiB of 1.5 MiB";
     for line in ["-n ada status", "-n bob status", "-n ada top --once"] {
@@ -244,6 +246,7 @@ async fn a_member_that_lacks_chunks_is_not_in_sync_and_logs_the_file_once() {
         .await;
     }
     assert!(bob.events("file.received").is_empty());
+
     fs::rename(&aside, &chunk).unwrap();
     env.run("-n ada wait").await.exits(0);
     assert_eq!(bob.wait_for_events("file.received", 1).await.len(), 1);

@@ -70,6 +70,7 @@ async fn an_undo_has_every_write_that_the_delete_has_removed() {
     let env = TestEnv::new();
     let alpha = env.start_founder("alpha").await;
     alpha.write(vec![incr("n", 1)]).await.unwrap();
+
     let is_deleted = Cell::new(false);
     let increments = Cell::new(1);
     let write = async {
@@ -85,6 +86,7 @@ async fn an_undo_has_every_write_that_the_delete_has_removed() {
         output
     };
     let ((), deleted) = tokio::join!(write, delete);
+
     // On a busy machine `del` may give up, and then it has deleted nothing.
     let saved = if deleted.code == 0 {
         let reply = deleted.json();
@@ -166,6 +168,7 @@ async fn commands_share_one_pattern_rule_and_del_takes_no_key_for_a_prefix() {
     let alpha = env.start_founder("alpha").await;
     let keys = ["cfg", "cfg/a", "cfg/b", "cfg2", "why?", "whys"];
     alpha.write(keys.map(|key| set(key, "v")).into()).await.unwrap();
+
     assert_transcript(
         &env,
         r#"

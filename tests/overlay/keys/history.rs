@@ -67,6 +67,7 @@ async fn fields_have_a_past_and_other_types_and_leases_have_none() {
     ] {
         env.run(line).await.exits(0);
     }
+
     let session = r#"
         $ chinwag history user
         ! error: no such key: user
@@ -93,6 +94,7 @@ async fn values_in_conflict_and_those_that_a_state_transfer_replaces_are_listed(
     let flags = ["--listen", "127.0.0.1:0", "--history-max", "64KiB", "--checkpoint-every", "64"];
     let [mut ada, mut bob] = env.overlay_with(["ada", "bob"], &flags).await;
     ada.write_everywhere(vec![set("note", "base"), set("plan", "old")]).await;
+
     bob.shut_down().await;
     ada.write(vec![set("note", "by ada"), set("plan", "new")]).await.unwrap();
     for n in 0..30 {
@@ -100,11 +102,13 @@ async fn values_in_conflict_and_those_that_a_state_transfer_replaces_are_listed(
     }
     env.run("-n ada data compact").await.exits(0);
     ada.shut_down().await;
+
     bob.restart().await;
     bob.write(vec![set("note", "by bob")]).await.unwrap();
     ada.restart().await;
     bob.wait_for_events("transfer.done", 1).await;
     wait_converged(&[&ada, &bob]).await;
+
     let session = r#"
         $ chinwag -n bob history note
         BACK WRITTEN ORIGIN OP VALUE

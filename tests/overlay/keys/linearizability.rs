@@ -95,6 +95,7 @@ async fn send(client: &Client, key: &str, request: Request) -> Answer {
             (value, Some(expected.map_or(Condition::Absent, |old| Condition::Value(old.as_str().into()))))
         }
     };
+
     let ops = vec![Operation { condition, ..set(key, &value).into() }];
     match client.write(&WriteRequest { ops, ..WriteRequest::default() }).await {
         Ok(_) => Answer::Written,

@@ -20,6 +20,7 @@ async fn batch_is_atomic() {
     let env = TestEnv::new();
     let alpha = env.start_founder("alpha").await;
     alpha.write(vec![set("title", "draft"), incr("n", 1)]).await.unwrap();
+
     let good = r#"
         {"op":"set","key":"title","value":"final"}
         {"op":"sadd","key":"tags","elements":["red","green"]}
@@ -35,6 +36,7 @@ async fn batch_is_atomic() {
         ),
     );
     write_file(&env, "gone", "{\"op\":\"disable\",\"key\":\"m\"}\n{\"op\":\"del\",\"key\":\"tilte\"}\n");
+
     assert_transcript(
         &env,
         r#"
@@ -283,11 +285,13 @@ async fn importing_a_field_keeps_the_other_fields() {
         alpha.client.write(&WriteRequest { ops: vec![op], ..Default::default() }).await.unwrap();
     }
     alpha.write(vec![set("r", "a register")]).await.unwrap();
+
     let map = |fields: &str| format!(r#"{{"key":"m","field":["n"],"kind":"map","fields":{{{fields}}}}}"#);
     write_file(&env, "map", &map(r#""x":{"kind":"flag","on":true},"off":{"kind":"flag","on":false}"#));
     write_file(&env, "other", &map(r#""y":{"kind":"counter","count":3}"#));
     write_file(&env, "value", r#"{"key":"m","field":["a"],"kind":"register","value":"2"}"#);
     write_file(&env, "within", r#"{"key":"r","field":["a"],"kind":"register","value":"2"}"#);
+
     // Deleting two of these maps exceeds the limit of one write.
     for n in 0..3 {
         let fields: Vec<String> =
@@ -297,6 +301,7 @@ async fn importing_a_field_keeps_the_other_fields() {
     }
     let small = |n| format!("{{\"key\":\"large{n}\",\"kind\":\"flag\",\"on\":true}}\n");
     write_file(&env, "small", &(0..3).map(small).collect::<String>());
+
     assert_transcript(
         &env,
         r#"
@@ -356,6 +361,7 @@ async fn importing_a_field_keeps_the_other_fields() {
 async fn invalid_import_line_is_reported_and_aborts_its_batch() {
     let env = TestEnv::new();
     let _alpha = env.start_founder("alpha").await;
+
     let good = r#"{"schema":"chinwag.cell/1","key":"a","kind":"register","value":"1"}"#;
     for (name, line) in [
         ("torn", r#"{"key":"b","kind":"register","val"#),
@@ -379,6 +385,7 @@ async fn invalid_import_line_is_reported_and_aborts_its_batch() {
     );
     write_file(&env, "empty", "{\"key\":\"nothing\",\"kind\":\"set\",\"elements\":[]}\n");
     write_file(&env, "set", "{\"key\":\"a\",\"kind\":\"set\",\"elements\":[\"x\"]}\n");
+
     assert_transcript(
         &env,
         r#"
@@ -474,6 +481,7 @@ async fn invalid_token_is_refused_and_an_unknown_one_times_out() {
     let env = TestEnv::new();
     let [alpha, beta] = env.overlay(["alpha", "beta"]).await;
     let token = alpha.write_everywhere(vec![set("a", "1")]).await.token.0;
+
     for bad in ["hello", "", "00ff", &token[..token.len() - 2], &format!("{token}00"), &format!("{token},x")]
     {
         for line in [["get", "a"].as_slice(), &["keys", "a"], &["data", "export", "a"]] {
@@ -482,6 +490,7 @@ async fn invalid_token_is_refused_and_an_unknown_one_times_out() {
         }
     }
     env.run("-n alpha get a --timeout 1").await.exits(2).assert_stderr("--after");
+
     // The token of a write in another overlay.
     let other_env = TestEnv::new();
     let gamma = other_env.start_founder("gamma").await;
@@ -491,15 +500,18 @@ async fn invalid_token_is_refused_and_an_unknown_one_times_out() {
         .assert_stderr("the token's write has not arrived within 300 ms")
         .assert_stderr("none of the writes that 12D3")
         .assert_stderr("try: chinwag -n beta members");
+
     // With several tokens, the error names only the missing write.
     let output = env.run(&format!("-n beta keys --after {token},{foreign} --timeout 0")).await.exits(5);
     assert_eq!(output.err.matches("none of the writes").count(), 1, "{}", output.err);
+
     // The token of alpha's next write, which doesn't exist yet. The counter is in the token's last two bytes.
     let (head, number) = token.split_at(token.len() - 4);
     assert_eq!(number, "0101", "the first write of this generation");
     let next = format!("{head}0202");
     let output = env.run(&format!("-n beta get a --after {next} --timeout 0.1")).await.exits(5);
     output.assert_stderr("it is write 2 of alpha since it last started; writes up to 1 have arrived");
+
     let waits = env.cli(["-n", "beta", "get", "b", "--after", &next, "--timeout", "30"]);
     let (output, ()) = tokio::join!(waits, async {
         alpha.write(vec![set("b", "now")]).await.unwrap();

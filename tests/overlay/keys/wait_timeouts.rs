@@ -44,6 +44,7 @@ async fn each_write_outlasts_a_dropout() {
     let laptop = env.start_on(lan.command_prefix(1), "laptop", Some(&pi), &[]).await;
     prepare(&env).await;
     limit_rate(&lan.machines[1], "8mbit");
+
     lan.set_forwarding(1, false);
     let dropout = async {
         // A member is silent after three seconds, and the default quorum no longer waits for it.
@@ -55,6 +56,7 @@ async fn each_write_outlasts_a_dropout() {
         lan.set_forwarding(1, true);
     };
     let (outputs, ()) = tokio::join!(run_writes(&env, "--wait all --timeout 100"), dropout);
+
     for output in outputs {
         let output = output.exits(0);
         assert!(output.out.contains("on 2 of 2"), "{output:?}");
@@ -127,11 +129,13 @@ async fn the_exit_code_is_that_of_the_write_if_only_the_printing_fails() {
     let _ada = env.start_founder("ada").await;
     std::fs::write(env.path().join("a"), r#"{"op":"incr","key":"n","by":1}"#).unwrap();
     std::fs::write(env.path().join("b"), "b").unwrap();
+
     let run = async |line: &str| {
         let mut command = env.command("/bin/sh");
         command.args(["-c", &format!("\"$0\" {line} > /dev/full")]).arg(chinwag_harness::program());
         chinwag_harness::run_to_exit(command).await
     };
+
     for line in [
         "set k v",
         "incr n",
@@ -149,6 +153,7 @@ async fn the_exit_code_is_that_of_the_write_if_only_the_printing_fails() {
     ] {
         run(line).await.exits(0).assert_stderr("The write is stored, but the output cannot be written");
     }
+
     run("get n").await.exits(2).assert_stderr("the output cannot be written");
     env.run("file put a nothing b").await.exits(2).assert_stderr("2 of 3 files stored.");
 }

@@ -240,6 +240,7 @@ async fn get_writes_a_file_once_and_a_watch_needs_one_key_for_a_file() {
     let env = TestEnv::new();
     let [ada] = env.overlay(["ada"]).await;
     ada.write(vec![set("motto", "idle talk"), add("tags", &["x"])]).await.unwrap();
+
     let session = "
         $ chinwag get motto -o note
         ! wrote note 9 B from ada
@@ -254,6 +255,7 @@ async fn get_writes_a_file_once_and_a_watch_needs_one_key_for_a_file() {
         ! try: chinwag watch KEY --to FILE
         ? 2";
     assert_transcript(&env, session).await;
+
     env.run("get missing -o note").await.exits(1);
     for line in ["watch motto --count 1 -- true", "watch motto --to -", "watch motto --to ."] {
         env.run(line).await.exits(2);

@@ -274,11 +274,13 @@ async fn unusable_invite_file_is_reported_once_per_change() {
     env.init("alpha", "home").await;
     env.init("yankee", "home").await;
     let alpha = env.start("alpha").await;
+
     let file = env.path().join("invite");
     let write = |token: &str| std::fs::write(&file, format!("{token}\n")).unwrap();
     write(&alpha.invite().await);
     let by_file = format!("@{}", file.display());
     let yankee = env.start_with("yankee", &["--listen", "127.0.0.1:0", "--join", &by_file], &[]).await;
+
     let warned = async |count: usize, about: &str| {
         eventually("the daemon warns", async || {
             let rows = yankee.events("invite.ignored");
@@ -288,6 +290,7 @@ async fn unusable_invite_file_is_reported_once_per_change() {
         .await;
     };
     warned(1, "the invite is to a different overlay with the same name").await;
+
     write("cw2home-OOPS");
     warned(2, "mistyped or incomplete").await;
     let status = eventually("the invite is a problem", async || {
@@ -297,6 +300,7 @@ async fn unusable_invite_file_is_reported_once_per_change() {
     .await;
     assert_eq!(status.members.alive, 1, "{status:?}");
     assert!(status.problems[0].message.contains("the invite in /"), "{status:?}");
+
     write(&yankee.invite().await);
     eventually("a valid invite clears the problem", async || {
         let status = yankee.status().await;

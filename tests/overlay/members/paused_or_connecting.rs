@@ -38,9 +38,11 @@ async fn the_catalog_does_not_deny_the_services_of_a_member_that_is_connecting()
         ensure(catalog.instances.len() == 1, || format!("{catalog:?}"))
     })
     .await;
+
     alpha.kill_9();
     beta.pause();
     alpha.restart().await;
+
     let catalog =
         eventually("the first dial has had its time", async || match alpha.client.services().await {
             Err(failure) if failure.kind == Kind::Busy => Err(failure.to_string()),

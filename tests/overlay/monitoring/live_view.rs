@@ -34,12 +34,14 @@ async fn partitioned_lab_marks_the_other_half_down_and_heals() {
         }
         ids
     };
+
     let (left, right) = daemons.split_at(2);
     for (side, others) in [(left, ids(right).await), (right, ids(left).await)] {
         for daemon in side {
             assert_eq!(daemon.client.lab_cut(others.clone()).await.unwrap().ids, others);
         }
     }
+
     left[0].write(vec![incr("visits", 1)]).await.unwrap();
     right[0].write(vec![incr("visits", 2)]).await.unwrap();
     for (side, others) in [(left, right), (right, left)] {
@@ -49,6 +51,7 @@ async fn partitioned_lab_marks_the_other_half_down_and_heals() {
         let [one, two] = side else { unreachable!() };
         assert_eq!(one.member(&two.name).await.unwrap().state, MemberState::Alive);
     }
+
     eventually("the write is on this half only", async || {
         let writes = left[1].client.writes(1).await.unwrap().writes;
         let is_done = matches!(&writes[..], [w] if w.after_ms.is_none() && (w.on, w.of) == (2, 4));
@@ -61,6 +64,7 @@ async fn partitioned_lab_marks_the_other_half_down_and_heals() {
         ensure(health_sequence.contains(&HealthKind::Down), || format!("{health_sequence:?}"))
     })
     .await;
+
     for daemon in &daemons {
         daemon.client.lab_cut(Vec::new()).await.unwrap();
     }

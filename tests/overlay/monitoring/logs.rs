@@ -251,10 +251,12 @@ async fn a_joiner_logs_its_join_and_no_member_logs_a_leave_as_an_eviction() {
 async fn logs_follow_shows_each_line_once_through_restarts() {
     let env = TestEnv::new();
     let [mut ada] = env.overlay_with(["ada"], &ERROR_LOG_FLAGS).await;
+
     let mut command = tokio::process::Command::from(env.chinwag());
     command.args(["logs", "-f"]).stdout(Stdio::piped()).stderr(Stdio::null()).kill_on_drop(true);
     let mut follower = command.spawn().unwrap();
     let mut lines = BufReader::new(follower.stdout.take().unwrap()).lines();
+
     let mut followed = String::new();
     for key in ["first", "stopped", "killed"] {
         match key {
@@ -267,11 +269,13 @@ async fn logs_follow_shows_each_line_once_through_restarts() {
         if key != "first" {
             ada.restart().await;
         }
+
         ada.write(vec![set(key, "v")]).await.unwrap();
         while !followed.contains(&format!("key={key}")) {
             followed += &tokio::time::timeout(TIMEOUT, lines.next_line()).await.unwrap().unwrap().unwrap();
         }
     }
+
     let counts = ["daemon.started", "daemon.stopped", "key=first", "key=stopped"];
     assert_eq!(counts.map(|text| followed.matches(text).count()), [3, 1, 1, 1], "{followed}");
 }

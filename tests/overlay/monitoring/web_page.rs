@@ -277,17 +277,20 @@ async fn check_escaping(browser: &mut Browser, env: &TestEnv, daemon: &Daemon) {
         let (status, body) = forward(&socket, request);
         FakeResponse::Reply(status, body.replace(r#""beta""#, &escaped))
     });
+
     let service = Registration { name: "web".into(), tags: vec![name.clone()], ..Registration::default() };
     daemon.client.register_service(&name, &service).await.unwrap();
     std::fs::write(env.path().join("file"), "content").unwrap();
     env.cli(["-n", "alpha", "file", "put", "file", "--wait", "all", "--as", &hostile_text(100)])
         .await
         .exits(0);
+
     let web = WebServer::start(env, &format!("web --socket {}", relay.socket().display())).await;
     browser.open(web.url()).await;
     browser.wait_for_heading("^All 2 members agree").await;
     browser.wait_until("document.querySelector('.strip').textContent.includes('<img src=x')").await;
     browser.wait_until("document.querySelector('.writes').textContent.includes('<img src=x')").await;
+
     for width in [1440, 320] {
         browser.resize(width, 900).await;
         let key = paths::escape(&hostile_text(KEY_BYTES_MAX));
@@ -310,8 +313,10 @@ async fn check_escaping(browser: &mut Browser, env: &TestEnv, daemon: &Daemon) {
             browser.assert_no_overflow(screen).await;
         }
     }
+
     browser.wait_for_heading("^1 service is available").await;
     browser.wait_until("document.querySelector('.services').textContent.includes('<img src=x')").await;
+
     browser.evaluate("location.hash = '#/files'").await;
     browser.wait_for_heading("^1 file, 7 B").await;
     browser

@@ -12,8 +12,10 @@ async fn history_keys_and_get_name_the_writers_after_a_restart() {
     ada.write_everywhere(vec![set("cfg/font", "mono"), incr("visits", 1), set("a*", "star")]).await;
     bob.write_everywhere(vec![del("cfg/font")]).await;
     env.run("-n bob set cfg/user --field city Oslo --wait all").await.exits(0);
+
     ada.shut_down().await;
     ada.restart().await;
+
     assert_transcript(
         &env,
         r#"
@@ -43,13 +45,16 @@ async fn history_keys_and_get_name_the_writers_after_a_restart() {
         "#,
     )
     .await;
+
     let listed = env.run("-n ada keys -l --json").await.exits(0).json();
     assert_eq!(listed["cells"][0]["siblings"][0]["origin"], "ada");
     assert_eq!(env.run("-n ada history --json").await.exits(0).json()["without_history"], 1);
+
     for command in ["get cfg/font", "get cfg/font --json", "set a* x --if absent", "set a* x --if value=y"] {
         let error = env.run(&format!("-n ada {command}")).await.err;
         assert!(error.contains("error") && !error.contains("mono") && !error.contains("star"), "{error}");
     }
+
     env.run("-n ada history --member zoe").await.exits(1);
     env.run("-n ada history --clear").await.exits(2);
 }
@@ -257,6 +262,7 @@ async fn each_command_that_follows_a_daemon_says_when_it_is_back() {
     let env = TestEnv::new();
     let mut ada = env.start_founder("ada").await;
     ada.write(vec![set("vimrc", "one")]).await.unwrap();
+
     let mut followers = Vec::new();
     for line in ["watch vimrc --to copy", "watch --current --reconnect", "logs -f", "logs -f --all"] {
         let path = env.path().join(line);
@@ -265,6 +271,7 @@ async fn each_command_that_follows_a_daemon_says_when_it_is_back() {
         command.args(line.split(' ')).stdout(file.try_clone().unwrap()).stderr(file).kill_on_drop(true);
         followers.push((path, command.spawn().unwrap()));
     }
+
     let all_print = async |text: &str| {
         for (path, _) in &followers {
             eventually(text, async || {
@@ -275,8 +282,10 @@ async fn each_command_that_follows_a_daemon_says_when_it_is_back() {
         }
     };
     all_print("\n").await;
+
     ada.shut_down().await;
     all_print("; waiting").await;
+
     ada.restart().await;
     all_print("the daemon is back").await;
 }

@@ -205,6 +205,7 @@ async fn state_arrives_over_a_path_that_drops_large_packets() {
     lan.address(1, "10.73.0.2/24");
     lan.drop_larger_than(1_300);
     let large = "0123456789abcdef".repeat(2_500);
+
     for listen in ["/ip4/0.0.0.0/tcp/7171", "/ip4/0.0.0.0/udp/7171/quic-v1"] {
         let here = TestEnv::new();
         let there = TestEnv::new();
@@ -212,10 +213,12 @@ async fn state_arrives_over_a_path_that_drops_large_packets() {
         here.init("alpha", "home").await;
         let alpha = here.start_under(&lan.command_prefix(0), "alpha", &flags, &[]).await;
         alpha.write(vec![set("theirs", &large)]).await.unwrap();
+
         let token = alpha.invite().await;
         let beta = there.start_under(&lan.command_prefix(1), "beta", &flags, &["--join", &token]).await;
         wait_converged(&[&alpha, &beta]).await;
         assert_eq!(beta.get("theirs").await, Ok(register(&large)), "{listen}");
+
         beta.write_everywhere(vec![set("ours", &large)]).await;
         if listen.contains("quic") {
             let report = alpha.client.doctor().await.unwrap();

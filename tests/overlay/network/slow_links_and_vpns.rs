@@ -71,11 +71,13 @@ async fn a_connection_returns_to_tcp_after_a_refusal_that_has_passed() {
     if !has_programs(&["nft"]) {
         return;
     }
+
     let Some(lan) = home_network() else { return };
     let env = TestEnv::new();
     let mut home = env.start_on(lan.command_prefix(0), "home", None, &[]).await;
     let only_tcp = ["--listen", "/ip4/192.168.77.2/tcp/7171"];
     let mut laptop = env.start_on(lan.command_prefix(1), "laptop", Some(&home), &only_tcp).await;
+
     home.kill_9();
     laptop.kill_9();
     for command in [
@@ -90,6 +92,7 @@ async fn a_connection_returns_to_tcp_after_a_refusal_that_has_passed() {
     ] {
         lan.machines[0].run(&format!("nft {command}")).unwrap();
     }
+
     home.restart().await;
     laptop.restart().await;
     laptop.write(vec![set("connected", "again")]).await.unwrap();

@@ -116,6 +116,7 @@ async fn peer_without_a_valid_grant_is_refused() {
     let there = TestEnv::new();
     let [alpha] = here.overlay(["alpha"]).await;
     there.init("mallory", "home").await;
+
     // Mallory's overlay has the same name but another root. A forged runtime entry lists alpha as its member.
     let mallory = there.start("mallory").await;
     let forged = chinwag_api::runtime::Entry {
@@ -130,6 +131,7 @@ async fn peer_without_a_valid_grant_is_refused() {
     };
     let _listener = std::os::unix::net::UnixListener::bind(&forged.socket).unwrap();
     std::fs::write(there.runtime().join("liar.json"), chinwag_api::schema::to_json(&forged)).unwrap();
+
     timeout(TIMEOUT, async {
         eventually("mallory is refused", async || {
             let has_reason = |daemon: &Daemon| {

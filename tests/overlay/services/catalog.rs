@@ -149,6 +149,7 @@ async fn commands_for_keys_leave_services_alone() {
     let alpha = env.start_founder("alpha").await;
     let line = r#"{"key":"_services/x/web","kind":"register","value":"{}"}"#;
     std::fs::write(env.path().join("line.jsonl"), line).unwrap();
+
     assert_transcript(
         &env,
         "
@@ -176,7 +177,9 @@ async fn commands_for_keys_leave_services_alone() {
         ",
     )
     .await;
+
     assert_eq!(alpha.status().await.keys, 0);
+
     let deleted = env.run("del _services/* --json").await.exits(0).json();
     assert!(deleted["results"][0]["changed"] == true && deleted["undo"].is_null(), "{deleted}");
     alpha.wait_for_events("service.republished", 1).await;

@@ -307,6 +307,7 @@ fn play_all_scenes(loss: Loss) {
     if !has_programs(&["cc", "bash"]) {
         return;
     }
+
     let scenes = Scenes::read();
     let only = std::env::var("CHINWAG_SCENE").ok();
     let names = scenes
@@ -315,6 +316,7 @@ fn play_all_scenes(loss: Loss) {
         .filter(|name| only.as_ref().is_none_or(|only| only.split(',').any(|only| only == *name)));
     let plays: Vec<_> = names.collect();
     assert!(!plays.is_empty(), "no scene is named {only:?}");
+
     let plays = Mutex::new(plays.into_iter());
     let violations = Mutex::new(Vec::new());
     let next = || plays.lock().unwrap().next();
@@ -336,6 +338,7 @@ fn play_all_scenes(loss: Loss) {
             });
         }
     });
+
     let violations = violations.into_inner().unwrap();
     assert!(violations.is_empty(), "these scenes fail: {violations:?}");
 }

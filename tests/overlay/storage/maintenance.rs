@@ -9,6 +9,7 @@ use chinwag_harness::{TestEnv, ensure, eventually, set, wait_converged};
 async fn the_check_compact_trace_and_diff_commands_match_their_transcript() {
     let env = TestEnv::new();
     let _alpha = env.start_founder("alpha").await;
+
     assert_transcript(
         &env,
         r#"
@@ -56,6 +57,7 @@ async fn the_check_compact_trace_and_diff_commands_match_their_transcript() {
 async fn restore_reverts_keys_to_a_snapshot() {
     let env = TestEnv::new();
     let _alpha = env.start_founder("alpha").await;
+
     assert_transcript(
         &env,
         r#"
@@ -205,6 +207,7 @@ async fn the_check_command_sees_one_consistent_commit_during_writes() {
     let alpha = env
         .start_with("alpha", &["--listen", "127.0.0.1:0", "--checkpoint-every", "64"], &["--init", "home"])
         .await;
+
     let client = alpha.client.clone();
     let checker = alpha.client.clone();
     let writing = tokio::spawn(async move {
@@ -213,6 +216,7 @@ async fn the_check_command_sees_one_consistent_commit_during_writes() {
             client.write(&chinwag_api::WriteRequest { ops, ..Default::default() }).await.unwrap();
         }
     });
+
     let mut checks = 0;
     let mut positions = std::collections::BTreeSet::new();
     while !writing.is_finished() {
@@ -225,6 +229,7 @@ async fn the_check_command_sees_one_consistent_commit_during_writes() {
         }
     }
     writing.await.unwrap();
+
     assert!(checks > 3 && positions.len() > 2, "{checks} checks at {positions:?}");
     assert!(checker.check(&Default::default()).await.unwrap().healthy);
 }
@@ -317,11 +322,13 @@ async fn down_member_is_evicted_by_name() {
     let env = TestEnv::new();
     let [alpha, beta, mut gamma] = env.overlay(["alpha", "beta", "gamma"]).await;
     gamma.write_everywhere(vec![set("by", "gamma")]).await;
+
     gamma.kill_9();
     alpha.wait_for_state("gamma", MemberState::Down).await;
     beta.wait_for_state("gamma", MemberState::Down).await;
     alpha.write(vec![set("while", "it is away")]).await.unwrap();
     assert_eq!(env.run("-n alpha explain gamma --json").await.exits(0).json()["sync"]["they_lack"], 1);
+
     env.run("-n alpha evict gamma --yes").await.exits(0);
     for daemon in [&alpha, &beta] {
         eventually("gamma is no longer listed", async || {
@@ -336,6 +343,7 @@ async fn down_member_is_evicted_by_name() {
         })
         .await;
     }
+
     assert_eq!(beta.get("by").await, Ok(chinwag_harness::register("gamma")), "its writes stay");
 }
 

@@ -90,6 +90,7 @@ async fn a_data_directory_that_is_too_old_to_convert_is_refused_and_unchanged() 
     let credentials = fs::read_to_string(data.join("overlay.toml")).unwrap();
     fs::write(data.join("overlay.toml"), credentials.replace("format = 11", "format = 10")).unwrap();
     let before = contents(&data);
+
     let invite = fs::read_to_string(env.path().join("invite")).unwrap();
     let join = format!("join {} --tags a=b", invite.trim());
     let starts = ["daemon", "daemon --init home", "up --tags a=b", "init home --tags a=b", &join];
@@ -103,11 +104,13 @@ async fn a_data_directory_that_is_too_old_to_convert_is_refused_and_unchanged() 
             assert!(output.err.contains(text), "{command} doesn't say {text}: {output:?}");
         }
     }
+
     let doctor = env.run("doctor --data data").await.exits(1);
     assert!(
         doctor.out.contains("written by an older chinwag") && !doctor.out.contains("damaged"),
         "{doctor:?}"
     );
+
     assert!(contents(&data) == before, "a file has changed");
 }
 

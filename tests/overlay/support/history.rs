@@ -86,6 +86,7 @@ impl History {
         let mut violations = Vec::new();
         violations
             .extend(self.registers.iter().filter_map(|(key, writes)| check_register(key, writes, state)));
+
         let mut read = BTreeMap::new();
         for (at, set_ops) in &self.elements {
             violations.extend(check_element(
@@ -94,7 +95,9 @@ impl History {
                 read.entry(&at.0).or_insert_with(|| set_elements(&at.0, state)),
             ));
         }
+
         violations.extend(self.increments.iter().filter_map(|(key, by)| check_counter(key, by, state)));
+
         let sets = self.elements.keys().map(|(key, _)| key);
         let known: BTreeSet<&String> =
             self.registers.keys().chain(sets).chain(self.increments.keys()).collect();
@@ -105,6 +108,7 @@ impl History {
                 .map(|key| format!("{key}: no client wrote this key")),
         );
         violations.extend(unexpected_elements(&self.elements, state));
+
         violations
     }
 }

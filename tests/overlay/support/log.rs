@@ -98,6 +98,7 @@ pub(crate) fn remove_unlogged_answers(observations: &mut Vec<Observation>) -> us
             _ => {}
         }
     }
+
     let mut index = 0;
     let removed: BTreeSet<usize> = removed.into_iter().collect();
     observations.retain(|_| {
@@ -263,6 +264,7 @@ mod tests {
         let value = Value::new(&b"v"[..]).unwrap();
         let host_of = |name: &str| ["alpha", "beta"].iter().position(|n| *n == name).map(|n| Host(n as u32));
         let reader = Reader { host: Host(1), host_of: &host_of };
+
         let key = || "set/a".parse().unwrap();
         let request = Request(1);
         let written = Answer::Written { holders: 1, durable_on: 1, met: true };
@@ -288,9 +290,11 @@ mod tests {
             facts.push(TimedFact::after_logs(90_000, Fact::KeyRead { host, key: key(), read }));
         }
         facts.push(TimedFact::after_logs(90_000, Fact::Ended));
+
         for entry in entries {
             facts.extend(reader.read(&serde_json::from_str(entry).unwrap()));
         }
+
         let second = Duration::from_secs(1);
         let limits = TimeLimits {
             crash_known: second,
@@ -367,6 +371,7 @@ mod tests {
             };
             TimedFact { at_unix_ms: at, tiebreak: Tiebreak::Log, fact }
         };
+
         let facts = vec![
             asked(1, 1),
             entry(2),
@@ -380,6 +385,7 @@ mod tests {
             asked(4, 10),
             written(4, 11),
         ];
+
         let mut observations = sort_by_time(facts);
         assert_eq!(remove_unlogged_answers(&mut observations), 2);
         let answered = |it: &Observation| match it.fact {

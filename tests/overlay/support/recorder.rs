@@ -121,6 +121,7 @@ impl Recorder {
         let running: Vec<&Daemon> = (0..daemons.len()).filter(runs).map(|host| daemons[host]).collect();
         wait_converged(&running).await;
         self.record(Fact::Meshed);
+
         // The digests come first, because the time to read all keys must not count towards the limit for
         // convergence.
         for host in (0..daemons.len()).filter(runs) {
@@ -132,16 +133,19 @@ impl Recorder {
             self.record_final_state(daemons, host).await;
         }
         self.record(Fact::Ended);
+
         let mut facts = self.recording().facts.clone();
         for (host, daemon) in daemons.iter().enumerate() {
             facts.extend(Self::logs(daemons, host, daemon));
         }
         let mut observations = log::sort_by_time(facts);
         let removed = log::remove_unlogged_answers(&mut observations);
+
         let mut checkers = checkers::all(generous_time_limits(crash_known));
         observations.iter().for_each(|observation| checkers.observe(observation));
         let violations = checkers.violations();
         assert!(violations.is_empty(), "{violations:#?}");
+
         let looked_at: Vec<String> = checkers
             .coverage()
             .filter(|(_, count)| *count > 0)

@@ -161,6 +161,7 @@ mod tests {
         ] {
             assert!(line_matches(expected, actual), "{expected} | {actual} | {}", normalize(actual));
         }
+
         for (expected, actual) in [
             ("joined alpha in 38 ms", "joined beta in 38 ms"),
             (

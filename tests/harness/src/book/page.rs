@@ -91,6 +91,7 @@ pub(crate) fn blocks(text: &str) -> Result<Vec<Block>, String> {
             return Err(at("a mark without a block".into()));
         }
     }
+
     Ok(blocks)
 }
 
@@ -128,6 +129,7 @@ fn steps(body: &[(usize, &str)]) -> Result<Vec<Step>, String> {
             step.lines.1 = number + 1;
         }
     }
+
     Ok(steps)
 }
 

@@ -35,14 +35,17 @@ async fn follow_hints(env: &TestEnv, member: &str, restores: bool) {
     while let Some(line) = lines.pop() {
         let output = env.run(&format!("-n {member} {line}")).await;
         assert!(output.code == 0 || !seen.contains(&line), "the hint `{line}` fails: {output:?}");
+
         // The list of snapshots suggests a restore only once the loss is accepted and the export imported.
         if line == "data accept-loss" || line.starts_with("data import") {
             lines.insert(0, "data snapshots".to_owned());
         }
+
         // The user agrees with what the dry run shows.
         if let Some(import) = line.strip_suffix(" --dry-run") {
             env.run_all(member, &[&format!("{import} --wait all")]).await;
         }
+
         for hint in hints.find_iter(&(output.out + &output.err)) {
             let hint = hint.as_str().replace("NAME PATTERN", "latest *");
             // The doctor also tells how to undo the deletes of this test.
@@ -80,6 +83,7 @@ async fn overlay(env: &TestEnv, kind: Peer) -> (Daemon, Option<Daemon>) {
         ],
     )
     .await;
+
     let mut peer = None;
     if kind != Peer::None {
         let invite = env.run("-n victim invite --json").await.exits(0).json();
@@ -95,6 +99,7 @@ async fn overlay(env: &TestEnv, kind: Peer) -> (Daemon, Option<Daemon>) {
         env.run_all("peer", &["data compact"]).await;
         peer.shut_down().await;
     }
+
     env.run_all("victim", &["set diary unsent"]).await;
     // These overwrite the journal's first rows, and the longer run also the log's.
     for batch in 0..if kind == Peer::FarBehind { 20 } else { 1 } {
@@ -102,11 +107,13 @@ async fn overlay(env: &TestEnv, kind: Peer) -> (Daemon, Option<Daemon>) {
     }
     env.run_all("victim", &["data compact"]).await;
     victim.shut_down().await;
+
     if let Some(peer) = &mut peer {
         peer.restart().await;
         env.run_all("peer", &["set password new", "del token", "srem allowed eve"]).await;
         peer.shut_down().await;
     }
+
     (victim, peer)
 }
 
@@ -114,6 +121,7 @@ async fn trial(kind: Peer, fault: Fault) {
     eprintln!("{kind:?}, {fault:?}");
     let env = TestEnv::new();
     let (mut victim, mut peer) = overlay(&env, kind).await;
+
     let store = victim.data.join("store.redb");
     match fault {
         Fault::Cell => flip(&store, b"the-real-host", 0),
@@ -123,9 +131,11 @@ async fn trial(kind: Peer, fault: Fault) {
     if victim.try_restart().await.is_err() {
         return assert!(victim.log().contains("its format is"), "{}", victim.log());
     }
+
     if matches!(kind, Peer::Off | Peer::DamagedToo | Peer::None) {
         follow_hints(&env, "victim", true).await;
     }
+
     if let (Peer::Off, Fault::Header) = (kind, fault) {
         let saved =
             super::files_in(&victim.data).into_iter().find(|file| file.starts_with("unsent-")).unwrap();
@@ -140,6 +150,7 @@ async fn trial(kind: Peer, fault: Fault) {
         victim.restart().await;
         follow_hints(&env, "victim", true).await;
     }
+
     if let Some(peer) = &mut peer {
         if kind == Peer::DamagedToo {
             // Each follows its hints while the other is off.
@@ -152,6 +163,7 @@ async fn trial(kind: Peer, fault: Fault) {
             peer.restart().await;
         }
     }
+
     let damaged = [&victim].into_iter().chain(peer.as_ref().filter(|_| kind == Peer::DamagedToo));
     for member in damaged {
         let is_repaired = async || {
@@ -169,6 +181,7 @@ async fn trial(kind: Peer, fault: Fault) {
         )
         .await;
     }
+
     let expected = match kind {
         Peer::None => "100 old old eve,joe the-real-host",
         _ => "100 new  joe the-real-host",

@@ -35,12 +35,14 @@ async fn members_behind_nats_reconnect_without_a_public_member() {
     wait_connected(&[&ada, &bob, &cyn], &[DIRECT]).await;
     wait_for_reach_status(&ada, "open: others connect to 203.0.113.1:7171").await;
     wait_for_reach_status(&bob, "behind a NAT that should open when both sides dial").await;
+
     ada.run("grant bob --role admin").await.exits(0);
     let invite = eventually("bob may invite", async || {
         let output = bob.run("invite").await;
         ensure(output.code == 0, || output.err.clone()).map(|()| output)
     });
     invite.await.assert_stderr("Works on this network only. For elsewhere, run `chinwag invite` on ada.");
+
     ada.kill_9();
     for later in [0, 7] {
         // The members file is written at most once a second.
@@ -48,6 +50,7 @@ async fn members_behind_nats_reconnect_without_a_public_member() {
         bob.kill_9();
         cyn.kill_9();
         (1..=2).for_each(|site| net.reset_nat(site));
+
         bob.restart().await;
         tokio::time::sleep(Duration::from_secs(later)).await;
         let started = Instant::now();
@@ -66,6 +69,7 @@ async fn member_that_changes_networks_is_never_declared_down() {
     let cyn = net.join("cyn", 2, &ada, &[]).await;
     let all = [&ada, &bob, &cyn];
     wait_connected(&all, &[DIRECT]).await;
+
     let moves = async {
         for (site, place, route) in [
             (2, "the other home", DIRECT),
@@ -87,6 +91,7 @@ async fn member_that_changes_networks_is_never_declared_down() {
         }
     };
     under_load(&all, 1, moves).await;
+
     wait_all_converged(&all).await;
     all.iter().for_each(|host| assert_eq!(host.events("member.down").len(), 0, "{}", host.name));
 }

@@ -119,11 +119,13 @@ impl Gateway {
         let nest =
             |names: &str, inner: String| names.rsplit('/').fold(inner, |inner, name| tag(name, &inner));
         let after = |mark: &str| request.split(mark).nth(1).unwrap().split(['<', '"']).next().unwrap();
+
         if request.starts_with("GET /device") {
             let service =
                 tag("serviceType", SERVICE) + &tag("SCPDURL", "/actions") + &tag("controlURL", "/control");
             return nest("root/device/serviceList/service", service);
         }
+
         if request.starts_with("GET /actions") {
             let argument = |name: &&str| tag("argument", &(tag("name", name) + &tag("direction", "in")));
             let action = |name, arguments: &[&str]| {
@@ -139,6 +141,7 @@ impl Gateway {
                 action("AddPortMapping", &all) + &action("DeletePortMapping", &all[..2]),
             );
         }
+
         let action = after(&format!("{SERVICE}#"));
         if action != "GetExternalIPAddress" {
             let port = |name| after(name).parse().unwrap();

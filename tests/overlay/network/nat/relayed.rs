@@ -71,6 +71,7 @@ async fn a_relayed_connection_becomes_direct_under_load() {
     let bob = net.join("bob", 1, &ada, &[]).await;
     let cyn = net.join("cyn", 2, &ada, &[]).await;
     wait_connected(&[&bob, &cyn], &["ada"]).await;
+
     let upgrade = async {
         // Waits until the first dials have timed out, so that only hole punching can connect bob and cyn.
         sleep(Duration::from_secs(13)).await;
@@ -81,6 +82,7 @@ async fn a_relayed_connection_becomes_direct_under_load() {
         sleep(Duration::from_secs(3)).await;
     };
     under_load(&[&bob, &cyn], 1_000, upgrade).await;
+
     let punch_requests =
         [&bob, &cyn].into_iter().flat_map(|host| host.events("holepunch.sent")).map(|row| row.at_unix_ms);
     let direct = bob
@@ -94,6 +96,7 @@ async fn a_relayed_connection_becomes_direct_under_load() {
         Duration::from_millis(direct - punch_request),
         1,
     );
+
     for host in [&ada, &bob, &cyn] {
         assert_eq!((host.suspected(), host.events("connection.closed").len()), (vec![], 0), "{}", host.name);
     }
@@ -107,6 +110,7 @@ async fn relay_failure_causes_no_suspicion_of_other_members() {
         else {
             return;
         };
+
         let mut ada = net.init("ada", 0, &[]).await;
         let mut laptops = Vec::new();
         for site in 2..7 {
@@ -114,10 +118,12 @@ async fn relay_failure_causes_no_suspicion_of_other_members() {
         }
         let laptops: Vec<&Host> = laptops.iter().collect();
         wait_connected(&laptops, &["ada"]).await;
+
         let eve = net.join("eve", 1, &ada, &[]).await;
         for laptop in &laptops {
             wait_connected(&[laptop, &eve], &[DIRECT]).await;
         }
+
         let failover = async {
             sleep(Duration::from_secs(2)).await;
             let started = Instant::now();
@@ -132,6 +138,7 @@ async fn relay_failure_causes_no_suspicion_of_other_members() {
             sleep(Duration::from_secs(10).saturating_sub(started.elapsed())).await;
         };
         under_load(&laptops, 1, failover).await;
+
         let rest = [&laptops[..], &[&eve]].concat();
         wait_all_converged(&rest).await;
         rest.iter().for_each(|host| assert_eq!(host.suspected(), ["ada"], "{}", host.name));
@@ -147,6 +154,7 @@ async fn saturated_link_causes_no_suspicion() {
     let bob = net.join("bob", 1, &ada, &[]).await;
     let cyn = net.join("cyn", 2, &ada, &[]).await;
     wait_connected(&[&bob, &cyn], &["ada"]).await;
+
     let started = Instant::now();
     let mut sent = 0;
     let mut slowest = 0.0_f64;
@@ -165,6 +173,7 @@ async fn saturated_link_causes_no_suspicion() {
         }
     };
     tokio::join!(fill, watch);
+
     let what = format!(
         "highest smoothed round trip of relayed probes, beside {sent} MiB for two owners at 10 Mbit/s"
     );
