@@ -196,6 +196,7 @@ impl SwarmTask {
             QueryResult::GetRecord(Err(error)) => Some(Err(error_variant_name(&error))),
             _ => None,
         };
+
         if let Some(ended) = ended
             && let Some(open) = self.open.remove(&id)
         {

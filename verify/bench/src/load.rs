@@ -97,6 +97,7 @@ where
     let begun = Instant::now();
     let cpu = cost::cpu();
     let all = cost::cpu_of_all();
+
     for _ in 0..plan.concurrent.max(1) {
         let operation = operation.clone();
         let next = next.clone();
@@ -116,6 +117,7 @@ where
             (latencies, failures)
         });
     }
+
     let mut latencies = Latencies::default();
     let mut reasons = BTreeMap::new();
     let mut failed = 0;
@@ -127,6 +129,7 @@ where
             *reasons.entry(if known { reason } else { "other".to_owned() }).or_default() += 1;
         }
     }
+
     let elapsed = begun.elapsed();
     let cpu = cost::cpu() - cpu;
     let all = cost::cpu_of_all().zip(all).map(|(now, then)| now.saturating_sub(then));

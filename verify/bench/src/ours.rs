@@ -53,11 +53,13 @@ impl Overlay {
         dir: Option<&Path>,
     ) -> Result<Self> {
         ensure!(nodes > hung, "a member that does not hang is needed");
+
         let dir = scratch::directory(store, dir)?;
         let data = |number: usize| dir.path().join(daemon_name(number));
         let first = builder(ip, &data(0), &daemon_name(0)).create("bench").start().await?;
         let mut daemons = vec![Arc::new(first)];
         let mut stopped = Vec::new();
+
         if nodes > 1 {
             let invite = daemons[0].invite().uses(u32::try_from(nodes - 1)?).await?;
             let joining = (1..nodes - hung).map(|number| {
@@ -69,6 +71,7 @@ impl Overlay {
             let joining =
                 futures::stream::iter(joining).buffer_unordered(CONCURRENT_JOINS_MAX).map_ok(Arc::new);
             daemons.extend(joining.try_collect::<Vec<_>>().await?);
+
             for number in nodes - hung..nodes {
                 let data = data(number);
                 let name = daemon_name(number);
@@ -76,6 +79,7 @@ impl Overlay {
                 stopped.push(member.context("a member in a process of its own did not join")?);
             }
         }
+
         let overlay = Overlay { daemons, hung: stopped, _dir: dir };
         overlay.wait_converged(nodes as u64).await?;
         Ok(overlay)

@@ -62,6 +62,7 @@ pub(crate) fn forward(from: Arc<SyncDevice>, to: Arc<SyncDevice>, shape: Shape) 
             }
         }
     });
+
     let delivered = Arc::new(AtomicU64::new(0));
     let counter = delivered.clone();
     thread::spawn(move || {

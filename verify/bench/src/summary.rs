@@ -61,6 +61,7 @@ pub fn table(systems: &[(String, Figures)], targets: &[Target]) -> String {
             names.push(name);
         }
     }
+
     let mut head = vec!["median / p99".to_owned()];
     for (at, (system, _)) in systems.iter().enumerate() {
         head.push(system.clone());
@@ -68,6 +69,7 @@ pub fn table(systems: &[(String, Figures)], targets: &[Target]) -> String {
             head.push("target".to_owned());
         }
     }
+
     let rows: Vec<Vec<String>> = names
         .into_iter()
         .map(|name| {
@@ -81,6 +83,7 @@ pub fn table(systems: &[(String, Figures)], targets: &[Target]) -> String {
             row
         })
         .collect();
+
     let head: Vec<&str> = head.iter().map(String::as_str).collect();
     report::table(&head, &rows)
 }

@@ -104,6 +104,7 @@ async fn serve(
     if let Ok(mut log) = log.lock() {
         log.push(request.clone());
     }
+
     let bytes = match respond(&request) {
         FakeResponse::Reply(status, body) => format!(
             "HTTP/1.1 {status} X\r\ncontent-type: application/json\r\ncontent-length: {}\r\n\r\n{body}",
@@ -124,6 +125,7 @@ async fn serve(
             return;
         }
     };
+
     let _ = stream.write_all(&bytes).await;
     let _ = stream.shutdown().await;
 }

@@ -62,6 +62,7 @@ fn scenarios() -> Vec<(&'static str, (Vec<u8>, FramesByKind))> {
         scenario.others_write();
         scenario.run(400);
     };
+
     let records = |scenario: &mut Scenario| {
         scenario.run(100);
         for what in [0, 4, 1, 5, 7] {
@@ -71,6 +72,7 @@ fn scenarios() -> Vec<(&'static str, (Vec<u8>, FramesByKind))> {
         scenario.others_use_dht();
         scenario.run(200);
     };
+
     let broken = |scenario: &mut Scenario| {
         scenario.run(50);
         scenario.step(Step::Disk(1));
@@ -83,6 +85,7 @@ fn scenarios() -> Vec<(&'static str, (Vec<u8>, FramesByKind))> {
         scenario.step(Step::Disk(0));
         scenario.run(100);
     };
+
     let isolated = |scenario: &mut Scenario| {
         for step in [
             Step::Connect(0),
@@ -105,6 +108,7 @@ fn scenarios() -> Vec<(&'static str, (Vec<u8>, FramesByKind))> {
             scenario.step(step);
         }
     };
+
     let scenarios: [(&str, &dyn Fn(&mut Scenario)); 5] = [
         ("quiet", &quiet),
         ("writes", &writes),
@@ -554,6 +558,7 @@ fn write_json_seeds() {
     for (which, name, text) in texts {
         write_seed_with_selector("json", name, *which, text.as_bytes());
     }
+
     let written = chinwag_api::WriteReply {
         token: chinwag_api::Token("00".into()),
         holders: 2,
@@ -569,8 +574,10 @@ fn write_json_seeds() {
         ],
     };
     write_seed_with_selector("json", "written", 14, chinwag_api::to_json(&written).as_bytes());
+
     let failure = chinwag_api::Failure::new(chinwag_api::Kind::BadRequest, "no").because("why").hint("this");
     write_seed_with_selector("json", "failure-real", 6, chinwag_api::to_json(&failure).as_bytes());
+
     let entry = chinwag_api::runtime::Entry {
         name: "ada".parse().expect("a name"),
         pid: 7,
@@ -582,6 +589,7 @@ fn write_json_seeds() {
         addresses: vec![samples::address(2)],
     };
     write_seed_with_selector("json", "entry", 21, chinwag_api::to_json(&entry).as_bytes());
+
     let joined = chinwag_api::JoinReply {
         unsent: Vec::new(),
         unsent_files: Default::default(),

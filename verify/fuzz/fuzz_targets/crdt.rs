@@ -44,6 +44,7 @@ fn check_clock(bytes: &[u8]) {
     let (clock, peak) = alloc::peak(|| codec::decode::<DECODE_BYTES_MAX, Clock>(bytes));
     assert_allocation(bytes.len(), peak);
     let Ok(clock) = clock else { return };
+
     // A clock that lists a replica twice may have more gaps than can be sent.
     // The encoded clock then covers less, never more.
     let decoded_clock: Clock =
@@ -53,6 +54,7 @@ fn check_clock(bytes: &[u8]) {
         assert_eq!(decoded_clock, clock);
         assert_eq!(decoded_clock.digest(), clock.digest());
     }
+
     let ours = samples::clock();
     let mut both = ours.clone();
     both.merge(&clock);
@@ -61,6 +63,7 @@ fn check_clock(bytes: &[u8]) {
     other_way.merge(&ours);
     assert_eq!(both, other_way);
     assert_eq!(clock.count_minus(&both), 0);
+
     for (replica, range) in clock.minus(&ours) {
         for counter in [*range.start(), *range.end()] {
             let dot = Dot::new(replica, counter);
@@ -82,6 +85,7 @@ fn check_order_independence(mut bytes: &[u8]) {
             entries.entry(entry.dot).or_insert(entry);
         }
     }
+
     let apply = |entries: &mut dyn Iterator<Item = &Entry>, together: bool| {
         let mut replica = Replica::new(samples::replica(samples::ME));
         let mut refused = 0;
@@ -103,6 +107,7 @@ fn check_order_independence(mut bytes: &[u8]) {
         replica.commit();
         (replica, refused)
     };
+
     let (forwards, refused) = apply(&mut entries.values(), false);
     let (backwards, refused_too) = apply(&mut entries.values().rev(), true);
     // Refusals for lack of space may depend on the order; refusals of invalid entries don't.

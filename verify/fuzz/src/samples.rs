@@ -93,6 +93,7 @@ pub fn value(text: &str) -> Value {
 pub fn entries() -> (Vec<Entry>, Replica) {
     let key = |text: &str| text.parse::<chinwag_base::Key>().expect("a key");
     let field = |text: &str, name: &str| key(text).field(name).expect("a field");
+
     let mut written = Replica::new(replica(2));
     let ops = [
         Op::Set { key: key("app/greeting"), value: value("hello") },
@@ -113,12 +114,14 @@ pub fn entries() -> (Vec<Entry>, Replica) {
         Op::Leased { term: LeaseDuration::Ephemeral, op: Box::new(Op::Enable { key: key("here") }) },
         Op::Delete { key: key("user"), kind: Some(Kind::Map) },
     ];
+
     let mut entries = Vec::new();
     for op in ops {
         written.stage_local(std::slice::from_ref(&op), NOW).expect("the operations fit each other");
         entries.extend(written.staged().iter().map(|entry| Entry::clone(entry)));
         written.commit();
     }
+
     let baselines = BTreeMap::from([(replica(3), IncrementRun { start: 1, last: 4, plus: 9, minus: 2 })]);
     entries.push(Entry {
         dot: Dot::new(replica(3), 9),

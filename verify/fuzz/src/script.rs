@@ -149,6 +149,7 @@ fn step(bytes: &mut &[u8]) -> Option<Step> {
         *bytes = rest;
         Some(*taken)
     }
+
     let [tag] = take(bytes)?;
     Some(match tag % 15 {
         0 => {

@@ -187,6 +187,7 @@ fn check_properties(set: &[AccessChange], rule: Rule) -> Result<(), &'static str
         let rest: Vec<AccessChange> = set.iter().copied().filter(|change| !is_left_out(change)).collect();
         evaluate(&rest, rule)
     };
+
     for node in 1..NODES {
         let admits_node = |change: &AccessChange| {
             change.subject == node
@@ -196,6 +197,7 @@ fn check_properties(set: &[AccessChange], rule: Rule) -> Result<(), &'static str
         if now.is_admitted[node] && !set.iter().any(admits_node) {
             return Err(ADMITTED_BY_AN_ADMIN);
         }
+
         let Some(rank) = now.rank[node] else { continue };
         let without_node = without(&|change| change.signer == node);
         let is_above =
@@ -208,11 +210,13 @@ fn check_properties(set: &[AccessChange], rule: Rule) -> Result<(), &'static str
             return Err(RANK_IS_RESPECTED);
         }
     }
+
     for change in set {
         let before = without(&|other| other == change);
         if (1..NODES).any(|node| before.may_write[node] && !now.may_write[node]) {
             return Err(WRITE_RIGHTS_ONLY_GROW);
         }
+
         let is_back = |node: &usize| {
             now.is_admitted[*node] && !before.is_admitted[*node] && before.evicted_by[*node].is_some()
         };
@@ -223,6 +227,7 @@ fn check_properties(set: &[AccessChange], rule: Rule) -> Result<(), &'static str
             return Err(EVICTION_IS_FINAL);
         }
     }
+
     // Without the founder's changes its appointees have no grants, so their changes are left out too.
     if set.contains(&AccessChange { signer: ROOT, subject: FOUNDER, kind: ChangeKind::Evict }) {
         let without_founder = without(&|change| change.signer == FOUNDER);
@@ -230,5 +235,6 @@ fn check_properties(set: &[AccessChange], rule: Rule) -> Result<(), &'static str
             return Err(ROOT_EVICTION_ENDS_A_THEFT);
         }
     }
+
     Ok(())
 }

@@ -162,6 +162,7 @@ impl<R: Rules> Replicas<R> {
     ) {
         let bounds = &self.bounds;
         let count = &run.count;
+
         let others = [0, 1, 2].into_iter().filter(|from| *from != at);
         let mut sent = BTreeSet::new();
         for from in others {
@@ -177,6 +178,7 @@ impl<R: Rules> Replicas<R> {
                     .for_each(|slice| push(Step::Join(slice)));
             }
         }
+
         let mut push = |step| actions.push(Action { at, from: None, step });
         if snapshots[at].process.has_all_slices {
             push(Step::Cover);
@@ -202,6 +204,7 @@ impl<R: Rules> Model for Replicas<R> {
         let count = &run.count;
         for (at, snapshot) in snapshots.iter().enumerate() {
             let mut push = |step| actions.push(Action { at, from: None, step });
+
             if run.made.len() < usize::from(bounds.writes) && bounds.writers.contains(&at) {
                 for key in 0..bounds.keys.len() {
                     let local = |op: &ClientOp| Step::Local { op: *op, key, count: run.made.len() };
@@ -209,6 +212,7 @@ impl<R: Rules> Model for Replicas<R> {
                 }
             }
             self.entries(run, snapshot).into_iter().for_each(&mut push);
+
             if count.drops < bounds.drops {
                 push(Step::DropResetBaselines(
                     self.cache.droppable_reset_baselines(snapshot, &snapshots, &run.made),
@@ -220,6 +224,7 @@ impl<R: Rules> Model for Replicas<R> {
             if count.restarts < bounds.restarts {
                 push(Step::Restart);
             }
+
             self.session(run, &snapshots, at, actions);
         }
     }

@@ -44,6 +44,7 @@ where
         let until = HasDiscoveries::AnyOf([property].into());
         let checker = model.clone().checker().finish_when(until).target_max_depth(depth).spawn_bfs().join();
         let states = checker.unique_state_count();
+
         if let Some(path) = checker.discovery(property) {
             let steps = path.into_actions();
             let shown: Vec<String> =
@@ -54,6 +55,7 @@ where
                 shown.concat()
             );
         }
+
         assert!(states > states_before, "`{property}` holds in all {states} states");
         states_before = states;
     }

@@ -160,10 +160,12 @@ impl<R: Rules> Model for Replicas<R> {
             if !self.bounds.is_atomic {
                 push(Step::Commit);
             }
+
             // Writes and received entries wait for the next batch, and the disk can't refuse this one.
             if run.is_written[at] {
                 continue;
             }
+
             if run.writes < self.bounds.writes {
                 self.bounds.ops.iter().for_each(|op| push(Step::Local(*op)));
             }

@@ -268,9 +268,11 @@ impl Model for Repairs {
             }
             Step::CompareAll => {}
         }
+
         if member == state.members[me] {
             return None;
         }
+
         let mut next = state.clone();
         match step {
             Step::Write { key } => next.writes.push((key, state.members[me].values & state.writes_to(key))),
@@ -282,6 +284,7 @@ impl Model for Repairs {
             }
             _ => {}
         }
+
         if let History::Healthy(had) = &mut member.history {
             *had |= member.values;
         }

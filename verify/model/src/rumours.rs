@@ -238,6 +238,7 @@ impl<R: Rules> Model for Overlay<R> {
                 run.publish(Version { generation, incarnation: Incarnation::new(1), state: State::Alive });
             }
         }
+
         run.observers.sort();
         (run != *before).then_some(run)
     }

@@ -70,6 +70,7 @@ impl SignatureOracle {
             protocols: (PROTOCOL_VERSION, PROTOCOL_VERSION),
             release: chinwag_base::Release::current(),
         };
+
         let keypair = match signer {
             Signer::Subject => &self.subject,
             Signer::Forger => &self.forger,

@@ -54,6 +54,7 @@ pub fn play(text: &str) -> Result<String, ScriptError> {
     let mut player = Player::default();
     let mut printed = String::new();
     let mut lines = text.lines().enumerate();
+
     while let Some((number, line)) = lines.next() {
         out.push_str(line);
         out.push('\n');
@@ -72,6 +73,7 @@ pub fn play(text: &str) -> Result<String, ScriptError> {
             printed.push_str(&output);
         }
     }
+
     Ok(out)
 }
 

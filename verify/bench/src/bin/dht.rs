@@ -137,9 +137,11 @@ fn run() -> Result<ExitCode> {
         }
         _ => {}
     }
+
     let args = Args::parse();
     let nodes = usize::from(args.nodes);
     ensure!(args.hung.of(nodes) * 2 < nodes, "half of the members or more would hang; try: fewer");
+
     let wire = if args.delay_ms > 0 {
         if let Some(code) = wire::enter_namespace()? {
             return Ok(code);
@@ -149,6 +151,7 @@ fn run() -> Result<ExitCode> {
         None
     };
     let ip = wire.as_ref().map_or(Ipv4Addr::LOCALHOST.into(), Wire::address);
+
     runtime()?.block_on(measure(&args, ip))?;
     Ok(ExitCode::SUCCESS)
 }
@@ -160,6 +163,7 @@ fn runtime() -> Result<tokio::runtime::Runtime> {
 async fn measure(args: &Args, ip: IpAddr) -> Result<()> {
     let machine = Machine::here();
     let ping = ping(ip, PINGS, PING_TIME_MAX).await?.summary();
+
     let mut systems: Vec<(&str, SystemResult)> = Vec::new();
     if args.system != SystemChoice::Kad {
         note("chinwag ...");
@@ -169,6 +173,7 @@ async fn measure(args: &Args, ip: IpAddr) -> Result<()> {
         note("kad ...");
         systems.push(("kad", measure_kad(args, ip, &ping).await?));
     }
+
     let nodes = usize::from(args.nodes);
     let mut result = json!({
         "bench": "dht", "op": args.op, "nodes": nodes, "delay_ms": args.delay_ms,
@@ -182,6 +187,7 @@ async fn measure(args: &Args, ip: IpAddr) -> Result<()> {
         .collect::<Result<_>>()?;
     fields.insert("systems".to_owned(), rows.into());
     fields.insert("machine".to_owned(), serde_json::to_value(&machine)?);
+
     report::print(args.json, &result, &format_report(args, &ping, &systems, &machine))?;
     Ok(())
 }
@@ -198,6 +204,7 @@ fn format_report(args: &Args, ping: &Summary, systems: &[(&str, SystemResult)], 
         args.value_bytes,
         if args.store == Store::Memory { "memory" } else { "disk" },
     );
+
     let head = [
         "",
         "ops",
@@ -237,6 +244,7 @@ fn format_report(args: &Args, ping: &Summary, systems: &[(&str, SystemResult)], 
         .collect();
     text.push_str(&report::table(&head, &rows));
     text.push('\n');
+
     for (name, row) in systems {
         text.push_str(&format!("{name}: {}; up after {}\n", row.settings, us(row.bring_up_ms * 1e3)));
         for (reason, count) in &row.figures.reasons {

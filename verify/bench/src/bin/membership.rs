@@ -215,6 +215,7 @@ fn measure(
 ) -> Figures {
     /// Interval of progress messages.
     const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
+
     let mut runs = Vec::new();
     let mut last_progress = Instant::now();
     for seed in common.seed..common.seed.saturating_add(common.seeds) {
@@ -223,12 +224,14 @@ fn measure(
             System::Foca => Box::new(FocaOverlay::new(setting, seed)),
         };
         runs.extend(experiment::run(experiment, setting, common.settle.0, seed, overlay.as_mut()));
+
         if last_progress.elapsed() > PROGRESS_INTERVAL {
             last_progress = Instant::now();
             let done = seed - common.seed + 1;
             note(&format!("{system}: {done} of {} seeds", common.seeds));
         }
     }
+
     Figures::of(&runs)
 }
 
@@ -271,6 +274,7 @@ fn format_report(
             format!("{key} {}", value.as_str().map_or_else(|| value.to_string(), str::to_owned))
         })
         .collect();
+
     let table = summary::table(columns, targets);
     format!(
         "{name} of {} members, {} seeds from {}, {:?}, {} % lost, {}\n\n{table}\n{}\n",

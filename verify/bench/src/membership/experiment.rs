@@ -79,10 +79,12 @@ pub fn run(
     if let Experiment::Join { limit } = experiment {
         return vec![measure_join(setting.nodes, limit, overlay)];
     }
+
     let is_grown = start_members_and_settle(setting.nodes, settle, &mut rng, overlay);
     if !is_grown {
         return vec![Run { spreads: Vec::new(), sums: vec![("not_grown_runs", 1.0)] }];
     }
+
     let run = match experiment {
         Experiment::Crash { times, gone, kill, limit } => {
             return measure_crashes(times, settle, &mut rng, overlay, |rng, overlay| {

@@ -186,6 +186,7 @@ impl FocaOverlay {
             }
             SimEvent::Announce => Ok(()),
         };
+
         for (after, timer) in outcome.timers {
             self.queue.put(self.now + after, (n, SimEvent::Timer(timer)));
         }
@@ -196,6 +197,7 @@ impl FocaOverlay {
                 self.queue.put(self.now + takes, (to, SimEvent::Data(bytes)));
             }
         }
+
         for of in outcome.suspects {
             self.ledger.note_suspicion(self.now(), n, of);
         }

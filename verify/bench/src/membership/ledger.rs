@@ -98,10 +98,12 @@ impl Ledger {
         if by == of || before == belief || self.dead[by] {
             return;
         }
+
         self.beliefs[by * self.members + of] = belief;
         self.uncount_belief(of, before);
         self.alive_pairs += usize::from(belief == Belief::Alive);
         self.present_pairs += usize::from(belief.is_present());
+
         if belief.is_accusation() {
             self.accusations.push(Accusation { at, by, of, belief });
             self.accused_by[of] += 1;
@@ -115,6 +117,7 @@ impl Ledger {
                 self.false_deaths.push(FalseDeath { at, of });
             }
         }
+
         let all = self.members * (self.members - 1);
         if self.alive_pairs * 100 >= all * 99 {
             self.ninety_nine_percent.get_or_insert(at);

@@ -171,16 +171,19 @@ pub fn measure(options: &Options) -> Result<Figures> {
         world.run(START_EVERY)?;
     }
     world.run(SETTLE_TIME)?;
+
     let mut runs = Vec::new();
     for round in 0..WARM_UP_BROADCASTS + options.writes {
         let is_counted = round >= WARM_UP_BROADCASTS;
         if round == WARM_UP_BROADCASTS {
             world.network = Network::of_links(LATENCY_US, 2, options.loss);
         }
+
         let writer = rng.random_range(0..options.nodes);
         let mut content = vec![b'v'; VALUE_BYTES];
         // Each payload is different, because iroh identifies messages by their hash.
         content[..8].copy_from_slice(&(round as u64).to_be_bytes());
+
         world.data = 0;
         world.bytes = 0;
         let begun = world.now;
@@ -188,10 +191,12 @@ pub fn measure(options: &Options) -> Result<Figures> {
         let is_everywhere =
             world.run_until(DELIVERY_TIMEOUT, |world| world.received.len() >= options.nodes)?;
         ensure!(is_everywhere || is_counted, "a broadcast before any loss has not reached all members");
+
         let arrivals = world.received.iter().map(|(_, at)| at.since(begun)).collect();
         world.run(WRITE_GAP)?;
         runs.push(run_of_write(options.nodes, arrivals, world.data, world.bytes));
     }
+
     Ok(Figures::of(&runs[WARM_UP_BROADCASTS..]))
 }
 

@@ -157,6 +157,7 @@ impl<R: Rules> StateCache<R> {
             };
             !cell.is_some_and(|(_, parts)| parts.iter().any(is_own_run))
         };
+
         let mut droppable_reset_baselines = BTreeSet::new();
         let mut stay = BTreeSet::new();
         for (key, parts) in &snapshot.cells {
@@ -172,6 +173,7 @@ impl<R: Rules> StateCache<R> {
                 };
             }
         }
+
         droppable_reset_baselines.difference(&stay).copied().collect()
     }
 
@@ -246,6 +248,7 @@ impl<R: Rules> StateCache<R> {
         if let Some(known) = tables.comparisons.get(&(id, made.clone())) {
             return *known;
         }
+
         let snapshot = tables.snapshots[id].clone();
         let writes = &tables.sent.writes;
         let clock = snapshot.replica().clock();
@@ -253,6 +256,7 @@ impl<R: Rules> StateCache<R> {
             made.iter().copied().filter(|id| clock.covers(writes.get(*id).entry.dot)).collect();
         let live = writes.live(made);
         let shown = writes.shown(made, &snapshot.cells);
+
         let is_exact = self.keys.iter().all(|key| {
             let total = match snapshot.replica().get(key) {
                 Some(KeyContent::Counter(total)) => total,
@@ -268,6 +272,7 @@ impl<R: Rules> StateCache<R> {
             is_exact: is_exact && shown == live,
             equals_replay: true,
         };
+
         if comparison.covers_all {
             let CacheTables { sent, by_entries, .. } = &mut *tables;
             let expected = by_entries.entry(made.clone()).or_insert_with(|| {
@@ -279,6 +284,7 @@ impl<R: Rules> StateCache<R> {
             });
             comparison.equals_replay = **expected == ComparedState::of(snapshot.replica());
         }
+
         tables.comparisons.insert((id, made.clone()), comparison);
         comparison
     }

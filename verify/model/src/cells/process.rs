@@ -183,6 +183,7 @@ impl Process {
             Step::Checkpoint => self.disk.checkpoint(&mut self.replica),
             Step::Restart => return None,
         }
+
         self.has_all_slices &= self.replica.session().is_some();
         Some(())
     }

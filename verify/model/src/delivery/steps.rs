@@ -86,6 +86,7 @@ impl Step {
         let pushes = (0..writes).flat_map(|write| {
             [Step::ReceivePush { write }, Step::Release { write }, Step::DropHeld { write }]
         });
+
         let fetches = others(me).flat_map(|peer| {
             [
                 Step::Want { peer },
@@ -96,11 +97,13 @@ impl Step {
                 Step::OpenTransfer { peer },
             ]
         });
+
         let own_faults = model.faults.iter().filter(move |(member, _)| *member == me);
         let faults = own_faults.flat_map(move |&(_, fault)| {
             let rows = if fault.concerns_row() { writes } else { 1 };
             (0..rows).map(move |write| Step::Suffer { fault, write })
         });
+
         [Step::Write, Step::Commit, Step::FinishTransfer]
             .into_iter()
             .chain(pushes)

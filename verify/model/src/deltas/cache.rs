@@ -139,6 +139,7 @@ impl<R: Rules> StateCache<R> {
         let mut staged = snapshot.staged.clone();
         let mut script = snapshot.script.clone();
         let mut generation = snapshot.generation;
+
         match step {
             Step::Recover(_) => return None,
             Step::Local(op) => staged.push(self.write(tables, snapshot, op)?),
@@ -160,6 +161,7 @@ impl<R: Rules> StateCache<R> {
                 script = committed.iter().copied().map(Step::Recover).collect();
             }
         }
+
         if !matches!(step, Step::Crash { .. }) {
             script.push(step);
         }
@@ -191,6 +193,7 @@ impl<R: Rules> StateCache<R> {
         let mut arrived = Vec::new();
         let mut waiting = Vec::new();
         let mut has_refused = false;
+
         for step in script {
             match *step {
                 Step::Recover(id) => {
@@ -220,6 +223,7 @@ impl<R: Rules> StateCache<R> {
                 Step::Written | Step::Crash { .. } => {}
             }
         }
+
         Some((replica, arrived, has_refused))
     }
 
@@ -235,16 +239,19 @@ impl<R: Rules> StateCache<R> {
         let (mut replica, arrived, has_refused) = self
             .rebuild(tables, at, generation, &script)
             .expect("a script that can be played, because its last step was tried");
+
         let delivered: BTreeSet<WriteId> = committed.iter().copied().collect();
         let read = self.rules.read(&replica, &self.key, &arrived);
         let comparison = tables.writes.compare_with_spec(&delivered, read.as_ref());
         let differs = !self.equals_replay(tables, &replica, &read, &delivered);
+
         // A probe write reveals the replica's next dot and timestamp. The probe is never committed, so it
         // stays invisible.
         let probe = "probe".parse().expect("a key, because it is a short word");
         let probed = replica.stage_local(&[Op::Increment { key: probe, by: 1 }], wall(at));
         let next =
             probed.ok().and_then(|_| replica.staged().last()).expect("an increment is always possible");
+
         let fingerprint = (
             delivered.iter().copied().collect(),
             staged.clone(),

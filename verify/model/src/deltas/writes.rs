@@ -133,6 +133,7 @@ impl Writes {
         let elements = dots_of(Kind::Set);
         let amounts = live.iter().map(|id| &self.all[*id]).filter(|write| write.op == ClientOp::Increment);
         let total: i128 = amounts.map(|write| 10_i128.pow(write.at as u32)).sum();
+
         let mut comparison =
             SpecComparison { shows_dead: false, hides_live: false, is_exact: true, winner_is_live: true };
         let mut shown = BTreeSet::new();
@@ -143,6 +144,7 @@ impl Writes {
             Some(read) => vec![read],
             None => Vec::new(),
         };
+
         for read in reads {
             match read {
                 KeyContent::Register { siblings, .. } => {
@@ -158,6 +160,7 @@ impl Writes {
                 }
             }
         }
+
         comparison.shows_dead = !shown.is_subset(&values) || shows_set && elements.is_empty();
         comparison.hides_live = !values.is_subset(&shown) || !shows_set && !elements.is_empty();
         comparison.is_exact &= count == total;

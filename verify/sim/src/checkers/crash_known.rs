@@ -451,10 +451,12 @@ mod tests {
         let check_belief = |ms, host, about, state| {
             violations(known().into_iter().chain([(ms, member_snapshot(host, about, state))]))
         };
+
         assert_eq!(check_belief(9000, 0, 2, Some(State::Down)), 0);
         assert_eq!(check_belief(9000, 0, 2, None), 0);
         assert_eq!(check_belief(9000, 0, 2, Some(State::Suspect)), 1);
         assert_eq!(check_belief(9000, 0, 2, Some(State::Alive)), 1);
+
         assert_eq!(check_belief(9000, 0, 1, Some(State::Alive)), 0);
         assert_eq!(check_belief(9000, 0, 1, Some(State::Suspect)), 0, "a question, not an answer");
         for state in [None, Some(State::Down), Some(State::Stopped)] {
@@ -462,6 +464,7 @@ mod tests {
             assert_eq!(check_belief(9000, 0, 0, state), 0, "of itself");
             assert_eq!(check_belief(7000, 0, 1, state), 0, "before they have met");
         }
+
         let still_alive = (5800, member_snapshot(0, 2, Some(State::Alive)));
         assert_eq!(violations(known().into_iter().chain([still_alive])), 0, "not gone for long");
     }

@@ -268,6 +268,7 @@ mod tests {
             violations_after(removed_element_history(), [key_read(0, "set/a", elements(&["x"]))]).len(),
             1
         );
+
         for v in ["a", "b"] {
             assert_eq!(
                 violations_after(

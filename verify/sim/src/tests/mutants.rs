@@ -26,6 +26,7 @@ use std::sync::Arc;
 fn busy_plan(seed: u64) -> Plan {
     let mut steps = Vec::new();
     let mut push = |at_ms: u64, action: Action| steps.push(Step { at_ms, action });
+
     for n in 0..240u64 {
         let host = Host((n * 7 % 6) as u32);
         let key = (n % 3) as u32;
@@ -42,11 +43,13 @@ fn busy_plan(seed: u64) -> Plan {
             push(5_050 + n * 100, Action::Put { host, record: key });
         }
     }
+
     for (n, at) in (8_000..26_000).step_by(3_000).enumerate() {
         let host = Host(n as u32);
         push(at, Action::Kill { host });
         push(at + 1_500, Action::Start { host, damage: None });
     }
+
     steps.sort_by_key(|step| step.at_ms);
     Plan {
         seed,
@@ -533,6 +536,7 @@ impl Interceptor for HidesItsStalls {
                     *record = Arc::new(Record::sign_statement(&key, record.grant().clone(), statement));
                 }
             };
+
             let updates: &mut [Update] = match &mut message {
                 Message::Ping(ping) => &mut ping.updates,
                 Message::Ack(ack) => &mut ack.updates,
@@ -548,6 +552,7 @@ impl Interceptor for HidesItsStalls {
                     hide(record);
                 }
             }
+
             *bytes = wire::encode(&Frame::Membership(message));
         }
         vec![output]

@@ -13,10 +13,12 @@ use std::collections::BTreeSet;
 fn a_write_reaches_all_of_300_members_and_each_reports_convergence() {
     const HOSTS: u32 = 300;
     const WRITE_AT_MS: u64 = 6_000;
+
     // Not the first host, which is connected to all that have joined through it.
     let action = Action::Write { host: Host(7), ops: vec![PlannedOp::Set(0)], wait: WaitFor::All };
     let steps = vec![Step { at_ms: WRITE_AT_MS, action }];
     let plan = Plan { hosts: HOSTS, heal_ms: WRITE_AT_MS + 8_000, steps, ..fault_free_plan(1, 0.0) };
+
     let mut answers = Vec::new();
     let mut converged = BTreeSet::new();
     let outcome = run_observed(World::new(plan), &mut |_, seen| {
@@ -28,6 +30,7 @@ fn a_write_reaches_all_of_300_members_and_each_reports_convergence() {
             }
         }
     });
+
     assert!(outcome.failed.is_empty(), "{:#?}", outcome.failed);
     let all = HOSTS as usize;
     let [(at, answer)] = &answers[..] else { panic!("{answers:?}") };
@@ -46,6 +49,7 @@ fn members_meet_soon_while_most_are_off_and_one_is_evicted() {
     const WRITER: Host = Host(13);
     let start = |host| Action::Start { host, damage: None };
     let write = |wait| Action::Write { host: WRITER, ops: vec![PlannedOp::Set(0)], wait };
+
     let mut steps: Vec<_> = (1..HOSTS).map(|n| (4_000, Action::Stop { host: Host(n) })).collect();
     steps.push((5_000, Action::Evict { host: EVICTED }));
     steps.extend([EVICTED, WITNESS, WRITER].map(|host| (6_000, start(host))));
@@ -55,6 +59,7 @@ fn members_meet_soon_while_most_are_off_and_one_is_evicted() {
     let steps = steps.into_iter().map(|(at_ms, action)| Step { at_ms, action }).collect();
     let plan =
         Plan { hosts: HOSTS, profile: Profile::Lan, heal_ms: 13_000, steps, ..fault_free_plan(1, 0.0) };
+
     let mut answers = Vec::new();
     let outcome = run_observed(World::new(plan), &mut |_, seen| {
         for seen in seen {
@@ -63,6 +68,7 @@ fn members_meet_soon_while_most_are_off_and_one_is_evicted() {
             }
         }
     });
+
     assert!(outcome.failed.is_empty(), "{:#?}", outcome.failed);
     assert_eq!(answers, [(8, 3, true), (11, HOSTS as usize - 1, true)], "the second, the holders, and `met`");
 }

@@ -273,6 +273,7 @@ impl Summary {
             .iter()
             .map(|(seed, failed)| json!({ "seed": seed, "violations": failed, "replay": args.replay_flags(*seed) }))
             .collect();
+
         json!({
             "schema": "chinwag-sim/seeds/1",
             "seed": args.seed,

@@ -204,6 +204,7 @@ impl Hostile {
         self.last += 1;
         let number = self.last as u32;
         let own = keypair(self.host);
+
         match attack {
             Attack::Omit | Attack::Overclaim => vec![Message::Ack { clock: self.clock.clone() }],
             Attack::Erase => {

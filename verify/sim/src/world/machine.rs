@@ -134,6 +134,7 @@ impl Machine {
         let grant = first_grant(host);
         let newcomer = plan.laptops.newcomers.iter().find(|newcomer| newcomer.host == host);
         let named = newcomer.and_then(|newcomer| newcomer.name_of).unwrap_or(host);
+
         Machine {
             id: keypair.id(),
             keypair,

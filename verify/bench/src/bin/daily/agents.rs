@@ -215,6 +215,7 @@ impl Agents {
     async fn start_chinwag(&mut self, program: &Program, count: usize) -> Result<Instant> {
         let runtime = Runtime::at(self._dir.path().join("run"));
         runtime.create()?;
+
         let command = |n: usize, how: &[&str]| {
             let mut command = program.daemon();
             command.env_clear().env("HOME", self._dir.path()).env("CHINWAG_RUNTIME_DIR", runtime.path());
@@ -231,10 +232,12 @@ impl Agents {
             command.arg("--data").arg(self._dir.path().join(agent_name(n))).args(how);
             command
         };
+
         let first = Agent::start(self.system, agent_name(0), command(0, &["--init", "bench"]))?;
         let pid = first.pid();
         let begun = Instant::now();
         self.agents.push(first);
+
         let entry = loop {
             if let Some(entry) = runtime.entry_of(pid)? {
                 break entry;
@@ -242,9 +245,11 @@ impl Agents {
             ensure!(begun.elapsed() < STARTUP_TIMEOUT, "the first daemon does not answer");
             tokio::time::sleep(POLL_INTERVAL).await;
         };
+
         let uses = Some(u32::try_from(count)?);
         let request = InviteRequest { uses, ..InviteRequest::default() };
         let token = self.first.insert(Client::new(entry.socket)).invite(&request).await?.token;
+
         let commands: Vec<Command> = (1..count).map(|n| command(n, &["--join", &token])).collect();
         self.start_others(commands)
     }

@@ -78,10 +78,12 @@ impl ChangeArgs {
                 cost::cpu_of_children()?.as_secs_f64(),
             ])
         };
+
         let mut put = overlay.command(0, &["file", "put", "--wait", "all", "--as", "film"]);
         put.arg(folder);
         let mut rsync = Command::new("rsync");
         rsync.arg("-a").arg(folder.join("")).arg(copy);
+
         let mut rows = Vec::new();
         for (name, command) in [("put", put), ("rsync", rsync)] {
             let before = counters()?;
@@ -89,6 +91,7 @@ impl ChangeArgs {
             let after = counters()?;
             rows.push((name, std::array::from_fn(|n| after[n] - before[n])));
         }
+
         let title = "bytes read without a change, as multiples of the folder's size";
         Ok(Figures::table("change", title, ["command", "sender", "other_owner", "command_cpu_s"], &rows))
     }

@@ -39,6 +39,7 @@ impl Chinwag {
         let sockets = tempfile::Builder::new().prefix("cw-bench-").tempdir_in("/tmp")?;
         let cluster = setup.cluster()?;
         let mut overlay = Chinwag { cluster, program: setup.program.clone(), sockets };
+
         let invite = overlay.cluster.dir().join("invite");
         for member in 0..size {
             let mut command = overlay.isolate(place(member, overlay.program.daemon()));
@@ -51,6 +52,7 @@ impl Chinwag {
             };
             overlay.cluster.spawn(command)?;
         }
+
         for member in 0..size {
             let client = overlay.client(member);
             until("all daemons see each other", async || {
@@ -59,6 +61,7 @@ impl Chinwag {
             })
             .await?;
         }
+
         Ok(overlay)
     }
 

@@ -142,6 +142,7 @@ impl FileArgs {
         let kept = number(f64::from(self.mib) * KEPT_RATIO_TARGET);
         let peak = number(PEAK_MIB_TARGET);
         rows.push(["target", "Syncthing's", "-", "-", "-", &kept, &kept, &peak].map(String::from).into());
+
         let head = [
             "",
             "seconds",
@@ -154,6 +155,7 @@ impl FileArgs {
         ];
         let mut text =
             format!("{} MiB from one member to another\n\n{}", self.mib, report::table(&head, &rows));
+
         if let Some(delays) = delays {
             let rows = [(0, "sender"), (1, "receiver")].map(|(member, role)| {
                 let idle = delays.idle_set_p99_us[member];
@@ -164,6 +166,7 @@ impl FileArgs {
             let head = ["p99 of set", "idle", "in the transfer", "bare fsync in it", "target"];
             text += &format!("\n{}", report::table(&head, &rows));
         }
+
         text
     }
 }
@@ -201,11 +204,14 @@ async fn measure(
 ) -> Result<Transfer> {
     let before = cluster.usage_since(Usage::default())?;
     let commands_before = cost::cpu_of_ended_children()?;
+
     let begun = Instant::now();
     let copy = share.await?;
     let seconds = begun.elapsed().as_secs_f64();
+
     let used = cluster.usage_since(before)?;
     let commands = cost::cpu_of_ended_children()? - commands_before;
+
     ensure!(Command::new("diff").arg("-rq").arg(original).arg(copy).status()?.success(), "the copy differs");
     let mib = |bytes: u64| bytes as f64 / MIB as f64;
     Ok(Transfer {

@@ -26,13 +26,16 @@ pub async fn run(setup: &Setup, seconds: u64) -> Result<Figures> {
         ("serf", serf.running().iter().map(Agent::pid).collect()),
         ("syncthing", syncthing.cluster.pids()),
     ];
+
     note(&format!("all have met; measuring for {seconds} s ..."));
     sleep(SETTLE_TIME).await;
+
     let begun = Instant::now();
     let before: Vec<Usage> =
         systems.iter().map(|(_, pids)| Usage::since(pids, Usage::default())).collect::<Result<_>>()?;
     sleep(Duration::from_secs(seconds)).await;
     let member_seconds = begun.elapsed().as_secs_f64() * MEMBERS as f64;
+
     let mut rows = Vec::new();
     for ((system, pids), before) in systems.iter().zip(before) {
         let used = Usage::since(pids, before)?;
@@ -45,6 +48,7 @@ pub async fn run(setup: &Setup, seconds: u64) -> Result<Figures> {
         }
         rows.push((*system, [cpu, wakeups, written, resident as f64 / MIB]));
     }
+
     let title = format!("each of {MEMBERS} idle members, over {seconds} s");
     Ok(Figures::table(
         "idle",

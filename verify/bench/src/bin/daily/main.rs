@@ -183,9 +183,11 @@ async fn run() -> Result<ExitCode> {
     }
     // That task starts its members without a `Cluster`.
     ensure!(args.flush_ms.is_none() || !matches!(args.task, Task::Meet(_)), "`meet` doesn't take --flush-ms");
+
     let machine = Machine::here();
     let setup =
         Setup { program: Program::find(args.bin_dir.as_deref())?, dir: args.dir, flush_ms: args.flush_ms };
+
     let Figures { mut json, mut text } = match args.task {
         Task::Idle { seconds } => idle::run(&setup, seconds).await?,
         Task::Writes { clients, length } => requests::writes(&setup, &clients, length.duration()).await?,
@@ -203,11 +205,13 @@ async fn run() -> Result<ExitCode> {
         Task::Link(task) => task.transfer(&setup).await?,
         Task::Copies(task) => task.copies(&setup).await?,
     };
+
     json["machine"] = json!(machine);
     if let Some(ms) = args.flush_ms {
         json["flush_ms"] = json!(ms);
         text += &format!("\nEach flush was delayed by {ms} ms.");
     }
+
     report::print(args.json, &json, &format!("{text}\n{}\n", machine.line()))
         .context("standard output is closed")?;
     Ok(ExitCode::SUCCESS)

@@ -70,6 +70,7 @@ struct Rounds {
 pub async fn run(args: MeetArgs, setup: &Setup) -> Result<Figures> {
     let program = &setup.program;
     let built_s_ago = program.age().unwrap_or_default().as_secs();
+
     let mut results = Vec::new();
     for &nodes in &args.nodes {
         for system in [System::Chinwag, System::Serf] {
@@ -83,6 +84,7 @@ pub async fn run(args: MeetArgs, setup: &Setup) -> Result<Figures> {
             }
         }
     }
+
     if let Some(path) = &args.plot {
         let line = |system: System| {
             let rounds = results.iter().filter(|(of, _)| *of == system).map(|(_, rounds)| rounds);
@@ -90,6 +92,7 @@ pub async fn run(args: MeetArgs, setup: &Setup) -> Result<Figures> {
         };
         plot::draw(path, &[System::Chinwag, System::Serf].map(line))?;
     }
+
     let mut systems = Map::new();
     for (system, figures) in &results {
         let of = systems.entry(system.name()).or_insert_with(|| json!([]));
@@ -99,6 +102,7 @@ pub async fn run(args: MeetArgs, setup: &Setup) -> Result<Figures> {
         "bench": "daily meet", "rounds": args.rounds, "settle_s": args.settle, "idle_s": args.seconds, "limit_s": args.limit,
         "systems": systems, "built_s_ago": built_s_ago,
     });
+
     let head = [
         "",
         "join",
@@ -127,6 +131,7 @@ async fn measure(args: &MeetArgs, program: &Program, system: System, nodes: u16)
     ensure!(gone < nodes, "--gone must be less than each of --nodes");
     let settle = Duration::from_secs(args.settle);
     let limit = Duration::from_secs(args.limit);
+
     let mut figures = Rounds { nodes, gone, ..Rounds::default() };
     for round in 0..args.rounds {
         let mut agents = match Agents::start(system, program, usize::from(nodes), limit).await {
@@ -137,18 +142,22 @@ async fn measure(args: &MeetArgs, program: &Program, system: System, nodes: u16)
             }
             started => started?,
         };
+
         figures.join_ms.push(to_millis(agents.joined));
         figures.first_write_ms.extend(agents.write_to_all(limit).await?.map(to_millis));
+
         tokio::time::sleep(settle).await;
         if round == figures.never_met {
             measure_idle_cost(&agents, Duration::from_secs(args.seconds), &mut figures).await?;
         }
+
         match agents.kill(usize::from(gone), limit).await? {
             Some(after) => figures.all_down_ms.push(to_millis(after)),
             None => figures.incomplete += 1,
         }
         figures.false_deaths += agents.false_deaths();
     }
+
     Ok(figures)
 }
 

@@ -31,6 +31,7 @@ pub async fn writes(setup: &Setup, clients: &[u16], duration: Duration) -> Resul
             for _ in 0..clients {
                 writers.push(store.client(leader).await?);
             }
+
             let before = store.cluster().usage_since(Usage::default())?;
             let begun = Instant::now();
             let mut running = JoinSet::new();
@@ -39,12 +40,14 @@ pub async fn writes(setup: &Setup, clients: &[u16], duration: Duration) -> Resul
             }
             let count = running.join_all().await.into_iter().sum::<Result<usize>>()? as f64;
             let seconds = begun.elapsed().as_secs_f64();
+
             let used = store.cluster().usage_since(before)?;
             let cpu_us = used.cpu.as_secs_f64() * 1e6 / count;
             let bytes = used.written_bytes as f64 / count;
             rows.push((system.name(), [clients as f64, count / seconds, cpu_us, bytes]));
         }
     }
+
     let title =
         format!("writes to a majority of {MEMBERS} members; the cost is that of all members together");
     Ok(Figures::table("writes", &title, ["clients", "per_s", "cpu_us_each", "written_bytes_each"], &rows))

@@ -42,6 +42,7 @@ impl Syncthing {
     /// Starts `size` daemons, and waits until all are connected to each other.
     pub async fn start(setup: &Setup, size: usize) -> Result<Self> {
         check_version()?;
+
         let mut cluster = setup.cluster()?;
         let devices = (0..size).map(|member| generate(&cluster.home(member))).collect::<Result<Vec<_>>>()?;
         for (member, device) in devices.iter().enumerate() {
@@ -54,6 +55,7 @@ impl Syncthing {
             command.env("STMONITORED", "1");
             cluster.spawn(command)?;
         }
+
         let connect = |device: &Device| Connections::to(Endpoint::Tcp(device.api)).with_api_key(API_KEY);
         let apis: Vec<Connections> = devices.iter().map(connect).collect();
         for api in &apis {
@@ -63,6 +65,7 @@ impl Syncthing {
             })
             .await?;
         }
+
         Ok(Syncthing { cluster, apis })
     }
 
