@@ -65,6 +65,7 @@ async fn announce(node: &Node, address: &str) -> chinwag::Result<()> {
 async fn follow(node: &Node, mut on_change: impl FnMut(&Online)) -> chinwag::Result<()> {
     let mut online = Online::new();
     let mut is_complete = false;
+
     // With `current`, the watch begins with a `Cell` for each key that exists, and then `Ready`.
     let mut watch = node.watch(PREFIX).current().await?;
     while let Some(item) = watch.next().await {
@@ -92,6 +93,7 @@ async fn follow(node: &Node, mut on_change: impl FnMut(&Online)) -> chinwag::Res
             // A later release may add other items.
             _ => continue,
         }
+
         if is_complete {
             on_change(&online);
         }

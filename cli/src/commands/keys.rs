@@ -41,6 +41,7 @@ impl KeysArgs {
         let (token, timeout_ms) = self.after.query();
         let pattern = self.pattern.pattern.clone();
         let conflicts = self.conflicts;
+
         if self.long {
             let query =
                 CellsQuery { pattern, conflicts, siblings: true, token, timeout_ms, ..CellsQuery::default() };
@@ -61,6 +62,7 @@ impl KeysArgs {
             let (keys, next) = self.list(context, fetch, lines).await?;
             context.out.json(&Keys { keys, next })?;
         }
+
         Ok(Exit::Yes)
     }
 

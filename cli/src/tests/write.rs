@@ -76,6 +76,7 @@ async fn no_command_calls_a_write_refused_whose_answer_is_lost_or_unreadable() {
         let env = TestEnv::with_daemon(move |_| FakeResponse::Raw(answer.into()));
         let file = env.dir.path().join("input");
         std::fs::write(&file, r#"{"op":"incr","key":"n","by":1}"#).unwrap();
+
         for line in [
             "set k v",
             "incr n",

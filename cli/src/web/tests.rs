@@ -76,12 +76,14 @@ fn echo(asked: &FakeRequest) -> FakeResponse {
 async fn the_page_files_need_no_token_and_have_a_strict_content_security_policy() {
     let server = TestServer::open(echo).await;
     let host = format!("host: {}", server.address);
+
     for (name, text) in FILES {
         let (path, kind) = match *name {
             "index.html" => ("", "text/html"),
             "app.css" => (*name, "text/css"),
             script => (script, "text/javascript"),
         };
+
         let answer = server.send(&format!("GET /{path}"), &[&host], "").await;
         assert_eq!((answer.status, answer.body.as_str()), (200, *text), "{path}");
         for header in [
@@ -100,6 +102,7 @@ async fn the_page_files_need_no_token_and_have_a_strict_content_security_policy(
             );
         }
     }
+
     assert!(server.daemon.requests().is_empty());
 }
 

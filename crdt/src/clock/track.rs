@@ -140,6 +140,7 @@ impl Track {
                 if first < their_start {
                     missing.push(first..=their_start - 1);
                 }
+
                 if their_end > end {
                     // The other track's range may extend into this track's next range,
                     // so it isn't consumed yet.
@@ -149,6 +150,7 @@ impl Track {
                     from = if their_end < end { Some(first.max(their_end + 1)) } else { None };
                 }
             }
+
             if let Some(first) = from {
                 missing.push(first..=end);
             }

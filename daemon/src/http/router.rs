@@ -66,6 +66,7 @@ fn member_routes() -> Router<Api> {
     let explain = format!("{}/{{*name}}", paths::EXPLAIN);
     let logs = format!("{}/{{*name}}", paths::LOGS);
     let diff = format!("{}/{{*name}}", paths::DIFF);
+
     Router::new()
         .route(paths::INIT, post(async |d: Daemon, b: Body| json(overlay::init(&d, parse(&b)?).await)))
         .route(paths::INVITE, post(async |d: Daemon, b: Body| json(invite::invite(&d, parse(&b)?).await)))

@@ -179,5 +179,6 @@ fn describe_evidence(reporter: &Reporter, now: Moment, entry: &LoggedEvidence) -
         Evidence::ConfirmedByPeer => EvidenceKind::ReportedAlive,
         Evidence::Stopped => EvidenceKind::Stopped,
     };
+
     EvidenceEntry { first_ms: ago(entry.first), last_ms: ago(entry.last), times: entry.times, what }
 }

@@ -192,6 +192,7 @@ pub(crate) async fn advance_checks(
 ) -> (Vec<DueProbe>, Option<Instant>) {
     let mut registry = state.services().lock().await;
     let now = Clocks::now();
+
     let mut changes = registry.expire_ttls(now);
     changes.extend(result.and_then(|(check, status, output)| registry.record(now, &check, status, &output)));
     let removed = registry.deregister_critical(now);
@@ -199,12 +200,14 @@ pub(crate) async fn advance_checks(
     if changes.is_empty() && removed.is_empty() {
         return next;
     }
+
     changes.into_iter().for_each(|change| log_status(state, change));
     for id in removed {
         let event =
             LogEvent::ServiceDeregistered { service: id, why: Some("a check was critical for too long") };
         state.events().emit(LogLine::at(Level::Warn, event));
     }
+
     // `repair` follows each save, and reports a failure to publish. An outdated file costs only an old status
     // after a restart.
     if let Err(error) = save_and_publish(state, registry).await {

@@ -498,6 +498,7 @@ impl World {
     fn check_durable(&self, from: usize, message: &Message) {
         let durable = &self.nodes[from].durable;
         let mut dots = message.bundles().iter().flat_map(|bundle| bundle.dots());
+
         match message {
             Message::Chunk { .. } | Message::Latest { .. } => {
                 assert!(dots.all(|dot| durable.covers(dot)), "an entry left before it was durable");

@@ -83,6 +83,7 @@ impl LaneQueues {
                     QUERY_SLOT => &mut self.queries,
                     _ => &mut self.bulk,
                 };
+
                 if queue.frames.len() >= BULK_QUEUE_FRAMES_MAX
                     || queue.bytes + frame.len() > BULK_QUEUE_BYTES_MAX
                 {

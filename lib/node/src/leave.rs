@@ -193,10 +193,12 @@ impl Leave {
                 if best.update(gossip, dht) {
                     *since = now;
                 }
+
                 // On a slow link, bytes may flow for long before a count falls. They extend the timeout, up
                 // to a limit.
                 let last_activity = dht.last_bulk_activity().unwrap_or(Moment::ZERO).max(*since);
                 *stalls_at = (last_activity + STALL_TIMEOUT).min(*since + SLOW_STALL_TIMEOUT);
+
                 let stalled_for = now.since(*since);
                 self.advance_handoff(now, stalled_for, membership, gossip, dht)
             }

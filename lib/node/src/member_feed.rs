@@ -41,6 +41,7 @@ impl MemberFeed {
         let converted = membership.members(now).map(|member| convert(membership, member));
         let (members, owners): (Vec<_>, Vec<_>) = converted.unzip();
         self.knows_all_members = membership.knows_all_members();
+
         // Clear `MembersKnown` before passing the list and set it afterwards, so that no core treats a
         // partial list as complete.
         if !self.knows_all_members {
@@ -49,9 +50,11 @@ impl MemberFeed {
         gossip.handle(now, chinwag_gossip::Input::Members { members });
         gossip.handle(now, chinwag_gossip::Input::MembersKnown(self.knows_all_members));
         gossip.handle(now, chinwag_gossip::Input::PartialMesh(self.has_partial_mesh));
+
         dht.handle(now, chinwag_dht::Input::MembersKnown(false));
         dht.handle(now, chinwag_dht::Input::Members { members: owners });
         dht.handle(now, chinwag_dht::Input::MembersKnown(self.knows_all_members));
+
         pass_common_protocol(now, membership, gossip);
     }
 
@@ -90,6 +93,7 @@ impl MemberFeed {
         if changed.is_empty() {
             return;
         }
+
         let mut members = Vec::new();
         let mut owners = Vec::new();
         let mut gone = Vec::new();
@@ -102,6 +106,7 @@ impl MemberFeed {
                 None => gone.push(id),
             }
         }
+
         gossip.handle(now, chinwag_gossip::Input::MembersChanged { members, gone: gone.clone() });
         dht.handle(now, chinwag_dht::Input::MembersChanged { members: owners, removed: gone });
         pass_common_protocol(now, membership, gossip);

@@ -748,6 +748,7 @@ impl Node {
                 Output::Event(Event::Membership(event))
             }
         };
+
         self.outputs.push_back(output);
     }
 
@@ -784,6 +785,7 @@ impl Node {
                 Output::Event(Event::Gossip(event))
             }
         };
+
         self.outputs.push_back(output);
     }
 

@@ -308,22 +308,26 @@ impl ViewSync {
     ) -> Option<NodeId> {
         let now = cx.now();
         let digest = view.digest();
+
         while let Some((peer, plan)) = self.take_due_plan(now) {
             let Some(state) = self.peers.get_mut(&peer) else { continue };
             let still_differs = state.digest.is_some_and(|theirs| theirs != digest);
             if !still_differs {
                 continue;
             }
+
             let are_views_changing = is_broadcasting || plan.own_digest != digest;
             if are_views_changing && plan.postponements < POSTPONEMENTS_MAX {
                 self.plan(cx, view, peer, now + self.delay(view), plan.postponements + 1);
                 return Some(peer);
             }
+
             state.record_attempt(now, digest);
             cx.event(Event::Diverged { peer, digest });
             send_summary(cx, view, peer);
             break;
         }
+
         if let Some(next) = self.planned.values().map(|plan| plan.at).min() {
             cx.set_timer(Timer::Reconcile, next.max(now + RECONCILE_INTERVAL));
         }
@@ -425,6 +429,7 @@ mod tests {
         let ids = (1..24).map(|n| keypair(n).id()).collect::<Vec<_>>();
         let stale = Digest::of("test", b"stale");
         let later = now + Duration::from_nanos(1);
+
         let mut sync = ViewSync::default();
         for (n, id) in ids.iter().enumerate() {
             // All peers' views differ from ours except the first peer's. The last peer is due last, and has
@@ -434,14 +439,17 @@ mod tests {
             sync.peers.insert(*id, PeerSyncState { digest, ..PeerSyncState::default() });
             sync.planned.insert(*id, Reconciliation { at, postponements, own_digest: stale });
         }
+
         cx.set_now(later);
         assert_eq!(std::iter::from_fn(|| sync.reconcile(&mut cx, &view, false)).count(), 21);
+
         let receiver = |output| match output {
             Output::Send { to, message: Message::Summary(_), .. } => Some(to),
             _ => None,
         };
         let receivers: Vec<NodeId> = std::iter::from_fn(|| cx.poll_output()).filter_map(receiver).collect();
         assert_eq!(receivers, [ids[22]]);
+
         assert_eq!(sync.planned.len(), 21, "the others wait for updates in flight, once");
         let is_postponed =
             |plan: &Reconciliation| plan.at > now + RECONCILE_DELAY / 2 && plan.postponements == 1;

@@ -305,6 +305,7 @@ fn any_message() -> impl Strategy<Value = Message> {
     let digest = || any::<u8>().prop_map(|n| Digest::of("t", &[n]));
     let belief = || prop::option::of(any_version());
     let result = (0usize..3).prop_map(|n| [ProbeResult::Alive, ProbeResult::Silent, ProbeResult::Refused][n]);
+
     prop_oneof![
         (any::<u64>(), any::<bool>(), belief(), digest(), updates()).prop_map(
             |(sequence, turn, belief, digest, updates)| {

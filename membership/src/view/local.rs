@@ -143,6 +143,7 @@ impl LocalMember {
                 is_sleep,
             });
         }
+
         if is_sleep {
             self.stalls.on_sleep();
             // Observers recognise a longer sleep by its length. They may notice a silence some periods late.
@@ -156,6 +157,7 @@ impl LocalMember {
         {
             self.stalls.record(cx.now(), lasted);
         }
+
         self.advertise_pauses(cx, view, self.dropout_stretch);
     }
 

@@ -93,6 +93,7 @@ async fn evict_each(
             readmit: Vec::new(),
             dry_run,
         };
+
         match client.evict(&request).await {
             Ok(evicted) => {
                 if !context.out.json(&evicted)? && !dry_run {

@@ -154,6 +154,7 @@ impl Disks {
                     Some(DiskErrorKind::Absent) => BlobDisk::Absent,
                     Some(_) => BlobDisk::Failing,
                 };
+
                 let mut gauges = lock(&self.gauges);
                 gauges.blobs_fault = fault;
                 // That explains a batch that has just failed.

@@ -312,6 +312,7 @@ mod tests {
             response,
             why: why.map(Refusal::to_string),
         };
+
         OwnerReplies {
             key: RecordKey::Cell("a".parse().unwrap()),
             result,

@@ -239,6 +239,7 @@ fn flatten(content: &Content, field: &[String], lifetime: Lifetime, values: &mut
     let mut insert = |element, value, lifetime| {
         values.entry((field.to_vec(), content.kind())).or_default().insert(element, (value, lifetime));
     };
+
     match content {
         Content::Register { value, siblings } => {
             let concurrent = siblings.iter().map(|sibling| &sibling.value).filter(|other| *other != value);

@@ -202,6 +202,7 @@ impl<'a> Discovery<'a> {
     /// Returns another member's announcement, with at least one address.
     fn on_packet(&mut self, index: usize, len: usize, from: SocketAddr) -> Option<Announcement> {
         self.read_window.1 += 1;
+
         let link = &mut self.links[index];
         let now = Instant::now();
         match packet::read(&self.buffer[..len], &self.service)? {

@@ -261,6 +261,7 @@ impl DialSlot {
         attempt: impl Future<Output = Result<T, DialFailure>>,
     ) -> Result<T, DialFailure> {
         let Some(slot) = slot else { return attempt.await };
+
         let attempt = ATTEMPT.scope((slot.address, slot.progress.clone()), attempt);
         let result = tokio::select! {
             // The TCP failure is checked first, so that no QUIC attempt starts after TCP was refused at the
@@ -270,6 +271,7 @@ impl DialSlot {
             () = slot.abandoned() => Err(DialFailure::Other("another connection has opened".to_owned())),
             result = async { slot.wait().await; attempt.await } => result,
         };
+
         if let Err(failure) = &result {
             slot.progress.send_modify(|progress| {
                 progress.failed += 1;

@@ -305,6 +305,7 @@ impl Handler {
             }
             Stage::Retiring(until) => {
                 std::task::ready!(until.as_mut().poll(cx));
+
                 // Each permit holds a reference to its semaphore.
                 let has_relay_streams =
                     Arc::strong_count(&self.inbound_permits) + Arc::strong_count(&self.outbound_permits) > 2;

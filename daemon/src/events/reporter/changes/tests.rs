@@ -329,6 +329,7 @@ proptest! {
     fn a_mirror_built_from_changes_equals_the_replica(steps in prop::collection::vec(step(), 1..60)) {
         let mut daemons = [1, 2, 3].map(WatchedReplica::new);
         let mut entries: Vec<Entry> = Vec::new();
+
         for step in steps {
             match step {
                 Step::Write(at, op) => {
@@ -351,10 +352,12 @@ proptest! {
                 Step::Join(from, to) if from != to => {
                     let changes = daemons[to].replica.commit();
                     daemons[to].assert_mirrors(changes)?;
+
                     let (transfer_context, slice) = {
                         let replica = &daemons[from].replica;
                         (replica.transfer_context(), replica.slice_after(None, SLICE_CELLS_MAX * 1_024))
                     };
+
                     let replica = &mut daemons[to].replica;
                     let mut changes = replica.begin_transfer(transfer_context);
                     changes.extend(replica.join(&slice));
