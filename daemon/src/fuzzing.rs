@@ -104,8 +104,8 @@ pub fn token(text: &str) -> Option<(usize, String)> {
     if text.contains(',') {
         return None;
     }
-    let dots = crate::ops::token::decode(&Token(text.to_owned())).ok()?;
-    Some((dots.len(), crate::ops::token::encode(&dots).0))
+    let dots = crate::ops::token::decode(&Token::from(text.to_owned())).ok()?;
+    Some((dots.len(), crate::ops::token::encode(&dots).to_string()))
 }
 
 /// Parses the query string of a request target.

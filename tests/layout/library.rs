@@ -20,15 +20,16 @@ fn exported_names<'a>(source: &'a str, prefix: &str) -> Vec<&'a str> {
     items.flat_map(|item| item.split(|c: char| !c.is_alphanumeric())).collect()
 }
 
-/// The public enums of `source`, and its structs with a public named field, that are not `#[non_exhaustive]`.
+/// The public enums of `source`, and its structs with a public field, that are not `#[non_exhaustive]`.
 fn exhaustive_types(source: &str) -> Vec<&str> {
     let mut names = Vec::new();
     let mut is_marked = false;
     let mut open_struct = None;
     for line in source.lines() {
         let unmarked =
-            |keyword: &str| line.strip_prefix(keyword)?.split([' ', '<']).next().filter(|_| !is_marked);
+            |keyword: &str| line.strip_prefix(keyword)?.split([' ', '<', '(']).next().filter(|_| !is_marked);
         names.extend(unmarked("pub enum "));
+        names.extend(unmarked("pub struct ").filter(|_| line.contains("(pub ")));
 
         if !line.starts_with(' ') && !line.is_empty() {
             open_struct = unmarked("pub struct ");

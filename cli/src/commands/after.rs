@@ -18,6 +18,6 @@ pub(crate) struct AfterArgs {
 impl AfterArgs {
     /// Returns the tokens and the timeout in milliseconds, as fields for an API query.
     pub(crate) fn query(&self) -> (Option<Token>, Option<u64>) {
-        ((!self.after.is_empty()).then(|| Token(self.after.join(","))), self.timeout.map(to_ms))
+        ((!self.after.is_empty()).then(|| Token::from(self.after.join(","))), self.timeout.map(to_ms))
     }
 }

@@ -324,7 +324,7 @@ fn merge(earlier: Option<WriteReply>, reply: WriteReply) -> WriteReply {
         all.of = reply.of;
         all.lacking = reply.lacking;
     }
-    all.token.0 += &format!(",{}", reply.token);
+    all.token = format!("{},{}", all.token, reply.token).into();
     all.after_ms += reply.after_ms;
     all.undo_file = all.undo_file.or(reply.undo_file);
     all.results.extend(reply.results);

@@ -28,7 +28,7 @@ type DotRange = (ReplicaId, u64, u64);
 pub(crate) fn encode(dots: &[Dot]) -> Token {
     let range: Option<DotRange> =
         dots.first().zip(dots.last()).map(|(first, last)| (first.replica, first.counter, last.counter));
-    Token(hex::encode(&codec::encode(&range)))
+    Token::from(hex::encode(&codec::encode(&range)))
 }
 
 /// Decodes one token, or several that are separated by commas.
@@ -43,7 +43,7 @@ fn decode_ranges(tokens: &Token) -> Result<Vec<DotRange>, Failure> {
         range.is_none_or(is_valid).then_some(range)
     };
     let mut ranges = Vec::new();
-    for token in tokens.0.split(',') {
+    for token in tokens.as_str().split(',') {
         let range = decode_one(token).ok_or_else(|| {
             let excerpt: String = printable(token).chars().take(100).collect();
             Failure::new(Kind::BadRequest, "invalid write token").because(format!("`{excerpt}`"))
@@ -128,7 +128,7 @@ mod tests {
     #[test]
     fn a_write_token_is_that_of_the_first_release() {
         let replica = ReplicaId { node: NodeId::from_bytes([1; 32]), generation: Generation::new(0x0708) };
-        let Token(text) = encode(&[250, 251].map(|counter| Dot { replica, counter }));
+        let text = encode(&[250, 251].map(|counter| Dot { replica, counter })).to_string();
         assert_eq!(text, "010101010101010101010101010101010101010101010101010101010101010101fb0807fafbfb00");
     }
 
@@ -136,9 +136,12 @@ mod tests {
     fn a_write_token_round_trips_and_accepts_only_hex_digits() {
         let replica = ReplicaId { node: NodeId::from_bytes([1; 32]), generation: Default::default() };
         let dots = [1, 2, 3].map(|counter| Dot { replica, counter });
-        let Token(text) = encode(&dots);
-        assert_eq!(decode(&Token(text.clone())).unwrap(), dots);
-        assert_eq!(decode(&Token(text.to_uppercase())).unwrap(), dots);
-        assert!(decode(&Token(text.replacen("01", "+1", 1))).is_err(), "`from_str_radix` accepts a sign");
+        let text = encode(&dots).to_string();
+        assert_eq!(decode(&Token::from(text.clone())).unwrap(), dots);
+        assert_eq!(decode(&Token::from(text.to_uppercase())).unwrap(), dots);
+        assert!(
+            decode(&Token::from(text.replacen("01", "+1", 1))).is_err(),
+            "`from_str_radix` accepts a sign"
+        );
     }
 }

@@ -382,4 +382,24 @@ pub struct KeyRow {
     Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, derive_more::Display,
 )]
 #[serde(transparent)]
-pub struct Token(pub String);
+pub struct Token(String);
+
+impl Token {
+    /// The token's text, which another process can turn into a token again with [`Token::from`].
+    pub fn as_str(&self) -> &str {
+        &self.0
+    }
+}
+
+/// The text is not checked here. A read with an invalid token fails.
+impl From<String> for Token {
+    fn from(text: String) -> Self {
+        Token(text)
+    }
+}
+
+impl From<&str> for Token {
+    fn from(text: &str) -> Self {
+        Token(text.to_owned())
+    }
+}

@@ -234,7 +234,7 @@ mod tests {
         let mut fields = CellQuery::default();
         assert_eq!(query(&fields), "");
         fields.siblings = true;
-        fields.token = Some(Token("a&b".into()));
+        fields.token = Some(Token::from("a&b"));
         assert_eq!(query(&fields), "?siblings&token=a%26b");
     }
 

@@ -463,13 +463,13 @@ async fn a_client_with_a_token_reads_its_own_writes_through_any_daemon() {
         let token = here.write(vec![set(&key, &value)]).await.unwrap().token;
         let query = CellQuery { token: Some(token.clone()), ..CellQuery::default() };
         assert_eq!(there.client.cell(&key, &query).await.unwrap().content, register(&value));
-        tokens.push(token.0);
+        tokens.push(token.to_string());
     }
     // The other kinds of read accept tokens too, even several at once.
-    let all_tokens = Some(Token(tokens.join(",")));
+    let all_tokens = Some(Token::from(tokens.join(",")));
     let query = KeysQuery { token: all_tokens.clone(), ..KeysQuery::default() };
     assert_eq!(daemons[1].client.keys(&query).await.unwrap().keys.len(), 60);
-    let token = daemons[0].write(vec![set("session/last", "x")]).await.unwrap().token.0;
+    let token = daemons[0].write(vec![set("session/last", "x")]).await.unwrap().token.to_string();
     let output = env.run(&format!("-n gamma keys session/l* --after {token} --after {}", tokens[7])).await;
     assert_eq!(output.exits(0).out, "session/last\n");
     let output = env.run(&format!("-n gamma data export session/last --after {token}")).await.exits(0);
@@ -480,7 +480,7 @@ async fn a_client_with_a_token_reads_its_own_writes_through_any_daemon() {
 async fn invalid_token_is_refused_and_an_unknown_one_times_out() {
     let env = TestEnv::new();
     let [alpha, beta] = env.overlay(["alpha", "beta"]).await;
-    let token = alpha.write_everywhere(vec![set("a", "1")]).await.token.0;
+    let token = alpha.write_everywhere(vec![set("a", "1")]).await.token.to_string();
 
     for bad in ["hello", "", "00ff", &token[..token.len() - 2], &format!("{token}00"), &format!("{token},x")]
     {
@@ -494,7 +494,7 @@ async fn invalid_token_is_refused_and_an_unknown_one_times_out() {
     // The token of a write in another overlay.
     let other_env = TestEnv::new();
     let gamma = other_env.start_founder("gamma").await;
-    let foreign = gamma.write(vec![set("a", "1")]).await.unwrap().token.0;
+    let foreign = gamma.write(vec![set("a", "1")]).await.unwrap().token.to_string();
     let output = env.run(&format!("-n beta get a --after {foreign} --timeout 0.3")).await.exits(5);
     output
         .assert_stderr("the token's write has not arrived within 300 ms")

@@ -178,7 +178,7 @@ async fn read_with_a_token_sees_another_members_write() {
     // A token of another overlay times out, and a malformed one is refused at once.
     let other_env = TestEnv::new();
     let lone = other_env.start_founder("lone").await;
-    let token = lone.write(vec![set("k", "v")]).await.unwrap().token.0;
+    let token = lone.write(vec![set("k", "v")]).await.unwrap().token.to_string();
     let output = env.cli(["-n", "beta", "get", "k", "--after", &token, "--timeout", "0.2"]).await;
     output.exits(5).assert_stderr("has not arrived");
     env.run("-n beta get k --after zz").await.exits(2).assert_stderr("invalid write token");

@@ -560,7 +560,7 @@ fn write_json_seeds() {
     }
 
     let written = chinwag_api::WriteReply {
-        token: chinwag_api::Token("00".into()),
+        token: chinwag_api::Token::from("00"),
         holders: 2,
         of: 3,
         met: true,

@@ -41,7 +41,7 @@ async fn a_read_escapes_the_key_in_its_path() {
     let cell = Cell::new("a/b c", Content::Counter { count: Count(42) });
     let reply = cell.clone();
     let fake = Fake::listen(&socket, move |_| FakeResponse::ok(&reply));
-    let query = CellQuery { siblings: true, token: Some(Token("t+1".into())), timeout_ms: Some(50) };
+    let query = CellQuery { siblings: true, token: Some(Token::from("t+1")), timeout_ms: Some(50) };
     assert_eq!(Client::new(&socket).cell("a/b c", &query).await, Ok(cell));
     assert_eq!(fake.requests()[0].path, "/v1/keys/a%2Fb%20c?json&siblings&token=t%2B1&timeout_ms=50");
 }
@@ -53,7 +53,7 @@ async fn a_write_is_posted_as_json() {
     let reply = WriteReply {
         inconclusive: false,
         undo_file: None,
-        token: Token("t".into()),
+        token: Token::from("t"),
         holders: 3,
         of: 3,
         met: true,
@@ -170,7 +170,7 @@ async fn a_cells_request_encodes_its_paging_query() {
     let response = page.clone();
     let fake = Fake::listen(&socket, move |_| FakeResponse::ok(&response));
     let cursor = Some("a/b".into());
-    let token = Some(Token("t,u".into()));
+    let token = Some(Token::from("t,u"));
     let timeout_ms = Some(9);
     let pattern = Some("a/".into());
     let query =
