@@ -240,7 +240,9 @@ async fn publish(state: &State, registry: &Registry) -> Result<usize, Failure> {
 pub(super) async fn withdraw(state: &State) -> Withdrawal {
     let withdrawal = state.services().withdraw();
     // The catalog ignores the keys of a former member, so a failure must not prevent the leave.
-    let _ = repair(state).await;
+    if let Err(error) = repair(state).await {
+        tracing::debug!(target: "chinwag::daemon", %error, "cannot withdraw the services");
+    }
     withdrawal
 }
 

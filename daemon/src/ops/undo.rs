@@ -127,7 +127,9 @@ fn remove_oldest(dir: &Path, newest: &ExportFile, bytes_max: u64) {
             count += usize::from(is_counted);
         } else if File::open(&old.path).is_ok_and(|file| try_lock(&file).is_ok()) {
             // If this fails, the next save tries again.
-            let _ = fs::remove_file(&old.path);
+            if let Err(error) = fs::remove_file(&old.path) {
+                tracing::debug!(target: "chinwag::daemon", %error, "cannot delete an old undo file");
+            }
         }
     }
 }

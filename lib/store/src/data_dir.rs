@@ -198,7 +198,9 @@ impl DataDir {
     pub fn end_repairs(&self) {
         for marker in self.list(FileGroup::Repairs) {
             // If the marker stays, the next start ends its repair again.
-            let _ = fs::remove_file(marker);
+            if let Err(error) = fs::remove_file(marker) {
+                tracing::debug!(target: "chinwag::store", %error, "cannot delete the marker of a repair");
+            }
         }
     }
 
@@ -210,8 +212,10 @@ impl DataDir {
     /// Stores the port for the next start. Without the stored port other members make one failed dial, so
     /// errors are ignored.
     pub fn save_port(&self, port: u16) {
-        if self.last_port() != Some(port) {
-            let _ = self.write("port", port.to_string().as_bytes());
+        if self.last_port() != Some(port)
+            && let Err(error) = self.write("port", port.to_string().as_bytes())
+        {
+            tracing::debug!(target: "chinwag::store", %error, "cannot save the port");
         }
     }
 

@@ -253,8 +253,10 @@ impl Past {
         }
         let old = file.path.with_file_name(OLD_PAST);
         let age = old.metadata().and_then(|about| about.modified()).ok().and_then(|at| at.elapsed().ok());
-        if age.is_some_and(|age| age > Duration::from_millis(PAST_TTL_MS)) {
-            let _ = fs::remove_file(old);
+        if age.is_some_and(|age| age > Duration::from_millis(PAST_TTL_MS))
+            && let Err(error) = fs::remove_file(old)
+        {
+            tracing::debug!(target: "chinwag::store", %error, "cannot delete the old past values");
         }
     }
 

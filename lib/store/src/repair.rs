@@ -79,7 +79,9 @@ pub(super) fn finish(dir: &Path) -> Result<(), StoreError> {
 
 /// Without the marker, new damage is only repaired instead of refused, so an error is ignored.
 pub(crate) fn begin_repair(path: &Path) {
-    let _ = open_private(&path.with_extension(REPAIRING)).and_then(|_| sync_dir(dir_of(path)));
+    if let Err(error) = open_private(&path.with_extension(REPAIRING)).and_then(|_| sync_dir(dir_of(path))) {
+        tracing::debug!(target: "chinwag::store", %error, "cannot save the marker of a repair");
+    }
 }
 
 /// Refuses to repair the `damage` of the database at `path` while its last repair is unfinished.

@@ -125,7 +125,11 @@ impl Journal {
         sync_dir(&path.with_file_name("."))?;
         let capacity = JOURNAL_BYTES_MAX.min(file.len()? as usize);
         let identity = id_and_len(&path)?;
-        let end_mark = open_private(&end_mark_path(store)).ok();
+        let end_mark = open_private(&end_mark_path(store))
+            .inspect_err(|error| {
+                tracing::debug!(target: "chinwag::store", %error, "cannot open the journal's end mark");
+            })
+            .ok();
         Ok(Journal { file: Box::new(file), capacity, path, identity, end_mark, content })
     }
 

@@ -80,8 +80,8 @@ impl AgesFile {
             if let Err(error) = replace(&path, &to_row(&(ages, &files))) {
                 tracing::debug!(target: "chinwag::store", %error, "cannot save the ages of values");
             }
-            if has_scrubbed {
-                let _ = replace(&scrub_path(&path), &to_row(&progress));
+            if has_scrubbed && let Err(error) = replace(&scrub_path(&path), &to_row(&progress)) {
+                tracing::debug!(target: "chinwag::store", %error, "cannot save the scrub's progress");
             }
             files
         }));
