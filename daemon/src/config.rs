@@ -79,7 +79,7 @@ pub struct Config {
     /// Relay for members that can't connect to each other
     #[arg(long, default_value = "on")]
     pub relay: bool,
-    /// Ask the router to forward a port (PCP, NAT-PMP, UPnP) when a member has no direct connection
+    /// Ask the router to forward a port (PCP or NAT-PMP) when a member has no direct connection
     #[arg(long, default_value = "on")]
     pub port_mapping: bool,
     /// Store at most this many bytes of files here, such as 20GiB; 0 stores none [default:

@@ -83,7 +83,7 @@ impl Builder {
         self
     }
 
-    /// Whether the node asks the router to forward its port (PCP, NAT-PMP or UPnP) when it has no direct
+    /// Whether the node asks the router to forward its port (PCP or NAT-PMP) when it has no direct
     /// connection to a member. It is on by default.
     pub fn port_mapping(mut self, is_on: bool) -> Self {
         self.port_mapping = Some(is_on);

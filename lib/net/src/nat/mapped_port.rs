@@ -1,16 +1,14 @@
-//! Port mappings at the default gateway, by PCP (RFC 6887),
-//! NAT-PMP (RFC 6886) or UPnP's Internet Gateway Device.
+//! Port mappings at the default gateway, by PCP (RFC 6887) or NAT-PMP (RFC 6886).
+//!
+//! Each answer of the router is one small datagram. UPnP is left out on purpose: its answers are XML
+//! documents from any machine on the network, and 30 kB of them can take 400 MB to parse.
 
 use chinwag_base::Address;
 use chinwag_base::address::Transport;
 use crab_nat::{InternetProtocol, PortMapping, PortMappingOptions, PortMappingType, TimeoutConfig, natpmp};
-use igd_next::aio::Gateway;
-use igd_next::aio::tokio::{Tokio, search_gateway};
-use igd_next::{PortMappingProtocol, SearchOptions};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::num::NonZeroU16;
 use std::time::Duration;
-use tokio::time::timeout;
 
 /// The lifetime requested for a port mapping (RFC 6886, section 3.3).
 /// A killed daemon's mapping expires after this time.
@@ -18,11 +16,6 @@ const LIFETIME_S: u32 = 7_200;
 /// Retransmission of PCP and NAT-PMP requests: three datagrams within two seconds.
 const RETRIES: TimeoutConfig =
     TimeoutConfig { initial_timeout: Duration::from_millis(250), max_retries: 2, max_retry_timeout: None };
-/// Timeout for mapping a port by UPnP: enough for a search, which a router may delay by three seconds, and
-/// four HTTP requests.
-const UPNP_TIMEOUT: Duration = Duration::from_secs(5);
-/// The mapping's name in the router's list.
-const DESCRIPTION: &str = "chinwag";
 
 type Error = Box<dyn std::error::Error + Send + Sync>;
 
@@ -30,30 +23,13 @@ type Error = Box<dyn std::error::Error + Send + Sync>;
 pub(super) struct MappedPort {
     internal: Address,
     external: SocketAddr,
-    method: Method,
-}
-
-enum Method {
-    /// PCP, or NAT-PMP if the router has answered that it knows only that.
-    Pcp(PortMapping),
-    Upnp(Box<Gateway<Tokio>>),
+    mapping: PortMapping,
 }
 
 impl MappedPort {
     /// Asks `router` to forward a port to `internal`, preferably from the same external port number.
-    pub(super) async fn request(router: Ipv4Addr, internal: Address) -> Result<Self, String> {
-        // PCP and UPnP are tried in turn, because a router that supports both would map the port twice.
-        let pcp = match Self::request_by_pcp(router, internal).await {
-            Ok(mapped) => return Ok(mapped),
-            Err(error) => error,
-        };
-        let upnp = timeout(UPNP_TIMEOUT, Self::request_by_upnp(router, internal))
-            .await
-            .unwrap_or_else(|_| Err("no answer".into()));
-        upnp.map_err(|upnp| format!("PCP and NAT-PMP: {pcp}; UPnP: {upnp}"))
-    }
-
-    async fn request_by_pcp(router: Ipv4Addr, internal: Address) -> Result<Self, Error> {
+    /// It uses PCP, or NAT-PMP if the router answers that it knows only that.
+    pub(super) async fn request(router: Ipv4Addr, internal: Address) -> Result<Self, Error> {
         let port = NonZeroU16::try_from(internal.socket.port())?;
         let protocol = match internal.transport {
             Transport::Tcp => InternetProtocol::Tcp,
@@ -65,54 +41,19 @@ impl MappedPort {
             timeout_config: Some(RETRIES),
         };
         let mapping = PortMapping::new(router.into(), internal.socket.ip(), protocol, port, options).await?;
-        Ok(MappedPort {
-            internal,
-            external: external_socket_of(&mapping).await?,
-            method: Method::Pcp(mapping),
-        })
-    }
-
-    async fn request_by_upnp(router: Ipv4Addr, internal: Address) -> Result<Self, Error> {
-        let mut options = SearchOptions::default();
-        options.bind_addr.set_ip(internal.socket.ip());
-        let gateway = search_gateway(options).await?;
-        if gateway.addr.ip() != router {
-            return Err(format!("{} has answered, which is not the router", gateway.addr.ip()).into());
-        }
-        let mut external = SocketAddr::new(gateway.get_external_ip().await?, internal.socket.port());
-        let protocol = upnp_protocol(internal);
-        let to = internal.socket;
-        if gateway.add_port(protocol, external.port(), to, LIFETIME_S, DESCRIPTION).await.is_err() {
-            external.set_port(gateway.add_any_port(protocol, to, LIFETIME_S, DESCRIPTION).await?);
-        }
-        Ok(MappedPort { internal, external, method: Method::Upnp(Box::new(gateway)) })
+        Ok(MappedPort { internal, external: external_socket_of(&mapping).await?, mapping })
     }
 
     /// Renews the mapping. The external address may change.
     pub(super) async fn renew(&mut self) -> Result<(), Error> {
-        match &mut self.method {
-            Method::Pcp(mapping) => {
-                mapping.renew().await?;
-                self.external = external_socket_of(mapping).await?;
-            }
-            Method::Upnp(gateway) => {
-                let protocol = upnp_protocol(self.internal);
-                let to = self.internal.socket;
-                gateway.add_port(protocol, self.external.port(), to, LIFETIME_S, DESCRIPTION).await?;
-                self.external.set_ip(gateway.get_external_ip().await?);
-            }
-        }
+        self.mapping.renew().await?;
+        self.external = external_socket_of(&self.mapping).await?;
         Ok(())
     }
 
     /// Deletes the mapping at the router. If that fails, the mapping expires at the end of its lifetime.
     pub(super) async fn delete(self) {
-        match self.method {
-            Method::Pcp(mapping) => drop(mapping.try_drop().await),
-            Method::Upnp(gateway) => {
-                drop(gateway.remove_port(upnp_protocol(self.internal), self.external.port()).await)
-            }
-        }
+        let _expires = self.mapping.try_drop().await;
     }
 
     pub(super) fn internal(&self) -> Address {
@@ -125,15 +66,13 @@ impl MappedPort {
 
     /// The lifetime that the router has granted.
     pub(super) fn lifetime(&self) -> Duration {
-        let granted = if let Method::Pcp(mapping) = &self.method { mapping.lifetime() } else { LIFETIME_S };
-        Duration::from_secs(granted.into())
+        Duration::from_secs(self.mapping.lifetime().into())
     }
 
     pub(super) fn protocol(&self) -> &'static str {
-        match &self.method {
-            Method::Pcp(mapping) if matches!(mapping.mapping_type(), PortMappingType::NatPmp) => "NAT-PMP",
-            Method::Pcp(_) => "PCP",
-            Method::Upnp(_) => "UPnP",
+        match self.mapping.mapping_type() {
+            PortMappingType::Pcp { .. } => "PCP",
+            PortMappingType::NatPmp => "NAT-PMP",
         }
     }
 }
@@ -144,13 +83,6 @@ async fn external_socket_of(mapping: &PortMapping) -> Result<SocketAddr, Error> 
         PortMappingType::NatPmp => natpmp::external_address(mapping.gateway(), Some(RETRIES)).await?.into(),
     };
     Ok(SocketAddr::new(ip, mapping.external_port().get()))
-}
-
-fn upnp_protocol(address: Address) -> PortMappingProtocol {
-    match address.transport {
-        Transport::Tcp => PortMappingProtocol::TCP,
-        Transport::Quic => PortMappingProtocol::UDP,
-    }
 }
 
 #[cfg(test)]

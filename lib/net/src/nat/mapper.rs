@@ -27,8 +27,6 @@ const REQUEST_DELAY: Duration = Duration::from_secs(3);
 const REQUEST_INTERVAL_MAX: Duration = Duration::from_secs(600);
 /// Shortest interval of renewals (RFC 6887, section 11.2.1).
 const RENEW_INTERVAL_MIN: Duration = Duration::from_secs(4);
-/// The longest reason of a refusal. It may quote the router's answer, which can have a megabyte.
-const REFUSAL_CHARS_MAX: usize = 300;
 /// Timeout for deleting the mappings at shutdown.
 const DELETE_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -199,7 +197,7 @@ impl Task {
                     });
                     self.ports.push(port);
                 }
-                Err(error) => why = error.chars().take(REFUSAL_CHARS_MAX).collect(),
+                Err(error) => why = format!("PCP and NAT-PMP: {error}"),
             }
         }
         if self.ports.is_empty() { Err(why) } else { Ok(()) }

@@ -162,7 +162,7 @@ impl NatReport {
             ReachKind::Open | ReachKind::NoUdp => Vec::new(),
             ReachKind::Public => vec![format!("allow UDP and TCP port {port} in this machine's firewall")],
             ReachKind::EasyNat | ReachKind::HardNat | ReachKind::Local => vec![
-                "for direct connections, switch on PCP or UPnP in the router".into(),
+                "for direct connections, switch on PCP or NAT-PMP in the router".into(),
                 format!(
                     "forward UDP and TCP port {port} to this machine, then: chinwag config set announce ROUTER_IP_OR_NAME:{port}"
                 ),

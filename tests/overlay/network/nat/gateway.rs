@@ -5,15 +5,12 @@ use chinwag_harness::namespace::Namespace;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::{Arc, Mutex};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::{TcpListener, UdpSocket};
+use tokio::net::UdpSocket;
 
-const LAN: Ipv4Addr = Ipv4Addr::new(192, 168, 1, 1);
 /// The external port that PCP and NAT-PMP grant. Like `LIFETIME_S`, it differs from what the client asks for,
 /// as on a real router.
 const PORT: u16 = 27_171;
 const LIFETIME_S: u32 = 8;
-const SERVICE: &str = "urn:schemas-upnp-org:service:WANIPConnection:1";
 
 pub(super) struct Gateway {
     router: Arc<Namespace>,
@@ -23,18 +20,12 @@ pub(super) struct Gateway {
 }
 
 impl Gateway {
-    /// Serves one protocol, `PCP`, `NAT-PMP` or `UPnP`, until the test's runtime ends.
+    /// Serves one protocol, `PCP` or `NAT-PMP`, until the test's runtime ends.
     pub(super) fn start(router: &Arc<Namespace>, external: Ipv4Addr, protocol: &str) -> Arc<Self> {
         let gateway = Arc::new(Gateway { router: router.clone(), external, rules: Mutex::default() });
-        let port = if protocol == "UPnP" { 1900 } else { 5351 };
-        let udp = router.call_inside(|| std::net::UdpSocket::bind((Ipv4Addr::UNSPECIFIED, port)).unwrap());
-        udp.join_multicast_v4(&Ipv4Addr::new(239, 255, 255, 250), &LAN).unwrap();
+        let udp = router.call_inside(|| std::net::UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 5351)).unwrap());
         udp.set_nonblocking(true).unwrap();
-        let answer = match protocol {
-            "PCP" => Self::pcp,
-            "NAT-PMP" => Self::nat_pmp,
-            _ => Self::ssdp,
-        };
+        let answer = if protocol == "PCP" { Self::pcp } else { Self::nat_pmp };
         let this = gateway.clone();
         tokio::spawn(async move {
             let udp = UdpSocket::from_std(udp).unwrap();
@@ -43,7 +34,6 @@ impl Gateway {
                 udp.send_to(&answer(&this, from.ip(), &request[..len]), from).await.unwrap();
             }
         });
-        tokio::spawn(gateway.clone().serve_http());
         gateway
     }
 
@@ -93,62 +83,5 @@ impl Gateway {
             }
             _ => head(1).into(),
         }
-    }
-
-    fn ssdp(&self, _: IpAddr, _: &[u8]) -> Vec<u8> {
-        format!("HTTP/1.1 200 OK\r\nLOCATION: http://{LAN}:5000/device\r\n\r\n").into()
-    }
-
-    async fn serve_http(self: Arc<Self>) {
-        let listener = self.router.call_inside(|| std::net::TcpListener::bind((LAN, 5000)).unwrap());
-        listener.set_nonblocking(true).unwrap();
-        let listener = TcpListener::from_std(listener).unwrap();
-        while let Ok((mut stream, from)) = listener.accept().await {
-            let mut request = Vec::new();
-            let is_whole = |r: &[u8]| {
-                r.starts_with(b"GET") && r.ends_with(b"\r\n\r\n") || r.trim_ascii().ends_with(b"Envelope>")
-            };
-            while !is_whole(&request) && stream.read_buf(&mut request).await.unwrap() > 0 {}
-            let body = self.upnp(from.ip(), &String::from_utf8_lossy(&request));
-            stream.write_all(format!("HTTP/1.0 200 OK\r\n\r\n{body}").as_bytes()).await.unwrap();
-        }
-    }
-
-    fn upnp(&self, client: IpAddr, request: &str) -> String {
-        let tag = |name: &str, inner: &str| format!("<{name}>{inner}</{name}>");
-        let nest =
-            |names: &str, inner: String| names.rsplit('/').fold(inner, |inner, name| tag(name, &inner));
-        let after = |mark: &str| request.split(mark).nth(1).unwrap().split(['<', '"']).next().unwrap();
-
-        if request.starts_with("GET /device") {
-            let service =
-                tag("serviceType", SERVICE) + &tag("SCPDURL", "/actions") + &tag("controlURL", "/control");
-            return nest("root/device/serviceList/service", service);
-        }
-
-        if request.starts_with("GET /actions") {
-            let argument = |name: &&str| tag("argument", &(tag("name", name) + &tag("direction", "in")));
-            let action = |name, arguments: &[&str]| {
-                tag(
-                    "action",
-                    &(tag("name", name)
-                        + &tag("argumentList", &arguments.iter().map(argument).collect::<String>())),
-                )
-            };
-            let all = ["NewProtocol", "NewExternalPort", "NewInternalPort"];
-            return nest(
-                "scpd/actionList",
-                action("AddPortMapping", &all) + &action("DeletePortMapping", &all[..2]),
-            );
-        }
-
-        let action = after(&format!("{SERVICE}#"));
-        if action != "GetExternalIPAddress" {
-            let port = |name| after(name).parse().unwrap();
-            let ports =
-                (action == "AddPortMapping").then(|| (port("<NewExternalPort>"), port("<NewInternalPort>")));
-            self.map(after("<NewProtocol>") == "UDP", client, ports);
-        }
-        nest(&format!("Envelope/Body/{action}Response/NewExternalIPAddress"), self.external.to_string())
     }
 }

@@ -48,7 +48,7 @@ async fn relay_carries_records_and_files_past_hard_nats_and_udp_blocks() {
     assert_eq!(bob.run("ip cyn").await.exits(1).assert_stderr("only through a relay or a NAT").out, "");
     assert!(bob.run("ip ada").await.exits(0).out.starts_with("203.0.113."));
     let doctor = bob.run("doctor").await.out;
-    assert!(doctor.contains("switch on PCP or UPnP in the router"), "{doctor}");
+    assert!(doctor.contains("switch on PCP or NAT-PMP in the router"), "{doctor}");
 
     bob.run("dht put colour blue --wait 4").await.exits(0);
     assert_eq!(dan.run("dht get colour").await.exits(0).out.trim(), "blue");
