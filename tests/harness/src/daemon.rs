@@ -195,8 +195,17 @@ impl Daemon {
 
     /// The daemon's resident memory. `None` if `/proc` doesn't show it.
     pub fn resident_kib(&self) -> Option<u64> {
+        self.memory_kib("VmRSS:")
+    }
+
+    /// The most resident memory that the daemon's process has had.
+    pub fn peak_resident_kib(&self) -> Option<u64> {
+        self.memory_kib("VmHWM:")
+    }
+
+    fn memory_kib(&self, label: &str) -> Option<u64> {
         let status = std::fs::read_to_string(format!("/proc/{}/status", self.pid())).ok()?;
-        let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"))?;
+        let line = status.lines().find_map(|line| line.strip_prefix(label))?;
         line.trim().strip_suffix(" kB")?.trim().parse().ok()
     }
 
