@@ -120,8 +120,8 @@ pub const KAD_LOOKUPS_MAX: usize = 4;
 pub const KAD_LOOKUP_STEPS_MAX: usize = 64;
 /// Size of one Kademlia message: a blob of maximum size plus twenty peers with all their addresses.
 pub const KAD_MESSAGE_BYTES_MAX: usize = BLOB_BYTES_MAX + 64 * 1024;
-/// Connections at the gateway. With `GATEWAY_STREAMS_MAX` streams of 832 KiB (a window and a message) each,
-/// clients can occupy at most 416 MiB of a daemon's memory.
+/// Connections at the gateway. Each may wait for a blob on each of its `GATEWAY_STREAMS_MAX` streams, so
+/// clients that read no answers can occupy about 256 MiB of a daemon's memory.
 pub const GATEWAY_CONNECTIONS_MAX: usize = 32;
 /// Connections at the gateway that are still in their handshake: half of the total, so that slow ones don't
 /// occupy all slots, and twice what one IP address may hold.
@@ -133,6 +133,12 @@ pub const GATEWAY_CONNECTIONS_PER_PEER_MAX: usize = 2;
 pub const GATEWAY_CONNECTIONS_PER_IP_MAX: usize = 8;
 /// Substreams per connection at the gateway: identify and ping in both directions, and a dozen requests.
 pub const GATEWAY_STREAMS_MAX: usize = 16;
+/// Bytes that a gateway connection may receive in its life, which is a few thousand requests. Then it is
+/// closed, and the client connects again.
+pub const GATEWAY_RECEIVED_BYTES_MAX: u64 = 512 * 1024;
+/// QUIC connections at the gateway from which on a new one must prove its address. So forged addresses get
+/// only half of the slots for handshakes.
+pub const GATEWAY_RETRY_THRESHOLD: usize = GATEWAY_PENDING_MAX / 2;
 /// Idle timeout of a gateway connection, whose slot other clients may need.
 pub const GATEWAY_IDLE_MS_MAX: u64 = 60_000;
 /// Gets per client and minute that the daemon forwards to the overlay:

@@ -12,6 +12,9 @@ pub const BULK_FRAME_BYTES_MAX: usize = 1024 * 1024;
 
 /// Bytes read from an unauthenticated peer during admission.
 pub const ADMISSION_BYTES_MAX: usize = 64 * 1024;
+/// Bytes that a connection may receive before its admission: the largest message of that exchange, and as
+/// much again for the handshake and the transport's headers.
+pub const UNADMITTED_BYTES_MAX: u64 = 2 * ADMISSION_BYTES_MAX as u64;
 /// Time limit for admission, the handshake in which a new connection's peer proves that it is a member.
 pub const ADMISSION_MS_MAX: u64 = 5_000;
 /// Time for a dial of one address that answers, until the connection carries frames. That takes up to six
@@ -22,6 +25,22 @@ pub const DIAL_MS_MAX: u64 = 30_000;
 pub const ADMISSIONS_MAX: usize = 100;
 /// Time for which a refused connection stays open, so that the peer receives the refusal.
 pub const ADMISSION_LINGER_MS: u64 = 1_000;
+/// First packets of QUIC that wait at one socket until the listener has looked at them. Further ones are
+/// dropped, and their senders repeat them.
+pub const QUIC_INCOMING_MAX: usize = 256;
+/// Further packets that wait with one such first packet. An honest dialler sends two or three.
+pub const QUIC_INCOMING_BYTES_MAX: u64 = 16 * 1024;
+/// Further packets that wait with all first packets of one socket.
+pub const QUIC_INCOMING_TOTAL_BYTES_MAX: u64 = 1024 * 1024;
+/// Unadmitted incoming QUIC connections from which on a new one must prove its address, which takes a round
+/// trip. So forged addresses get a third of `ADMISSIONS_MAX`, and the members of a class are not delayed.
+pub const QUIC_RETRY_THRESHOLD: usize = 32;
+/// Incoming QUIC connections without admission, in any state: one socket's first packets, the connections
+/// in admission, the refused ones, and some that are closing.
+pub const QUIC_UNADMITTED_MAX: usize = 512;
+/// Streams that the peer of a QUIC connection may open before its admission, which needs one. Each can hold a
+/// thousand fragments. A member that has admitted this node a moment earlier may already open some more.
+pub const QUIC_UNADMITTED_STREAMS_MAX: usize = 4;
 /// Established connections in total; further members are reached through other members.
 pub const CONNECTIONS_MAX: usize = 512;
 /// Connections that clients' waits ask for at a time. A wait for more members takes several rounds.
@@ -38,8 +57,7 @@ pub const CIRCUITS_MAX: usize = 256;
 /// Circuits that each end may open on one QUIC connection, so that one member can't take all of a relay.
 pub const CIRCUITS_PER_QUIC_MAX: usize = 32;
 /// Circuits that each end may open on one TCP connection. Fewer, because each substream that Yamux allows
-/// lets an unauthenticated peer fill 256 KiB before admission. A connection that uses half of them moves to
-/// QUIC.
+/// lets the peer fill 256 KiB. A connection that uses half of them moves to QUIC.
 pub const CIRCUITS_PER_TCP_MAX: usize = 8;
 /// Gossip frames queued for a slow peer. When the queue is full, its oldest frame is dropped.
 pub const GOSSIP_QUEUE_FRAMES_MAX: usize = 256;

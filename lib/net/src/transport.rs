@@ -1,4 +1,4 @@
-//! The network: libp2p's QUIC and TCP, with our own admission and lanes on top.
+//! The network: QUIC and TCP as libp2p speaks them, with our own admission and lanes on top.
 //!
 //! ```text
 //! TCP + Noise + Yamux ─┐
@@ -9,7 +9,7 @@
 //!
 //! - **Admission** ([`admission`]) is a step of the transport: on a connection's first substream both sides
 //!   send their grants. The swarm only learns of admitted connections, so no behaviour handles an
-//!   unauthenticated peer.
+//!   unauthenticated peer. Until then a connection may receive only a few bytes (`budget`).
 //! - **Lanes** (`handler`): each connection has three long-lived substreams, one per [`Lane`], opened by the
 //!   dialler. Frames have a length prefix, so a probe takes one round trip and never waits behind data.
 //! - **Sending** puts a frame into a queue, from which the connection's task writes it.
@@ -26,6 +26,7 @@ mod admission_queue;
 mod auth;
 mod backpressure;
 mod base;
+mod budget;
 mod clocks;
 mod close_timeout;
 mod connection;
@@ -40,6 +41,7 @@ mod host;
 mod inbox;
 mod links;
 mod listening;
+mod multiplexer;
 mod quic;
 mod redeem;
 mod relay;
@@ -59,7 +61,7 @@ pub use redeem::{RedeemError, Redeemed, identify, redeem};
 
 pub use address::source_for;
 pub(crate) use address::{from_multiaddr, to_multiaddr, to_node, to_peer};
-pub(crate) use base::{libp2p_keypair, transport_with_stream_limit};
+pub(crate) use base::{gateway_transport, libp2p_keypair};
 pub use host::Host;
 pub(crate) use listening::Listening;
 pub(crate) use source::ConnectionSource;
@@ -109,13 +111,11 @@ const QUIC_KEEP_ALIVE_MS: u64 = 2_500;
 /// QUIC's receive window per stream: two of the largest frames,
 /// so that one can be read while the next arrives.
 const QUIC_STREAM_WINDOW_BYTES: u32 = 2 * 1024 * 1024;
-/// QUIC's receive window per connection: the maximum amount of data that a peer, admitted or not, can make
-/// this node buffer.
+/// QUIC's receive window per connection: the maximum amount of data that a member can make this node buffer.
 const QUIC_CONNECTION_WINDOW_BYTES: u32 = 4 * 1024 * 1024;
 /// Maximum substreams of one connection: three lanes, identify both ways, one Kademlia request for each
 /// lookup and for an abandoned one in either direction, and some that are closing. Yamux closes a connection
-/// that has more, and buffers up to 256 KiB for each, also before admission: with those for circuits, 320 MiB
-/// at worst for 32 unauthenticated peers.
+/// that has more.
 const STREAMS_MAX: usize = 14 + 2 * (KAD_LOOKUPS_MAX + 1);
 /// The time for which a connection keeps its slot in a full admission queue, unless its source has more than
 /// its share.

@@ -9,7 +9,7 @@ use super::connection_limits::ConnectionLimits;
 use super::no_dial::NoDialKad;
 use super::refusals::Refusals;
 use super::store::ReadOnlyStore;
-use crate::transport::{AGENT, Listening, libp2p_keypair, transport_with_stream_limit};
+use crate::transport::{AGENT, Listening, gateway_transport, libp2p_keypair};
 use crate::{GatewayRefusal, Notification, Notifier};
 use chinwag_api::{Failure, KadGatewayStatus, Kind};
 use chinwag_base::limits::{ADDRESSES_MAX, GATEWAY_IDLE_MS_MAX, GATEWAY_STREAMS_MAX};
@@ -117,7 +117,7 @@ impl KadGateway {
 fn swarm(keypair: &Keypair, store: ReadOnlyStore) -> Result<Swarm<Behaviour>, String> {
     let key = libp2p_keypair(keypair).map_err(|e| e.to_string())?;
     let me = key.public().to_peer_id();
-    let transport = transport_with_stream_limit(keypair, GATEWAY_STREAMS_MAX).map_err(|e| e.to_string())?;
+    let transport = gateway_transport(keypair).map_err(|e| e.to_string())?;
     // Without a timeout, a silent client would keep its connection slot.
     let transport = libp2p::core::transport::timeout::TransportTimeout::new(
         transport,

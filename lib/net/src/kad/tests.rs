@@ -4,17 +4,20 @@ use super::PROTOCOL;
 use super::blob_store::BlobStore;
 use super::gateway::KadGateway;
 use crate::Notification;
+use crate::transport::from_multiaddr;
 use chinwag_base::Keypair;
-use chinwag_base::limits::{BLOB_BYTES_MAX, GATEWAY_CONNECTIONS_PER_IP_MAX};
+use chinwag_base::address::Transport as Kind;
+use chinwag_base::limits::{BLOB_BYTES_MAX, GATEWAY_CONNECTIONS_PER_IP_MAX, GATEWAY_RECEIVED_BYTES_MAX};
 use chinwag_dht::{BlobHash, Record as DhtRecord, RecordKey};
 use chinwag_os::clock;
 use futures::StreamExt;
 use libp2p::core::Transport;
+use libp2p::core::muxing::StreamMuxerBox;
 use libp2p::core::upgrade::Version;
 use libp2p::kad::store::{MemoryStore, MemoryStoreConfig};
 use libp2p::kad::{self, GetRecordOk, QueryId, QueryResult, Quorum, Record};
 use libp2p::swarm::{Swarm, SwarmEvent};
-use libp2p::{Multiaddr, PeerId, identity, noise, swarm, tcp, yamux};
+use libp2p::{Multiaddr, PeerId, identity, noise, quic, swarm, tcp, yamux};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -67,26 +70,36 @@ async fn open(blobs: Arc<MemoryBlobStore>) -> (KadGateway, std::sync::mpsc::Rece
     (gateway, events)
 }
 
-/// An external client: libp2p over TCP, with Kademlia in client mode.
+/// An external client: libp2p with Kademlia in client mode.
 struct Client {
     swarm: Swarm<kad::Behaviour<MemoryStore>>,
+    transport: Kind,
 }
 
 impl Client {
     async fn connected_to(gateway: &KadGateway) -> Self {
-        let mut client = Client::new();
+        Client::connected_by(Kind::Tcp, gateway).await
+    }
+
+    async fn connected_by(transport: Kind, gateway: &KadGateway) -> Self {
+        let mut client = Client::new(transport);
         client.dial(gateway).await.unwrap();
         client
     }
 
-    fn new() -> Self {
+    fn new(kind: Kind) -> Self {
         let keypair = identity::Keypair::generate_ed25519();
         let me = keypair.public().to_peer_id();
-        let transport = tcp::tokio::Transport::default()
-            .upgrade(Version::V1)
-            .authenticate(noise::Config::new(&keypair).unwrap())
-            .multiplex(yamux::Config::default())
-            .boxed();
+        let transport = match kind {
+            Kind::Tcp => tcp::tokio::Transport::default()
+                .upgrade(Version::V1)
+                .authenticate(noise::Config::new(&keypair).unwrap())
+                .multiplex(yamux::Config::default())
+                .boxed(),
+            Kind::Quic => quic::tokio::Transport::new(quic::Config::new(&keypair))
+                .map(|(peer, connection), _| (peer, StreamMuxerBox::new(connection)))
+                .boxed(),
+        };
         let mut config = kad::Config::new(PROTOCOL);
         // Longer than a test waits, so that a request without an answer fails the test.
         config.set_substreams_timeout(2 * TIMEOUT);
@@ -94,12 +107,12 @@ impl Client {
         let limits = MemoryStoreConfig { max_value_bytes: 1024 * 1024, ..MemoryStoreConfig::default() };
         let kad = kad::Behaviour::with_config(me, MemoryStore::with_config(me, limits), config);
         let config = swarm::Config::with_tokio_executor().with_idle_connection_timeout(TIMEOUT);
-        Client { swarm: Swarm::new(transport, kad, me, config) }
+        Client { swarm: Swarm::new(transport, kad, me, config), transport: kind }
     }
 
     async fn dial(&mut self, gateway: &KadGateway) -> Result<(), String> {
-        let tcp = gateway.status().addresses.into_iter().find(|address| address.contains("/tcp/")).unwrap();
-        let address: Multiaddr = tcp.parse().unwrap();
+        let mut addresses = gateway.status().addresses.into_iter().map(|it| it.parse::<Multiaddr>().unwrap());
+        let address = addresses.find(|it| from_multiaddr(it).unwrap().transport == self.transport).unwrap();
         let peer: PeerId = gateway.status().peer.parse().unwrap();
         self.swarm.behaviour_mut().add_address(&peer, address.clone());
         self.swarm.dial(address).map_err(|e| e.to_string())?;
@@ -201,6 +214,32 @@ async fn a_put_is_refused_and_the_connection_stays_usable() {
 }
 
 #[tokio::test]
+async fn a_client_that_exceeds_its_budget_is_disconnected_and_may_connect_again() {
+    let (gateway, _) = open(MemoryBlobStore::with_blobs(&[b"stored"])).await;
+    for transport in [Kind::Tcp, Kind::Quic] {
+        let mut ada = Client::connected_by(transport, &gateway).await;
+        let most_of_the_budget =
+            Record::new(blob_key(b"new"), vec![0; GATEWAY_RECEIVED_BYTES_MAX as usize * 2 / 3]);
+        assert!(!ada.put(most_of_the_budget.clone()).await);
+        assert!(ada.get(&blob_key(b"stored")).await.is_some());
+
+        let gateway_id = *ada.swarm.connected_peers().next().unwrap();
+        ada.swarm.behaviour_mut().put_record_to(most_of_the_budget, [gateway_id].into_iter(), Quorum::One);
+        let cause = ada
+            .wait_for_event(|event| match event {
+                SwarmEvent::ConnectionClosed { cause, .. } => Some(cause),
+                _ => None,
+            })
+            .await;
+        assert!(matches!(cause, Some(swarm::ConnectionError::IO(_))), "{transport:?}: {cause:?}");
+
+        ada.dial(&gateway).await.unwrap();
+        assert!(ada.get(&blob_key(b"stored")).await.is_some());
+    }
+    gateway.close().await;
+}
+
+#[tokio::test]
 async fn a_get_of_a_missing_key_starts_a_fetch_for_a_blob_but_not_for_a_cell() {
     let blobs = Arc::new(MemoryBlobStore::default());
     let (gateway, _) = open(blobs.clone()).await;
@@ -244,7 +283,7 @@ async fn connections_beyond_the_limit_per_ip_are_refused() {
     for _ in 0..GATEWAY_CONNECTIONS_PER_IP_MAX {
         established.push(Client::connected_to(&gateway).await);
     }
-    assert!(Client::new().dial(&gateway).await.is_err());
+    assert!(Client::new(Kind::Tcp).dial(&gateway).await.is_err());
     let status = gateway.status();
     assert_eq!(status.refused, [("ip_connections".to_owned(), 1)].into());
     assert_eq!(status.connections, GATEWAY_CONNECTIONS_PER_IP_MAX as u64);

@@ -7,7 +7,8 @@ use super::CONNECTIONS_INBOUND_MAX;
 use super::address::{from_multiaddr, peer_of, relay_of, to_node, without_peer};
 use super::admission::{Admission, RefusalReason};
 use super::admission_queue::AdmissionQueue;
-use super::base::{Muxed, innermost_io_error};
+use super::base::{Secured, innermost_io_error};
+use super::budget::{OverBudget, Unadmitted};
 use super::clocks::PeerClocks;
 use super::close_timeout::CloseTimeout;
 use super::dialling::{DialPlans, DialSlot};
@@ -37,6 +38,9 @@ use std::time::Duration;
 use tokio::sync::mpsc::WeakSender;
 use tokio::sync::{oneshot, watch};
 use tokio::time::timeout;
+
+/// A connection to a member, as the swarm receives it.
+type Muxed = (PeerId, StreamMuxerBox);
 
 impl From<io::Error> for DialFailure {
     fn from(error: io::Error) -> Self {
@@ -186,7 +190,7 @@ impl Shared {
     async fn authenticate_inbound(
         self: Arc<Self>,
         peer: PeerId,
-        mut muxer: StreamMuxerBox,
+        mut connection: Unadmitted,
         from: Multiaddr,
     ) -> Result<Muxed, DialFailure> {
         let Some(node) = to_node(&peer) else {
@@ -197,24 +201,29 @@ impl Shared {
         let full = self.connections() >= CONNECTIONS_INBOUND_MAX;
         let exchange = async {
             self.wait_while_cut(&node).await;
-            exchange::listen(&mut muxer, node, &*self.admission, self.instance(&node), full).await
+            exchange::listen(connection.muxer(), node, &*self.admission, self.instance(&node), full).await
         };
         let limit = Duration::from_millis(ADMISSION_MS_MAX);
 
         let refused = match timeout(limit, exchange).await {
             Ok(Ok((Outcome::Admitted(handshake), _stream))) => {
                 self.store_handshake(node, (peer, false, without_peer(&from)), handshake);
-                return Ok((peer, CloseTimeout::wrap(muxer)));
+                return Ok((peer, CloseTimeout::wrap(connection.admit())));
             }
             Ok(Ok((Outcome::Refused(why), stream))) => {
-                self.linger(&from, muxer, stream);
+                self.linger(&from, connection, stream);
                 why
             }
             Ok(Ok((Outcome::Issued, stream))) => {
-                self.linger(&from, muxer, stream);
+                self.linger(&from, connection, stream);
                 return Err(DialFailure::Other("the invite was redeemed".to_owned()));
             }
             Ok(Ok((Outcome::InvalidHello(why), _))) => why,
+            Ok(Err(_)) if connection.has_exceeded_budget() => {
+                // The peer isn't named, because a machine on the way can add datagrams to a QUIC connection.
+                self.report_refusal(&from, None, RefusalReason::Malformed);
+                return Err(over_budget());
+            }
             Ok(Err(error)) => return Err(error.into()),
             Err(_elapsed) if self.is_cut(&node) => return Err(DialFailure::TimedOut),
             Err(_elapsed) => RefusalReason::TooSlow,
@@ -229,7 +238,7 @@ impl Shared {
     async fn accept(
         self: Arc<Self>,
         ticket: Option<oneshot::Receiver<()>>,
-        upgrade: impl Future<Output = io::Result<Muxed>>,
+        upgrade: impl Future<Output = io::Result<Secured>>,
         from: Multiaddr,
     ) -> Result<Muxed, AuthTransportError> {
         let Some(mut ticket) = ticket else {
@@ -238,9 +247,9 @@ impl Shared {
         };
 
         let authenticate = async {
-            let (peer, muxer) =
+            let (peer, connection) =
                 timeout(handshake_timeout(&from), upgrade).await.map_err(|_| DialFailure::TimedOut)??;
-            self.clone().authenticate_inbound(peer, muxer, from.clone()).await
+            self.clone().authenticate_inbound(peer, connection, from.clone()).await
         };
         tokio::select! {
             result = authenticate => Ok(result?),
@@ -253,11 +262,12 @@ impl Shared {
 
     /// Keeps a connection that is about to be dropped open in the background, so that the peer can read the
     /// admission answer.
-    fn linger(&self, from: &Multiaddr, muxer: StreamMuxerBox, stream: impl Send + 'static) {
+    fn linger(&self, from: &Multiaddr, mut connection: Unadmitted, stream: impl Send + 'static) {
         let Some(evicted) = self.lingering.enter(ConnectionSource::of(from)) else { return };
         spawn_detached(async move {
+            let closed = exchange::linger(connection.muxer());
             tokio::select! {
-                _ = timeout(Duration::from_millis(ADMISSION_LINGER_MS), exchange::linger(muxer)) => {}
+                _ = timeout(Duration::from_millis(ADMISSION_LINGER_MS), closed) => {}
                 _ = evicted => {}
             }
             drop(stream);
@@ -269,7 +279,7 @@ impl Shared {
         self: Arc<Self>,
         expected: Option<PeerId>,
         peer: PeerId,
-        mut muxer: StreamMuxerBox,
+        mut connection: Unadmitted,
         to: Multiaddr,
     ) -> Result<Muxed, DialFailure> {
         let Some(node) = to_node(&peer) else {
@@ -279,10 +289,19 @@ impl Shared {
             return Err(DialFailure::WrongPeer(node));
         }
 
-        let handshake = exchange::dial(&mut muxer, node, &*self.admission, self.instance(&node)).await?;
+        let exchanged =
+            exchange::dial(connection.muxer(), node, &*self.admission, self.instance(&node)).await;
+        if connection.has_exceeded_budget() {
+            return Err(over_budget());
+        }
+        let handshake = exchanged?;
         self.store_handshake(node, (peer, true, without_peer(&to)), handshake);
-        Ok((peer, CloseTimeout::wrap(muxer)))
+        Ok((peer, CloseTimeout::wrap(connection.admit())))
     }
+}
+
+fn over_budget() -> DialFailure {
+    DialFailure::Other(OverBudget.to_string())
 }
 
 /// The time for the encryption handshake of a connection that comes `from` this address.
@@ -294,10 +313,10 @@ fn handshake_timeout(from: &Multiaddr) -> Duration {
 
 /// Starts a dial of `to` on the base transport, without admission.
 pub(super) fn connect(
-    transport: &Weak<Mutex<Boxed<Muxed>>>,
+    transport: &Weak<Mutex<Boxed<Secured>>>,
     to: Multiaddr,
     opts: DialOpts,
-) -> Result<BoxFuture<'static, io::Result<Muxed>>, DialFailure> {
+) -> Result<BoxFuture<'static, io::Result<Secured>>, DialFailure> {
     let transport =
         transport.upgrade().ok_or_else(|| DialFailure::Other("the network has stopped".into()))?;
     lock(&transport).dial(to, opts).map_err(|error| match error {
@@ -310,12 +329,12 @@ pub(super) fn connect(
 pub(super) struct AuthTransport {
     /// Shared with pending dials, which call the transport only after their stagger delay.
     /// Most dials are cancelled before that, and a QUIC dial allocates 3 MB at once.
-    base: Arc<Mutex<Boxed<Muxed>>>,
+    base: Arc<Mutex<Boxed<Secured>>>,
     shared: Arc<Shared>,
 }
 
 impl AuthTransport {
-    pub(super) fn new(base: Boxed<Muxed>, shared: Arc<Shared>) -> Self {
+    pub(super) fn new(base: Boxed<Secured>, shared: Arc<Shared>) -> Self {
         AuthTransport { base: Arc::new(Mutex::new(base)), shared }
     }
 }
@@ -353,8 +372,8 @@ impl Transport for AuthTransport {
                     let healed = timeout(Duration::from_millis(ANSWER_MS_MAX), shared.wait_while_cut(&peer));
                     healed.await.map_err(|_| DialFailure::TimedOut)?;
                 }
-                let (peer, muxer) = connect(&base, addr.clone(), opts)?.await?;
-                shared.authenticate_outbound(expected, peer, muxer, addr).await
+                let (peer, connection) = connect(&base, addr.clone(), opts)?.await?;
+                shared.authenticate_outbound(expected, peer, connection, addr).await
             };
 
             // The base transport gives up much sooner if the address doesn't answer.

@@ -5,8 +5,6 @@
 //! Here both accept more only when they have passed on what they have.
 
 use futures::{AsyncRead, AsyncWrite};
-use libp2p::core::UpgradeInfo;
-use libp2p::core::upgrade::{InboundConnectionUpgrade, OutboundConnectionUpgrade};
 use libp2p::tcp::tokio::TcpStream;
 use socket2::SockRef;
 use std::io;
@@ -24,43 +22,16 @@ pub(super) fn limit_unsent_bytes(stream: &TcpStream) {
     }
 }
 
-/// The upgrade of a multiplexer, which runs on a [`Throttled`] stream.
-#[derive(Clone)]
-pub(super) struct WithBackpressure<U>(pub(super) U);
-
-impl<U: UpgradeInfo> UpgradeInfo for WithBackpressure<U> {
-    type Info = U::Info;
-    type InfoIter = U::InfoIter;
-
-    fn protocol_info(&self) -> Self::InfoIter {
-        self.0.protocol_info()
-    }
-}
-
-impl<S, U: InboundConnectionUpgrade<Throttled<S>>> InboundConnectionUpgrade<S> for WithBackpressure<U> {
-    type Output = U::Output;
-    type Error = U::Error;
-    type Future = U::Future;
-
-    fn upgrade_inbound(self, stream: S, info: U::Info) -> U::Future {
-        self.0.upgrade_inbound(Throttled { stream, is_flushing: false }, info)
-    }
-}
-
-impl<S, U: OutboundConnectionUpgrade<Throttled<S>>> OutboundConnectionUpgrade<S> for WithBackpressure<U> {
-    type Output = U::Output;
-    type Error = U::Error;
-    type Future = U::Future;
-
-    fn upgrade_outbound(self, stream: S, info: U::Info) -> U::Future {
-        self.0.upgrade_outbound(Throttled { stream, is_flushing: false }, info)
-    }
-}
-
 /// A stream that accepts no bytes while a flush is unfinished. Yamux flushes after each frame.
 pub(super) struct Throttled<S> {
     stream: S,
     is_flushing: bool,
+}
+
+impl<S> Throttled<S> {
+    pub(super) fn new(stream: S) -> Self {
+        Throttled { stream, is_flushing: false }
+    }
 }
 
 impl<S: AsyncRead + Unpin> AsyncRead for Throttled<S> {
@@ -98,7 +69,7 @@ mod tests {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let socket = TcpStream(tokio::net::TcpStream::connect(listener.local_addr().unwrap()).await.unwrap());
         let buffer = futures::io::BufWriter::with_capacity(1 << 20, socket);
-        let mut stream = Throttled { stream: buffer, is_flushing: false };
+        let mut stream = Throttled::new(buffer);
         // The listener reads nothing.
         while !stream.is_flushing {
             stream.write_all(&[0; 16 * 1024]).await.unwrap();

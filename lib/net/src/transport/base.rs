@@ -1,21 +1,25 @@
 //! The base transports: TCP, QUIC and relay circuits, encrypted and multiplexed, but without admission.
 
-use super::backpressure::{WithBackpressure, limit_unsent_bytes};
+use super::backpressure::limit_unsent_bytes;
+use super::budget::Unadmitted;
 use super::dialling::on_tcp_accepted;
 use super::first_answer::FirstAnswer;
+use super::multiplexer::Multiplexer;
 use super::quic::Quic;
 use super::relay::Circuits;
 use super::segments::SmallSegmentTcp;
-use super::{ANSWER_MS_MAX, HANDSHAKE_MS_MAX, NetworkError, QUIC_IDLE_MS_MAX, QUIC_KEEP_ALIVE_MS};
-use super::{QUIC_CONNECTION_WINDOW_BYTES, QUIC_STREAM_WINDOW_BYTES, STREAMS_MAX};
+use super::{ANSWER_MS_MAX, NetworkError, STREAMS_MAX};
 use chinwag_base::Keypair;
-use chinwag_base::limits::{CIRCUITS_PER_QUIC_MAX, CIRCUITS_PER_TCP_MAX};
+use chinwag_base::limits::{
+    CIRCUITS_PER_QUIC_MAX, CIRCUITS_PER_TCP_MAX, GATEWAY_RECEIVED_BYTES_MAX, GATEWAY_RETRY_THRESHOLD,
+    GATEWAY_STREAMS_MAX, QUIC_RETRY_THRESHOLD, QUIC_UNADMITTED_STREAMS_MAX, UNADMITTED_BYTES_MAX,
+};
 use futures::io::BufReader;
 use futures::{AsyncRead, AsyncWrite};
 use libp2p::core::muxing::StreamMuxerBox;
 use libp2p::core::transport::Boxed;
 use libp2p::core::upgrade::Version;
-use libp2p::{PeerId, Transport, identity, noise, quic, yamux};
+use libp2p::{PeerId, Transport, identity, noise};
 use std::error::Error;
 use std::io;
 use std::time::Duration;
@@ -25,7 +29,39 @@ const READ_BUFFER_BYTES: usize = 64 * 1024;
 const ANSWER_TIMEOUT: Duration = Duration::from_millis(ANSWER_MS_MAX);
 
 /// An encrypted and multiplexed connection, with the peer's proven identity.
-pub(super) type Muxed = (PeerId, StreamMuxerBox);
+pub(super) type Secured = (PeerId, Unadmitted);
+
+/// What the peers of one transport may use.
+#[derive(Clone, Copy)]
+pub(super) struct Limits {
+    /// The [budget](super::budget) of each connection.
+    pub(super) budget_bytes: u64,
+    /// The substreams of a TCP connection. Yamux counts those of both ends together.
+    pub(super) tcp_streams: usize,
+    /// The substreams that the peer of a QUIC connection may open, before and after its admission.
+    pub(super) quic_unadmitted_streams: usize,
+    pub(super) quic_streams: usize,
+    /// The number of unadmitted QUIC connections from which on a new one must prove its address.
+    pub(super) quic_retry_threshold: usize,
+}
+
+impl Limits {
+    pub(super) const MEMBERS: Limits = Limits {
+        budget_bytes: UNADMITTED_BYTES_MAX,
+        tcp_streams: STREAMS_MAX + 2 * CIRCUITS_PER_TCP_MAX,
+        quic_unadmitted_streams: QUIC_UNADMITTED_STREAMS_MAX,
+        quic_streams: STREAMS_MAX + CIRCUITS_PER_QUIC_MAX,
+        quic_retry_threshold: QUIC_RETRY_THRESHOLD,
+    };
+
+    const GATEWAY: Limits = Limits {
+        budget_bytes: GATEWAY_RECEIVED_BYTES_MAX,
+        tcp_streams: GATEWAY_STREAMS_MAX,
+        quic_unadmitted_streams: GATEWAY_STREAMS_MAX,
+        quic_streams: GATEWAY_STREAMS_MAX,
+        quic_retry_threshold: GATEWAY_RETRY_THRESHOLD,
+    };
+}
 
 /// Converts a node's key pair to libp2p's type.
 pub(crate) fn libp2p_keypair(keypair: &Keypair) -> Result<identity::Keypair, NetworkError> {
@@ -38,30 +74,23 @@ pub(crate) fn libp2p_keypair(keypair: &Keypair) -> Result<identity::Keypair, Net
 pub(super) fn base_transport(
     keypair: &Keypair,
     answer_timeout: Duration,
-) -> Result<Boxed<Muxed>, NetworkError> {
-    // Yamux's limit counts the substreams of both ends together; QUIC's limit applies to each end separately.
-    tcp_and_quic(
-        keypair,
-        STREAMS_MAX + 2 * CIRCUITS_PER_TCP_MAX,
-        STREAMS_MAX + CIRCUITS_PER_QUIC_MAX,
-        answer_timeout,
-    )
+) -> Result<Boxed<Secured>, NetworkError> {
+    tcp_and_quic(keypair, Limits::MEMBERS, answer_timeout)
 }
 
-/// [`base_transport`] with at most `streams_max` substreams per connection.
-pub(crate) fn transport_with_stream_limit(
-    keypair: &Keypair,
-    streams_max: usize,
-) -> Result<Boxed<Muxed>, NetworkError> {
-    tcp_and_quic(keypair, streams_max, streams_max, ANSWER_TIMEOUT)
+/// TCP and QUIC for the gateway, which admits no peer. So each connection keeps its budget.
+pub(crate) fn gateway_transport(keypair: &Keypair) -> Result<Boxed<(PeerId, StreamMuxerBox)>, NetworkError> {
+    let transport = tcp_and_quic(keypair, Limits::GATEWAY, ANSWER_TIMEOUT)?;
+    Ok(transport.map(|(peer, unadmitted), _| (peer, StreamMuxerBox::new(unadmitted))).boxed())
 }
 
 /// [`base_transport`] combined with the transport for relayed connections (circuits).
 pub(super) fn transport_with_circuits(
     keypair: &Keypair,
     circuits: Circuits,
-) -> Result<Boxed<Muxed>, NetworkError> {
-    let circuits = with_noise_and_yamux(circuits, &libp2p_keypair(keypair)?, STREAMS_MAX, ANSWER_TIMEOUT)?;
+) -> Result<Boxed<Secured>, NetworkError> {
+    let multiplexer = Multiplexer::new(STREAMS_MAX, UNADMITTED_BYTES_MAX);
+    let circuits = with_noise_and_yamux(circuits, &libp2p_keypair(keypair)?, multiplexer, ANSWER_TIMEOUT)?;
     Ok(circuits
         .map_err(IoErrorAsSource)
         .or_transport(base_transport(keypair, ANSWER_TIMEOUT)?.map_err(IoErrorAsSource))
@@ -73,31 +102,29 @@ pub(super) fn transport_with_circuits(
 fn with_noise_and_yamux<T>(
     streams: T,
     keypair: &identity::Keypair,
-    streams_max: usize,
+    multiplexer: Multiplexer,
     answer_timeout: Duration,
-) -> Result<Boxed<Muxed>, NetworkError>
+) -> Result<Boxed<Secured>, NetworkError>
 where
     T: Transport<Error = io::Error, Dial: Send, ListenerUpgrade: Send> + Send + Unpin + 'static,
     T::Output: AsyncRead + AsyncWrite + Send + Unpin,
 {
     let noise = noise::Config::new(keypair).map_err(|error| NetworkError::Transport(error.to_string()))?;
-    let mut yamux = yamux::Config::default();
-    yamux.set_max_num_streams(streams_max);
-    Ok(streams
+    let secured = streams
         .map(move |stream, _| FirstAnswer::within(answer_timeout, stream))
         .map_err(IoErrorAsSource)
         .upgrade(Version::V1Lazy)
         .authenticate(noise)
-        .multiplex(WithBackpressure(yamux))
-        .boxed())
+        .multiplex(multiplexer);
+    // The method of the same name would hide the budget in a `StreamMuxerBox`.
+    Ok(Transport::boxed(secured))
 }
 
 fn tcp_and_quic(
     keypair: &Keypair,
-    tcp_streams_max: usize,
-    quic_streams_max: usize,
+    limits: Limits,
     answer_timeout: Duration,
-) -> Result<Boxed<Muxed>, NetworkError> {
+) -> Result<Boxed<Secured>, NetworkError> {
     let keypair = libp2p_keypair(keypair)?;
 
     let tcp = SmallSegmentTcp::new(answer_timeout).map(|stream, _| {
@@ -105,38 +132,11 @@ fn tcp_and_quic(
         limit_unsent_bytes(&stream);
         BufReader::with_capacity(READ_BUFFER_BYTES, stream)
     });
-    let tcp = with_noise_and_yamux(tcp, &keypair, tcp_streams_max, answer_timeout)?.map_err(IoErrorAsSource);
+    let multiplexer = Multiplexer::new(limits.tcp_streams, limits.budget_bytes);
+    let tcp = with_noise_and_yamux(tcp, &keypair, multiplexer, answer_timeout)?.map_err(IoErrorAsSource);
 
-    let mut config = quic::Config::new(&keypair);
-    // The first answer to a dial completes the handshake.
-    config.handshake_timeout = Duration::from_millis(HANDSHAKE_MS_MAX);
-    config.max_idle_timeout = QUIC_IDLE_MS_MAX;
-    config.keep_alive_interval = Duration::from_millis(QUIC_KEEP_ALIVE_MS);
-    config.max_concurrent_stream_limit = quic_streams_max as u32;
-    config.max_stream_data = QUIC_STREAM_WINDOW_BYTES;
-    config.max_connection_data = QUIC_CONNECTION_WINDOW_BYTES;
-    let quic = Quic::new(config)
-        .map_err(|error| IoErrorAsSource(quic_to_io_error(error)))
-        .map(|(peer, muxer), _| (peer, StreamMuxerBox::new(muxer)));
-
+    let quic = Quic::new(&keypair, limits)?.map_err(IoErrorAsSource);
     Ok(tcp.or_transport(quic).map(|either, _| either.into_inner()).boxed())
-}
-
-fn quic_to_io_error(error: quic::Error) -> io::Error {
-    match error {
-        quic::Error::Io(error) => error,
-        quic::Error::HandshakeTimedOut => io::ErrorKind::TimedOut.into(),
-        quic::Error::Connection(error) if is_quic_timeout(&error) => io::ErrorKind::TimedOut.into(),
-        other => io::Error::other(other),
-    }
-}
-
-/// Whether `error` is quinn's `ConnectionError::TimedOut`, or a wrapper that displays it unchanged.
-///
-/// libp2p keeps quinn's error in a private field, and doesn't return it from `source()`. So only the text
-/// shows the variant. A test below fails if a new version of quinn changes that text.
-pub(super) fn is_quic_timeout(error: &dyn Error) -> bool {
-    error.to_string() == "timed out"
 }
 
 /// Wraps an I/O error so that `source()` returns that error. libp2p's `Either` exposes only the source of the
@@ -166,18 +166,4 @@ pub(crate) fn innermost_io_error<'a>(error: &'a (dyn Error + 'static)) -> Option
         }
     }
     found
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use quinn_proto::ConnectionError;
-
-    /// `a_killed_quic_peer_times_out` tests the same through libp2p's wrappers.
-    #[test]
-    fn a_timeout_of_quinn_is_recognized_by_its_text() {
-        assert!(is_quic_timeout(&ConnectionError::TimedOut));
-        assert!(!is_quic_timeout(&ConnectionError::Reset));
-        assert!(!is_quic_timeout(&ConnectionError::LocallyClosed));
-    }
 }

@@ -328,7 +328,7 @@ async fn decide_admission(
 
 /// Polls the connection until the peer closes it, so that the last message arrives.
 /// The caller limits the time.
-pub(super) async fn linger(mut muxer: StreamMuxerBox) {
+pub(super) async fn linger(muxer: &mut StreamMuxerBox) {
     poll_fn(|cx| {
         while let Poll::Ready(event) = muxer.poll_unpin(cx) {
             if event.is_err() {

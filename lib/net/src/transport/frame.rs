@@ -3,7 +3,7 @@
 //! of the other end have arrived.
 
 use super::DisconnectReason;
-use super::base::{innermost_io_error, is_quic_timeout};
+use super::base::innermost_io_error;
 use chinwag_base::Lane;
 use futures::{AsyncRead, AsyncWrite, TryStreamExt, stream};
 use std::io;
@@ -90,8 +90,7 @@ pub fn frames(lane: Lane, bytes: &[u8], step: usize) -> (Vec<Vec<u8>>, bool) {
 
 /// Whether the transport timed out. On QUIC a timeout is the only sign of a dead process.
 pub(super) fn is_timeout(error: &io::Error) -> bool {
-    let kind = innermost_io_error(error).map(io::Error::kind);
-    kind == Some(io::ErrorKind::TimedOut) || is_quic_timeout(error)
+    innermost_io_error(error).is_some_and(|error| error.kind() == io::ErrorKind::TimedOut)
 }
 
 /// Writes one lane's frames in batches.

@@ -1,60 +1,107 @@
-//! QUIC that dials from the listening port.
+//! QUIC on quinn, with libp2p's wire format: TLS 1.3 with its certificates, and a stream for each substream.
+//!
+//! # Strangers
+//!
+//! libp2p-quic starts a handshake for each first packet, and quinn keeps the result for up to 52 s. So this
+//! module drives quinn itself, and a first packet passes these steps, of which the first three keep nothing:
+//!
+//! | step | limit | file |
+//! |---|---|---|
+//! | quinn queues the packet | beyond `QUIC_INCOMING_MAX`, it drops the packet | `config.rs` |
+//! | the listener screens it | when busy, it demands a Retry; at `QUIC_UNADMITTED_MAX`, it refuses | `listener.rs` |
+//! | the swarm's transport needs a slot | the [admission queue](super::admission_queue) may refuse | `../auth.rs` |
+//! | the handshake, and then admission | the connection has a [budget](super::budget) | `budget.rs` |
+//! | the connection is dropped | its memory is freed after 100 ms | `budget.rs` |
+//!
+//! # Dials come from the listening port
 //!
 //! A NAT, and a laptop's firewall too, admits only answers to packets that went out. If two members dial each
 //! other from their listening ports, each dial looks like the answer to the other one, and they connect. TCP
 //! can't do that: two dials between the same ports would be one connection with two diallers and no listener.
-//!
-//! libp2p-quic chooses among several listeners by a hash of the target, so it may dial a LAN from a VPN's
-//! address, or each port of a peer from another one. Therefore each listener has its own transport here.
 
+mod budget;
+mod config;
+mod connection;
+mod listener;
+#[cfg(test)]
+mod tests;
+
+use super::NetworkError;
 use super::address::{from_multiaddr, source_for};
+use super::base::{Limits, Secured};
 use chinwag_base::Address;
 use chinwag_base::address::{self, Transport as Kind};
 use chinwag_os::net::is_port_taken;
+use config::Config;
+use futures::FutureExt;
+use futures::future::BoxFuture;
 use libp2p::core::transport::{DialOpts, ListenerId, PortUse, TransportError, TransportEvent};
-use libp2p::quic::tokio::Transport as Endpoint;
-use libp2p::quic::{Config, Error};
-use libp2p::{Multiaddr, Transport};
-use std::net::{IpAddr, UdpSocket};
+use libp2p::{Multiaddr, Transport, identity};
+use listener::{Event, Gate, Listener};
+use quinn::Endpoint;
+use std::io;
+use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::pin::Pin;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
-/// The longest time for which a closed connection keeps its socket: three probe timeouts (RFC 9000, section
-/// 10.2), which are a second each for a dial that had no answer.
+/// The time for which a member's closed connection may keep its socket: three probe timeouts (RFC 9000,
+/// section 10.2), which are a second each on a slow link.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(4);
 const RELEASE_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 pub(super) struct Quic {
     config: Config,
+    limits: Limits,
+    gate: Gate,
     listeners: Vec<Listener>,
     /// The listener to poll first, so that a flood at one doesn't starve the others.
     next_listener: usize,
-    /// Dials the addresses that no listener reaches.
-    dialler: Endpoint,
+    /// The endpoints that dial the IPv4 and IPv6 addresses that no listener reaches, from their first use on.
+    ipv4_dialler: Option<Endpoint>,
+    ipv6_dialler: Option<Endpoint>,
     waker: Option<Waker>,
 }
 
-struct Listener {
-    id: ListenerId,
-    ip: IpAddr,
-    endpoint: Endpoint,
-}
-
 impl Quic {
-    pub(super) fn new(config: Config) -> Self {
-        let dialler = Endpoint::new(config.clone());
-        Quic { config, listeners: Vec::new(), next_listener: 0, dialler, waker: None }
+    pub(super) fn new(keypair: &identity::Keypair, limits: Limits) -> Result<Self, NetworkError> {
+        Ok(Quic {
+            config: Config::new(keypair, &limits)?,
+            limits,
+            gate: Gate::new(limits),
+            listeners: Vec::new(),
+            next_listener: 0,
+            ipv4_dialler: None,
+            ipv6_dialler: None,
+            waker: None,
+        })
+    }
+
+    /// The endpoint from which to dial `target`.
+    fn endpoint_for(&mut self, target: IpAddr, port_use: PortUse) -> io::Result<Endpoint> {
+        // Loopback has no firewall to open.
+        if port_use == PortUse::New || target.is_loopback() {
+            return self.config.dialling_endpoint(target);
+        }
+        if let Some(listener) = self.listener_for(target) {
+            return Ok(listener.endpoint().clone());
+        }
+
+        let dialler = if target.is_ipv4() { &mut self.ipv4_dialler } else { &mut self.ipv6_dialler };
+        match dialler {
+            Some(endpoint) => Ok(endpoint.clone()),
+            None => Ok(dialler.insert(self.config.dialling_endpoint(target)?).clone()),
+        }
     }
 
     /// The listener whose packets reach `target`. Of several equally good ones it is always the first, so
     /// that the peer, which dials all our ports, meets our dial at that one.
-    fn listener_for(&mut self, target: IpAddr) -> Option<&mut Listener> {
+    fn listener_for(&self, target: IpAddr) -> Option<&Listener> {
         let source = source_for(target)?;
-        let fitting = self.listeners.iter_mut().filter_map(|it| Some((fit(it.ip, source)?, it)));
+        let fitting = self.listeners.iter().filter_map(|it| Some((fit(it.ip(), source)?, it)));
         // A listener stays open when the machine loses its address.
-        let usable = fitting.filter(|(_, listener)| UdpSocket::bind((listener.ip, 0)).is_ok());
+        let usable = fitting.filter(|(_, listener)| UdpSocket::bind((listener.ip(), 0)).is_ok());
         usable.min_by_key(|(fit, _)| *fit).map(|(_, listener)| listener)
     }
 }
@@ -81,18 +128,14 @@ fn fit(listener: IpAddr, source: IpAddr) -> Option<Fit> {
 }
 
 impl Transport for Quic {
-    type Output = <Endpoint as Transport>::Output;
-    type Error = Error;
-    type ListenerUpgrade = <Endpoint as Transport>::ListenerUpgrade;
-    type Dial = <Endpoint as Transport>::Dial;
+    type Output = Secured;
+    type Error = io::Error;
+    type ListenerUpgrade = BoxFuture<'static, io::Result<Secured>>;
+    type Dial = BoxFuture<'static, io::Result<Secured>>;
 
-    fn listen_on(&mut self, id: ListenerId, address: Multiaddr) -> Result<(), TransportError<Error>> {
-        let Some(at) = from_multiaddr(&address).filter(|at| at.transport == Kind::Quic) else {
-            return Err(TransportError::MultiaddrNotSupported(address));
-        };
-        let mut endpoint = Endpoint::new(self.config.clone());
-        endpoint.listen_on(id, address)?;
-        self.listeners.push(Listener { id, ip: at.socket.ip(), endpoint });
+    fn listen_on(&mut self, id: ListenerId, address: Multiaddr) -> Result<(), TransportError<io::Error>> {
+        let endpoint = self.config.listening_endpoint(socket_of(address)?).map_err(TransportError::Other)?;
+        self.listeners.push(Listener::new(id, endpoint).map_err(TransportError::Other)?);
         if let Some(waker) = self.waker.take() {
             waker.wake();
         }
@@ -100,46 +143,42 @@ impl Transport for Quic {
     }
 
     fn remove_listener(&mut self, id: ListenerId) -> bool {
-        self.listeners.iter_mut().any(|listener| listener.endpoint.remove_listener(id))
+        let Some(listener) = self.listeners.iter().find(|listener| listener.id() == id) else { return false };
+        listener.close();
+        true
     }
 
-    fn dial(&mut self, address: Multiaddr, opts: DialOpts) -> Result<Self::Dial, TransportError<Error>> {
-        // Loopback has no firewall to open.
-        let remote = from_multiaddr(&address).filter(|to| to.transport == Kind::Quic && !to.is_loopback());
-        let Some(to) = remote.filter(|_| opts.port_use == PortUse::Reuse) else {
-            return self.dialler.dial(address, DialOpts { port_use: PortUse::New, ..opts });
-        };
-        match self.listener_for(to.socket.ip()) {
-            Some(listener) => listener.endpoint.dial(address, opts),
-            None => self.dialler.dial(address, opts),
-        }
+    fn dial(&mut self, address: Multiaddr, opts: DialOpts) -> Result<Self::Dial, TransportError<io::Error>> {
+        let to = socket_of(address)?;
+        let endpoint = self.endpoint_for(to.ip(), opts.port_use).map_err(TransportError::Other)?;
+        Ok(connection::dial(endpoint, to, self.limits).boxed())
     }
 
-    fn poll(
-        mut self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-    ) -> Poll<TransportEvent<Self::ListenerUpgrade, Error>> {
-        for n in 0..self.listeners.len() {
-            let index = (self.next_listener + n) % self.listeners.len();
-            let Poll::Ready(event) = Pin::new(&mut self.listeners[index].endpoint).poll(cx) else { continue };
-            self.next_listener = index + 1;
-            // libp2p reports an invalid first packet of any sender as an error of the listener.
-            if let TransportEvent::ListenerError { error: Error::Connection(_), .. } = &event {
-                cx.waker().wake_by_ref();
-                continue;
-            }
-            if let TransportEvent::ListenerClosed { listener_id, .. } = &event {
-                self.listeners.retain(|listener| listener.id != *listener_id);
+    fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Event> {
+        let this = self.get_mut();
+        for n in 0..this.listeners.len() {
+            let index = (this.next_listener + n) % this.listeners.len();
+            let Poll::Ready(event) = this.listeners[index].poll(cx, &this.gate) else { continue };
+            this.next_listener = index + 1;
+            if matches!(event, TransportEvent::ListenerClosed { .. }) {
+                this.listeners.remove(index);
             }
             return Poll::Ready(event);
         }
-        self.waker = Some(cx.waker().clone());
+        this.waker = Some(cx.waker().clone());
         Poll::Pending
     }
 }
 
+fn socket_of(multiaddr: Multiaddr) -> Result<SocketAddr, TransportError<io::Error>> {
+    match from_multiaddr(&multiaddr) {
+        Some(address) if address.transport == Kind::Quic => Ok(address.socket),
+        _ => Err(TransportError::MultiaddrNotSupported(multiaddr)),
+    }
+}
+
 /// Waits until a network that has been shut down has released the UDP ports of its listening `addresses`.
-/// That takes up to three seconds if it was dialling. Call this before the process binds them again.
+/// That takes up to three seconds after a slow link. Call this before the process binds them again.
 pub async fn wait_until_released(addresses: &[Address]) {
     let is_held = |at: &Address| {
         at.transport == Kind::Quic && UdpSocket::bind(at.socket).is_err_and(|error| is_port_taken(&error))
@@ -150,23 +189,4 @@ pub async fn wait_until_released(addresses: &[Address]) {
         }
     };
     let _taken_by_another_program = timeout(RELEASE_TIMEOUT, released).await;
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_listener_fits_only_on_the_network_of_the_route() {
-        for (listener, source, expected) in [
-            ("192.168.1.7", "192.168.1.7", Some(Fit::Same)),
-            ("0.0.0.0", "192.168.1.7", Some(Fit::Wildcard)),
-            ("2001:db8::1", "2001:db8::bad", Some(Fit::SameSubnet)),
-            ("10.8.0.2", "192.168.1.7", None),
-            ("127.0.0.1", "192.168.1.7", None),
-            ("::", "192.168.1.7", None),
-        ] {
-            assert_eq!(fit(listener.parse().unwrap(), source.parse().unwrap()), expected, "{listener}");
-        }
-    }
 }

@@ -6,6 +6,7 @@ use super::address::{to_multiaddr, to_node};
 use super::admission::{AdmissionProof, Issued, RefusalReason};
 use super::auth::connect;
 use super::base::base_transport;
+use super::budget::Unadmitted;
 use super::dialling::{DialSlot, dial_order, most_informative_failure, remote_quic};
 use super::exchange::{self, Hello};
 use super::{DialFailure, NetworkError};
@@ -17,7 +18,7 @@ use futures::FutureExt;
 use futures::future::{BoxFuture, Either, select};
 use futures::stream::{FuturesUnordered, StreamExt};
 use libp2p::core::Endpoint;
-use libp2p::core::muxing::{StreamMuxerBox, StreamMuxerExt};
+use libp2p::core::muxing::StreamMuxerExt;
 use libp2p::core::transport::{DialOpts, PortUse};
 use std::future::poll_fn;
 use std::pin::pin;
@@ -81,7 +82,7 @@ async fn redeem_at(
     addresses: Vec<Address>,
     limit: Duration,
 ) -> Result<Redeemed, RedeemError> {
-    let request = |inviter, muxer| present_invite(keypair, invite, inviter, muxer).boxed();
+    let request = |inviter, connection| present_invite(keypair, invite, inviter, connection).boxed();
     let started = Instant::now();
     let mut backoff = Backoff::new(BUSY_DELAY_MIN, BUSY_DELAY_MAX);
     let remaining = || limit.saturating_sub(started.elapsed());
@@ -153,15 +154,15 @@ async fn present_invite(
     keypair: &Keypair,
     invite: &Invite,
     inviter: NodeId,
-    mut muxer: StreamMuxerBox,
+    mut connection: Unadmitted,
 ) -> Result<(Grant, NodeId), RedeemError> {
     let key = invite.secret.key();
     let joiner = keypair.id();
     let proof = AdmissionProof::Invite(key.joiner_proof(&joiner, &inviter));
     // A joiner learns the overlay's id only from the answer, so it sends zeros.
     let hello = Hello::new(OverlayId::from_bytes([0; 16]), 0, proof);
-    let answer = exchange::send_hello(&mut muxer, &hello).await;
-    close(muxer).await;
+    let answer = exchange::send_hello(connection.muxer(), &hello).await;
+    close(connection).await;
     let exchange::Welcome { grant: inviters, issued, .. } = answer?;
     let Issued { grant, proof } = *issued.ok_or(DialFailure::Denied(RefusalReason::Malformed))?;
     if proof != key.inviter_proof(&joiner, &inviter) {
@@ -183,14 +184,14 @@ pub async fn identify(
     limit: Duration,
 ) -> Result<(NodeId, Address), RedeemError> {
     at_addresses_or_host(invite, limit, |addresses, limit| async move {
-        let request = |node, muxer| close(muxer).map(move |()| Ok(node)).boxed();
+        let request = |node, connection| close(connection).map(move |()| Ok(node)).boxed();
         first_answer(keypair, &addresses, limit, request).await
     })
     .await
 }
 
-async fn close(mut muxer: StreamMuxerBox) {
-    let closing = poll_fn(|cx| muxer.poll_close_unpin(cx));
+async fn close(mut connection: Unadmitted) {
+    let closing = poll_fn(|cx| connection.poll_close_unpin(cx));
     let _closed = timeout(Duration::from_millis(ADMISSION_LINGER_MS / 4), closing).await;
 }
 
@@ -199,7 +200,7 @@ async fn first_answer<'a, T>(
     keypair: &Keypair,
     addresses: &[Address],
     limit: Duration,
-    request: impl Fn(NodeId, StreamMuxerBox) -> BoxFuture<'a, Result<T, RedeemError>>,
+    request: impl Fn(NodeId, Unadmitted) -> BoxFuture<'a, Result<T, RedeemError>>,
 ) -> Result<(T, Address), RedeemError> {
     let started = Instant::now();
     let answer = first_answer_from_addresses(keypair, addresses, limit, &request).await;
@@ -223,7 +224,7 @@ async fn first_answer_from_addresses<'a, T>(
     keypair: &Keypair,
     addresses: &[Address],
     limit: Duration,
-    request: impl Fn(NodeId, StreamMuxerBox) -> BoxFuture<'a, Result<T, RedeemError>>,
+    request: impl Fn(NodeId, Unadmitted) -> BoxFuture<'a, Result<T, RedeemError>>,
 ) -> Result<(T, Address), RedeemError> {
     let transport = Arc::new(Mutex::new(base_transport(keypair, limit)?));
     let mut tries = FuturesUnordered::new();
@@ -235,10 +236,10 @@ async fn first_answer_from_addresses<'a, T>(
         tries.push(async move {
             // The request is part of the attempt, because the next address may wait for its failure.
             let attempt = async {
-                let (peer, muxer) = connect(&transport, to_multiaddr(&address), opts)?.await?;
+                let (peer, connection) = connect(&transport, to_multiaddr(&address), opts)?.await?;
                 let other_key = || DialFailure::Other("its key has an unsupported type".to_owned());
                 let node = to_node(&peer).ok_or_else(other_key)?;
-                match request(node, muxer).await {
+                match request(node, connection).await {
                     Err(RedeemError::Failed(failure)) => Err(failure),
                     answer => Ok(answer),
                 }

@@ -1,6 +1,7 @@
 //! Tests with real sockets on loopback. Every wait has a timeout.
 
 mod admission;
+mod budgets;
 mod connections;
 mod discovered;
 mod encryption;

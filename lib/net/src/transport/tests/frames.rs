@@ -153,7 +153,7 @@ async fn assert_disconnected_for_violation(listen: &str, bytes: &[u8], close: bo
         }
         let reason = tokio::select! {
             reason = node.wait_for_event(disconnect_reason) => reason,
-            () = async { crate::transport::exchange::linger(raw.muxer).await; std::future::pending().await } => unreachable!(),
+            () = async { crate::transport::exchange::linger(&mut raw.muxer).await; std::future::pending().await } => unreachable!(),
         };
         assert_eq!(reason, DisconnectReason::Misbehaved(expected), "{lane:?} over {listen}");
         // The node still accepts other peers.

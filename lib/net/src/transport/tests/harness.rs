@@ -3,7 +3,7 @@
 use crate::kad;
 use crate::transport::address::to_multiaddr;
 use crate::transport::admission::{Admission, AdmissionProof, Admitted, Issued, RefusalReason};
-use crate::transport::base::base_transport;
+use crate::transport::base::{Secured, base_transport};
 use crate::transport::exchange::{self, Hello};
 use crate::transport::handler::Substream;
 use crate::transport::{Inbox, NetEvent, Network, NetworkConfig, start};
@@ -298,7 +298,7 @@ fn protocol_messages(name: &str) -> Vec<u8> {
 pub(super) struct RawPeer {
     pub(super) muxer: StreamMuxerBox,
     // QUIC's sockets live in the transport.
-    _transport: Boxed<(libp2p::PeerId, StreamMuxerBox)>,
+    _transport: Boxed<Secured>,
 }
 
 impl RawPeer {
@@ -307,8 +307,8 @@ impl RawPeer {
         let mut transport = base_transport(&key(seed), TIMEOUT).unwrap();
         let opts = DialOpts { role: Endpoint::Dialer, port_use: PortUse::New };
         let dial = transport.dial(to_multiaddr(&address), opts).unwrap();
-        let (_, muxer) = timeout(TIMEOUT, dial).await.expect("in time").expect("connected");
-        RawPeer { muxer, _transport: transport }
+        let (_, connection) = timeout(TIMEOUT, dial).await.expect("in time").expect("connected");
+        RawPeer { muxer: connection.admit(), _transport: transport }
     }
 
     /// Connects, and passes admission with a valid grant.
@@ -394,7 +394,7 @@ impl RawPeer {
     }
 
     /// Waits until the other side closes the connection.
-    pub(super) async fn wait_until_closed(self) {
-        timeout(TIMEOUT, exchange::linger(self.muxer)).await.expect("the other side closes");
+    pub(super) async fn wait_until_closed(mut self) {
+        timeout(TIMEOUT, exchange::linger(&mut self.muxer)).await.expect("the other side closes");
     }
 }
