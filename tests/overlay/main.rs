@@ -98,6 +98,7 @@ mod network {
     mod dns_names;
     mod dropouts_and_cuts;
     mod first_connections;
+    mod floods;
     mod lan;
     mod nat;
     mod server_and_laptops;
