@@ -11,7 +11,7 @@ use tokio::sync::Semaphore;
 use tokio_io_timeout::TimeoutStream;
 
 /// The most open connections; further clients wait. A browser opens six for all its tabs.
-const CONNECTIONS_MAX: usize = 64;
+pub(super) const CONNECTIONS_MAX: usize = 64;
 /// The timeout for receiving a request's header, and for an idle connection.
 /// Browsers reconnect by themselves.
 const RECEIVE_TIMEOUT: Duration = Duration::from_secs(20);

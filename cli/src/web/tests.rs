@@ -242,3 +242,18 @@ async fn binding_a_used_port_fails_with_a_hint() {
     assert!(failure.message.contains(&server.address.port().to_string()), "{failure}");
     assert!(server.address.ip().is_loopback());
 }
+
+#[tokio::test]
+async fn a_browser_beyond_the_limit_of_connections_waits_for_a_free_one() {
+    let server = TestServer::open(echo).await;
+    let mut idle = Vec::new();
+    for _ in 0..connections::CONNECTIONS_MAX {
+        idle.push(TcpStream::connect(server.address).await.unwrap());
+    }
+
+    let mut request = std::pin::pin!(server.send_as_page("GET", "/", ""));
+    let early = tokio::time::timeout(std::time::Duration::from_millis(200), &mut request).await;
+    assert!(early.is_err());
+    idle.pop();
+    assert_eq!(request.await.status, 200);
+}
