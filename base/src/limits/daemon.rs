@@ -37,6 +37,9 @@ pub const CONSUL_ANSWER_BYTES_MAX: usize = 8 * 1024 * 1024;
 /// Lists under `/v1/kv` that are built at a time, each of up to [`CONSUL_ANSWER_BYTES_MAX`].
 /// Further requests wait.
 pub const CONSUL_LISTS_MAX: usize = 4;
+/// Parameters in the query of one request to `--http`. A blocking query keeps them for minutes, often without
+/// a token, and a short one takes twenty times its length in memory. Consul's clients send about ten.
+pub const HTTP_PARAMETERS_MAX: usize = 64;
 /// How long a blocking query waits unless it has `wait`. Consul's default.
 pub const CONSUL_WAIT_MS_DEFAULT: u64 = 300_000;
 /// The longest `wait` of a blocking query, as in Consul.

@@ -18,11 +18,19 @@ use axum::extract::Request;
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
+use chinwag_base::limits::HTTP_PARAMETERS_MAX;
 use chinwag_os::task::spawn_blocking;
 use std::net::{Ipv4Addr, Ipv6Addr};
 
-/// Middleware that answers 403 unless the request has the token that it needs.
+/// Middleware that answers 403 unless the request has the token that it needs, and 414 if it has too many
+/// parameters.
 pub(super) async fn guard(daemon: Daemon, request: Request, next: Next) -> Response {
+    // The token may be a parameter, so the query is parsed for strangers too.
+    if request.uri().query().is_some_and(|query| query.split('&').count() > HTTP_PARAMETERS_MAX) {
+        let why = format!("a request has at most {HTTP_PARAMETERS_MAX} parameters");
+        return (StatusCode::URI_TOO_LONG, why).into_response();
+    }
+
     let is_loopback = daemon.http_address().get().is_some_and(|address| address.ip().is_loopback());
     let needed = needed_scope(request.method(), request.uri().path(), request.headers(), is_loopback);
     let query: Vec<(String, String)> = parse_query(request.uri()).unwrap_or_default();
@@ -30,6 +38,8 @@ pub(super) async fn guard(daemon: Daemon, request: Request, next: Next) -> Respo
         |name: &str| query.iter().find(|(given, _)| given == name).map(|(_, value)| value.as_str());
     let token = token_in(request.headers()).or(parameter("token")).map(str::to_owned);
     let may_block = needed == Some(TokenScope::Read) && parameter("index").is_some();
+    // A blocking query would keep this copy while it waits.
+    drop(query);
 
     if let Err(why) = check(&daemon, needed, token.as_deref()).await {
         return forbidden(&why);

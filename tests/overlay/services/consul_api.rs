@@ -1,5 +1,6 @@
 //! The server of `--http`: access, Consul's API, and blocking queries.
 
+use chinwag_base::limits::HTTP_PARAMETERS_MAX;
 use chinwag_harness::http::{HttpClient, Response, token};
 use chinwag_harness::{TIMEOUT, TestEnv, add, ensure, eventually, incr, set, wait_converged};
 use serde_json::{Value, json};
@@ -80,6 +81,18 @@ async fn keys_need_a_token_and_no_token_can_invite_evict_or_run_a_command() {
     })
     .await;
     assert!(!alpha.log().contains(&read_token) && !alpha.log().contains(&renewed));
+}
+
+#[tokio::test]
+async fn a_request_with_too_many_parameters_is_refused_before_its_token_is_read() {
+    let env = TestEnv::new();
+    let [alpha] = env.overlay_with(["alpha"], &FLAGS).await;
+    let stranger = HttpClient::without_token(&alpha).await;
+    let most = ["tag=a"; HTTP_PARAMETERS_MAX].join("&");
+    assert_eq!(stranger.get(&format!("/v1/health/service/web?{most}")).await.status, 200);
+    for path in ["/v1/health/service/web", "/v1/kv/password", "/metrics"] {
+        assert_eq!(stranger.get(&format!("{path}?{most}&index=1")).await.status, 414, "{path}");
+    }
 }
 
 #[tokio::test]
