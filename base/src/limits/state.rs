@@ -104,6 +104,9 @@ pub const UNDO_FILES_MAX: usize = 100;
 /// Size of an imported file, which the daemon copies to its disk in order to verify it first: that of the
 /// largest snapshot.
 pub const IMPORT_BYTES_MAX: u64 = SNAPSHOTS_BYTES_MAX;
+/// JSON values in one line of an imported file, or in a whole export of Consul. The parser takes about 100
+/// bytes for each, however short it is. A map with a hundred full sets fits.
+pub const IMPORT_JSON_VALUES_MAX: usize = 1024 * 1024;
 /// Concurrent imports and restores. Each has a thread, its file, and a few pages of keys in memory.
 pub const IMPORTS_MAX: usize = 4;
 /// Keys that the reply to an import names as kept, and for each reason as skipped.

@@ -25,12 +25,13 @@ use chinwag_api::{
     WriteOp, WriteReply, WriteRequest,
 };
 use chinwag_base::ReservedPrefix;
-use chinwag_base::limits::{IMPORT_CHANGES_BYTES_MAX, IMPORTS_MAX, KEY_BYTES_MAX};
+use chinwag_base::limits::{IMPORT_CHANGES_BYTES_MAX, IMPORT_JSON_VALUES_MAX, IMPORTS_MAX, KEY_BYTES_MAX};
 use chinwag_os::clock;
 use chinwag_os::task::spawn_blocking;
 use chinwag_store::unsent;
 use futures::{Stream, TryStreamExt as _};
 use plan::{Omitted, Plan};
+use source::ReadOptions;
 use std::fs::File;
 use std::io;
 use std::pin::pin;
@@ -167,8 +168,10 @@ impl<'a> Import<'a> {
 
     async fn run(&mut self, file: Arc<File>, patterns: Vec<Pattern>) -> Result<(), Failure> {
         let (sender, mut pages) = tokio::sync::mpsc::channel(1);
-        let is_partial = self.query.partial;
-        let reader = spawn_blocking(move || source::send_pages(&file, is_partial, &patterns, &sender));
+        // The daemon has written its snapshots itself, and must restore whatever it could hold.
+        let values_max = if self.query.snapshot.is_some() { usize::MAX } else { IMPORT_JSON_VALUES_MAX };
+        let options = ReadOptions { is_partial: self.query.partial, values_max };
+        let reader = spawn_blocking(move || source::send_pages(&file, options, &patterns, &sender));
         let mut is_empty = true;
         while let Some(page) = pages.recv().await {
             is_empty = false;

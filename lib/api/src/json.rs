@@ -19,6 +19,25 @@ pub(crate) fn invalid_body(why: impl Into<String>) -> Failure {
     Failure::new(Kind::BadRequest, "the request's body is not valid").because(why)
 }
 
+/// Counts the values in a JSON text without parsing it, and so without the memory that they would take. An
+/// empty list or object counts twice.
+pub fn count_values(json: &[u8]) -> usize {
+    let mut values = 1;
+    let mut is_in_string = false;
+    let mut bytes = json.iter();
+    while let Some(byte) = bytes.next() {
+        match byte {
+            b'"' => is_in_string = !is_in_string,
+            // The escaped byte may be a quotation mark.
+            b'\\' if is_in_string => _ = bytes.next(),
+            // Each value but the outermost follows one of these.
+            b'[' | b'{' | b',' if !is_in_string => values += 1,
+            _ => {}
+        }
+    }
+    values
+}
+
 /// Describes a parse error in JSON's terms.
 pub fn explain(error: &serde_json::Error) -> String {
     let place = format!("line {}, column {}", error.line(), error.column());
@@ -165,6 +184,13 @@ mod tests {
                 "{why}"
             );
         }
+    }
+
+    #[test]
+    fn values_are_counted_at_every_depth_but_not_within_strings() {
+        assert_eq!(count_values(b"7"), 1);
+        assert_eq!(count_values(br#"{"a":[1,2],"b":{"c":null}}"#), 6);
+        assert_eq!(count_values(br#"["[{,","\",,","\\",0]"#), 5);
     }
 
     #[test]

@@ -8,7 +8,9 @@ use chinwag_api::{
     Cell, CellsQuery, Content, Count, ImportQuery, Imported, Operation, WriteOp, WriteReply, WriteRequest,
     export, from_json,
 };
-use chinwag_base::limits::{IMPORT_NAMED_KEYS_MAX, IMPORTS_MAX};
+use chinwag_base::limits::{
+    IMPORT_JSON_VALUES_MAX, IMPORT_NAMED_KEYS_MAX, IMPORTS_MAX, MAP_FIELDS_MAX, VALUE_BYTES_MAX,
+};
 use std::path::Path;
 
 fn register(key: impl Into<String>, value: &str) -> Cell {
@@ -251,6 +253,36 @@ async fn a_damaged_truncated_or_empty_export_is_refused_before_any_write() {
 
     assert_eq!(ada.import(lines.as_bytes()).partial().await.unwrap().imported, 599);
     assert_eq!(import_bytes(&ada, within_line.as_bytes(), partial).await.unwrap().unchanged, 599);
+    ada.stop().await;
+}
+
+#[tokio::test]
+async fn a_line_with_too_many_values_is_refused_before_it_is_parsed() {
+    let dir = tempfile::tempdir().unwrap();
+    let ada = start(&dir, "ada", None).await;
+    let zeros = "0,".repeat(IMPORT_JSON_VALUES_MAX);
+    let valid = export::encode(&registers(1));
+    for (file, expected) in [
+        (format!(r#"{valid}{{"key":"k","kind":"set","elements":[{zeros}0]}}"#), "line 2: a line has at most"),
+        (format!("[\n{zeros}\n0]"), "an export of Consul has at most"),
+    ] {
+        let error = import_bytes(&ada, file.as_bytes(), ImportQuery::default()).await.unwrap_err();
+        assert!(error.kind == ErrorKind::TooLarge && error.message.starts_with(expected), "{error}");
+    }
+    assert_eq!(stored(&ada).await, []);
+    ada.stop().await;
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn a_map_with_the_most_fields_of_the_largest_size_is_imported() {
+    let dir = tempfile::tempdir().unwrap();
+    let ada = start(&dir, "ada", None).await;
+    // Within a string, a comma begins no JSON value.
+    let value = ",".repeat(VALUE_BYTES_MAX);
+    let line = [map("large", (0..MAP_FIELDS_MAX).map(|n| register(n.to_string(), &value)))];
+    assert!(import(&ada, &line, Existing::Fail).await.unwrap().is_complete());
+    assert!(stored(&ada).await == line);
     ada.stop().await;
 }
 

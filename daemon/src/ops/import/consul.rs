@@ -30,8 +30,13 @@ struct Pair {
 /// Each pair becomes a register, at the line where the pair begins.
 ///
 /// # Errors
-/// `bad_request` if the input can't be read, or is not such an export.
-pub(super) fn read(first: Line, mut rest: Lines<impl BufRead>) -> Result<Vec<Record>, Failure> {
+/// `bad_request` if the input can't be read, or is not such an export; `too_large` if it is too long, or has
+/// more than `values_max` JSON values.
+pub(super) fn read(
+    first: Line,
+    mut rest: Lines<impl BufRead>,
+    values_max: usize,
+) -> Result<Vec<Record>, Failure> {
     // Blank lines are put back, so that line numbers are those of the file.
     let mut text = Vec::new();
     let mut number = 1;
@@ -47,6 +52,13 @@ pub(super) fn read(first: Line, mut rest: Lines<impl BufRead>) -> Result<Vec<Rec
         number = line.number;
         next = rest.next_line()?;
     }
+    if json::count_values(&text) > values_max {
+        let message = format!("an export of Consul has at most {values_max} JSON values");
+        return Err(Failure::new(Kind::TooLarge, message)
+            .because("nothing was written")
+            .hint("export and import one prefix at a time: consul kv export PREFIX"));
+    }
+
     parse(&text).map_err(|error| {
         Failure::new(Kind::BadRequest, "the input is a JSON array, but not the output of `consul kv export`")
             .because(json::explain(&error))

@@ -7,7 +7,7 @@ use super::{Record, consul};
 use bytes::Bytes;
 use chinwag_api::export::{Damage, Verifier};
 use chinwag_api::lines::{Lines, at_line};
-use chinwag_api::{Failure, Kind, Pattern, from_json, human};
+use chinwag_api::{Failure, Kind, Pattern, from_json, human, json};
 use chinwag_base::limits::{CELL_JSON_BYTES_MAX, IMPORT_BYTES_MAX};
 use chinwag_os::fs::open_private;
 use chinwag_os::task::spawn_blocking;
@@ -23,6 +23,15 @@ use tokio::sync::mpsc::Sender;
 const PAGE_LINES_MAX: usize = 256;
 /// The size of values from which a page is full.
 const PAGE_BYTES_MAX: usize = 1024 * 1024;
+
+/// What the reader accepts.
+#[derive(Clone, Copy)]
+pub(super) struct ReadOptions {
+    /// Whether lines may be missing.
+    pub(super) is_partial: bool,
+    /// The most JSON values that are parsed at once.
+    pub(super) values_max: usize,
+}
 
 /// Copies `body` to a file in `dir`. The file has no name, so it disappears when it is closed,
 /// also in a crash.
@@ -62,18 +71,19 @@ pub(super) async fn receive(
 /// A page has each key once, so that a second line for a key is planned after the first is written.
 ///
 /// # Errors
-/// `check_failed` if the file has changed since it was written; `bad_request` if it can't be read or parsed.
+/// `check_failed` if the file has changed since it was written; `bad_request` if it can't be read or parsed;
+/// `too_large` if a line exceeds a limit.
 pub(super) fn send_pages(
     file: &File,
-    is_partial: bool,
+    options: ReadOptions,
     patterns: &[Pattern],
     pages: &Sender<Vec<Record>>,
 ) -> Result<(), Failure> {
-    read(file, is_partial, &mut |_| !pages.is_closed())?;
+    read(file, options, &mut |_| !pages.is_closed())?;
 
     let mut page = Vec::<Record>::new();
     let mut bytes = 0;
-    read(file, is_partial, &mut |record| {
+    read(file, options, &mut |record| {
         let key = &record.cell.key;
         if patterns.iter().any(|pattern| pattern.matches(key)) {
             let is_full = page.len() == PAGE_LINES_MAX || bytes >= PAGE_BYTES_MAX;
@@ -94,7 +104,8 @@ pub(super) fn send_pages(
 }
 
 /// Passes each record to `take`, until that returns false.
-fn read(mut file: &File, is_partial: bool, take: &mut dyn FnMut(Record) -> bool) -> Result<(), Failure> {
+fn read(mut file: &File, options: ReadOptions, take: &mut dyn FnMut(Record) -> bool) -> Result<(), Failure> {
+    let ReadOptions { is_partial, values_max } = options;
     file.rewind().map_err(|error| Failure::new(Kind::Storage, error.to_string()))?;
     let mut lines = Lines::new(BufReader::new(file), "the input", CELL_JSON_BYTES_MAX)?;
 
@@ -103,7 +114,7 @@ fn read(mut file: &File, is_partial: bool, take: &mut dyn FnMut(Record) -> bool)
     let mut has_checksums = false;
     while let Some(line) = lines.next_line()? {
         if is_first && line.bytes.starts_with(b"[") {
-            for record in consul::read(line, lines)? {
+            for record in consul::read(line, lines, values_max)? {
                 if !take(record) {
                     break;
                 }
@@ -124,6 +135,12 @@ fn read(mut file: &File, is_partial: bool, take: &mut dyn FnMut(Record) -> bool)
             }
         };
         has_checksums |= has_valid_checksum;
+
+        if json::count_values(&line.bytes) > values_max {
+            let failure =
+                Failure::new(Kind::TooLarge, format!("a line has at most {values_max} JSON values"));
+            return Err(at_line(line.number, failure.because("nothing was written")));
+        }
 
         let cell = match from_json(&line.bytes) {
             Ok(cell) => cell,
