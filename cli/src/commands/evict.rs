@@ -25,7 +25,8 @@ const AFTER_ROOT_EVICTION: [&str; 7] = [
 ///
 /// Use this for a machine that was lost, stolen or reinstalled, or should no longer have access.
 /// Each member disconnects from it once it has learned of the eviction, which an offline one does later.
-/// Its copy of the data is not erased, and its
+/// The command names each member that is offline or has not confirmed the eviction.
+/// The evicted machine's copy of the data is not erased, and its
 /// earlier writes stay. All open invites are revoked.
 ///
 /// Only an admin can evict, and it cannot evict an admin with the same or a lower rank number (see
@@ -83,7 +84,7 @@ impl EvictArgs {
             let plan = self.plan(&client, &mut request).await?;
             if self.dry_run {
                 if !context.out.json(&plan)? {
-                    context.out.line(&describe_eviction(&plan, &context.out))?;
+                    context.out.line(&describe_plan(&plan, &context.out))?;
                 }
                 return Ok(Exit::Yes);
             }
@@ -128,16 +129,15 @@ impl EvictArgs {
 
     fn print_result(&self, context: &mut Context, evicted: &Evicted) -> Result<(), Abort> {
         // With --yes, no question has shown the side effects.
-        if self.yes
-            && !(evicted.renewed.is_empty() && evicted.unknown.is_empty() && evicted.offline.is_empty())
-        {
+        let has_side_effects =
+            !evicted.renewed.is_empty() || !evicted.unknown.is_empty() || admin_warning(evicted).is_some();
+        if self.yes && has_side_effects {
             context.out.note(&describe_eviction(evicted, &context.out))?;
         }
 
         let Evicted { name, informed, connected, after_ms, .. } = evicted;
-        let rest = if informed < connected { "; the rest learn of it when they answer again" } else { "" };
         context.out.done(&format!(
-            "{} evicted: {informed} of {} informed after {}{rest}",
+            "{} evicted: {informed} of {} informed after {}",
             printable(name),
             text::count(*connected as u64, "connected member"),
             human::duration_ms(*after_ms as f64)
@@ -152,7 +152,22 @@ impl EvictArgs {
                 "If the machine was stolen, change every password and token that the overlay's keys contain.",
             )?;
         }
+
+        if let Some(warning) = uninformed_warning(evicted) {
+            context.out.note(&warning)?;
+            context.out.note(
+                "  After a theft, change the secrets again and check watched files, once all of them are back.",
+            )?;
+        }
         Ok(())
+    }
+}
+
+fn describe_plan(plan: &Evicted, out: &Output) -> String {
+    let text = describe_eviction(plan, out);
+    match uninformed_warning(plan) {
+        Some(warning) => format!("{text}\n{warning}"),
+        None => text,
     }
 }
 
@@ -166,10 +181,10 @@ fn describe_eviction(plan: &Evicted, out: &Output) -> String {
         let renewed = plan.renewed.iter().filter(|one| one.evicted == evicted);
         let names: Vec<String> = renewed.map(|one| one.name.clone()).collect();
         if !names.is_empty() {
-            text += &format!("\n{name} {what}: {}", text::names(&names));
+            text += &format!("\n{name} {what}: {}", text::all_names(&names));
         }
     }
-    for warning in plan.unknown.iter().map(|node| unknown_warning(plan, node)).chain(offline_warning(plan)) {
+    for warning in plan.unknown.iter().map(|node| unknown_warning(plan, node)).chain(admin_warning(plan)) {
         text += &format!("\n{}", out.localize_hint(&warning));
     }
     text
@@ -184,15 +199,32 @@ fn unknown_warning(plan: &Evicted, node: &str) -> String {
     )
 }
 
-fn offline_warning(plan: &Evicted) -> Option<String> {
+fn admin_warning(plan: &Evicted) -> Option<String> {
     let name = printable(&plan.name);
-    let offline = text::names(&plan.offline);
-    (!plan.offline.is_empty()).then(|| {
+    let offline = text::all_names(&plan.offline);
+    (plan.was_admin && !plan.offline.is_empty()).then(|| {
         format!(
             "! Offline members may know of other invites and evictions by {name}, which end too: {offline}\n  \
              When they are back, run: chinwag status"
         )
     })
+}
+
+/// Names each member through which the evicted machine may still read and write.
+fn uninformed_warning(evicted: &Evicted) -> Option<String> {
+    let mut warning = String::new();
+    for (label, names) in [("Offline", &evicted.offline), ("Not confirmed yet by", &evicted.unconfirmed)] {
+        if !names.is_empty() {
+            warning += &format!("! {label}: {}\n", text::all_names(names));
+        }
+    }
+    if warning.is_empty() {
+        return None;
+    }
+    Some(
+        warning
+            + "  Until a member learns of an eviction, it exchanges writes with the evicted machine, and passes them on.",
+    )
 }
 
 /// Asks the user to confirm the eviction. Fails if there is no terminal.
@@ -204,6 +236,6 @@ fn confirm(context: &mut Context, plan: &Evicted) -> Result<bool, Abort> {
         );
         return Err(Failure::new(Kind::Refused, message).hint("repeat the command with --yes").into());
     }
-    context.out.message(&describe_eviction(plan, &context.out))?;
+    context.out.message(&describe_plan(plan, &context.out))?;
     Ok(context.confirm(&format!("Evict {}?", printable(&plan.name)))?)
 }

@@ -42,7 +42,12 @@ pub(crate) fn names(names: &[String]) -> String {
     first_names(names, names.len() as u64)
 }
 
-/// The most names that one line lists.
+/// Escapes and lists all names, for a reader who has to act on each.
+pub(crate) fn all_names(names: &[String]) -> String {
+    list(&Vec::from_iter(names.iter().map(|name| printable(name).into_owned())))
+}
+
+/// The most names that [`names`] lists.
 pub(crate) const NAMED_MAX: usize = 8;
 
 /// Like [`names`], for the first of `count` names.

@@ -209,6 +209,32 @@ async fn members_with_the_first_flag_trusts_an_unverified_verdict_only_after_hal
 }
 
 #[tokio::test]
+async fn evict_names_all_invitees_and_all_members_that_are_offline_or_have_not_confirmed() {
+    let names = |prefix: &str| Vec::from_iter((10..30).map(|n| format!("{prefix}{n}")));
+    let invited =
+        names("invited").into_iter().map(|name| chinwag_api::Renewed { name, id: id(), evicted: false });
+    let evicted = chinwag_api::Evicted {
+        name: "gamma".into(),
+        id: id(),
+        was_admin: true,
+        renewed: invited.collect(),
+        unknown: Vec::new(),
+        offline: names("offline"),
+        unconfirmed: names("silent"),
+        informed: 0,
+        connected: 20,
+        after_ms: 1_000,
+    };
+    let env = TestEnv::with_daemon(move |_| FakeResponse::ok(&evicted));
+
+    let plan = env.chinwag(&["evict", "gamma", "--dry-run"]).await.out;
+    let result = env.chinwag(&["evict", "gamma", "--yes"]).await.err;
+    for name in ["invited", "offline", "silent"].into_iter().flat_map(names) {
+        assert!(plan.contains(&name) && result.contains(&name), "{name}: {plan}\n{result}");
+    }
+}
+
+#[tokio::test]
 async fn explain_prints_the_evidence_as_a_table() {
     let entry = |first_ms, last_ms, times, what| EvidenceEntry { first_ms, last_ms, times, what };
     let found = |by: &str, found: &str| EvidenceKind::ProbeResult { by: by.into(), found: found.into() };

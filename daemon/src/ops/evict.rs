@@ -8,13 +8,15 @@ use super::admins::{AdminTask, with_admins};
 use super::grants::{announced_grants, not_admin_failure};
 use super::member_name::{NamedNode, resolve_with_former};
 use crate::engine::{Command, Engine, State};
+use crate::events::Reporter;
 use chinwag_api::{EvictRequest, Evicted, Failure, Kind, Renewed};
 use chinwag_base::{
-    AccessChange, AccessList, Grant, MemberState, Name, NodeId, OverlayId, Removal, Role, RootCode,
+    AccessChange, AccessList, Grant, MemberState, Moment, Name, NodeId, OverlayId, Removal, Role, RootCode,
     RootCodeError,
 };
 use chinwag_membership::{Input, Membership};
 use chinwag_net::transport::admission::Admission;
+use chinwag_node::Node;
 use chinwag_os::clock;
 use chinwag_store::Credentials;
 use std::sync::Arc;
@@ -57,7 +59,7 @@ pub(crate) async fn evict(state: &State, request: EvictRequest) -> Result<Evicte
     });
     let (renewed, unknown) = labels.await?;
     let role = unevicted_grant(&engine.authorizer().access_list(), &members, id).map(Grant::role);
-    let offline = if role == Some(Role::Admin) { offline_members(&engine, id).await? } else { Vec::new() };
+    let was_admin = role == Some(Role::Admin);
 
     let started = Instant::now();
     if !dry_run {
@@ -70,6 +72,14 @@ pub(crate) async fn evict(state: &State, request: EvictRequest) -> Result<Evicte
         engine.await_receipts(peers, ACK_TIMEOUT).await.map_err(|error| Failure::from(error).after_write())?
     };
     let after_ms = started.elapsed().as_millis() as u64;
+
+    let uninformed =
+        engine.query(move |node, reporter, now| Uninformed::find(node, reporter, now, id, dry_run));
+    let Uninformed { offline, unconfirmed } = match uninformed.await {
+        Ok(uninformed) => uninformed,
+        Err(error) if dry_run => return Err(error.into()),
+        Err(error) => return Err(Failure::from(error).after_write()),
+    };
 
     if !dry_run {
         engine
@@ -84,16 +94,36 @@ pub(crate) async fn evict(state: &State, request: EvictRequest) -> Result<Evicte
             tracing::debug!(target: "chinwag::daemon", %id, %error, "cannot delete a member's services");
         }
     }
-    Ok(Evicted { name, id, renewed, unknown, offline, informed, connected, after_ms })
+    Ok(Evicted { name, id, was_admin, renewed, unknown, offline, unconfirmed, informed, connected, after_ms })
 }
 
-/// The names of the members other than `evicted` that are not alive.
-async fn offline_members(engine: &Engine, evicted: NodeId) -> Result<Vec<String>, Failure> {
-    let names = engine.query(move |node, reporter, now| {
-        let offline = node.membership().members(now).filter(|member| member.state != MemberState::Alive);
-        offline.filter(|member| member.id != evicted).map(|member| reporter.name(&member.id)).collect()
-    });
-    Ok(names.await?)
+/// The names of the members that may still exchange writes with an evicted node.
+#[derive(Default)]
+struct Uninformed {
+    offline: Vec<String>,
+    unconfirmed: Vec<String>,
+}
+
+impl Uninformed {
+    fn find(node: &Node, reporter: &Reporter, now: Moment, evicted: NodeId, is_dry_run: bool) -> Self {
+        let membership = node.membership();
+        let mut found = Uninformed::default();
+        for member in membership.members(now) {
+            // In a dry run, a receipt is for the access list without the eviction.
+            let has_confirmed = !is_dry_run && membership.has_receipt(&member.id);
+            if has_confirmed || member.id == evicted || member.id == membership.me() {
+                continue;
+            }
+            if member.state != MemberState::Alive {
+                found.offline.push(reporter.name(&member.id));
+            } else if !is_dry_run {
+                found.unconfirmed.push(reporter.name(&member.id));
+            }
+        }
+        found.offline.sort();
+        found.unconfirmed.sort();
+        found
+    }
 }
 
 fn unevicted_grant<'a>(list: &'a AccessList, members: &'a [(Name, Grant)], id: NodeId) -> Option<&'a Grant> {

@@ -83,6 +83,10 @@ pub struct Evicted {
     pub name: String,
     /// The node's id.
     pub id: NodeId,
+    /// Whether the node was an admin. Members in `offline` may then know of its grants and evictions that
+    /// this daemon lacks, and so could not re-sign.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub was_admin: bool,
     /// The grants and evictions that this daemon has re-signed, because the evicted admin, or admins that it
     /// appointed, had signed them.
     pub renewed: Vec<Renewed>,
@@ -90,10 +94,13 @@ pub struct Evicted {
     /// joined. They get no grant, so one that the evicted admin had invited needs a new invite.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unknown: Vec<String>,
-    /// If the evicted node is an admin: the members that are not alive. They may know of its grants and
-    /// evictions that this daemon lacks, and so could not re-sign.
+    /// The members that are not alive, and have not confirmed the eviction. Until they learn of it, they
+    /// exchange writes with the evicted node, and pass those on.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub offline: Vec<String>,
+    /// The members that are alive, but have not confirmed the eviction either. Empty in a dry run.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unconfirmed: Vec<String>,
     /// Number of connected members that have stored the eviction.
     pub informed: usize,
     /// Number of connected members.

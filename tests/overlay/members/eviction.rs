@@ -90,6 +90,46 @@ async fn evicted_member_cannot_return_by_restart_invite_or_copy() {
 }
 
 #[tokio::test]
+async fn evict_names_the_offline_member_through_which_a_thief_can_still_write() {
+    let env = TestEnv::new();
+    let [mut ada, mut gamma, mut delta] = env.overlay(["ada", "gamma", "delta"]).await;
+    wait_for_grant(&delta, "gamma", false).await;
+    wait_for_grant(&gamma, "delta", false).await;
+    gamma.shut_down().await;
+    delta.shut_down().await;
+    ada.wait_for_state("delta", MemberState::Stopped).await;
+
+    let warning = "! Offline: delta\n";
+    let plan = env.run("-n ada evict gamma --dry-run").await.exits(0).out;
+    assert!(plan.contains(warning), "{plan}");
+    let output = env.run("-n ada evict gamma --yes").await.exits(0);
+    let output = output.assert_stderr(warning).assert_stderr("change the secrets again");
+    assert!(!output.err.contains("other invites"), "gamma was no admin: {output:?}");
+    ada.shut_down().await;
+
+    // The warning is true. If ada refused this write, she and delta would differ for ever.
+    gamma.restart().await;
+    delta.restart().await;
+    gamma.write(vec![set("password", "of the thief")]).await.unwrap();
+    wait_converged(&[&gamma, &delta]).await;
+    gamma.shut_down().await;
+    ada.restart().await;
+    wait_converged(&[&ada, &delta]).await;
+    assert_eq!(ada.get("password").await, Ok(register("of the thief")));
+}
+
+#[tokio::test]
+async fn evict_names_a_member_that_does_not_confirm() {
+    let env = TestEnv::new();
+    let [ada, _gamma, delta] = env.overlay(["ada", "gamma", "delta"]).await;
+    delta.pause();
+    let evicted = ada.client.evict(&evict_request("gamma")).await.unwrap();
+    delta.resume();
+    // Ada may have begun to suspect delta.
+    assert_eq!([evicted.offline, evicted.unconfirmed].concat(), ["delta"]);
+}
+
+#[tokio::test]
 async fn an_evicted_machine_joins_again_with_a_new_key() {
     let env = TestEnv::new();
     let [alpha, beta, gamma] = env.overlay(["alpha", "beta", "gamma"]).await;

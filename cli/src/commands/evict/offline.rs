@@ -84,6 +84,8 @@ async fn evict_each(
     dry_run: bool,
 ) -> Result<Exit, Abort> {
     let mut exit = Exit::Yes;
+    let mut evicted_names = Vec::new();
+    let mut last = None;
     for member in due {
         let request = EvictRequest {
             // By id, because two members may have one name.
@@ -99,15 +101,26 @@ async fn evict_each(
                 if !context.out.json(&evicted)? && !dry_run {
                     context.out.done(&format!("{} evicted", printable(&evicted.name)))?;
                 }
-                if let Some(warning) = super::offline_warning(&evicted) {
+                if let Some(warning) = super::admin_warning(&evicted) {
                     context.out.note(&context.out.localize_hint(&warning))?;
                 }
+                evicted_names.push(evicted.name.clone());
+                last = Some(evicted);
             }
             Err(failure) => {
                 // One refusal, as for an admin of a higher rank, doesn't stop the other evictions.
                 context.out.failure(&failure)?;
                 exit = failure.exit();
             }
+        }
+    }
+
+    // A member that has confirmed the last eviction has the earlier ones too.
+    if let Some(mut last) = last {
+        // After a dry run, the earlier ones are still members.
+        last.offline.retain(|name| !evicted_names.contains(name));
+        if let Some(warning) = super::uninformed_warning(&last) {
+            context.out.note(&warning)?;
         }
     }
     Ok(exit)
