@@ -3,15 +3,18 @@
 //! An operation has the shape `async fn(&State, Request) -> Result<Reply, Failure>`, and enforces all rules
 //! of its request: membership, role and limits. Its caller only converts the request and the reply.
 //!
-//! An operation gets the engine in one of three ways:
+//! An operation gets the engine in one of four ways:
 //! - [`State::member_engine`] refuses on a node that was evicted or has left.
 //!   Such a node's state is stale, and its writes reach no member. This is the default.
 //! - [`State::overlay_engine`] also refuses before `init` and `join`. It is for writes, and for the catalog.
+//! - [`State::read_engine`] does so too, unless the store has the writes of an earlier membership. It is for
+//!   reads of keys, files and DHT records.
 //! - [`State::engine`] is for operations that describe or maintain the daemon itself, export its keys, or
 //!   restore its membership.
 //!
 //! [`State::member_engine`]: crate::engine::State::member_engine
 //! [`State::overlay_engine`]: crate::engine::State::overlay_engine
+//! [`State::read_engine`]: crate::engine::State::read_engine
 //! [`State::engine`]: crate::engine::State::engine
 
 mod admins;

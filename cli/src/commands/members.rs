@@ -44,7 +44,7 @@ pub(crate) struct MembersArgs {
     /// This lets a cron job that is installed on every machine run on only one. It is not a lock: during a
     /// partition each side has a first member, and a machine that reaches no other member becomes its own
     /// first member after half a minute, and prints a warning. A daemon that doesn't know all members yet
-    /// exits with 7.
+    /// exits with 7, and one without an overlay with 4.
     #[arg(long, conflicts_with_all = ["state", "long"])]
     first: bool,
 }
@@ -93,6 +93,10 @@ impl Schema for Listing {
 impl MembersArgs {
     pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
         let client = context.client()?;
+        if self.first {
+            // A daemon without an overlay lists itself as the only member. Only this request refuses it.
+            client.grants().await?;
+        }
         let members = if self.all { client.all_members().await } else { client.members().await };
         let mut members = match members {
             Err(failure) if self.all && failure.kind == Kind::NotMember => {

@@ -174,7 +174,10 @@ async fn members_with_the_first_flag_exits_with_0_only_on_the_live_member_whose_
     let gone = Arc::new(Mutex::new(false));
     let is_gone = gone.clone();
     let offline = Problem { kind: "offline".into(), message: "this machine has no route".into(), hint: None };
-    let env = TestEnv::with_daemon(move |_| {
+    let env = TestEnv::with_daemon(move |request| {
+        if request.path == "/v1/grants" {
+            return FakeResponse::ok(&Grants { grants: Vec::new() });
+        }
         let is_gone = *is_gone.lock().unwrap();
         let state = if is_gone { MemberState::Down } else { MemberState::Suspect };
         let members = [("gamma", MemberState::Alive), ("beta", MemberState::Alive), ("alpha", state)];
@@ -201,8 +204,17 @@ async fn members_with_the_first_flag_trusts_an_unverified_verdict_only_after_hal
     ] {
         let alpha = Member { unverified, offline_ms: Some(offline_ms), ..member("alpha", state) };
         let members = vec![member("beta", MemberState::Alive), alpha];
+        let role = Some(Role::Member);
+        let own = GrantRow {
+            name: "beta".into(),
+            id: id(),
+            role,
+            rank: None,
+            by: "alpha".into(),
+            evicted_unix_ms: None,
+        };
         let env =
-            daemon_with(Members { former: vec![], members, problems: vec![], probe_loss: None }, Vec::new());
+            daemon_with(Members { former: vec![], members, problems: vec![], probe_loss: None }, vec![own]);
         let first = ["beta\n", "alpha\n"][code as usize];
         assert_eq!(env.chinwag(&["members", "--first"]).await, output(code, first, ""));
     }

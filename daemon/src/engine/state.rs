@@ -16,6 +16,7 @@ use chinwag_api::runtime::{Claim, Entry};
 use chinwag_api::{Failure, Kind};
 use chinwag_base::limits::{FILE_CHUNKS_MAX, FILE_TRANSFERS_MAX, IMPORTS_MAX, QUICK_PUT_CHUNKS_MAX};
 use chinwag_base::{Address, Generation, Moment, Name, Tags, tag};
+use chinwag_crdt::Clock;
 use chinwag_net::mdns::MdnsStatus;
 use chinwag_os::task::{spawn_blocking, spawn_detached};
 use chinwag_os::{clock, lock};
@@ -258,13 +259,42 @@ impl State {
     /// As [`State::member_engine`], or `no_overlay` before `init` and `join`.
     pub(crate) async fn overlay_engine(&self) -> Result<Arc<Engine>, Failure> {
         let engine = self.member_engine().await?;
+        self.check_overlay(&engine)?;
+        Ok(engine)
+    }
+
+    /// The engine, for a request that reads keys, files or DHT records.
+    ///
+    /// # Errors
+    /// As [`State::member_engine`] and [`State::check_readable`].
+    pub(crate) async fn read_engine(&self) -> Result<Arc<Engine>, Failure> {
+        let engine = self.member_engine().await?;
+        self.check_readable(&engine).await?;
+        Ok(engine)
+    }
+
+    /// Checks that the answer to a read would be about an overlay. A client would take the empty store of a
+    /// daemon without one for an overlay without keys.
+    ///
+    /// # Errors
+    /// `no_overlay` before `init` and `join`, unless the store has the writes of an earlier membership, as
+    /// after the loss of `overlay.toml`. They may be the only copy.
+    pub(crate) async fn check_readable(&self, engine: &Engine) -> Result<(), Failure> {
+        let Err(no_overlay) = self.check_overlay(engine) else { return Ok(()) };
+        let has_writes = engine.query(|node, _, _| {
+            *node.gossip().replica().clock() != Clock::default() || node.dht().store().usage().records > 0
+        });
+        if has_writes.await? { Ok(()) } else { Err(no_overlay) }
+    }
+
+    /// Fails with `no_overlay` before `init` and `join`.
+    pub(crate) fn check_overlay(&self, engine: &Engine) -> Result<(), Failure> {
         if engine.credentials().is_none() && self.config.join.is_some() {
             return Err(Failure::new(Kind::NoOverlay, "this daemon has not joined its overlay yet")
                 .because("it was started with --join, and is still trying to reach the inviter")
                 .hint("chinwag status"));
         }
-        engine.require_overlay()?;
-        Ok(engine)
+        engine.require_overlay().map(drop)
     }
 
     /// Removes the engine for the shutdown. Later requests fail with `leaving`.

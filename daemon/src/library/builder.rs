@@ -101,8 +101,8 @@ impl Builder {
     /// of the runtime's blocking threads while it runs, and needs further ones for short tasks.
     ///
     /// Without [`create`](Self::create) and [`join`](Self::join), the node stays a member of the data
-    /// directory's overlay. If there is none, writes fail with `no_overlay` until [`Node::join`] has
-    /// succeeded.
+    /// directory's overlay. If there is none, reads and writes fail with `no_overlay` until [`Node::join`]
+    /// has succeeded, and a watch waits.
     ///
     /// # Errors
     /// `bad_request` for an invalid setting, `taken` if another node uses the data directory or the port,

@@ -153,7 +153,7 @@ impl Node {
     /// [`Content::elements`] unwrap the result.
     ///
     /// # Errors
-    /// `bad_request` or `too_large` if `key` is not a valid key.
+    /// `bad_request` or `too_large` if `key` is not a valid key; `no_overlay`.
     pub async fn get(&self, key: &str) -> Result<Option<Content>> {
         Ok(self.cell(key).await?.map(|cell| cell.content))
     }
@@ -187,7 +187,7 @@ impl Node {
     /// Lists the keys that match `pattern`, sorted.
     ///
     /// # Errors
-    /// `bad_request` if the pattern is too long.
+    /// `bad_request` if the pattern is too long; `no_overlay`.
     pub async fn keys(&self, pattern: &str) -> Result<Vec<String>> {
         let mut query = KeysQuery { pattern: Some(pattern.to_owned()), ..KeysQuery::default() };
         let mut keys = Vec::new();
@@ -210,7 +210,7 @@ impl Node {
         let mut query = CellsQuery { pattern: Some(pattern.to_owned()), ..CellsQuery::default() };
         let mut cells = Vec::new();
         loop {
-            let page = ops::read::cells_of(&*self.state().member_engine().await?, query.clone()).await?;
+            let page = ops::read::cells_of(&*self.state().read_engine().await?, query.clone()).await?;
             cells.extend(page.cells.into_iter().map(Cell::new));
             query.cursor = page.next;
             if query.cursor.is_none() {
@@ -229,7 +229,7 @@ impl Node {
     /// # Errors
     /// `timeout` if the write doesn't arrive in time.
     pub async fn wait_for_write(&self, token: &Token, timeout: Duration) -> Result<()> {
-        let engine = self.state().member_engine().await?;
+        let engine = self.state().read_engine().await?;
         ops::token::wait_until_visible(&engine, Some(token), Some(to_ms(timeout))).await
     }
 

@@ -6,6 +6,7 @@ mod members;
 mod results;
 mod routes;
 mod services;
+mod without_overlay;
 
 use super::*;
 use crate::config::{Config, InviteSource, parse_invite};

@@ -23,7 +23,7 @@ const REASON_CHARS_MAX: usize = ANSWER_TEXT_BYTES_MAX / 4 - 1;
 
 /// Returns each member's answer, including this member's own.
 pub(crate) async fn ask_all(state: &State, root: &str, field: &[String]) -> Result<Answers, Failure> {
-    let engine = state.member_engine().await?;
+    let engine = state.read_engine().await?;
     let key = parse_field(root, field)?;
     members::wait_for_first_dials(&engine).await?;
     let knows_all = engine.query(|node, _, _| node.membership().knows_all_members()).await?;

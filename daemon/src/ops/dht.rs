@@ -79,7 +79,7 @@ pub(crate) async fn write(state: &State, request: DhtWrite) -> Result<DhtWritten
 
 /// Reads a cell from a quorum of its owners.
 pub(crate) async fn cell(state: &State, key: &str, query: DhtCellQuery) -> Result<DhtCell, Failure> {
-    let engine = state.member_engine().await?;
+    let engine = state.read_engine().await?;
     let key = parse_key(key)?;
     let record_key = RecordKey::Cell(key.clone());
 
@@ -155,7 +155,7 @@ pub(crate) async fn find_blob(
 }
 
 async fn find(state: &State, key: RecordKey, query: DhtTimeQuery) -> Result<DhtFound, Failure> {
-    let engine = state.member_engine().await?;
+    let engine = state.read_engine().await?;
     let routing = Routing::start(&engine, key.clone(), query.lookup, query.timeout_ms).await?;
     let offline = Owners::of(&engine, key.clone()).await?.into_offline();
     let mut replies = ask_routed(&engine, RecordOp::Find { key }, routing).await?;
@@ -217,7 +217,7 @@ pub(crate) async fn put_blob(state: &State, bytes: &[u8], query: DhtBlobQuery) -
 
 /// Fetches a blob from any member that holds it.
 pub(crate) async fn blob(state: &State, hash: BlobHash, query: DhtTimeQuery) -> Result<Vec<u8>, Failure> {
-    let engine = state.member_engine().await?;
+    let engine = state.read_engine().await?;
     let key = RecordKey::Blob(hash);
     let routing = Routing::start(&engine, key.clone(), query.lookup, query.timeout_ms).await?;
     let replies = ask_routed(&engine, RecordOp::Get { key, quorum: None }, routing).await?;

@@ -48,7 +48,7 @@ const NAME_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Lists the named files, or the removed ones.
 pub(crate) async fn list(state: &State, query: FilesQuery) -> Result<Files, Failure> {
-    let engine = state.member_engine().await?;
+    let engine = state.read_engine().await?;
     let pattern = parse_pattern(query.pattern.as_deref().map(normalize_name).as_deref())?;
     let removed = query.removed;
     let listed = engine.query(move |node, reporter, _| {
@@ -66,7 +66,7 @@ pub(crate) async fn list(state: &State, query: FilesQuery) -> Result<Files, Fail
 
 /// Lists the files of one name, newest first; at least one.
 pub(crate) async fn versions(state: &State, name: &str) -> Result<Files, Failure> {
-    let engine = state.member_engine().await?;
+    let engine = state.read_engine().await?;
     let name = parse_name(name)?;
     let wanted = name.clone();
     let listed = engine.query(move |node, reporter, _| {
@@ -99,7 +99,7 @@ pub(crate) async fn remove(
     name: &str,
     query: FileRemoveQuery,
 ) -> Result<FileRemoved, Failure> {
-    let engine = state.member_engine().await?;
+    let engine = state.read_engine().await?;
     let name = parse_name(name)?;
     let plan = if query.purge { files::purge } else { files::remove };
     let mut has_removed = false;
@@ -149,7 +149,7 @@ pub(crate) async fn restore(
     name_or_hash: &str,
     query: FilePutQuery,
 ) -> Result<FileStored, Failure> {
-    let engine = state.member_engine().await?;
+    let engine = state.read_engine().await?;
     let hash: Option<BlobHash> = name_or_hash.parse().ok();
     let name: Option<FileName> = normalize_name(name_or_hash).parse().ok();
 

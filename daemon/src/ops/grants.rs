@@ -25,7 +25,7 @@ pub(super) async fn announced_grants(engine: &Engine) -> Result<Vec<(Name, Grant
 /// It also works on a former member, whose user may need the list before an eviction with the root code.
 pub(crate) async fn list(state: &State) -> Result<Grants, Failure> {
     let engine = state.engine().await?;
-    engine.require_overlay()?;
+    state.check_overlay(&engine)?;
     let members = announced_grants(&engine).await?;
     let access_list = engine.authorizer().access_list();
     Ok(engine.query(move |_, reporter, _| describe_grants(&members, &access_list, reporter)).await?)

@@ -24,7 +24,7 @@ use std::ops::Bound;
 use tokio::task::yield_now;
 
 pub(crate) async fn list(state: &State, query: KeyChangesQuery) -> Result<KeyChanges, Failure> {
-    let engine = state.member_engine().await?;
+    let engine = state.read_engine().await?;
     let pattern = parse_pattern(query.pattern.as_deref())?;
 
     let arrivals = engine.past().arrivals_since(WallTime::from_unix_ms(query.since_unix_ms.unwrap_or(0)));

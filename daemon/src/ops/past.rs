@@ -22,7 +22,7 @@ const SUGGESTED_FIELDS_MAX: usize = 5;
 /// # Errors
 /// `no_such_key` or `wrong_kind` if it has neither.
 pub(crate) async fn list(state: &State, key: &str, field: &[String]) -> Result<Past, Failure> {
-    let engine = state.member_engine().await?;
+    let engine = state.read_engine().await?;
     let key = parse_field(key, field)?;
     let past = engine.past().clone();
     let recording = state.config().past;

@@ -21,7 +21,7 @@ use tokio::task::yield_now;
 
 /// Returns the cell of `key`; `None` if the key doesn't exist.
 pub(crate) async fn find(state: &State, key: &str) -> Result<Option<Cell>, Failure> {
-    let engine = state.member_engine().await?;
+    let engine = state.read_engine().await?;
     let key = parse_key(key)?;
     let find = move |node: &Node, reporter: &Reporter, _| {
         let replica = reader::read(node, reporter, Scope::Key(&key))?;
@@ -32,7 +32,7 @@ pub(crate) async fn find(state: &State, key: &str) -> Result<Option<Cell>, Failu
 
 /// Returns the cell of each key or field; `None` where there is no key, or it doesn't exist.
 pub(super) async fn find_all(state: &State, keys: Vec<Option<Key>>) -> Result<Vec<Option<Cell>>, Failure> {
-    let engine = state.member_engine().await?;
+    let engine = state.read_engine().await?;
     let mut keys = keys.into_iter();
     let mut cells = Vec::new();
 
@@ -66,7 +66,7 @@ pub(super) async fn find_all(state: &State, keys: Vec<Option<Key>>) -> Result<Ve
 /// # Errors
 /// `busy` during a transfer.
 pub(crate) async fn check_no_transfer(state: &State) -> Result<(), Failure> {
-    let engine = state.member_engine().await?;
+    let engine = state.read_engine().await?;
     if engine.query(|node, _, _| node.gossip().transfer_progress().is_some()).await? {
         return Err(Failure::new(Kind::Busy, "this daemon is still receiving the overlay's keys")
             .hint("chinwag status"));
@@ -82,7 +82,7 @@ pub(crate) async fn plain_value(
     field: &[String],
     query: KeyQuery,
 ) -> Result<(Bytes, usize), Failure> {
-    let engine = state.member_engine().await?;
+    let engine = state.read_engine().await?;
     let parsed = parse_field(key, field)?;
     wait_until_visible(&engine, query.token.as_ref(), query.timeout_ms).await?;
 
@@ -109,7 +109,7 @@ pub(crate) async fn cell(
     field: &[String],
     query: CellQuery,
 ) -> Result<Cell, Failure> {
-    let engine = state.member_engine().await?;
+    let engine = state.read_engine().await?;
     let key = parse_field(key, field)?;
     wait_until_visible(&engine, query.token.as_ref(), query.timeout_ms).await?;
     let read = move |node: &Node, reporter: &Reporter, _| {
@@ -184,7 +184,9 @@ fn to_content(reporter: &Reporter, read: &KeyContent, siblings: bool) -> Content
 
 /// Returns one page of cells. A former member may still call it, to export its keys.
 pub(crate) async fn cells(state: &State, query: CellsQuery) -> Result<Cells, Failure> {
-    cells_of(&*state.engine().await?, query).await
+    let engine = state.engine().await?;
+    state.check_readable(&engine).await?;
+    cells_of(&engine, query).await
 }
 
 /// Like [`cells`], but reads from the given engine, so that a caller gets all pages from the same engine.
@@ -237,7 +239,7 @@ pub(crate) async fn cells_of(engine: &Engine, query: CellsQuery) -> Result<Cells
 
 /// Returns one page of the keys that match a pattern.
 pub(crate) async fn keys(state: &State, query: KeysQuery) -> Result<Keys, Failure> {
-    let engine = state.member_engine().await?;
+    let engine = state.read_engine().await?;
     let pattern = parse_pattern(query.pattern.as_deref())?;
     let limit = query.limit.unwrap_or(KEYS_PAGE_MAX).clamp(1, KEYS_PAGE_MAX) as usize;
     wait_until_visible(&engine, query.token.as_ref(), query.timeout_ms).await?;

@@ -171,8 +171,9 @@ fn timestamp(at: WallTime) -> Timestamp {
 /// Dropping the future doesn't interrupt the work.
 ///
 /// # Errors
-/// `storage` if the disk has too little space or fails. No partial file remains.
+/// `storage` if the disk has too little space or fails, or the refusal of a read. No partial file remains.
 pub(crate) async fn take(state: &Arc<State>) -> Result<SnapshotTaken, Failure> {
+    state.check_readable(&*state.engine().await?).await?;
     let task = tokio::spawn(take_exclusive(state.clone()));
     task.await
         .map_err(|e| Failure::new(Kind::Internal, "the snapshot task panicked").because(e.to_string()))?

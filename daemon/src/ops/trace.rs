@@ -14,7 +14,7 @@ use chinwag_node::{Node, Reply};
 
 /// Asks all connected members how the latest write to a key or field reached them.
 pub(crate) async fn trace(state: &State, key: &str, field: &[String]) -> Result<Trace, Failure> {
-    let engine = state.member_engine().await?;
+    let engine = state.read_engine().await?;
     let key = parse_field(key, field)?;
     let wanted = key.clone();
     engine

@@ -11,7 +11,7 @@ use crate::engine::{State, stopping};
 use crate::events::Reporter;
 use crate::events::bus::{BufferedEvent, Subscription};
 use chinwag_api::cell::CELLS_PAGE_MAX;
-use chinwag_api::{Cell, Failure, Pattern, Ready, WatchQuery};
+use chinwag_api::{Cell, Failure, Kind, Pattern, Ready, WatchQuery};
 use chinwag_base::limits::{API_SMALL_ANSWER_BYTES, QUERY_STEP_VALUES_MAX};
 use chinwag_crdt::Replica;
 use std::collections::VecDeque;
@@ -25,6 +25,8 @@ use tokio::time::{Instant, sleep, timeout_at};
 pub(crate) const IDLE_INTERVAL: Duration = Duration::from_secs(5);
 /// Delay before a cell for which no memory could be reserved is read again.
 const RESERVE_RETRY_DELAY: Duration = Duration::from_millis(100);
+/// The interval at which a watch looks for the keys of an overlay that this daemon has yet to create or join.
+const OVERLAY_POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Reserves memory for a large cell of this many bytes; `None` if too much is reserved already.
 pub(crate) type Reserve = Arc<dyn Fn(usize) -> Option<Permit> + Send + Sync>;
@@ -55,6 +57,9 @@ pub(crate) struct Watcher {
 }
 
 enum Phase {
+    /// Waits until the daemon has an overlay and its keys, because the client would take no cells for no
+    /// keys. `Reset` follows if there is a reason for it, and else `Cells`.
+    NoOverlay { reset: Option<String> },
     /// Returns changes, and `Ready` before the change at the offset `ready_at`.
     Changes { ready_at: Option<u64> },
     /// Returns `Reset` with this reason.
@@ -80,24 +85,30 @@ impl Watcher {
         query: WatchQuery,
         reserve: Option<Reserve>,
     ) -> Result<Self, Failure> {
-        let engine = state.member_engine().await?;
+        state.member_engine().await?;
         let pattern = parse_pattern(query.pattern.as_deref())?;
 
         let live = state.bus().changes();
         let now = live.offset();
-        let (changes, phase) = match query.position.map(|at| state.bus().changes_after(&at)).transpose()? {
-            None if query.current => (live, Phase::Cells { page: ScannedCells::default(), changes_to: now }),
-            None => (live, Phase::Changes { ready_at: Some(now) }),
-            Some(Ok(resumed)) => (resumed, Phase::Changes { ready_at: Some(now) }),
-            Some(Err(why)) => (live, Phase::Reset(why)),
-        };
+        let (changes, mut phase) =
+            match query.position.map(|at| state.bus().changes_after(&at)).transpose()? {
+                None if query.current => {
+                    (live, Phase::Cells { page: ScannedCells::default(), changes_to: now })
+                }
+                None => (live, Phase::Changes { ready_at: Some(now) }),
+                Some(Ok(resumed)) => (resumed, Phase::Changes { ready_at: Some(now) }),
+                Some(Err(why)) => (live, Phase::Reset(why)),
+            };
 
         // Changes are true on an incomplete member too, but current values may be missing.
         if !matches!(phase, Phase::Changes { .. }) {
-            let pattern = pattern.clone();
-            engine
-                .query(move |node, reporter, _| reader::read(node, reporter, Scope::Keys(&pattern)).map(drop))
-                .await??;
+            match check_cells(state, pattern.clone()).await {
+                Err(failure) if failure.kind == Kind::NoOverlay => {
+                    let reset = if let Phase::Reset(why) = phase { Some(why) } else { None };
+                    phase = Phase::NoOverlay { reset };
+                }
+                checked => checked?,
+            }
         }
 
         let idle_at = Instant::now() + IDLE_INTERVAL;
@@ -120,6 +131,10 @@ impl Watcher {
     /// Handles one change, cell or page. Returns `None` if that yields no item.
     async fn step(&mut self) -> Result<Option<WatcherOutput>, Failure> {
         let (next, is_resumable) = match &mut self.phase {
+            Phase::NoOverlay { reset } => {
+                let reset = reset.clone();
+                return self.wait_for_overlay(reset).await;
+            }
             Phase::Changes { ready_at: Some(offset) } if self.changes.offset() >= *offset => {
                 let state = self.state()?;
                 self.phase = Phase::Changes { ready_at: None };
@@ -170,6 +185,31 @@ impl Watcher {
         })
     }
 
+    /// One step of [`Phase::NoOverlay`].
+    async fn wait_for_overlay(&mut self, reset: Option<String>) -> Result<Option<WatcherOutput>, Failure> {
+        sleep(OVERLAY_POLL_INTERVAL).await;
+        let state = self.state()?;
+        match check_cells(&state, self.pattern.clone()).await {
+            Ok(()) => {}
+            // `init` and `join` replace the engine, which fails a query to the old one with `leaving`. A new
+            // member is then inconclusive until its keys have arrived.
+            Err(failure) if matches!(failure.kind, Kind::NoOverlay | Kind::Leaving | Kind::Inconclusive) => {
+                // This fails if the whole daemon is stopping.
+                state.engine().await?;
+                return Ok((Instant::now() >= self.idle_at).then_some(WatcherOutput::Idle));
+            }
+            Err(failure) => return Err(failure),
+        }
+
+        // The cells include the changes up to now.
+        self.changes = state.bus().changes();
+        self.phase = match reset {
+            Some(why) => Phase::Reset(why),
+            None => Phase::Cells { page: ScannedCells::default(), changes_to: self.changes.offset() },
+        };
+        Ok(None)
+    }
+
     fn state(&self) -> Result<Arc<State>, Failure> {
         self.state.upgrade().ok_or_else(stopping)
     }
@@ -193,6 +233,14 @@ impl Watcher {
         }
         Ok(Phase::Cells { page, changes_to: state.bus().changes().offset() })
     }
+}
+
+/// Checks that this daemon can answer a read of the keys that match `pattern`.
+async fn check_cells(state: &State, pattern: Pattern) -> Result<(), Failure> {
+    let engine = state.read_engine().await?;
+    engine
+        .query(move |node, reporter, _| reader::read(node, reporter, Scope::Keys(&pattern)).map(drop))
+        .await?
 }
 
 /// Collects the matching cells behind the key `after`, until the page is full or a reservation fails.

@@ -3,6 +3,7 @@
 use crate::engine::State;
 use crate::events::LogEvent;
 use crate::ops::snapshots;
+use chinwag_api::Kind;
 use chinwag_base::{Moment, WallTime};
 use chinwag_os::clock;
 use std::sync::Arc;
@@ -27,9 +28,14 @@ pub(super) async fn take_daily(state: Arc<State>) {
             continue;
         }
         not_before = clock::now() + SNAPSHOT_INTERVAL;
-        if let Err(failure) = snapshots::take(&state).await {
-            state.events().emit(LogEvent::SnapshotFailed { why: failure.to_string() });
-            not_before = clock::now() + RETRY_DELAY;
+        match snapshots::take(&state).await {
+            Ok(_) => {}
+            // There is nothing to save yet, which is no fault.
+            Err(failure) if failure.kind == Kind::NoOverlay => not_before = Moment::ZERO,
+            Err(failure) => {
+                state.events().emit(LogEvent::SnapshotFailed { why: failure.to_string() });
+                not_before = clock::now() + RETRY_DELAY;
+            }
         }
     }
 }

@@ -287,6 +287,20 @@ async fn a_restart_runs_the_command_only_if_a_value_has_changed_meanwhile() {
 }
 
 #[tokio::test]
+async fn a_command_does_not_run_until_its_daemon_has_an_overlay() {
+    let env = TestEnv::new();
+    let ada = env.start_founder("ada").await;
+    ada.write(vec![set("cfg/port", "1")]).await.unwrap();
+    let _bob = env.start("bob").await;
+    let _watch = watch(&env, "-n bob watch cfg/", "echo \"[$(chinwag -n bob get cfg/port)]\" >> runs");
+    wait_for(&env, "said", "belongs to no overlay yet; waiting").await;
+
+    env.run(&format!("-n bob join {}", ada.invite().await)).await.exits(0);
+    wait_for(&env, "runs", "]").await;
+    assert!(read(&env, "runs").starts_with("[1]"), "{}", read(&env, "runs"));
+}
+
+#[tokio::test]
 async fn a_command_that_wants_the_terminal_fails_with_that_reason() {
     if !chinwag_harness::settings::has_programs(&["script"]) {
         return;

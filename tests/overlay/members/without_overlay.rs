@@ -33,6 +33,39 @@ async fn a_daemon_without_an_overlay_refuses_every_write_and_opens_no_port() {
     assert!(!solo.data.join("store-before-join.redb").exists(), "an unused store is not set aside");
 }
 
+/// The next boot starts the daemon again, and its old cron jobs still run.
+#[tokio::test]
+async fn a_daemon_that_has_left_is_not_the_first_member_and_denies_no_key() {
+    let env = TestEnv::new();
+    let [alpha, mut beta] = env.overlay(["alpha", "beta"]).await;
+    alpha.write_everywhere(vec![set("lunch", "pizza")]).await;
+    env.run("-n beta leave").await.exits(0);
+    beta.wait_exit().await;
+    beta.restart().await;
+
+    for command in [
+        "members --first",
+        "get lunch",
+        "get lunch --all",
+        "keys",
+        "history",
+        "history lunch",
+        "data export",
+        "dht get lunch",
+        "dht ls",
+        "file ls",
+        "file get menu -o -",
+    ] {
+        let output = env.run(&format!("-n beta {command}")).await.exits(4);
+        assert_eq!(output.assert_stderr("belongs to no overlay yet").out, "", "{command}");
+    }
+    for command in ["status", "members", "logs", "config show"] {
+        env.run(&format!("-n beta {command}")).await.exits(0);
+    }
+    let doctor = env.run("-n beta doctor").await;
+    assert!(doctor.out.contains("it belongs to no overlay"), "{doctor:?}");
+}
+
 /// Returns alpha, which runs, and beta, which has ended. Beta has two keys that alpha lacks: `own`, and
 /// `relayed` by a third member. Alpha has deleted `old`, which beta still has.
 async fn overlay_with_unsent_keys(env: &TestEnv) -> [Daemon; 2] {
@@ -76,6 +109,7 @@ async fn a_join_after_lost_credentials_saves_the_keys_that_the_overlay_lacks_unt
     let id = beta.status().await.id;
     assert_eq!(env.run("-n beta data export").await.exits(0).out.lines().count(), 4);
     assert_eq!(beta.write(vec![set("k", "v")]).await.unwrap_err().kind, Kind::NoOverlay);
+    env.run("-n beta members --first").await.exits(4).assert_stderr("belongs to no overlay");
     for command in ["-n beta status", "-n beta doctor"] {
         assert_eq!(env.run(command).await.exits(1).out.matches("overlay.toml is missing").count(), 1);
     }

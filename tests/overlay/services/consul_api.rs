@@ -328,6 +328,17 @@ async fn a_daemon_answers_503_while_it_starts_and_after_its_eviction() {
 }
 
 #[tokio::test]
+async fn a_daemon_without_an_overlay_denies_no_key_and_lists_no_empty_catalog() {
+    let env = TestEnv::new();
+    let solo = env.start_with("solo", &FLAGS, &[]).await;
+    let client = HttpClient::with_write_token(&env, &solo).await;
+    for line in ["PUT /v1/kv/k", "GET /v1/kv/k", "GET /v1/kv/?keys", "GET /v1/health/service/web"] {
+        let response = client.send(line, "").await;
+        assert!(response.status == 503 && response.body.contains("no overlay"), "{line}: {response:?}");
+    }
+}
+
+#[tokio::test]
 async fn a_port_that_is_in_use_stops_the_start_before_the_invite_is_used() {
     let env = TestEnv::new();
     let [alpha] = env.overlay_with(["alpha"], &FLAGS).await;

@@ -275,8 +275,10 @@ export const keys = {
     return reads;
   },
   draw(page) {
-    const reply = page.reply("cells");
+    const reply = page.replies.cells?.reply;
     if (!reply) return null;
+    const tools = page.reply("lab") && h("div.row.tools", observerSwitch(page));
+    if (reply.kind) return [screenHead(page, "The keys are not known.", reply.message), tools];
     if (!page.filter) page.isPartial = reply.next != null;
     const cells = reply.cells.filter(({ key }) =>
       page.isPartial ? key.startsWith(page.filter) : key.includes(page.filter),
@@ -289,7 +291,7 @@ export const keys = {
     return [
       isChosen && h("a.back.narrow", { href: "#/keys" }, "← Keys"),
       screenHead(page, heading(page, cell, reply.cells, total), line(page, cell, reply.cells, total)),
-      page.reply("lab") && h("div.row.tools", observerSwitch(page)),
+      tools,
       h(
         "div",
         { class: `keys ${isChosen ? "one" : ""}` },

@@ -214,7 +214,7 @@ fn describe(reporter: &Reporter, cause: LookupCause, lookup: &Lookup, list_owner
 
 /// Lists all members in the order of their positions in the id space.
 pub(crate) async fn positions(state: &State) -> Result<DhtPositions, Failure> {
-    let engine = state.member_engine().await?;
+    let engine = state.read_engine().await?;
     let reply = engine.query(|node, reporter, now| {
         let members = node.membership().liveness(now).map(|member| DhtPosition {
             name: reporter.name(&member.id),
@@ -231,7 +231,7 @@ pub(crate) async fn positions(state: &State) -> Result<DhtPositions, Failure> {
 
 /// Lists the members in this node's k-buckets.
 pub(crate) async fn buckets(state: &State) -> Result<DhtBuckets, Failure> {
-    let engine = state.member_engine().await?;
+    let engine = state.read_engine().await?;
     let buckets = match engine.network() {
         Some(network) => network.buckets().await.ok_or_else(stopping)?,
         None => Vec::new(),

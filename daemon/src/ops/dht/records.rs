@@ -13,7 +13,7 @@ use chinwag_node::Node;
 
 /// Returns one page of the local records, in the order of their ids.
 pub(crate) async fn records(state: &State, query: DhtRecordsQuery) -> Result<DhtRecords, Failure> {
-    let engine = state.member_engine().await?;
+    let engine = state.read_engine().await?;
     let limit = query.limit.unwrap_or(DHT_PAGE_MAX).clamp(1, DHT_PAGE_MAX) as usize;
     let after = query.cursor.as_deref().map(parse_id).transpose()?;
     let pattern = parse_pattern(query.pattern.as_deref())?;

@@ -57,7 +57,7 @@ pub(super) async fn store(
     may_be_stored: bool,
     query: FilePutQuery,
 ) -> Result<StoreResult, Failure> {
-    let engine = state.member_engine().await?;
+    let engine = state.read_engine().await?;
     let key = RecordKey::Blob(blob.hash());
     let quorum = match query.wait {
         None => None,
@@ -100,7 +100,7 @@ pub(super) async fn store(
 
 /// Fetches a blob from any member that holds it.
 async fn fetch(state: &State, hash: BlobHash, timeout_ms: Option<u64>) -> Result<FetchResult, Failure> {
-    let engine = state.member_engine().await?;
+    let engine = state.read_engine().await?;
     let key = RecordKey::Blob(hash);
     let slot = state.locks().file_chunks.take().await;
     let replies =
