@@ -24,6 +24,7 @@ mod supervisor;
 
 pub(crate) use command::{Command, EngineError, KeyReader, ReplicaSummary, StopMode, StopReason, stopping};
 pub(crate) use deferred::DeferredAddresses;
+pub(crate) use listen::{unusual_port, usual_port_hint};
 pub(crate) use recovery::{check_files, check_grant};
 pub(crate) use slots::Slots;
 pub(crate) use state::State;

@@ -139,6 +139,7 @@ async fn examine_member(state: &State, engine: &Engine, gauges: Gauges) -> Resul
         findings.push(Finding::warning(&problem.kind, problem.message, problem.hint.unwrap_or_default()));
     }
 
+    findings.extend(ports::unusual_port_finding(state.config(), &addresses));
     findings.extend(engine.udp_fault().map(ports::udp_fault_finding));
     if gauges.connections.is_empty() {
         // A denied permission looks like unreachable hosts, so it is named whenever no member is connected.

@@ -116,6 +116,9 @@ pub(super) async fn start_transport(
         match transport::start(network).await {
             Ok((network, inbox)) => {
                 network.cut(stored_lab_cut(state)?.ids.into_iter().collect());
+                if let Some(port) = unusual_port(config, &listen) {
+                    state.events().emit(LogEvent::ListenOtherPort { port, r#try: usual_port_hint() });
+                }
                 return Ok(Started { network: (network, inbox), udp_fault });
             }
             // Another port with both transports is better than this one with TCP alone.
@@ -148,10 +151,12 @@ pub(super) async fn start_transport(
 fn listen_candidates(state: &State) -> Result<VecDeque<Vec<Address>>, Failure> {
     let usable = usable(state, "listen")?;
     if state.config().listen.is_empty() {
-        // Prefer the previous port, so that the addresses which other members have stored stay valid.
-        // Fall back to the default port, and then to any free port.
-        let mut ports: Vec<u16> = state.data_dir().last_port().into_iter().chain([PORT, 0]).collect();
-        ports.dedup();
+        // A firewall may admit only the first port, and other members may know only its last substitute.
+        let mut ports = state.data_dir().saved_ports();
+        if !ports.contains(&PORT) {
+            ports.push(PORT);
+        }
+        ports.push(0);
         return Ok(ports.into_iter().map(wildcard_addresses).collect());
     }
 
@@ -161,6 +166,18 @@ fn listen_candidates(state: &State) -> Result<VecDeque<Vec<Address>>, Failure> {
     let count = if has_port_zero { FREE_PORT_CANDIDATES } else { 1 };
     let candidate = |_| usable.iter().copied().flat_map(addresses_to_bind).collect();
     Ok((0..count).map(candidate).collect())
+}
+
+/// The port of `addresses`, if the daemon has chosen it and it is not the one that the book tells users to
+/// allow in a firewall.
+pub(crate) fn unusual_port(config: &Config, addresses: &[Address]) -> Option<u16> {
+    let port = addresses.first()?.socket.port();
+    (config.listen.is_empty() && port != PORT).then_some(port)
+}
+
+/// The advice for an [`unusual_port`].
+pub(crate) fn usual_port_hint() -> String {
+    format!("if a firewall admits only port {PORT}, once that is free: chinwag config set listen {PORT}")
 }
 
 /// The members from which `chinwag lab` has cut this daemon off. A request from the lab would come too late,

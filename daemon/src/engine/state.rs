@@ -425,7 +425,11 @@ impl State {
         match (published, port) {
             // A daemon without a runtime directory writes no entry, but needs its port at the next start too.
             (Ok(is_written), Some(port)) if is_written || self.config.runtime_dir.is_none() => {
-                self.data_dir.save_port(port)
+                if self.config.listen.is_empty() {
+                    self.data_dir.save_chosen_port(port);
+                } else {
+                    self.data_dir.mark_listened();
+                }
             }
             (Ok(_), _) => {}
             (Err(why), _) => self.events.emit(LogEvent::RuntimeUnwritable { why }),

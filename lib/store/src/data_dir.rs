@@ -30,7 +30,7 @@
 //! | `config.toml` | settings, optional | |
 //! | `name` | the name under which the member joined | 0600 |
 //! | `joining` | marks a join, until the new store records that it awaits the keys | 0600 |
-//! | `port` | the last listening port | 0600 |
+//! | `port` | the ports that the daemon has chosen: see `data_dir/ports.rs` | 0600 |
 //! | `other-directories` | the CLI's list of the user's other data directories | 0600 |
 //! | `superseded` | the node's id, if a copy of this directory has taken its place | 0600 |
 //! | `migration*` | copies of files while they are converted: see `format.rs` | 0700 |
@@ -47,6 +47,7 @@ mod group_access;
 mod http_secret;
 mod keys;
 pub(crate) mod missing;
+mod ports;
 
 pub use credentials::Credentials;
 pub use group_access::restrict_to_owner;
@@ -201,21 +202,6 @@ impl DataDir {
             if let Err(error) = fs::remove_file(marker) {
                 tracing::debug!(target: "chinwag::store", %error, "cannot delete the marker of a repair");
             }
-        }
-    }
-
-    /// The last listening port. Reusing it keeps the addresses valid that other members have stored.
-    pub fn last_port(&self) -> Option<u16> {
-        read_small(&self.dir.join("port")).ok().flatten()?.trim().parse().ok().filter(|port| *port != 0)
-    }
-
-    /// Stores the port for the next start. Without the stored port other members make one failed dial, so
-    /// errors are ignored.
-    pub fn save_port(&self, port: u16) {
-        if self.last_port() != Some(port)
-            && let Err(error) = self.write("port", port.to_string().as_bytes())
-        {
-            tracing::debug!(target: "chinwag::store", %error, "cannot save the port");
         }
     }
 

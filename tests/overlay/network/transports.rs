@@ -2,8 +2,10 @@
 
 use chinwag_base::Address;
 use chinwag_base::address::Transport;
+use chinwag_harness::lan::Lan;
 use chinwag_harness::settings::has_ipv6;
-use chinwag_harness::{TestEnv, ensure, eventually, register, set, wait_converged};
+use chinwag_harness::{Daemon, TestEnv, ensure, eventually, register, set, wait_converged};
+use std::net::TcpListener;
 
 /// Checks that two daemons listening on `listen` connect and reconnect. Separate runtime directories rule out
 /// local discovery.
@@ -87,6 +89,84 @@ async fn members_connect_over_ipv6() {
 }
 
 /// Without `--listen`, a daemon uses a free port, and the same port after a restart.
+/// A daemon without `--listen` on a machine of its own, where only the test takes ports.
+struct Server {
+    daemon: Daemon,
+    env: TestEnv,
+    lan: Lan,
+}
+
+impl Server {
+    /// Creates an overlay, with the flags `first_start_flags`, while another program has the ports `taken`.
+    async fn start(taken: &[u16], first_start_flags: &[&str]) -> Option<Self> {
+        let lan = Lan::new(1)?;
+        let env = TestEnv::new();
+        env.init("pi", "home").await;
+        let _taken = take_ports(&lan, taken);
+        let flags = ["--port-mapping=off", "--mdns=off"];
+        let daemon = env.start_under(&lan.command_prefix(0), "pi", &flags, first_start_flags).await;
+        Some(Server { daemon, env, lan })
+    }
+
+    async fn port(&self) -> u16 {
+        self.daemon.listen_address(Transport::Tcp).await.port()
+    }
+
+    /// Restarts the daemon while another program has the ports `taken`, and returns its port.
+    async fn restart(&mut self, taken: &[u16]) -> u16 {
+        self.daemon.shut_down().await;
+        let _taken = take_ports(&self.lan, taken);
+        self.daemon.restart().await;
+        self.port().await
+    }
+}
+
+fn take_ports(lan: &Lan, ports: &[u16]) -> Vec<TcpListener> {
+    let bind = |port: &u16| TcpListener::bind(("0.0.0.0", *port)).unwrap();
+    lan.machines[0].call_inside(|| ports.iter().map(bind).collect())
+}
+
+#[tokio::test]
+async fn a_daemon_returns_to_its_first_port_and_keeps_one_substitute() {
+    let Some(mut server) = Server::start(&[], &[]).await else { return };
+    assert_eq!(server.port().await, 7171);
+    assert!(server.daemon.events("listen.other_port").is_empty());
+
+    let substitute = server.restart(&[7171]).await;
+    assert_eq!(server.restart(&[]).await, 7171);
+    assert_eq!(server.restart(&[7171]).await, substitute);
+}
+
+#[tokio::test]
+async fn another_first_port_is_kept_with_a_note_whose_advice_leads_to_7171() {
+    let Some(mut server) = Server::start(&[7171], &[]).await else { return };
+    let first = server.port().await;
+    assert_eq!(server.restart(&[first]).await, 7171);
+    assert_eq!(server.restart(&[]).await, first);
+
+    let advice = "config set listen 7171";
+    let notes = server.daemon.wait_for_events("listen.other_port", 1).await;
+    assert!(notes[0].field("try").ends_with(advice), "{}", server.daemon.log());
+    let findings = server.daemon.client.doctor().await.unwrap().findings;
+    let note = findings.iter().find(|finding| finding.tries.iter().any(|hint| hint.ends_with(advice)));
+    assert!(note.is_some_and(|note| !note.status.needs_action()), "{findings:?}");
+
+    server.env.run(advice).await.exits(0).assert_stderr("needs a restart");
+    assert_eq!(server.restart(&[]).await, 7171);
+}
+
+#[tokio::test]
+async fn the_port_of_a_setting_ends_with_that_setting() {
+    let Some(mut server) = Server::start(&[], &["--listen", "7000"]).await else { return };
+    assert_eq!(server.restart(&[]).await, 7171);
+
+    server.env.run("config set listen 7001").await.exits(0);
+    assert_eq!(server.restart(&[]).await, 7001);
+    server.env.run("config unset listen").await.exits(0);
+    assert_eq!(server.restart(&[]).await, 7171);
+    assert!(server.daemon.events("listen.other_port").is_empty());
+}
+
 #[tokio::test]
 async fn restart_reuses_the_previous_port() {
     let env = TestEnv::new();

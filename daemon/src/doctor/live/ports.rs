@@ -1,8 +1,10 @@
 //! Checks that the daemon's ports accept connections, and that UDP reaches its peers.
 
 use super::Peer;
+use crate::config::{Config, PORT};
 use crate::doctor::quic;
 use crate::engine::gauges::Gauges;
+use crate::engine::{unusual_port, usual_port_hint};
 use chinwag_api::{Finding, human, on_member};
 use chinwag_base::address::Transport;
 use chinwag_base::limits::ADDRESSES_MAX;
@@ -59,6 +61,12 @@ async fn accepts_connections(address: &Address) -> bool {
         }
         Transport::Quic => matches!(quic::probe(address.socket, Duration::ZERO).await, Ok(Some(_))),
     }
+}
+
+/// Notes another port than the default. That is no fault: a second daemon on a machine needs one.
+pub(super) fn unusual_port_finding(config: &Config, addresses: &[Address]) -> Option<Finding> {
+    let port = unusual_port(config, addresses)?;
+    Some(Finding::info("listen", format!("it listens on port {port}, and not on {PORT}"), usual_port_hint()))
 }
 
 /// Reports that the daemon listens by TCP alone, because of `fault`.

@@ -689,6 +689,8 @@ events! {
     };
     /// The daemon cannot listen on UDP, and why; it goes on by TCP.
     ListenNoUdp = "listen.no_udp", Net, Warn, Redacted { private why: String };
+    /// Without the setting `listen`, the daemon listens on another port than 7171.
+    ListenOtherPort = "listen.other_port", Net, Info, Private { private port: u16, private r#try: String };
     /// Multicast does not work on this interface, and why.
     LanUnusable = "lan.unusable", Net, Debug, Private { private ip: IpAddr, private why: String };
     /// External clients can connect to this address.

@@ -10,7 +10,7 @@
 //! the membership itself, such as the node's private key, its name and the member list. The secret of the
 //! HTTP tokens is among them, because a program with a token for one overlay must not get into the next.
 
-use super::{Credentials, DataDir, http_secret};
+use super::{Credentials, DataDir, http_secret, ports};
 use crate::dht::read_entries;
 use crate::error::{ErrorKind, StoreError};
 use crate::layout::{ARCHIVE_PREFIX, DataFile, FileGroup, journal_path, matching_paths};
@@ -127,8 +127,8 @@ impl DataDir {
 
     fn set_databases_aside(&self, is_same_key: bool, credentials: &Credentials) -> Result<(), StoreError> {
         // A start that finds a saved port reports missing databases as lost.
-        if self.last_port().is_some() {
-            self.remove("port")?;
+        if self.has_listened() {
+            self.remove(ports::FILE)?;
         }
         let is_same_member = is_same_key && matches!(self.members(credentials.overlay()), Ok(Some(_)));
         if !is_same_member && self.file(DataFile::Records).exists() {
@@ -251,7 +251,7 @@ impl DataDir {
         // The private key is removed last, because a daemon refuses to start with credentials but no key.
         let identity = [
             http_secret::FILE,
-            "port",
+            ports::FILE,
             "last-seen",
             JOINED,
             "overlay.toml",

@@ -14,7 +14,7 @@ pub(crate) fn lost_files_at_start(data_dir: &DataDir, is_member: bool) -> Vec<(P
     let records = data_dir.file(DataFile::Records);
     let journal = journal_path(&store);
     let has_store = !is_missing_or_empty(&store);
-    let had_store = has_store || journal.exists() || is_member && data_dir.last_port().is_some();
+    let had_store = has_store || journal.exists() || is_member && data_dir.has_listened();
 
     let mut lost = Vec::new();
     if had_store && !has_store {

@@ -206,8 +206,7 @@ fn open_members(
         return Ok(members);
     }
     let path = dir.file(DataFile::Members);
-    // A saved port shows that this member has run before.
-    let is_lost = !path.exists() && dir.last_port().is_some();
+    let is_lost = !path.exists() && dir.has_listened();
     if is_lost {
         report(Notice::MembersMissing { path: path.clone() });
     }
