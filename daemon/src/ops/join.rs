@@ -61,7 +61,7 @@ pub(crate) async fn join(state: &Arc<State>, request: JoinRequest) -> Result<Joi
         }
     }
 
-    let joined = join.join_anew().await;
+    let joined = join.join_anew(engine.credentials()).await;
     joined.map_err(|failure| {
         let saved = unsent::list(state.data_dir().path()).into_iter();
         saved.fold(failure, |failure, saved| {
@@ -79,9 +79,9 @@ struct Join<'a> {
 }
 
 impl Join<'_> {
-    async fn join_anew(&self) -> Result<JoinReply, Failure> {
+    async fn join_anew(&self, loaded: Option<&Credentials>) -> Result<JoinReply, Failure> {
         let RedeemedInvite { key, credentials, inviter, address } =
-            redeem(self.state.data_dir(), &self.invite, self.timeout).await?;
+            redeem(self.state.data_dir(), loaded, &self.invite, self.timeout).await?;
         let seed = (inviter, self.invite.addresses_with(address));
         let joined = joined_event(&credentials);
         let name = self.state.name().clone();
@@ -272,7 +272,7 @@ pub(crate) async fn join_at_startup(
         (InviteSource::Invite(invite), _) => invite.clone(),
     };
 
-    match redeem(data_dir, &invite, REDEEM_TIMEOUT).await {
+    match redeem(data_dir, credentials.as_ref(), &invite, REDEEM_TIMEOUT).await {
         Ok(RedeemedInvite { key, credentials, inviter, address }) => {
             data_dir.begin_membership(name, &key, &credentials).map_err(store_failure)?;
             events.emit(joined_event(&credentials));

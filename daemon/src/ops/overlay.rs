@@ -13,9 +13,13 @@ use std::sync::Arc;
 /// Creates an overlay with this node as its first admin, and without keys.
 pub(crate) async fn init(state: &Arc<State>, request: InitRequest) -> Result<InitReply, Failure> {
     let _guard = state.locks().join.lock().await;
-    if let Some(credentials) = state.engine().await?.valid_credentials() {
+    let engine = state.engine().await?;
+    if let Some(credentials) = engine.valid_credentials() {
         return Err(has_overlay_failure(credentials));
     }
+    check_no_unloaded_member(state.data_dir(), engine.credentials())?;
+    drop(engine);
+
     let name = state.name().clone();
     state.restart(None, move |data_dir| create(data_dir, &name, request)).await
 }
@@ -43,6 +47,23 @@ fn create(data_dir: &DataDir, name: &Name, request: InitRequest) -> Result<InitR
         root: root.to_string(),
         unsent: unsent::list(data_dir.path()),
     })
+}
+
+/// Refuses to replace a member whose files have appeared since the daemon read its directory, as when a disk
+/// is mounted late. `loaded` is what the daemon has read.
+pub(super) fn check_no_unloaded_member(
+    data_dir: &DataDir,
+    loaded: Option<&Credentials>,
+) -> Result<(), Failure> {
+    let Some(stored) = data_dir.credentials().map_err(store_failure)? else { return Ok(()) };
+    // A daemon knows of its own eviction before the disk does.
+    if loaded == Some(&stored) || stored_exclusion(data_dir).is_some() {
+        return Ok(());
+    }
+    let message = format!("{} already has a member of overlay {}", data_dir.path().display(), stored.name);
+    Err(Failure::new(Kind::HasOverlay, message)
+        .because("its files have appeared since the daemon started, as when a disk is mounted late")
+        .hint("chinwag restart    runs that member"))
 }
 
 /// The error for creating an overlay on a daemon that already belongs to an overlay.

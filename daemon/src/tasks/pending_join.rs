@@ -69,7 +69,9 @@ pub(super) async fn retry(state: &Arc<State>, source: &InviteSource, first: Fail
 
         match result {
             Ok(()) => {}
-            Err(failure) if failure.kind == Kind::InviterUnreachable => {
+            // `has_overlay` means that a member has appeared on the disk. The daemon stays, so that its
+            // status can advise the restart.
+            Err(failure) if matches!(failure.kind, Kind::InviterUnreachable | Kind::HasOverlay) => {
                 report(state, &failure);
                 if failure.message != logged {
                     log(&failure);

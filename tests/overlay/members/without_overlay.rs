@@ -276,6 +276,67 @@ async fn a_daemon_that_has_run_without_its_credentials_syncs_once_they_are_resto
     assert_eq!(alpha.get("here").await.unwrap_err().kind, Kind::NoSuchKey);
 }
 
+/// Creates the member `pi` with the key `lunch`, and takes its directory away like an unmounted disk.
+/// Returns its credentials.
+async fn unmount_member(env: &TestEnv) -> Vec<u8> {
+    let mut pi = env.start_founder("pi").await;
+    pi.write(vec![set("lunch", "pizza")]).await.unwrap();
+    pi.shut_down().await;
+    let credentials = fs::read(pi.data.join("overlay.toml")).unwrap();
+    fs::rename(&pi.data, env.path().join("disk")).unwrap();
+    credentials
+}
+
+/// Like a mount, this hides the running daemon's directory, and leaves its open files as they are.
+fn mount_member(env: &TestEnv, pi: &Daemon) {
+    // The daemon must not run while the path leads nowhere.
+    pi.pause();
+    fs::rename(&pi.data, env.path().join("hidden")).unwrap();
+    fs::rename(env.path().join("disk"), &pi.data).unwrap();
+    pi.resume();
+}
+
+#[tokio::test]
+async fn init_and_join_do_not_replace_a_member_whose_disk_is_mounted_late() {
+    let env = TestEnv::new();
+    let credentials = unmount_member(&env).await;
+    let pi = env.start("pi").await;
+    mount_member(&env, &pi);
+    let there = TestEnv::new();
+    let alpha = there.start_founder("alpha").await;
+    let token = alpha.invite().await;
+
+    for command in ["init home", &format!("join {token}")] {
+        let output = env.run(command).await.exits(4);
+        output.assert_stderr("already has a member of overlay home").assert_stderr("chinwag restart");
+    }
+    assert_eq!(fs::read(pi.data.join("overlay.toml")).unwrap(), credentials);
+    env.run("restart").await.exits(0);
+    assert_eq!(pi.get("lunch").await, Ok(register("pizza")));
+
+    // The refusal has not used up the invite.
+    let _beta = there.start("beta").await;
+    there.run(&format!("-n beta join {token}")).await.exits(0);
+}
+
+#[tokio::test]
+async fn the_join_flag_does_not_replace_a_member_whose_disk_is_mounted_while_it_waits_for_its_invite() {
+    let env = TestEnv::new();
+    let credentials = unmount_member(&env).await;
+    let mut pi = env.spawn("pi", &["--listen", "127.0.0.1:0"], &["--join", "@invite"]);
+    pi.wait_for_events("join.waiting", 1).await;
+    mount_member(&env, &pi);
+    let there = TestEnv::new();
+    let alpha = there.start_founder("alpha").await;
+    fs::write(env.path().join("invite"), alpha.invite().await + "\n").unwrap();
+
+    assert_eq!(pi.wait_exit().await.code(), Some(4));
+    assert!(pi.log().contains("already has a member of overlay home"), "{}", pi.log());
+    assert_eq!(fs::read(pi.data.join("overlay.toml")).unwrap(), credentials);
+    pi.restart().await;
+    assert_eq!(pi.get("lunch").await, Ok(register("pizza")));
+}
+
 /// A container selects its running daemon by data directory.
 #[tokio::test]
 async fn data_flag_selects_the_daemon_running_in_that_directory() {

@@ -1,6 +1,7 @@
 //! Contacts the inviter to redeem an invite, and converts failures to errors with hints.
 
 use crate::data_dir::store_failure;
+use crate::ops::overlay::check_no_unloaded_member;
 use chinwag_api::{Failure, Kind};
 use chinwag_base::{Address, HostAddress, Invite, Keypair, NodeId};
 use chinwag_net::transport::admission::RefusalReason;
@@ -23,12 +24,14 @@ pub(super) struct RedeemedInvite {
 /// Presents the invite to the inviter, and receives a grant for a node that has no valid credentials.
 ///
 /// An evicted node uses a new key. Any other keeps its key, so a member that has lost its credentials stays
-/// the same member.
+/// the same member. `loaded` has the credentials that the daemon has read from `data_dir`.
 pub(super) async fn redeem(
     data_dir: &DataDir,
+    loaded: Option<&Credentials>,
     invite: &Invite,
     timeout: Duration,
 ) -> Result<RedeemedInvite, Failure> {
+    check_no_unloaded_member(data_dir, loaded)?;
     let new_key = || Keypair::from_secret(clock::entropy());
     let mut key = if data_dir.credentials().map_err(store_failure)?.is_some() {
         new_key()
@@ -45,6 +48,8 @@ pub(super) async fn redeem(
 
     let Redeemed { grant, inviter, address } =
         redeemed.map_err(|e| redeem_failure(&e, &invite.addresses, invite.host.as_ref()))?;
+    // The inviter may have taken many seconds to answer.
+    check_no_unloaded_member(data_dir, loaded)?;
     Ok(RedeemedInvite {
         key,
         credentials: Credentials { name: invite.overlay_name.clone(), grant },
