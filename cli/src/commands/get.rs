@@ -3,12 +3,13 @@ mod all;
 use super::after::AfterArgs;
 use super::history::{earlier_cell, with_deletion};
 use super::write::{FieldArgs, with_key_hint};
+use crate::complete;
 use crate::context::Context;
+use crate::destination::ValueFile;
 use crate::exit::Abort;
 use crate::render::text::{self, Align};
 use crate::render::time;
 use crate::render::value::{key_arguments, key_path, quoted_value, summary};
-use crate::{complete, destination};
 use chinwag_api::{Cell, CellQuery, Content, Exit, Failure, Kind, Pattern, Sibling, human};
 use chinwag_base::key::printable;
 use std::collections::BTreeMap;
@@ -79,7 +80,7 @@ impl GetArgs {
         let cell = cell.map_err(|e| with_key_hint(e, "chinwag keys"))?;
 
         if let Some(path) = output {
-            let wrote = write_to(context, &cell, path)?;
+            let wrote = write_to(context, &cell, &ValueFile::resolve(path)?)?;
             context.out.note(&wrote.unwrap_or_else(|| format!("{} is up to date", path.display())))?;
         } else if !context.out.json(&cell)? {
             // Print the expiry before the value, because the value may not end with a newline.
@@ -94,15 +95,19 @@ impl GetArgs {
 
 /// Writes a register, which was read with its siblings, to a file. Returns a line about that; `None` if the
 /// file had these bytes.
-pub(super) fn write_to(context: &mut Context, cell: &Cell, path: &Path) -> Result<Option<String>, Abort> {
+pub(super) fn write_to(
+    context: &mut Context,
+    cell: &Cell,
+    file: &ValueFile,
+) -> Result<Option<String>, Abort> {
     let (value, siblings) = register(cell)?;
     if siblings.len() > 1 {
         note_versions(context, "get", &key_arguments(&cell.key, &cell.field), siblings.len())?;
     }
     let size = human::size(value.len() as u64);
     let origin = siblings.first().map_or(text::UNKNOWN, |winner| &winner.origin);
-    let is_written = destination::update(path, value)?;
-    Ok(is_written.then(|| format!("wrote {}  {size}  from {}", path.display(), printable(origin))))
+    let is_written = file.update(value)?;
+    Ok(is_written.then(|| format!("wrote {}  {size}  from {}", file.path().display(), printable(origin))))
 }
 
 pub(super) fn register(cell: &Cell) -> Result<(&[u8], &[Sibling]), Failure> {

@@ -1,8 +1,7 @@
 use crate::context::Context;
 use crate::exit::Abort;
 use chinwag_api::Exit;
-use chinwag_os::fs::follow_links;
-use std::fs::{self, File};
+use chinwag_os::fs::{EntryKind, Location, OpenDir};
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -34,22 +33,33 @@ impl ManArgs {
 }
 
 pub(crate) fn write(command: clap::Command, out: &Path) -> io::Result<()> {
-    let out = follow_links(out)?;
-    fs::create_dir_all(&out)?;
+    create_dir_all(out)?;
     // `command` lacks the grouped list of `--help`, because clap_mangen lists the subcommands itself.
     let mut command = command.disable_help_subcommand(true);
     command.build();
-    write_pages(&command, &out)
+    write_pages(&command, out)
+}
+
+/// Like [`std::fs::create_dir_all`], which would follow any link on the way.
+fn create_dir_all(path: &Path) -> io::Result<OpenDir> {
+    match (OpenDir::open(path), path.parent(), path.file_name()) {
+        (Err(error), Some(parent), Some(name)) if error.kind() == io::ErrorKind::NotFound => {
+            let location = create_dir_all(parent)?.at(name);
+            location.create_dir(0o777)?;
+            location.open_dir()
+        }
+        (opened, ..) => opened,
+    }
 }
 
 /// Like `clap_mangen::generate_to`, which would write through any link that has the name of a page.
 fn write_pages(command: &clap::Command, out: &Path) -> io::Result<()> {
     let page = clap_mangen::Man::new(command.clone());
-    let path = follow_links(&out.join(page.get_filename()))?;
-    if path.is_file() {
-        fs::remove_file(&path)?;
+    let location = Location::resolve(&out.join(page.get_filename()))?;
+    if matches!(location.kind(), Ok(EntryKind::File)) {
+        location.remove_file()?;
     }
-    page.render(&mut File::create_new(&path)?)?;
+    page.render(&mut location.create_file(0o666)?)?;
     command.get_subcommands().filter(|sub| !sub.is_hide_set()).try_for_each(|sub| write_pages(sub, out))
 }
 
@@ -61,7 +71,7 @@ mod tests {
     fn writing_manual_pages_fails_if_the_directory_cannot_be_created() {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("file");
-        fs::write(&file, "").unwrap();
+        std::fs::write(&file, "").unwrap();
         assert!(write(clap::Command::new("chinwag"), &file).is_err());
     }
 }

@@ -23,7 +23,7 @@ pub fn is_own_name(path: &Path) -> bool {
 
 /// A pattern matches a name at any depth, or the path in the folder if it has a slash before its end.
 /// A final slash restricts it to directories.
-pub(super) fn is_excluded(patterns: &[Pattern], inner: &Path, is_dir: impl Fn() -> bool) -> bool {
+pub(super) fn is_excluded(patterns: &[Pattern], inner: &Path, mut is_dir: impl FnMut() -> bool) -> bool {
     inner.file_name().is_some()
         && patterns.iter().any(|pattern| {
             let is_path = pattern.as_str().trim_end_matches('/').contains('/');

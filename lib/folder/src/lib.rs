@@ -24,6 +24,7 @@ mod exclusion;
 mod pack;
 pub mod source;
 mod target;
+mod tree;
 mod unpack;
 
 pub use exclusion::is_own_name;
@@ -86,11 +87,6 @@ impl Entry {
     fn len(&self) -> u64 {
         if let Content::File { len } = self.content { len } else { 0 }
     }
-}
-
-/// Like [`Path::join`], but without a final separator if `inner` is empty.
-fn below(root: &Path, inner: &Path) -> PathBuf {
-    root.components().chain(inner.components()).collect()
 }
 
 fn check_depth(inner: &Path) -> io::Result<()> {

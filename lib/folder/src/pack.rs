@@ -1,9 +1,9 @@
 use super::exclusion::{is_excluded, is_own_name};
 use super::{Content, Entry, UNSUPPORTED_TYPE, check_depth, check_link};
 use crate::source::{self, SourceFile, at};
+use crate::tree::Tree;
 use chinwag_api::Pattern;
-
-use std::fs::{self, File};
+use chinwag_os::fs::{EntryKind, OpenDir};
 use std::io::{self, Cursor, ErrorKind, Read};
 use std::path::{Path, PathBuf};
 use std::sync::mpsc::Sender;
@@ -20,44 +20,47 @@ const END_BYTES: u64 = 2 * BLOCK_BYTES;
 /// # Errors
 /// If an entry can't be read, is the key in a data directory, or is too deep.
 pub fn pack(
-    root: &Path,
+    root: OpenDir,
     name: &str,
     excluded: &[Pattern],
     omitted: Sender<String>,
 ) -> io::Result<(impl Read + Send + use<>, u64)> {
-    let entries = scan(root, excluded, &omitted)?;
+    let mut tree = Tree::new(root);
+    let entries = scan(&mut tree, excluded, &omitted)?;
     let mut len = END_BYTES;
     for entry in &entries {
         len += headers(name, entry)?.len() as u64 + entry.len().next_multiple_of(BLOCK_BYTES);
     }
     let paths = entries.into_iter().rev().map(|entry| entry.path).collect();
-    let packer =
-        Packer { root: root.to_owned(), name: name.to_owned(), paths, entry: Box::new(io::empty()), omitted };
+    let packer = Packer { tree, name: name.to_owned(), paths, entry: Box::new(io::empty()), omitted };
     Ok((packer.chain(io::repeat(0).take(END_BYTES)), len))
 }
 
 /// Lists the entries of a folder in the order of its archive.
-fn scan(root: &Path, excluded: &[Pattern], omitted: &Sender<String>) -> io::Result<Vec<Entry>> {
+fn scan(tree: &mut Tree, excluded: &[Pattern], omitted: &Sender<String>) -> io::Result<Vec<Entry>> {
     let mut entries = Vec::new();
     let mut waiting = vec![PathBuf::new()];
     while let Some(inner) = waiting.pop() {
-        let Some((entry, _)) = open(root, &inner, omitted)? else { continue };
+        let Some((entry, _)) = open(tree, &inner, omitted)? else { continue };
         if entry.content == Content::Dir {
-            let path = root.join(&inner);
-            let names = match path.read_dir() {
+            let names = match tree.open_dir(&inner).and_then(|dir| dir.names()) {
                 // Its turn in the archive reports that.
-                Err(error) if error.kind() == ErrorKind::NotFound => Vec::new(),
-                names => names.and_then(Iterator::collect).map_err(at(&path))?,
+                Err(error) if has_vanished(&error) => Vec::new(),
+                names => names.map_err(at(&tree.path_of(&inner)))?,
             };
-            let mut below: Vec<PathBuf> =
-                names.iter().map(|name: &fs::DirEntry| inner.join(name.file_name())).collect();
-            below.retain(|inner| !is_excluded(excluded, inner, || root.join(inner).is_dir()));
+            let mut below: Vec<PathBuf> = names.iter().map(|name| inner.join(name)).collect();
+            below.retain(|inner| !is_excluded(excluded, inner, || is_dir(tree, inner)));
             below.sort_by(|a, b| b.cmp(a));
             waiting.extend(below);
         }
         entries.push(entry);
     }
     Ok(entries)
+}
+
+/// As in `.gitignore`, a link to a directory is no directory.
+fn is_dir(tree: &mut Tree, inner: &Path) -> bool {
+    matches!(tree.locate(inner).and_then(|location| location.kind()), Ok(EntryKind::Dir))
 }
 
 /// The tar headers of an entry in the folder `name`.
@@ -84,18 +87,15 @@ fn headers(name: &str, entry: &Entry) -> io::Result<Vec<u8>> {
 
 /// Describes an entry as it is now, and opens it if it is a file. `None` if it is left out.
 fn open(
-    root: &Path,
+    tree: &mut Tree,
     inner: &Path,
     omitted: &Sender<String>,
 ) -> io::Result<Option<(Entry, Option<SourceFile>)>> {
-    // For the folder itself, the final separator follows a link to it.
-    let path = root.join(inner);
-    let why = match describe(&path, inner) {
+    let path = tree.path_of(inner);
+    let why = match describe(tree, inner) {
         Ok(opened) => return Ok(Some(opened)),
         Err(error) if inner.as_os_str().is_empty() => return Err(at(&path)(error)),
-        Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => {
-            "it has vanished".to_owned()
-        }
+        Err(error) if has_vanished(&error) => "it has vanished".to_owned(),
         Err(error) if error.kind() == ErrorKind::Unsupported => error.to_string(),
         Err(error) => return Err(at(&path)(error)),
     };
@@ -103,44 +103,56 @@ fn open(
     Ok(None)
 }
 
+fn has_vanished(error: &io::Error) -> bool {
+    matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory)
+}
+
 /// # Errors
 /// `Unsupported` for an entry that an archive can't have.
-fn describe(path: &Path, inner: &Path) -> io::Result<(Entry, Option<SourceFile>)> {
+fn describe(tree: &mut Tree, inner: &Path) -> io::Result<(Entry, Option<SourceFile>)> {
     check_depth(inner)?;
     if is_own_name(inner) {
         return Err(io::Error::new(ErrorKind::Unsupported, "chinwag keeps its own files under that name"));
     }
-    let mut about = path.symlink_metadata()?;
-    let mut source = None;
+    let location = tree.locate(inner)?;
+    let path = tree.path_of(inner);
+    let is_top = inner.as_os_str().is_empty();
+    let kind = if is_top { EntryKind::Dir } else { location.kind()? };
     // The daemon recognises the keys of its own overlay under any name. This rule covers other overlays.
-    if path.ends_with("identity.key") && path.with_file_name("store.redb").exists() {
+    if location.name() == "identity.key" && location.dir().at("store.redb").kind().is_ok() {
         let why = "it is a daemon's secret key, with which any member could act as that daemon";
         return Err(io::Error::new(ErrorKind::PermissionDenied, why));
     }
 
-    let content = if about.is_symlink() {
-        let target = fs::read_link(path)?;
-        check_link(inner, &target)?;
-        return Ok((Entry::new(inner.to_owned(), Content::Link { target }, 0o777, 0), None));
-    } else if about.is_dir() {
-        Content::Dir
-    } else if about.is_file() {
-        let file = File::open(path)?;
-        about = file.metadata()?;
-        source = Some(SourceFile::new(path, file, about.clone()));
-        Content::File { len: about.len() }
-    } else {
-        return Err(io::Error::new(ErrorKind::Unsupported, UNSUPPORTED_TYPE));
+    let unsupported = || io::Error::new(ErrorKind::Unsupported, UNSUPPORTED_TYPE);
+    let file = match kind {
+        EntryKind::Link => {
+            let target = location.read_link()?;
+            check_link(inner, &target)?;
+            return Ok((Entry::new(inner.to_owned(), Content::Link { target }, 0o777, 0), None));
+        }
+        // Opening a device can have an effect.
+        EntryKind::Other => return Err(unsupported()),
+        EntryKind::File | EntryKind::Dir => location.open_to_read()?,
     };
 
-    let attributes = source::attributes(path, &about)?;
+    // The name may have been given to another entry before the open, so only the handle counts from here on.
+    let about = file.metadata()?;
+    let attributes = source::attributes(&path, &about)?;
+    let (content, source) = if about.is_dir() {
+        (Content::Dir, None)
+    } else if about.is_file() {
+        (Content::File { len: about.len() }, Some(SourceFile::new(&path, file, about)))
+    } else {
+        return Err(unsupported());
+    };
     let modified_unix_s = attributes.modified_unix_s.unwrap_or_default();
     Ok((Entry::new(inner.to_owned(), content, attributes.mode.unwrap_or_default(), modified_unix_s), source))
 }
 
 /// Reads the entries of an archive. Each file is taken as it is when its turn comes.
 struct Packer {
-    root: PathBuf,
+    tree: Tree,
     name: String,
     /// The paths in the folder that remain, the next one last.
     paths: Vec<PathBuf>,
@@ -150,7 +162,7 @@ struct Packer {
 
 impl Packer {
     fn open_entry(&mut self, inner: &Path) -> io::Result<Box<dyn Read + Send>> {
-        let opened = open(&self.root, inner, &self.omitted)?;
+        let opened = open(&mut self.tree, inner, &self.omitted)?;
         // An archive has no entry without its directory, even if that appears again.
         if opened.as_ref().is_none_or(|(entry, _)| entry.content != Content::Dir) {
             while self.paths.pop_if(|next| next.starts_with(inner)).is_some() {}

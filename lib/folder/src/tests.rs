@@ -1,4 +1,5 @@
 use super::*;
+use chinwag_os::fs::{Location, OpenDir};
 use indicatif::ProgressBar;
 use std::fs;
 use std::io::{Cursor, Read};
@@ -30,11 +31,15 @@ fn forge(entries: &[Forged]) -> Vec<u8> {
 }
 
 async fn unpack_at(archive: &[u8], root: &Path) -> io::Result<()> {
-    unpack(Cursor::new(archive), root, &[], &ProgressBar::hidden()).await
+    unpack(Cursor::new(archive), &Location::resolve(root)?, &[], &ProgressBar::hidden()).await
+}
+
+fn open(root: &Path) -> OpenDir {
+    OpenDir::open(root).unwrap()
 }
 
 fn packed(root: &Path) -> Vec<u8> {
-    let (mut reader, len) = pack(root, "top", &[], channel().0).unwrap();
+    let (mut reader, len) = pack(open(root), "top", &[], channel().0).unwrap();
     let mut bytes = Vec::new();
     assert_eq!(reader.read_to_end(&mut bytes).unwrap() as u64, len);
     bytes
@@ -144,7 +149,7 @@ fn a_folder_packs_to_the_bytes_of_the_first_release() {
 fn a_file_that_is_rewritten_before_its_turn_is_packed_whole() {
     let dir = tempfile::tempdir().unwrap();
     fs::write(dir.path().join("draft"), "short").unwrap();
-    let (reader, _) = pack(dir.path(), "top", &[], channel().0).unwrap();
+    let (reader, _) = pack(open(dir.path()), "top", &[], channel().0).unwrap();
     fs::write(dir.path().join("draft"), "a longer text").unwrap();
     let mut parser = tar::Archive::new(reader);
     let entry = parser.entries().unwrap().nth(1).unwrap().unwrap();
@@ -178,7 +183,7 @@ fn an_entry_that_an_archive_cannot_have_is_left_out_and_named() {
         fs::write(dir.path().join(name), "x").unwrap();
     }
     let (omit, omitted) = channel();
-    let (archive, _) = pack(dir.path(), "top", &[], omit).unwrap();
+    let (archive, _) = pack(open(dir.path()), "top", &[], omit).unwrap();
     fs::remove_file(dir.path().join("swap")).unwrap();
     fs::remove_dir_all(dir.path().join("cache")).unwrap();
     assert_eq!(paths_in(archive), ["top/", "top/kept"]);
@@ -204,7 +209,31 @@ fn a_pattern_excludes_a_name_at_any_depth_or_one_path() {
         ("/a.tmp", "build src src/a.tmp src/build src/build/x"),
         ("src/*.tmp", "a.tmp build src src/build src/build/x"),
     ] {
-        let (archive, _) = pack(dir.path(), "top", &[pattern.parse().unwrap()], channel().0).unwrap();
+        let (archive, _) = pack(open(dir.path()), "top", &[pattern.parse().unwrap()], channel().0).unwrap();
         assert_eq!(paths_in(archive)[1..].join(" ").replace("top/", ""), left, "{pattern}");
+    }
+}
+
+#[cfg(unix)]
+#[test]
+fn a_directory_that_becomes_a_link_during_the_put_leads_to_no_other_file() {
+    let dir = tempfile::tempdir().unwrap();
+    let at = |path: &str| dir.path().join(path);
+    for (parent, text) in [("folder/inner", "mine"), ("other/inner", "secret")] {
+        fs::create_dir_all(at(parent)).unwrap();
+        fs::write(at(parent).join("file"), text).unwrap();
+    }
+    for (replaced, target) in [("folder/inner", "other/inner"), ("folder", "other")] {
+        let (mut archive, _) = pack(open(&at("folder")), "top", &[], channel().0).unwrap();
+        // The headers of the two directories.
+        archive.read_exact(&mut [0; 1_024]).unwrap();
+        fs::rename(at(replaced), at("moved")).unwrap();
+        std::os::unix::fs::symlink(at(target), at(replaced)).unwrap();
+
+        let mut rest = Vec::new();
+        archive.read_to_end(&mut rest).unwrap();
+        assert!(!String::from_utf8_lossy(&rest).contains("secret"), "{replaced}");
+        fs::remove_file(at(replaced)).unwrap();
+        fs::rename(at("moved"), at(replaced)).unwrap();
     }
 }

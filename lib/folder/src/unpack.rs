@@ -7,11 +7,11 @@ use super::exclusion::wanted;
 use super::target::Target;
 use super::{Content, Entry, UNSUPPORTED_TYPE, check_depth, check_link};
 use chinwag_api::Pattern;
-use chinwag_os::fs::{self as os, entry_name};
+use chinwag_os::fs::{self as os, Location, entry_name};
 use indicatif::ProgressBar;
 use std::collections::BTreeSet;
 use std::io::{self, ErrorKind, Read, Seek, SeekFrom};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use tar::{Archive, EntryType};
 use tokio::task::coop::consume_budget;
 
@@ -22,16 +22,19 @@ const PATH_BYTES_MAX: u64 = 4_096;
 /// After an error or a cancellation, a part of it remains.
 pub async fn unpack(
     mut archive: impl Read + Seek,
-    root: &Path,
+    root: &Location,
     excluded: &[Pattern],
     bar: &ProgressBar,
 ) -> io::Result<()> {
     let entries = read_entries(&mut archive).await?;
     let wanted = wanted(&entries, excluded);
-    let target = Target::open(root)?;
-    create(bar.wrap_read(archive), &wanted, &target).await?;
-    wanted.iter().filter(|entry| entry.is_dir()).try_for_each(|dir| target.finish_dir(dir))?;
-    os::sync_batch(&target.open_file(Path::new(""))?)
+    let (top, below) = wanted.split_first().expect("an entry, because the folder itself is never excluded");
+    let mut target = Target::create_top(root, top)?;
+    create(bar.wrap_read(archive), below, &mut target).await?;
+    for dir in wanted.iter().filter(|entry| entry.is_dir()) {
+        target.finish_dir(dir).map_err(|error| entry_refusal(dir, error))?;
+    }
+    target.sync()
 }
 
 /// Reads and checks the entries of an archive. Each one follows its directory.
@@ -93,9 +96,8 @@ fn describe(entry: &tar::Entry<'_, impl Read>) -> io::Result<Entry> {
     Ok(Entry::new(path, content, mode, entry.header().mtime()?))
 }
 
-/// Creates the first of the entries as `root`, and the others below it.
-/// Nothing is durable before [`os::sync_batch`].
-async fn create(mut archive: impl Read + Seek, entries: &[&Entry], root: &Target) -> io::Result<()> {
+/// Nothing is durable before [`Target::sync`].
+async fn create(mut archive: impl Read + Seek, entries: &[&Entry], root: &mut Target) -> io::Result<()> {
     // Windows creates entries by their paths, which must not lead through a link.
     let (links, others): (Vec<&Entry>, Vec<_>) =
         entries.iter().partition(|entry| matches!(entry.content, Content::Link { .. }));

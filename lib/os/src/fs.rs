@@ -4,27 +4,27 @@
 //! *Private* means accessible only to the user of this process: mode 0600 or 0700 on Unix, and on Windows an
 //! access control list without other users. Root and the administrators have access anyway.
 //!
-//! Under `sudo`, a file's directory may belong to the daemon's user. So root writes through no link that
-//! another user has made. [`follow_links`] has the rule.
+//! Under `sudo`, a file's directory may belong to the daemon's user. So a command uses a path that a user has
+//! named only once, to get a [`Location`], and root follows no link that another user has made.
 
 #[cfg(unix)]
 mod attributes;
-mod entries;
 #[cfg_attr(unix, path = "fs/unix.rs")]
 #[cfg_attr(windows, path = "fs/windows.rs")]
 mod imp;
 mod links;
+mod location;
 mod options;
 mod replacement;
+mod staging_dir;
 mod sync_files;
 mod writers;
 
-pub use entries::{
-    changeable_mode, create_dir_in, create_file_in, reopen_for_attributes, set_exact_mode, symlink_in,
-};
-pub use links::follow_links;
+pub use links::open_input;
+pub use location::{EntryKind, Location, OpenDir};
 pub use options::PrivateOptions;
-pub use replacement::{copy_access, move_over, replace_keeping_access, staging_path};
+pub use replacement::{copy_access, move_over, replace_keeping_access, staging_location};
+pub use staging_dir::StagingDir;
 pub use sync_files::sync_files;
 pub use writers::{OtherWriter, find_other_writer};
 
@@ -159,9 +159,19 @@ pub fn set_attributes(file: &File, mode: Option<u32>, modified_unix_s: Option<u6
     Ok(())
 }
 
+/// The permission bits; `None` if this system has none, or this user may not change them.
+pub fn changeable_mode(about: &Metadata) -> Option<u32> {
+    imp::changeable_mode(about)
+}
+
+/// Sets the permission bits. A directory keeps its setgid and sticky bits.
+pub fn set_exact_mode(file: &File, mode: u32) -> io::Result<()> {
+    imp::set_exact_mode(file, mode & 0o777)
+}
+
 /// Like [`std::fs::remove_dir_all`], but also removes read-only directories.
 pub fn remove_tree(dir: &Path) -> io::Result<()> {
-    imp::make_removable(dir).and_then(|()| std::fs::remove_dir_all(dir))
+    Location::resolve_parent(dir)?.remove_tree()
 }
 
 /// Closes one of many new files. It is durable after [`sync_batch`],

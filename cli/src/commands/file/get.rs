@@ -2,7 +2,7 @@ mod escaper;
 
 use super::selection;
 use crate::context::Context;
-use crate::destination::{Destination, write_failure};
+use crate::destination::{Destination, Existing, write_failure};
 use crate::duration::{timeout, to_ms};
 use crate::exit::Abort;
 use crate::progress;
@@ -124,7 +124,9 @@ impl GetArgs {
     ) -> Result<(u64, u64), Failure> {
         let failed = |error: io::Error| write_failure(path, &error);
         let timeout_ms = self.timeout.map(to_ms);
-        let mut destination = Destination::open(path, attributes).map_err(failed)?;
+        let is_named = self.output.as_deref() == Some(path);
+        let existing = if is_named && !attributes.folder { Existing::Replace } else { Existing::Refuse };
+        let mut destination = Destination::open(path, existing, attributes).map_err(failed)?;
 
         let mut resumed = 0;
         if let Some(mut earlier) = destination.earlier_bytes() {
@@ -132,7 +134,7 @@ impl GetArgs {
             // manifests.
             client.get_file(hash, 0, timeout_ms).await?;
             resumed = client.verified_prefix(hash, &mut earlier, timeout_ms).await?;
-            destination.truncate(resumed).map_err(failed)?;
+            destination = destination.truncate(resumed).map_err(failed)?;
         }
 
         let mut stream = client.get_file(hash, resumed, timeout_ms).await?;
@@ -154,7 +156,7 @@ impl GetArgs {
                 .finish_folder(&self.exclude, bar)
                 .await
                 .map_err(|error| destination.note_kept_bytes(unfinished(error))),
-            false => destination.finish(self.output.as_deref() == Some(path)).map_err(unfinished),
+            false => destination.finish().map_err(unfinished),
         };
         finished?;
         Ok((stream.file_bytes(), resumed))

@@ -11,8 +11,8 @@ use chinwag_base::key::printable;
 use chinwag_base::{FileAttributes, FileName};
 use chinwag_folder as folder;
 use chinwag_folder::source::{self, SourceFile};
+use chinwag_os::fs::{OpenDir, open_input};
 use std::collections::BTreeSet;
-use std::fs::File;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 use std::sync::mpsc;
@@ -24,7 +24,8 @@ use std::sync::mpsc;
 /// grows, its initial length is stored.
 ///
 /// A repeated put sends only the chunks that have changed. Of a folder it leaves out, and names, the links
-/// that lead outside, sockets and devices. A daemon's secret key is refused.
+/// that lead outside, sockets and devices. A daemon's secret key is refused. Root follows another user's link
+/// only to a directory of that user.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   chinwag file put film.mkv photos/
@@ -139,8 +140,9 @@ fn open(
         return Ok(Box::new(chinwag_os::stdio::stdin_file()?));
     }
 
+    // This only chooses the branch. Each of them checks the links while it opens the path.
     if path.is_dir() {
-        let (archive, len) = folder::pack(path, name.as_str(), excluded, omitted)?;
+        let (archive, len) = folder::pack(OpenDir::open(path)?, name.as_str(), excluded, omitted)?;
         // The archive is private, because some of its files may be.
         query.folder = true;
         query.mode = Some(0o600);
@@ -148,7 +150,7 @@ fn open(
         return Ok(Box::new(archive));
     }
 
-    let file = File::open(path)?;
+    let file = open_input(path)?;
     let about = file.metadata()?;
     if about.is_file() {
         let FileAttributes { mode, modified_unix_s, .. } = source::attributes(path, &about)?;

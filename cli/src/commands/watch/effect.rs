@@ -9,7 +9,7 @@ use super::values::ValueHashes;
 use super::{RECONNECT_DELAY, is_away, outage};
 use crate::commands::get::{register, write_to};
 use crate::context::Context;
-use crate::destination::{keep_copy, write_failure};
+use crate::destination::{ValueFile, write_failure};
 use crate::exit::Abort;
 use crate::process::{exit_after_signal, listen};
 use crate::render::output::Tone;
@@ -371,12 +371,13 @@ impl WatchedFile {
         }
         earlier.extend(old);
 
-        let copy = keep_copy(path, &[b"", new, own], &earlier);
+        let file = ValueFile::resolve(path)?;
+        let copy = file.keep_copy(&[b"", new, own], &earlier);
         if let Some(copy) = copy.map_err(|error| write_failure(path, &error))? {
             context.out.note(&format!("! the old {} is kept as {}", path.display(), copy.display()))?;
         }
 
-        let line = write_to(context, &cell, path)?;
+        let line = write_to(context, &cell, &file)?;
         let is_new = old != Some(new);
         self.value = Some(new.to_vec());
         if line.is_some() {

@@ -1,80 +1,52 @@
-//! The symbolic links that a write may follow.
+//! The symbolic links that a command follows, and the files that it takes for planted.
+//!
+//! - Root follows no link of another user. Only a directory on the way may be such a link, and only to a
+//!   directory of that user, such as a home on another disk.
+//! - On Unix, any user can plant a name in a sticky directory that all may write, such as `/tmp`. There no
+//!   user follows a link, or writes a file or a pipe, unless it belongs to that user, to root or to the
+//!   directory's owner. Linux has much the same rule in `fs.protected_symlinks` and `fs.protected_regular`.
+//!   But the kernel applies that only to the links that it follows itself, and to an open that may create.
 
-use super::Access;
-use crate::User;
-use std::collections::BTreeSet;
-use std::fs::{self, Metadata};
+#[cfg_attr(unix, path = "links/unix.rs")]
+#[cfg_attr(windows, path = "links/windows.rs")]
+mod imp;
+
+#[cfg(unix)]
+pub(super) use imp::check_owner_in_shared_dir;
+
+use super::{Location, OpenDir};
+use std::ffi::OsStr;
+use std::fs::File;
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
-/// The most symbolic links in a chain, as on Linux.
+/// The most symbolic links on the way to a file, as on Linux.
 pub(super) const LINKS_MAX: usize = 40;
-/// The kernel's link behind `/dev/stdout`. In a user namespace it seems to belong to another user.
-const OWN_PROCESS_LINK: &str = "/proc/self";
 
-/// The path at the end of a chain of symbolic links, where a write to `path` belongs. It needn't exist. Open
-/// it with [`private_options`](super::private_options), which check again if a link has appeared since.
+/// Like [`File::open`], for a path that a user has named.
 ///
 /// # Errors
-/// `PermissionDenied` if this process is root's, and a link of the chain is another user's. A directory on
-/// the way may be another user's link only to a directory of that user, such as a home on another disk.
-pub fn follow_links(path: &Path) -> io::Result<PathBuf> {
-    let is_root = User::current().is_superuser();
-    let mut path = path.to_owned();
-    for _ in 0..=LINKS_MAX {
-        if is_root {
-            check_dir_links(dir_of(&path))?;
-        }
-        let Some(link) = link_metadata(&path) else { return Ok(path) };
-        if is_root && !owner(&path, &link)?.is_superuser() {
-            return Err(refusal(&path));
-        }
-        let target = fs::read_link(&path)?;
-        if is_unnamed_pipe(&target) {
-            return Ok(path);
-        }
-        path = dir_of(&path).join(target);
+/// `PermissionDenied` for a link that another user may have planted.
+pub fn open_input(path: &Path) -> io::Result<File> {
+    imp::open_input(path)
+}
+
+pub(super) fn open_dir(path: &Path) -> io::Result<OpenDir> {
+    imp::open_dir(path)
+}
+
+pub(super) fn resolve(path: &Path) -> io::Result<Location> {
+    imp::resolve(path)
+}
+
+/// The directory and the last name of `path`. A path such as `a/`, `a/.` or `..` can only be a directory, so
+/// its last name is the `.` in that directory.
+pub(super) fn split(path: &Path) -> (&Path, &OsStr) {
+    let text = path.as_os_str().as_encoded_bytes();
+    match (path.parent(), path.file_name()) {
+        (Some(dir), Some(name)) if text.ends_with(name.as_encoded_bytes()) => (dir, name),
+        _ => (path, OsStr::new(".")),
     }
-    Err(io::Error::other("too many levels of symbolic links"))
-}
-
-/// Checks each link that the system follows on the way to `dir`, also those within the targets of links.
-fn check_dir_links(dir: &Path) -> io::Result<()> {
-    let mut unchecked = vec![dir.to_owned()];
-    let mut checked = BTreeSet::new();
-    while let Some(dir) = unchecked.pop() {
-        // With a final slash or dot, the system would describe a link's target instead of the link.
-        let dir: PathBuf = dir.components().collect();
-        for path in dir.ancestors().filter(|path| checked.insert(path.to_path_buf())) {
-            let Some(link) = link_metadata(path) else { continue };
-            let link_owner = owner(path, &link)?;
-            // This fails for a loop of links, so the search ends.
-            let target_owner = owner(path, &path.metadata()?)?;
-            if !link_owner.is_superuser() && link_owner != target_owner && path != Path::new(OWN_PROCESS_LINK)
-            {
-                return Err(refusal(path));
-            }
-            unchecked.push(dir_of(path).join(fs::read_link(path)?));
-        }
-    }
-    Ok(())
-}
-
-/// Whether this is the target of a link in `/proc` that only the kernel can follow.
-fn is_unnamed_pipe(target: &Path) -> bool {
-    target.to_str().is_some_and(|target| target.starts_with("pipe:[") || target.starts_with("socket:["))
-}
-
-fn dir_of(path: &Path) -> &Path {
-    path.parent().unwrap_or(Path::new(""))
-}
-
-fn link_metadata(path: &Path) -> Option<Metadata> {
-    path.symlink_metadata().ok().filter(Metadata::is_symlink)
-}
-
-fn owner(path: &Path, metadata: &Metadata) -> io::Result<User> {
-    Ok(Access::of(path, metadata)?.owner())
 }
 
 fn refusal(link: &Path) -> io::Error {
@@ -82,12 +54,18 @@ fn refusal(link: &Path) -> io::Error {
     io::Error::new(io::ErrorKind::PermissionDenied, why)
 }
 
+fn too_many_links() -> io::Error {
+    io::Error::other("too many levels of symbolic links")
+}
+
 #[cfg(test)]
 #[cfg(unix)]
 mod tests {
     use super::*;
     use crate::fs::{open_private, private_options, replace, replace_keeping_access};
-    use std::os::unix::fs::{lchown, symlink};
+    use std::fs;
+    use std::os::fd::AsRawFd as _;
+    use std::os::unix::fs::{PermissionsExt as _, lchown, symlink};
 
     const OTHER_USER: Option<u32> = Some(1_000);
 
@@ -127,13 +105,38 @@ mod tests {
         symlink("planted/", at("own")).unwrap();
         for path in ["planted/file", "planted/./file", "planted/app/file", "own/file"] {
             assert_eq!(
-                follow_links(&at(path)).unwrap_err().kind(),
+                Location::resolve(&at(path)).unwrap_err().kind(),
                 io::ErrorKind::PermissionDenied,
                 "{path}"
             );
         }
         lchown(at("etc"), OTHER_USER, None).unwrap();
-        assert_eq!(follow_links(&at("own/file")).unwrap(), at("own/file"));
+        assert_eq!(Location::resolve(&at("own/file")).unwrap().path(), at("own/file"));
+    }
+
+    #[test]
+    #[ignore = "needs root"]
+    fn as_root_a_shared_directory_has_only_entries_of_the_user_and_of_its_owner() {
+        let dir = tempfile::tempdir().unwrap();
+        let at = |name: &str| dir.path().join(name);
+        fs::set_permissions(dir.path(), fs::Permissions::from_mode(0o1777)).unwrap();
+        fs::write(at("file"), "").unwrap();
+        fs::create_dir(at("home")).unwrap();
+        plant("home", &at("link"));
+        let open = |path: &str| Location::resolve(&at(path))?.open_to_write();
+        open("file").expect("a file of one's own");
+
+        lchown(at("file"), OTHER_USER, None).unwrap();
+        lchown(at("home"), OTHER_USER, None).unwrap();
+        for path in ["file", "link/file"] {
+            let error = open(path).unwrap_err().to_string();
+            assert!(error.ends_with("user 1000, in a directory that all users may write"), "{error}");
+        }
+        open_input(&at("file")).expect("a read gives nothing away");
+
+        lchown(dir.path(), OTHER_USER, None).unwrap();
+        open("file").expect("a file of the directory's owner");
+        open("link/file").expect("a link of the directory's owner");
     }
 
     #[test]
@@ -164,15 +167,39 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let link = dir.path().join("loop");
         symlink("loop", &link).unwrap();
-        assert!(follow_links(&link).is_err());
-        assert!(check_dir_links(&link).is_err());
+        assert!(Location::resolve(&link).is_err());
+        assert!(OpenDir::open(&link).is_err());
     }
 
     #[test]
     fn a_pipe_can_be_opened_by_its_descriptor() {
-        use std::os::fd::AsRawFd as _;
         let (_reader, writer) = io::pipe().unwrap();
-        let path = follow_links(Path::new(&format!("/dev/fd/{}", writer.as_raw_fd()))).unwrap();
+        let path = format!("/dev/fd/{}", writer.as_raw_fd());
+        assert!(Location::resolve(Path::new(&path)).unwrap().open_to_write().unwrap().is_some());
         private_options().write(true).open(path).unwrap();
+    }
+
+    #[test]
+    fn a_removed_file_can_be_read_by_its_descriptor() {
+        let file = tempfile::tempfile().unwrap();
+        open_input(Path::new(&format!("/dev/fd/{}", file.as_raw_fd()))).unwrap();
+    }
+
+    #[test]
+    fn two_dots_after_a_link_lead_to_the_parent_of_its_target() {
+        let dir = tempfile::tempdir().unwrap();
+        fs::create_dir_all(dir.path().join("a/b")).unwrap();
+        symlink("a/b", dir.path().join("link")).unwrap();
+        Location::resolve(&dir.path().join("link/../file")).unwrap().create_file(0o600).unwrap();
+        assert!(dir.path().join("a/file").exists());
+    }
+
+    #[test]
+    fn a_path_with_a_final_slash_never_names_a_file() {
+        let dir = tempfile::tempdir().unwrap();
+        fs::write(dir.path().join("file"), "").unwrap();
+        for path in ["file/", "file/.", "missing/"] {
+            assert!(Location::resolve(&dir.path().join(path)).is_err(), "{path}");
+        }
     }
 }

@@ -4,56 +4,60 @@
 //! A rename can't replace a file that is mounted by itself, like `/etc/hosts` in a container, and would
 //! change the owner of another user's file. Such a file is written in place, which is not atomic.
 
-use super::{follow_links, imp, private_options, rename, sync_dir};
+use super::{EntryKind, Location, OpenDir, imp};
 use std::ffi::OsStr;
-use std::fs::{self, File};
+use std::fs::File;
 use std::io::{self, ErrorKind, Read as _, Seek as _, SeekFrom, Write as _};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 /// Replaces a file durably, as the module describes. Follows a symbolic link.
 /// A missing file is created private, for the owner of its directory.
 ///
 /// If the disk has no room for the new content, the file is unchanged and no temporary file is left.
 pub fn replace_keeping_access(path: &Path, bytes: &[u8]) -> io::Result<()> {
-    let path = std::path::absolute(follow_links(path)?)?;
-    let dir = path.parent().unwrap_or(&path);
-    let old = match private_options().read(true).open(&path) {
-        Ok(old) if old.metadata()?.permissions().readonly() => {
+    let target = Location::resolve(path)?;
+    let (old, is_writable) = match target.open_to_write() {
+        Ok(old) => (old, true),
+        // A rename can replace a file that this user may not write, such as one that `sudo` has left.
+        Err(_) => (Some(target.open_to_read()?), false),
+    };
+    if let Some(old) = &old {
+        target.check_not_planted(old)?;
+        if old.metadata()?.permissions().readonly() {
             return Err(io::Error::new(ErrorKind::PermissionDenied, "the file is read-only"));
         }
-        Err(error) if error.kind() == ErrorKind::NotFound => None,
-        opened => Some(opened?),
-    };
+    }
 
-    let mut name = path.file_name().unwrap_or_default().to_owned();
+    let mut name = target.name().to_owned();
     name.push(format!(".{}.new", std::process::id()));
-    let temporary = staging_path(&path, name);
+    let temporary = staging_location(&target, name)?;
     let write = || {
         // Never opens an existing file: under `sudo`, another user could have put a link there.
-        let mut file = private_options().read(true).write(true).create_new(true).open(&temporary)?;
+        let mut file = temporary.create_file(0o600)?;
         match &old {
             Some(old) => copy_access(old, &file)?,
-            None => imp::copy_owner(&dir.metadata()?, &file),
+            None => imp::copy_owner(&target.dir().metadata()?, &file),
         }
-        drop(old);
         file.write_all(bytes)?;
         file.sync_all()?;
-        drop(file);
-        move_over(&temporary, &path)
+        move_over(&temporary, &file, &target, old.filter(|_| is_writable))
     };
 
-    write().inspect_err(|_| _ = fs::remove_file(&temporary))?;
-    if temporary.parent() == Some(dir) { sync_dir(dir) } else { Ok(()) }
+    write().inspect_err(|_| _ = temporary.remove_file())?;
+    if temporary.dir().path() == target.dir().path() { target.dir().sync() } else { Ok(()) }
 }
 
-/// The path of a file `name` that serves to replace `path`. It is in the same directory, unless `path` is
-/// mounted into a directory that this user can't write.
-pub fn staging_path(path: &Path, name: impl AsRef<OsStr>) -> PathBuf {
-    let is_mounted = || super::open_untrusted(path).is_ok_and(|file| imp::is_mount_root(&file));
-    if !imp::may_write(&path.with_file_name(".")) && is_mounted() {
-        std::env::temp_dir().join(name.as_ref())
+/// The place for a file `name` that serves to replace `target`. It is in the same directory, unless `target`
+/// is mounted into a directory that this user can't write.
+pub fn staging_location(target: &Location, name: impl AsRef<OsStr>) -> io::Result<Location> {
+    let is_mounted = || {
+        matches!(target.kind(), Ok(EntryKind::File))
+            && target.open_to_read().is_ok_and(|file| imp::is_mount_root(&file))
+    };
+    if !target.dir().is_writable() && is_mounted() {
+        Ok(OpenDir::open(&std::env::temp_dir())?.at(name))
     } else {
-        path.with_file_name(name)
+        Ok(target.dir().at(name))
     }
 }
 
@@ -67,37 +71,38 @@ pub fn copy_access(old: &File, file: &File) -> io::Result<()> {
     if imp::is_mount_root(old) { Ok(()) } else { imp::copy_access(old, file) }
 }
 
-/// Gives `path` the content of the durable file `new`, which [`copy_access`] has prepared, and removes the
-/// name `new`. The caller syncs the directory.
-pub fn move_over(new: &Path, path: &Path) -> io::Result<()> {
-    if let Ok(old) = private_options().write(true).open(path)
-        && must_write_in_place(&old, new)?
-    {
-        return move_into(new, &old);
-    }
-    match rename(new, path) {
-        // Linux before 5.8 doesn't tell that a file is mounted.
-        Err(error) if error.kind() == ErrorKind::ResourceBusy => {
-            move_into(new, &private_options().write(true).open(path)?)
+/// Gives `target` the content of the durable `file`, and removes that file's name `new`. The caller syncs the
+/// directory.
+///
+/// `old` is the file at `target`, open for writing. It must be the handle that [`copy_access`] has got,
+/// because another file that has the name by now must not be written in place.
+pub fn move_over(new: &Location, file: &File, target: &Location, old: Option<File>) -> io::Result<()> {
+    // Windows writes no file in place, and may refuse to replace one that is open.
+    let Some(old) = old.filter(|_| cfg!(unix)) else { return new.rename_over(target) };
+    if !must_write_in_place(&old, file)? {
+        match new.rename_over(target) {
+            // Linux before 5.8 doesn't tell that a file is mounted.
+            Err(error) if error.kind() == ErrorKind::ResourceBusy => {}
+            renamed => return renamed,
         }
-        renamed => renamed,
     }
+    write_in_place(file, &old)?;
+    new.remove_file()
 }
 
 /// Whether `old` is mounted by itself, or has an owner that [`copy_access`] could not give to `new`.
-fn must_write_in_place(old: &File, new: &Path) -> io::Result<bool> {
-    Ok(imp::is_mount_root(old) || !imp::has_same_owner(&old.metadata()?, &new.symlink_metadata()?))
+fn must_write_in_place(old: &File, new: &File) -> io::Result<bool> {
+    Ok(imp::is_mount_root(old) || !imp::has_same_owner(&old.metadata()?, &new.metadata()?))
 }
 
-/// Durably overwrites the open file `old` with the content of the file `new`, and removes `new`.
-fn move_into(new: &Path, mut old: &File) -> io::Result<()> {
+/// Durably overwrites `old` with the content of `source`.
+fn write_in_place(mut source: &File, mut old: &File) -> io::Result<()> {
     imp::clear_set_id(old)?;
-    let source = super::open_untrusted(new)?;
     let old_len = old.metadata()?.len();
     let mut copy = |from: u64, len: u64| {
-        (&source).seek(SeekFrom::Start(from))?;
+        source.seek(SeekFrom::Start(from))?;
         old.seek(SeekFrom::Start(from))?;
-        io::copy(&mut (&source).take(len), &mut old)
+        io::copy(&mut source.take(len), &mut old)
     };
     // A full disk can refuse only what the file grows by, so that comes first.
     if let Err(error) = copy(old_len, u64::MAX) {
@@ -105,14 +110,14 @@ fn move_into(new: &Path, mut old: &File) -> io::Result<()> {
     }
     copy(0, old_len)?;
     old.set_len(source.metadata()?.len())?;
-    old.sync_all()?;
-    fs::remove_file(new)
+    old.sync_all()
 }
 
 #[cfg(test)]
 #[cfg(unix)]
 mod tests {
     use super::*;
+    use std::fs;
     use std::os::unix::fs::{PermissionsExt as _, symlink};
 
     #[test]
@@ -122,7 +127,8 @@ mod tests {
         fs::write(&path, "old").unwrap();
         for text in ["a longer text", "short", ""] {
             fs::write(&new, text).unwrap();
-            move_into(&new, &File::options().write(true).open(&path).unwrap()).unwrap();
+            let old = File::options().write(true).open(&path).unwrap();
+            write_in_place(&File::open(&new).unwrap(), &old).unwrap();
             assert_eq!(fs::read_to_string(&path).unwrap(), text);
         }
     }

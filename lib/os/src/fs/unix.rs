@@ -1,7 +1,6 @@
 use super::options::CreateMode;
 use crate::User;
 use crate::hints::quote;
-use cap_std::fs::{Dir, MetadataExt as _};
 use rustix::fs::{Mode, OFlags};
 use std::ffi::OsStr;
 use std::fs::{DirBuilder, File, Metadata, OpenOptions, Permissions, TryLockError};
@@ -30,10 +29,11 @@ pub(super) fn remove_group_access(path: &Path) -> io::Result<()> {
 pub(super) fn open_private(path: &Path, mut options: OpenOptions, creation: CreateMode) -> io::Result<File> {
     // A new file replaces no link, not even one without a target.
     let path = match creation != CreateMode::New && path.is_symlink() {
-        true => super::follow_links(path)?,
+        true => super::Location::resolve(path)?.path(),
         false => path.to_owned(),
     };
-    // `NOFOLLOW` refuses a link that appears after the check.
+    // `NOFOLLOW` refuses a link that appears after the check. The directories are the caller's concern:
+    // those of a daemon have passed `find_other_writer`.
     let flags = if is_descriptor_link(&path) { OFlags::empty() } else { OFlags::NOFOLLOW };
     options
         .custom_flags(flags.bits().cast_signed())
@@ -141,10 +141,6 @@ pub(super) fn clear_set_id(file: &File) -> io::Result<()> {
     file.set_permissions(Permissions::from_mode(mode & 0o777))
 }
 
-pub(super) fn may_write(path: &Path) -> bool {
-    rustix::fs::access(path, rustix::fs::Access::WRITE_OK).is_ok()
-}
-
 #[cfg(target_os = "linux")]
 pub(super) fn is_mount_root(file: &File) -> bool {
     use rustix::fs::{AtFlags, StatxAttributes, StatxFlags, statx};
@@ -157,25 +153,7 @@ pub(super) fn is_mount_root(_: &File) -> bool {
     false
 }
 
-pub(super) fn open_dir(dir: &Path) -> io::Result<File> {
-    File::open(dir)
-}
-
-pub(super) fn create_file_in(dir: &Dir, path: &Path, mode: u32) -> io::Result<File> {
-    let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC;
-    Ok(rustix::fs::openat(dir, path.file_name().unwrap_or_default(), flags, Mode::from_raw_mode(mode as _))?
-        .into())
-}
-
-pub(super) fn create_dir_in(dir: &Dir, path: &Path, mode: u32) -> io::Result<()> {
-    Ok(rustix::fs::mkdirat(dir, path.file_name().unwrap_or_default(), Mode::from_raw_mode(mode as _))?)
-}
-
-pub(super) fn symlink_in(dir: &Dir, path: &Path, target: &Path, _: bool) -> io::Result<()> {
-    Ok(rustix::fs::symlinkat(target, dir, path.file_name().unwrap_or_default())?)
-}
-
-pub(super) fn changeable_mode(about: &cap_std::fs::Metadata) -> Option<u32> {
+pub(super) fn changeable_mode(about: &Metadata) -> Option<u32> {
     let user = rustix::process::geteuid();
     (user.is_root() || user.as_raw() == about.uid()).then(|| about.mode() & 0o777)
 }
@@ -193,14 +171,6 @@ pub(super) fn set_exact_mode(file: &File, mode: u32) -> io::Result<()> {
     } else {
         file.set_permissions(Permissions::from_mode(kept | mode))
     }
-}
-
-pub(super) fn make_removable(path: &Path) -> io::Result<()> {
-    if !path.symlink_metadata()?.is_dir() {
-        return Ok(());
-    }
-    std::fs::set_permissions(path, Permissions::from_mode(PRIVATE_DIR))?;
-    path.read_dir()?.try_for_each(|entry| make_removable(&entry?.path()))
 }
 
 #[cfg(target_os = "linux")]

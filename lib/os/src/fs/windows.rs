@@ -6,14 +6,13 @@ use super::options::CreateMode;
 use crate::User;
 use crate::hints::quote;
 use crate::windows::{Security, check, has_code, own, wide, with_dacl};
-use cap_std::fs::Dir;
 use std::ffi::OsStr;
 use std::fmt;
 use std::fs::{File, Metadata, OpenOptions, TryLockError};
 use std::io;
-use std::os::windows::fs::{FileExt as _, OpenOptionsExt as _, symlink_dir, symlink_file};
+use std::os::windows::fs::{FileExt as _, OpenOptionsExt as _};
 use std::os::windows::io::AsRawHandle as _;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::ptr::null_mut;
 use windows_sys::Win32::Foundation::{
     ERROR_ACCESS_DENIED, ERROR_CRC, ERROR_INVALID_FUNCTION, ERROR_IO_DEVICE, ERROR_LOCK_VIOLATION,
@@ -105,7 +104,7 @@ fn open_with_rights(path: &Path, rights: u32) -> io::Result<File> {
 }
 
 pub(super) fn sync_dir(dir: &Path) -> io::Result<()> {
-    match open_dir(dir)?.sync_all() {
+    match open_with_rights(dir, GENERIC_WRITE)?.sync_all() {
         // A network share can't flush a directory.
         Err(error) if has_code(&error, &[ERROR_INVALID_FUNCTION, ERROR_NOT_SUPPORTED]) => Ok(()),
         synced => synced,
@@ -192,18 +191,7 @@ pub(super) fn entry_name(bytes: &[u8]) -> Option<&OsStr> {
         .then_some(OsStr::new(name))
 }
 
-pub(super) fn create_file_in(_: &Dir, path: &Path, mode: u32) -> io::Result<File> {
-    match super::starts_private(mode) {
-        true => super::private_options().write(true).create_new(true).open(path),
-        false => File::create_new(path),
-    }
-}
-
-pub(super) fn create_dir_in(_: &Dir, path: &Path, mode: u32) -> io::Result<()> {
-    if super::starts_private(mode) { create_private_dir(path) } else { std::fs::create_dir(path) }
-}
-
-pub(super) fn changeable_mode(_: &cap_std::fs::Metadata) -> Option<u32> {
+pub(super) fn changeable_mode(_: &Metadata) -> Option<u32> {
     None
 }
 
@@ -229,32 +217,8 @@ pub(super) fn clear_set_id(_: &File) -> io::Result<()> {
     Ok(())
 }
 
-pub(super) fn may_write(dir: &Path) -> bool {
-    !open_dir(dir).is_err_and(|error| error.kind() == io::ErrorKind::PermissionDenied)
-}
-
 pub(super) fn is_mount_root(_: &File) -> bool {
     false
-}
-
-pub(super) fn open_dir(dir: &Path) -> io::Result<File> {
-    open_with_rights(dir, GENERIC_WRITE)
-}
-
-pub(super) fn symlink_in(_: &Dir, link: &Path, target: &Path, to_dir: bool) -> io::Result<()> {
-    // A link's target needs backslashes.
-    let target: PathBuf = target.components().collect();
-    if to_dir || link.with_file_name(&target).is_dir() {
-        symlink_dir(target, link)
-    } else {
-        symlink_file(target, link)
-    }?;
-    // Wine reports success without creating the link.
-    link.symlink_metadata().map(drop).map_err(|_| io::Error::other("this system has no symbolic links"))
-}
-
-pub(super) fn make_removable(_: &Path) -> io::Result<()> {
-    Ok(())
 }
 
 pub(super) fn sync_batch(_: &File) -> io::Result<()> {
