@@ -5,7 +5,7 @@ use chinwag_api::lines::{Lines, read_failure};
 use chinwag_api::{Bytes, Failure, Kind};
 use chinwag_base::key::printable;
 use chinwag_base::limits::VALUE_BYTES_MAX;
-use std::fs::File;
+use chinwag_os::fs::open_input;
 use std::io::{self, BufRead, BufReader, IsTerminal as _, Read as _};
 use std::path::Path;
 
@@ -44,7 +44,7 @@ pub(crate) fn lines(
         return Lines::new(Box::new(BufReader::new(io::stdin())), "standard input", line_bytes_max);
     };
     let name = printable(&path.to_string_lossy()).into_owned();
-    let file = File::open(path).map_err(|e| read_failure(&name, &e))?;
+    let file = open_input(path).map_err(|e| read_failure(&name, &e))?;
     Lines::new(Box::new(BufReader::new(file)), &name, line_bytes_max)
 }
 

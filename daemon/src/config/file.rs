@@ -13,7 +13,9 @@ const SIMILARITY_MIN: f64 = 0.7;
 
 /// Reads the text of the file. `None` if the file is missing.
 pub(super) fn read(path: &Path) -> Result<Option<String>, Failure> {
-    describe_read(path, text_file::read(path))
+    // An edit writes this text back. So under `sudo`, another user's link would copy a file of root.
+    let opened = chinwag_os::fs::open_input(path);
+    describe_read(path, opened.and_then(|file| text_file::read_opened(path, file)))
 }
 
 /// As [`read`], but refuses a file that another user could have written.

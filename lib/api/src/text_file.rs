@@ -45,9 +45,14 @@ pub fn unsupported_format(first: &[u8]) -> Option<UnsupportedFormat> {
 /// # Errors
 /// I/O errors, and `InvalidData` with the reason if the file is too large or not UTF-8.
 pub fn read(path: &Path) -> io::Result<String> {
+    read_opened(path, File::open(path)?)
+}
+
+/// As [`read`], for a file that the caller has opened at `path`.
+pub fn read_opened(path: &Path, file: File) -> io::Result<String> {
     let invalid = |why: String| io::Error::new(io::ErrorKind::InvalidData, why);
     let mut bytes = Vec::new();
-    File::open(path)?.take(BYTES_MAX + 1).read_to_end(&mut bytes)?;
+    file.take(BYTES_MAX + 1).read_to_end(&mut bytes)?;
     if bytes.len() as u64 > BYTES_MAX {
         return Err(invalid(format!("the file is larger than {BYTES_MAX} bytes")));
     }
