@@ -161,6 +161,7 @@ async fn no_command_writes_through_a_link_of_another_user() {
     let links = [
         ("service/conf", "etc/passwd"),
         ("service/chinwag.1", "etc/passwd"),
+        ("service/config.toml", "etc/passwd"),
         ("service/new", "etc/new"),
         ("service/dir", "etc"),
     ];
@@ -180,6 +181,14 @@ async fn no_command_writes_through_a_link_of_another_user() {
         "man -o service/dir",
     ] {
         env.run(line).await.exits(4).assert_stderr(REFUSAL);
+    }
+    for line in [
+        "file put service/dir",
+        "file put service/conf",
+        "data import service/conf",
+        "config --data service set metered on",
+    ] {
+        env.run(line).await.exits(2).assert_stderr(REFUSAL);
     }
     let mut watch = env.chinwag();
     watch.args(["watch", "app", "--to", "service/conf"]).stdout(std::fs::File::create(at("log")).unwrap());

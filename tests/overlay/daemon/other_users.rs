@@ -1,4 +1,5 @@
-//! The daemon obeys no file that another user could have written. Skipped without root.
+//! The daemon obeys no file that another user could have written, and a command writes to no file that
+//! another user has planted. Skipped without root.
 
 use chinwag_harness::settings::can_run;
 use chinwag_harness::{CmdOutput, TestEnv, program, run_to_exit};
@@ -47,6 +48,15 @@ impl Machine {
         assert!(!output.err.contains("chown"), "{}", output.err);
         assert_eq!(list().await, before, "{command}");
         output
+    }
+}
+
+/// Stops the daemon of ada, also after a failed assertion.
+struct DownOnDrop<'a>(&'a Machine);
+
+impl Drop for DownOnDrop<'_> {
+    fn drop(&mut self) {
+        let _ = self.0.0.command("sh").args(["-c", &format!("{USERS}\nada ./chinwag down")]).output();
     }
 }
 
@@ -180,4 +190,34 @@ async fn the_socket_is_private_and_refuses_another_user_even_if_its_mode_is_open
     assert_ne!(write.code, 0, "{write:?}");
     alpha.wait_for_events("api.refused", 1).await;
     assert_eq!(alpha.status().await.keys, 0);
+}
+
+#[tokio::test]
+async fn no_get_writes_to_a_name_that_another_user_has_planted_in_a_shared_directory() {
+    let Some(machine) = Machine::new().await else { return };
+    let _down = DownOnDrop(&machine);
+    let prepare = "
+        ada env CHINWAG_MDNS=off CHINWAG_PORT_MAPPING=off ./chinwag init home
+        ada ./chinwag set password hunter2
+        ada sh -c 'echo hunter2 >ada/key; echo mine >ada/thesis; ./chinwag file put ada/key'
+        mallory install -m 666 /dev/null shared/file
+        mallory mkfifo -m 666 shared/pipe
+        mallory ln -s $PWD/ada/thesis shared/link
+        mallory ln -s $PWD/ada shared/dir";
+    machine.sh(prepare).await.exits(0);
+
+    for name in ["file", "pipe", "link", "dir/thesis"] {
+        for command in ["get password", "file get key"] {
+            let refused = machine.sh(&format!("ada ./chinwag {command} -o shared/{name}")).await.exits(4);
+            refused.assert_stderr("belongs to user 60002, in a directory that all users may write");
+        }
+    }
+    assert_eq!(machine.sh("cat shared/file ada/thesis").await.exits(0).out, "mine\n");
+
+    let allowed = "
+        ada ln -s $PWD/ada/new shared/own
+        ada ./chinwag get password -o shared/own
+        ada ./chinwag get password -o shared/free
+        ada sh -c './chinwag get password -o /dev/stdout | cat - ada/new shared/free'";
+    assert_eq!(machine.sh(allowed).await.exits(0).out, "hunter2".repeat(3));
 }
