@@ -17,10 +17,11 @@ pub use http_tokens::{HttpTokens, TokenScope};
 pub(crate) use writers::read_checked;
 pub use writers::{check_writers, create_checked};
 
+use chinwag_api::runtime::RUNTIME_DIR_ENV;
 use chinwag_api::{Failure, Kind};
 use chinwag_base::{OverlayId, OverlayName, RootCode};
 use chinwag_os::fs::real_path;
-use chinwag_store::{DataDir, DataFile, format};
+use chinwag_store::{DataDir, DataFile, LockHolder, format};
 use std::path::Path;
 
 /// [`DataDir::open`], after [`check_utf8`] and [`create_checked`].
@@ -64,6 +65,21 @@ pub(crate) fn check_not_superseded(data_dir: &DataDir) -> Result<(), Failure> {
 pub fn overlay_of(dir: &Path) -> Option<OverlayName> {
     let credentials = DataDir::unlocked(dir).credentials().ok()??;
     Some(credentials.name)
+}
+
+/// The process that holds the lock of the data directory `dir`, as a running daemon does.
+pub fn lock_holder(dir: &Path) -> Option<LockHolder> {
+    DataDir::unlocked(dir).lock_holder()
+}
+
+/// The error for a daemon that holds the lock of `dir`, but has no entry in a runtime directory that this
+/// process searches.
+pub fn socket_not_found_failure(dir: &Path, holder: LockHolder) -> Failure {
+    let pid = holder.pid.map(|pid| format!(" (pid {pid})")).unwrap_or_default();
+    let message = format!("a daemon is running on {}{pid}, but its socket can't be found", dir.display());
+    Failure::new(Kind::Unreachable, message)
+        .because("it is starting or stopping, or it has another runtime directory than this command")
+        .hint(format!("set {RUNTIME_DIR_ENV} to the daemon's runtime directory"))
 }
 
 /// The root key of the overlay to which the data directory `dir` belongs.

@@ -191,6 +191,13 @@ pub fn try_lock(file: &File) -> Result<(), TryLockError> {
     imp::try_lock(file)
 }
 
+/// Whether another open file holds the lock of [`try_lock`]. To find that out, the call takes a shared lock
+/// for a moment. So two such calls don't see each other, but a concurrent [`try_lock`] can fail.
+pub fn is_locked(path: &Path) -> bool {
+    let Ok(file) = open_untrusted(path) else { return false };
+    matches!(file.try_lock_shared(), Err(TryLockError::WouldBlock))
+}
+
 /// Makes the creation, renaming and removal of the files in `dir` durable.
 pub fn sync_dir(dir: &Path) -> io::Result<()> {
     imp::sync_dir(dir)
@@ -369,7 +376,9 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("lock");
         let holder = open_private(&path).unwrap();
+        assert!(!is_locked(&path));
         try_lock(&holder).unwrap();
+        assert!(is_locked(&path));
         write_all_at(&holder, b"23", 1).unwrap();
         write_all_at(&holder, b"1", 0).unwrap();
         assert!(matches!(try_lock(&open_private(&path).unwrap()), Err(TryLockError::WouldBlock)));

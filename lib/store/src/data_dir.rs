@@ -46,11 +46,13 @@ mod examine;
 mod group_access;
 mod http_secret;
 mod keys;
+mod locking;
 pub(crate) mod missing;
 mod ports;
 
 pub use credentials::Credentials;
 pub use group_access::restrict_to_owner;
+pub use locking::LockHolder;
 
 use crate::error::{ErrorKind, StoreError, disk_full, is_disk_full, write_failed};
 use crate::format::{self, FORMAT};
@@ -58,17 +60,14 @@ use crate::layout::{DataFile, FileGroup};
 use crate::{dht, members, repair, state};
 use chinwag_base::{Generation, OverlayId};
 use chinwag_membership::StoredMembers;
-use chinwag_os::fs::{create_private_dir_all, open_private, real_path, replace, sync_dir, try_lock};
+use chinwag_os::fs::{create_private_dir_all, open_private, real_path, replace, sync_dir};
 use chinwag_os::lock;
 use serde::Serialize;
 use std::fs::{self, File, TryLockError};
-use std::io::{self, Read as _, Write as _};
+use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
 use std::sync::Mutex;
-use std::time::{Duration, Instant};
 
-/// The time that the system may need to release the lock of a killed process.
-const LOCK_TIMEOUT: Duration = Duration::from_millis(400);
 /// The size limit of key files and `overlay.toml`.
 /// A grant takes less than a kilobyte, so a larger file is damaged.
 const SMALL_FILE_BYTES_MAX: u64 = 64 * 1024;
@@ -111,15 +110,13 @@ impl DataDir {
         create_private_dir_all(dir).map_err(|e| failed("create", e))?;
         let dir = real_path(dir).map_err(|e| failed("open", e))?;
 
-        let mut lock =
-            open_private(&dir.join(DataFile::Lock.to_string())).map_err(|e| failed("write to", e))?;
-        match lock_with_timeout(&lock) {
+        let lock_path = dir.join(DataFile::Lock.to_string());
+        let lock = open_private(&lock_path).map_err(|e| failed("write to", e))?;
+        match locking::acquire(&lock, &lock_path) {
             Ok(()) => {}
-            Err(TryLockError::WouldBlock) => return Err(in_use(&dir, &lock)),
+            Err(TryLockError::WouldBlock) => return Err(locking::in_use(&dir, &lock_path)),
             Err(TryLockError::Error(error)) => return Err(failed("lock", error)),
         }
-        // The pid is only for the message of `in_use`, so a failed write is ignored.
-        let _ = lock.set_len(0).and_then(|()| write!(lock, "{}", std::process::id()));
 
         let data_dir = DataDir { dir, lock: Mutex::new(Some(lock)) };
         repair::finish(data_dir.path())?;
@@ -131,6 +128,12 @@ impl DataDir {
     /// Refers to `dir` without creating, locking or converting it. A daemon may be using it.
     pub fn unlocked(dir: &Path) -> Self {
         DataDir { dir: dir.to_owned(), lock: Mutex::new(None) }
+    }
+
+    /// The process that holds the directory's lock, if one does. The call makes no concurrent
+    /// [`open`](Self::open) fail.
+    pub fn lock_holder(&self) -> Option<LockHolder> {
+        locking::holder(&self.file(DataFile::Lock))
     }
 
     /// Releases the lock. This process must not write to the directory afterwards.
@@ -213,31 +216,6 @@ impl DataDir {
     fn replace_durably(&self, path: &Path, bytes: &[u8]) -> io::Result<()> {
         replace(path, bytes)?;
         sync_dir(&self.dir)
-    }
-}
-
-/// The error for a directory whose `lock` another process holds. That process has written its pid there.
-fn in_use(dir: &Path, lock: &File) -> StoreError {
-    let mut pid = String::new();
-    let _ = lock.take(32).read_to_string(&mut pid);
-    let holder = match pid.trim() {
-        "" => "another process".to_owned(),
-        pid => format!("the process with pid {pid}"),
-    };
-    StoreError::new(ErrorKind::Locked, format!("{} is in use by {holder}", dir.display()))
-        .because("a data directory serves one daemon at a time")
-}
-
-/// Takes the lock; waits up to [`LOCK_TIMEOUT`] for an exiting process to release it.
-fn lock_with_timeout(lock: &File) -> Result<(), TryLockError> {
-    let deadline = Instant::now() + LOCK_TIMEOUT;
-    loop {
-        match try_lock(lock) {
-            Err(TryLockError::WouldBlock) if Instant::now() < deadline => {
-                std::thread::sleep(LOCK_TIMEOUT / 20)
-            }
-            other => return other,
-        }
     }
 }
 
