@@ -120,7 +120,7 @@ impl Cli {
         let words = without_list(std::env::args_os().collect());
         let matches = Cli::match_words(&words).unwrap_or_else(|error| {
             let line: Vec<String> = std::env::args_os().map(|word| word.display().to_string()).collect();
-            let Selector { name, overlay, socket, .. } = complete::typed_selector(&line);
+            let Selector { name, overlay, socket } = complete::typed_selector(&line);
             let invocation = Invocation::selecting(name, overlay, socket, Command::has_subcommand);
             exit_with(&hints::with_hint(error, &invocation))
         });

@@ -7,7 +7,8 @@
 //! Keys and names come from other members, and a shell inserts a completion as it is: a key such as
 //! `x;reboot` would wait there for Enter. So only words are offered that every shell reads as one plain word.
 
-use crate::select::{self, NAME_ENV, OVERLAY_ENV, Selector};
+use crate::daemon;
+use crate::select::{NAME_ENV, OVERLAY_ENV, Selection, Selector};
 use chinwag_api::runtime::{Entry, Runtime};
 use chinwag_api::{Client, Failure, KeysQuery};
 use clap_complete::CompleteEnv;
@@ -81,19 +82,20 @@ async fn fetch_member_candidates(
 }
 
 async fn list_daemon_candidates(runtime: Runtime) -> Result<Vec<DescribedCandidate>, Failure> {
-    let live = runtime.list_all()?.concat();
-    Ok(live.into_iter().map(|entry| (entry.name.to_string(), format!("pid {}", entry.pid))).collect())
+    let live = runtime.list_all().into_iter().map(|running| running.entry);
+    Ok(live.map(|entry| (entry.name.to_string(), format!("pid {}", entry.pid))).collect())
 }
 
 async fn list_overlay_candidates(runtime: Runtime) -> Result<Vec<DescribedCandidate>, Failure> {
-    let live = runtime.list_all()?.concat();
+    let live = runtime.list_all().into_iter().map(|running| running.entry);
     let row = |entry: Entry| Some((entry.overlay_name?.to_string(), entry.name.to_string()));
-    Ok(live.into_iter().filter_map(row).collect())
+    Ok(live.filter_map(row).collect())
 }
 
 /// Returns a client of the daemon that the partly typed command line selects.
 fn client(runtime: &Runtime, line: &[String]) -> Result<Client, Failure> {
-    Ok(select::daemon(&selector(line), runtime)?.with_timeout(REPLY_TIMEOUT))
+    let selection = Selection::new(selector(line), runtime.clone(), daemon::default_dir().ok().as_deref());
+    Ok(selection.client()?.with_timeout(REPLY_TIMEOUT))
 }
 
 /// Reads the flags that select a daemon. The line is incomplete, so invalid values are ignored.
@@ -112,7 +114,6 @@ pub(crate) fn typed_selector(line: &[String]) -> Selector {
         name: flag_value(&words, &["-n", "--name"]).and_then(|name| name.parse().ok()),
         overlay: flag_value(&words, &["--overlay"]).and_then(|name| name.parse().ok()),
         socket: flag_value(&words, &["--socket"]).map(Into::into),
-        data: None,
     }
 }
 

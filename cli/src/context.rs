@@ -1,11 +1,11 @@
 //! The global flags, and the context in which every command runs.
 
+use crate::complete;
 use crate::invocation::Invocation;
 use crate::render::output::{Color, Output};
-use crate::select::{self, NAME_ENV, OVERLAY_ENV, Selector};
-use crate::{complete, daemon, stopped};
+use crate::select::{NAME_ENV, OVERLAY_ENV, Selection, Selector};
 use chinwag_api::runtime::Runtime;
-use chinwag_api::{Client, Failure, Kind};
+use chinwag_api::{Client, Failure};
 use chinwag_base::{Name, OverlayName};
 use std::path::PathBuf;
 use std::time::Instant;
@@ -59,12 +59,26 @@ pub(crate) struct Context {
     pub(crate) runtime: Runtime,
     /// The default data directory, if the environment names one.
     pub(crate) default_data: Option<PathBuf>,
+    pub(crate) selection: Selection,
     pub(crate) out: Output,
     /// The start of the process, for the durations that commands print.
     pub(crate) started: Instant,
 }
 
 impl Context {
+    pub(crate) fn new(
+        global: Global,
+        runtime: Runtime,
+        default_data: Option<PathBuf>,
+        out: Output,
+        started: Instant,
+    ) -> Self {
+        let Global { name, overlay, socket, .. } = global.clone();
+        let selector = Selector { name, overlay, socket };
+        let selection = Selection::new(selector, runtime.clone(), default_data.as_deref());
+        Context { global, runtime, default_data, selection, out, started }
+    }
+
     /// Whether a person at a terminal can answer a question.
     pub(crate) fn is_interactive(&self) -> bool {
         use std::io::IsTerminal as _;
@@ -92,25 +106,8 @@ impl Context {
         })
     }
 
-    /// The flags that select a daemon, or without them the default member.
-    pub(crate) fn selector(&self) -> Selector {
-        let Global { name, overlay, socket, .. } = self.global.clone();
-        // The file isn't parsed, because its damage may be why the member is stopped.
-        let member = self.default_data.as_deref().filter(|data| data.join("overlay.toml").exists());
-        let data = member.filter(|_| name.is_none() && overlay.is_none()).map(daemon::canonical);
-        Selector { name, overlay, socket, data }
-    }
-
-    /// A client of the daemon that the flags choose, or of the default one.
+    /// A client of the daemon that the command means; see [`Selection::client`].
     pub(crate) fn client(&self) -> Result<Client, Failure> {
-        let selector = self.selector();
-        select::daemon(&selector, &self.runtime).map_err(|failure| match failure.kind {
-            Kind::Unreachable => {
-                let default = self.default_data.as_deref();
-                let members = stopped::members(default, &self.runtime);
-                stopped::with_start_hints(failure, &members, &selector)
-            }
-            _ => failure,
-        })
+        self.selection.client()
     }
 }

@@ -165,9 +165,8 @@ impl Invocation {
     /// The name of the daemon on the directory of `--data`, whether it runs or not.
     fn name_of_daemon_on_data(&self) -> Option<String> {
         let data = real_path(self.data.as_ref()?).ok()?;
-        let mut running = Runtime::of_user().list_all().ok()?.into_iter().flatten();
-        if let Some(entry) = running.find(|entry| entry.data == data) {
-            return Some(entry.name.to_string());
+        if let Some(running) = Runtime::of_user().find(&data) {
+            return Some(running.entry.name.to_string());
         }
         let args = DaemonArgs { data: Some(data), ..DaemonArgs::default() };
         Some(daemon::config::Config::inspect(&args).ok()?.name.to_string())

@@ -21,8 +21,8 @@
 //! | `input` | values and JSON lines from files and standard input |
 //! | `destination` | an output file that appears atomically |
 //! | `process` | signals, and waiting for a process to end |
-//! | `select` | selection among the running daemons |
 //! | `stopped` | the members on this machine whose daemons are not running |
+//! | `select` | the choice of the daemon that a command means |
 //! | `complete` | shell completion |
 //! | `context` | global flags, and the context of a command |
 //! | `progress` | progress bars |

@@ -31,18 +31,15 @@ pub(crate) fn run(cli: Cli, started: Instant) -> ExitCode {
         }
     };
 
-    let mut context = Context {
-        global,
-        runtime: Runtime::of_user(),
-        default_data: daemon::default_dir().ok(),
-        out,
-        started,
-    };
+    let mut context = Context::new(global, Runtime::of_user(), daemon::default_dir().ok(), out, started);
 
     let counts_offline = context.global.invocation.waits_for_offline_members();
     let result = match runtime.block_on(dispatch(command, &mut context)) {
         Err(Abort::Failure(failure)) if failure.kind == Kind::Unreachable => {
             Err(runtime.block_on(other_member::failure(&context)).unwrap_or(failure).into())
+        }
+        Err(Abort::Failure(failure)) if failure.kind == Kind::NoOverlay => {
+            Err(context.selection.with_callers_daemon_hint(failure).into())
         }
         Err(Abort::Failure(failure)) if failure.kind == Kind::WaitNotMet && counts_offline => {
             match context.client() {

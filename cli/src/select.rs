@@ -1,22 +1,29 @@
-//! Selects one of the running daemons.
+//! The choice of the daemon that a command means.
 //!
-//! `--socket`, `-n` and `--overlay` select a daemon. Without these flags the member of the default data
-//! directory is selected, even while it is stopped: its writes must never reach a second overlay or a lab. If
-//! there is no such member, the only running daemon is used, or among several that of the default directory.
-//! The current user's daemons take precedence over other users' daemons, which only root can query.
+//! For example, root runs `chinwag set db/password …` while the system service restarts. The command must
+//! fail, and not reach whichever daemon happens to run. So the choice depends on what is set up. It goes
+//! through the [accounts](Account) in order: the user's own, and for root also the system service's and that
+//! of the user who called `sudo`.
+//!
+//! - Without flags, a command means the first account's default member, even while that is stopped. The
+//!   service is also meant while it runs without an overlay. If no account has a default member, the command
+//!   means the only running daemon of the first account that has any.
+//! - `-n` and `--overlay` mean the first account that has such a daemon or such a stopped member.
+//! - `--data` means the daemon on that directory, and `--socket` reaches any daemon.
+//!
+//! [`Selection::choose`] is that rule, and running.md describes it for users. Once a command has reached a
+//! daemon, it returns only to the same user and data directory.
+
+mod failures;
 
 use crate::daemon;
-use crate::nearest::nearest;
-use chinwag_api::runtime::{Entry, Runtime, RuntimeError};
-use chinwag_api::{Client, Failure, Kind};
+use crate::stopped::{self, Member};
+use chinwag_api::runtime::{Account, Entry, Running, Runtime};
+use chinwag_api::{Client, Failure};
 use chinwag_base::{Name, OverlayName};
-use chinwag_os::fs::real_path;
+use chinwag_os::{User, dirs};
 use std::path::{Path, PathBuf};
-
-/// The most stale runtime files that an error lists; more would bury the hint.
-const STALE_FILES_SHOWN_MAX: usize = 5;
-/// The most daemons that an error names; a lab has up to 64.
-const DAEMONS_NAMED_MAX: usize = 8;
+use std::sync::{Arc, OnceLock};
 
 /// The environment variable for `-n`.
 pub(crate) const NAME_ENV: &str = "CHINWAG_NAME";
@@ -29,187 +36,313 @@ pub(crate) struct Selector {
     pub(crate) name: Option<Name>,
     pub(crate) overlay: Option<OverlayName>,
     pub(crate) socket: Option<PathBuf>,
-    /// Without those flags: the canonical default data directory, if it has a member.
-    pub(crate) data: Option<PathBuf>,
 }
 
 impl Selector {
-    /// Whether `-n` and `--overlay` allow a daemon with this name and overlay.
-    pub(crate) fn matches(&self, name: &Name, overlay: Option<&OverlayName>) -> bool {
-        self.name.as_ref().is_none_or(|wanted| wanted == name)
+    pub(crate) fn is_empty(&self) -> bool {
+        self.name.is_none() && self.overlay.is_none() && self.socket.is_none()
+    }
+
+    /// Whether `-n` and `--overlay` allow this member.
+    pub(crate) fn allows_member(&self, member: &Member) -> bool {
+        self.allows(member.name(), Some(member.overlay()))
+    }
+
+    fn allows_daemon(&self, entry: &Entry) -> bool {
+        self.allows(Some(&entry.name), entry.overlay_name.as_ref())
+    }
+
+    fn allows(&self, name: Option<&Name>, overlay: Option<&OverlayName>) -> bool {
+        self.name.as_ref().is_none_or(|wanted| Some(wanted) == name)
             && self.overlay.as_ref().is_none_or(|wanted| Some(wanted) == overlay)
     }
 }
 
-/// The daemon that the flags choose, or the default one.
-///
-/// # Errors
-/// If no daemon runs, no daemon matches the flags, or several match and none of them is the default.
-pub(crate) fn daemon(selector: &Selector, runtime: &Runtime) -> Result<Client, Failure> {
-    find(selector, runtime)?.ok_or_else(|| not_running_failure(runtime))
+/// The daemon that a command means, for a command that also works without a running one.
+pub(crate) enum Found {
+    Running(Client),
+    /// The data directory of a daemon that has no socket. It is stopped, unless [`stopped::check`] fails.
+    Directory(PathBuf),
+    /// No daemon runs, and no member is meant.
+    Nothing,
 }
 
-/// Like [`daemon`], but `None` where no daemon runs, or the default member is stopped.
-///
-/// # Errors
-/// If no daemon matches the flags, or several match and none of them is the default.
-pub(crate) fn find(selector: &Selector, runtime: &Runtime) -> Result<Option<Client>, Failure> {
-    if let Some(socket) = &selector.socket {
-        return Ok(Some(Client::new(socket)));
+/// The result of the rule.
+enum Choice {
+    Running(Box<Running>),
+    Stopped {
+        account: Account,
+        data: PathBuf,
+    },
+    /// Daemons of one account, none of which is its default.
+    Several(Vec<Running>),
+    Nothing,
+}
+
+/// Finds the daemon of one command. Clones share the daemon that the command has reached first.
+#[derive(Debug, Clone)]
+pub(crate) struct Selection {
+    selector: Selector,
+    runtime: Runtime,
+    /// The accounts in the order of the rule, each with its canonical default data directory if it is known.
+    accounts: Vec<(Account, Option<PathBuf>)>,
+    first_reached: Arc<OnceLock<Running>>,
+}
+
+impl Selection {
+    /// `default_data` is the default data directory of this process.
+    pub(crate) fn new(selector: Selector, runtime: Runtime, default_data: Option<&Path>) -> Self {
+        let accounts = accounts(&runtime, default_data);
+        Selection { selector, runtime, accounts, first_reached: Arc::default() }
     }
-    let mut running = Vec::new();
-    for live in runtime.list_all()? {
-        let (matching, rest): (Vec<Entry>, _) =
-            live.into_iter().partition(|entry| matches_selector(entry, selector));
-        if !matching.is_empty() {
-            return only_or_default(matching, selector).map(|entry| Some(Client::new(entry.socket)));
+
+    pub(crate) fn selector(&self) -> &Selector {
+        &self.selector
+    }
+
+    /// Whether a command without flags would mean no daemon and no member.
+    pub(crate) fn has_no_default(&self) -> bool {
+        matches!(self.choose(&Selector::default()), Choice::Nothing)
+    }
+
+    /// The data directory of the daemon that the command has reached, if that daemon has an entry.
+    pub(crate) fn reached_data(&self) -> Option<&Path> {
+        self.first_reached.get().map(|first| first.entry.data.as_path())
+    }
+
+    /// A client of the daemon that the command means. A command that reconnects must call this each time,
+    /// because another daemon, even another user's, can take over a socket's path.
+    ///
+    /// # Errors
+    /// `unreachable` if that daemon is not running, and `ambiguous` if several could be meant.
+    pub(crate) fn client(&self) -> Result<Client, Failure> {
+        if let Some(first) = self.first_reached.get() {
+            return self.reconnect(first);
         }
-        running.extend(rest);
+        if let Some(socket) = &self.selector.socket {
+            return Ok(self.reach_socket(socket));
+        }
+        match self.choose(&self.selector) {
+            Choice::Running(running) => Ok(self.reach(*running)),
+            Choice::Stopped { account, data } => Err(self.stopped_failure(account, &data)),
+            Choice::Several(daemons) => Err(self.ambiguous_failure(&daemons)),
+            Choice::Nothing => Err(self.no_daemon_failure()),
+        }
     }
-    if running.is_empty() || selector.data.is_some() {
-        Ok(None)
-    } else {
-        Err(no_match_failure(selector, &running))
-    }
-}
 
-/// Returns a client of the daemon that runs on the data directory `data`, or `None`.
-/// It never falls back to another daemon.
-///
-/// # Errors
-/// If the runtime directory cannot be read.
-pub(crate) fn find_at(data: &Path, runtime: &Runtime) -> Result<Option<Client>, Failure> {
-    // No daemon runs on a directory that does not exist.
-    let Ok(data) = real_path(data) else { return Ok(None) };
-    let found = runtime.list_all()?.into_iter().flatten().find(|entry| entry.data == data);
-    Ok(found.map(|entry| Client::new(entry.socket)))
-}
-
-/// Selects the daemon for `init` or `join`; `None` means that a new daemon is needed. Unlike [`find`], it
-/// resolves an ambiguity by ignoring daemons that have an overlay, such as those of a running lab.
-///
-/// # Errors
-/// Several daemons without an overlay run, or the runtime directory cannot be read.
-pub(crate) fn find_for_init_or_join(
-    selector: &Selector,
-    data: Option<&Path>,
-    runtime: &Runtime,
-) -> Result<Option<Client>, Failure> {
-    if let Some(data) = data {
-        return find_at(data, runtime);
+    /// Like [`client`](Self::client), but a stopped daemon is no error.
+    ///
+    /// # Errors
+    /// If several daemons could be meant, or the flags match none of the running ones.
+    pub(crate) fn find(&self) -> Result<Found, Failure> {
+        if let Some(socket) = &self.selector.socket {
+            return Ok(Found::Running(self.reach_socket(socket)));
+        }
+        match self.choose(&self.selector) {
+            Choice::Running(running) => Ok(Found::Running(self.reach(*running))),
+            Choice::Stopped { data, .. } => Ok(Found::Directory(data)),
+            Choice::Several(daemons) => Err(self.ambiguous_failure(&daemons)),
+            Choice::Nothing if self.runtime.list_all().is_empty() => Ok(Found::Nothing),
+            Choice::Nothing => Err(self.no_daemon_failure()),
+        }
     }
-    match find(selector, runtime) {
-        // No running daemon matches `-n`, so the flag names the new daemon.
-        Err(failure) if failure.kind == Kind::Unreachable => Ok(None),
-        Err(failure) if failure.kind == Kind::Ambiguous && selector.overlay.is_none() => {
-            let mut free = runtime.list()?.live;
-            free.retain(|entry| entry.overlay.is_none() && matches_selector(entry, selector));
-            if free.is_empty() {
-                Ok(None)
-            } else {
-                only_or_default(free, selector).map(|entry| Some(Client::new(entry.socket)))
+
+    /// The daemon that `--data DATA` means, whatever the other flags say.
+    pub(crate) fn find_at(&self, data: &Path) -> Found {
+        match self.runtime.find(data) {
+            Some(running) => Found::Running(self.reach(running)),
+            None => Found::Directory(data.to_owned()),
+        }
+    }
+
+    /// The daemon for `init` or `join`; `None` if the command needs a new daemon of this user, which `-n`
+    /// then names. Among several daemons it ignores those that have an overlay, such as those of a lab.
+    ///
+    /// # Errors
+    /// If several daemons without an overlay run, or another user's daemon is meant and can't be used.
+    pub(crate) fn find_for_init_or_join(&self, data: Option<&Path>) -> Result<Option<Client>, Failure> {
+        if let Some(data) = data {
+            return Ok(self.runtime.find(data).map(|running| self.reach(running)));
+        }
+        if let Some(socket) = &self.selector.socket {
+            return Ok(Some(self.reach_socket(socket)));
+        }
+        let choice = match self.choose(&self.selector) {
+            Choice::Several(mut daemons) if self.selector.overlay.is_none() => {
+                daemons.retain(|running| running.entry.overlay.is_none());
+                only_or_default(daemons, None).unwrap_or(Choice::Nothing)
+            }
+            choice => choice,
+        };
+        match choice {
+            Choice::Running(running) => Ok(Some(self.reach(*running))),
+            Choice::Several(daemons) => Err(self.ambiguous_failure(&daemons)),
+            Choice::Stopped { account, data } if account != Account::Own => {
+                Err(self.stopped_failure(account, &data))
+            }
+            Choice::Stopped { .. } | Choice::Nothing => self.check_default_is_own().map(|()| None),
+        }
+    }
+
+    /// The data directory for `up` without `--data`: that of another user's running daemon if the rule means
+    /// it, and `None` for the user's default directory. `name` is the value of a typed `-n`.
+    ///
+    /// # Errors
+    /// If another user's daemon is meant, and is stopped or has another name.
+    pub(crate) fn data_for_up(&self, name: Option<&Name>) -> Result<Option<PathBuf>, Failure> {
+        match self.choose(&Selector { name: name.cloned(), ..Selector::default() }) {
+            Choice::Running(running) if running.account != Account::Own => Ok(Some(running.entry.data)),
+            Choice::Stopped { account, data } if account != Account::Own => {
+                Err(self.stopped_failure(account, &data))
+            }
+            _ => self.check_default_is_own().map(|()| None),
+        }
+    }
+
+    /// Refuses a new daemon in this user's default directory while commands without flags mean another user's
+    /// daemon. As a member, the new daemon would hide that one from then on.
+    fn check_default_is_own(&self) -> Result<(), Failure> {
+        let account = match self.choose(&Selector::default()) {
+            Choice::Running(running) => running.account,
+            Choice::Stopped { account, .. } => account,
+            Choice::Several(daemons) if daemons[0].account == Account::Service => Account::Service,
+            Choice::Several(_) | Choice::Nothing => Account::Own,
+        };
+        if account == Account::Own { Ok(()) } else { Err(failures::would_hide(account)) }
+    }
+
+    /// Applies the rule to `-n` and `--overlay`.
+    fn choose(&self, selector: &Selector) -> Choice {
+        let has_flags = selector.name.is_some() || selector.overlay.is_some();
+        if !has_flags && let Some(choice) = self.choose_default() {
+            return choice;
+        }
+
+        let running = self.runtime.search(|entry| selector.allows_daemon(entry));
+        for (account, default) in &self.accounts {
+            let daemons = running.iter().filter(|daemon| daemon.account == *account).cloned().collect();
+            if let Some(choice) = only_or_default(daemons, default.as_deref()) {
+                return choice;
+            }
+            if !has_flags {
+                continue;
+            }
+
+            let mut members = stopped::members(default.as_deref(), &self.runtime);
+            members.retain(|member| selector.allows_member(member));
+            let Some(first) = members.first() else { continue };
+            if members.len() > 1 && Some(first.data()) != default.as_deref() {
+                return Choice::Nothing;
+            }
+            return Choice::Stopped { account: *account, data: first.data().to_owned() };
+        }
+        Choice::Nothing
+    }
+
+    /// The daemon that is set up for commands without flags, if there is one.
+    fn choose_default(&self) -> Option<Choice> {
+        for (account, default) in &self.accounts {
+            let Some(data) = default else { continue };
+            // The file isn't parsed, because its damage may be why the member is stopped.
+            let has_member = data.join("overlay.toml").exists();
+            let stopped = || Choice::Stopped { account: *account, data: data.clone() };
+            if has_member {
+                let running = self.runtime.find(data).map(Box::new);
+                return Some(running.map_or_else(stopped, Choice::Running));
+            }
+
+            // The package starts the service without an overlay, and `sudo chinwag init` must reach it.
+            if *account == Account::Service {
+                let mut daemons = self.runtime.list_all();
+                daemons.retain(|daemon| daemon.account == Account::Service);
+                if let Some(choice) = only_or_default(daemons, Some(data)) {
+                    return Some(choice);
+                }
+                // It has no socket while it starts.
+                if daemon::lock_holder(data).is_some() {
+                    return Some(stopped());
+                }
             }
         }
-        found => found,
+        None
+    }
+
+    fn reach(&self, running: Running) -> Client {
+        Client::new(&self.first_reached.get_or_init(|| running).entry.socket)
+    }
+
+    fn reach_socket(&self, socket: &Path) -> Client {
+        // A forwarded socket has no entry beside it, so only its path identifies the daemon.
+        let is_same = |entry: &Entry| entry.socket.file_name() == socket.file_name();
+        if let Some(running) = runtime_of(socket).search(is_same).pop() {
+            self.first_reached.get_or_init(|| running);
+        }
+        Client::new(socket)
+    }
+
+    /// Finds the daemon of the same user and data directory as `first`. Its socket may have changed, because
+    /// the daemon has another name now, or its runtime directory was deleted at a logout.
+    fn reconnect(&self, first: &Running) -> Result<Client, Failure> {
+        let find_in = |runtime: &Runtime| {
+            let daemons = runtime.search(|entry| entry.data == first.entry.data);
+            daemons.into_iter().find(|daemon| daemon.user == first.user).map(|daemon| daemon.entry.socket)
+        };
+        let socket = match &self.selector.socket {
+            Some(typed) => {
+                let found = find_in(&runtime_of(typed));
+                found.is_some_and(|found| found.file_name() == typed.file_name()).then(|| typed.clone())
+            }
+            None => find_in(&self.runtime),
+        };
+        socket.map(Client::new).ok_or_else(|| self.gone_failure(&first.entry))
+    }
+
+    fn default_data_of(&self, account: Account) -> Option<&Path> {
+        self.accounts.iter().find(|(other, _)| *other == account)?.1.as_deref()
     }
 }
 
-/// The data directory of the daemon that listens on this socket, if one does.
-pub(crate) fn data_of(daemon: &Client, runtime: &Runtime) -> Option<PathBuf> {
-    let mut running = runtime.list_all().ok()?.into_iter().flatten();
-    running.find(|entry| entry.socket == daemon.socket()).map(|entry| entry.data)
-}
+/// The accounts whose daemons this process may mean, with their default data directories.
+fn accounts(runtime: &Runtime, default_data: Option<&Path>) -> Vec<(Account, Option<PathBuf>)> {
+    let mut own = default_data.map(daemon::canonical);
+    let mut others = Vec::new();
 
-fn matches_selector(entry: &Entry, selector: &Selector) -> bool {
-    selector.matches(&entry.name, entry.overlay_name.as_ref())
-        && selector.data.as_ref().is_none_or(|data| *data == entry.data)
-}
-
-/// The only matching daemon, or the one in the default data directory.
-fn only_or_default(mut matching: Vec<Entry>, selector: &Selector) -> Result<Entry, Failure> {
-    if matching.len() > 1 {
-        let default = daemon::default_dir().ok().and_then(|data| real_path(&data).ok());
-        match default.and_then(|data| matching.iter().position(|entry| entry.data == data)) {
-            Some(at) => return Ok(matching.swap_remove(at)),
-            None => return Err(ambiguous_selection_failure(&matching, selector)),
+    if let Some(service) = dirs::SYSTEM_SERVICE.filter(|_| runtime.searches(Account::Service)) {
+        let me = User::current();
+        if me.is_superuser() || User::owner_of(Path::new(service.runtime)) == Some(me) {
+            others.push((Account::Service, Some(daemon::canonical(Path::new(service.data)))));
         }
     }
-    Ok(matching.pop().expect("an entry, because the caller has found one"))
-}
 
-fn ambiguous_selection_failure(matching: &[Entry], selector: &Selector) -> Failure {
-    let first = &matching[0];
-    let of = selector.overlay.as_ref().map(|overlay| format!(" of overlay {overlay}")).unwrap_or_default();
-    let message =
-        format!("{} daemons{of} are running ({}); pick one with -n", matching.len(), names(matching));
-    let failure = Failure::new(Kind::Ambiguous, message).hint(format!("chinwag -n {} …", first.name));
-    // Suggest `--overlay` only if exactly one running daemon belongs to that overlay.
-    let of_overlay = |entry: &Entry| matching.iter().filter(|e| e.overlay_name == entry.overlay_name).count();
-    match &first.overlay_name {
-        Some(overlay) if of_overlay(first) == 1 => failure.hint(format!("chinwag --overlay {overlay} …")),
-        _ => failure.hint(chinwag_os::hints::set_variable(NAME_ENV, first.name.as_str())),
+    if runtime.searches(Account::SudoCaller) {
+        // `sudo -E`, and `sudo` on macOS, keep `HOME`. Root's default directory is then the caller's.
+        let is_from_home = default_data == dirs::data().as_deref();
+        let inherited = own.take_if(|own| is_from_home && User::owner_of(own) == User::sudo_caller());
+        let data = inherited.or_else(|| Some(daemon::canonical(&dirs::data_of_sudo_caller()?)));
+        others.push((Account::SudoCaller, data));
     }
+
+    [(Account::Own, own)].into_iter().chain(others).collect()
 }
 
-fn no_match_failure(selector: &Selector, running: &[Entry]) -> Failure {
-    let named = selector.name.as_ref().map(|name| format!(" named {name}")).unwrap_or_default();
-    let of = selector.overlay.as_ref().map(|overlay| format!(" of overlay {overlay}")).unwrap_or_default();
-    let failure = Failure::new(Kind::Unreachable, format!("no daemon{named}{of} is running"))
-        .because(format!("running: {}", names(running)));
-    let wanted = selector.name.as_ref().map_or("", |name| name.as_str());
-    let near = nearest(wanted, running.iter().map(|entry| entry.name.as_str()));
-    failure.hint(format!("chinwag -n {} …", near.unwrap_or(running[0].name.as_str())))
-}
+/// Chooses among the running `daemons` of one account: the only one, or that of the directory `default`.
+/// `None` if there are none.
+fn only_or_default(mut daemons: Vec<Running>, default: Option<&Path>) -> Option<Choice> {
+    // A name is unique only within one runtime directory, so the first directory hides the later ones.
+    let first_socket = daemons.first()?.entry.socket.clone();
+    daemons.retain(|daemon| daemon.entry.socket.parent() == first_socket.parent());
 
-/// Lists the daemons' names, as in `alpha, beta`.
-/// If their overlays differ, each name is followed by its overlay.
-fn names(entries: &[Entry]) -> String {
-    let differ = entries.iter().any(|entry| entry.overlay_name != entries[0].overlay_name);
-    let name = |entry: &Entry| match &entry.overlay_name {
-        Some(overlay) if differ => format!("{} in {overlay}", entry.name),
-        _ => entry.name.to_string(),
+    let at = match daemons.len() {
+        1 => Some(0),
+        _ => daemons.iter().position(|daemon| Some(daemon.entry.data.as_path()) == default),
     };
-    let mut names: Vec<String> = entries.iter().take(DAEMONS_NAMED_MAX).map(name).collect();
-    if entries.len() > DAEMONS_NAMED_MAX {
-        names.push(format!("{} more", entries.len() - DAEMONS_NAMED_MAX));
-    }
-    names.join(", ")
+    Some(match at {
+        Some(at) => Choice::Running(Box::new(daemons.swap_remove(at))),
+        None => Choice::Several(daemons),
+    })
 }
 
-/// The hints of the error that no daemon runs.
-pub(crate) const START_HINTS: [&str; 2] = ["chinwag up", "chinwag lab 3"];
-
-fn not_running_failure(runtime: &Runtime) -> Failure {
-    let closed = runtime.elsewhere().iter().find_map(|place| match place.check() {
-        Err(RuntimeError::Foreign { path, .. }) => Some(path),
-        _ => None,
-    });
-    if let Some(path) = closed {
-        return Failure::new(
-            Kind::Unreachable,
-            "the daemon on this machine is a system service that only root can use",
-        )
-        .because(format!("its runtime directory {} belongs to another user", path.display()))
-        .hint("sudo chinwag …")
-        .hint("chinwag up, for a daemon of your own");
-    }
-
-    let listing = runtime.list().unwrap_or_default();
-    if !listing.live.is_empty() {
-        return Failure::new(Kind::Unreachable, "the default daemon is not running")
-            .because(format!("-n selects one that runs: {}", names(&listing.live)));
-    }
-
-    let looked = format!("looked in {}", runtime.path().display());
-    let mut failure = Failure::new(Kind::Unreachable, "no daemon is running for this user").because(
-        match listing.stale.len() {
-            0 => format!("{looked}: empty"),
-            1 => format!("{looked}: one stale file"),
-            n => format!("{looked}: {n} stale files"),
-        },
-    );
-    for stale in listing.stale.iter().take(STALE_FILES_SHOWN_MAX) {
-        failure = failure.because(format!("{}: {}", stale.file, stale.why));
-    }
-    START_HINTS.into_iter().fold(failure, Failure::hint)
+/// The runtime directory that contains `socket`.
+fn runtime_of(socket: &Path) -> Runtime {
+    Runtime::of_any_owner(daemon::canonical(&socket.with_file_name(".")))
 }

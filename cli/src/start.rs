@@ -11,7 +11,6 @@ use crate::{process, stopped};
 use chinwag_api::runtime::Entry;
 use chinwag_api::{Client, ConvergenceQuery, Failure, Kind, StopReply, StopRequest};
 use chinwag_os::User;
-use chinwag_os::fs::Access;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -79,9 +78,7 @@ pub(crate) async fn stop(client: &Client) -> Result<StopReply, Failure> {
 
 /// Whether the directory `data` belongs to the user of this process.
 pub(crate) fn is_own(data: &Path) -> bool {
-    data.metadata().is_ok_and(|metadata| {
-        Access::of(data, &metadata).is_ok_and(|access| access.owner() == User::current())
-    })
+    User::owner_of(data) == Some(User::current())
 }
 
 impl Started {

@@ -6,13 +6,12 @@
 
 use crate::daemon::{self, Background, DaemonArgs};
 use crate::render::time;
-use crate::select::{self, Selector};
 use chinwag_api::Failure;
 use chinwag_api::runtime::Runtime;
 use chinwag_base::{Name, OverlayName};
-use chinwag_os::autostart::{self, Autostart};
 use chinwag_os::fs::{create_private_dir_all, replace};
 use chinwag_os::hints::quote;
+use chinwag_os::{User, dirs};
 use std::path::{Path, PathBuf};
 use std::time::UNIX_EPOCH;
 
@@ -21,13 +20,12 @@ const LIST_FILE: &str = "other-directories";
 /// The length of the list. An error with more hints would be hard to read.
 const DIRS_MAX: usize = 8;
 
-/// A member whose daemon is not running.
+/// A member whose daemon has no socket. It is stopped, unless [`check`] fails.
 pub(crate) struct Member {
     /// `None` if an invalid configuration file hides the name.
     name: Option<Name>,
     overlay: OverlayName,
-    pub(crate) data: PathBuf,
-    is_default: bool,
+    data: PathBuf,
     /// The error of its configuration file.
     invalid: Option<Failure>,
     /// Why it is no longer a member.
@@ -35,24 +33,122 @@ pub(crate) struct Member {
 }
 
 impl Member {
-    /// Whether `-n` and `--overlay` allow this member.
-    pub(crate) fn matches(&self, selector: &Selector) -> bool {
-        match &self.name {
-            Some(name) => selector.matches(name, Some(&self.overlay)),
-            None => {
-                selector.name.is_none()
-                    && selector.overlay.as_ref().is_none_or(|wanted| *wanted == self.overlay)
+    /// The member in the canonical directory `data`, if there is one.
+    pub(crate) fn read(data: &Path) -> Option<Self> {
+        let overlay = daemon::overlay_of(data)?;
+        let mut member =
+            Member { name: None, overlay, data: data.to_owned(), invalid: None, exclusion: None };
+        let args =
+            DaemonArgs { data: Some(data.to_owned()), config: config_file(data), ..DaemonArgs::default() };
+
+        // The checks of a start would refuse another user's directory, although that user can start it.
+        let name = match is_of_another_user(data) {
+            true => daemon::config::Config::inspect(&args).map(|config| config.name),
+            false => Background::new(args).map(|background| {
+                member.exclusion = background.exclusion();
+                background.config().name.clone()
+            }),
+        };
+        match name {
+            Ok(name) => member.name = Some(name),
+            Err(failure) => {
+                member.name = name_in_invalid_file(data);
+                member.invalid = Some(failure);
             }
         }
+        Some(member)
     }
+
+    pub(crate) fn name(&self) -> Option<&Name> {
+        self.name.as_ref()
+    }
+
+    pub(crate) fn overlay(&self) -> &OverlayName {
+        &self.overlay
+    }
+
+    pub(crate) fn data(&self) -> &Path {
+        &self.data
+    }
+
+    pub(crate) fn is_former(&self) -> bool {
+        self.exclusion.is_some()
+    }
+
+    /// Adds to `failure` that this member is stopped, and what keeps it from starting.
+    pub(crate) fn add_to(&self, mut failure: Failure) -> Failure {
+        let Member { name, overlay, data, invalid, exclusion } = self;
+        let former = if exclusion.is_some() { "former " } else { "" };
+        let who = match name {
+            Some(name) => format!("{name}, a {former}member of {overlay},"),
+            None => format!("a member of {overlay}"),
+        };
+        failure = failure.because(format!("{who} is stopped: {}", data.display()));
+
+        if let Some(exclusion) = exclusion {
+            failure = failure.because(exclusion.message.clone());
+            failure.tries.extend(exclusion.tries.last().cloned());
+        } else if let Some(invalid) = invalid {
+            failure = failure.because(format!("it cannot start: {}", invalid.message));
+            failure.because.extend(invalid.because.iter().cloned());
+            failure = failure.hint(format!(
+                "correct {}",
+                quote(daemon::config::file_path(data, config_file(data).as_deref()))
+            ));
+        } else if let Some((why, hints)) = last_failure(data) {
+            failure = failure.because(why);
+            failure.tries.extend(hints);
+        }
+        failure
+    }
+}
+
+/// Fails if a daemon holds the lock of `data`. Call it before you say that a daemon without a socket is
+/// stopped.
+pub(crate) fn check(data: &Path) -> Result<(), Failure> {
+    match daemon::lock_holder(data) {
+        Some(holder) => Err(daemon::socket_not_found_failure(data, holder)),
+        None => Ok(()),
+    }
+}
+
+/// Whether this process is root's, and `data` belongs to another user. Root can't start that daemon.
+pub(crate) fn is_of_another_user(data: &Path) -> bool {
+    User::current().is_superuser() && User::owner_of(data).is_some_and(|owner| !owner.is_superuser())
+}
+
+/// The system service, if `data` is its directory.
+fn service_of(data: &Path) -> Option<dirs::SystemService> {
+    let service = dirs::SYSTEM_SERVICE.filter(|_| is_of_another_user(data))?;
+    (daemon::canonical(Path::new(service.data)) == daemon::canonical(data)).then_some(service)
+}
+
+/// The configuration file of the daemon of `data`, if it is known to be outside that directory.
+pub(crate) fn config_file(data: &Path) -> Option<PathBuf> {
+    Some(PathBuf::from(service_of(data)?.config)).filter(|file| file.exists())
 }
 
 /// The command that starts the daemon of the directory `data`. A name selects no stopped daemon.
 pub(crate) fn up_command(default: Option<&Path>, data: &Path) -> String {
+    if let Some(service) = service_of(data) {
+        return service.start_command.to_owned();
+    }
+    // Backticks keep the flags of this command out of a command for another user.
+    match User::owner_of(data).filter(|_| is_of_another_user(data)) {
+        None => format!("chinwag up{}", data_flag(default, data)),
+        Some(owner) if Some(&owner) == User::sudo_caller().as_ref() => {
+            format!("`chinwag up{}` without sudo", data_flag(dirs::data_of_sudo_caller().as_deref(), data))
+        }
+        Some(owner) => format!("`chinwag up{}` as user {owner}", data_flag(None, data)),
+    }
+}
+
+/// The flag `--data` after a space; empty if `data` is the directory `default`.
+pub(crate) fn data_flag(default: Option<&Path>, data: &Path) -> String {
     let data = daemon::canonical(data);
     match default.is_some_and(|default| daemon::canonical(default) == data) {
-        true => "chinwag up".to_owned(),
-        false => format!("chinwag up --data {}", quote(data.as_os_str())),
+        true => String::new(),
+        false => format!(" --data {}", quote(data.as_os_str())),
     }
 }
 
@@ -77,6 +173,10 @@ fn name_in_invalid_file(data: &Path) -> Option<Name> {
 /// Errors are ignored: only hints need the list.
 pub(crate) fn remember(default: Option<&Path>, data: &Path) {
     let Some(default) = default.filter(|default| daemon::canonical(default) != data) else { return };
+    // Under `sudo`, the list must stay that of one user.
+    if is_of_another_user(data) || is_of_another_user(default) {
+        return;
+    }
     let others = listed(default).into_iter().filter(|dir| dir != data && dir.is_dir());
     let dirs = [data.to_owned()].into_iter().chain(others).take(DIRS_MAX);
     let text: String = dirs.map(|dir| format!("{}\n", dir.display())).collect();
@@ -87,84 +187,16 @@ fn listed(default: &Path) -> Vec<PathBuf> {
     std::fs::read_to_string(default.join(LIST_FILE)).unwrap_or_default().lines().map(PathBuf::from).collect()
 }
 
-/// The stopped members of the directory `default` and of its list, in this order.
-pub(crate) fn members(default: Option<&Path>, runtime: &Runtime) -> Vec<Member> {
+/// The directory `default` and those of its list, in this order, as far as their daemons have no socket.
+pub(crate) fn directories(default: Option<&Path>, runtime: &Runtime) -> Vec<PathBuf> {
     let Some(default) = default.map(daemon::canonical) else { return Vec::new() };
-    let running: Vec<_> = runtime.list_all().unwrap_or_default().into_iter().flatten().collect();
-    let mut dirs = vec![default.clone()];
-    dirs.extend(listed(&default));
-    let mut members = Vec::new();
-    for data in dirs {
-        if running.iter().any(|entry| entry.data == data) {
-            continue;
-        }
-        let Some(overlay) = daemon::overlay_of(&data) else { continue };
-        let args = DaemonArgs { data: Some(data.clone()), ..DaemonArgs::default() };
-        let (name, invalid, exclusion) = match Background::new(args) {
-            Ok(background) => (Some(background.config().name.clone()), None, background.exclusion()),
-            Err(failure) => (name_in_invalid_file(&data), Some(failure), None),
-        };
-        members.push(Member { name, overlay, is_default: data == default, data, invalid, exclusion });
-    }
-    members
+    let mut dirs = listed(&default);
+    dirs.insert(0, default);
+    dirs.retain(|data| runtime.find(data).is_none());
+    dirs
 }
 
-/// Replaces the hints of the error that no daemon runs with the commands that start the selected `members`.
-/// If there are no members, adds the commands that make this machine one.
-pub(crate) fn with_start_hints(mut failure: Failure, members: &[Member], selector: &Selector) -> Failure {
-    let (selected, others): (Vec<&Member>, _) = members.iter().partition(|member| member.matches(selector));
-    if selected.is_empty() && others.is_empty() {
-        if failure.tries == select::START_HINTS {
-            let first = ["chinwag init NAME", "chinwag join TOKEN"];
-            failure.tries = first.into_iter().chain(select::START_HINTS).map(String::from).collect();
-        }
-        return failure;
-    }
-
-    // `chinwag -n NAME up` would rename the member of the default directory.
-    failure.tries.retain(|hint| selected.is_empty() && hint != "chinwag up");
-    let flag = |member: &Member| match member.is_default {
-        true => String::new(),
-        false => format!(" --data {}", quote(member.data.as_os_str())),
-    };
-
-    for member in if selected.is_empty() { &others } else { &selected } {
-        failure = with_stopped_member(failure, member);
-    }
-
-    failure.tries.extend(selected.iter().map(|member| format!("chinwag up{}", flag(member))));
-    match selected[..] {
-        [only]
-            if only.exclusion.is_none()
-                && matches!(Autostart::of(&only.data).read(), Ok(None))
-                && autostart::check_manager().is_ok() =>
-        {
-            failure.hint(format!("chinwag autostart on{}, to start it at each login too", flag(only)))
-        }
-        _ => failure,
-    }
-}
-
-/// Adds to `failure` that `member` is stopped, and what keeps it from starting.
-fn with_stopped_member(mut failure: Failure, member: &Member) -> Failure {
-    let Member { name, overlay, data, invalid, exclusion, .. } = member;
-    let former = if exclusion.is_some() { "former " } else { "" };
-    let who = match name {
-        Some(name) => format!("{name}, a {former}member of {overlay},"),
-        None => format!("a member of {overlay}"),
-    };
-    failure = failure.because(format!("{who} is stopped: {}", data.display()));
-
-    if let Some(exclusion) = exclusion {
-        failure = failure.because(exclusion.message.clone());
-        failure.tries.extend(exclusion.tries.last().cloned());
-    } else if let Some(invalid) = invalid {
-        failure = failure.because(format!("it cannot start: {}", invalid.message));
-        failure.because.extend(invalid.because.iter().cloned());
-        failure = failure.hint(format!("correct {}", quote(daemon::config::file_path(data, None))));
-    } else if let Some((why, hints)) = last_failure(data) {
-        failure = failure.because(why);
-        failure.tries.extend(hints);
-    }
-    failure
+/// The members in those [`directories`].
+pub(crate) fn members(default: Option<&Path>, runtime: &Runtime) -> Vec<Member> {
+    directories(default, runtime).iter().filter_map(|data| Member::read(data)).collect()
 }

@@ -58,13 +58,8 @@ struct CmdOutput {
 
 fn context(cli: &Cli, runtime: &Path, data: impl Write + Send + 'static, prose: Sink) -> Context {
     let Global { json, .. } = cli.global;
-    Context {
-        global: cli.global.clone(),
-        runtime: Runtime::at(runtime),
-        default_data: None,
-        out: Output::from_writers(data, prose, json),
-        started: Instant::now(),
-    }
+    let out = Output::from_writers(data, prose, json);
+    Context::new(cli.global.clone(), Runtime::at(runtime), None, out, Instant::now())
 }
 
 fn parse(line: &[&str]) -> Cli {
@@ -128,7 +123,7 @@ impl TestEnv {
             name: name.parse().unwrap(),
             pid: std::process::id(),
             socket,
-            data: "/d".into(),
+            data: self.dir.path().join(name),
             overlay: None,
             overlay_name: overlay.map(|overlay| overlay.parse().unwrap()),
             id: id(),

@@ -15,8 +15,9 @@ use crate::exit::Abort;
 use crate::process::StopSignals;
 use crate::render::output::Output;
 use crate::render::time::now_unix_ms;
+use crate::select::Selection;
 use anstyle::AnsiColor;
-use chinwag_api::{Client, Exit, Failure, Kind};
+use chinwag_api::{Exit, Failure, Kind};
 use draw::{Palette, draw};
 use fetch::{Detail, DetailRequest, Replies, detail, replies};
 use jiff::tz::TimeZone;
@@ -44,16 +45,15 @@ enum LoopEvent {
     Detail(DetailRequest, Box<Result<Detail, Failure>>),
 }
 
-async fn fetch_initial_model(context: &Context) -> Result<(Client, Model), Failure> {
-    let client = context.client()?;
-    let first = replies(&client, None).await?;
-    Ok((client, Model::new(first, now_unix_ms() / 1_000, TimeZone::system())))
+async fn fetch_initial_model(context: &Context) -> Result<Model, Failure> {
+    let first = replies(&context.client()?, None).await?;
+    Ok(Model::new(first, now_unix_ms() / 1_000, TimeZone::system()))
 }
 
 /// Prints a single frame. The exit code is 0 if all members agree or a healthy member is alone,
 /// and 1 otherwise.
 pub(crate) async fn once(context: &mut Context) -> Result<Exit, Abort> {
-    let (_, model) = fetch_initial_model(context).await?;
+    let model = fetch_initial_model(context).await?;
     let status = &model.status;
     let is_alone = status.healthy && status.overlay.is_some() && status.members.online() == 1;
     let exit = if is_alone || model.summary().is_agreed { Exit::Yes } else { Exit::No };
@@ -77,18 +77,18 @@ pub(crate) async fn run(context: &mut Context) -> Result<Exit, Abort> {
         let failure = Failure::new(Kind::BadRequest, "standard output is not a terminal");
         return Err(failure.hint("chinwag top --once").into());
     }
-    let (client, model) = fetch_initial_model(context).await?;
+    let model = fetch_initial_model(context).await?;
     let palette = Palette::of_terminal(context.out.has_color());
     // This also restores the terminal when the program panics.
     let mut terminal = ratatui::try_init()?;
-    let result = watch(&mut terminal, client, model, palette).await;
+    let result = watch(&mut terminal, &context.selection, model, palette).await;
     ratatui::try_restore()?;
     result
 }
 
 async fn watch(
     terminal: &mut DefaultTerminal,
-    client: Client,
+    selection: &Selection,
     mut model: Model,
     palette: Palette,
 ) -> Result<Exit, Abort> {
@@ -130,7 +130,7 @@ async fn watch(
             _ = tick.tick() => {
                 if !is_fetching && !model.is_paused {
                     is_fetching = true;
-                    spawn_refresh(&client, &model, &sender);
+                    spawn_refresh(selection, &model, &sender);
                 }
                 if model.is_outdated() {
                     action = Action::Fetch;
@@ -147,7 +147,7 @@ async fn watch(
             && let Some(request) = model.request()
         {
             is_fetching_detail = true;
-            spawn_detail_request(&client, request, &sender);
+            spawn_detail_request(selection, request, &sender);
         }
     }
 }
@@ -164,22 +164,22 @@ fn spawn_key_reader(keys: mpsc::Sender<LoopEvent>) {
     });
 }
 
-fn spawn_refresh(client: &Client, model: &Model, sender: &mpsc::Sender<LoopEvent>) {
-    let client = client.clone();
+fn spawn_refresh(selection: &Selection, model: &Model, sender: &mpsc::Sender<LoopEvent>) {
+    let client = selection.client();
     let after = model.timeline.history_cursor();
     let sender = sender.clone();
     tokio::spawn(async move {
-        let replies = Box::new(replies(&client, after).await);
-        let _ = sender.send(LoopEvent::Replies(replies)).await;
+        let replies = async { replies(&client?, after).await }.await;
+        let _ = sender.send(LoopEvent::Replies(Box::new(replies))).await;
     });
 }
 
-fn spawn_detail_request(client: &Client, request: DetailRequest, sender: &mpsc::Sender<LoopEvent>) {
-    let client = client.clone();
+fn spawn_detail_request(selection: &Selection, request: DetailRequest, sender: &mpsc::Sender<LoopEvent>) {
+    let client = selection.client();
     let sender = sender.clone();
     tokio::spawn(async move {
-        let detail = Box::new(detail(&client, &request).await);
-        let _ = sender.send(LoopEvent::Detail(request, detail)).await;
+        let detail = async { detail(&client?, &request).await }.await;
+        let _ = sender.send(LoopEvent::Detail(request, Box::new(detail))).await;
     });
 }
 

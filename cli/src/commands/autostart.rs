@@ -7,10 +7,11 @@ pub(super) use switch::remove_after_leave;
 
 use crate::context::Context;
 use crate::exit::Abort;
-use crate::{daemon, select, stopped};
+use crate::select::Found;
+use crate::{daemon, stopped};
 use chinwag_api::{Exit, Failure, Kind};
 use status::Report;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 /// Start the daemon at each login
 ///
@@ -68,30 +69,20 @@ impl AutostartArgs {
             return Ok(data.clone());
         }
 
-        let selector = context.selector();
-        let running = select::find(&selector, &context.runtime);
-        if let Ok(Some(client)) = &running
-            && let Some(data) = select::data_of(client, &context.runtime)
-        {
-            return Ok(data);
-        }
-
-        // A socket selects only a running daemon, never a stopped member.
-        if selector.socket.is_none() {
-            let members = stopped::members(context.default_data.as_deref(), &context.runtime);
-            // `Unreachable` means that no running daemon matches. Any other error, such as several matches,
-            // must reach the user.
-            let has_other_error = running.as_ref().is_err_and(|error| error.kind != Kind::Unreachable);
-            if !has_other_error && let Some(member) = members.iter().find(|member| member.matches(&selector))
-            {
-                return Ok(member.data.clone());
+        let unknown = || Failure::new(Kind::BadRequest, "the data directory of this daemon is unknown");
+        let data = match context.selection.find() {
+            Ok(Found::Running(_)) => context.selection.reached_data().map(Path::to_owned).ok_or_else(unknown),
+            Ok(Found::Directory(data)) => Ok(data),
+            Ok(Found::Nothing) => {
+                let members = stopped::members(context.default_data.as_deref(), &context.runtime);
+                match members.iter().find(|member| context.selection.selector().allows_member(member)) {
+                    Some(member) => Ok(member.data().to_owned()),
+                    None if members.is_empty() => return daemon::default_dir(),
+                    None => Err(unknown()),
+                }
             }
-            if matches!(running, Ok(None)) && members.is_empty() {
-                return daemon::default_dir();
-            }
-        }
-
-        let unknown = Failure::new(Kind::BadRequest, "the data directory of this daemon is unknown");
-        Err(running.err().unwrap_or(unknown).hint("--data DIR"))
+            Err(failure) => Err(failure),
+        };
+        data.map_err(|failure| failure.hint("--data DIR"))
     }
 }

@@ -12,7 +12,8 @@ pub(crate) use save::save;
 use crate::context::Context;
 use crate::daemon::{self, DaemonArgs, config};
 use crate::exit::Abort;
-use crate::select;
+use crate::select::Found;
+use crate::stopped;
 use chinwag_api::{Client, Exit, Failure, Kind, Settings};
 use chinwag_os::fs::real_path;
 use std::path::{Path, PathBuf};
@@ -49,7 +50,8 @@ enum ConfigCommand {
 impl ConfigArgs {
     pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
         let (data, running) = self.select(context).await?;
-        let target = Target { data: &data, file: self.config.as_deref(), daemon: running.as_ref() };
+        let file = self.config.or_else(|| stopped::config_file(&data).filter(|_| running.is_none()));
+        let target = Target { data: &data, file: file.as_deref(), daemon: running.as_ref() };
         match self.command {
             ConfigCommand::Show(args) => args.run(context, target).await,
             ConfigCommand::Set(args) => args.run(context, target).await,
@@ -61,25 +63,27 @@ impl ConfigArgs {
 
     /// Returns the data directory, and its daemon if that is running.
     async fn select(&self, context: &Context) -> Result<(PathBuf, Option<Client>), Failure> {
-        let selector = context.selector();
-        let is_chosen = selector.name.is_some() || selector.overlay.is_some() || selector.socket.is_some();
+        let selector = context.selection.selector();
         let found = match &self.data {
-            Some(data) if !is_chosen => select::find_at(data, &context.runtime),
-            _ => select::find(&selector, &context.runtime),
+            Some(data) if selector.is_empty() => Ok(context.selection.find_at(data)),
+            _ => context.selection.find(),
         };
         let not_running = match found {
-            Ok(Some(client)) => return Ok((client.status().await?.data, Some(client))),
-            Ok(None) => Failure::new(Kind::Unreachable, "the selected daemon is not running"),
+            Ok(Found::Running(client)) => return Ok((client.status().await?.data, Some(client))),
+            Ok(Found::Directory(data)) if self.data.is_none() || selector.is_empty() => {
+                return daemon::check_supported(&data).map(|()| (data, None));
+            }
+            Ok(_) => Failure::new(Kind::Unreachable, "the selected daemon is not running"),
             Err(failure) if failure.kind == Kind::Unreachable => failure,
             Err(failure) => return Err(failure),
         };
 
-        // A stopped daemon is known only by its directory, which must not be that of another daemon.
+        // Only the directory is left to identify the daemon, and it must not be that of another daemon.
         let data = self.data.clone().map_or_else(daemon::default_dir, Ok)?;
         let own = Target { data: &data, file: self.config.as_deref(), daemon: None }.read_file().ok();
-        let is_other = selector.name.is_some_and(|name| own.is_some_and(|own| own.name != name))
-            || selector.overlay.is_some_and(|overlay| daemon::overlay_of(&data) != Some(overlay))
-            || select::find_at(&data, &context.runtime)?.is_some();
+        let is_other = selector.name.as_ref().is_some_and(|name| own.is_some_and(|own| own.name != *name))
+            || selector.overlay.is_some() && daemon::overlay_of(&data) != selector.overlay
+            || context.runtime.find(&data).is_some();
         if is_other {
             return Err(not_running.hint("select a stopped daemon by its data directory alone: --data DIR"));
         }
@@ -101,6 +105,11 @@ struct Target<'a> {
 }
 
 impl Target<'_> {
+    /// The error for a daemon that is running although it has no client, because its socket can't be found.
+    fn missing_socket(self) -> Option<Failure> {
+        if self.daemon.is_some() { None } else { stopped::check(self.data).err() }
+    }
+
     /// The settings of the running daemon, or those with which this process would start one.
     async fn settings(self) -> Result<Settings, Failure> {
         let Some(client) = self.daemon else { return Ok(self.read_file()?.checked_settings(&[])) };

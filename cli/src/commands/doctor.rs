@@ -5,7 +5,8 @@ use crate::context::Context;
 use crate::exit::Abort;
 use crate::render::output::Tone;
 use crate::render::text::{UNKNOWN, argument, count, list};
-use crate::{daemon, select, stopped};
+use crate::select::Found;
+use crate::{daemon, stopped};
 use chinwag_api::runtime::{Listing, Runtime};
 use chinwag_api::{CheckStatus, Client, Doctor, Exit, Failure, Finding, Kind, human};
 use chinwag_base::key::printable;
@@ -58,9 +59,17 @@ impl DoctorArgs {
             return store::run(context, self.data.as_deref(), self.blobs).await;
         }
         if self.reach {
-            let client = find_daemon(context, self.data.as_deref())?.ok_or_else(|| {
-                Failure::new(Kind::Unreachable, "--reach needs a running daemon").hint("chinwag up")
-            })?;
+            let client = match find_daemon(context, self.data.as_deref())? {
+                Found::Running(client) => client,
+                Found::Directory(data) => {
+                    stopped::check(&data)?;
+                    let up = stopped::up_command(context.default_data.as_deref(), &data);
+                    return Err(Failure::new(Kind::Unreachable, "--reach needs a running daemon")
+                        .hint(up)
+                        .into());
+                }
+                Found::Nothing => context.client()?,
+            };
             return reach::run(context, &client).await;
         }
         let report = self.examine(context).await?;
@@ -77,15 +86,10 @@ impl DoctorArgs {
         let listing = context.runtime.list().unwrap_or_default();
         findings.extend(check_running_daemons(&listing).await);
 
-        // `check_runtime_dir` above has already reported a runtime directory that cannot be used.
-        let usable = context.runtime.check().is_ok();
-        let can_look = usable || context.global.socket.is_some();
-        let client = if can_look { find_daemon(context, self.data.as_deref())? } else { None };
-        let Some(client) = client else {
-            let data = self.data.clone().map_or_else(daemon::default_dir, Ok)?;
-            daemon::check_utf8(&data)?;
-            findings.push(no_daemon_finding(&data, self.data.is_some()));
-            return Ok(offline_report(None, data, findings));
+        let client = match find_daemon(context, self.data.as_deref())? {
+            Found::Running(client) => client,
+            Found::Directory(data) => return self.examine_directory(context, data, findings),
+            Found::Nothing => return self.examine_directory(context, daemon::default_dir()?, findings),
         };
 
         match client.doctor().await {
@@ -103,24 +107,46 @@ impl DoctorArgs {
             Err(failure) => Err(failure),
         }
     }
+
+    /// Completes the report for the directory `data`, whose daemon has no socket.
+    fn examine_directory(
+        &self,
+        context: &Context,
+        data: PathBuf,
+        mut findings: Vec<Finding>,
+    ) -> Result<Doctor, Failure> {
+        daemon::check_utf8(&data)?;
+        findings.push(no_daemon_finding(context, &data));
+        // The checks ask whether this user could start the daemon, and root didn't ask for that.
+        if self.data.is_none() && stopped::is_of_another_user(&data) {
+            let message = format!("{} belongs to another user, so it was not checked", data.display());
+            findings.push(Finding::unknown("data", message));
+            return Ok(Doctor::new(None, data, findings));
+        }
+        Ok(offline_report(None, data, findings))
+    }
 }
 
 /// Finds the daemon that `-n` or `--socket` selects, else the daemon that runs on `data`,
 /// else the default one.
-fn find_daemon(context: &Context, data: Option<&Path>) -> Result<Option<Client>, Failure> {
+fn find_daemon(context: &Context, data: Option<&Path>) -> Result<Found, Failure> {
     let is_selected = context.global.name.is_some() || context.global.socket.is_some();
     match data {
-        Some(data) if !is_selected => select::find_at(data, &context.runtime),
-        _ => select::find(&context.selector(), &context.runtime),
+        Some(data) if !is_selected => Ok(context.selection.find_at(data)),
+        _ => context.selection.find(),
     }
 }
 
 /// Reports that no daemon runs. That is a problem only if the data directory belongs to an overlay.
-fn no_daemon_finding(data: &Path, is_named: bool) -> Finding {
+fn no_daemon_finding(context: &Context, data: &Path) -> Finding {
+    if let Err(failure) = stopped::check(data) {
+        return Finding { tries: failure.tries, ..Finding::new("daemon", CheckStatus::Bad, failure.message) };
+    }
+    let up = stopped::up_command(context.default_data.as_deref(), data);
     let unchecked = "network, members and clocks were not checked";
     let Some(overlay) = daemon::overlay_of(data) else {
         let message = format!("no daemon is running, so {unchecked}");
-        return Finding::unknown("daemon", message).hint("chinwag up");
+        return Finding::unknown("daemon", message).hint(up);
     };
     let args = daemon::DaemonArgs { data: Some(data.to_owned()), ..daemon::DaemonArgs::default() };
     // Starting a former member would mend nothing. The check of the grant reports its removal.
@@ -129,12 +155,11 @@ fn no_daemon_finding(data: &Path, is_named: bool) -> Finding {
     }
     let message =
         format!("no daemon is running, so this member is offline in overlay {overlay}; {unchecked}");
-    let of = if is_named { format!(" --data {}", argument(data.as_os_str())) } else { String::new() };
     let Some((why, tries)) = stopped::last_failure(data) else {
-        return Finding::bad("daemon", message, format!("chinwag up{of}"));
+        return Finding::bad("daemon", message, up);
     };
     let finding = Finding::new("daemon", CheckStatus::Bad, format!("no daemon is running; {why}"));
-    Finding { tries, ..finding }.hint(format!("chinwag up{of}"))
+    Finding { tries, ..finding }.hint(up)
 }
 
 /// Builds the report for a data directory without a responding daemon.

@@ -1,11 +1,9 @@
 use super::status::REMOVAL_PROBLEM;
 use crate::context::Context;
 use crate::exit::Abort;
-use crate::{daemon, start};
-use chinwag_api::{Exit, Status, human};
+use crate::{start, stopped};
+use chinwag_api::{Exit, human};
 use chinwag_base::key::printable;
-use chinwag_os::fs::real_path;
-use chinwag_os::hints::quote;
 
 /// Stop the daemon; it stays a member of its overlay
 ///
@@ -19,7 +17,8 @@ impl DownArgs {
     pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
         let client = context.client()?;
         let status = client.status().await?;
-        let up = up_command(context, &status);
+        let up =
+            context.out.localize_hint(&stopped::up_command(context.default_data.as_deref(), &status.data));
         let reply = start::stop(&client).await?;
         if context.out.json(&reply)? {
             return Ok(Exit::Yes);
@@ -35,15 +34,4 @@ impl DownArgs {
         context.out.note(&format!("To start it again: {up}"))?;
         Ok(Exit::Yes)
     }
-}
-
-/// Builds the `chinwag up` command that starts this daemon again.
-fn up_command(context: &Context, status: &Status) -> String {
-    let mut command = "chinwag up".to_owned();
-    let is_default =
-        daemon::default_dir().is_ok_and(|default| real_path(&default).is_ok_and(|dir| dir == status.data));
-    if !is_default {
-        command += &format!(" --data {}", quote(status.data.as_os_str()));
-    }
-    context.out.localize_hint(&command)
 }

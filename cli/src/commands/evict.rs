@@ -75,7 +75,12 @@ impl EvictArgs {
             return offline::evict(context, time, self.yes, self.dry_run).await;
         };
 
-        let root = if self.root { Some(root_code::read_code(context)?) } else { None };
+        let mut root = None;
+        if self.root {
+            // The code is for the daemon that is meant now, and a person shouldn't type it in vain.
+            context.client()?;
+            root = Some(root_code::read_code(context)?);
+        }
         let client = context.client()?;
         let mut request = EvictRequest { member, root, renew: None, readmit: Vec::new(), dry_run: true };
 

@@ -3,7 +3,7 @@ use super::config;
 use crate::context::Context;
 use crate::daemon::{self, DaemonArgs, SettingFlags};
 use crate::exit::Abort;
-use crate::{select, start};
+use crate::start;
 use chinwag_api::{Exit, InitReply, InitRequest};
 use chinwag_base::OverlayName;
 use chinwag_base::key::printable;
@@ -41,9 +41,9 @@ impl InitArgs {
     pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
         // Checked first, because a later refusal would leave a new overlay behind.
         self.autostart.check(self.data.as_deref())?;
-        let mut running =
-            select::find_for_init_or_join(&context.selector(), self.data.as_deref(), &context.runtime)?;
+        let mut running = context.selection.find_for_init_or_join(self.data.as_deref())?;
         let is_running = running.is_some();
+        let is_alone = context.selection.has_no_default();
         let args =
             DaemonArgs { data: self.data, ..DaemonArgs::from_env(context.global.name.as_ref(), None)? };
         let saved = config::save(&self.settings, &args, running.as_ref()).await?;
@@ -66,8 +66,6 @@ impl InitArgs {
         }
         saved.report(&mut context.out)?;
 
-        // If other daemons are running, the suggested command must select the new daemon with `-n`.
-        let is_alone = context.runtime.list().is_ok_and(|listing| listing.live.is_empty());
         let mut name = reply.name;
         if !is_running && !self.no_start {
             let started = start::start(context, &args).await.map_err(|failure| {
@@ -83,6 +81,7 @@ impl InitArgs {
             self.autostart.offer(context, client).await?;
         }
 
+        // Beside other daemons, the suggested command must select the new daemon with `-n`.
         let invite = match is_running || is_alone || context.global.name.is_some() {
             true => "chinwag invite".to_owned(),
             false => format!("chinwag -n {name} invite"),

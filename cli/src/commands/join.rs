@@ -4,7 +4,7 @@ use crate::context::Context;
 use crate::daemon::{self, DaemonArgs, SettingFlags};
 use crate::exit::Abort;
 use crate::render::text;
-use crate::{namesakes, progress, select, start};
+use crate::{namesakes, progress, start};
 use chinwag_api::{Client, Exit, Failure, JoinReply, JoinRequest, Status, Unsent};
 use chinwag_base::key::printable;
 use indicatif::ProgressBar;
@@ -72,8 +72,7 @@ impl JoinArgs {
         daemon::parse_invite(&token)?;
         self.autostart.check(self.data.as_deref())?;
 
-        let running =
-            select::find_for_init_or_join(&context.selector(), self.data.as_deref(), &context.runtime)?;
+        let running = context.selection.find_for_init_or_join(self.data.as_deref())?;
         let args = DaemonArgs::from_env(context.global.name.as_ref(), None)?;
         let args = DaemonArgs { data: self.data.clone(), ..args };
         let saved = config::save(&self.settings, &args, running.as_ref()).await?;

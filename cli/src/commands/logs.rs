@@ -9,11 +9,12 @@ use crate::render::log::LogFormat;
 use crate::render::output::{Output, Tone};
 use serde_json::Value;
 
-use crate::{complete, daemon, select, stopped};
+use crate::select::Found;
+use crate::{complete, daemon, stopped};
 use all::MergedLog;
 use chinwag_api::client::EventItem;
 use chinwag_api::event::{EventKind, Field, FieldRole, Level};
-use chinwag_api::{Client, EventsQuery, Exit, Failure, Kind, NodeEvent, Pattern};
+use chinwag_api::{EventsQuery, Exit, Failure, Kind, NodeEvent, Pattern};
 use chinwag_base::key::printable;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use std::path::{Path, PathBuf};
@@ -109,35 +110,30 @@ impl LogsArgs {
     async fn print(&self, context: &mut Context) -> Result<Exit, Abort> {
         let since = self.since.unwrap_or(0);
         if self.all || !self.member.is_empty() {
-            return MergedLog::open(self, context.client()?, since).await?.print(context).await;
+            return MergedLog::open(self, context.selection.clone(), since).await?.print(context).await;
         }
-        let running = match &self.data {
-            Some(data) => select::find_at(data, &context.runtime)?,
-            None => select::find(&context.selector(), &context.runtime)?,
+        let found = match &self.data {
+            Some(data) => context.selection.find_at(data),
+            None => context.selection.find()?,
         };
-        let is_chosen = context.global.name.is_some() || context.global.overlay.is_some();
-        match (running, &self.data) {
-            (Some(client), _) => self.print_daemon_log(context, &client, since).await?,
-            (None, Some(data)) => self.print_stored_log(context, data, since)?,
-            // The flags select a specific daemon, and the default data directory may belong to a different
-            // daemon.
-            (None, None) if is_chosen => self.print_daemon_log(context, &context.client()?, since).await?,
-            (None, None) => self.print_stored_log(context, &daemon::default_dir()?, since)?,
+        match found {
+            Found::Running(_) => self.print_daemon_log(context, since).await?,
+            Found::Directory(data) => self.print_stored_log(context, &data, since)?,
+            // The flags name a daemon, and the default data directory may belong to another one.
+            Found::Nothing if !context.selection.selector().is_empty() => {
+                self.print_daemon_log(context, since).await?
+            }
+            Found::Nothing => self.print_stored_log(context, &daemon::default_dir()?, since)?,
         }
         Ok(Exit::Yes)
     }
 
-    async fn print_daemon_log(
-        &self,
-        context: &mut Context,
-        client: &Client,
-        since: u64,
-    ) -> Result<(), Abort> {
+    async fn print_daemon_log(&self, context: &mut Context, since: u64) -> Result<(), Abort> {
         let query = EventsQuery { level: Some(self.level), since_unix_ms: Some(since) };
         let mut seen = None;
         let mut outage = OutageNotes::default();
         loop {
-            match self.print_stream(context, client, query, &mut seen, &mut outage).await {
+            match self.print_stream(context, query, &mut seen, &mut outage).await {
                 Err(Abort::Failure(failure)) if self.follow && seen.is_some() && is_away(&failure) => {
                     outage.on_stopped(&mut context.out)?;
                     tokio::time::sleep(RECONNECT_DELAY).await;
@@ -152,12 +148,11 @@ impl LogsArgs {
     async fn print_stream(
         &self,
         context: &mut Context,
-        client: &Client,
         query: EventsQuery,
         seen: &mut Option<Option<NodeEvent>>,
         outage: &mut OutageNotes,
     ) -> Result<(), Abort> {
-        let mut events = client.events_with_query(query).await?;
+        let mut events = context.client()?.events_with_query(query).await?;
         let mut past = Vec::new();
         while let EventItem::Event(event) = events.next().await? {
             past.extend(self.is_shown(&event).then_some(event));
@@ -205,17 +200,23 @@ impl LogsArgs {
 
     /// Prints the events that a stopped daemon has stored in its data directory.
     fn print_stored_log(&self, context: &mut Context, data: &Path, since: u64) -> Result<(), Abort> {
-        let not_running = || Failure::new(Kind::Unreachable, format!("no daemon runs on {}", data.display()));
-        let up = stopped::up_command(context.default_data.as_deref(), data);
+        let (note, no_daemon) = match stopped::check(data) {
+            Err(failure) => (failure.to_string(), failure),
+            Ok(()) => {
+                let message = format!("no daemon runs on {}", data.display());
+                let up = stopped::up_command(context.default_data.as_deref(), data);
+                (message.clone(), Failure::new(Kind::Unreachable, message).hint(up))
+            }
+        };
         let events = daemon::stored_events(data)
-            .map_err(|error| not_running().because(format!("its log can't be read: {error}")).hint(&up))?;
+            .map_err(|error| no_daemon.clone().because(format!("its log can't be read: {error}")))?;
         let wanted: Vec<&NodeEvent> =
             events.iter().filter(|event| self.is_shown(event) && event.at_unix_ms >= since).collect();
         wanted[self.skipped(wanted.len())..].iter().try_for_each(|event| self.print_event(context, event))?;
         if self.follow || self.level < Level::Info {
-            return Err(not_running().because("only past events from info up are kept").hint(&up).into());
+            return Err(no_daemon.because("only past events from info up are kept").into());
         }
-        Ok(context.out.note(&not_running().message)?)
+        Ok(context.out.note(&note)?)
     }
 }
 

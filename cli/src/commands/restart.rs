@@ -1,8 +1,9 @@
 use super::up::UpArgs;
 use crate::context::Context;
 use crate::exit::Abort;
+use crate::select::Found;
 use crate::start::Service;
-use crate::{daemon, select, stopped};
+use crate::{daemon, stopped};
 use chinwag_api::{Client, Exit, Failure, Kind, Status, StopReply, StopRequest, human};
 use chinwag_base::key::printable;
 use std::path::PathBuf;
@@ -30,7 +31,7 @@ impl RestartArgs {
             Ok(client) => client,
             // A restart of a stopped daemon is a start, if it is clear which daemon is meant.
             Err(failure) if failure.kind == Kind::Unreachable => {
-                let data = only_stopped_member(context).ok_or(failure)?;
+                let data = member_to_start(context).ok_or(failure)?;
                 return UpArgs::start_at(context, data).await;
             }
             Err(failure) => return Err(failure.into()),
@@ -46,7 +47,7 @@ impl RestartArgs {
                 // If the new start fails, its reason is in the log after this point.
                 let log = daemon::log_len(&before.data);
                 let reply = client.stop(StopRequest { restart: true, dry_run: false }).await?;
-                let status = wait_until_restarted(context, &client, &before, &reply, log).await?;
+                let status = wait_until_restarted(context, &before, &reply, log).await?;
                 (reply, status)
             }
         };
@@ -87,7 +88,7 @@ async fn restart_by_manager(
         Ok(entry) => Client::new(entry.socket).status().await,
         Err(why) => {
             // The error must say so if no daemon is left running. After a timeout it may still be starting.
-            let is_gone = matches!(select::find_at(&before.data, &context.runtime), Ok(None));
+            let is_gone = daemon::lock_holder(&before.data).is_none();
             Err(match is_gone && why.kind != Kind::Timeout {
                 true => not_started_again(context, before, &why),
                 false => why,
@@ -96,13 +97,19 @@ async fn restart_by_manager(
     }
 }
 
-/// The data directory of the stopped member that the flags select, unless they select none or several.
-fn only_stopped_member(context: &Context) -> Option<PathBuf> {
-    let selector = context.selector();
-    let mut members = stopped::members(context.default_data.as_deref(), &context.runtime);
-    members.retain(|member| member.matches(&selector));
-    let last = members.pop()?;
-    members.is_empty().then_some(last.data)
+/// The data directory of the stopped member that the command means, if this user can start it.
+fn member_to_start(context: &Context) -> Option<PathBuf> {
+    let data = match context.selection.find().ok()? {
+        Found::Directory(data) => data,
+        Found::Running(_) => return None,
+        Found::Nothing => {
+            let mut members = stopped::members(context.default_data.as_deref(), &context.runtime);
+            members.retain(|member| context.selection.selector().allows_member(member));
+            let [only] = &members[..] else { return None };
+            only.data().to_owned()
+        }
+    };
+    (stopped::check(&data).is_ok() && !stopped::is_of_another_user(&data)).then_some(data)
 }
 
 /// The error for a daemon that has stopped, and whose next start has failed with `why`.
@@ -119,10 +126,18 @@ fn not_started_again(context: &Context, before: &Status, why: &Failure) -> Failu
     failure.because(context.out.localize_hint(&format!("once that is mended, start it: {up}")))
 }
 
+async fn status_after_restart(context: &Context, before: &Status) -> Result<Status, Failure> {
+    // The daemon may have another name now, and so another socket than that of `--socket`.
+    let client = match context.runtime.find(&before.data) {
+        Some(running) => Client::new(running.entry.socket),
+        None => context.client()?,
+    };
+    client.status().await
+}
+
 /// Waits until the daemon answers with a new generation number, which shows that it has restarted.
 async fn wait_until_restarted(
     context: &Context,
-    client: &Client,
     before: &Status,
     reply: &StopReply,
     log: u64,
@@ -134,14 +149,10 @@ async fn wait_until_restarted(
             return Err(not_started_again(context, before, &why));
         }
 
-        // The daemon may have another name now, and so another socket.
-        let renamed = select::find_at(&before.data, &context.runtime)?;
-        for client in std::iter::once(client).chain(renamed.as_ref()) {
-            if let Ok(status) = client.status().await
-                && status.generation != before.generation
-            {
-                return Ok(status);
-            }
+        if let Ok(status) = status_after_restart(context, before).await
+            && status.generation != before.generation
+        {
+            return Ok(status);
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }

@@ -18,6 +18,9 @@ use std::path::PathBuf;
 /// running. The log goes to chinwag.log in the data directory. With autostart on, the service manager runs
 /// the daemon. `chinwag daemon` runs it in the foreground.
 ///
+/// It starts only a daemon of your own. So where root's commands mean the system service, or the daemon of
+/// the user who called sudo, it starts nothing without --data.
+///
 /// Also takes the settings of `chinwag daemon --help`, such as --listen, and saves them for later starts.
 #[derive(Debug, Default, clap::Args)]
 #[command(
@@ -97,15 +100,19 @@ impl UpArgs {
         {
             return UpArgs { data: Some(data), is_in_lab: true, ..self }.start(context, None).await;
         }
-        self.start(context, name.as_ref()).await
+        let data = match self.data {
+            Some(data) => Some(data),
+            None => context.selection.data_for_up(name.as_ref())?,
+        };
+        UpArgs { data, ..self }.start(context, name.as_ref()).await
     }
 
     /// The data directory of a lab's daemon, if `-n` means that one.
     async fn lab_data(&self, context: &Context, name: &Name) -> Option<PathBuf> {
         let stopped = stopped::members(context.default_data.as_deref(), &context.runtime);
         let data = restart::data_of(name, &context.runtime).await?;
-        let is_another =
-            stopped.iter().any(|member| member.matches(&context.selector()) && member.data != data);
+        let selector = context.selection.selector();
+        let is_another = stopped.iter().any(|member| selector.allows_member(member) && member.data() != data);
         // CHINWAG_DATA, as in the container's image, only moves the default directory.
         let is_from_variable = self.data == std::env::var_os("CHINWAG_DATA").map(PathBuf::from);
         let is_default = self.data.is_none() || is_from_variable;

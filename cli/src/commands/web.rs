@@ -1,13 +1,10 @@
 use crate::context::Context;
 use crate::exit::Abort;
 use crate::process::StopSignals;
-use crate::select::{self, Selector};
+use crate::select::Selection;
 use crate::web::{Daemons, Server, proxy};
-use chinwag_api::runtime::Runtime;
 use chinwag_api::{Client, Exit, Failure, Kind, Schema};
 use serde::Serialize;
-use std::path::PathBuf;
-use std::sync::{Arc, OnceLock};
 
 /// Show the overlay in a browser
 ///
@@ -34,7 +31,7 @@ impl Schema for WebReply {
 
 impl WebArgs {
     pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
-        let daemon = SelectedDaemon::new(context);
+        let daemon = SelectedDaemon(context.selection.clone());
         match daemon.find(None).await {
             // The daemon may start later; until then the page shows it as unreachable.
             Err(failure) if failure.kind == Kind::Unreachable => {
@@ -57,47 +54,24 @@ impl WebArgs {
     }
 }
 
-/// The daemon that the flags select. The first match is cached, so that the page never switches to another
-/// daemon when the selected daemon stops.
+/// The daemon that the command means. The page never switches to another daemon when that one stops.
 #[derive(Clone)]
-struct SelectedDaemon {
-    selector: Selector,
-    runtime: Runtime,
-    /// The daemon, and its data directory.
-    found: Arc<OnceLock<(Client, Option<PathBuf>)>>,
-}
-
-impl SelectedDaemon {
-    fn new(context: &Context) -> Self {
-        let found = Arc::new(OnceLock::new());
-        SelectedDaemon { selector: context.selector(), runtime: context.runtime.clone(), found }
-    }
-}
+struct SelectedDaemon(Selection);
 
 impl Daemons for SelectedDaemon {
     async fn find(&self, name: Option<&str>) -> Result<Client, Failure> {
         if name.is_some() {
             return Err(Failure::new(Kind::BadRequest, "only the page of a lab can ask several daemons"));
         }
-        let Some((client, data)) = self.found.get() else {
-            let client = select::daemon(&self.selector, &self.runtime)?;
-            let data = select::data_of(&client, &self.runtime);
-            return Ok(self.found.get_or_init(|| (client, data)).0.clone());
-        };
-        // A daemon binds a new socket when its runtime directory is deleted, as at logout, so look it up by
-        // its data directory.
-        let moved = match data {
-            Some(data) if !client.socket().exists() => select::find_at(data, &self.runtime)?,
-            _ => None,
-        };
-        Ok(moved.unwrap_or_else(|| client.clone()))
+        self.0.client()
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use chinwag_api::runtime::Entry;
+    use crate::select::Selector;
+    use chinwag_api::runtime::{Entry, Runtime};
     use chinwag_api::to_json;
     use chinwag_base::NodeId;
     use chinwag_os::socket::LocalListener;
@@ -123,20 +97,17 @@ mod tests {
             std::fs::write(runtime.path().join(format!("{name}.json")), to_json(&entry)).unwrap();
             (LocalListener::bind(&entry.socket).unwrap(), entry.socket)
         };
-        let selector = Selector::default();
-        let found = Arc::default();
-        let page = SelectedDaemon { selector, runtime: runtime.clone(), found };
+        let page = SelectedDaemon(Selection::new(Selector::default(), runtime.clone(), None));
         assert_eq!(page.find(None).await.unwrap_err().kind, Kind::Unreachable);
 
-        let (_ada, first) = listen("ada", "1.sock");
+        let (ada, first) = listen("ada", "1.sock");
         assert_eq!(page.find(None).await.unwrap().socket(), first);
-        let (_bob, _) = listen("bob", "2.sock");
+        drop(ada);
         std::fs::remove_file(&first).unwrap();
-        assert_eq!(
-            page.find(None).await.unwrap().socket(),
-            first,
-            "it has stopped, and bob is another daemon"
-        );
+        let (_bob, _) = listen("bob", "1.sock");
+        std::fs::remove_file(runtime.path().join("ada.json")).unwrap();
+        let failure = page.find(None).await.unwrap_err();
+        assert_eq!(failure.message, "ada is no longer running", "bob has only taken over its socket");
         let (_ada, moved) = listen("ada", "3.sock");
         assert_eq!(page.find(None).await.unwrap().socket(), moved);
     }

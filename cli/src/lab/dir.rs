@@ -76,9 +76,8 @@ impl LabDir {
 
     /// Whether a daemon still locks one of the lab's data directories, for example after `chinwag up --data`.
     fn is_in_use(&self) -> bool {
-        let locks =
-            fs::read_dir(&self.dir).into_iter().flatten().flatten().map(|found| found.path().join("lock"));
-        locks.filter_map(|path| fs::File::open(path).ok()).any(|lock| lock.try_lock().is_err())
+        let mut entries = fs::read_dir(&self.dir).into_iter().flatten().flatten();
+        entries.any(|entry| daemon::lock_holder(&entry.path()).is_some())
     }
 }
 

@@ -4,7 +4,6 @@
 
 use super::RunningLab;
 use super::step::Poll;
-use crate::select;
 use crate::web::LabAction;
 use chinwag_api::runtime::Runtime;
 use chinwag_api::{Failure, Kind};
@@ -37,7 +36,7 @@ fn directory_named(name: &Name, runtime: &Runtime) -> Option<PathBuf> {
 /// Asks the lab to start the daemon of `data`, and waits for it. Returns false if the daemon runs already, or
 /// its lab has ended. Anything else is an error, because a daemon outside its lab would ignore a cut.
 pub(crate) async fn request(data: &Path, runtime: &Runtime) -> Result<bool, Failure> {
-    let is_running = || matches!(select::find_at(data, runtime), Ok(Some(_)));
+    let is_running = || runtime.find(data).is_some();
     if is_running() || !send_start(data, runtime).await? {
         return Ok(false);
     }

@@ -2,7 +2,9 @@
 
 use crate::context::Context;
 use crate::lab::restart;
+use crate::select::Found;
 use crate::stopped;
+use chinwag_api::runtime::Entry;
 use chinwag_api::{Client, Failure, Kind};
 use std::time::Duration;
 
@@ -15,15 +17,20 @@ pub(super) async fn failure(context: &Context) -> Option<Failure> {
         return None;
     }
     let name = context.global.name.as_ref()?;
-    let mut running = context.runtime.list_all().ok()?.concat();
+    let mut running: Vec<Entry> = context.runtime.list_all().into_iter().map(|it| it.entry).collect();
+    // The name is that of a running daemon, or of a stopped member.
     let stopped = stopped::members(context.default_data.as_deref(), &context.runtime);
     if running.iter().any(|entry| entry.name == *name)
-        || stopped.iter().any(|it| it.matches(&context.selector()))
+        || stopped.iter().any(|member| context.selection.selector().allows_member(member))
+        || matches!(context.selection.find(), Ok(Found::Directory(_)))
     {
         return None;
     }
 
-    if restart::data_of(name, &context.runtime).await.is_some() {
+    if let Some(data) = restart::data_of(name, &context.runtime).await {
+        if let Err(failure) = stopped::check(&data) {
+            return Some(failure);
+        }
         let failure = Failure::new(Kind::Unreachable, format!("the lab's daemon {name} is not running"));
         return Some(failure.hint(format!("chinwag -n {name} up")));
     }

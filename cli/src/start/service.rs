@@ -70,9 +70,8 @@ impl Service {
                 break if has_logged() { logged_failure() } else { failure };
             }
 
-            let mut entries = runtime.list_all()?.into_iter().flatten();
-            if let Some(entry) = entries.find(|entry| entry.data == self.data && Some(entry.pid) != running) {
-                return Ok(entry);
+            if let Some(found) = runtime.find(&self.data).filter(|found| Some(found.entry.pid) != running) {
+                return Ok(found.entry);
             }
 
             // launchd doesn't wait for the start, so only the log shows a failure.

@@ -3,13 +3,13 @@
 use super::os_failure;
 use crate::config::launch::Launch;
 use crate::config::{Config, DaemonArgs, InviteSource};
-use crate::data_dir::{check_utf8, create_checked, store_failure};
+use crate::data_dir::{check_utf8, create_checked, lock_holder, socket_not_found_failure, store_failure};
 use crate::engine::authorizer::stored_exclusion;
 use crate::ops::overlay::has_overlay_failure;
 use chinwag_api::runtime::{Entry, Runtime};
 use chinwag_api::{Failure, Kind};
 use chinwag_base::Name;
-use chinwag_os::fs::{free_bytes, private_options, real_path};
+use chinwag_os::fs::{free_bytes, private_options};
 use chinwag_store::DataDir;
 use std::fs::File;
 use std::io::{Read as _, Seek as _, SeekFrom};
@@ -47,7 +47,7 @@ impl Background {
     pub fn new(args: DaemonArgs) -> Result<Self, Failure> {
         let runtime = args.runtime_dir.as_ref().map_or_else(Runtime::of_user, Runtime::at);
         // Under `sudo`, the daemon that already runs may be another user's.
-        let is_running = matches!(entry_at(&runtime, &args.data_dir()?), Ok(Some(_)));
+        let is_running = runtime.find(&args.data_dir()?).is_some();
         let config = if is_running { Config::inspect(&args)? } else { Config::from_args(&args)? };
         Ok(Background { args, config, runtime })
     }
@@ -118,16 +118,21 @@ impl Background {
 fn find_running(runtime: &Runtime, data: &Path) -> Result<Option<Entry>, Failure> {
     let deadline = Instant::now() + MISSING_ENTRY_TIMEOUT;
     loop {
-        if let Some(entry) = entry_at(runtime, data)? {
-            return Ok(Some(entry));
+        if let Some(running) = runtime.find(data) {
+            return Ok(Some(running.entry));
         }
+        // No daemon could start without this user's runtime directory.
+        runtime.check()?;
         check_utf8(data)?;
         create_checked(data)?;
         // `open` waits a moment for the lock, so the loop doesn't spin.
         match DataDir::open_unconverted(data).map_err(store_failure) {
             Ok(_) => return Ok(None),
             Err(failure) if failure.kind == Kind::Taken && Instant::now() < deadline => {}
-            Err(failure) => return Err(failure),
+            Err(failure) => {
+                let holder = lock_holder(data);
+                return Err(holder.map_or(failure, |holder| socket_not_found_failure(data, holder)));
+            }
         }
     }
 }
@@ -138,7 +143,7 @@ pub(super) fn with_running_daemon_hints(mut failure: Failure, args: &DaemonArgs)
     let runtime = args.runtime_dir.as_ref().map_or_else(Runtime::of_user, Runtime::at);
     if failure.kind == Kind::Taken
         && let Ok(data) = args.data_dir()
-        && let Ok(Some(Entry { name, pid, .. })) = entry_at(&runtime, &data)
+        && let Some(Entry { name, pid, .. }) = runtime.find(&data).map(|running| running.entry)
         && pid != std::process::id()
     {
         failure.tries = vec![
@@ -148,11 +153,6 @@ pub(super) fn with_running_daemon_hints(mut failure: Failure, args: &DaemonArgs)
         ];
     }
     failure
-}
-
-fn entry_at(runtime: &Runtime, data: &Path) -> Result<Option<Entry>, Failure> {
-    let Ok(data) = real_path(data) else { return Ok(None) };
-    Ok(runtime.list_all()?.into_iter().flatten().find(|entry| entry.data == data))
 }
 
 /// Checks that the running daemon has the name and the overlay that `--name`, `--init` and `--join` ask for.

@@ -7,19 +7,20 @@
 //! [list](Runtime::list) the directory; an entry whose process is gone or whose socket refuses is stale, and
 //! other files are skipped.
 //!
-//! Daemons of other users, such as the system service, are in [other directories](Runtime::elsewhere).
-//! Only root can connect to those daemons.
+//! Root also [searches](Runtime::list_all) the directories of the system service and of the user who called
+//! `sudo`. It searches no other user's, because any user can run a daemon under any name.
 
 mod claim;
 mod entry;
+mod search;
 
 pub use claim::Claim;
 pub use entry::{Entry, Listing, StaleFile};
+pub use search::{Account, Running};
 
 use crate::failure::{Failure, Kind};
 use chinwag_os::fs::{Access, create_private_dir_all};
 use chinwag_os::{User, dirs};
-use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -114,43 +115,36 @@ impl From<RuntimeError> for Failure {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Runtime {
     path: PathBuf,
-    /// Whether root may list this directory even if it belongs to another user.
-    root_may_list: bool,
+    account: Account,
+    /// The user to whom the directory must belong. With `None`, root accepts any owner.
+    owner: Option<User>,
+    /// The further directories to search, in their order.
     elsewhere: Vec<Runtime>,
 }
 
 impl Runtime {
-    /// Returns the current user's runtime directory, without creating it. [Other users'
-    /// directories](Self::elsewhere) are included unless `$CHINWAG_RUNTIME_DIR` is set.
+    /// Returns the current user's runtime directory, without creating it. A [search](Self::list_all) includes
+    /// further directories, unless `$CHINWAG_RUNTIME_DIR` is set.
     pub fn of_user() -> Self {
         Runtime::resolve(std::env::var_os(RUNTIME_DIR_ENV).map(PathBuf::from))
     }
 
     fn resolve(from_env: Option<PathBuf>) -> Self {
-        let shared = |path| Runtime { root_may_list: true, ..Runtime::at(path) };
         if let Some(path) = from_env.filter(|path| path.is_absolute()) {
-            return shared(path);
+            return Runtime::of_any_owner(path);
         }
         let own = dirs::runtime();
-        let mut seen = BTreeSet::from([own.clone()]);
-        let mut elsewhere = Vec::new();
-        for path in dirs::runtime_candidates() {
-            if path.is_dir() && seen.insert(path.clone()) {
-                elsewhere.push(shared(path));
-            }
-        }
-        Runtime { elsewhere, ..Runtime::at(own) }
+        Runtime { elsewhere: search::further_dirs(&own), ..Runtime::at(own) }
     }
 
-    /// The directory at this path.
+    /// The directory at this path, which must belong to the current user.
     pub fn at(path: impl Into<PathBuf>) -> Self {
-        Runtime { path: path.into(), root_may_list: false, elsewhere: Vec::new() }
+        Runtime { owner: Some(User::current()), ..Runtime::of_any_owner(path) }
     }
 
-    /// Runtime directories of other users: the system service's, and for root those of all users.
-    /// The directory of the user that called `sudo` comes first.
-    pub fn elsewhere(&self) -> &[Runtime] {
-        &self.elsewhere
+    /// The directory at this path, which root may list even if it belongs to another user.
+    pub fn of_any_owner(path: impl Into<PathBuf>) -> Self {
+        Runtime { path: path.into(), account: Account::Own, owner: None, elsewhere: Vec::new() }
     }
 
     /// The directory's path.
@@ -183,11 +177,16 @@ impl Runtime {
     /// # Errors
     /// If the directory belongs to another user, or is accessible to others.
     pub fn check(&self) -> Result<bool, RuntimeError> {
+        Ok(self.checked_owner()?.is_some())
+    }
+
+    /// As [`check`](Self::check), but returns the owner of a directory that exists.
+    fn checked_owner(&self) -> Result<Option<User>, RuntimeError> {
         let path = || self.path.clone();
         // Don't follow a symbolic link, which another user could redirect.
         let meta = match std::fs::symlink_metadata(&self.path) {
             Ok(meta) => meta,
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(false),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
             Err(error) => return Err(RuntimeError::Io { what: "inspect", path: path(), error }),
         };
         if !meta.is_dir() {
@@ -200,13 +199,17 @@ impl Runtime {
             error,
         })?;
         let me = User::current();
-        if access.owner() != me && !(self.root_may_list && me.is_superuser()) {
+        let is_expected = match &self.owner {
+            Some(owner) => access.owner() == *owner,
+            None => access.owner() == me || me.is_superuser(),
+        };
+        if !is_expected {
             return Err(RuntimeError::Foreign { path: path(), owner: access.owner(), me });
         }
         if !access.is_private() {
             return Err(RuntimeError::NotPrivate { path: path(), access });
         }
-        Ok(true)
+        Ok(Some(access.owner()))
     }
 }
 
@@ -218,7 +221,7 @@ mod tests {
     fn an_absolute_path_in_the_environment_overrides_all_runtime_directories() {
         let path = std::path::absolute("/x").unwrap();
         let runtime = Runtime::resolve(Some(path.clone()));
-        assert_eq!((runtime.path(), runtime.elsewhere().len()), (path.as_path(), 0));
+        assert_eq!((runtime.path(), runtime.elsewhere.len()), (path.as_path(), 0));
         assert_eq!(Runtime::resolve(Some("relative".into())).path(), dirs::runtime());
     }
 

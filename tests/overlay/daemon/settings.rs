@@ -154,6 +154,35 @@ async fn commands_for_a_stopped_default_member_never_reach_another_daemon() {
 }
 
 #[tokio::test]
+async fn a_daemon_in_another_runtime_directory_is_never_called_stopped() {
+    let env = TestEnv::new();
+    let _guard = KillOnDrop(&env);
+    env.run("-n ada init home --listen 127.0.0.1:0").await.exits(0);
+    let pid = env.run("status --json").await.json()["pid"].clone();
+    let run_elsewhere = async |line: &str| {
+        let mut command = env.chinwag();
+        command.env("CHINWAG_RUNTIME_DIR", env.path().join("elsewhere")).args(line.split(' '));
+        let output = chinwag_harness::run_to_exit(command).await;
+        let text = format!("{}{}", output.out, output.err);
+        assert!(text.contains(&format!("(pid {pid})")), "{line}: {output:?}");
+        for claim in ["is stopped", "daemon is not running", "no daemon", "try: chinwag up"] {
+            assert!(!text.contains(claim), "{line}: {output:?}");
+        }
+        output
+    };
+
+    for line in ["status", "-n ada get k", "restart", "down", "doctor --store", "doctor --reach", "logs -f"] {
+        run_elsewhere(line).await.exits(3).assert_stderr("CHINWAG_RUNTIME_DIR");
+    }
+    for line in ["logs", "config show", "config set relay off"] {
+        run_elsewhere(line).await.exits(0);
+    }
+    for line in ["doctor", "autostart status"] {
+        run_elsewhere(line).await.exits(1);
+    }
+}
+
+#[tokio::test]
 async fn init_join_and_up_save_their_flags() {
     let env = TestEnv::new();
     let _guard = KillOnDrop(&env);

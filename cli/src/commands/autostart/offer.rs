@@ -3,7 +3,7 @@
 use super::switch::{self, Detail};
 use crate::context::Context;
 use crate::exit::Abort;
-use crate::{daemon, select, start};
+use crate::{daemon, start};
 use chinwag_api::{Client, Failure, human};
 use chinwag_os::autostart::Autostart;
 use clap::builder::BoolishValueParser;
@@ -37,8 +37,8 @@ impl AutostartFlag {
         if self.autostart == Some(false) {
             return Ok(());
         }
-        let data = match select::data_of(daemon, &context.runtime) {
-            Some(data) => data,
+        let data = match context.selection.reached_data() {
+            Some(data) => data.to_owned(),
             None => daemon.status().await?.data,
         };
         if self.autostart.is_none() && !ask(context, &data)? {

@@ -35,8 +35,10 @@ impl Report {
         let data = daemon::canonical(data);
         let autostart = Autostart::of(&data);
         let text = switch::read(&autostart)?;
-        let mut running = context.runtime.list_all()?.into_iter().flatten();
-        let pid = running.find(|entry| entry.data == data).map(|entry| entry.pid);
+        let pid = match context.runtime.find(&data) {
+            Some(running) => Some(running.entry.pid),
+            None => daemon::lock_holder(&data).and_then(|holder| holder.pid),
+        };
         let mut report = Report {
             on: text.is_some(),
             entry: text.is_some().then(|| autostart.location()),

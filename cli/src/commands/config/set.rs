@@ -78,7 +78,9 @@ fn finish(
             context.out.note("The change is in effect.")?;
         }
 
-        if target.daemon.is_none() {
+        if let Some(failure) = target.missing_socket() {
+            context.out.note(&format!("! It takes effect at the next start: {failure}"))?;
+        } else if target.daemon.is_none() {
             let up = stopped::up_command(context.default_data.as_deref(), target.data);
             let next = match target.file {
                 // Such a file usually belongs to a system service, which `up` doesn't start.

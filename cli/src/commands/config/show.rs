@@ -61,8 +61,12 @@ fn print_table(context: &mut Context, listing: &Settings, target: Target<'_>) ->
     context.out.table(&columns, &rows, |_| None)?;
 
     if let Some(file) = &listing.file {
-        let stopped = if target.daemon.is_none() { "; the daemon is not running" } else { "" };
-        context.out.note(&format!("The file is {}{stopped}.", printable(&file.to_string_lossy())))?;
+        let state = match target.missing_socket() {
+            Some(failure) => format!("; {failure}"),
+            None if target.daemon.is_none() => "; the daemon is not running".to_owned(),
+            None => String::new(),
+        };
+        context.out.note(&format!("The file is {}{state}.", printable(&file.to_string_lossy())))?;
     }
     Ok(())
 }

@@ -2,8 +2,9 @@
 
 use super::{find_daemon, print_findings};
 use crate::context::Context;
-use crate::daemon;
 use crate::exit::Abort;
+use crate::select::Found;
+use crate::{daemon, stopped};
 use chinwag_api::{Check, CheckQuery, Exit, Failure, Kind};
 use std::path::Path;
 
@@ -16,17 +17,22 @@ pub(super) async fn run(context: &mut Context, data: Option<&Path>, blobs: bool)
 }
 
 async fn check(context: &Context, data: Option<&Path>, blobs: bool) -> Result<Check, Failure> {
-    match (find_daemon(context, data)?, data) {
-        (Some(client), _) => client.check(&CheckQuery { blobs }).await,
-        (None, Some(data)) => daemon::check_data_dir(data, blobs),
-        (None, None) => {
+    let data = match find_daemon(context, data)? {
+        Found::Running(client) => return client.check(&CheckQuery { blobs }).await,
+        Found::Directory(data) => data,
+        Found::Nothing => {
             let data = daemon::default_dir()?;
-            if data.is_dir() {
-                return daemon::check_data_dir(&data, blobs);
-            }
-            Err(Failure::new(Kind::Unreachable, "no daemon is running, and there is no data directory")
+            if !data.is_dir() {
+                return Err(Failure::new(
+                    Kind::Unreachable,
+                    "no daemon is running, and there is no data directory",
+                )
                 .because(format!("looked for {}", data.display()))
-                .hint("chinwag doctor --store --data DIR"))
+                .hint("chinwag doctor --store --data DIR"));
+            }
+            data
         }
-    }
+    };
+    stopped::check(&data)?;
+    daemon::check_data_dir(&data, blobs)
 }

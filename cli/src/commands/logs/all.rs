@@ -6,12 +6,14 @@ use super::merge::{self, Absence, MemberLog};
 use super::{LogsArgs, note_no_events};
 use crate::commands::watch::{OutageNotes, is_away};
 use crate::context::Context;
+use crate::daemon;
 use crate::exit::Abort;
 use crate::render::fold::{Burst, Folded};
 use crate::render::output::{Output, Tone};
 use crate::render::time::{now_unix_ms, timestamp};
+use crate::select::Selection;
 use chinwag_api::event::Level;
-use chinwag_api::{Client, Exit, Failure, Kind, LogQuery, NodeEvent, Schema, to_printable_json};
+use chinwag_api::{Exit, Failure, Kind, LogQuery, NodeEvent, Schema, to_printable_json};
 use chinwag_base::NodeId;
 use chinwag_base::key::printable;
 use chinwag_base::limits::CONNECTIONS_ON_DEMAND_MAX;
@@ -59,7 +61,7 @@ impl Schema for MemberLine<'_, LogInterruption> {
 
 pub(super) struct MergedLog<'a> {
     args: &'a LogsArgs,
-    client: Client,
+    selection: Selection,
     /// The members of `--member`; empty for all.
     selected: Vec<NodeId>,
     /// The first query to each member.
@@ -76,9 +78,10 @@ pub(super) struct MergedLog<'a> {
 impl<'a> MergedLog<'a> {
     pub(super) async fn open(
         args: &'a LogsArgs,
-        client: Client,
+        selection: Selection,
         since_unix_ms: u64,
     ) -> Result<Self, Failure> {
+        let client = selection.client()?;
         if args.level < Level::Info {
             return Err(Failure::new(Kind::BadRequest, "members share only events from info up")
                 .hint("--level debug without --all and --member, for this daemon's own"));
@@ -105,7 +108,7 @@ impl<'a> MergedLog<'a> {
         let tail = args.tail().map(|count| (count, VecDeque::new()));
         Ok(MergedLog {
             args,
-            client,
+            selection,
             selected,
             first_query,
             started_unix_ms,
@@ -141,8 +144,9 @@ impl<'a> MergedLog<'a> {
             {
                 let query = LogQuery { cursor: self.logs[at].ask(now_unix_ms()), ..self.first_query.clone() };
                 let member = self.logs[at].id().to_string();
-                let client = self.client.clone();
-                requests.push(async move { (at, client.log(&member, &query).await) });
+                let client = self.selection.client();
+                let page = async move { client?.log(&member, &query).await };
+                requests.push(async move { (at, page.await) });
             }
 
             let result = tokio::select! {
@@ -152,7 +156,11 @@ impl<'a> MergedLog<'a> {
             };
             match result {
                 Err(Abort::Failure(failure)) if self.args.follow && is_away(&failure) => {
-                    self.outage.on_stopped(&mut context.out)?;
+                    // A daemon whose runtime directory was deleted keeps running, and soon has a new socket.
+                    let is_locked = self.selection.reached_data().and_then(daemon::lock_holder).is_some();
+                    if !(is_locked && failure.kind == Kind::Unreachable) {
+                        self.outage.on_stopped(&mut context.out)?;
+                    }
                 }
                 result => result?,
             }
@@ -161,7 +169,7 @@ impl<'a> MergedLog<'a> {
 
     /// Adds new members, and names those that are offline. With `--follow`, the others are due again.
     async fn update_members(&mut self, out: &mut Output) -> Result<(), Abort> {
-        let mut members = self.client.members().await?.members;
+        let mut members = self.selection.client()?.members().await?.members;
         self.outage.on_answer(out)?;
         members.retain(|member| self.selected.is_empty() || self.selected.contains(&member.id));
         if members.iter().filter(|member| member.state.is_online()).count() > CONNECTIONS_ON_DEMAND_MAX {

@@ -29,6 +29,19 @@ pub struct Entry {
     pub addresses: Vec<Address>,
 }
 
+impl Entry {
+    /// Returns the entry if its daemon is running, and else says in a few words why it is stale.
+    pub(super) fn if_live(self) -> Result<Self, String> {
+        if !process::is_running(self.pid) {
+            return Err(format!("process {} is gone", self.pid));
+        }
+        if !socket::is_listening(&self.socket) {
+            return Err("its socket refuses connections".to_owned());
+        }
+        Ok(self)
+    }
+}
+
 /// The contents of a runtime directory.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Listing {
@@ -55,11 +68,7 @@ impl Runtime {
     pub fn list(&self) -> Result<Listing, RuntimeError> {
         let mut listing = Listing::default();
         for path in self.files()? {
-            let why = match read(&path) {
-                Ok(entry) if !process::is_running(entry.pid) => format!("process {} is gone", entry.pid),
-                Ok(entry) if !socket::is_listening(&entry.socket) => {
-                    "its socket refuses connections".to_owned()
-                }
+            let why = match read(&path).and_then(Entry::if_live) {
                 Ok(entry) => {
                     listing.live.push(entry);
                     continue;
@@ -70,17 +79,6 @@ impl Runtime {
             listing.stale.push(StaleFile { file, why });
         }
         Ok(listing)
-    }
-
-    /// Lists the running daemons per runtime directory: this directory first, then the [other
-    /// directories](Self::elsewhere) that this user may read.
-    ///
-    /// # Errors
-    /// As [`list`](Self::list), for this directory.
-    pub fn list_all(&self) -> Result<Vec<Vec<Entry>>, RuntimeError> {
-        let mut places = vec![self.list()?.live];
-        places.extend(self.elsewhere().iter().filter_map(|place| Some(place.list().ok()?.live)));
-        Ok(places)
     }
 
     /// The entry that the process `pid` has published, whether or not its socket accepts connections.

@@ -6,19 +6,16 @@ use std::path::{Path, PathBuf};
 pub(super) const DATA_VARIABLES: &[&str] = &["XDG_DATA_HOME", "HOME"];
 
 const APP: &str = "chinwag";
-/// systemd creates this directory for the packaged service, and removes it when the service stops.
-const SERVICE_DIR: &str = "/run/chinwag";
+const DATA_HOME_IN_HOME: &str = ".local/share";
 /// Contains a directory for each user with a session, named by uid.
 const SESSIONS_DIR: &str = "/run/user";
 /// macOS has no session directories, deletes old files in `/tmp` and `$TMPDIR`, and gives the latter half of
 /// a socket's path.
 const RUNTIME_DIR_IN_HOME: &str = ".local/state/chinwag/run";
-/// Maximum number of users' session directories that root searches: far more than a machine has.
-const SESSIONS_MAX: usize = 256;
 
 pub(super) fn data() -> Option<PathBuf> {
     let var = |name: &str| std::env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
-    Some(var("XDG_DATA_HOME").or_else(|| Some(var("HOME")?.join(".local/share")))?.join(APP))
+    Some(var("XDG_DATA_HOME").or_else(|| Some(var("HOME")?.join(DATA_HOME_IN_HOME)))?.join(APP))
 }
 
 pub(super) fn runtime() -> PathBuf {
@@ -44,16 +41,10 @@ fn choose_runtime(xdg_runtime_dir: Option<OsString>, is_own: impl Fn(&Path) -> b
     if is_own(&session) { session.join(APP) } else { runtime_dir_in_tmp(uid) }
 }
 
-pub(super) fn runtime_candidates() -> Vec<PathBuf> {
-    let user = User::current();
-    let sessions = Path::new(SESSIONS_DIR);
-    let mut dirs: Vec<PathBuf> =
-        runtime_dirs_of_user(sessions, user.uid()).chain([SERVICE_DIR.into()]).collect();
-    if user.is_superuser() {
-        dirs.extend(macos_home().map(|home| home.join(RUNTIME_DIR_IN_HOME)));
-        let sudo_caller = std::env::var("SUDO_UID").ok().and_then(|uid| uid.parse().ok());
-        dirs.extend(runtime_dirs_of_all_users(sessions, sudo_caller));
-    }
+pub(super) fn runtimes_of(user: &User) -> Vec<PathBuf> {
+    let session = Path::new(SESSIONS_DIR).join(user.uid().to_string());
+    let mut dirs = vec![session.join(APP), runtime_dir_in_tmp(user.uid())];
+    dirs.extend(macos_home().map(|home| home.join(RUNTIME_DIR_IN_HOME)));
     dirs
 }
 
@@ -62,21 +53,27 @@ fn runtime_dir_in_tmp(uid: u32) -> PathBuf {
     format!("/tmp/{APP}-{uid}").into()
 }
 
-fn runtime_dirs_of_user(sessions: &Path, uid: u32) -> impl Iterator<Item = PathBuf> + use<> {
-    // Any user can create a directory in /tmp with another user's uid in its name.
-    let tmp = Some(runtime_dir_in_tmp(uid))
-        .filter(|path| path.symlink_metadata().is_ok_and(|meta| meta.uid() == uid));
-    [sessions.join(uid.to_string()).join(APP)].into_iter().chain(tmp)
+pub(super) fn data_of_sudo_caller() -> Option<PathBuf> {
+    let caller = User::sudo_caller()?;
+    // Only sudo 1.9.16 and later set the variable. Unlike the file, it also covers users of LDAP.
+    let home = match std::env::var_os("SUDO_HOME") {
+        Some(home) => PathBuf::from(home),
+        None => home_in_passwd(&std::fs::read_to_string("/etc/passwd").ok()?, caller.uid())?,
+    };
+    home.is_absolute().then(|| home.join(DATA_HOME_IN_HOME).join(APP))
 }
 
-/// The directories of the user that called `sudo`, then those of the other users with a session.
-fn runtime_dirs_of_all_users(sessions: &Path, sudo_caller: Option<u32>) -> Vec<PathBuf> {
-    let entries = std::fs::read_dir(sessions).into_iter().flatten().take(SESSIONS_MAX);
-    let mut uids: Vec<u32> =
-        entries.filter_map(|entry| entry.ok()?.file_name().to_str()?.parse().ok()).collect();
-    uids.sort_unstable();
-    uids.retain(|uid| Some(*uid) != sudo_caller);
-    sudo_caller.into_iter().chain(uids).flat_map(|uid| runtime_dirs_of_user(sessions, uid)).collect()
+/// The home directory of a user in `passwd`, which has the format of passwd(5).
+fn home_in_passwd(passwd: &str, uid: u32) -> Option<PathBuf> {
+    for line in passwd.lines() {
+        let fields: Vec<&str> = line.split(':').collect();
+        if let [_name, _password, id, _group, _comment, home, ..] = fields[..]
+            && id.parse() == Ok(uid)
+        {
+            return Some(home.into());
+        }
+    }
+    None
 }
 
 #[cfg(test)]
@@ -95,14 +92,9 @@ mod tests {
     }
 
     #[test]
-    fn root_searches_the_sudo_callers_directory_first() {
-        let dir = tempfile::tempdir().unwrap();
-        for user in ["4294967001", "4294967002", "4294967003", "notes"] {
-            std::fs::create_dir(dir.path().join(user)).unwrap();
-        }
-        let of = |uid: u32| dir.path().join(format!("{uid}/chinwag"));
-        let dirs = runtime_dirs_of_all_users(dir.path(), Some(4_294_967_002));
-        assert_eq!(dirs, [of(4_294_967_002), of(4_294_967_001), of(4_294_967_003)]);
-        assert!(runtime_dirs_of_all_users(&dir.path().join("missing"), None).is_empty());
+    fn a_home_directory_is_found_by_the_users_id() {
+        let passwd = "# users\nroot:x:0:0::/root:/bin/sh\nada:x:1001:1000:Ada,,,:/home/ada:/bin/sh\n";
+        assert_eq!(home_in_passwd(passwd, 1001), Some("/home/ada".into()));
+        assert_eq!(home_in_passwd(passwd, 1000), None, "that is a group");
     }
 }

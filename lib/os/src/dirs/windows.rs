@@ -1,6 +1,7 @@
 //! Both directories are in the local part of the profile.
 //! The roaming part would copy a node's identity to other machines.
 
+use crate::User;
 use std::path::PathBuf;
 
 pub(super) const DATA_VARIABLES: &[&str] = &["LOCALAPPDATA", "USERPROFILE"];
@@ -18,6 +19,10 @@ pub(super) fn runtime() -> PathBuf {
     local_app_data().unwrap_or_else(std::env::temp_dir).join("chinwag-run")
 }
 
-pub(super) fn runtime_candidates() -> Vec<PathBuf> {
-    vec![runtime()]
+pub(super) fn runtimes_of(_: &User) -> Vec<PathBuf> {
+    Vec::new()
+}
+
+pub(super) fn data_of_sudo_caller() -> Option<PathBuf> {
+    None
 }

@@ -8,6 +8,10 @@ pub(super) fn current() -> Id {
     rustix::process::geteuid().as_raw()
 }
 
+pub(super) fn sudo_caller() -> Option<Id> {
+    std::env::var("SUDO_UID").ok()?.parse().ok()
+}
+
 impl User {
     pub(crate) fn from_uid(uid: u32) -> Self {
         User(uid)

@@ -22,6 +22,10 @@ pub(super) fn current() -> Id {
     SID.clone()
 }
 
+pub(super) fn sudo_caller() -> Option<Id> {
+    None
+}
+
 fn read_sid() -> io::Result<String> {
     let mut token = null_mut();
     // SAFETY: The pseudo handle of this process is always valid, and `token` is writable.
