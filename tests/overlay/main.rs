@@ -25,6 +25,7 @@ mod daemon {
     mod invalid_requests;
     mod other_users;
     mod process_env;
+    mod selection;
     mod service_managers;
     mod settings;
     mod shutdown;
