@@ -328,7 +328,7 @@ pub(super) fn connect(
 /// The transport that the swarm uses.
 pub(super) struct AuthTransport {
     /// Shared with pending dials, which call the transport only after their stagger delay.
-    /// Most dials are cancelled before that, and a QUIC dial allocates 3 MB at once.
+    /// Most dials are cancelled before that, and a QUIC dial may bind a socket at once.
     base: Arc<Mutex<Boxed<Secured>>>,
     shared: Arc<Shared>,
 }

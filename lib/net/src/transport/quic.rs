@@ -3,10 +3,11 @@
 //! # Strangers
 //!
 //! libp2p-quic starts a handshake for each first packet, and quinn keeps the result for up to 52 s. So this
-//! module drives quinn itself, and a first packet passes these steps, of which the first three keep nothing:
+//! module drives quinn itself, and a first packet passes these steps, of which the first four keep nothing:
 //!
 //! | step | limit | file |
 //! |---|---|---|
+//! | the socket receives it | it drops a datagram of more than 1,472 bytes | `socket.rs` |
 //! | quinn queues the packet | beyond `QUIC_INCOMING_MAX`, it drops the packet | `config.rs` |
 //! | the listener screens it | when busy, it demands a Retry; at `QUIC_UNADMITTED_MAX`, it refuses | `listener.rs` |
 //! | the swarm's transport needs a slot | the [admission queue](super::admission_queue) may refuse | `../auth.rs` |
@@ -23,6 +24,7 @@ mod budget;
 mod config;
 mod connection;
 mod listener;
+mod socket;
 #[cfg(test)]
 mod tests;
 

@@ -4,10 +4,13 @@ use super::super::base::Limits;
 use super::super::{NetworkError, QUIC_CONNECTION_WINDOW_BYTES, QUIC_STREAM_WINDOW_BYTES};
 use super::super::{QUIC_IDLE_MS_MAX, QUIC_KEEP_ALIVE_MS};
 use super::budget::BudgetRuntime;
+use super::socket::UnbatchedSocket;
 use chinwag_base::limits::{QUIC_INCOMING_BYTES_MAX, QUIC_INCOMING_MAX, QUIC_INCOMING_TOTAL_BYTES_MAX};
 use libp2p::{identity, tls};
 use quinn::crypto::rustls::{QuicClientConfig, QuicServerConfig};
-use quinn::{ClientConfig, Endpoint, EndpointConfig, ServerConfig, TransportConfig, VarInt};
+use quinn::{
+    ClientConfig, Endpoint, EndpointConfig, Runtime, ServerConfig, TokioRuntime, TransportConfig, VarInt,
+};
 use socket2::{Domain, Protocol, Socket, Type};
 use std::error::Error;
 use std::io;
@@ -53,7 +56,9 @@ impl Config {
     fn endpoint(&self, socket: UdpSocket, server: Option<ServerConfig>) -> io::Result<Endpoint> {
         let mut config = EndpointConfig::default();
         config.supported_versions(vec![QUIC_VERSION]);
-        let mut endpoint = Endpoint::new(config, server, socket, Arc::new(BudgetRuntime))?;
+        let socket = Arc::new(UnbatchedSocket::new(TokioRuntime.wrap_udp_socket(socket)?));
+        let mut endpoint =
+            Endpoint::new_with_abstract_socket(config, server, socket, Arc::new(BudgetRuntime))?;
         endpoint.set_default_client_config(self.client.clone());
         Ok(endpoint)
     }

@@ -27,7 +27,8 @@ pub(super) async fn dial(endpoint: Endpoint, to: SocketAddr, limits: Limits) -> 
     let (connecting, budget) = QuicBudget::start(&limits, None, || endpoint.connect(to, SERVER_NAME));
     let connecting = connecting.map_err(io::Error::other)?;
 
-    // The first answer to a dial completes the handshake.
+    // The first answer completes the handshake, unless it is a Retry. quinn shows neither that nor the
+    // connection before the end, so the budget is checked only then.
     let handshake = timeout(Duration::from_millis(HANDSHAKE_MS_MAX), connecting);
     let connection = handshake.await?.map_err(to_io_error)?;
     budget.meter(&connection);
