@@ -8,8 +8,10 @@ use super::socket::UnbatchedSocket;
 use chinwag_base::limits::{QUIC_INCOMING_BYTES_MAX, QUIC_INCOMING_MAX, QUIC_INCOMING_TOTAL_BYTES_MAX};
 use libp2p::{identity, tls};
 use quinn::crypto::rustls::{QuicClientConfig, QuicServerConfig};
+use quinn::rustls::client::Resumption;
 use quinn::{
-    ClientConfig, Endpoint, EndpointConfig, Runtime, ServerConfig, TokioRuntime, TransportConfig, VarInt,
+    ClientConfig, Endpoint, EndpointConfig, NoneTokenStore, Runtime, ServerConfig, TokioRuntime,
+    TransportConfig, VarInt,
 };
 use socket2::{Domain, Protocol, Socket, Type};
 use std::error::Error;
@@ -85,8 +87,14 @@ fn client_config(
     transport: Arc<TransportConfig>,
 ) -> Result<ClientConfig, Box<dyn Error>> {
     // Any key passes TLS, so that the dialler can report which node has answered instead.
-    let tls = tls::make_client_config(keypair, None)?;
+    let mut tls = tls::make_client_config(keypair, None)?;
+
+    // All peers have one server name, so a stranger's session ticket or address token would be sent to the
+    // next member. A large token would even fail that dial.
+    tls.resumption = Resumption::disabled();
     let mut config = ClientConfig::new(Arc::new(QuicClientConfig::try_from(tls)?));
+    config.token_store(Arc::new(NoneTokenStore));
+
     config.transport_config(transport);
     Ok(config)
 }

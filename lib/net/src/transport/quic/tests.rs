@@ -8,7 +8,7 @@ use crate::transport::exchange;
 use futures::{AsyncReadExt, AsyncWriteExt, StreamExt};
 use libp2p::core::muxing::{StreamMuxerBox, StreamMuxerExt};
 use libp2p::{PeerId, tls};
-use quinn::crypto::rustls::QuicClientConfig;
+use quinn::crypto::rustls::{QuicClientConfig, QuicServerConfig};
 use quinn::rustls::sign::{CertifiedKey, SingleCertAndKey};
 use std::future::poll_fn;
 use std::sync::Arc;
@@ -172,6 +172,31 @@ async fn this_transport_dials_libp2p_quic() {
     let mut ours = ours.admit();
     transfer(&mut ours, &mut theirs, 500_000).await;
     transfer(&mut theirs, &mut ours, 500_000).await;
+}
+
+#[tokio::test]
+async fn a_dial_does_not_use_the_token_of_an_earlier_one() {
+    let tls = QuicServerConfig::try_from(tls::make_server_config(&key(66)).unwrap()).unwrap();
+    let config = quinn::ServerConfig::with_crypto(Arc::new(tls));
+    let stranger = Endpoint::server(config, "127.0.0.1:0".parse().unwrap()).unwrap();
+    let address = multiaddr(stranger.local_addr().unwrap());
+
+    let mut quic = Quic::new(&key(1), Limits::MEMBERS).unwrap();
+    for _ in 0..2 {
+        let accept = async {
+            let incoming = stranger.accept().await.unwrap();
+            assert!(!incoming.remote_address_validated(), "the dial has a token");
+            incoming.await.unwrap()
+        };
+        let (dialled, accepted) = tokio::join!(quic.dial(address.clone(), DIAL).unwrap(), accept);
+
+        // quinn sends its tokens before this stream.
+        let (mut stream, _) = accepted.open_bi().await.unwrap();
+        stream.write_all(b"after the tokens").await.unwrap();
+        let mut dialled = dialled.unwrap().1;
+        poll_fn(|cx| dialled.poll_inbound_unpin(cx)).await.unwrap();
+        assert!(accepted.stats().frame_tx.new_token > 0);
+    }
 }
 
 /// The listener has its connection before the handshake ends, so it must not take the certificate as proof.
