@@ -24,6 +24,7 @@ use std::future::poll_fn;
 use std::io;
 use std::net::UdpSocket;
 use std::pin::Pin;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
@@ -31,9 +32,9 @@ use tokio::time::timeout;
 
 /// The time in which the task of a dropped connection can still send its close to the peer.
 pub(super) const CLOSE_TIMEOUT: Duration = Duration::from_millis(100);
-/// For this many bytes that a connection sends, it may receive one more. So a client of the gateway doesn't
-/// spend its budget on the acknowledgements of blobs, which take about a fiftieth of their size.
-const SENT_BYTES_PER_FREE_BYTE: u64 = 16;
+/// For this many bytes that are written to its streams, a connection may receive one more. So a client of
+/// the gateway doesn't spend its budget on the acknowledgements of blobs, which are a fiftieth of their size.
+const WRITTEN_BYTES_PER_FREE_BYTE: u64 = 16;
 
 tokio::task_local! {
     /// Set while quinn creates a connection, so that [`BudgetRuntime::spawn`] knows whose task it spawns.
@@ -55,7 +56,11 @@ impl QuicBudget {
         permit: Option<OwnedSemaphorePermit>,
         create: impl FnOnce() -> T,
     ) -> (T, Self) {
-        let meter = Arc::new(Meter { connection: OnceLock::new(), bytes_max: limits.budget_bytes });
+        let meter = Arc::new(Meter {
+            connection: OnceLock::new(),
+            bytes_max: limits.budget_bytes,
+            bytes_written: Arc::default(),
+        });
         let (admitted, on_admitted) = oneshot::channel();
         let watchdog = Watchdog { meter: meter.clone(), on_admitted, permit };
         let created = WATCHDOG.sync_scope(Cell::new(Some(watchdog)), create);
@@ -67,6 +72,11 @@ impl QuicBudget {
     /// Starts to enforce the budget. The bytes that `connection` has received before count too.
     pub(super) fn meter(&self, connection: &quinn::Connection) {
         self.meter.connection.get_or_init(|| connection.clone());
+    }
+
+    /// The counter to which the connection's streams must add the bytes that they write.
+    pub(super) fn bytes_written(&self) -> Arc<AtomicU64> {
+        self.meter.bytes_written.clone()
     }
 }
 
@@ -87,14 +97,16 @@ impl Budget for QuicBudget {
 struct Meter {
     connection: OnceLock<quinn::Connection>,
     bytes_max: u64,
+    /// quinn's count of sent bytes won't do, because a peer can raise that with challenges of its path.
+    bytes_written: Arc<AtomicU64>,
 }
 
 impl Meter {
     /// Whole datagrams are counted, because a frame of one byte keeps its whole datagram in memory.
     fn is_exceeded(&self) -> bool {
         let Some(connection) = self.connection.get() else { return false };
-        let stats = connection.stats();
-        stats.udp_rx.bytes > self.bytes_max + stats.udp_tx.bytes / SENT_BYTES_PER_FREE_BYTE
+        let free_bytes = self.bytes_written.load(Ordering::Relaxed) / WRITTEN_BYTES_PER_FREE_BYTE;
+        connection.stats().udp_rx.bytes > self.bytes_max + free_bytes
     }
 
     fn close(&self) {

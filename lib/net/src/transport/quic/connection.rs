@@ -13,6 +13,8 @@ use quinn::{ConnectionError, Endpoint, Incoming, RecvStream, SendStream, Transpo
 use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 use tokio::sync::OwnedSemaphorePermit;
@@ -63,7 +65,8 @@ pub(super) async fn accept(
 
 fn secured(connection: quinn::Connection, budget: QuicBudget) -> io::Result<Secured> {
     let peer = peer_of(&connection).ok_or_else(|| io::Error::other("it has shown no libp2p certificate"))?;
-    Ok((peer, Unadmitted::new(StreamMuxerBox::new(Muxer::new(connection)), budget)))
+    let muxer = Muxer::new(connection, budget.bytes_written());
+    Ok((peer, Unadmitted::new(StreamMuxerBox::new(muxer), budget)))
 }
 
 /// The key that the peer has proved in a completed handshake (libp2p's TLS specification, "Peer
@@ -93,28 +96,30 @@ fn to_io_error(error: ConnectionError) -> io::Error {
     io::Error::new(kind, error)
 }
 
+type Opened = Result<(SendStream, RecvStream), ConnectionError>;
 /// The bidirectional streams that one end opens. After the connection's end, each item is an error.
-type Streams = BoxStream<'static, Result<(SendStream, RecvStream), ConnectionError>>;
+type Streams = BoxStream<'static, Opened>;
 
 struct Muxer {
     connection: quinn::Connection,
     inbound: Streams,
     outbound: Streams,
+    bytes_written: Arc<AtomicU64>,
 }
 
 impl Muxer {
-    fn new(connection: quinn::Connection) -> Self {
+    fn new(connection: quinn::Connection, bytes_written: Arc<AtomicU64>) -> Self {
         let inbound = stream::unfold(connection.clone(), async |it| Some((it.accept_bi().await, it)));
         let outbound = stream::unfold(connection.clone(), async |it| Some((it.open_bi().await, it)));
-        Muxer { connection, inbound: inbound.boxed(), outbound: outbound.boxed() }
+        Muxer { connection, inbound: inbound.boxed(), outbound: outbound.boxed(), bytes_written }
     }
-}
 
-fn poll_substream(streams: &mut Streams, cx: &mut Context<'_>) -> Poll<io::Result<Substream>> {
-    let next =
-        ready!(streams.poll_next_unpin(cx)).expect("an item, because `Muxer::new` yields them for ever");
-    let (send, receive) = next.map_err(to_io_error)?;
-    Poll::Ready(Ok(Substream { send, receive }))
+    /// Converts an item of [`Streams`].
+    fn substream(&self, item: Option<Opened>) -> io::Result<Substream> {
+        let opened = item.expect("an item, because `Muxer::new` yields them for ever");
+        let (send, receive) = opened.map_err(to_io_error)?;
+        Ok(Substream { send, receive, bytes_written: self.bytes_written.clone() })
+    }
 }
 
 impl StreamMuxer for Muxer {
@@ -122,11 +127,13 @@ impl StreamMuxer for Muxer {
     type Error = io::Error;
 
     fn poll_inbound(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<Substream>> {
-        poll_substream(&mut self.inbound, cx)
+        let item = ready!(self.inbound.poll_next_unpin(cx));
+        Poll::Ready(self.substream(item))
     }
 
     fn poll_outbound(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<Substream>> {
-        poll_substream(&mut self.outbound, cx)
+        let item = ready!(self.outbound.poll_next_unpin(cx));
+        Poll::Ready(self.substream(item))
     }
 
     fn poll_close(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
@@ -143,6 +150,7 @@ impl StreamMuxer for Muxer {
 struct Substream {
     send: SendStream,
     receive: RecvStream,
+    bytes_written: Arc<AtomicU64>,
 }
 
 impl AsyncRead for Substream {
@@ -153,7 +161,9 @@ impl AsyncRead for Substream {
 
 impl AsyncWrite for Substream {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        AsyncWrite::poll_write(Pin::new(&mut self.send), cx, bytes)
+        let len = ready!(AsyncWrite::poll_write(Pin::new(&mut self.send), cx, bytes))?;
+        self.bytes_written.fetch_add(len as u64, Ordering::Relaxed);
+        Poll::Ready(Ok(len))
     }
 
     /// The connection's task sends all bytes as soon as it can.
