@@ -109,9 +109,15 @@ impl Meter {
         connection.stats().udp_rx.bytes > self.bytes_max + free_bytes
     }
 
+    fn is_closed(&self) -> bool {
+        self.connection.get().is_some_and(|connection| connection.close_reason().is_some())
+    }
+
     fn close(&self) {
         // Each close wakes the connection's task, so a repeated one would keep that busy.
-        if let Some(connection) = self.connection.get().filter(|it| it.close_reason().is_none()) {
+        if let Some(connection) = self.connection.get()
+            && !self.is_closed()
+        {
             close(connection);
         }
     }
@@ -147,8 +153,11 @@ impl Watchdog {
             drop(permit);
             task.await;
         } else {
+            // A closed connection gets no time, or a stranger could hold all permits by closing its own.
+            let time_left = if meter.is_closed() { Duration::ZERO } else { CLOSE_TIMEOUT };
             meter.close();
-            let _ended_early = timeout(CLOSE_TIMEOUT, task).await;
+            // This polls the task at least once.
+            let _ended_early = timeout(time_left, task).await;
         }
     }
 }

@@ -271,6 +271,20 @@ async fn a_dropped_handshake_is_forgotten_after_the_close_timeout() {
 }
 
 #[tokio::test]
+async fn a_connection_that_its_peer_has_closed_frees_its_permit_at_once() {
+    let mut server = Server::start(Limits::MEMBERS).await;
+    let (dialled, accepted) = tokio::join!(dial(server.address), server.accept());
+    let mut accepted = accepted.unwrap().1;
+    drop(dialled);
+    timeout(TIMEOUT, exchange::linger(accepted.muxer())).await.expect("the close arrives");
+
+    tokio::time::pause();
+    drop(accepted);
+    sleep(CLOSE_TIMEOUT / 20).await;
+    assert_eq!(server.quic.gate.unadmitted(), 0);
+}
+
+#[tokio::test]
 async fn a_dropped_dial_is_forgotten_after_the_close_timeout() {
     let server = Server::start(Limits::MEMBERS).await;
     let silent = UdpSocket::bind("127.0.0.1:0").unwrap();
