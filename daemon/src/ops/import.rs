@@ -169,7 +169,8 @@ impl<'a> Import<'a> {
     async fn run(&mut self, file: Arc<File>, patterns: Vec<Pattern>) -> Result<(), Failure> {
         let (sender, mut pages) = tokio::sync::mpsc::channel(1);
         // The daemon has written its snapshots itself, and must restore whatever it could hold.
-        let values_max = if self.query.snapshot.is_some() { usize::MAX } else { IMPORT_JSON_VALUES_MAX };
+        let is_trusted = self.query.snapshot.is_some() || self.query.force;
+        let values_max = if is_trusted { usize::MAX } else { IMPORT_JSON_VALUES_MAX };
         let options = ReadOptions { is_partial: self.query.partial, values_max };
         let reader = spawn_blocking(move || source::send_pages(&file, options, &patterns, &sender));
         let mut is_empty = true;

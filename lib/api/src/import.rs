@@ -23,6 +23,7 @@ pub struct ImportQuery {
     pub partial: bool,
     /// Import a damaged store's keys, or a snapshot after such damage, although another member may still have
     /// their writes. That can double a counter, and undo later writes.
+    /// It also lifts the limit on the JSON values of a line.
     #[serde(deserialize_with = "crate::paths::flag", skip_serializing_if = "Not::not")]
     pub force: bool,
     /// Save the overwritten values first, in [`Imported::undo_file`].

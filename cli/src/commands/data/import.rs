@@ -43,6 +43,7 @@ pub(crate) struct ImportArgs {
     /// After damage to this member's disk, don't wait for the members that may have these keys
     ///
     /// If one of them returns, its counters are doubled, and its later writes may be undone.
+    /// This also allows a line with more than a million JSON values, which takes much memory.
     #[arg(long)]
     force: bool,
     /// Show what would be imported, and write nothing

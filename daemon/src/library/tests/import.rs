@@ -274,6 +274,20 @@ async fn a_line_with_too_many_values_is_refused_before_it_is_parsed() {
 }
 
 #[tokio::test]
+async fn a_line_with_too_many_values_is_imported_by_force() {
+    let dir = tempfile::tempdir().unwrap();
+    let ada = start(&dir, "ada", None).await;
+    let zeros = "0,".repeat(IMPORT_JSON_VALUES_MAX);
+    let file = format!(r#"{{"key":"k","kind":"register","value":"v","unknown":[{zeros}0]}}"#);
+
+    let refusal = import_bytes(&ada, file.as_bytes(), ImportQuery::default()).await.unwrap_err();
+    assert_eq!(refusal.kind, ErrorKind::TooLarge);
+    let forced = ImportQuery { force: true, ..ImportQuery::default() };
+    assert!(import_bytes(&ada, file.as_bytes(), forced).await.unwrap().is_complete());
+    ada.stop().await;
+}
+
+#[tokio::test]
 #[ignore = "slow"]
 async fn a_map_with_the_most_fields_of_the_largest_size_is_imported() {
     let dir = tempfile::tempdir().unwrap();

@@ -137,9 +137,13 @@ fn read(mut file: &File, options: ReadOptions, take: &mut dyn FnMut(Record) -> b
         has_checksums |= has_valid_checksum;
 
         if json::count_values(&line.bytes) > values_max {
-            let failure =
-                Failure::new(Kind::TooLarge, format!("a line has at most {values_max} JSON values"));
-            return Err(at_line(line.number, failure.because("nothing was written")));
+            let failure = Failure::new(
+                Kind::TooLarge,
+                format!("a line has at most {values_max} JSON values"),
+            )
+            .because("each takes about 100 bytes of memory, so nothing was written")
+            .hint("if you trust the file and the machine has that memory, repeat the command with --force");
+            return Err(at_line(line.number, failure));
         }
 
         let cell = match from_json(&line.bytes) {
