@@ -211,7 +211,7 @@ async fn floods_of_the_gateway_take_little_memory_and_keep_no_member_out() {
         let running = RunningFlood::start(flood, port.parse().unwrap());
         sleep(FLOOD_TIME / 4).await;
         members.assert_bob_connects_within(CONNECT_TIME_DURING_FLOOD).await;
-        running.stop().await;
+        assert!(running.stop().await > 0);
     }
     members.assert_memory_is_bounded();
 }

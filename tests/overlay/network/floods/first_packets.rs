@@ -26,6 +26,9 @@ pub(super) struct FirstPackets {
 
 impl FirstPackets {
     /// Sends until `goes_on` is false, and returns the number of connections that it has begun.
+    ///
+    /// # Panics
+    /// If it should answer each Retry, and has got none.
     pub(super) fn send(self, to: SocketAddr, goes_on: impl Fn() -> bool) -> u64 {
         let sockets = Vec::from_iter((0..self.addresses).map(|number| {
             let socket = UdpSocket::bind((Ipv4Addr::new(127, 0, 66, number + 1), 0)).unwrap();
@@ -36,6 +39,7 @@ impl FirstPackets {
 
         let started = Instant::now();
         let mut sent = 0;
+        let mut has_answered = false;
         for socket in sockets.iter().cycle().take_while(|_| goes_on()) {
             let _buffer_is_full = socket.send_to(&packets.initial(&u64::to_be_bytes(sent), &[]), to);
             sent += 1;
@@ -46,12 +50,14 @@ impl FirstPackets {
             {
                 if let Some((connection_id, token)) = parse_retry(&answer[..len]) {
                     let _buffer_is_full = socket.send_to(&packets.initial(connection_id, token), to);
+                    has_answered = true;
                 }
             }
 
             let due = Duration::from_secs(sent) / self.per_second;
             std::thread::sleep(due.saturating_sub(started.elapsed()));
         }
+        assert_eq!(has_answered, self.answers_retry);
         sent
     }
 }
