@@ -33,23 +33,11 @@ impl ManArgs {
 }
 
 pub(crate) fn write(command: clap::Command, out: &Path) -> io::Result<()> {
-    create_dir_all(out)?;
+    OpenDir::create_all(out, 0o777)?;
     // `command` lacks the grouped list of `--help`, because clap_mangen lists the subcommands itself.
     let mut command = command.disable_help_subcommand(true);
     command.build();
     write_pages(&command, out)
-}
-
-/// Like [`std::fs::create_dir_all`], which would follow any link on the way.
-fn create_dir_all(path: &Path) -> io::Result<OpenDir> {
-    match (OpenDir::open(path), path.parent(), path.file_name()) {
-        (Err(error), Some(parent), Some(name)) if error.kind() == io::ErrorKind::NotFound => {
-            let location = create_dir_all(parent)?.at(name);
-            location.create_dir(0o777)?;
-            location.open_dir()
-        }
-        (opened, ..) => opened,
-    }
 }
 
 /// Like `clap_mangen::generate_to`, which would write through any link that has the name of a page.

@@ -3,7 +3,7 @@
 use super::change::{Action, Change};
 use super::{document, file, setting_names};
 use chinwag_api::{Failure, Kind};
-use chinwag_os::fs::{create_private_dir_all, replace_keeping_access};
+use chinwag_os::fs::OpenDir;
 use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -26,7 +26,7 @@ pub struct Edit {
 /// If the result is invalid, or the file can't be read or written. The file is unchanged then.
 pub fn edit(path: &Path, changes: &[Change]) -> Result<Edit, Failure> {
     let _lock = lock_dir_of(path)?;
-    let before = file::read(path)?;
+    let (replacement, before) = file::open_to_edit(path)?;
 
     let mut text = before.clone().unwrap_or_default();
     for change in changes {
@@ -53,7 +53,7 @@ pub fn edit(path: &Path, changes: &[Change]) -> Result<Edit, Failure> {
 
     let edit = Edit { path: path.to_owned(), before, after: text };
     if edit.has_changed() {
-        replace_keeping_access(path, edit.after.as_bytes()).map_err(|e| write_failure(path, &e))?;
+        replacement.write(edit.after.as_bytes()).map_err(|e| write_failure(path, &e))?;
     }
     Ok(edit)
 }
@@ -74,12 +74,13 @@ impl Edit {
     /// If the file can't be read or written.
     pub fn undo(&self) -> Result<(), Failure> {
         let _lock = lock_dir_of(&self.path)?;
-        if !self.has_changed() || file::read(&self.path)?.as_ref() != Some(&self.after) {
+        let (replacement, present) = file::open_to_edit(&self.path)?;
+        if !self.has_changed() || present.as_ref() != Some(&self.after) {
             return Ok(());
         }
         match &self.before {
-            Some(text) => replace_keeping_access(&self.path, text.as_bytes()),
-            None => std::fs::remove_file(&self.path),
+            Some(text) => replacement.write(text.as_bytes()),
+            None => replacement.remove(),
         }
         .map_err(|e| write_failure(&self.path, &e))
     }
@@ -89,8 +90,8 @@ impl Edit {
 /// no locks, as on Windows: of two simultaneous edits, one may be lost there.
 fn lock_dir_of(path: &Path) -> Result<Option<File>, Failure> {
     let dir = path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."));
-    create_private_dir_all(dir).map_err(|e| write_failure(path, &e))?;
-    Ok(File::open(dir).ok().filter(|dir| dir.lock().is_ok()))
+    let dir = OpenDir::create_all(dir, 0o700).map_err(|e| write_failure(path, &e))?;
+    Ok(dir.at(".").open_to_read().ok().filter(|dir| dir.lock().is_ok()))
 }
 
 fn write_failure(path: &Path, error: &io::Error) -> Failure {
@@ -126,6 +127,20 @@ mod tests {
             let error = Change::set(key, value).unwrap_err().to_string();
             assert!(error.contains(expected), "{error}");
         }
+    }
+
+    #[test]
+    #[cfg(unix)]
+    #[ignore = "needs root"]
+    fn as_root_an_edit_creates_no_directory_behind_a_link_of_another_user() {
+        let dir = tempfile::tempdir().unwrap();
+        let link = dir.path().join("link");
+        fs::create_dir(dir.path().join("etc")).unwrap();
+        std::os::unix::fs::symlink("etc", &link).unwrap();
+        std::os::unix::fs::lchown(&link, Some(1_000), None).unwrap();
+
+        edit(&link.join("new/config.toml"), &[set("mdns", "off")]).unwrap_err();
+        assert!(!dir.path().join("etc/new").exists());
     }
 
     #[test]

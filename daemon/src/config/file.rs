@@ -5,6 +5,7 @@ use super::{Config, setting_names};
 use crate::data_dir;
 use chinwag_api::{Failure, Kind, text_file};
 use chinwag_base::key::printable;
+use chinwag_os::fs::Replacement;
 use std::path::Path;
 use toml_edit::Document;
 
@@ -13,9 +14,22 @@ const SIMILARITY_MIN: f64 = 0.7;
 
 /// Reads the text of the file. `None` if the file is missing.
 pub(super) fn read(path: &Path) -> Result<Option<String>, Failure> {
-    // An edit writes this text back. So under `sudo`, another user's link would copy a file of root.
+    // An error quotes the text. So under `sudo`, another user's link would show a file of root.
     let opened = chinwag_os::fs::open_input(path);
     describe_read(path, opened.and_then(|file| text_file::read_opened(path, file)))
+}
+
+/// As [`read`], for an edit: the text belongs to the file that the [`Replacement`] replaces.
+pub(super) fn open_to_edit(path: &Path) -> Result<(Replacement, Option<String>), Failure> {
+    let open = || {
+        let replacement = Replacement::open(path)?;
+        let text = match replacement.old() {
+            Some(old) => Some(text_file::read_opened(path, old.try_clone()?)?),
+            None => None,
+        };
+        Ok((replacement, text))
+    };
+    open().map_err(|error| read_failure(path, &error))
 }
 
 /// As [`read`], but refuses a file that another user could have written.
@@ -27,11 +41,12 @@ fn describe_read(path: &Path, read: std::io::Result<String>) -> Result<Option<St
     match read {
         Ok(text) => Ok(Some(text)),
         Err(e) if e.kind() == std::io::ErrorKind::NotFound => Ok(None),
-        Err(e) => {
-            Err(Failure::new(Kind::BadRequest, format!("cannot read {}", path.display()))
-                .because(e.to_string()))
-        }
+        Err(e) => Err(read_failure(path, &e)),
     }
+}
+
+fn read_failure(path: &Path, error: &std::io::Error) -> Failure {
+    Failure::new(Kind::BadRequest, format!("cannot read {}", path.display())).because(error.to_string())
 }
 
 /// Parses the text of the file, with defaults for the settings that it omits. `path` is for error messages.

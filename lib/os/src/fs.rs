@@ -23,7 +23,7 @@ mod writers;
 pub use links::open_input;
 pub use location::{EntryKind, Location, OpenDir};
 pub use options::PrivateOptions;
-pub use replacement::{copy_access, move_over, replace_keeping_access, staging_location};
+pub use replacement::{Replacement, copy_access, move_over, replace_keeping_access, staging_location};
 pub use staging_dir::StagingDir;
 pub use sync_files::sync_files;
 pub use writers::{OtherWriter, find_other_writer};

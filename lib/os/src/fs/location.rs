@@ -34,6 +34,23 @@ impl OpenDir {
         links::open_dir(path)
     }
 
+    /// Like [`open`](Self::open), but first creates the missing directories of `path` with `mode`.
+    pub fn create_all(path: &Path, mode: u32) -> io::Result<Self> {
+        match (OpenDir::open(path), path.parent(), path.file_name()) {
+            (Err(error), Some(parent), Some(name)) if error.kind() == io::ErrorKind::NotFound => {
+                let parent = OpenDir::create_all(parent, mode)?;
+                match parent.at(name).create_dir(mode) {
+                    Err(error) if error.kind() != io::ErrorKind::AlreadyExists => return Err(error),
+                    _ => {}
+                }
+                // A user may be allowed to create a directory in a parent that they can't read.
+                let _ = parent.sync();
+                parent.at(name).open_dir()
+            }
+            (opened, ..) => opened,
+        }
+    }
+
     pub(super) fn new(handle: File, path: PathBuf) -> Self {
         OpenDir { handle: Arc::new(cap_std::fs::Dir::from_std_file(handle)), path }
     }

@@ -10,41 +10,81 @@ use std::fs::File;
 use std::io::{self, ErrorKind, Read as _, Seek as _, SeekFrom, Write as _};
 use std::path::Path;
 
-/// Replaces a file durably, as the module describes. Follows a symbolic link.
-/// A missing file is created private, for the owner of its directory.
-///
-/// If the disk has no room for the new content, the file is unchanged and no temporary file is left.
+/// Like [`Replacement::write`], for a caller that doesn't read the old content.
 pub fn replace_keeping_access(path: &Path, bytes: &[u8]) -> io::Result<()> {
-    let target = Location::resolve(path)?;
-    let (old, is_writable) = match target.open_to_write() {
-        Ok(old) => (old, true),
-        // A rename can replace a file that this user may not write, such as one that `sudo` has left.
-        Err(_) => (Some(target.open_to_read()?), false),
-    };
-    if let Some(old) = &old {
-        target.check_not_planted(old)?;
-        if old.metadata()?.permissions().readonly() {
-            return Err(io::Error::new(ErrorKind::PermissionDenied, "the file is read-only"));
+    Replacement::open(path)?.write(bytes)
+}
+
+/// A file that is about to be replaced.
+///
+/// One handle supplies both the old content and the access of the new file. So if another user gives the name
+/// to a file of root meanwhile, that file's content gets into no file that the user can read.
+pub struct Replacement {
+    target: Location,
+    old: Option<File>,
+    is_writable: bool,
+}
+
+impl Replacement {
+    /// Follows the symbolic links of `path` by the rules of [`Location::resolve`]. The file may be missing.
+    pub fn open(path: &Path) -> io::Result<Self> {
+        let target = Location::resolve(path)?;
+        let (old, is_writable) = match target.open_to_read_and_write() {
+            Ok(old) => (old, true),
+            Err(error) if error.kind() == ErrorKind::NotFound => {
+                return Ok(Replacement { target, old: None, is_writable: false });
+            }
+            // A rename can replace a file that this user may not write, such as one that `sudo` has left.
+            Err(_) => (target.open_to_read()?, false),
+        };
+        target.check_not_planted(&old)?;
+        if !old.metadata()?.is_file() {
+            return Err(io::Error::new(ErrorKind::InvalidInput, "it is not a regular file"));
         }
+        Ok(Replacement { target, old: Some(old), is_writable })
     }
 
-    let mut name = target.name().to_owned();
-    name.push(format!(".{}.new", std::process::id()));
-    let temporary = staging_location(&target, name)?;
-    let write = || {
-        // Never opens an existing file: under `sudo`, another user could have put a link there.
-        let mut file = temporary.create_file(0o600)?;
-        match &old {
-            Some(old) => copy_access(old, &file)?,
-            None => imp::copy_owner(&target.dir().metadata()?, &file),
-        }
-        file.write_all(bytes)?;
-        file.sync_all()?;
-        move_over(&temporary, &file, &target, old.filter(|_| is_writable))
-    };
+    /// The present file, for reading. `None` if it is missing.
+    pub fn old(&self) -> Option<&File> {
+        self.old.as_ref()
+    }
 
-    write().inspect_err(|_| _ = temporary.remove_file())?;
-    if temporary.dir().path() == target.dir().path() { target.dir().sync() } else { Ok(()) }
+    /// Replaces the file durably, as the module describes.
+    /// A missing file is created private, for the owner of its directory.
+    ///
+    /// If the disk has no room for the new content, the file is unchanged and no temporary file is left.
+    pub fn write(self, bytes: &[u8]) -> io::Result<()> {
+        let Replacement { target, old, is_writable } = self;
+        if let Some(old) = &old
+            && old.metadata()?.permissions().readonly()
+        {
+            return Err(io::Error::new(ErrorKind::PermissionDenied, "the file is read-only"));
+        }
+
+        let mut name = target.name().to_owned();
+        name.push(format!(".{}.new", std::process::id()));
+        let temporary = staging_location(&target, name)?;
+        let write = || {
+            // Never opens an existing file: under `sudo`, another user could have put a link there.
+            let mut file = temporary.create_file(0o600)?;
+            match &old {
+                Some(old) => copy_access(old, &file)?,
+                None => imp::copy_owner(&target.dir().metadata()?, &file),
+            }
+            file.write_all(bytes)?;
+            file.sync_all()?;
+            move_over(&temporary, &file, &target, old.filter(|_| is_writable))
+        };
+
+        write().inspect_err(|_| _ = temporary.remove_file())?;
+        if temporary.dir().path() == target.dir().path() { target.dir().sync() } else { Ok(()) }
+    }
+
+    /// Removes the file from the directory in which it was opened.
+    pub fn remove(self) -> io::Result<()> {
+        drop(self.old);
+        self.target.remove_file()
+    }
 }
 
 /// The place for a file `name` that serves to replace `target`. It is in the same directory, unless `target`
@@ -119,6 +159,37 @@ mod tests {
     use super::*;
     use std::fs;
     use std::os::unix::fs::{PermissionsExt as _, symlink};
+
+    #[test]
+    fn a_replacement_removes_no_file_behind_a_link_that_has_appeared_since() {
+        let dir = tempfile::tempdir().unwrap();
+        let at = |name: &str| dir.path().join(name);
+        for name in ["app", "etc"] {
+            fs::create_dir(at(name)).unwrap();
+            fs::write(at(name).join("file"), name).unwrap();
+        }
+
+        let replacement = Replacement::open(&at("app/file")).unwrap();
+        fs::rename(at("app"), at("moved")).unwrap();
+        symlink("etc", at("app")).unwrap();
+        replacement.remove().unwrap();
+        assert!(at("etc/file").exists() && !at("moved/file").exists());
+    }
+
+    #[test]
+    fn a_replacement_has_the_access_of_the_file_that_was_read() {
+        let dir = tempfile::tempdir().unwrap();
+        let at = |name: &str| dir.path().join(name);
+        for (name, mode) in [("file", 0o600), ("public", 0o666)] {
+            fs::write(at(name), "").unwrap();
+            fs::set_permissions(at(name), fs::Permissions::from_mode(mode)).unwrap();
+        }
+
+        let replacement = Replacement::open(&at("file")).unwrap();
+        fs::rename(at("public"), at("file")).unwrap();
+        replacement.write(b"secret").unwrap();
+        assert_eq!(at("file").metadata().unwrap().permissions().mode() & 0o777, 0o600);
+    }
 
     #[test]
     fn a_file_that_is_written_in_place_grows_and_shrinks() {
