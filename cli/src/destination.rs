@@ -3,8 +3,8 @@
 //! The bytes go to a hidden *part file* beside the destination, which is renamed once it is complete and
 //! durable. So the destination never holds half a file, even after a crash, unless [`move_over`] must write
 //! it in place. The part file's name depends only on the destination's, and a later get continues it. A
-//! device or a pipe is written directly. The part file of a folder is its archive, which is unpacked in a
-//! [`StagingDir`].
+//! device, a pipe or `/dev/stdout` is written directly. The part file of a folder is its archive, which is
+//! unpacked in a [`StagingDir`].
 //!
 //! The directory may belong to another user, who can give any of these names to another file at any moment.
 //! So the path is resolved once, to a [`Location`], and each decision about a file uses that file's handle.
@@ -73,7 +73,7 @@ impl Destination {
         let is_replacing = old.is_some();
         // A regular file is closed until the end, because it can't be run while it is open for writing.
         let (file, part) = match old {
-            Some(file) if !file.metadata()?.is_file() => (file, None),
+            Some(file) if target.is_descriptor() || !file.metadata()?.is_file() => (file, None),
             _ => {
                 let part = Part::of(&target, if is_replacing { Some(0o600) } else { attributes.mode })?;
                 let file = part.open().map_err(|error| match error.kind() {

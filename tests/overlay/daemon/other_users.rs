@@ -220,4 +220,12 @@ async fn no_get_writes_to_a_name_that_another_user_has_planted_in_a_shared_direc
         ada ./chinwag get password -o shared/free
         ada sh -c './chinwag get password -o /dev/stdout | cat - ada/new shared/free'";
     assert_eq!(machine.sh(allowed).await.exits(0).out, "hunter2".repeat(3));
+
+    // As with `sudo chinwag … >>/tmp/log`, the shell of another user has opened the file.
+    let redirected = "
+        echo first >shared/file
+        ada ./chinwag get password -o /dev/stdout >>shared/file
+        ada ./chinwag file get key -o /dev/stdout >>shared/file
+        cat shared/file";
+    assert_eq!(machine.sh(redirected).await.exits(0).out, "first\nhunter2hunter2\n");
 }

@@ -61,12 +61,7 @@ impl OpenDir {
 
     /// `name` has no separator. It needn't exist.
     pub fn at(&self, name: impl AsRef<OsStr>) -> Location {
-        Location {
-            dir: self.clone(),
-            name: name.as_ref().to_owned(),
-            #[cfg(unix)]
-            is_descriptor: false,
-        }
+        Location { dir: self.clone(), name: name.as_ref().to_owned(), is_descriptor: false }
     }
 
     /// The names of the entries, in no particular order.
@@ -98,13 +93,12 @@ pub enum EntryKind {
 }
 
 /// A name in an open directory. No method follows a symbolic link of that name, except the kernel's link to
-/// an open pipe, such as `/proc/self/fd/1`.
+/// an open file, such as `/proc/self/fd/1`.
 #[derive(Debug, Clone)]
 pub struct Location {
     dir: OpenDir,
     name: OsString,
     /// Whether the name is a link in `/proc`, which has passed the rules and which the kernel must follow.
-    #[cfg(unix)]
     is_descriptor: bool,
 }
 
@@ -129,6 +123,11 @@ impl Location {
 
     pub fn name(&self) -> &OsStr {
         &self.name
+    }
+
+    /// Whether this is a file that a process has open, such as `/dev/stdout` on Linux. It can't be replaced.
+    pub fn is_descriptor(&self) -> bool {
+        self.is_descriptor
     }
 
     /// For messages. It may lead to another place by now.

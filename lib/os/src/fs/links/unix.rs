@@ -19,13 +19,11 @@ pub(super) fn open_dir(path: &Path) -> io::Result<OpenDir> {
 }
 
 pub(super) fn resolve(path: &Path) -> io::Result<Location> {
-    // A file that is open under a path is replaced at that path. A pipe's link has a text like `pipe:[7]`.
-    Walk::default().resolve(path, Path::has_root)
+    Walk::default().resolve(path)
 }
 
 pub(super) fn open_input(path: &Path) -> io::Result<File> {
-    // An open file may have been removed, like the one in which a shell keeps a here-document.
-    Ok(Walk::default().resolve(path, |_| false)?.open(OFlags::RDONLY)?)
+    Ok(resolve(path)?.open(OFlags::RDONLY)?)
 }
 
 /// Refuses an entry with this owner if it is in a directory like `/tmp`, and another user has put it there.
@@ -62,9 +60,7 @@ struct Walk {
 }
 
 impl Walk {
-    /// A link in `/proc` is followed by its text only if `is_usable` accepts that. Otherwise the kernel
-    /// follows it, at the open.
-    fn resolve(&mut self, path: &Path, is_usable: fn(&Path) -> bool) -> io::Result<Location> {
+    fn resolve(&mut self, path: &Path) -> io::Result<Location> {
         let mut start = OpenDir::start_of(path)?;
         let mut path = path.to_owned();
         loop {
@@ -74,7 +70,8 @@ impl Walk {
             if link.is_foreign_to_root() {
                 return Err(refusal(&at.path()));
             }
-            if is_in_proc(&at) && !is_usable(&link.target) {
+            // The text of `/proc/self/fd/1` may be `pipe:[7]`, or the former name of a removed file.
+            if is_in_proc(&at) {
                 return Ok(at.into_descriptor());
             }
             start = at.dir().clone();

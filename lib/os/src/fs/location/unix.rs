@@ -88,7 +88,9 @@ pub(super) fn open_to_read(at: &Location) -> io::Result<File> {
 pub(super) fn open_to_write(at: &Location) -> io::Result<File> {
     // The first check comes before the open, because a planted pipe would block that.
     check_owner_in_shared_dir(at, at.dir.handle.symlink_metadata(&at.name)?.uid())?;
-    let file = at.open(OFlags::WRONLY)?;
+    // The shell has truncated its file already, unless the user has asked to append.
+    let append = if at.is_descriptor { OFlags::APPEND } else { OFlags::empty() };
+    let file = at.open(OFlags::WRONLY | append)?;
     check_not_planted(at, &file)?;
     Ok(file)
 }
