@@ -4,11 +4,11 @@
 //! the owner of the parent can give that name to a directory of root, even without the right to empty it.
 //!
 //! Therefore the folder is one level deeper, as `.hidden/.hidden`, and only that inner directory is ever
-//! removed with its content. No other user can create that name in a directory of ours, or reach the folder
-//! while it is built.
+//! removed with its content. No other user can create that name in a private directory of ours, or reach the
+//! folder while it is built.
 
 use super::{Location, changeable_mode, imp, set_exact_mode};
-use std::fs::File;
+use std::fs::{File, Metadata};
 use std::io::{self, ErrorKind};
 
 /// On Windows the folder would inherit the access of a private directory, and keep it.
@@ -43,8 +43,7 @@ impl StagingDir {
         }
 
         let dir = hidden.open_dir()?;
-        let is_own = imp::has_same_owner(&dir.metadata()?, &own_file.metadata()?);
-        if !is_own || dir.names()?.iter().any(|name| name != hidden.name()) {
+        if !is_private(&dir.metadata()?, own_file)? || dir.names()?.iter().any(|name| name != hidden.name()) {
             return Err(io::Error::other(format!("the directory {} is in the way", hidden.path().display())));
         }
 
@@ -80,6 +79,20 @@ impl StagingDir {
     }
 }
 
+/// Whether only this user can change the entries of a directory, as far as its file system has modes.
+fn is_private(dir: &Metadata, own_file: &File) -> io::Result<bool> {
+    let others_may_write = |about: &Metadata| changeable_mode(about).is_some_and(|mode| mode & 0o022 != 0);
+    if !imp::has_same_owner(dir, &own_file.metadata()?) {
+        return Ok(false);
+    }
+    if !others_may_write(dir) {
+        return Ok(true);
+    }
+    // FAT may show all entries as writable, whatever their mode was set to.
+    let _unsupported = set_exact_mode(own_file, 0o600);
+    Ok(others_may_write(&own_file.metadata()?))
+}
+
 impl Drop for StagingDir {
     fn drop(&mut self) {
         // If this fails, only hidden files remain.
@@ -107,7 +120,7 @@ mod tests {
     #[test]
     fn the_folder_of_a_killed_process_is_replaced() {
         let dir = tempfile::tempdir().unwrap();
-        fs::create_dir_all(dir.path().join(".hidden/.hidden/old")).unwrap();
+        crate::fs::create_private_dir_all(&dir.path().join(".hidden/.hidden/old")).unwrap();
 
         let staging = create_in(dir.path()).unwrap();
         staging.folder().create_dir(0o755).unwrap();
@@ -136,6 +149,18 @@ mod tests {
         let error = create_in(dir.path()).unwrap_err();
         assert!(error.to_string().ends_with(".hidden is in the way"), "{error}");
         assert!(dir.path().join(".hidden/backups").exists());
+    }
+
+    #[test]
+    #[cfg(unix)]
+    fn nothing_is_removed_from_a_hidden_directory_that_others_may_write() {
+        use std::os::unix::fs::PermissionsExt as _;
+        let dir = tempfile::tempdir().unwrap();
+        fs::create_dir_all(dir.path().join(".hidden/.hidden/backups")).unwrap();
+        fs::set_permissions(dir.path().join(".hidden"), fs::Permissions::from_mode(0o770)).unwrap();
+
+        assert!(create_in(dir.path()).is_err());
+        assert!(dir.path().join(".hidden/.hidden/backups").exists());
     }
 
     #[test]
