@@ -162,9 +162,9 @@ impl Destination {
     pub(crate) fn finish(mut self) -> io::Result<()> {
         self.join_sync()?;
         let Some(part) = self.part.take() else { return Ok(()) };
-        let old = match self.existing {
-            Existing::Replace => self.target.open_to_write()?,
-            Existing::Refuse => None,
+        let (old, is_writable) = match self.existing {
+            Existing::Replace => self.open_old()?,
+            Existing::Refuse => (None, false),
         };
         if let Some(old) = &old {
             if !old.metadata()?.is_file() {
@@ -178,13 +178,30 @@ impl Destination {
         set_attributes(&self.file, mode.map(|mode| mode | 0o600), self.attributes.modified_unix_s)?;
         self.file.sync_all()?;
         match self.existing {
-            Existing::Replace => move_over(part.location(), &self.file, &self.target, old)?,
+            Existing::Replace => {
+                move_over(part.location(), &self.file, &self.target, old.filter(|_| is_writable))?
+            }
             Existing::Refuse => part.location().rename_to_new(&self.target)?,
         }
         self.sync_name();
 
         let Some(mode) = mode.filter(|mode| mode & 0o600 != 0o600) else { return Ok(()) };
         set_attributes(&self.file, Some(mode), None).and_then(|()| self.file.sync_all())
+    }
+
+    /// Opens the file that is about to be replaced, and returns whether it is open for writing.
+    fn open_old(&self) -> io::Result<(Option<File>, bool)> {
+        // The file can't be run while it is open for writing, so the long part of the sync comes first.
+        self.file.sync_data()?;
+        match self.target.open_to_write() {
+            // A rename can replace a program that has been started since.
+            Err(error) if error.kind() == ErrorKind::ExecutableFileBusy => {
+                let old = self.target.open_to_read()?;
+                self.target.check_not_planted(&old)?;
+                Ok((Some(old), false))
+            }
+            opened => Ok((opened?, true)),
+        }
     }
 
     /// Unpacks the bytes as a folder, and gives that the destination's name.

@@ -17,6 +17,26 @@ fn write(path: &Path, text: &str) {
 }
 
 #[test]
+#[cfg(target_os = "linux")]
+fn a_program_that_is_started_during_the_transfer_is_replaced() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("sleep");
+    // If this process wrote the program, a child of another test could inherit the open file.
+    assert!(std::process::Command::new("cp").arg("/bin/sleep").arg(&path).status().unwrap().success());
+    let mut running = std::process::Command::new(&path).arg("60").spawn().unwrap();
+    let later = dir.path().join("program");
+    let mut destination = Destination::open(&later, Existing::Replace, FileAttributes::default()).unwrap();
+    destination.write(b"new").unwrap();
+
+    std::fs::rename(&path, &later).unwrap();
+    let finished = destination.finish();
+    running.kill().unwrap();
+    running.wait().unwrap();
+    finished.unwrap();
+    assert_eq!(std::fs::read(&later).unwrap(), b"new");
+}
+
+#[test]
 fn a_file_that_appears_during_the_transfer_is_kept() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("out");
