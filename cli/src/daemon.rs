@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 pub(crate) use chinwag_daemon::config::{self, SettingFlags, parse_invite};
 pub(crate) use chinwag_daemon::data_dir::{
-    HttpTokens, TokenScope, check_utf8, create_checked, default_dir, lock_holder, overlay_of,
+    HttpTokens, TokenScope, check_utf8, create_checked, default_dir, default_name, lock_holder, overlay_of,
     socket_not_found_failure,
 };
 pub(crate) use chinwag_daemon::doctor::check_data_dir;

@@ -49,11 +49,11 @@ impl Selector {
     }
 
     fn allows_daemon(&self, entry: &Entry) -> bool {
-        self.allows(Some(&entry.name), entry.overlay_name.as_ref())
+        self.allows(&entry.name, entry.overlay_name.as_ref())
     }
 
-    fn allows(&self, name: Option<&Name>, overlay: Option<&OverlayName>) -> bool {
-        self.name.as_ref().is_none_or(|wanted| Some(wanted) == name)
+    fn allows(&self, name: &Name, overlay: Option<&OverlayName>) -> bool {
+        self.name.as_ref().is_none_or(|wanted| wanted == name)
             && self.overlay.as_ref().is_none_or(|wanted| Some(wanted) == overlay)
     }
 }
@@ -231,6 +231,7 @@ impl Selection {
             let mut members = stopped::members(default.as_deref(), &self.runtime);
             members.retain(|member| selector.allows_member(member));
             let Some(first) = members.first() else { continue };
+            // The flags fit several stopped members, and the error lists them all.
             if members.len() > 1 && Some(first.data()) != default.as_deref() {
                 return Choice::Nothing;
             }

@@ -6,10 +6,10 @@
 
 use crate::daemon::{self, Background, DaemonArgs};
 use crate::render::time;
-use chinwag_api::Failure;
 use chinwag_api::runtime::Runtime;
+use chinwag_api::{Failure, text_file};
 use chinwag_base::{Name, OverlayName};
-use chinwag_os::fs::{create_private_dir_all, replace};
+use chinwag_os::fs::{create_private_dir_all, open_input, open_untrusted, replace};
 use chinwag_os::hints::quote;
 use chinwag_os::{User, dirs};
 use std::path::{Path, PathBuf};
@@ -22,8 +22,7 @@ const DIRS_MAX: usize = 8;
 
 /// A member whose daemon has no socket. It is stopped, unless [`check`] fails.
 pub(crate) struct Member {
-    /// `None` if an invalid configuration file hides the name.
-    name: Option<Name>,
+    name: Name,
     overlay: OverlayName,
     data: PathBuf,
     /// The error of its configuration file.
@@ -36,8 +35,7 @@ impl Member {
     /// The member in the canonical directory `data`, if there is one.
     pub(crate) fn read(data: &Path) -> Option<Self> {
         let overlay = daemon::overlay_of(data)?;
-        let mut member =
-            Member { name: None, overlay, data: data.to_owned(), invalid: None, exclusion: None };
+        let mut exclusion = None;
         let args =
             DaemonArgs { data: Some(data.to_owned()), config: config_file(data), ..DaemonArgs::default() };
 
@@ -45,22 +43,22 @@ impl Member {
         let name = match is_of_another_user(data) {
             true => daemon::config::Config::inspect(&args).map(|config| config.name),
             false => Background::new(args).map(|background| {
-                member.exclusion = background.exclusion();
+                exclusion = background.exclusion();
                 background.config().name.clone()
             }),
         };
-        match name {
-            Ok(name) => member.name = Some(name),
+        let (name, invalid) = match name {
+            Ok(name) => (name, None),
+            // Without its name, `-n` would pass over this member to the next user's daemon.
             Err(failure) => {
-                member.name = name_in_invalid_file(data);
-                member.invalid = Some(failure);
+                (name_in_invalid_file(data).unwrap_or_else(|| daemon::default_name(data)), Some(failure))
             }
-        }
-        Some(member)
+        };
+        Some(Member { name, overlay, data: data.to_owned(), invalid, exclusion })
     }
 
-    pub(crate) fn name(&self) -> Option<&Name> {
-        self.name.as_ref()
+    pub(crate) fn name(&self) -> &Name {
+        &self.name
     }
 
     pub(crate) fn overlay(&self) -> &OverlayName {
@@ -79,10 +77,7 @@ impl Member {
     pub(crate) fn add_to(&self, mut failure: Failure) -> Failure {
         let Member { name, overlay, data, invalid, exclusion } = self;
         let former = if exclusion.is_some() { "former " } else { "" };
-        let who = match name {
-            Some(name) => format!("{name}, a {former}member of {overlay},"),
-            None => format!("a member of {overlay}"),
-        };
+        let who = format!("{name}, a {former}member of {overlay},");
         failure = failure.because(format!("{who} is stopped: {}", data.display()));
 
         if let Some(exclusion) = exclusion {
@@ -162,7 +157,8 @@ pub(crate) fn last_failure(data: &Path) -> Option<(String, Vec<String>)> {
 
 /// The name in an invalid configuration file, if its line is intact.
 fn name_in_invalid_file(data: &Path) -> Option<Name> {
-    let text = std::fs::read_to_string(daemon::config::file_path(data, None)).ok()?;
+    let path = daemon::config::file_path(data, config_file(data).as_deref());
+    let text = text_file::read_opened(&path, open_input(&path).ok()?).ok()?;
     let top_level = text.lines().take_while(|line| !line.starts_with('['));
     let (_, value) =
         top_level.filter_map(|line| line.split_once('=')).find(|(key, _)| key.trim() == "name")?;
@@ -184,7 +180,10 @@ pub(crate) fn remember(default: Option<&Path>, data: &Path) {
 }
 
 fn listed(default: &Path) -> Vec<PathBuf> {
-    std::fs::read_to_string(default.join(LIST_FILE)).unwrap_or_default().lines().map(PathBuf::from).collect()
+    // Under `sudo`, the list may be another user's.
+    let path = default.join(LIST_FILE);
+    let text = open_untrusted(&path).and_then(|file| text_file::read_opened(&path, file));
+    text.unwrap_or_default().lines().map(PathBuf::from).collect()
 }
 
 /// The directory `default` and those of its list, in this order, as far as their daemons have no socket.

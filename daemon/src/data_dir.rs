@@ -10,8 +10,7 @@ mod failure;
 mod http_tokens;
 mod writers;
 
-pub use defaults::default_dir;
-pub(crate) use defaults::default_name;
+pub use defaults::{default_dir, default_name};
 pub(crate) use failure::{UNREADABLE_HINT, store_failure, superseded_failure};
 pub use http_tokens::{HttpTokens, TokenScope};
 pub(crate) use writers::read_checked;

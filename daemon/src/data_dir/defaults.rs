@@ -29,7 +29,7 @@ pub fn default_dir() -> Result<PathBuf, Failure> {
 
 /// The default name of the node in the directory `data`: the name under which it joined, else the first label
 /// of the host name.
-pub(crate) fn default_name(data: &Path) -> Name {
+pub fn default_name(data: &Path) -> Name {
     let saved = plain_file::read(&DataDir::unlocked(data).file(DataFile::Name), NAME_FILE_BYTES_MAX);
     if let Ok(saved) = saved
         && let Ok(name) = String::from_utf8_lossy(&saved).trim().parse()

@@ -87,6 +87,10 @@ async fn a_name_that_two_users_have_means_the_same_daemon_while_that_is_stopped(
     let output = machine.sh("sudo HOME=/run/home/ada chinwag get owner").await;
     output.exits(3).assert_stderr("the system service is not running");
     assert_eq!(machine.sh("sudo chinwag --overlay ada get owner").await.exits(0).out.trim(), "ada");
+
+    // A mistake in its configuration may be why the service is stopped.
+    machine.sh("echo 'lisen = 1' >/var/lib/chinwag/config.toml").await.exits(0);
+    machine.sh("sudo chinwag -n service get owner").await.exits(3);
 }
 
 #[tokio::test]
