@@ -191,7 +191,12 @@ impl Selection {
     /// If another user's daemon is meant, and is stopped or has another name.
     pub(crate) fn data_for_up(&self, name: Option<&Name>) -> Result<Option<PathBuf>, Failure> {
         match self.choose(&Selector { name: name.cloned(), ..Selector::default() }) {
-            Choice::Running(running) if running.account != Account::Own => Ok(Some(running.entry.data)),
+            // An entry can name any directory, and `up` would start a daemon there if it found none.
+            Choice::Running(running)
+                if running.account != Account::Own && self.runtime.find(&running.entry.data).is_some() =>
+            {
+                Ok(Some(running.entry.data))
+            }
             Choice::Stopped { account, data } if account != Account::Own => {
                 Err(self.stopped_failure(account, &data))
             }
