@@ -6,8 +6,8 @@
 //! of the user who called `sudo`.
 //!
 //! - Without flags, a command means the first account's default member, even while that is stopped. The
-//!   service is also meant while it runs without an overlay. If no account has a default member, the command
-//!   means the only running daemon of the first account that has any.
+//!   service is also meant while it runs without an overlay, and after its member has left. If no account has
+//!   a default member, the command means the only running daemon of the first account that has any.
 //! - `-n` and `--overlay` mean the first account that has such a daemon or such a stopped member.
 //! - `--data` means the daemon on that directory, and `--socket` reaches any daemon.
 //!
@@ -264,8 +264,9 @@ impl Selection {
                 if let Some(choice) = only_or_default(daemons, Some(data)) {
                     return Some(choice);
                 }
-                // It has no socket while it starts.
-                if daemon::lock_holder(data).is_some() {
+                // It has no socket while it starts. And a `leave` stops it, but the next `leave` or `join`
+                // must not go on to the caller's member, or start one of root.
+                if daemon::lock_holder(data).is_some() || daemon::has_archive(data) {
                     return Some(stopped());
                 }
             }

@@ -20,7 +20,7 @@ use chinwag_api::runtime::RUNTIME_DIR_ENV;
 use chinwag_api::{Failure, Kind};
 use chinwag_base::{OverlayId, OverlayName, RootCode};
 use chinwag_os::fs::real_path;
-use chinwag_store::{DataDir, DataFile, LockHolder, format};
+use chinwag_store::{DataDir, DataFile, FileGroup, LockHolder, format};
 use std::path::Path;
 
 /// [`DataDir::open`], after [`check_utf8`] and [`create_checked`].
@@ -64,6 +64,11 @@ pub(crate) fn check_not_superseded(data_dir: &DataDir) -> Result<(), Failure> {
 pub fn overlay_of(dir: &Path) -> Option<OverlayName> {
     let credentials = DataDir::unlocked(dir).credentials().ok()??;
     Some(credentials.name)
+}
+
+/// Whether a member of the data directory `dir` has left its overlay, and its archive is still there.
+pub fn has_archive(dir: &Path) -> bool {
+    !DataDir::unlocked(dir).list(FileGroup::Archives).is_empty()
 }
 
 /// The process that holds the lock of the data directory `dir`, as a running daemon does.

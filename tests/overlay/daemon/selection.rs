@@ -73,6 +73,21 @@ async fn sudo_sets_up_the_packaged_service_and_never_hides_it() {
 }
 
 #[tokio::test]
+async fn the_service_is_still_meant_after_its_member_has_left() {
+    let Some(mut machine) = Machine::boot() else { return };
+    machine.set(Service, Running).await;
+    machine.set(Ada, Running).await;
+    machine.sh("sudo chinwag leave --force").await.exits(0);
+
+    for line in ["leave --force", "set secret value", "init new", "join $(ada chinwag invite)", "up"] {
+        let output = machine.sh(&format!("sudo chinwag {line}")).await;
+        output.exits(3).assert_stderr("try: sudo systemctl start chinwag");
+    }
+    machine.sh(&format!("test ! -e {}", Root.data())).await.exits(0);
+    assert_eq!(machine.sh("ada chinwag keys").await.exits(0).out, "owner\n");
+}
+
+#[tokio::test]
 async fn a_name_that_two_users_have_means_the_same_daemon_while_that_is_stopped() {
     let Some(mut machine) = Machine::boot() else { return };
     machine.sh("ada chinwag -n service init ada; ada chinwag set owner ada").await.exits(0);
