@@ -83,6 +83,15 @@ impl AutostartArgs {
             }
             Err(failure) => Err(failure),
         };
-        data.map_err(|failure| failure.hint("--data DIR"))
+        let data = data.map_err(|failure| failure.hint("--data DIR"))?;
+
+        if stopped::is_of_another_user(&data) {
+            let message = format!("root can't start the daemon of {} at login", data.display());
+            return Err(Failure::new(Kind::Refused, message)
+                .because("that directory belongs to another user")
+                .hint("for your own daemon, run this command without sudo")
+                .hint("for the system service: sudo systemctl enable chinwag"));
+        }
+        Ok(data)
     }
 }

@@ -23,6 +23,7 @@ async fn root_never_reaches_another_users_daemon_while_the_service_restarts() {
         let output = machine.sh(&format!("root chinwag {line}")).await;
         output.exits(3).assert_stderr("try: sudo systemctl start chinwag");
     }
+    machine.sh("root chinwag autostart on").await.exits(4).assert_stderr("sudo systemctl enable chinwag");
     let doctor = machine.sh("root chinwag doctor").await.exits(1);
     assert!(doctor.out.contains("try: sudo systemctl start chinwag"), "{doctor:?}");
     assert!(machine.sh("root chinwag logs").await.exits(0).out.contains("name=service"));
