@@ -48,7 +48,9 @@ impl Part {
             return Ok(earlier);
         }
 
-        self.location.remove_file()?;
+        self.location.remove_file().map_err(|error| {
+            io::Error::new(error.kind(), format!("{} is in the way: {error}", self.location.path().display()))
+        })?;
         // Windows may free the name only when the file is closed.
         drop(found);
         self.create()
