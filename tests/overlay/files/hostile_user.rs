@@ -110,7 +110,11 @@ impl Machine {
         assert!(self.run(self.create_home().path(), line), "{line} fails without an attack");
         let mut rng = Rng::from_env();
         let mut successes = 0;
-        for run in 1..=runs {
+        // A run that fails early tests little, so there are further ones until one has succeeded.
+        let mut run = 0;
+        while run < runs || successes == 0 {
+            run += 1;
+            assert!(run <= 20 * runs, "{line}: no run has reached its last step");
             let home = self.create_home();
             let backups = home.path().join("app").join(BACKUPS);
             fs::create_dir(&backups).unwrap();
@@ -135,7 +139,7 @@ impl Machine {
                 return Some(format!("{line}, run {run}: root has changed its {BACKUPS}"));
             }
         }
-        eprintln!("{line}: {successes} of {runs} runs succeeded");
+        eprintln!("{line}: {successes} of {run} runs succeeded");
         None
     }
 
