@@ -358,6 +358,7 @@ impl AntiEntropy {
 
         let is_round = self.exchanges.is_round_due(cx);
         if is_round {
+            self.transfer.on_round(state);
             self.begin_round(cx, state);
         }
         if let Some(peer) = self.exchanges.next_planned(cx) {

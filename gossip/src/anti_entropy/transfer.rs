@@ -16,8 +16,13 @@
 //! - *All cells*: if much differs, or the sketch can't be decoded, all cells are sent in slices,
 //!   in key order.
 //!
-//! The answering side (`server`) keeps no session, and any peer that covers the context's clock can send the
-//! next slice. So a session survives the loss of its first peer, and a restart.
+//! An interruption, such as a closed lid or a restart, costs only the slice that was on its way, because the
+//! merged cells are durable:
+//!
+//! - A transfer of all cells has a durable *cursor*. The answering side (`server`) keeps no session, so any
+//!   peer that covers the context's clock can send the slice after that cursor. `stall` limits the wait.
+//! - Any other session is aborted. The next one compares the sketches again, and so finds only the cells that
+//!   still differ.
 //!
 //! Only one request is open at a time. Its answer becomes rows of the log (`answers`),
 //! [`Transfer::next_rows`] passes them to the disk, and [`Transfer::apply`] merges them and sends the next
@@ -27,6 +32,7 @@ mod answers;
 mod differing;
 mod rows;
 mod server;
+mod stall;
 
 pub(crate) use rows::TransferRows;
 pub(crate) use server::CellServer;
@@ -37,18 +43,13 @@ use crate::state::State;
 use crate::state::peer::Peer;
 use crate::{Event, Message};
 use chinwag_base::{Moment, NodeId, ReplicaId};
-use chinwag_crdt::{Change, Clock, Replaced, Replica, Row, Symbol};
+use chinwag_crdt::{Change, Clock, Replaced, Replica, Row, Session, Symbol};
 use differing::{DifferingCells, SketchResult};
 use rows::is_already_saved;
+use stall::Stall;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// Timeout after which a transfer session is abandoned if no peer can continue it.
-const SESSION_TIMEOUT: Duration = Duration::from_secs(30);
-/// Number of anti-entropy rounds after which a transfer session is abandoned if no connected peer's clock
-/// covers the transfer context. By then, entries in flight have arrived,
-/// so no peer will ever cover the context.
-const ROUNDS_WITHOUT_PEER_MAX: u32 = 3;
 /// Minimum time between two skips of this node's own dot counters.
 /// Each skip costs every member a comparison of all cells.
 const COUNTER_SKIP_SPACING: Duration = Duration::from_millis(100);
@@ -71,10 +72,8 @@ pub(crate) struct Transfer {
     /// Peers for which `Corrupt` was emitted (same clock, different state), and whose pending removals are
     /// still to be fetched.
     corrupt: BTreeSet<NodeId>,
-    /// Since when the session has been waiting for a peer that can continue it.
-    waits_since: Option<Moment>,
-    /// Since when no connected peer can continue the session.
-    without_peer_since: Option<Moment>,
+    /// The wait of an interrupted session for a peer that continues it.
+    stall: Stall,
     /// A counter of this node that a refused answer covered, although this node hasn't used the counter yet.
     claimed: Option<u64>,
     /// Earliest time at which this node may skip its own dot counters again.
@@ -142,8 +141,7 @@ impl Transfer {
             retry_at: None,
             differing: BTreeSet::new(),
             corrupt: BTreeSet::new(),
-            waits_since: None,
-            without_peer_since: None,
+            stall: Stall::default(),
             claimed: None,
             may_skip_from: now,
         }
@@ -211,8 +209,8 @@ impl Transfer {
         if self.request.is_some() || self.waits_for_disk() {
             return;
         }
-        if state.replica().session().is_some() {
-            return self.resume(cx, state);
+        if let Some(session) = state.replica().session() {
+            return self.resume(cx, state, session);
         }
 
         if let Some(counter) = state.counter_to_skip_to()
@@ -245,30 +243,29 @@ impl Transfer {
         }
     }
 
-    /// Continues the session with a peer that covers its context, or aborts it if none is found in time.
-    fn resume(&mut self, cx: &mut Context, state: &State) {
-        let Some(session) = state.replica().session() else { return };
+    /// Continues an interrupted session at its cursor, with a peer that covers its context, or aborts it.
+    fn resume(&mut self, cx: &mut Context, state: &State, session: &Session) {
         let covers = |peer: &Peer| peer.known_clock().contains_all(&session.clock);
         let source = state.transfer_sources().into_iter().find(|(_, peer)| covers(peer));
-        let cannot_continue = |peer: &Peer| peer.has_reported_all() && !covers(peer);
-        let is_without_peer = !state.peers().is_empty() && state.peers().values().all(cannot_continue);
-
-        let waits_since = *self.waits_since.get_or_insert(cx.now());
-        if is_without_peer {
-            self.without_peer_since.get_or_insert(cx.now());
-        } else {
-            self.without_peer_since = None;
-        }
-        let timeout = cx.config().round * ROUNDS_WITHOUT_PEER_MAX;
-        let has_timed_out = self.without_peer_since.is_some_and(|since| since + timeout <= cx.now());
 
         // Counters are skipped only between sessions. Until then this node refuses the clocks that cover
         // those counters, so it would wait in vain for a peer that covers the context.
         let blocks_skip = source.is_none() && state.counter_to_skip_to().is_some();
-        if waits_since + SESSION_TIMEOUT <= cx.now() || has_timed_out || blocks_skip {
+        // Without a cursor, the session would continue with all cells, however few of them differ.
+        let has_cursor = session.done.is_some();
+        if !has_cursor || blocks_skip || self.stall.has_timed_out() {
             self.rows.push((cx.me().node, Row::TransferAborted));
         } else if let Some((peer, _)) = source {
             self.request_by_range(cx, state.replica(), peer);
+        }
+    }
+
+    /// Counts a round of anti-entropy towards the timeout of the session.
+    pub(crate) fn on_round(&mut self, state: &State) {
+        if let Some(session) = state.replica().session()
+            && !self.waits_for_disk()
+        {
+            self.stall.on_round(state, &session.clock);
         }
     }
 
@@ -330,9 +327,9 @@ impl Transfer {
         let Some(request) = &mut self.request else { return };
         let peer = request.peer;
         match std::mem::replace(&mut request.method, TransferMethod::ByRange) {
-            // A resumed session would request all cells.
+            // A new session would cost another sketch.
             TransferMethod::ByKey { differing } => self.request_by_key(cx, peer, differing),
-            // `Transfer::plan` resumes the session, or opens one.
+            // `Transfer::plan` resumes the session, or replaces it.
             _ => self.request = None,
         }
     }
@@ -461,8 +458,7 @@ impl Transfer {
         }
 
         // The session has advanced or ended, so its wait for a peer begins anew.
-        self.waits_since = None;
-        self.without_peer_since = None;
+        self.stall = Stall::default();
         if is_over {
             // These peers differed from the state before the transfer.
             self.differing.clear();

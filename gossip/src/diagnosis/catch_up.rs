@@ -258,7 +258,12 @@ impl ActiveCatchUp {
     /// Whether no write was received from or delivered to a returning peer between the last two progress
     /// checks.
     fn is_stuck(&mut self, cx: &Context, state: &State) -> bool {
-        if cx.now() < self.check_at || state.replica().session().is_some() {
+        if state.replica().session().is_some() {
+            // The counts don't change during a state transfer, so they prove nothing after an aborted one.
+            self.progress = None;
+            return false;
+        }
+        if cx.now() < self.check_at {
             return false;
         }
         self.check_at = cx.now() + cx.config().exchange_timeout;

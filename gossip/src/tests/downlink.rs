@@ -70,6 +70,13 @@ impl Downlink {
         Some(self.time_for(self.streams.front()?[0].next_payload() + HEADER_BYTES))
     }
 
+    /// Loses all queued frames. Their bytes count as carried.
+    pub(super) fn lose_frames(&mut self) {
+        while !self.streams.is_empty() {
+            self.pass_packet();
+        }
+    }
+
     /// Lets one packet arrive, and returns what the receiver notices.
     pub(super) fn pass_packet(&mut self) -> Option<Delivery> {
         let mut stream = self.streams.pop_front()?;

@@ -178,6 +178,83 @@ fn a_transfer_of_differing_cells_continues_on_a_new_connection() {
     });
 }
 
+#[derive(Debug, Clone, Copy)]
+enum Interruption {
+    /// The laptop sleeps, and its connections stay open.
+    ShortSleep,
+    /// The laptop sleeps, and finds its connections closed when it wakes.
+    LongSleep,
+    Outage,
+    Restart,
+}
+
+const INTERRUPTIONS: [Interruption; 4] =
+    [Interruption::ShortSleep, Interruption::LongSleep, Interruption::Outage, Interruption::Restart];
+
+fn interrupt(world: &mut World, interruption: Interruption) {
+    match interruption {
+        Interruption::ShortSleep => {
+            world.stop(LAPTOP);
+            world.run(15 * SECOND);
+            world.resume(LAPTOP);
+        }
+        Interruption::LongSleep => {
+            world.stop(LAPTOP);
+            world.run(120 * SECOND);
+            world.resume(LAPTOP);
+            world.partition(&[LAPTOP]);
+        }
+        Interruption::Outage => {
+            world.partition(&[LAPTOP]);
+            world.run(120 * SECOND);
+        }
+        Interruption::Restart => {
+            world.crash(LAPTOP);
+            world.start(LAPTOP);
+            world.run(120 * SECOND);
+        }
+    }
+    world.connect_all();
+}
+
+/// Interrupts the laptop's transfer of `needed` bytes after a quarter of them, and again after three.
+fn assert_interruptions_cost_little(world: &mut World, needed: usize, interruption: Interruption) {
+    world.nodes[LAPTOP].downlink = Some(Downlink::new(200));
+    world.connect_all();
+    for bytes in [needed / 4, needed * 3 / 4] {
+        world.run_until(30 * SECOND, "more has arrived", |w| downlink(w).carried_bytes() > bytes);
+        assert!(world.gossip(LAPTOP).replica().session().is_some());
+        interrupt(world, interruption);
+    }
+    world.run_until(300 * SECOND, "it has caught up", |w| w.is_settled() && w.digests().len() == 1);
+
+    let copies = downlink(world).carried_bytes() as f64 / needed as f64;
+    println!("{interruption:?}: {copies:.2} times the bytes");
+    assert!(copies <= 1.5, "{interruption:?}: {copies:.2} times the needed bytes");
+}
+
+#[test]
+fn an_interrupted_transfer_of_differing_cells_does_not_copy_the_others() {
+    for interruption in INTERRUPTIONS {
+        let mut world = overlay(2, without_log());
+        import(&mut world, 600, 5_000, 20);
+        let needed = miss(&mut world, 100, 5_000, 20);
+        assert_interruptions_cost_little(&mut world, needed, interruption);
+        assert!(!world.traffic.by_name.contains_key("next-slice"));
+    }
+}
+
+/// The laptop has no keys, as after a join. A new transfer would begin with the first key again.
+#[test]
+fn an_interrupted_transfer_of_all_cells_keeps_its_cursor_however_long_it_has_no_peer() {
+    for interruption in INTERRUPTIONS {
+        let mut world = overlay(2, without_log());
+        let needed = miss(&mut world, 100, 5_000, 20);
+        assert_interruptions_cost_little(&mut world, needed, interruption);
+        assert_eq!(world.traffic.by_name["context"], 1, "{interruption:?}");
+    }
+}
+
 #[test]
 fn the_small_first_request_hardly_delays_a_fast_link() {
     // The times are those with chunks and slices of a fixed 256 KiB.

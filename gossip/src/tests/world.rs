@@ -269,6 +269,9 @@ impl World {
         }
         self.hosts.stop(node);
         let state = &mut self.nodes[node];
+        if let Some(downlink) = &mut state.downlink {
+            downlink.lose_frames();
+        }
         let in_flight = state.in_flight.take();
         state.is_written = false;
         if at_disk_survives && let Some((_, first, rows)) = in_flight {

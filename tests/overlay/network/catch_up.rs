@@ -10,6 +10,8 @@ use chinwag_harness::{Daemon, TestEnv, set, wait_converged};
 use std::time::{Duration, Instant};
 
 const LAPTOP: usize = 0;
+/// With these flags a peer drops the missed writes from its log.
+const SHORT_LOG: &[&str] = &["--history-max", "64KiB"];
 
 #[derive(Debug, Clone, Copy)]
 struct Absence {
@@ -38,7 +40,7 @@ async fn import(daemon: &Daemon, keys: usize, value_bytes: usize) -> usize {
 async fn assert_catches_up(peer_count: usize, absence: Absence) {
     let Some(net) = Net::with_machines(1 + peer_count, 1) else { return };
     let env = TestEnv::new();
-    let flags: &[&str] = if absence.needs_transfer { &["--history-max", "64KiB"] } else { &[] };
+    let flags = if absence.needs_transfer { SHORT_LOG } else { &[] };
     let mut peers = Vec::new();
     for machine in 1..=peer_count {
         peers.push(
@@ -106,6 +108,108 @@ async fn the_largest_values_cross_128_kbit_once() {
 #[ignore = "slow"]
 async fn a_state_transfer_crosses_128_kbit_once() {
     assert_catches_up_from_any_number_of_peers(Absence { needs_transfer: true, ..IMPORT }).await;
+}
+
+#[derive(Debug, Clone, Copy)]
+enum Interruption {
+    Lid,
+    Restart,
+}
+
+async fn start_two_peers(env: &TestEnv, net: &Net) -> [Daemon; 2] {
+    let first = env.start_on(net.command_prefix(1), "peer1", None, SHORT_LOG).await;
+    let second = env.start_on(net.command_prefix(2), "peer2", Some(&first), SHORT_LOG).await;
+    [first, second]
+}
+
+fn slow_down_to_200_kbit(net: &Net) {
+    net.change(&[LAPTOP], &[1, 2], |link| link.delay = Duration::from_millis(40));
+    net.change(&[1, 2], &[LAPTOP], |link| link.delay = Duration::from_millis(40));
+    net.limit_downlink(LAPTOP, 200);
+}
+
+/// Interrupts the laptop's state transfer after half of the `needed` bytes, and waits for its end.
+async fn assert_transfer_outlasts(
+    interruption: Interruption,
+    net: &Net,
+    laptop: &mut Daemon,
+    peers: &[Daemon; 2],
+    needed: usize,
+) {
+    let started = Instant::now();
+    let wait_a_moment = async || {
+        assert!(started.elapsed() < Duration::from_secs(240), "{interruption:?}: the transfer doesn't end");
+        tokio::time::sleep(Duration::from_millis(200)).await;
+    };
+    while net.downlink_bytes() < needed / 2 {
+        wait_a_moment().await;
+    }
+    assert!(laptop.status().await.transfer.is_some(), "{}", laptop.log());
+
+    match interruption {
+        Interruption::Lid => {
+            laptop.pause();
+            tokio::time::sleep(Duration::from_secs(15)).await;
+            laptop.resume();
+        }
+        Interruption::Restart => {
+            laptop.kill_9();
+            laptop.restart().await;
+        }
+    }
+    while laptop.events("transfer.done").is_empty() {
+        wait_a_moment().await;
+    }
+    wait_converged(&[laptop, &peers[0], &peers[1]]).await;
+
+    let copies = net.downlink_bytes() as f64 / needed as f64;
+    eprintln!("{interruption:?}: {copies:.2} times the bytes, in {:.0?}", started.elapsed());
+    assert!(copies <= 2.0, "{interruption:?}: {copies:.2} times the bytes\n{}", laptop.log());
+    for peer in peers {
+        assert!(peer.events("sync.stuck").is_empty(), "{}", peer.log());
+    }
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn an_interrupted_return_copies_only_the_missing_keys() {
+    let scene = async |interruption| {
+        let Some(net) = Net::with_machines(3, 1) else { return };
+        let env = TestEnv::new();
+        let peers = start_two_peers(&env, &net).await;
+        import(&peers[0], 3_000, 1_000).await;
+        let mut laptop = env.start_on(net.command_prefix(LAPTOP), "laptop", Some(&peers[0]), SHORT_LOG).await;
+        wait_converged(&[&laptop, &peers[0], &peers[1]]).await;
+
+        laptop.shut_down().await;
+        let needed = import(&peers[0], 500, 1_000).await;
+        env.run("-n peer1 wait --online").await.exits(0);
+        slow_down_to_200_kbit(&net);
+        laptop.clear_log();
+        laptop.restart().await;
+        assert_transfer_outlasts(interruption, &net, &mut laptop, &peers, needed).await;
+    };
+    tokio::join!(scene(Interruption::Lid), scene(Interruption::Restart));
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn an_interrupted_join_goes_on_where_it_was() {
+    let scene = async |interruption| {
+        let Some(net) = Net::with_machines(3, 1) else { return };
+        let env = TestEnv::new();
+        let peers = start_two_peers(&env, &net).await;
+        let needed = import(&peers[0], 500, 1_000).await;
+        env.run("-n peer1 wait").await.exits(0);
+
+        slow_down_to_200_kbit(&net);
+        let flags = ["--mdns=off", "--port-mapping=off"];
+        let join = ["--join", &peers[0].invite().await];
+        let mut laptop = env.spawn_under(&net.command_prefix(LAPTOP), "laptop", &flags, &join);
+        laptop.expect_ready().await;
+        assert_transfer_outlasts(interruption, &net, &mut laptop, &peers, needed).await;
+    };
+    tokio::join!(scene(Interruption::Lid), scene(Interruption::Restart));
 }
 
 #[tokio::test]
