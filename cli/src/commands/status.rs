@@ -15,7 +15,7 @@ pub(super) const REMOVAL_PROBLEM: &str = "evicted";
 /// Show the daemon's health, its members and its keys
 ///
 /// Exits with 1 if the daemon is not healthy, or is a new member that still waits for the overlay's keys.
-/// A daemon that reaches no other member reports that, but is healthy.
+/// A daemon that reaches no other member, or that lacks writes of the others, reports that, but is healthy.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   chinwag status
@@ -219,6 +219,9 @@ fn sync_state(status: &Status) -> String {
         return "no other members to sync with".to_owned();
     }
     let mut parts = Vec::new();
+    if status.behind > 0 {
+        parts.push(format!("behind by {}", text::count(status.behind, "write")));
+    }
     if is_offline(status) {
         parts.push("not syncing".to_owned());
     } else if online < of {

@@ -90,6 +90,9 @@ fn format_convergence(reply: &Convergence) -> String {
         true => format!("converged on {members} after {after}"),
         false => format!("not converged after {after}: keys on {members}"),
     }];
+    if reply.behind > 0 && !reply.met {
+        parts.push(format!("this daemon is behind by {}", text::count(reply.behind, "write")));
+    }
     for (names, state) in [(&reply.differing, "not in sync"), (&reply.missing, "offline")] {
         parts.extend((!names.is_empty()).then(|| format!("{} {state}", text::names(names))));
     }

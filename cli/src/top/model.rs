@@ -258,6 +258,10 @@ impl Model {
             MemberState::Suspect => MemberHealth::suspect(phi),
             MemberState::Down => MemberHealth::DOWN,
             MemberState::Stopped => MemberHealth::STOPPED,
+            // The history needs some seconds to show this, and until then all would seem to agree.
+            MemberState::Alive if member.is_self && self.status.behind > 0 => {
+                MemberHealth::behind(self.status.behind)
+            }
             MemberState::Alive => match recorded {
                 Some(health) if (MemberHealth::INDIRECT..MemberHealth::suspect(0.0)).contains(&health) => {
                     health

@@ -137,11 +137,19 @@ pub(crate) struct Recorder {
     sampled_at: Moment,
     /// Our vector clock at the last sample.
     clock: Clock,
+    /// The writes that the differing peers had at the last sample.
+    peers_clock: Clock,
 }
 
 impl Recorder {
     pub(crate) fn new(history: History, now: Moment) -> Self {
-        Recorder { history, started: now, sampled_at: now, clock: Clock::default() }
+        Recorder {
+            history,
+            started: now,
+            sampled_at: now,
+            clock: Clock::default(),
+            peers_clock: Clock::default(),
+        }
     }
 
     /// Records a suspicion, a failure or a write.
@@ -189,6 +197,7 @@ impl Recorder {
     pub(crate) fn sample(&mut self, now: Moment, wall: WallTime, node: &Node) {
         let gossip = node.gossip();
         let clock = std::mem::replace(&mut self.clock, gossip.replica().clock().clone());
+        let peers_clock = std::mem::replace(&mut self.peers_clock, gossip.clock_of_differing_peers());
         let gap = now.since(std::mem::replace(&mut self.sampled_at, now));
 
         // Compare with the previous sample's clock, so that a write in flight doesn't count as missing.
@@ -199,9 +208,9 @@ impl Recorder {
         }
 
         let missing: BTreeMap<NodeId, Option<u64>> = gossip.missing_per_peer(&clock).collect();
-        let own = gossip.transfer_progress().map_or(MemberHealth::IN_SYNC, |coming| {
-            MemberHealth::behind(coming.of.map_or(1, |of| of.saturating_sub(coming.cells).max(1)) as u64)
-        });
+        // A state transfer may also mend a difference that no missing write explains.
+        let missing_min = u64::from(gossip.transfer_progress().is_some());
+        let own = MemberHealth::behind(peers_clock.count_minus(&self.clock).max(missing_min));
 
         let me = node.membership().me();
         let is_new = now.since(self.started) < SILENT_AFTER;

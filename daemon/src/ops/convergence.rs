@@ -121,6 +121,7 @@ fn progress(
         of: total as u64,
         differing: names(&differing),
         missing: names(&missing),
+        behind: node.gossip().missing_writes(),
         handing_off: names(&Vec::from_iter(handoffs.unfinished)),
         handed_off: handoffs.records,
         full: no_room.0.keys().cloned().collect(),

@@ -156,8 +156,6 @@ pub(super) fn describe(
 
     // Phi and the timeout have a meaning only for an online member that this node pings.
     let observed = !is_self && member.observed && member.state.is_online();
-    // In a partial mesh, a member can be known to agree although it is no peer.
-    let has_our_state = is_self || node.gossip().agrees_with(member.id);
 
     sort_addresses(node, &mut member);
     // The daemon's own tag becomes a field. That of an offline member may be long out of date.
@@ -177,7 +175,10 @@ pub(super) fn describe(
     // on it, so it never exceeds what this daemon has seen itself.
     let unseen_ms = last_seen_unix_ms.map_or(u64::MAX, |seen| clock::wall().unix_ms().saturating_sub(seen));
 
-    let (behind, digest) = if has_our_state {
+    let (behind, digest) = if is_self {
+        (Some(node.gossip().missing_writes()), Some(reader::unchecked(node).digest()))
+    } else if node.gossip().agrees_with(member.id) {
+        // In a partial mesh, a member can be known to agree although it is no peer.
         (Some(0), Some(reader::unchecked(node).digest()))
     } else if let Some(peer) = peers.get(&member.id) {
         (peer.behind, peer.digest)

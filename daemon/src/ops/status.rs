@@ -85,6 +85,7 @@ pub(crate) async fn status(state: &State) -> Result<Status, Failure> {
         digest: stats.digest,
         in_sync: stats.in_sync,
         only_here: stats.unreplicated_writes,
+        behind: stats.missing_writes,
         transfer: stats.transfer,
         receiving: engine.query(receiving).await?,
         metered: state.is_metered(),
@@ -140,6 +141,8 @@ pub(crate) struct NodeStats {
     pub(crate) in_sync: SyncCount,
     /// Local writes that no other member has acknowledged.
     pub(crate) unreplicated_writes: u64,
+    /// Writes that a connected member has and this daemon lacks.
+    pub(crate) missing_writes: u64,
     /// The incoming state transfer, if one is running.
     pub(crate) transfer: Option<StateTransfer>,
     pub(crate) queued_entries: u64,
@@ -192,6 +195,7 @@ impl NodeStats {
             digest: replica.digest(),
             in_sync,
             unreplicated_writes: if in_sync.of > 1 { node.gossip().writes_only_here() } else { 0 },
+            missing_writes: node.gossip().missing_writes(),
             transfer: node.gossip().transfer_progress().map(|transfer| StateTransfer {
                 from: reporter.name(&transfer.from),
                 cells: transfer.cells as u64,

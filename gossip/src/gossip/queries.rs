@@ -44,6 +44,21 @@ impl Gossip {
         })
     }
 
+    /// The writes that the connected peers are known to have, except for peers with this node's state.
+    pub fn clock_of_differing_peers(&self) -> Clock {
+        let mut clock = Clock::new();
+        for peer in self.state.peers().values().filter(|peer| !self.state.is_in_sync(peer)) {
+            clock.merge(peer.known_clock());
+        }
+        clock
+    }
+
+    /// Number of writes that a connected peer has and this node lacks. The writes of a state transfer count
+    /// until its end.
+    pub fn missing_writes(&self) -> u64 {
+        self.clock_of_differing_peers().count_minus(self.replica().clock())
+    }
+
     /// The other members, online or not, in id order from the id `first`, each with whether it is known to
     /// have the write `dot`.
     pub fn holders(&self, dot: Dot, first: NodeId) -> impl Iterator<Item = (NodeId, bool)> + '_ {

@@ -290,6 +290,22 @@ fn a_member_with_a_full_disk_downloads_nothing_until_it_has_room() {
     }
 }
 
+#[test]
+fn a_member_counts_each_missing_write_once() {
+    for config in [Config::default(), without_log()] {
+        let mut world = overlay(2, config);
+        miss(&mut world, 270, 1_000, 10);
+        world.set_disk_full(LAPTOP, true);
+        world.connect_all();
+        world.run(5 * SECOND);
+        assert_eq!([LAPTOP, WRITER].map(|node| world.gossip(node).missing_writes()), [270, 0]);
+
+        world.set_disk_full(LAPTOP, false);
+        world.run_until(20 * SECOND, "it has caught up", |w| w.is_settled());
+        assert_eq!(world.gossip(LAPTOP).missing_writes(), 0);
+    }
+}
+
 /// Makes a write every `interval` for a second.
 fn write_for_a_second(world: &mut World, value_bytes: usize, interval: Duration) {
     for _ in 0..SECOND.as_millis() / interval.as_millis() {

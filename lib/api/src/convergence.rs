@@ -40,6 +40,9 @@ pub struct Convergence {
     pub differing: Vec<String>,
     /// Members that are down or stopped.
     pub missing: Vec<String>,
+    /// Writes that a connected member has and this daemon lacks.
+    #[serde(default)]
+    pub behind: u64,
     /// Online members that may still hold a DHT record or a chunk that an online owner lacks and has room
     /// for.
     pub handing_off: Vec<String>,

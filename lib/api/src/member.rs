@@ -118,7 +118,8 @@ pub struct Member {
     /// The time at which this daemon has last seen an offline member. It may have run for longer, unseen.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_seen_unix_ms: Option<u64>,
-    /// Operations that this daemon has and the member lacked at the last anti-entropy exchange.
+    /// Writes that this daemon has and the member lacked at the last anti-entropy exchange. For this daemon
+    /// itself, the writes that a connected member has and it lacks.
     pub behind: Option<u64>,
     /// The digest of the member's replicated state at the last anti-entropy exchange.
     pub digest: Option<Digest>,

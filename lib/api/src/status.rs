@@ -84,6 +84,9 @@ pub struct Status {
     /// Writes that no other member has acknowledged. Zero if there is no other member.
     #[serde(default)]
     pub only_here: u64,
+    /// Writes that a connected member has and this daemon lacks. That doesn't affect `healthy`.
+    #[serde(default)]
+    pub behind: u64,
     /// The progress of an incoming state transfer, as after a join or a long absence.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub transfer: Option<StateTransfer>,

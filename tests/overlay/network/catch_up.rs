@@ -6,7 +6,8 @@ use crate::support::net::Net;
 use chinwag_base::limits::VALUE_BYTES_MAX;
 use chinwag_harness::disk::Tmpfs;
 use chinwag_harness::lan::home_network;
-use chinwag_harness::{Daemon, TestEnv, set, wait_converged};
+use chinwag_harness::{Daemon, TestEnv, ensure, eventually, set, wait_converged};
+use regex_lite::Regex;
 use std::time::{Duration, Instant};
 
 const LAPTOP: usize = 0;
@@ -108,6 +109,37 @@ async fn the_largest_values_cross_128_kbit_once() {
 #[ignore = "slow"]
 async fn a_state_transfer_crosses_128_kbit_once() {
     assert_catches_up_from_any_number_of_peers(Absence { needs_transfer: true, ..IMPORT }).await;
+}
+
+#[tokio::test]
+async fn a_member_that_is_behind_says_so_and_is_healthy() {
+    let Some(net) = Net::with_machines(2, 1) else { return };
+    let env = TestEnv::new();
+    let home = env.start_on(net.command_prefix(1), "home", None, &[]).await;
+    let mut laptop = env.start_on(net.command_prefix(LAPTOP), "laptop", Some(&home), &[]).await;
+    laptop.shut_down().await;
+    // The link needs two minutes for these, so the laptop stays behind for the whole test.
+    import(&home, 500, 4_000).await;
+    net.limit_downlink(LAPTOP, 128);
+    laptop.restart().await;
+
+    // `top --once` and `wait` exit with 1 whenever the members differ.
+    let behind = Regex::new(r"behind by [1-9]\d* writes").unwrap();
+    for (command, exit_code) in [("status", 0), ("top --once", 1), ("wait --timeout 1s", 1)] {
+        eventually(&format!("`{command}` shows the missing writes"), async || {
+            let output = env.run(&format!("-n laptop {command}")).await;
+            let says_so = behind.is_match(&output.out) || behind.is_match(&output.err);
+            ensure(says_so && output.code == exit_code, || format!("{output:?}"))
+        })
+        .await;
+    }
+    eventually("its own row has the missing writes", async || {
+        let row = laptop.member("laptop").await.unwrap();
+        let is_behind = row.behind.is_some_and(|writes| (1..=500).contains(&writes));
+        ensure(is_behind && row.health.is_none(), || format!("{row:?}"))
+    })
+    .await;
+    assert_eq!(home.status().await.behind, 0);
 }
 
 #[derive(Debug, Clone, Copy)]

@@ -14,6 +14,8 @@ export function healthNow(member, recorded) {
   if (member.state === "connecting") return 0x00;
   const byState = { stopped: 0x10, suspect: 0x50, down: 0x60 }[member.state];
   const isDetail = byState ? stateOf(recorded).kind === stateOf(byState).kind : recorded >= 0x20 && recorded < 0x50;
+  // The history needs some seconds to show this, and until then all would seem to agree.
+  if (member.self && member.behind && stateOf(recorded).kind !== "behind") return 0x31;
   if (isDetail) return recorded;
   return byState ?? (member.self || member.heard_ms != null ? 0x30 : 0x20);
 }
