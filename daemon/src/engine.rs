@@ -290,13 +290,14 @@ impl Engine {
         }
     }
 
-    /// Forgets that a full disk has refused writes, because an idle daemon makes none that would show its
-    /// end.
-    pub(crate) fn on_room_freed(&self) {
-        let gauges = &mut *lock(&self.gauges);
-        for fault in [&mut gauges.storage_fault, &mut gauges.records_fault] {
-            fault.take_if(|why| why.kind() == chinwag_base::DiskErrorKind::Full);
-        }
+    /// See [`Gauges::disk_full_at`].
+    pub(crate) fn disk_full_at(&self) -> Option<Moment> {
+        lock(&self.gauges).disk_full_at()
+    }
+
+    /// See [`Gauges::end_disk_full`].
+    pub(crate) fn end_disk_full(&self, at: Moment) {
+        lock(&self.gauges).end_disk_full(at);
     }
 
     /// Takes [`Gauges::received_chunks`].

@@ -1,7 +1,7 @@
 //! Counters and current conditions that the driver records for the API.
 
 use super::problem::Problem;
-use chinwag_base::{DiskError, Moment, NodeId};
+use chinwag_base::{DiskError, DiskErrorKind, Moment, NodeId};
 use chinwag_net::transport::Path;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -19,6 +19,8 @@ pub(crate) struct Gauges {
     pub(crate) transfer_fault: Option<(Moment, DiskError)>,
     /// The error of the last write of DHT records, until one succeeds.
     pub(crate) records_fault: Option<DiskError>,
+    /// When `storage_fault` or `records_fault` was last set.
+    write_failed_at: Moment,
     /// Why the disk of the blobs takes none.
     pub(crate) blobs_fault: Option<DiskError>,
     /// The wait of a new member for the overlay's keys.
@@ -70,7 +72,35 @@ struct Sample {
 /// The number of samples over which rates are computed.
 const RATE_SAMPLES: usize = 6;
 
+fn is_disk_full(why: &DiskError) -> bool {
+    why.kind() == DiskErrorKind::Full
+}
+
 impl Gauges {
+    pub(crate) fn on_storage_fault(&mut self, why: DiskError, now: Moment) {
+        self.storage_fault = Some(why);
+        self.write_failed_at = now;
+    }
+
+    pub(crate) fn on_records_fault(&mut self, why: DiskError, now: Moment) {
+        self.records_fault = Some(why);
+        self.write_failed_at = now;
+    }
+
+    /// When the last write failed, if a store's fault is a full disk.
+    pub(crate) fn disk_full_at(&self) -> Option<Moment> {
+        let is_full = self.storage_fault.iter().chain(&self.records_fault).any(is_disk_full);
+        is_full.then_some(self.write_failed_at)
+    }
+
+    /// Forgets that the disk was full at the time `at`, unless a later write has failed.
+    pub(crate) fn end_disk_full(&mut self, at: Moment) {
+        if self.write_failed_at == at {
+            self.storage_fault.take_if(|why| is_disk_full(why));
+            self.records_fault.take_if(|why| is_disk_full(why));
+        }
+    }
+
     /// Takes a sample for the rates; call it about once a second.
     pub(crate) fn sample(&mut self, now: Moment) {
         let new = Sample { at: now, rounds: self.rounds, in_bytes: self.in_bytes, out_bytes: self.out_bytes };

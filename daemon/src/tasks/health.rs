@@ -22,16 +22,14 @@ const RECURRENCE_TIME: Duration = Duration::from_millis(2 * SYNC_STUCK_MS);
 /// Checks the disk and the data directory, and logs when the daemon becomes unhealthy or healthy.
 pub(super) async fn check(state: Arc<State>) {
     let disk = FreeSpaceThread::start(state.data_dir().path().to_owned());
-    let mut last_free_bytes = None;
     loop {
         let free_bytes = check_free_space(&state, &disk).await;
         if let Ok(engine) = state.engine().await {
             check_files(&state, engine.credentials().is_some());
-            if last_free_bytes.zip(free_bytes).is_some_and(|(last, now)| now >= last + FREE_BYTES_MIN) {
-                engine.on_room_freed();
+            if free_bytes.is_none_or(|free| free >= FREE_BYTES_MIN) {
+                recheck_full_disk(&state, &engine).await;
             }
         }
-        last_free_bytes = free_bytes;
 
         if state.uptime() > RECURRENCE_TIME {
             state.reported_problems().adopt_warning(state.events());
@@ -118,6 +116,25 @@ async fn check_free_space(state: &State, disk: &FreeSpaceThread) -> Option<u64> 
     problems.disk_probe().end();
     problems.set(ProblemKind::Space, free.and_then(disk_full_problem));
     free
+}
+
+/// Ends the problem that a full disk has refused writes, if the disk takes a test write now. An idle daemon
+/// makes no other write that would show this.
+async fn recheck_full_disk(state: &Arc<State>, engine: &Engine) {
+    let Some(refused_at) = engine.disk_full_at() else { return };
+    // Received writes are retried each second, and they may need more room than the test.
+    if clock::now().since(refused_at) < CHECK_INTERVAL {
+        return;
+    }
+
+    let probe = state.reported_problems().disk_probe();
+    let owned_state = Arc::clone(state);
+    probe.begin(DISK_QUERY_STUCK_MS);
+    let has_room = spawn_blocking(move || owned_state.data_dir().has_room()).await;
+    probe.end();
+    if has_room.unwrap_or(false) {
+        engine.end_disk_full(refused_at);
+    }
 }
 
 fn check_files(state: &State, is_member: bool) {

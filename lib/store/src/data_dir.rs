@@ -57,7 +57,8 @@ pub use locking::LockHolder;
 use crate::error::{ErrorKind, StoreError, disk_full, is_disk_full, write_failed};
 use crate::format::{self, FORMAT};
 use crate::layout::{DataFile, FileGroup};
-use crate::{dht, members, repair, state};
+use crate::{dht, disk, members, repair, state};
+use chinwag_base::limits::FREE_BYTES_MIN;
 use chinwag_base::{Generation, OverlayId};
 use chinwag_membership::StoredMembers;
 use chinwag_os::fs::{create_private_dir_all, open_private, real_path, replace, sync_dir};
@@ -190,6 +191,11 @@ impl DataDir {
     /// Makes the generation of the next start higher than `floor`. The databases must be closed.
     pub fn raise_generation(&self, floor: Generation) -> Result<(), StoreError> {
         state::raise_generation(&self.file(DataFile::Store), floor)
+    }
+
+    /// Whether the disk takes a test write of [`FREE_BYTES_MIN`] bytes.
+    pub fn has_room(&self) -> bool {
+        disk::probe(&self.path().join(".probe-room"), FREE_BYTES_MIN as usize).is_ok()
     }
 
     /// Treats the blobs of an absent disk as lost. The databases must be closed.

@@ -148,9 +148,7 @@ async fn a_daemon_outlasts_a_full_disk_that_needs_room_to_overwrite() {
     })
     .await;
 
-    // The daemon measures the free space every five seconds, and must have seen the disk full.
     ada.wait_for_problem(Some("storage")).await;
-    tokio::time::sleep(std::time::Duration::from_secs(6)).await;
     disk.make_room();
     ada.wait_for_problem(None).await;
     env.run_all("ada", &["set later v", "doctor --store"]).await;
@@ -158,6 +156,28 @@ async fn a_daemon_outlasts_a_full_disk_that_needs_room_to_overwrite() {
     ada.restart().await;
     env.run_all("ada", &["get later", "get unsent"]).await;
     env.run("-n ada get refused").await.exits(1);
+}
+
+/// The disk is full for less than the five seconds between two measurements of its free space.
+#[tokio::test]
+async fn a_disk_that_was_full_for_a_moment_needs_no_write_to_be_healthy_again() {
+    let env = TestEnv::new();
+    let Some(_disk) = Tmpfs::mount(&env.data_dir("ada"), "32m") else { return };
+    let [ada] = env.overlay(["ada"]).await;
+    let filler = ada.data.join("filler");
+    std::fs::write(&filler, vec![0; 32 << 20]).unwrap_err();
+
+    let value = "v".repeat(60_000);
+    let mut written = 0;
+    while ada.write(vec![set(format!("k{written}"), &value)]).await.is_ok() {
+        written += 1;
+        assert!(written < 500, "the disk is never full");
+    }
+    assert!(!ada.status().await.healthy);
+    std::fs::remove_file(filler).unwrap();
+
+    ada.wait_for_problem(None).await;
+    assert!(!ada.data.join(".probe-room").exists());
 }
 
 #[tokio::test]

@@ -82,7 +82,7 @@ impl Disks {
     ) -> Result<Option<Input>, String> {
         match event {
             DiskEvent::State(result) => Ok(self.on_state_result(now, result, node)?.map(Input::from)),
-            DiskEvent::Records(result) => Ok(Some(self.on_record_result(result)?.into())),
+            DiskEvent::Records(result) => Ok(Some(self.on_record_result(now, result)?.into())),
         }
     }
 
@@ -99,7 +99,7 @@ impl Disks {
                 Some(Gossip::Persisted { batch })
             }
             StorageEvent::Failed(batch, why) => {
-                lock(&self.gauges).storage_fault = Some(why.clone());
+                lock(&self.gauges).on_storage_fault(why.clone(), now);
                 Some(Gossip::PersistFailed { batch, why })
             }
             // Only the state transfer fails; the store still accepts writes.
@@ -124,7 +124,7 @@ impl Disks {
             // write that failed.
             StorageEvent::Probed(Ok(())) => None,
             StorageEvent::Probed(Err(why)) => {
-                lock(&self.gauges).storage_fault = Some(why);
+                lock(&self.gauges).on_storage_fault(why, now);
                 None
             }
             StorageEvent::Fatal(why) => {
@@ -133,14 +133,14 @@ impl Disks {
         })
     }
 
-    fn on_record_result(&mut self, result: RecordStorageEvent) -> Result<Dht, String> {
+    fn on_record_result(&mut self, now: Moment, result: RecordStorageEvent) -> Result<Dht, String> {
         match result {
             RecordStorageEvent::Persisted(batch) => {
                 lock(&self.gauges).records_fault = None;
                 Ok(Dht::Persisted { batch })
             }
             RecordStorageEvent::Failed(batch, why) => {
-                lock(&self.gauges).records_fault = Some(why.clone());
+                lock(&self.gauges).on_records_fault(why.clone(), now);
                 Ok(Dht::PersistFailed { batch, why })
             }
             RecordStorageEvent::Measured(load, len) => Ok(Dht::Measured { load, len }),

@@ -14,6 +14,7 @@
 //! file then displaces little, and its next chunks reuse the same pages. A blob from another member stays,
 //! because a get often follows.
 
+use crate::disk;
 use chinwag_base::limits::BLOB_BYTES_MAX;
 use chinwag_base::{DiskError, DiskErrorKind};
 use chinwag_dht::{Blob, Id, RecordKey};
@@ -70,16 +71,8 @@ impl BlobFiles {
     /// disk.
     pub(super) fn probe(&self) -> io::Result<()> {
         self.create_dir()?;
-        Self::probe_dir(&self.dir)?;
-        Self::probe_dir(&self.data_dir)
-    }
-
-    fn probe_dir(dir: &Path) -> io::Result<()> {
-        let path = dir.join(".probe");
-        let mut file = private_options().write(true).create(true).open(&path)?;
-        let written = file.write_all(&vec![1; BLOB_BYTES_MAX]).and_then(|()| file.sync_data());
-        drop(file);
-        written.and(fs::remove_file(path))
+        disk::probe(&self.dir.join(".probe"), BLOB_BYTES_MAX)?;
+        disk::probe(&self.data_dir.join(".probe"), BLOB_BYTES_MAX)
     }
 
     /// Continues without the absent disk, in the directory that is there now.
