@@ -10,28 +10,46 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// For each connected peer, when a part of a bulk frame last crossed its connection, in either direction.
-#[derive(Debug, Default)]
-pub struct BulkActivity(BTreeMap<NodeId, Moment>);
+#[derive(Debug)]
+pub struct BulkActivity {
+    last: BTreeMap<NodeId, Moment>,
+    /// The age up to which activity excuses a request.
+    request_age_max: Duration,
+}
+
+impl Default for BulkActivity {
+    fn default() -> Self {
+        BulkActivity::new(Duration::from_millis(SLOW_REQUEST_MS_MAX))
+    }
+}
 
 impl BulkActivity {
+    pub fn new(request_age_max: Duration) -> Self {
+        BulkActivity { last: BTreeMap::new(), request_age_max }
+    }
+
     pub fn record(&mut self, peer: NodeId, now: Moment) {
-        self.0.insert(peer, now);
+        self.last.insert(peer, now);
     }
 
     pub fn remove(&mut self, peer: &NodeId) {
-        self.0.remove(peer);
+        self.last.remove(peer);
+    }
+
+    pub fn last(&self, peer: &NodeId) -> Option<Moment> {
+        self.last.get(peer).copied()
     }
 
     /// The last activity of any peer.
     pub fn latest(&self) -> Option<Moment> {
-        self.0.values().copied().max()
+        self.last.values().copied().max()
     }
 
     /// The time until which the lane's activity explains why a request from `sent_at` has no answer: `pause`
-    /// after the last one, and at most [`SLOW_REQUEST_MS_MAX`] after the request.
+    /// after the last one, and at most `request_age_max` after the request.
     pub fn busy_until(&self, peer: &NodeId, sent_at: Moment, pause: Duration) -> Moment {
-        let limit = sent_at + Duration::from_millis(SLOW_REQUEST_MS_MAX);
-        self.0.get(peer).map_or(Moment::ZERO, |last| (*last + pause).min(limit))
+        let limit = sent_at + self.request_age_max;
+        self.last(peer).map_or(Moment::ZERO, |last| (last + pause).min(limit))
     }
 
     /// The end of a `timeout` that starts at `sent_at`, and restarts with each activity.

@@ -13,7 +13,7 @@ use crate::io::{DhtError, LoadId, Outcome, Output, Reply, RequestId};
 use crate::message::{Message, RpcId, Want};
 use crate::pinned_blob::PinnedBlob;
 use crate::record::ValidRecord;
-use chinwag_base::limits::{BACKGROUND_READS_MAX, BLOB_READS_MAX};
+use chinwag_base::limits::{BACKGROUND_READS_MAX, BLOB_READS_MAX, CHUNK_REQUEST_MS_MAX};
 use chinwag_base::{BulkActivity, Moment, NodeId, ReplicaId, Uptime, UptimeClock, WallTime};
 use chinwag_crdt::Signer;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -98,7 +98,7 @@ impl Context {
             last_load: 0,
             loads: BTreeMap::new(),
             outdated_loads: BTreeSet::new(),
-            activity: BulkActivity::default(),
+            activity: BulkActivity::new(Duration::from_millis(CHUNK_REQUEST_MS_MAX)),
             transfers: BTreeSet::new(),
             outputs: VecDeque::new(),
         }

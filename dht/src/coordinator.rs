@@ -14,7 +14,8 @@
 //! Blobs are large, so they have rules that save traffic. A get asks one owner after the other. A *chunk*,
 //! which is a blob of a file, may be on the owners already, and then they are only sent a *pin*
 //! ([`Message::Pin`]), which asks them to keep it. If the owners are far away, only one of them gets the
-//! bytes, and the others fetch them from this *first holder* (`members/distances.rs`).
+//! bytes, and the others fetch them from this *first holder* (`members/distances.rs`). While the bytes of a
+//! chunk cross a slow link, its member isn't late, and its operation doesn't time out (`deadline.rs`).
 //!
 //! This node may be an owner itself, and then often answers at once. So inputs only schedule [`Step`]s, and
 //! [`Coordinator::poll`] runs them until one needs the local store. The caller serves that request and polls
@@ -22,6 +23,7 @@
 
 mod attempts;
 mod cell_cache;
+mod deadline;
 mod latency;
 mod operation;
 mod outbox;
@@ -38,11 +40,12 @@ use crate::io::{DhtError, Outcome, Output, RecordOp, Reply, RequestId};
 use crate::members::Members;
 use crate::message::{GetResult, Message, PutResult, Refusal, RpcId, Text};
 use crate::owner::{PutSource, Store};
-use crate::record::{Content, Record, RecordKind};
+use crate::record::{Content, Record, RecordKey, RecordKind};
 use chinwag_base::limits::{
     BLOB_REPAIRS_MAX, DHT_OPERATION_BYTES_MAX, DHT_OPERATIONS_MAX, PIN_FETCHES_MAX, SLOW_REQUEST_MS_MAX,
 };
 use chinwag_base::{MemberState, Moment, NodeId};
+use deadline::Deadline;
 use latency::Latencies;
 use operation::{NextAction, Operation, Origin};
 use outbox::Outbox;
@@ -56,12 +59,19 @@ use writer::CellWriter;
 const LATE_ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
 /// Delay before a request is repeated that wasn't sent because the bulk lane to the member was full.
 const RETRY_DELAY: Duration = Duration::from_millis(20);
+/// Time limit of a find. It is short, because a person waits for the result.
+const FIND_TIMEOUT: Duration = Duration::from_secs(1);
 const BLOB_REPAIR_TIMEOUT: Duration = Duration::from_secs(30);
 /// The longest gap in a running transfer: a lost packet costs two round trips, and a slow link's queue may
 /// hold two seconds.
 const TRANSFER_PAUSE_MAX: Duration = Duration::from_secs(4);
 /// The same for a near peer, which is soon replaced if it hangs.
 const NEAR_TRANSFER_PAUSE_MAX: Duration = Duration::from_secs(1);
+/// A transfer that has run for longer is on a slow link: a chunk needs this time at 2 Mbit/s.
+const LONG_TRANSFER_TIME: Duration = Duration::from_secs(2);
+/// The longest gap in such a transfer. At 64 kbit/s a round trip may take two seconds, and a packet may be
+/// lost several times in a row. A member that hangs is declared down sooner.
+const LONG_TRANSFER_PAUSE_MAX: Duration = Duration::from_secs(20);
 /// Interval at which a request that waits for a transfer checks whether its member has become suspect.
 const TRANSFER_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -117,7 +127,7 @@ impl Coordinator {
         let key = damaged.key.clone();
         let origin =
             Origin::BlobRepair { key: key.clone(), expires: damaged.expires, pins: damaged.pins.clone() };
-        let get = RecordOp::Get { key: key.clone(), quorum: None };
+        let get = get_chunk(key.clone());
         let until = cx.now() + BLOB_REPAIR_TIMEOUT;
         if self.start(cx, members, store, origin, get, until).is_err() {
             cx.event(Event::Irreparable { key });
@@ -146,7 +156,7 @@ impl Coordinator {
         if fetches >= PIN_FETCHES_MAX {
             return false;
         }
-        let get = RecordOp::Get { key: pin.blob.key(), quorum: None };
+        let get = get_chunk(pin.blob.key());
         let until = cx.now() + Duration::from_millis(SLOW_REQUEST_MS_MAX);
         self.start(cx, members, store, Origin::Pin(pin), get, until).is_ok()
     }
@@ -167,8 +177,15 @@ impl Coordinator {
         }
 
         let request = if let Origin::Client(request) = origin { Some(request) } else { None };
+        let deadline = match op {
+            RecordOp::PutChunk { .. } | RecordOp::GetChunk { .. } => Deadline::for_chunk(cx.now(), until),
+            RecordOp::Find { .. } => Deadline::fixed(cx.now(), until.min(cx.now() + FIND_TIMEOUT)),
+            RecordOp::Put { .. } | RecordOp::PutBlob { .. } | RecordOp::Get { .. } => {
+                Deadline::fixed(cx.now(), until)
+            }
+        };
         let (work, quorum) = self.writer.plan(cx, store, op)?;
-        let operation = Operation::new(cx, members, origin, work, quorum, until)?;
+        let operation = Operation::new(cx, members, origin, work, quorum, deadline)?;
         self.make_room_for(cx, operation.bytes())?;
 
         self.last_number += 1;
@@ -267,7 +284,8 @@ impl Coordinator {
 
     fn on_reply(&mut self, cx: &Context, from: NodeId, rpc: RpcId, answer: Answer) {
         let Some(attempt) = self.rpcs.get(&rpc).copied() else { return };
-        let Some(attempts) = self.open.get(&attempt.operation).map(Operation::attempts) else { return };
+        let Some(operation) = self.open.get(&attempt.operation) else { return };
+        let attempts = operation.attempts();
         // Any peer can guess a request's id, so only the member that was asked may answer.
         if attempts.node(attempt.index) != from {
             return;
@@ -278,6 +296,10 @@ impl Coordinator {
             let rtt = cx.now().since(attempts.sent_at(attempt.index));
             let is_put = matches!(answer, Answer::Put(_));
             self.latencies.sample(from, is_put, rtt);
+            // A member that was late has probably hung, which says nothing about the link.
+            if operation.round_kind().key().kind() == RecordKind::Blob && !attempts.is_late(attempt.index) {
+                self.latencies.on_blob_moved(cx.now(), rtt);
+            }
         }
         self.forget_rpc(rpc);
         self.on_answer(cx, attempt, answer);
@@ -286,6 +308,22 @@ impl Coordinator {
     /// Handles a peer's notice that a chunk has arrived, which makes room on its link.
     pub(crate) fn on_staged(&mut self, from: NodeId, rpc: RpcId) {
         self.outbox.on_left_link(from, rpc);
+    }
+
+    /// Handles a part of a large frame. If it may be the chunk that a peer's pin has told this node to fetch,
+    /// that peer learns of the progress, because it sees none of the bytes.
+    pub(crate) fn on_partial_frame(&self, cx: &mut Context, from: NodeId) {
+        let senders: BTreeSet<NodeId> = self.open.values().filter_map(|it| it.pin_sender(from)).collect();
+        for sender in senders {
+            cx.send(sender, Message::Progress);
+        }
+    }
+
+    /// Counts a blob of this size against the gets that wait for `from`.
+    pub(crate) fn on_blob_received(&mut self, from: NodeId, bytes: usize) {
+        for operation in self.open.values_mut().filter(|operation| operation.round_kind().is_blob_get()) {
+            operation.attempts_mut().on_other_blob(from, bytes);
+        }
     }
 
     fn forget_rpc(&mut self, rpc: RpcId) {
@@ -480,6 +518,8 @@ impl Coordinator {
         let index = operation.add_attempt(cx, members, node, late_at, is_reachable);
         let attempt = AttemptId { operation: number, index };
         let request = operation.round_kind().request(rpc, is_pin);
+        let may_hang = members.has_state(&node, MemberState::Suspect)
+            && !follows_slow_blob(cx, &self.latencies, operation);
 
         if is_local {
             self.ask_locally(cx, attempt, request);
@@ -490,7 +530,7 @@ impl Coordinator {
         }
 
         // A find needs no stand-in, because it asks all its members from the start.
-        if !is_find && (!is_reachable || members.has_state(&node, MemberState::Suspect)) {
+        if !is_find && (!is_reachable || may_hang) {
             self.steps.push(Step::AskNext(number));
         }
     }
@@ -595,6 +635,9 @@ impl Coordinator {
 
     fn advance(&mut self, cx: &mut Context, members: &Members, number: u64) {
         let Some(operation) = self.open.get_mut(&number) else { return };
+        if let Some(deadline) = operation.extend_deadline(cx) {
+            self.timers.insert((deadline, number));
+        }
         let returned = operation.rank_returned_members(cx, members);
         if returned > 0 {
             self.steps.ask_members(number, returned);
@@ -620,8 +663,8 @@ impl Coordinator {
     ) {
         let Some(operation) = self.open.get_mut(&number) else { return };
 
-        // Owners that fetch a chunk from the first holder report no progress to this node. The operation
-        // stays open for them, because a handoff would send the chunk a second time once it is closed.
+        // The operation stays open for the owners that fetch a chunk from the first holder, because a handoff
+        // would send the chunk a second time once it is closed.
         let close_at = match operation.round_kind() {
             RoundKind::Put { holder: Some(_), .. } => cx.now() + Duration::from_millis(SLOW_REQUEST_MS_MAX),
             _ => cx.now() + LATE_ANSWER_TIMEOUT,
@@ -707,6 +750,20 @@ impl Coordinator {
     }
 }
 
+fn get_chunk(key: RecordKey) -> RecordOp {
+    match key {
+        RecordKey::Blob(hash) => RecordOp::GetChunk { hash },
+        RecordKey::Cell(_) => RecordOp::Get { key, quorum: None },
+    }
+}
+
+/// Whether the operation moves a blob, and another one has just crossed a very slow link. The connections to
+/// all members have then lost packets, so a silent or suspected member is probably only recovering from that.
+fn follows_slow_blob(cx: &Context, latencies: &Latencies, operation: &Operation) -> bool {
+    let moves_blob = operation.round_kind().is_blob_get() || operation.round_kind().put_blob_len().is_some();
+    moves_blob && latencies.last_slow_blob().is_some_and(|at| cx.now() < at + LONG_TRANSFER_PAUSE_MAX)
+}
+
 /// The time after which `node` is late; `None` if it isn't connected.
 fn request_timeout(
     cx: &Context,
@@ -715,6 +772,9 @@ fn request_timeout(
     node: &NodeId,
     operation: &Operation,
 ) -> Option<Duration> {
+    if follows_slow_blob(cx, latencies, operation) {
+        return members.is_connected(node).then_some(LONG_TRANSFER_PAUSE_MAX);
+    }
     // While this machine's link is busy, the first bytes of a blob wait in its queue behind other transfers.
     let is_link_busy = || {
         members.is_far(node) && cx.activity().latest().is_some_and(|at| cx.now() < at + TRANSFER_PAUSE_MAX)
@@ -727,12 +787,21 @@ fn request_timeout(
 }
 
 /// The time until which traffic on the link to `node` excuses the missing answer to a request from `sent_at`.
-/// A suspect has no such excuse.
+///
+/// Another member would begin with the first byte, and share the link with this one. So a long transfer
+/// may pause for twice as long as it has run. That holds for a suspect too, because a slow link loses pings
+/// together with the bytes.
 fn transfer_deadline(cx: &Context, members: &Members, node: &NodeId, sent_at: Moment) -> Moment {
-    if members.has_state(node, MemberState::Suspect) {
-        return Moment::ZERO;
-    }
-    let pause_max = if members.is_near(node) { NEAR_TRANSFER_PAUSE_MAX } else { TRANSFER_PAUSE_MAX };
+    let moved_for = cx.activity().last(node).map_or(Duration::ZERO, |last| last.since(sent_at));
+    let pause_max = if moved_for > LONG_TRANSFER_TIME {
+        LONG_TRANSFER_PAUSE_MAX.min(2 * moved_for)
+    } else if members.has_state(node, MemberState::Suspect) {
+        Duration::ZERO
+    } else if members.is_near(node) {
+        NEAR_TRANSFER_PAUSE_MAX
+    } else {
+        TRANSFER_PAUSE_MAX
+    };
     let busy_until = cx.activity().busy_until(node, sent_at, pause_max);
     busy_until.min(cx.now() + TRANSFER_CHECK_INTERVAL)
 }

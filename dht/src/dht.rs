@@ -207,6 +207,7 @@ impl Core for Dht {
                 if members.is_connected(&from) {
                     cx.activity_mut().record(from, now);
                     cx.send(from, Message::Progress);
+                    coordinator.on_partial_frame(cx, from);
                     handoff.on_partial_frame(cx, members, from);
                 }
             }
@@ -391,6 +392,10 @@ impl Dht {
     fn on_message(&mut self, from: NodeId, message: Message) {
         if let Message::Compare { leaving, .. } | Message::Offer { leaving, .. } = message {
             self.on_peer_leaving(from, leaving);
+        }
+
+        if let Some(Record { content: Content::Blob(blob), .. }) = message.record() {
+            self.coordinator.on_blob_received(from, blob.len());
         }
 
         let Dht { cx, members, coordinator, owner, handoff, .. } = self;

@@ -18,6 +18,7 @@ use crate::pins::{CollectionMode, PinStates};
 use crate::quorum::Quorum;
 use crate::receptions::Reception;
 use crate::record::{Record, RecordError, RecordKey};
+use chinwag_base::limits::CHUNK_REQUEST_MS_MAX;
 use chinwag_base::{Blob, BlobHash, DiskError, Key, MemberState, Moment, NodeId, Role, WallTime};
 use chinwag_crdt::Dot;
 use std::collections::BTreeMap;
@@ -154,7 +155,8 @@ pub enum Input {
         /// Request id, repeated in the reply.
         request: RequestId,
         op: RecordOp,
-        /// Latest time of the reply.
+        /// Latest time of the reply. For a chunk, the same timeout restarts whenever bytes cross the link to
+        /// a member whose answer is missing.
         until: Moment,
     },
     /// The client disconnected.
@@ -224,6 +226,8 @@ pub enum RecordOp {
         /// The owners of a cell that must answer. For a blob, one holder is enough.
         quorum: Option<Quorum>,
     },
+    /// Like a [`RecordOp::Get`] of this blob, but it doesn't time out while the bytes are arriving.
+    GetChunk { hash: BlobHash },
     /// Ask every owner for the digest of its copy.
     Find { key: RecordKey },
 }
@@ -365,6 +369,9 @@ pub enum DhtError {
     /// Too few owners answered in time, or too few are online for a quorum that awaits no offline member.
     #[error("{answered} of the {needed} owners needed have answered in time")]
     Timeout { answered: usize, needed: usize },
+    /// The bytes of a chunk were still crossing the link at the limit for its request.
+    #[error("a chunk is still on its way after {} minutes", CHUNK_REQUEST_MS_MAX / 60_000)]
+    TooSlow,
     /// So many owners refused that the remaining owners can't form a quorum.
     #[error("the owners refused: {why}")]
     Refused {

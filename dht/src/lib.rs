@@ -68,6 +68,7 @@
 //! | `Members` | members, connected peers, the `Placement`, the members that are full or recently offline | whether the placement changed | `members.rs`, `placement.rs` |
 //! | `Coordinator` | the open puts, gets and finds of this node | requests to this node's own store | `coordinator.rs` |
 //! | · `Operation` | ranking, quorum, the answers so far | the next action | `coordinator/operation.rs` |
+//! | · `Deadline` | an operation's timeout, and the last progress of its chunk | when it gives up | `coordinator/deadline.rs` |
 //! | · `CellWriter` | hybrid clock, dot counters, recently seen cells | signed changes of cells | `coordinator/writer.rs` |
 //! | · `Latencies` | round-trip times of peers | timeouts | `coordinator/latency.rs` |
 //! | `Owner` | the records on this node; the scrub | changed digests, results of puts | `owner.rs` |

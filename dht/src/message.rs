@@ -114,7 +114,8 @@ pub enum Message {
     },
     /// The file whose chunks the sender is receiving, repeated while that lasts; `None` at the end.
     Receiving(Option<Reception>),
-    /// Bytes of the receiver's bulk frames are arriving at the sender, which is therefore not late.
+    /// Bytes of the receiver's bulk frames are arriving at the sender, which is therefore not late. Or the
+    /// bytes are those of a chunk that the receiver's pin has told the sender to fetch.
     Progress,
     /// The sender answers this offer later, because another member is sending it some of the records.
     /// Repeated while that lasts.

@@ -11,6 +11,7 @@ mod pins;
 mod quorums;
 mod random_faults;
 mod regressions;
+mod slow_chunks;
 mod slow_links;
 mod space;
 mod windows;

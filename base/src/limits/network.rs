@@ -70,8 +70,14 @@ pub const BULK_QUEUE_FRAMES_MAX: usize = 4_096;
 /// Bytes of bulk frames queued for a slow peer: 16 of the largest blobs,
 /// which a slow link transfers in seconds.
 pub const BULK_QUEUE_BYTES_MAX: usize = 8 * 1024 * 1024;
-/// Time for which a request waits while bytes cross its lane: a chunk needs it at 70 kbit/s.
+/// Time for which a request for keys waits while bytes cross its lane: 512 KiB need it at 70 kbit/s.
 pub const SLOW_REQUEST_MS_MAX: u64 = 60_000;
+/// The same for a chunk of a file, which may be the last frame of a full bulk queue. That queue needs this
+/// time at 64 kbit/s, and a single chunk at 4 kbit/s.
+pub const CHUNK_REQUEST_MS_MAX: u64 = 20 * 60_000;
+/// Time for which moving bytes restart the timeout of a chunk's put or get. So if the first owner is too
+/// slow, the second one still gets its whole time.
+pub const CHUNK_OPERATION_MS_MAX: u64 = 2 * CHUNK_REQUEST_MS_MAX;
 /// Interval at which a receiver reports the progress of a long frame. It is below the shortest silence that
 /// makes a member suspect.
 pub const PARTIAL_FRAME_INTERVAL_MS: u64 = 250;

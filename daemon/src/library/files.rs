@@ -37,7 +37,7 @@ impl<'a> Files<'a> {
         self
     }
 
-    /// Waits this long for each chunk. The default is a minute.
+    /// Gives up when a chunk has made no progress for this long. The default is a minute.
     /// With a timeout, [`wait`](Self::wait) awaits offline members too.
     pub fn timeout(mut self, timeout: Duration) -> Self {
         self.options.timeout_ms = Some(to_ms(timeout));

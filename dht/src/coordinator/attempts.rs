@@ -8,7 +8,9 @@
 use super::work::ReportedCopy;
 use crate::io::{Attempt, AttemptStatus};
 use crate::message::{Refusal, RpcId};
+use chinwag_base::limits::{BLOB_BYTES_MAX, BULK_QUEUE_BYTES_MAX, SLOW_REQUEST_MS_MAX};
 use chinwag_base::{Moment, NodeId};
+use std::time::Duration;
 
 #[derive(Debug)]
 struct AttemptState {
@@ -20,9 +22,19 @@ struct AttemptState {
     rpc: Option<RpcId>,
     /// The member's answer to a get.
     reported_copy: Option<ReportedCopy>,
+    /// The size of the other blobs that the member has sent since it was asked for this one.
+    overtaking_bytes: usize,
 }
 
 impl AttemptState {
+    /// Whether the member has sent more than its queue can have held before the answer. The queue was
+    /// probably full and has dropped the answer, so further traffic is no reason to wait.
+    fn is_overtaken(&self, now: Moment) -> bool {
+        // The request itself may have waited in the other direction.
+        let is_old = now >= self.sent_at + Duration::from_millis(SLOW_REQUEST_MS_MAX);
+        is_old && self.overtaking_bytes > BULK_QUEUE_BYTES_MAX + BLOB_BYTES_MAX
+    }
+
     fn is_overdue(&self, now: Moment) -> bool {
         self.trace.status == AttemptStatus::Waiting && self.rpc.is_some() && self.late_at <= now
     }
@@ -66,7 +78,14 @@ impl Attempts {
     ) -> usize {
         let trace =
             Attempt { node, rank, after: now.since(self.started_at), took: None, is_pin: false, status };
-        self.entries.push(AttemptState { trace, sent_at: now, late_at, rpc: None, reported_copy: None });
+        self.entries.push(AttemptState {
+            trace,
+            sent_at: now,
+            late_at,
+            rpc: None,
+            reported_copy: None,
+            overtaking_bytes: 0,
+        });
         self.entries.len() - 1
     }
 
@@ -86,7 +105,15 @@ impl Attempts {
         entry.sent_at = now;
         entry.late_at = late_at;
         entry.rpc = Some(rpc);
+        entry.overtaking_bytes = 0;
         entry.trace.node
+    }
+
+    /// Records that `from` has sent a blob of this size, which is not the answer to this get.
+    pub(super) fn on_other_blob(&mut self, from: NodeId, bytes: usize) {
+        for entry in self.entries.iter_mut().filter(|entry| entry.trace.node == from) {
+            entry.overtaking_bytes = entry.overtaking_bytes.saturating_add(bytes);
+        }
     }
 
     pub(super) fn mark_answered(
@@ -118,7 +145,7 @@ impl Attempts {
         let mut postponed = Vec::new();
         for entry in self.entries[self.round_start..].iter_mut().filter(|entry| entry.is_overdue(now)) {
             let late_at = until(&entry.trace.node, entry.sent_at);
-            if late_at > now {
+            if late_at > now && !entry.is_overtaken(now) {
                 entry.late_at = late_at;
                 postponed.push(late_at);
             }
@@ -165,6 +192,10 @@ impl Attempts {
 
     pub(super) fn is_pin(&self, index: usize) -> bool {
         self.entries[index].trace.is_pin
+    }
+
+    pub(super) fn is_late(&self, index: usize) -> bool {
+        self.entries[index].trace.status == AttemptStatus::Late
     }
 
     /// Whether a member may still ask for the bytes of a blob.
@@ -250,6 +281,12 @@ impl Attempts {
     /// Whether any member, late or not, may still answer.
     pub(super) fn expects_answers(&self) -> bool {
         self.is_waiting() || self.round().iter().any(|entry| entry.rpc.is_some())
+    }
+
+    /// The members whose answer may be crossing the link, each with the time of its request.
+    pub(super) fn possible_transfers(&self, now: Moment) -> impl Iterator<Item = (NodeId, Moment)> + '_ {
+        let open = self.round().iter().filter(move |entry| entry.rpc.is_some() && !entry.is_overtaken(now));
+        open.map(|entry| (entry.trace.node, entry.sent_at))
     }
 
     pub(super) fn first_refusal(&self) -> Option<Refusal> {

@@ -17,6 +17,7 @@
 //! case. If the client has chosen no quorum, only the shrunk one applies.
 
 use super::attempts::Attempts;
+use super::deadline::Deadline;
 use super::work::{Answer, ReportedCopy, RoundKind};
 use super::writer::CellWriter;
 use crate::cell::{Cell, CellError};
@@ -39,8 +40,6 @@ const STAND_INS_MAX: usize = 4;
 /// Number of members ranked after the owners that a find also asks,
 /// because they may have been owners recently.
 const FIND_EXTRA_MEMBERS: usize = 2;
-/// Time limit of a find. It is short, because a person waits for the result.
-const FIND_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The receiver of an operation's result.
 #[derive(Debug)]
@@ -72,7 +71,7 @@ pub(super) struct Operation {
     origin: Option<Origin>,
     work: RoundKind,
     id: Id,
-    deadline: Moment,
+    deadline: Deadline,
     /// All members that may be asked, nearest first, and then those that have come online since the start.
     ranking: Vec<NodeId>,
     /// The members of the ranking that have no room for blobs.
@@ -99,7 +98,7 @@ impl Operation {
         origin: Origin,
         work: RoundKind,
         quorum: Option<Quorum>,
-        until: Moment,
+        deadline: Deadline,
     ) -> Result<Self, DhtError> {
         let id = work.key().id();
         let kind = work.key().kind();
@@ -126,7 +125,7 @@ impl Operation {
         Ok(Operation {
             origin: Some(origin),
             id,
-            deadline: if work.is_find() { until.min(cx.now() + FIND_TIMEOUT) } else { until },
+            deadline,
             ranking,
             full,
             owners,
@@ -147,6 +146,14 @@ impl Operation {
     /// Whether the operation fetches the blob for a peer's pin, and hasn't finished.
     pub(super) fn is_for_pin(&self) -> bool {
         matches!(self.origin, Some(Origin::Pin(_)))
+    }
+
+    /// The peer whose pin waits for a blob from `holder`, if this operation fetches it.
+    pub(super) fn pin_sender(&self, holder: NodeId) -> Option<NodeId> {
+        match &self.origin {
+            Some(Origin::Pin(pin)) if pin.holder == Some(holder) => Some(pin.from),
+            _ => None,
+        }
     }
 
     /// Whether the operation fetches a lost blob, and hasn't finished.
@@ -171,7 +178,18 @@ impl Operation {
     }
 
     pub(super) fn deadline(&self) -> Moment {
-        self.deadline
+        self.deadline.at()
+    }
+
+    /// Lets the traffic of the awaited members restart the timeout. Returns the deadline if it has moved.
+    pub(super) fn extend_deadline(&mut self, cx: &Context) -> Option<Moment> {
+        if self.is_answered() {
+            return None;
+        }
+        for (node, sent_at) in self.attempts.possible_transfers(cx.now()) {
+            self.deadline.on_progress(cx.activity().busy_until(&node, sent_at, Duration::ZERO));
+        }
+        self.deadline.extend(cx.now())
     }
 
     pub(super) fn close_at(&self) -> Option<Moment> {
@@ -183,7 +201,7 @@ impl Operation {
     }
 
     pub(super) fn timers(&self) -> impl Iterator<Item = Moment> + '_ {
-        self.attempts.timers().chain([self.deadline]).chain(self.close_at)
+        self.attempts.timers().chain([self.deadline()]).chain(self.close_at)
     }
 
     pub(super) fn take_origin(&mut self) -> Option<Origin> {
@@ -397,8 +415,19 @@ impl Operation {
             }
             RoundKind::Find { .. } => NextAction::Finish(Ok(Outcome::Traced)),
         };
-        let is_overdue = cx.now() >= self.deadline && !matches!(action, NextAction::Finish(_));
-        if is_overdue { NextAction::Finish(self.timeout_result(members)) } else { action }
+        if cx.now() < self.deadline() || matches!(action, NextAction::Finish(_)) {
+            return action;
+        }
+        if self.is_transferring(cx) {
+            return NextAction::Finish(Err(DhtError::TooSlow));
+        }
+        NextAction::Finish(self.timeout_result(members))
+    }
+
+    /// Whether a chunk has reached its deadline although its bytes haven't stopped.
+    fn is_transferring(&self, cx: &Context) -> bool {
+        let transfers = self.attempts.possible_transfers(cx.now());
+        transfers.filter_map(|(node, _)| cx.activity().last(&node)).any(|at| self.deadline.has_ignored(at))
     }
 
     fn advance_put(&mut self, cx: &Context, members: &Members, writer: &mut CellWriter) -> NextAction {
@@ -459,7 +488,7 @@ impl Operation {
         };
 
         let unasked = self.unasked(members, &result);
-        if cx.now() < self.deadline && self.must_wait_for(members, &unasked, has_quorum) {
+        if cx.now() < self.deadline() && self.must_wait_for(members, &unasked, has_quorum) {
             return NextAction::Wait;
         }
         NextAction::Finish(result)

@@ -60,6 +60,9 @@ impl CellWriter {
                 }
             }
             RecordOp::Get { key, quorum } => (RoundKind::Get { key, then: None, found: None }, quorum),
+            RecordOp::GetChunk { hash } => {
+                (RoundKind::Get { key: RecordKey::Blob(hash), then: None, found: None }, None)
+            }
             RecordOp::Find { key } => (RoundKind::Find { key }, None),
         })
     }

@@ -23,7 +23,8 @@ use unicode_normalization::UnicodeNormalization as _;
 /// The size of a chunk. It is the maximum blob size, because each blob costs its owners a file and the
 /// network a round trip.
 pub const CHUNK_BYTES: usize = BLOB_BYTES_MAX;
-/// The default time for storing or fetching one chunk. It suffices for an uplink of a few hundred kbit/s.
+/// The default timeout for storing or fetching one chunk. It restarts whenever bytes cross the link to a
+/// member whose answer is missing, so a chunk may take much longer.
 pub const CHUNK_TIMEOUT_MS: u64 = 60_000;
 
 /// The spelling in which names and patterns of files are stored and compared: Unicode's form NFC, without the
@@ -43,8 +44,8 @@ pub struct FilePutQuery {
     /// The owners that must store each chunk; if absent, a majority of those that are online and have room.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub wait: Option<Wait>,
-    /// The timeout for each chunk; [`CHUNK_TIMEOUT_MS`] if absent. If it is given, `wait` awaits offline
-    /// members too.
+    /// The time for which a chunk may make no progress; [`CHUNK_TIMEOUT_MS`] if absent. If it is given,
+    /// `wait` awaits offline members too.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub timeout_ms: Option<u64>,
     /// The approximate length of a body without a `Content-Length`, so that a file that doesn't fit is
@@ -116,7 +117,7 @@ pub struct FileGetQuery {
     /// The number of bytes to skip.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub offset: Option<u64>,
-    /// The timeout for each chunk; [`CHUNK_TIMEOUT_MS`] if absent.
+    /// The time for which a chunk may make no progress; [`CHUNK_TIMEOUT_MS`] if absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub timeout_ms: Option<u64>,
 }

@@ -44,7 +44,7 @@ pub(super) struct GetArgs {
     /// Leave out the entries of a folder that have this name, or this path in it; they are still transferred
     #[arg(long, value_name = "PATTERN")]
     exclude: Vec<Pattern>,
-    /// Wait at most this long for one chunk, such as 30s or 5m [default: 1m]
+    /// Give up when no bytes have arrived for this long, such as 30s or 5m [default: 1m]
     #[arg(long, value_name = "TIME", value_parser = timeout)]
     timeout: Option<Duration>,
 }
@@ -130,10 +130,13 @@ impl GetArgs {
 
         let mut resumed = 0;
         if let Some(mut earlier) = destination.earlier_bytes() {
-            // If the file is unavailable, the daemon's error for it says more than that for one of its
-            // manifests.
-            client.get_file(hash, 0, timeout_ms).await?;
-            resumed = client.verified_prefix(hash, &mut earlier, timeout_ms).await?;
+            let verified = client.verified_prefix(hash, &mut earlier, timeout_ms).await;
+            if verified.is_err() {
+                // If the file is unavailable, the daemon's error for it says more than that for one of its
+                // manifests. This request fetches the first chunk, so it is made only now.
+                client.get_file(hash, 0, timeout_ms).await?;
+            }
+            resumed = verified?;
             destination = destination.truncate(resumed).map_err(failed)?;
         }
 

@@ -126,6 +126,10 @@ fn is_miss(reply: &chinwag_dht::Reply) -> bool {
 }
 
 impl OwnerReplies {
+    pub(in crate::ops) fn took(&self) -> Duration {
+        Duration::from_secs_f64(self.after_ms / 1_000.0)
+    }
+
     /// Fails with `inconclusive` if a member that may hold the record could not be asked.
     pub(super) fn check_conclusive(&self) -> Result<(), Failure> {
         if self.unasked.is_empty() {
@@ -201,8 +205,9 @@ impl OwnerReplies {
                 .hint(chinwag_api::on_member(name, "chinwag doctor")));
         }
         self.result.clone().map_err(|error| {
+            let blames_members = matches!(error, DhtError::Timeout { .. });
             let failure = ask_failure(error, &self.key);
-            if failure.kind != Kind::Timeout {
+            if !blames_members {
                 return failure;
             }
             let silent = self.trace.iter().filter(|a| !a.response.holds() && a.took_us.is_none());
@@ -269,6 +274,9 @@ fn ask_failure(error: DhtError, key: &RecordKey) -> Failure {
         DhtError::NoRole => Failure::new(Kind::NotMember, message),
         DhtError::Quorum { .. } => Failure::new(Kind::BadRequest, message).hint("chinwag members"),
         DhtError::Timeout { .. } => Failure::new(Kind::Timeout, message).hint("chinwag members"),
+        DhtError::TooSlow => Failure::new(Kind::Timeout, message)
+            .because("its bytes have not stopped, but the link is too slow")
+            .hint("a --timeout that is long enough for a whole chunk, such as 2h"),
         DhtError::Refused { why } => {
             let kind = match why {
                 Refusal::Busy | Refusal::Leaving => Kind::Busy,
@@ -337,6 +345,16 @@ mod tests {
         assert_eq!(holders(DhtResponse::Unreachable).unwrap(), ["ada"]);
         assert_eq!(holders(DhtResponse::Waiting), Err(Kind::Timeout));
         assert_eq!(holders(DhtResponse::Late), Err(Kind::Timeout));
+    }
+
+    #[test]
+    fn a_timeout_blames_no_member_that_is_still_sending() {
+        let because = |error| {
+            let failure = replies(Err(error), &[("bob", DhtResponse::Late, None)]).outcome().unwrap_err();
+            failure.because.concat()
+        };
+        assert!(because(DhtError::Timeout { answered: 0, needed: 1 }).contains("bob"));
+        assert!(!because(DhtError::TooSlow).contains("bob"));
     }
 
     #[test]

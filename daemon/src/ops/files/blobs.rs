@@ -8,7 +8,7 @@ use crate::ops::reader;
 use chinwag_api::file::CHUNK_TIMEOUT_MS;
 use chinwag_api::file::manifest::{Child, ManifestError};
 use chinwag_api::file::tree::{Seek, TreeCursor};
-use chinwag_api::{BlobHash, Failure, FilePutQuery, Kind};
+use chinwag_api::{BlobHash, Failure, FilePutQuery, Kind, human};
 use chinwag_base::{Blob, DiskErrorKind};
 use chinwag_crdt::Dot;
 use chinwag_dht::{Content, DhtError, Input, Outcome, Record, RecordKey, RecordOp, Refusal, Text};
@@ -80,12 +80,14 @@ pub(super) async fn store(
     }
 
     // Like a write, a file stands although its wait is not met.
-    let has_missed_wait = quorum.is_some() && matches!(replies.result, Err(DhtError::Timeout { .. }));
+    let has_timed_out = matches!(replies.result, Err(DhtError::Timeout { .. } | DhtError::TooSlow));
+    let has_missed_wait = quorum.is_some() && has_timed_out;
+    let explain = |failure| explain_timeout(failure, &replies, query.timeout_ms);
     if !has_missed_wait {
-        replies.outcome()?;
+        replies.outcome().map_err(explain)?;
     }
 
-    let (copies, is_wait_met) = replies.stored()?;
+    let (copies, is_wait_met) = replies.stored().map_err(explain)?;
     let sent_bytes = if replies.has_sent_record { len } else { 0 };
     let is_only_pinned = may_be_stored && !replies.has_sent_record;
     Ok(StoreResult::Stored {
@@ -103,8 +105,7 @@ async fn fetch(state: &State, hash: BlobHash, timeout_ms: Option<u64>) -> Result
     let engine = state.read_engine().await?;
     let key = RecordKey::Blob(hash);
     let slot = state.locks().file_chunks.take().await;
-    let replies =
-        ask(slot, &engine, RecordOp::Get { key: key.clone(), quorum: None }, key, timeout_ms).await?;
+    let replies = ask(slot, &engine, RecordOp::GetChunk { hash }, key, timeout_ms).await?;
     match replies.outcome() {
         Ok(Outcome::Found(Some(Record { content: Content::Blob(blob), .. }))) => Ok(FetchResult::Found(blob)),
         Err(failure) if failure.kind == Kind::Storage => {
@@ -112,7 +113,9 @@ async fn fetch(state: &State, hash: BlobHash, timeout_ms: Option<u64>) -> Result
             check_blob_disk(&engine).await.map_err(|absent| absent.hint(hint))?;
             Err(failure)
         }
-        Err(failure) if failure.kind != Kind::Inconclusive => Err(failure),
+        Err(failure) if failure.kind != Kind::Inconclusive => {
+            Err(explain_timeout(failure, &replies, timeout_ms))
+        }
         // This disk may have the blob without an index entry.
         // If the disk is absent, the owners' answer stands.
         _ => Ok(read_local(&engine, hash)
@@ -120,6 +123,17 @@ async fn fetch(state: &State, hash: BlobHash, timeout_ms: Option<u64>) -> Result
             .unwrap_or_default()
             .map_or(FetchResult::Missing { unasked: replies.unasked }, FetchResult::Found)),
     }
+}
+
+/// Describes the timeout of a blob as that of a transfer. The failure keeps its list of the silent owners.
+fn explain_timeout(mut failure: Failure, replies: &OwnerReplies, timeout_ms: Option<u64>) -> Failure {
+    let timeout = Duration::from_millis(timeout_ms.unwrap_or(CHUNK_TIMEOUT_MS));
+    // A wait that needs an offline member ends before the timeout.
+    if !matches!(replies.result, Err(DhtError::Timeout { .. })) || replies.took() < timeout {
+        return failure;
+    }
+    failure.message = format!("the transfer has made no progress for {}", human::duration(timeout));
+    failure.hint("a longer --timeout, if the link or a disk pauses for so long")
 }
 
 /// Reads a blob from this member's disk, indexed or not; `None` if it is missing or damaged.
@@ -186,8 +200,8 @@ async fn ask(
     asked.await
 }
 
-/// Like [`ask_owners`], but repeats a request that was refused as busy, and once a request that has exceeded
-/// the default timeout.
+/// Like [`ask_owners`], but repeats a request that was refused as busy, and once a request whose bytes have
+/// stopped for the default timeout.
 async fn ask_repeatedly(
     engine: &Engine,
     op: RecordOp,

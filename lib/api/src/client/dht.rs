@@ -13,6 +13,7 @@ use chinwag_base::BlobHash;
 use chinwag_base::limits::BLOB_BYTES_MAX;
 use hyper::Method;
 use hyper::body::Bytes;
+use std::time::Duration;
 
 /// The content type of a blob.
 const BLOB: &str = "application/octet-stream";
@@ -78,7 +79,7 @@ impl Client {
         self.send_write(Method::POST, &path, bytes.into(), BLOB, self.timeout_for(query.timeout_ms)).await
     }
 
-    /// Fetches a blob, and verifies its hash.
+    /// Fetches a blob, and verifies its hash. The timeout restarts while its bytes arrive.
     ///
     /// # Errors
     /// `no_such_key`, `incompatible` if the bytes don't match `hash`, or a transport error.
@@ -86,7 +87,8 @@ impl Client {
         let query = paths::query(&DhtTimeQuery { timeout_ms, lookup: false });
         let path = format!("{}/{hash}{query}", paths::DHT_BLOBS);
         let accept = format!("{BLOB}, {JSON}");
-        let bytes = self.get_body(&path, &accept, BLOB_BYTES_MAX, self.timeout_for(timeout_ms)).await?;
+        let request = self.get_body(&path, &accept, BLOB_BYTES_MAX, Duration::MAX);
+        let bytes = self.await_transfer(self.timeout_for(timeout_ms), request).await??;
         let actual = BlobHash::of(&bytes);
         if actual != hash {
             return Err(Failure::new(Kind::Incompatible, format!("the bytes of blob {hash} are damaged"))

@@ -2,7 +2,7 @@
 //! so a file is one stream on one connection.
 
 use super::Client;
-use super::request::{JSON, connection_lost, read_write_reply, with_timeout, with_write_timeout};
+use super::request::{JSON, connection_lost, read_write_reply, with_timeout};
 use crate::failure::{Failure, Kind};
 use crate::file::manifest::{Child, ManifestError};
 use crate::file::tree::{Seek, TreeCursor};
@@ -13,7 +13,7 @@ use crate::file::{
 use crate::paths;
 use crate::schema::Schema;
 use chinwag_base::BlobHash;
-use chinwag_base::limits::LISTED_CHUNKS_MAX;
+use chinwag_base::limits::{CHUNK_OPERATION_MS_MAX, LISTED_CHUNKS_MAX};
 use http_body_util::{BodyExt as _, Empty};
 use hyper::Method;
 use hyper::body::{Body, Bytes, Frame, Incoming};
@@ -25,6 +25,8 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 
 const OCTETS: &str = "application/octet-stream";
+/// The time by which a slow link can prolong a step of a transfer: a manifest, and two attempts for a chunk.
+const SLOW_STEP_TIME_MAX: Duration = Duration::from_millis(3 * CHUNK_OPERATION_MS_MAX);
 
 impl Client {
     /// Lists the files.
@@ -60,8 +62,8 @@ impl Client {
         self.upload(Method::PUT, &path, reader, stall, progress).await
     }
 
-    /// Sends the bytes of `reader` as a request's body. `stall` limits the wait for the daemon to accept a
-    /// piece, and to reply.
+    /// Sends the bytes of `reader` as a request's body. The daemon accepts each piece, and replies, as in
+    /// [`await_transfer`](Self::await_transfer).
     pub(super) async fn upload<T: Schema + DeserializeOwned>(
         &self,
         method: Method,
@@ -81,7 +83,7 @@ impl Client {
                 let piece = piece.map_err(|error| read_failure(&error))?;
                 sent += piece.len() as u64;
                 // Only the daemon's delay has a limit, not that of the reader.
-                if !with_timeout(stall, async { Ok(sender.send(piece).await.is_ok()) }).await? {
+                if self.await_transfer(stall, sender.send(piece)).await?.is_err() {
                     break;
                 }
                 progress(sent);
@@ -94,7 +96,7 @@ impl Client {
             sent = send => sent?,
             early = &mut reply => return early,
         }
-        with_write_timeout(stall, reply).await
+        self.await_transfer(stall, reply).await.map_err(Failure::after_write)?
     }
 
     /// Starts to fetch the file with this hash from `offset` on.
@@ -110,7 +112,7 @@ impl Client {
         let query = paths::query(&FileGetQuery { offset: Some(offset), timeout_ms });
         let path = paths::file(&hash.to_string()) + &query;
         let request = self.send_body(Method::GET, &path, Empty::<Bytes>::new(), None, "*/*");
-        let body = with_timeout(self.stall_timeout(timeout_ms), request).await?;
+        let body = self.await_transfer(self.stall_timeout(timeout_ms), request).await??;
         let Some(len) = body.size_hint().exact().and_then(|rest| rest.checked_add(offset)) else {
             return Err(Failure::new(Kind::Incompatible, "the reply does not state the file's length"));
         };
@@ -122,6 +124,7 @@ impl Client {
     /// # Errors
     /// As for [`get_file`](Self::get_file).
     async fn file_chunks(&self, hash: BlobHash, timeout_ms: Option<u64>) -> Result<Vec<Child>, Failure> {
+        let timeout_ms = timeout_ms.or(Some(CHUNK_TIMEOUT_MS));
         let invalid = |error: ManifestError| {
             Failure::new(Kind::Incompatible, format!("{hash} is not a valid file: {error}"))
         };
@@ -194,7 +197,33 @@ impl Client {
         self.send_write(Method::POST, &path, Bytes::new(), JSON, RESTORE_TIMEOUT).await
     }
 
-    /// The time after which a transfer without progress has failed. The daemon tries each chunk twice, and
+    /// Waits for a step of a transfer. Only the daemon sees whether the bytes of a chunk still move, and it
+    /// ends the transfer if they stop. So after each `stall` the wait goes on if the daemon is responsive.
+    pub(super) async fn await_transfer<T>(
+        &self,
+        stall: Duration,
+        step: impl Future<Output = T>,
+    ) -> Result<T, Failure> {
+        let watch_daemon = async {
+            loop {
+                tokio::time::sleep(stall).await;
+                // A refusal, such as `busy`, is an answer too.
+                if let Err(failure @ Failure { kind: Kind::Timeout, .. }) = self.status().await {
+                    return failure;
+                }
+            }
+        };
+        let watched = async {
+            tokio::select! {
+                biased;
+                result = step => Ok(result),
+                failure = watch_daemon => Err(failure),
+            }
+        };
+        with_timeout(stall.saturating_add(SLOW_STEP_TIME_MAX), watched).await
+    }
+
+    /// The time in which the daemon ends a transfer whose bytes have stopped. It tries each chunk twice, and
     /// others may be ahead of it.
     fn stall_timeout(&self, chunk_timeout_ms: Option<u64>) -> Duration {
         self.timeout_for(Some(chunk_timeout_ms.unwrap_or(CHUNK_TIMEOUT_MS).saturating_mul(3)))
@@ -227,7 +256,7 @@ impl FileStream {
     pub async fn next(&mut self) -> Result<Option<Bytes>, Failure> {
         while self.offset < self.len {
             let stall = self.client.stall_timeout(self.timeout_ms);
-            match with_timeout(stall, async { Ok(self.body.frame().await) }).await? {
+            match self.client.await_transfer(stall, self.body.frame()).await? {
                 Some(Ok(frame)) => {
                     let bytes = frame.into_data().unwrap_or_default();
                     self.offset += bytes.len() as u64;

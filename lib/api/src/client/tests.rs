@@ -163,6 +163,27 @@ async fn a_stream_with_malformed_data_is_incompatible() {
 }
 
 #[tokio::test]
+async fn a_slow_step_of_a_transfer_is_awaited_while_the_daemon_answers() {
+    let (_dir, socket) = socket();
+    let fake = Fake::listen(&socket, |_| FakeResponse::error(&F::new(Kind::Busy, "busy")));
+    let step = async {
+        while fake.requests().len() < 3 {
+            tokio::time::sleep(Duration::from_millis(1)).await;
+        }
+    };
+    assert_eq!(Client::new(&socket).await_transfer(Duration::from_millis(1), step).await, Ok(()));
+}
+
+#[tokio::test]
+async fn a_transfer_fails_if_the_daemon_hangs() {
+    let (_dir, socket) = socket();
+    let _fake = Fake::listen(&socket, |_| FakeResponse::Hang);
+    let client = Client::new(&socket).with_timeout(Duration::from_millis(10));
+    let result = client.await_transfer(Duration::from_millis(1), std::future::pending::<()>()).await;
+    assert_eq!(result.unwrap_err().kind, Kind::Timeout);
+}
+
+#[tokio::test]
 async fn a_cells_request_encodes_its_paging_query() {
     let (_dir, socket) = socket();
     let cell = Cell::new("a", Content::Counter { count: Count(1) });

@@ -147,7 +147,7 @@ impl World {
         match transfer.step {
             TransferStep::Begin => {}
             TransferStep::Read(_, position) => {
-                let get = RecordOp::Get { key: RecordKey::Blob(chunks[position].hash()), quorum: None };
+                let get = RecordOp::GetChunk { hash: chunks[position].hash() };
                 self.submit_dht_op(host, number, get, timeout);
             }
             TransferStep::Store(upload, _, bytes) => {
