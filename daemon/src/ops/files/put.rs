@@ -74,7 +74,7 @@ impl Put {
             return Err(Failure::new(Kind::BadRequest, "the ttl is between a millisecond and ten years"));
         }
 
-        // A pin is quick even on a slow link, where a wide window of the next new chunks would time out.
+        // A pin is quick even on a slow link, where a wide window would queue the next new chunks.
         let may_widen =
             |result: &StoreResult| matches!(result, StoreResult::Stored { is_only_pinned: false, .. });
         let stores = Pipeline::new(state, may_widen)?;
@@ -147,7 +147,7 @@ impl Put {
     }
 
     async fn store(&mut self, blob: Blob) -> Result<(), Failure> {
-        while !self.stores.has_room() {
+        while !self.stores.has_room_for(blob.len()) {
             self.await_oldest().await?;
         }
         let state = self.state.clone();
