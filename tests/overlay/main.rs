@@ -104,6 +104,7 @@ mod network {
     mod lan;
     mod nat;
     mod server_and_laptops;
+    mod slow_files;
     mod slow_links_and_vpns;
     mod strangers;
     mod transports;

@@ -331,7 +331,11 @@ impl Drop for KillOnDrop<'_> {
     }
 }
 
-pub async fn run_to_exit(mut command: Command) -> CmdOutput {
+pub async fn run_to_exit(command: Command) -> CmdOutput {
+    run_to_exit_within(2 * TIMEOUT, command).await
+}
+
+pub async fn run_to_exit_within(timeout: Duration, mut command: Command) -> CmdOutput {
     let started = Instant::now();
     command.stdin(Stdio::piped());
     let mut command = tokio::process::Command::from(command);
@@ -339,7 +343,7 @@ pub async fn run_to_exit(mut command: Command) -> CmdOutput {
     let mut child = command.spawn().unwrap();
     // Keep standard input open, because a daemon exits when its standard input closes.
     let stdin = child.stdin.take();
-    let output = tokio::time::timeout(2 * TIMEOUT, child.wait_with_output());
+    let output = tokio::time::timeout(timeout, child.wait_with_output());
     let output = output.await.unwrap_or_else(|_| panic!("the command does not exit: {command:?}")).unwrap();
     drop(stdin);
     CmdOutput {

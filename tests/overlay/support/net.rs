@@ -72,6 +72,10 @@ impl Net {
         self.router.limit_downlink(machine, kbit);
     }
 
+    pub(crate) fn limit_uplink(&self, machine: usize, kbit: u32) {
+        self.router.limit_uplink(machine, kbit);
+    }
+
     /// Cuts the links from each machine in `from` to each in `to`.
     pub(crate) fn cut(&self, from: &[usize], to: &[usize], recorder: &Recorder) {
         for (from, to) in pairs(from, to) {
@@ -91,6 +95,11 @@ impl Net {
     /// The bytes that have crossed the slow line of [`Net::limit_downlink`], with all headers.
     pub(crate) fn downlink_bytes(&self) -> usize {
         self.router.downlink_bytes()
+    }
+
+    /// The same for [`Net::limit_uplink`].
+    pub(crate) fn uplink_bytes(&self) -> usize {
+        self.router.uplink_bytes()
     }
 
     pub(crate) fn stats(&self) -> Stats {

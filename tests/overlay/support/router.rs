@@ -23,8 +23,8 @@ pub(crate) const MTU: usize = 1_400;
 const IN_FLIGHT_MAX: usize = 4_096;
 /// Maximum time until the router's thread notices that it should stop.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
-/// The packets that may wait for a slow downlink: about a second at 128 kbit/s.
-const DOWNLINK_QUEUE_BYTES: u32 = 18_000;
+/// The packets that may wait for a slow line: about a second at 128 kbit/s.
+const SLOW_LINE_QUEUE_BYTES: u32 = 18_000;
 const TCP: u8 = 6;
 const UDP: u8 = 17;
 
@@ -85,19 +85,24 @@ impl LinkState {
     }
 }
 
-/// A slow line that all packets to one machine share.
+/// A slow line that all packets to one machine share, or all packets from it.
 #[derive(Debug)]
-struct Downlink {
+struct SlowLine {
     machine: usize,
     byte_time: Duration,
     busy_until: Instant,
     carried_bytes: usize,
 }
 
-impl Downlink {
+impl SlowLine {
+    fn new(machine: usize, kbit: u32) -> Self {
+        let byte_time = Duration::from_millis(8) / kbit;
+        SlowLine { machine, byte_time, busy_until: Instant::now(), carried_bytes: 0 }
+    }
+
     /// Returns when a packet has crossed the line, or `None` if its queue is full.
     fn carry(&mut self, bytes: usize, now: Instant) -> Option<Instant> {
-        if self.busy_until > now + self.byte_time * DOWNLINK_QUEUE_BYTES {
+        if self.busy_until > now + self.byte_time * SLOW_LINE_QUEUE_BYTES {
             return None;
         }
         self.busy_until = self.busy_until.max(now) + self.byte_time * bytes as u32;
@@ -111,14 +116,15 @@ impl Downlink {
 struct Topology {
     machines: usize,
     link_states: Vec<LinkState>,
-    downlink: Option<Downlink>,
+    downlink: Option<SlowLine>,
+    uplink: Option<SlowLine>,
     stats: Stats,
 }
 
 impl Topology {
     fn new(machines: usize, seed: u64) -> Self {
         let link_states = (0..machines * machines).map(|n| LinkState::new(seed + n as u64)).collect();
-        Topology { machines, link_states, downlink: None, stats: Stats::default() }
+        Topology { machines, link_states, downlink: None, uplink: None, stats: Stats::default() }
     }
 
     fn link_state(&mut self, from: usize, to: usize) -> &mut LinkState {
@@ -133,9 +139,10 @@ impl Topology {
             UDP => self.stats.udp += 1,
             _ => {}
         }
-        let Topology { machines, link_states, downlink, stats } = self;
-        let sent = match downlink {
-            Some(downlink) if downlink.machine == to => downlink.carry(packet.len(), now)?,
+        let Topology { machines, link_states, downlink, uplink, stats } = self;
+        let sent = match (downlink, uplink) {
+            (Some(downlink), _) if downlink.machine == to => downlink.carry(packet.len(), now)?,
+            (_, Some(uplink)) if uplink.machine == from => uplink.carry(packet.len(), now)?,
             _ => now,
         };
         let due = link_states[from * *machines + to].schedule(sent, stats)?;
@@ -196,9 +203,16 @@ impl Router {
 
     /// Makes all packets to `machine` share one line of this speed.
     pub(crate) fn limit_downlink(&self, machine: usize, kbit: u32) {
-        let byte_time = Duration::from_millis(8) / kbit;
-        self.topology().downlink =
-            Some(Downlink { machine, byte_time, busy_until: Instant::now(), carried_bytes: 0 });
+        self.topology().downlink = Some(SlowLine::new(machine, kbit));
+    }
+
+    /// Makes all packets from `machine` share one line of this speed.
+    pub(crate) fn limit_uplink(&self, machine: usize, kbit: u32) {
+        self.topology().uplink = Some(SlowLine::new(machine, kbit));
+    }
+
+    pub(crate) fn uplink_bytes(&self) -> usize {
+        self.topology().uplink.as_ref().expect("a limited uplink").carried_bytes
     }
 
     pub(crate) fn downlink_bytes(&self) -> usize {
