@@ -92,8 +92,7 @@ pub(super) fn former_members(membership: &Membership, reporter: &Reporter) -> Ve
 /// Returns a problem if no member on another machine responds.
 pub(crate) fn isolation_problem(node: &Node, reporter: &Reporter, now: Moment) -> Option<Problem> {
     let Isolation { silent, is_rejected, missed, first } = node.membership().isolation(now)?;
-    let others = node.membership().records().filter(|record| record.id() != node.membership().me());
-    if !Host::has_route(others.flat_map(|record| &record.statement().addresses)) {
+    if Host::lacks_route(node.membership().peer_addresses()) {
         let message = "this machine has no route to any member".to_owned();
         return Some(Problem { kind: OFFLINE_PROBLEM.into(), message, hint: None });
     }

@@ -17,7 +17,7 @@ use crate::view::entry::Entry;
 use crate::view::member::{Liveness, Member};
 use crate::view::record::Record;
 use chinwag_base::{
-    AccessChange, AccessList, Digest, Grant, MemberState, Moment, NodeId, Removal, Role, WallTime,
+    AccessChange, AccessList, Address, Digest, Grant, MemberState, Moment, NodeId, Removal, Role, WallTime,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -62,6 +62,12 @@ impl Membership {
     /// The newest records of all members.
     pub fn records(&self) -> impl Iterator<Item = &Arc<Record>> {
         self.view.records()
+    }
+
+    /// The addresses in the records of all other members.
+    pub fn peer_addresses(&self) -> impl Iterator<Item = &Address> {
+        let others = self.records().filter(|record| record.id() != self.me());
+        others.flat_map(|record| &record.statement().addresses)
     }
 
     /// The last records of former members: those that no grant admits any more.

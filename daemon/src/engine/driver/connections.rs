@@ -11,7 +11,9 @@ use chinwag_membership::{DisconnectCause, Input as Membership, Record, Route};
 use chinwag_net::dns::{self, LOOKUP_TIMEOUT};
 use chinwag_net::kad::Contacts;
 use chinwag_net::nat::{ExternalAddresses, Mapper};
-use chinwag_net::transport::{DialFailure, DisconnectReason, Inbox, NetEvent, Network, Path, SendError};
+use chinwag_net::transport::{
+    DialFailure, DisconnectReason, Host, Inbox, NetEvent, Network, Path, SendError,
+};
 use chinwag_node::{Input, Node};
 use chinwag_os::task::spawn_detached;
 use chinwag_os::{clock, lock};
@@ -133,7 +135,8 @@ impl Connections {
                 return vec![self.on_path(peer, path), Input::ConnectionReplaced { peer }];
             }
             NetEvent::Moved => {
-                reporter.emit(LogEvent::NetworkChanged);
+                let no_route = Host::lacks_route(node.membership().peer_addresses());
+                reporter.emit(LogEvent::NetworkChanged { no_route });
                 if let Some(mapper) = &self.mapper {
                     mapper.on_moved();
                 }

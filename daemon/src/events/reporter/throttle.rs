@@ -242,7 +242,7 @@ mod tests {
             6 => LogEvent::NamesDistinct { name: text() },
             7 => LogEvent::DaemonHealthy,
             8 => LogEvent::DaemonStopped,
-            9 => LogEvent::NetworkChanged,
+            9 => LogEvent::NetworkChanged { no_route: false },
             10 => LogEvent::HookDropped,
             _ => LogEvent::BlobsGivenUp,
         })

@@ -559,8 +559,9 @@ events! {
     ConnectionDirect = "connection.direct", Net, Debug, Private { private peer: String };
     /// A member without a direct connection was asked to dial this one.
     HolepunchSent = "holepunch.sent", Net, Debug, Private { private peer: String };
-    /// An interface has gained or lost an address; members are dialled anew.
-    NetworkChanged = "network.changed", Net, Info, Shared;
+    /// An interface has gained or lost an address; members are dialled anew. With `no_route`, this machine
+    /// now has no default route, and no route to any member on another machine.
+    NetworkChanged = "network.changed", Net, Info, Shared { shared no_route: bool [IfSet] };
     /// The DNS name in `announce` has these addresses now.
     HostResolved = "host.resolved", Net, Info, Shared [Ends(HostUnresolved)] {
         private addresses: String,

@@ -28,12 +28,15 @@ impl Host {
         Host { defaults: default_sources(), interfaces: interface_addresses() }
     }
 
-    /// Whether the system has a default route now, or a route to one of the `addresses` of other machines.
-    /// This is quick, and no packet is sent.
-    pub fn has_route<'a>(addresses: impl Iterator<Item = &'a Address>) -> bool {
+    /// Whether some of the `addresses` need a network, and the system now has neither a route to one of those
+    /// nor a default route. This is quick, and no packet is sent.
+    pub fn lacks_route<'a>(addresses: impl Iterator<Item = &'a Address>) -> bool {
         // Many machines have these addresses, so the route to one leads to this machine itself.
-        let mut remote = addresses.filter(|at| !matches!(at.network(), Network::Loopback | Network::Bridge));
-        !default_sources().is_empty() || remote.any(|at| source_for(at.socket.ip()).is_some())
+        let needs_network = |at: &&Address| !matches!(at.network(), Network::Loopback | Network::Bridge);
+        let mut remote = addresses.filter(needs_network).peekable();
+        remote.peek().is_some()
+            && default_sources().is_empty()
+            && remote.all(|at| source_for(at.socket.ip()).is_none())
     }
 
     /// Reads the default routes again, and the interfaces only if one of `listening` is unknown. At start-up
