@@ -10,7 +10,7 @@ use crate::engine::problem::ProblemKind;
 use crate::engine::{Engine, Gauges, State, health};
 use crate::events::Reporter;
 use crate::ops::grants::eviction_problems;
-use crate::ops::members::{OFFLINE_PROBLEM, is_unverified, isolation_problem, version_problem};
+use crate::ops::members::{OFFLINE_PROBLEM, isolation_problem, version_problem};
 use crate::ops::namesakes;
 use crate::ops::status::NodeStats;
 use chinwag_api::status::CONFLICTS_COUNTED_MAX;
@@ -32,7 +32,7 @@ struct Peer {
     id: NodeId,
     name: String,
     state: MemberState,
-    /// See [`is_unverified`].
+    /// Whether no other member has confirmed that the member is suspect or down.
     is_unverified: bool,
     /// The smoothed round-trip time.
     rtt: Option<Duration>,
@@ -205,7 +205,7 @@ fn other_members(node: &Node, reporter: &Reporter, now: Moment) -> Vec<Peer> {
         id: member.id,
         name: reporter.name(&member.id),
         state: member.state,
-        is_unverified: is_unverified(node, &member),
+        is_unverified: node.membership().is_unverified(&member.id),
         rtt: member.rtt,
         heard: member.heard,
         // The tag of an offline member may be long out of date.

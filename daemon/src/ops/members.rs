@@ -160,7 +160,7 @@ pub(super) fn describe(
     // The daemon's own tag becomes a field. That of an offline member may be long out of date.
     let health_tag = member.tags.remove(tag::HEALTH);
     let health = if member.state.is_online() { health_tag } else { None };
-    let unverified = is_unverified(node, &member);
+    let unverified = node.membership().is_unverified(&member.id);
 
     let (via, relay) = match node.membership().route(&member.id) {
         None => (None, None),
@@ -231,13 +231,6 @@ fn sort_addresses(node: &Node, member: &mut membership::Member) {
         // the same addresses.
         member.addresses.sort_by_key(|address| !address.is_public());
     }
-}
-
-/// Whether a member is suspect or down although no other member has confirmed that.
-pub(crate) fn is_unverified(node: &Node, member: &membership::Member) -> bool {
-    // A member that is known only from the members file doesn't count as unverified once a peer is connected,
-    // because that peer would have reported the member alive.
-    member.unverified && (member.heard.is_some() || node.membership().connected().next().is_none())
 }
 
 /// Returns the address of the member's connection, or else the first of `announced`.

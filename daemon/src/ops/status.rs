@@ -1,7 +1,7 @@
 //! The daemon's version, status and health.
 
 use super::grants::eviction_problems;
-use super::members::{is_unverified, isolation_problem};
+use super::members::isolation_problem;
 use super::overlay;
 use super::reader;
 use crate::engine::authorizer::format_eviction;
@@ -215,7 +215,7 @@ fn offline_members(node: &Node, reporter: &Reporter, now: Moment) -> Vec<Offline
     let mut all = Vec::from_iter(offline.map(|member| OfflineMember {
         name: reporter.name(&member.id),
         state: member.state,
-        unverified: node.membership().member(now, &member.id).is_some_and(|it| is_unverified(node, &it)),
+        unverified: node.membership().is_unverified(&member.id),
         last_seen_unix_ms: reporter.last_seen().unix_ms(&member.id),
         behind: node.gossip().unconfirmed_by(member.id),
     }));

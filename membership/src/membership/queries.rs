@@ -95,6 +95,15 @@ impl Membership {
         self.view.is_alive(id)
     }
 
+    /// Whether a member is suspect or down although no other member has confirmed that.
+    pub fn is_unverified(&self, id: &NodeId) -> bool {
+        let Some(entry) = self.view.get(id) else { return false };
+        // A member that this process has never heard is down for a peer too, because the peer's view would
+        // have shown it as alive.
+        let has_view_of_peer = self.has_exchanged_views() && self.connected().next().is_some();
+        entry.unverified().is_some() && (self.detector.links().last_heard(id).is_some() || !has_view_of_peer)
+    }
+
     /// Whether a member, which may be this node, has announced that its network is metered.
     pub fn is_metered(&self, id: &NodeId) -> bool {
         self.view.is_metered(id)
