@@ -12,6 +12,8 @@ pub struct MemberHealth(u8);
 pub enum HealthKind {
     /// Nothing is recorded: the local daemon was off or paused, or did not know the member yet.
     Blank,
+    /// The local machine slept. Only the local daemon has this state.
+    Asleep,
     Stopped,
     /// Other members report the member as alive. The local daemon is not connected to it.
     Indirect,
@@ -22,17 +24,21 @@ pub enum HealthKind {
     /// The member is alive in the member list, but has not answered for some seconds.
     Silent,
     Suspect,
+    /// The member is down by the local daemon's evidence alone, so the local network may be at fault.
+    Unreachable,
     Down,
 }
 
 impl MemberHealth {
     /// Nothing is recorded.
     pub const BLANK: MemberHealth = MemberHealth(0x00);
+    pub const ASLEEP: MemberHealth = MemberHealth(0x01);
     pub const STOPPED: MemberHealth = MemberHealth(0x10);
     /// Other members report the member as alive; the local daemon is not connected to it.
     pub const INDIRECT: MemberHealth = MemberHealth(0x20);
     /// The member has every write.
     pub const IN_SYNC: MemberHealth = MemberHealth(0x30);
+    pub const UNREACHABLE: MemberHealth = MemberHealth(0x5f);
     pub const DOWN: MemberHealth = MemberHealth(0x60);
 
     /// The state of a member that lacks `writes` writes. The degree is 1 + log₂(`writes`).
@@ -67,33 +73,37 @@ impl MemberHealth {
     /// The kind, without the degree.
     pub const fn kind(self) -> HealthKind {
         match self.0 {
-            0x00..=0x0f => HealthKind::Blank,
+            0x00 => HealthKind::Blank,
+            0x01..=0x0f => HealthKind::Asleep,
             0x10..=0x1f => HealthKind::Stopped,
             0x20..=0x2f => HealthKind::Indirect,
             0x30 => HealthKind::InSync,
             0x31..=0x3f => HealthKind::Behind,
             0x40..=0x4f => HealthKind::Silent,
-            0x50..=0x5f => HealthKind::Suspect,
+            0x50..=0x5e => HealthKind::Suspect,
+            0x5f => HealthKind::Unreachable,
             0x60.. => HealthKind::Down,
         }
     }
 }
 
-/// Clamps the suspicion level φ to 0..=15, so that it fits four bits.
+/// Clamps the suspicion level φ to 0..=14, so that it fits four bits and leaves the last value free.
 fn degree(phi: f64) -> u8 {
-    phi.clamp(0.0, 15.0) as u8
+    phi.clamp(0.0, 14.0) as u8
 }
 
 impl HealthKind {
     /// All kinds, the least severe first.
-    pub const ALL: [HealthKind; 8] = [
+    pub const ALL: [HealthKind; 10] = [
         HealthKind::Blank,
+        HealthKind::Asleep,
         HealthKind::Stopped,
         HealthKind::Indirect,
         HealthKind::InSync,
         HealthKind::Behind,
         HealthKind::Silent,
         HealthKind::Suspect,
+        HealthKind::Unreachable,
         HealthKind::Down,
     ];
 
@@ -101,12 +111,14 @@ impl HealthKind {
     pub const fn name(self) -> &'static str {
         match self {
             HealthKind::Blank => "nothing recorded",
+            HealthKind::Asleep => "asleep",
             HealthKind::Stopped => "stopped",
             HealthKind::Indirect => "alive, as others say",
             HealthKind::InSync => "in sync",
             HealthKind::Behind => "behind",
             HealthKind::Silent => "silent",
             HealthKind::Suspect => "suspected",
+            HealthKind::Unreachable => "unreachable",
             HealthKind::Down => "down",
         }
     }
@@ -120,6 +132,7 @@ mod tests {
     fn member_health_values_are_ordered_by_severity() {
         let values = [
             MemberHealth::BLANK,
+            MemberHealth::ASLEEP,
             MemberHealth::STOPPED,
             MemberHealth::INDIRECT,
             MemberHealth::IN_SYNC,
@@ -128,6 +141,7 @@ mod tests {
             MemberHealth::silent(3.0),
             MemberHealth::suspect(0.5),
             MemberHealth::suspect(f64::INFINITY),
+            MemberHealth::UNREACHABLE,
             MemberHealth::DOWN,
         ];
         assert!(values.is_sorted_by(|a, b| a < b), "{values:?}");

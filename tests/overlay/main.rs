@@ -85,6 +85,7 @@ mod members {
 
 /// What shows the state of an overlay to a person.
 mod monitoring {
+    mod absences;
     mod doctor;
     mod lab;
     mod live_view;

@@ -196,6 +196,9 @@ fn summarize_past_view(view: &View, at: &str) -> Summary {
     if observer.is_none_or(|observer| observer.health == MemberHealth::BLANK.byte()) {
         return Summary::new("No record of this moment.", format!("{} was not running.", view.name));
     }
+    if observer.is_some_and(|observer| observer.kind() == HealthKind::Asleep) {
+        return Summary::new(format!("At {at} {} was asleep.", view.name), "");
+    }
     let summary = MembersByHealth::new(view).summary();
     Summary { heading: format!("At {at} {}", summary.heading), ..summary }
 }
@@ -204,10 +207,13 @@ fn summarize_past_view(view: &View, at: &str) -> Summary {
 struct MembersByHealth<'a> {
     view: &'a View,
     down: Vec<&'a MemberView>,
+    unreachable: Vec<&'a MemberView>,
     suspect: Vec<&'a MemberView>,
     silent: Vec<&'a MemberView>,
     behind: Vec<&'a MemberView>,
     stopped: Vec<&'a MemberView>,
+    /// The number of members that are down, unreachable or stopped.
+    offline: usize,
     /// The number of members that are in sync.
     agreed: usize,
     /// The number of all members, online or not.
@@ -218,21 +224,21 @@ impl<'a> MembersByHealth<'a> {
     fn new(view: &'a View) -> Self {
         let of = |kind| view.members.iter().filter(|member| member.kind() == kind).collect::<Vec<_>>();
         let down = of(HealthKind::Down);
+        let unreachable = of(HealthKind::Unreachable);
         let suspect = of(HealthKind::Suspect);
         let silent = of(HealthKind::Silent);
         let behind = of(HealthKind::Behind);
         let stopped = of(HealthKind::Stopped);
         let agreed = of(HealthKind::InSync).len() + of(HealthKind::Indirect).len();
-        let all = agreed + down.len() + stopped.len() + suspect.len() + silent.len() + behind.len();
-        MembersByHealth { view, down, suspect, silent, behind, stopped, agreed, all }
+        let offline = down.len() + unreachable.len() + stopped.len();
+        let all = agreed + offline + suspect.len() + silent.len() + behind.len();
+        MembersByHealth { view, down, unreachable, offline, suspect, silent, behind, stopped, agreed, all }
     }
 
     fn summary(&self) -> Summary {
         match self {
             _ if self.all <= 1 => self.summarize_sole_member(),
-            _ if self.down.len() + self.stopped.len() + self.suspect.len() > 0 => {
-                self.summarize_absent_members()
-            }
+            _ if self.offline + self.suspect.len() > 0 => self.summarize_absent_members(),
             _ if !self.silent.is_empty() => self.silent_members(),
             _ if !self.behind.is_empty() => self.summarize_lagging_members(),
             _ => self.summarize_converged_members(),
@@ -245,10 +251,13 @@ impl<'a> MembersByHealth<'a> {
         Summary { is_agreed: true, ..Summary::new(heading, line) }
     }
 
-    /// Summarises an overlay in which some members are down, stopped or suspected.
+    /// Summarises an overlay in which some members are offline or suspected.
     fn summarize_absent_members(&self) -> Summary {
-        let MembersByHealth { down, stopped, suspect, agreed, all, .. } = self;
+        let MembersByHealth { down, unreachable, stopped, suspect, agreed, offline, all, .. } = self;
         let mut parts = Vec::new();
+        if !unreachable.is_empty() {
+            parts.push(self.format_cannot_reach(unreachable));
+        }
         for (members, state) in [(down, "down"), (stopped, "stopped"), (suspect, "suspected")] {
             let names = match members.len() {
                 0 => continue,
@@ -261,13 +270,18 @@ impl<'a> MembersByHealth<'a> {
         let heading = parts.join(", and ");
 
         let mut line = Vec::new();
-        let offline = down.len() + stopped.len();
+        if !unreachable.is_empty() {
+            let they = if let [one] = &unreachable[..] { &one.name } else { "they" };
+            let has = self.tense("has", "had");
+            let are = self.verb_to_be(unreachable);
+            line.push(format!("No other member {has} confirmed that {they} {are} down."));
+        }
         if *agreed > 1 {
             let is_rest = agreed + offline + suspect.len() == *all;
             let of =
                 if is_rest { format!("The other {agreed}") } else { format!("{agreed} of {all} members") };
             line.push(format!("{of} {}.", self.tense("agree", "agreed")));
-        } else if offline > 0 {
+        } else if *offline > 0 && unreachable.is_empty() {
             line.push(format!("{} of {all} online.", all - offline));
         }
         if !self.silent.is_empty() {
@@ -317,8 +331,12 @@ impl<'a> MembersByHealth<'a> {
     }
 
     fn format_silent_members(&self) -> String {
+        format!("{}.", self.format_cannot_reach(&self.silent))
+    }
+
+    fn format_cannot_reach(&self, members: &[&MemberView]) -> String {
         let cannot = self.tense("can't", "couldn't");
-        format!("{} {cannot} reach {}.", self.view.name, self.names(&self.silent))
+        format!("{} {cannot} reach {}", self.view.name, self.names(members))
     }
 
     /// Returns a sentence for each member that is behind or about to be declared down,

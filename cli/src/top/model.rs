@@ -256,6 +256,7 @@ impl Model {
         match member.state {
             MemberState::Connecting => MemberHealth::BLANK,
             MemberState::Suspect => MemberHealth::suspect(phi),
+            MemberState::Down if member.unverified => MemberHealth::UNREACHABLE,
             MemberState::Down => MemberHealth::DOWN,
             MemberState::Stopped => MemberHealth::STOPPED,
             // The history needs some seconds to show this, and until then all would seem to agree.

@@ -398,3 +398,66 @@ fn the_headline_has_the_conflicts_of_the_status() {
     replies.status.conflicts = 2;
     assert_eq!(model(replies).summary().heading, "All 3 members agree. 2 keys are in conflict.");
 }
+
+/// The rows of the list of incidents, without their times.
+fn incident_rows(replies: Replies) -> Vec<String> {
+    let frame = frame(&model(replies), 80, 40);
+    let lines = frame.lines().skip_while(|line| *line != "WHAT HAPPENED").skip(1);
+    let rows = lines.take_while(|line| !line.is_empty());
+    rows.map(|row| row.split_whitespace().skip(1).collect::<Vec<_>>().join(" ")).collect()
+}
+
+#[test]
+fn a_verdict_that_no_other_member_has_confirmed_accuses_no_member() {
+    let faults = [
+        (MemberHealth::UNREACHABLE, 100..110),
+        (MemberHealth::suspect(2.0), 110..116),
+        (MemberHealth::UNREACHABLE, 0..5),
+    ];
+    let lost = json!({"state": "down", "unverified": true, "last_seen_unix_ms": (NOW - 7_199) * 1_000});
+    let replies = replies(&[
+        ("bob", json!({}), samples(&[])),
+        ("ada", lost.clone(), samples(&faults)),
+        ("cleo", lost, samples(&faults)),
+    ]);
+    assert_eq!(model(replies.clone()).summary().heading, "bob can't reach ada and cleo.");
+    assert_eq!(
+        incident_rows(replies),
+        ["bob couldn't reach ada and cleo 16 s", "bob can't reach ada and cleo 2h00m"]
+    );
+}
+
+#[test]
+fn an_outage_of_which_the_daemon_has_missed_a_part_has_only_a_bound() {
+    let down = |ago| (MemberHealth::DOWN, ago);
+    let blank = |ago| (MemberHealth::BLANK, ago);
+    assert_eq!(listed_outages(&[down(3..10)], 10), ["down at least 7 s"], "it began before the start");
+    assert_eq!(listed_outages(&[down(10..20), blank(20..60)], 899), ["down at least 10 s"]);
+    assert_eq!(listed_outages(&[blank(10..60), down(60..70)], 899), ["down at least 10 s"]);
+    assert_eq!(listed_outages(&[down(10..20), blank(20..40), down(40..50)], 899), ["down up to 40 s"]);
+    assert_eq!(listed_outages(&[down(10..20), blank(20..21), down(21..50)], 899), ["down 40 s"]);
+    assert_eq!(listed_outages(&[down(870..900)], 900), ["down at least 30 s"], "it began before the history");
+    assert_eq!(
+        listed_outages(&[down(200..205), blank(205..900)], 100),
+        ["down"],
+        "only its last minute is known"
+    );
+}
+
+#[test]
+fn the_sleeps_and_pauses_of_the_daemon_itself_are_listed() {
+    let gaps = [10..11, 20..36, 100..154, 600..900];
+    let kinds = [MemberHealth::BLANK, MemberHealth::BLANK, MemberHealth::ASLEEP, MemberHealth::ASLEEP];
+    let own = Vec::from_iter(kinds.into_iter().zip(gaps.clone()));
+    let other = gaps.map(|gap| (MemberHealth::BLANK, gap));
+    let mut replies = replies(&[("ada", json!({}), samples(&own)), ("bob", json!({}), samples(&other))]);
+    let chinwag_api::History::Whole(history) = &mut replies.history else { unreachable!() };
+    // The night began in the first of these minutes.
+    history.minutes.from_unix_s = (NOW / 60 - 491) * 60;
+    let night = [vec![MemberHealth::IN_SYNC.byte()], vec![MemberHealth::ASLEEP.byte(); 480]];
+    history.minutes.rows = vec![chinwag_api::Base64(night.concat())];
+    assert_eq!(
+        incident_rows(replies),
+        ["ada did not run 16 s", "ada slept 54 s", "ada slept at least 8h00m"]
+    );
+}

@@ -9,6 +9,8 @@ pub(super) const SPAN_S: u64 = 900;
 /// Outages of several members are merged into one incident if their starts and ends differ by at most this
 /// many seconds.
 const INCIDENT_TOLERANCE_S: u64 = 3;
+/// A busy machine misses samples for this many seconds, so only a longer gap counts as one.
+const GAP_TOLERANCE_S: u64 = 2;
 
 /// The health of all recorded members. A second without a sample is blank.
 #[derive(Debug, Clone, Default)]
@@ -20,7 +22,7 @@ pub(super) struct Timeline {
     names: Vec<String>,
 }
 
-/// A time in which one or several members were not in sync.
+/// A time in which one or several members were not in sync, or in which the queried daemon did not run.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Incident {
     /// The names of the affected members.
@@ -31,8 +33,20 @@ pub(super) struct Incident {
     pub(super) from: u64,
     /// The first second after the incident; `None` while the incident lasts.
     pub(super) until: Option<u64>,
-    /// Whether only the minute of `from` is known, as before the daemon's start.
-    pub(super) is_coarse: bool,
+    pub(super) length: Length,
+}
+
+/// What is known about the length of an incident.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Length {
+    /// It is the time from `from` to `until`.
+    Exact,
+    /// It is that time at most, because the daemon has missed a part of it.
+    AtMost,
+    /// The same, and only the minute of `from` is known, as before the daemon's start.
+    AtMostMinutes,
+    /// The daemon has missed the beginning or the end, and has recorded this many seconds.
+    AtLeast(u64),
 }
 
 impl Timeline {
@@ -157,20 +171,22 @@ impl Timeline {
             let member = current.iter().find(|member| self.row(&member.id) == Some(row));
             let absence_ms = member.and_then(|member| member.absence_ms((now + 1) * 1_000));
             for mut outage in self.outages(row, now) {
-                let is_absence = matches!(outage.kind, HealthKind::Down | HealthKind::Stopped);
-                if let Some(absence_ms) = absence_ms
-                    && is_absence
-                    && outage.until.is_none()
-                {
-                    outage.from = (now + 1).saturating_sub((absence_ms + 500) / 1_000);
-                    outage.is_coarse = false;
-                }
-
                 if outage.until.is_none()
                     && let Some(removed) = removed
                 {
                     // The time of a removal is by another member's clock, so it may precede the outage.
                     outage.until = Some(removed.max(outage.from + 1));
+                }
+
+                let is_absence =
+                    matches!(outage.kind, HealthKind::Down | HealthKind::Unreachable | HealthKind::Stopped);
+                if let Some(absence_ms) = absence_ms
+                    && is_absence
+                    && outage.until.is_none()
+                {
+                    outage.from = (now + 1).saturating_sub((absence_ms + 500) / 1_000);
+                } else {
+                    outage.length = self.length_of(row, &outage, now);
                 }
 
                 outage.names.push(name.clone());
@@ -189,9 +205,11 @@ impl Timeline {
     /// one outage, and blank seconds end an outage only if another state follows them.
     fn outages(&self, row: usize, now: u64) -> Vec<Incident> {
         let class = |kind| match kind {
-            HealthKind::Silent | HealthKind::Suspect | HealthKind::Down => Some(HealthKind::Down),
+            HealthKind::Silent | HealthKind::Suspect | HealthKind::Unreachable | HealthKind::Down => {
+                Some(HealthKind::Down)
+            }
             HealthKind::Stopped | HealthKind::Behind => Some(kind),
-            HealthKind::Blank | HealthKind::Indirect | HealthKind::InSync => None,
+            HealthKind::Blank | HealthKind::Asleep | HealthKind::Indirect | HealthKind::InSync => None,
         };
 
         let mut found: Vec<Incident> = Vec::new();
@@ -213,20 +231,64 @@ impl Timeline {
                         open.until = Some(until);
                     }
                     if class.is_some() {
-                        let is_coarse = second < self.seconds.from_unix_s;
-                        found.push(Incident {
-                            names: Vec::new(),
-                            kind,
-                            from: second,
-                            until: None,
-                            is_coarse,
-                        });
+                        let length = Length::Exact;
+                        found.push(Incident { names: Vec::new(), kind, from: second, until: None, length });
                     }
                 }
             }
 
             last = class(kind);
             until = second + 1;
+        }
+        found
+    }
+
+    /// Judges the length of an outage by the samples in it and around it. For example, a daemon that starts
+    /// seven seconds before a member returns can't know for how long that member has been away.
+    fn length_of(&self, row: usize, outage: &Incident, now: u64) -> Length {
+        let Incident { from, until, .. } = *outage;
+        let is_recorded = |second| self.health(Some(row), second) != MemberHealth::BLANK;
+        let end = until.unwrap_or(now + 1);
+        let watched = (from.max(self.seconds.from_unix_s)..end).filter(|second| is_recorded(*second)).count();
+
+        // The minute before the first second doesn't show whether the daemon ran until then.
+        let is_at_edge = from == self.seconds.from_unix_s || from + SPAN_S <= now + 1;
+        if is_at_edge || !is_recorded(from - 1) || !until.is_none_or(is_recorded) {
+            Length::AtLeast(watched as u64)
+        } else if from < self.seconds.from_unix_s {
+            Length::AtMostMinutes
+        } else if end - from > watched as u64 + GAP_TOLERANCE_S {
+            Length::AtMost
+        } else {
+            Length::Exact
+        }
+    }
+
+    /// The times within [`SPAN_S`] before `now` in which the daemon `me` slept, or was paused.
+    pub(super) fn pauses(&self, me: &NodeId, now: u64) -> Vec<Incident> {
+        let Some(row) = self.row(me) else { return Vec::new() };
+        let kind_at = |second| self.health(Some(row), second).kind();
+        let seconds = Vec::from_iter(now.saturating_sub(SPAN_S - 1)..=now);
+
+        let mut found = Vec::new();
+        for run in seconds.chunk_by(|a, b| kind_at(*a) == kind_at(*b)) {
+            let mut from = run[0];
+            let until = from + run.len() as u64;
+            let kind = kind_at(from);
+            // A night begins long before the seconds do.
+            while kind == HealthKind::Asleep && from > 0 && kind_at(from - 1) == kind {
+                from -= 1;
+            }
+
+            let is_exact = from > self.seconds.from_unix_s && kind_at(from - 1) != kind;
+            // Other blanks may be minutes that a crash has lost, or seconds that the daemon hasn't sent.
+            let is_pause =
+                kind == HealthKind::Blank && is_exact && until < self.end() && until - from > GAP_TOLERANCE_S;
+            if kind == HealthKind::Asleep || is_pause {
+                let length = if is_exact { Length::Exact } else { Length::AtLeast(until - from) };
+                let names = vec![self.names[row].clone()];
+                found.push(Incident { names, kind, from, until: Some(until), length });
+            }
         }
         found
     }
@@ -242,11 +304,16 @@ fn add_outage(incidents: &mut Vec<Incident>, outage: Incident) {
             (None, None) => true,
             _ => false,
         };
+        let length = match (other.length, outage.length) {
+            (Length::AtLeast(a), Length::AtLeast(b)) => Length::AtLeast(a.min(b)),
+            (a, b) if a == b => a,
+            _ => continue,
+        };
         if other.kind == outage.kind && is_near(other.from, outage.from) && has_same_end {
             other.names.extend(outage.names);
             other.from = other.from.min(outage.from);
             other.until = other.until.max(outage.until);
-            other.is_coarse |= outage.is_coarse;
+            other.length = length;
             return;
         }
     }

@@ -2,7 +2,8 @@
 //!
 //! The history is recorded whether or not a client reads it, so a page that is opened after an incident shows
 //! the incident. All members are sampled once a second, and the node's events mark faults that end between
-//! two samples. While the process is stalled, the history for that time stays empty.
+//! two samples. While the process is stalled, the history for that time stays empty, except that a sleep is
+//! marked in this daemon's own row afterwards.
 
 mod file;
 mod phi;
@@ -152,14 +153,20 @@ impl Recorder {
         }
     }
 
-    /// Records a suspicion, a failure or a write.
+    /// Records a suspicion, a failure, a sleep or a write.
     pub(crate) fn on_event(&self, now: Moment, wall: WallTime, event: &Event, node: &Node) {
         if let Event::Membership(event) = event {
             self.record_phi_at_change(now, event, node);
         }
         let (id, mark) = match event {
             Event::Membership(Membership::Suspect { id, phi, .. }) => (id, MemberHealth::suspect(*phi)),
+            Event::Membership(Membership::Down { id, unverified: true, .. }) => {
+                (id, MemberHealth::UNREACHABLE)
+            }
             Event::Membership(Membership::Down { id, .. }) => (id, MemberHealth::DOWN),
+            Event::Membership(Membership::SelfStalled { ms, is_sleep: true }) => {
+                return self.history.ring().mark_sleep(wall, Duration::from_millis(*ms));
+            }
             Event::Gossip(Gossip::Applied { change, .. }) if change.what != ChangeKind::NoEffect => {
                 return self.history.ring().count_write(wall);
             }
@@ -213,12 +220,19 @@ impl Recorder {
         let own = MemberHealth::behind(peers_clock.count_minus(&self.clock).max(missing_min));
 
         let me = node.membership().me();
-        let is_new = now.since(self.started) < SILENT_AFTER;
+        let observer = if now.since(self.started) < SILENT_AFTER {
+            Observer::New
+        } else if node.membership().connected().next().is_none() {
+            Observer::Unconnected
+        } else {
+            Observer::Connected
+        };
         let samples = node.membership().liveness(now).map(|member| Sample {
             id: member.id,
             mark: match member.state {
                 MemberState::Alive if member.id == me => own,
-                _ => health_mark(&member, missing.get(&member.id).copied().flatten(), is_new),
+                MemberState::Down if node.membership().is_unverified(&member.id) => MemberHealth::UNREACHABLE,
+                _ => health_mark(&member, missing.get(&member.id).copied().flatten(), observer),
             },
             connected: member.connected,
         });
@@ -232,12 +246,25 @@ fn measured_phi(member: &Liveness) -> Option<f64> {
     (member.observed && member.state.is_online()).then_some(member.phi)
 }
 
+/// The situation of this daemon, which decides when a live member counts as silent.
+#[derive(Debug, Clone, Copy)]
+enum Observer {
+    /// This process has just started or resumed, so no member does.
+    New,
+    /// All members do, because no peer is left that could report one as alive.
+    Unconnected,
+    Connected,
+}
+
 /// The health mark of another member, which lacks `missing` writes (`None` if unknown).
-/// `is_new` means that this process has just started or resumed, and then no member counts as silent.
-fn health_mark(member: &Liveness, missing: Option<u64>, is_new: bool) -> MemberHealth {
-    let is_silent = || {
-        let is_long = member.heard.is_some_and(|heard| heard > SILENT_AFTER);
-        !is_new && member.observed && (member.phi >= SILENT_PHI || is_long && member.phi >= UNUSUAL_PHI)
+fn health_mark(member: &Liveness, missing: Option<u64>, observer: Observer) -> MemberHealth {
+    let is_silent = || match observer {
+        Observer::New => false,
+        Observer::Unconnected => true,
+        Observer::Connected => {
+            let is_long = member.heard.is_some_and(|heard| heard > SILENT_AFTER);
+            member.observed && (member.phi >= SILENT_PHI || is_long && member.phi >= UNUSUAL_PHI)
+        }
     };
     #[warn(clippy::wildcard_enum_match_arm)]
     match member.state {
@@ -257,7 +284,7 @@ mod tests {
     use chinwag_base::HealthKind;
 
     #[test]
-    fn a_member_is_marked_silent_only_if_its_phi_is_high() {
+    fn a_member_is_marked_silent_only_if_its_phi_is_high_or_no_peer_is_left() {
         let member = Liveness {
             id: NodeId::from_bytes([7; 32]),
             state: MemberState::Alive,
@@ -266,7 +293,7 @@ mod tests {
             connected: true,
             observed: true,
         };
-        let kind = |member: &Liveness| health_mark(member, Some(0), false).kind();
+        let kind = |member: &Liveness| health_mark(member, Some(0), Observer::Connected).kind();
 
         assert_eq!(
             kind(&member),
@@ -279,15 +306,20 @@ mod tests {
         assert_eq!(kind(&quick), HealthKind::Silent);
         assert_eq!(kind(&Liveness { observed: false, ..quick }), HealthKind::InSync);
         assert_eq!(
-            health_mark(&quick, Some(0), true),
+            health_mark(&quick, Some(0), Observer::New),
             MemberHealth::IN_SYNC,
             "this process has just begun to listen"
         );
 
-        assert_eq!(health_mark(&member, None, false), MemberHealth::INDIRECT);
-        assert_eq!(health_mark(&member, Some(16), false), MemberHealth::behind(16));
+        assert_eq!(health_mark(&member, None, Observer::Connected), MemberHealth::INDIRECT);
+        assert_eq!(health_mark(&member, None, Observer::Unconnected).kind(), HealthKind::Silent);
+        assert_eq!(health_mark(&member, Some(16), Observer::Connected), MemberHealth::behind(16));
         assert_eq!(
-            health_mark(&Liveness { state: MemberState::Suspect, phi: 5.0, ..member }, Some(0), false),
+            health_mark(
+                &Liveness { state: MemberState::Suspect, phi: 5.0, ..member },
+                Some(0),
+                Observer::Connected
+            ),
             MemberHealth::suspect(5.0)
         );
     }

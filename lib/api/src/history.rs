@@ -19,9 +19,9 @@ pub struct HistoryQuery {
 }
 
 /// `GET /v1/timeline`: the state of each member in each of the last 900 seconds and 1,440 minutes, as this
-/// daemon saw it. A state is one byte, a `chinwag_base::MemberHealth`: `0x00` nothing recorded, `0x10`
-/// stopped, `0x20` alive according to other members, `0x30` in sync, `0x31` to `0x3f` behind, `0x40` not
-/// heard, `0x50` suspected, `0x60` down.
+/// daemon saw it. A state is one byte, a `chinwag_base::MemberHealth`: `0x00` nothing recorded, `0x01`
+/// asleep, `0x10` stopped, `0x20` alive according to other members, `0x30` in sync, `0x31` to `0x3f` behind,
+/// `0x40` not heard, `0x50` suspected, `0x5f` unreachable, `0x60` down.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(untagged)]
 pub enum History {
@@ -40,7 +40,7 @@ pub struct WholeHistory {
     #[serde(with = "crate::status::generation")]
     pub generation: Generation,
     /// The revision of the list of members that have a row of states. It changes when a member's row is added
-    /// or removed, and with each start of the daemon.
+    /// or removed, after a sleep, and with each start of the daemon.
     pub rows_rev: u64,
     /// The members that have a row, in the order of the rows.
     pub members: Vec<HistoryMember>,

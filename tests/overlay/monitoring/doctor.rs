@@ -85,7 +85,11 @@ async fn the_last_member_that_runs_is_healthy() {
     std::fs::write(env.path().join("plan"), "text").unwrap();
     env.run("-n alpha file put plan").await.exits(0);
     beta.kill_9();
-    alpha.wait_for_state("beta", chinwag_api::MemberState::Down).await;
+    eventually("gamma has confirmed that beta is down", async || {
+        let beta = alpha.member("beta").await.ok_or("no member")?;
+        ensure(beta.state == chinwag_api::MemberState::Down && !beta.unverified, || format!("{beta:?}"))
+    })
+    .await;
     gamma.shut_down().await;
     alpha.wait_for_state("gamma", chinwag_api::MemberState::Stopped).await;
     env.run("-n alpha set k v").await.exits(0);

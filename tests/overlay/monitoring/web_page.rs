@@ -228,6 +228,7 @@ async fn daemon_page_escapes_values_and_reports_disconnects() {
     check_escaping(&mut browser, &env, &alpha).await;
     check_summaries(&mut browser).await;
     check_first_minute(&mut browser).await;
+    check_bounds(&mut browser).await;
     check_disconnect(&mut browser, &env, &mut alpha).await;
     let web = WebServer::start(&env, "-n alpha web").await;
     browser.open(web.url()).await;
@@ -259,7 +260,10 @@ async fn check_dht(browser: &mut Browser, env: &TestEnv) {
 async fn check_phi_chart(browser: &mut Browser, beta: &mut Daemon) {
     browser.click("nav a", "Now").await;
     beta.kill_9();
-    browser.wait_until("document.querySelector('.strip .is-down')").await;
+    browser.wait_until("document.querySelector('.strip .is-unreachable')").await;
+    // No third member can confirm the verdict.
+    browser.wait_for_heading("^alpha can't reach beta").await;
+    browser.wait_until("/alpha can't reach beta/.test(document.querySelector('.list').textContent)").await;
     browser.evaluate("location.hash = '#/member/beta'").await;
     browser.wait_until("document.querySelector('.chart .band.s-down')").await;
     let reaches_threshold = "[...document.querySelectorAll('.chart .sample')].at(-1).cy.baseVal.value \
@@ -376,6 +380,39 @@ async fn check_first_minute(browser: &mut Browser) {
         };
     })"#;
     let expected = json!({"before": ["sync", "blank", "down"], "outages": [[6030, 6040]]});
+    assert_eq!(browser.evaluate(script).await, expected);
+}
+
+/// Checks that the length of a fault is a bound if the daemon has missed its beginning or its end.
+async fn check_bounds(browser: &mut Browser) {
+    let script = r#"import('/history.js').then(({ History, lengthOf, outages }) => {
+        const BYTES = { ' ': 0x00, z: 0x01, '.': 0x30, u: 0x5f, d: 0x60 };
+        const encode = (row) => btoa(String.fromCharCode(...[...row].map((mark) => BYTES[mark])));
+        const rows = [' .........zzz.....', ' uuu..dd.u   ddd..'].map(encode);
+        const series = { from_unix_s: 6000, rows, writes: rows[0], others: rows[0] };
+        const members = ['own', 'other'].map((id) => ({ id, name: id }));
+        const history = new History({ members, seconds: series, minutes: series }, 'own');
+        return [history.seconds, history.minutes].map((series) =>
+            outages(history, series, 0, series.end + series.step)
+                .map((fault) => `${fault.kind} ${lengthOf(fault, series)}`.trim())
+                .reverse());
+    })"#;
+    let expected = json!([
+        [
+            "unreachable at least 3.0 s",
+            "down 2.0 s",
+            "unreachable at least 1.0 s",
+            "asleep 3.0 s",
+            "down at least 3.0 s"
+        ],
+        [
+            "unreachable at least 1 min",
+            "down up to 2 min",
+            "unreachable",
+            "asleep at least 3 min",
+            "down at least 1 min"
+        ],
+    ]);
     assert_eq!(browser.evaluate(script).await, expected);
 }
 

@@ -76,11 +76,13 @@ impl Palette {
 const fn glyph(kind: HealthKind) -> char {
     match kind {
         HealthKind::Blank => ' ',
+        HealthKind::Asleep => 'z',
         HealthKind::Stopped => '·',
         HealthKind::Indirect | HealthKind::InSync => '▇',
         HealthKind::Behind => '▆',
         HealthKind::Silent => '░',
         HealthKind::Suspect => '▄',
+        HealthKind::Unreachable => '▂',
         HealthKind::Down => '▁',
     }
 }
@@ -89,7 +91,9 @@ const fn glyph(kind: HealthKind) -> char {
 const fn true_color(kind: HealthKind) -> Color {
     match kind {
         HealthKind::Blank => Color::Rgb(0xe4, 0xe7, 0xea),
-        HealthKind::Stopped | HealthKind::Silent => Color::Rgb(0x7d, 0x85, 0x90),
+        HealthKind::Asleep | HealthKind::Stopped | HealthKind::Silent | HealthKind::Unreachable => {
+            Color::Rgb(0x7d, 0x85, 0x90)
+        }
         HealthKind::Indirect | HealthKind::InSync => Color::Rgb(0x3f, 0x9d, 0x84),
         HealthKind::Behind => Color::Rgb(0x3a, 0x78, 0xd4),
         HealthKind::Suspect => Color::Rgb(0xc2, 0x7c, 0x00),

@@ -61,7 +61,12 @@ pub(super) fn evidence(canvas: &mut Canvas<'_>, model: &Model, first: usize, las
     let rest = rest
         .strip_prefix(heading.trim_end_matches('.'))
         .unwrap_or(&rest)
-        .trim_start_matches([',', '.', ';', ' ']);
+        .trim_start_matches([',', '.', ':', ';', ' ']);
+    let heading = if member.state == MemberState::Down && member.unverified {
+        format!("{} can't reach {name}.", short(&model.status.name))
+    } else {
+        heading
+    };
     let y = sentence(canvas, first, &heading, &cut(&capitalise_first_letter(rest), 400)) + 1;
     if y >= last {
         return;
@@ -303,10 +308,15 @@ pub(super) fn help(canvas: &mut Canvas<'_>, first: usize, last: usize) {
         y += 1;
     }
 
-    for kind in HealthKind::ALL.into_iter().rev().take(last.saturating_sub(y)) {
-        let strip = canvas.palette.strip([kind; 4]);
-        canvas.put(0, y, 5, strip);
-        canvas.put(6, y, canvas.width(), kind.name());
-        y += 1;
+    // The legend has two columns, so that it fits a terminal of 24 lines.
+    const LEGEND_COLUMN_WIDTH: usize = 22;
+    let kinds = Vec::from_iter(HealthKind::ALL.into_iter().rev());
+    for (column, kinds) in kinds.chunks(kinds.len().div_ceil(2)).enumerate() {
+        let x = column * LEGEND_COLUMN_WIDTH;
+        for (kind, y) in kinds.iter().zip(y..last) {
+            let strip = canvas.palette.strip([*kind; 4]);
+            canvas.put(x, y, 5, strip);
+            canvas.put(x + 6, y, canvas.width(), kind.name());
+        }
     }
 }

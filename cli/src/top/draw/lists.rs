@@ -4,7 +4,7 @@ use super::canvas::{COLUMN_GAP, Canvas, FAINT, WIDE_LAYOUT_COLUMNS};
 use crate::render::text::{count, cut, list, thousands};
 use crate::render::value::{change_value, key_path};
 use crate::top::model::{Model, short};
-use crate::top::timeline::{Incident, SPAN_S};
+use crate::top::timeline::{Incident, Length, SPAN_S};
 use chinwag_api::{AppliedOp, FormerMember, LatestWrite, RemovalReason, human};
 use chinwag_base::HealthKind;
 use ratatui::style::Style;
@@ -49,7 +49,7 @@ pub(super) fn draw(canvas: &mut Canvas<'_>, model: &Model, first: usize, last: u
 }
 
 impl List {
-    /// The outages and removals of members, up to the displayed moment.
+    /// The outages and removals of members, and the pauses of the daemon itself, up to the displayed moment.
     fn of_incidents(canvas: &Canvas<'_>, model: &Model) -> Self {
         let end = model.past().unwrap_or_else(|| model.end());
         let former = &model.members.former;
@@ -66,15 +66,9 @@ impl List {
 
         // The member list describes the present, so it is of no use for a past moment.
         let current = if model.at.is_none() { &model.members.members[..] } else { &[] };
-        for incident in model.timeline.incidents(end, current, former) {
-            let seconds = incident.until.unwrap_or(end + 1) - incident.from;
-            let value = if incident.is_coarse {
-                format!("up to {} min", seconds.div_ceil(60))
-            } else if seconds < 60 {
-                format!("{seconds} s")
-            } else {
-                human::duration_ms(seconds as f64 * 1_000.0)
-            };
+        let pauses = model.timeline.pauses(&model.status.id, end);
+        for incident in pauses.into_iter().chain(model.timeline.incidents(end, current, former)) {
+            let value = format_length(&incident, end);
             let style =
                 if incident.until.is_none() { canvas.palette.word(incident.kind) } else { Style::new() };
             let text = vec![Span::styled(describe_incident(model, &incident), style)];
@@ -160,6 +154,21 @@ pub(super) fn draw_list_row(
     canvas.put_right(x, y, width, value);
 }
 
+/// Formats the length that an incident has at the second `now`: `46 s`, or a bound such as `at least 7 s`.
+fn format_length(incident: &Incident, now: u64) -> String {
+    let format = |seconds: u64| {
+        if seconds < 60 { format!("{seconds} s") } else { human::duration_ms(seconds as f64 * 1_000.0) }
+    };
+    let seconds = incident.until.unwrap_or(now + 1) - incident.from;
+    match incident.length {
+        Length::Exact => format(seconds),
+        Length::AtMost => format!("up to {}", format(seconds)),
+        Length::AtMostMinutes => format!("up to {} min", seconds.div_ceil(60)),
+        Length::AtLeast(0) => String::new(),
+        Length::AtLeast(seconds) => format!("at least {}", format(seconds)),
+    }
+}
+
 /// Formats an incident: `attic, pi and vps were down`.
 fn describe_incident(model: &Model, incident: &Incident) -> String {
     let names: Vec<String> = incident.names.iter().map(|name| short(name)).collect();
@@ -171,8 +180,14 @@ fn describe_incident(model: &Model, incident: &Incident) -> String {
         (true, _) => "were",
     };
     match (incident.kind, incident.until.is_some()) {
-        (HealthKind::Silent, false) => format!("{} can't reach {who}", short(&model.status.name)),
-        (HealthKind::Silent, true) => format!("{} couldn't reach {who}", short(&model.status.name)),
+        (HealthKind::Blank, _) => format!("{who} did not run"),
+        (HealthKind::Asleep, _) => format!("{who} slept"),
+        (HealthKind::Silent | HealthKind::Unreachable, false) => {
+            format!("{} can't reach {who}", short(&model.status.name))
+        }
+        (HealthKind::Silent | HealthKind::Unreachable, true) => {
+            format!("{} couldn't reach {who}", short(&model.status.name))
+        }
         (HealthKind::Stopped, true) => format!("{who} had stopped"),
         (HealthKind::Stopped, false) => {
             format!("{who} {} stopped", if names.len() == 1 { "has" } else { "have" })

@@ -253,8 +253,7 @@ fn draw_measurements(canvas: &mut Canvas<'_>, y: usize, model: &Model, columns: 
     }
     if columns.more > 0 {
         let x = columns.last_heard_x() + columns.heard;
-        let answers =
-            !matches!(row.health.kind(), HealthKind::Down | HealthKind::Suspect | HealthKind::Stopped);
+        let answers = row.health.kind() < HealthKind::Suspect && row.health.kind() != HealthKind::Stopped;
         let rtt_ms = if answers { row.member.rtt_ms } else { None };
         canvas.put_right(x, y, 8, time(rtt_ms));
         let phi = row.member.phi.map_or(UNKNOWN.into(), |phi| format!("{phi:.1}"));

@@ -1,14 +1,17 @@
 // The daemon's history: the state of each member in each of the last 900 seconds and 1,440 minutes, as one byte. Pure.
+import { duration } from "./text.js";
 
 /** The states, from the least to the most severe. `from` is the first byte; `height` is the part of a full bar. */
 const STATES = [
   { kind: "blank", from: 0x00, height: 0, words: "nothing recorded" },
+  { kind: "asleep", from: 0x01, height: 0.08, words: "asleep" },
   { kind: "stopped", from: 0x10, height: 0.08, words: "stopped" },
   { kind: "indirect", from: 0x20, height: 1, words: "alive, as others say" },
   { kind: "sync", from: 0x30, height: 1, words: "in sync" },
   { kind: "behind", from: 0x31, height: 0.78, words: "behind" },
   { kind: "silent", from: 0x40, height: 0.5, words: "not answering" },
   { kind: "suspect", from: 0x50, height: 0.5, words: "suspected" },
+  { kind: "unreachable", from: 0x5f, height: 0.25, words: "unreachable" },
   { kind: "down", from: 0x60, height: 0.12, words: "down" },
 ];
 const STATE_OF = Array.from({ length: 256 }, (_, byte) => STATES.findLast((state) => byte >= state.from));
@@ -158,9 +161,9 @@ export function runs(series, row, from, until, steps = 1) {
   return out;
 }
 
-const FAULTS = ["stopped", "silent", "suspect", "down"];
-/** The only fault that the observer sees of itself: it did not run. */
-const OWN_FAULTS = ["blank"];
+const FAULTS = ["stopped", "silent", "suspect", "unreachable", "down"];
+/** The only faults that the observer sees of itself: it did not run, or its machine slept. */
+const OWN_FAULTS = ["blank", "asleep"];
 /** A shorter lag than this many steps is a burst of writes, not a fault. */
 const BEHIND_MIN = 3;
 /** Faults that begin and end within as many steps of each other have one cause. */
@@ -168,8 +171,8 @@ const TOGETHER = 4;
 const severity = (kind) => STATES.findIndex((state) => state.kind === kind);
 
 /**
- * The faults of a row between two times: `{kind, t, end}`. A suspicion followed by down is one fault, with the worse of
- * the two kinds.
+ * The faults of a row between two times: `{kind, t, end, isPartial}`. A suspicion followed by down is one fault, with the
+ * worse of the two kinds. A fault is partial if its beginning or its end is not recorded, as after a restart of the observer.
  */
 export function faults(series, row, from, until) {
   const kinds = row === series.own ? OWN_FAULTS : FAULTS;
@@ -184,25 +187,40 @@ export function faults(series, row, from, until) {
     } else if (isFault || (run.kind === "behind" && run.end - run.t >= BEHIND_MIN * series.step)) out.push(run);
     open = isFault;
   }
+  const isRecorded = (t) => row === series.own || row[series.index(t)] > 0;
+  for (const fault of out) {
+    const hasBeginning = fault.t > Math.max(from, series.since) && isRecorded(fault.t - 1);
+    fault.isPartial = !hasBeginning || (fault.end < until && !isRecorded(fault.end));
+  }
   return out;
 }
 
+/** The length of a fault, as a bound unless it is known: `46 s`, `up to 2 min`, `at least 7.0 s`. Empty without a bound. */
+export function lengthOf({ kind, t, end, isPartial, absence_ms }, { step }) {
+  if (absence_ms != null) return duration(absence_ms);
+  const words = (bound, seconds) => (seconds > 0 ? bound + duration(seconds * 1000) : "");
+  if (step === 1) return words(isPartial ? "at least " : "", end - t);
+  // A minute has the worst health of its seconds, so it is blank only as a whole, and faulty even for one second.
+  if (OWN_FAULTS.includes(kind)) return words("at least ", end - t);
+  return isPartial ? words("at least ", end - t - 2 * step) : words("up to ", end - t);
+}
+
 /**
- * The faults of all members, newest first, those with one cause as one: `{names, kind, t, end, open, absence_ms}`.
+ * The faults of all members, newest first, those with one cause as one: `{names, kind, t, end, isPartial, open, absence_ms}`.
  * A lasting absence has its length from `members`, because the series may not reach back to its beginning.
  */
 export function outages(history, series, from, until, members = []) {
   const out = [];
   const near = (a, b) => Math.abs(a - b) < TOGETHER * series.step;
   history.members.forEach(({ id, name }, n) => {
-    for (const { kind, t: first, end } of faults(series, series.rows[n], from, until)) {
+    for (const { kind, t: first, end, isPartial } of faults(series, series.rows[n], from, until)) {
       const open = end >= until;
-      const isAbsent = open && ["down", "stopped"].includes(kind);
+      const isAbsent = open && ["down", "unreachable", "stopped"].includes(kind);
       const absence_ms = isAbsent ? members.find((member) => member.id === id)?.absence_ms : null;
       const t = absence_ms == null ? first : Math.floor((Date.now() - absence_ms) / 1000);
       const same = out.find((o) => o.kind === kind && o.open === open && near(o.t, t) && near(o.end, end));
-      if (same) same.names.push(name);
-      else out.push({ names: [name], kind, t, end, open, absence_ms });
+      if (same?.isPartial === isPartial || same?.absence_ms != null) same.names.push(name);
+      else out.push({ names: [name], kind, t, end, isPartial, open, absence_ms });
     }
   });
   for (const { names } of out) names.sort();

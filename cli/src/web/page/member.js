@@ -143,11 +143,13 @@ function conclusion(page, member, health) {
   const { name } = member;
   const is = page.at == null ? "is" : "was";
   const { kind, words } = stateOf(health);
+  const cannotReach = `${page.history.name} ${page.at == null ? "can't" : "couldn't"} reach ${name}.`;
   const headings = {
     blank: page.at == null ? `${name} is new here.` : `There is no record of ${name}.`,
     stopped: `${name} ${page.at == null ? "has" : "had"} stopped.`,
     behind: `${name} ${is} behind${page.at == null && member.behind ? ` by ${count(member.behind, "write")}` : ""}.`,
-    silent: `${page.history.name} ${page.at == null ? "can't" : "couldn't"} reach ${name}.`,
+    silent: cannotReach,
+    unreachable: cannotReach,
   };
   const heading = headings[kind] ?? `${name} ${is} ${words}.`;
   return page.at == null ? heading : `At ${clock(page.at * 1000)} ${heading}`;

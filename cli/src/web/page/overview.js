@@ -1,6 +1,6 @@
 // The screen Now: all members, what happened to them, and the latest writes.
 import { h, head, rich, isolated, time } from "./draw.js";
-import { History, outages, state } from "./history.js";
+import { History, lengthOf, outages, state } from "./history.js";
 import { frame, strip } from "./strip.js";
 import { clock, duration, minute, thousands, value } from "./text.js";
 import { command, names, overview } from "./view.js";
@@ -12,11 +12,13 @@ const WRITES_KEPT = 256;
 
 const REMOVALS = { left: "left", evicted: "was evicted" };
 
-/** Describes a fault of one or several members, in the present or the past tense. */
-function describeFault({ names: all, kind }, open) {
+/** Describes a fault of one or several members, in the present or the past tense, as the `observer` has seen it. */
+function describeFault({ names: all, kind }, open, observer) {
   const [is, has, was] = all.length === 1 ? ["is", "has", "was"] : ["are", "have", "were"];
   if (kind in REMOVALS) return `${names(all)} ${REMOVALS[kind]}`;
   if (kind === "blank") return `${names(all)} did not run`;
+  if (kind === "asleep") return `${names(all)} slept`;
+  if (["silent", "unreachable"].includes(kind)) return `${observer} ${open ? "can't" : "couldn't"} reach ${names(all)}`;
   if (kind === "stopped") return `${names(all)} ${open ? `${has} stopped` : "stopped"}`;
   return `${names(all)} ${open ? is : was} ${state(kind).words}`;
 }
@@ -33,18 +35,16 @@ function faultList(page, members) {
   if (!faults.length) return h("p.muted.list", "No faults in this time.");
   // The member list is newer than the last complete second, and may show that a fault is over.
   const isFaulty = (name) => members.some((member) => member.name === name && member.health !== 0x30);
-  // A minute has the worst health of its seconds.
   const isCoarse = series.step > 1;
   const line = (fault) => {
     const open = fault.open && fault.names.some(isFaulty);
-    const bound = !isCoarse ? "" : fault.kind === "blank" ? "at least " : "up to ";
-    const length = fault.absence_ms == null ? bound + duration((fault.end - fault.t) * 1000) : duration(fault.absence_ms);
+    const length = fault.end && lengthOf(fault, series);
     return h(
       "li",
       { key: `${fault.t} ${fault.kind} ${fault.names[0]}` },
       time(fault.t * 1000, fault.end && isCoarse ? minute : clock),
-      h("span", { class: `what ${open ? `is-${fault.kind}` : ""}` }, describeFault(fault, open)),
-      fault.end && h("span.end", `${open ? "for " : ""}${length}`),
+      h("span", { class: `what ${open ? `is-${fault.kind}` : ""}` }, describeFault(fault, open, page.history.name)),
+      !!length && h("span.end", `${open ? "for " : ""}${length}`),
     );
   };
   return h("ul.list", faults.map(line));

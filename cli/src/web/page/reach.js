@@ -65,7 +65,7 @@ function matrix(reach, broken) {
   const cell = (a, b) => {
     if (a === b) return ["self", "", null];
     for (const name of [a, b]) {
-      if (down.has(name)) return ["none", "–", `${name} is down`];
+      if (down.has(name)) return ["none", "–", `${name} was not asked`];
       if (silent.has(name)) return ["none", "–", `${name} did not answer`];
       if (slow.has(name)) return ["none", "–", `${name} is too slow for this test`];
     }

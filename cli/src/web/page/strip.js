@@ -1,6 +1,6 @@
 // The strip: members are rows, time is columns. Height shows how well a member does, colour shows why.
 import { h, isolated } from "./draw.js";
-import { faults, runs, state, stateOf } from "./history.js";
+import { faults, lengthOf, runs, state, stateOf } from "./history.js";
 import { clock, count, duration, minute, utc } from "./text.js";
 
 /** Height of a bar, and of the writes. */
@@ -11,7 +11,7 @@ const RECENT_S = 60;
 const ROWS_MAX = 24;
 /** Steps that a column may have. It is at least two pixels wide. */
 const STEPS = [1, 2, 3, 5, 6, 10, 15, 30, 60];
-const LEGEND = ["sync", "indirect", "behind", "silent", "suspect", "down", "stopped", "blank"];
+const LEGEND = ["sync", "indirect", "behind", "silent", "suspect", "unreachable", "down", "stopped", "asleep", "blank"];
 
 /** The spans of the strip: their lengths in seconds, and the distances that times may have on their axis. */
 const SPANS = {
@@ -77,9 +77,9 @@ function writes({ series, from, until, width }) {
 /** The faults of a row in words, for a screen reader. */
 export function faultsAsText({ series, from, until }, name, row) {
   const all = faults(series, row, from, until);
-  const words = all.slice(-4).map(({ kind, t, end }) => {
-    const lasted = `for ${duration((end - t) * 1000)}`;
-    return `${state(kind).words} at ${clock(t * 1000)} ${lasted}`;
+  const words = all.slice(-4).map((fault) => {
+    const length = lengthOf(fault, series);
+    return `${state(fault.kind).words} at ${clock(fault.t * 1000)}${length && ` for ${length}`}`;
   });
   const more = all.length > 4 ? `, and ${count(all.length - 4, "earlier fault")}` : "";
   return `${name}: ${words.reverse().join("; ") || "no faults"}${more}`;

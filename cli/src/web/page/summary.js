@@ -10,8 +10,8 @@ const DISK_PROBLEMS = ["storage", "space", "disk"];
 /** The daemon stops counting conflicts at this number. */
 const CONFLICTS_COUNTED_MAX = 1000;
 
-const PRESENT = { is: "is", are: "are", agree: "agree", can: "can", cannot: "can't" };
-const PAST = { is: "was", are: "were", agree: "agreed", can: "could", cannot: "couldn't" };
+const PRESENT = { is: "is", are: "are", has: "has", agree: "agree", can: "can", cannot: "can't" };
+const PAST = { is: "was", are: "were", has: "had", agree: "agreed", can: "could", cannot: "couldn't" };
 
 /**
  * The summary of a view: `{heading, line, agreed}`. Commands are between backticks. The view has the `name` of the
@@ -97,6 +97,7 @@ function receiving([{ member, file, bytes, of_bytes }, ...others]) {
 function past(view) {
   const observer = view.members.find((member) => member.self);
   if (!observer?.health) return result("No record of this moment.", `${view.name} was not running.`);
+  if (stateOf(observer.health).kind === "asleep") return result(`At ${view.at} ${view.name} was asleep.`);
   const { heading, line, agreed } = new MembersByHealth(view, PAST).summary();
   return result(`At ${view.at} ${heading}`, line, agreed);
 }
@@ -109,7 +110,8 @@ class MembersByHealth {
     const of = (...kinds) => view.members.filter((member) => kinds.includes(kindOf(member)));
     Object.assign(this, { view, tense, down: of("down"), suspect: of("suspect"), silent: of("silent") });
     Object.assign(this, { behind: of("behind"), stopped: of("stopped"), agreed: of("sync", "indirect").length });
-    this.offline = this.down.length + this.stopped.length;
+    this.unreachable = of("unreachable");
+    this.offline = this.down.length + this.unreachable.length + this.stopped.length;
     this.all = this.agreed + this.offline + this.suspect.length + this.silent.length + this.behind.length;
   }
 
@@ -126,20 +128,24 @@ class MembersByHealth {
     return result(`${view.name} ${tense.is} the only member.`, line, true);
   }
 
-  /** Members are down, stopped or suspected. */
+  /** Members are offline or suspected. */
   missing() {
-    const { down, stopped, suspect, silent, agreed, offline, all, tense } = this;
-    const parts = [];
+    const { down, unreachable, stopped, suspect, silent, agreed, offline, all, tense } = this;
+    const parts = unreachable.length ? [this.cannotReach(unreachable)] : [];
     for (const [state, members] of Object.entries({ down, stopped, suspected: suspect })) {
       // The first part has the total.
       const names = parts.length && members.length > NAMES_MAX ? members.length : this.names(members);
       if (members.length) parts.push(`${names} ${this.are(members)} ${state}`);
     }
     const line = [];
+    if (unreachable.length) {
+      const they = unreachable.length === 1 ? unreachable[0].name : "they";
+      line.push(`No other member ${tense.has} confirmed that ${they} ${this.are(unreachable)} down.`);
+    }
     if (agreed > 1) {
       const isRest = agreed + offline + suspect.length === all;
       line.push(`${isRest ? `The other ${agreed}` : `${agreed} of ${all} members`} ${tense.agree}.`);
-    } else if (offline) line.push(`${all - offline} of ${all} online.`);
+    } else if (offline && !unreachable.length) line.push(`${all - offline} of ${all} online.`);
     if (silent.length) line.push(this.cannotHear());
     return result(`${parts.join(", and ")}.`, [...line, ...this.details()].join(" "));
   }
@@ -171,7 +177,11 @@ class MembersByHealth {
   }
 
   cannotHear() {
-    return `${this.view.name} ${this.tense.cannot} reach ${this.names(this.silent)}.`;
+    return `${this.cannotReach(this.silent)}.`;
+  }
+
+  cannotReach(members) {
+    return `${this.view.name} ${this.tense.cannot} reach ${this.names(members)}`;
   }
 
   /** A sentence for each member that is behind or will be declared down, or one for many. */

@@ -12,7 +12,7 @@ export const names = (all) => (all.length > NAMES_MAX ? count(all.length, "membe
 /** The health of a member now: its state by the member list, which is newer, with the detail of the last complete second. */
 export function healthNow(member, recorded) {
   if (member.state === "connecting") return 0x00;
-  const byState = { stopped: 0x10, suspect: 0x50, down: 0x60 }[member.state];
+  const byState = { stopped: 0x10, suspect: 0x50, down: member.unverified ? 0x5f : 0x60 }[member.state];
   const isDetail = byState ? stateOf(recorded).kind === stateOf(byState).kind : recorded >= 0x20 && recorded < 0x50;
   // The history needs some seconds to show this, and until then all would seem to agree.
   if (member.self && member.behind && stateOf(recorded).kind !== "behind") return 0x31;

@@ -8,6 +8,7 @@ use chinwag_api::{Base64, HistoryColumns, HistoryRows, HistorySince};
 use chinwag_base::limits::HISTORY_ROWS_MAX;
 use chinwag_base::{MemberHealth, NodeId, WallTime};
 use std::cmp::Reverse;
+use std::time::Duration;
 
 /// Seconds in the ring, including the current one.
 pub(crate) const SECONDS: usize = 900;
@@ -168,6 +169,26 @@ impl Ring {
         }
     }
 
+    /// Records in this daemon's own row that the machine has slept for `lasted`, until `now`.
+    pub(crate) fn mark_sleep(&mut self, now: WallTime, lasted: Duration) {
+        self.advance(now);
+        let end = self.second;
+        let first = end.saturating_sub(lasted.as_secs());
+        let oldest_second = self.oldest_second();
+        let oldest_minute = self.minute().saturating_sub(MINUTES as u64 - 1);
+
+        let track = &mut self.add(self.me).track;
+        for second in first.max(oldest_second)..end {
+            track.raise(second, MemberHealth::ASLEEP);
+        }
+        for minute in (first / 60).max(oldest_minute)..end / 60 {
+            let mark = &mut track.minutes[(minute % MINUTES as u64) as usize];
+            *mark = (*mark).max(MemberHealth::ASLEEP.byte());
+        }
+        // The past has changed, so clients and the file need the whole history again.
+        self.rows_rev += 1;
+    }
+
     /// Counts one applied write in the current second and minute.
     pub(crate) fn count_write(&mut self, now: WallTime) {
         self.advance(now);
@@ -274,7 +295,7 @@ impl Ring {
         self.rows.iter().map(|row| row.id)
     }
 
-    /// A revision that changes with the set of rows.
+    /// A revision that changes with the set of rows, and when completed seconds change.
     pub(crate) fn rows_rev(&self) -> u64 {
         self.rows_rev
     }

@@ -301,3 +301,24 @@ static WRITTEN: std::sync::LazyLock<Vec<u8>> = std::sync::LazyLock::new(|| {
     Update::full(&ring, id(0)).write(&path).unwrap();
     std::fs::read(path).unwrap()
 });
+
+#[test]
+fn a_sleep_is_marked_in_the_own_row_for_as_long_as_the_ring_reaches() {
+    use HealthKind::{Asleep, Blank, InSync};
+    let mut ring = ring();
+    let both = [0, 1].map(|n| sample(n, MemberHealth::IN_SYNC));
+    ring.sample(wall_time(0.5), both);
+    ring.sample(wall_time(3.5), both);
+    let rows_rev = ring.rows_rev();
+    ring.mark_sleep(wall_time(3.5), Duration::from_secs(3));
+    assert_eq!([0, 1].map(|n| marks(&ring, n)), [[InSync, Asleep, Asleep], [InSync, Blank, Blank]]);
+    assert_eq!(ring.since(START + 2, rows_rev), None, "a client has these seconds as blank");
+
+    for (hours, woken_at, asleep_minutes) in [(8, 8, 8 * 60 - 1), (1_000, 1_008, MINUTES - 1)] {
+        ring.mark_sleep(wall_time(3.5 + 3_600.0 * f64::from(woken_at)), Duration::from_secs(hours * 3_600));
+        let count = |rows: HistoryRows| {
+            rows.rows[0].0.iter().filter(|mark| **mark == MemberHealth::ASLEEP.byte()).count()
+        };
+        assert_eq!([ring.seconds(), ring.minutes()].map(count), [SECONDS - 1, asleep_minutes]);
+    }
+}
