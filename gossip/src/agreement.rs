@@ -6,7 +6,8 @@
 //! `Partial`.
 //!
 //! An offline member never counts as agreeing, even if it has acknowledged all local writes: it may have
-//! unsent writes of its own.
+//! unsent writes of its own. For the same reason, an event waits while a member is suspect or connecting. So
+//! a log has a member's return before the agreement, even if its summary arrives before its refutation.
 //!
 //! After a pause, a node first reads the writes and summaries that have waited in its connections. They may
 //! show an agreement that has long ended. So it reports none until it has completed a new exchange with
@@ -64,8 +65,8 @@ pub(crate) struct Agreement {
     converged_at: Option<Moment>,
     /// The last time at which a member connected, or was alive again.
     reachable_at: Moment,
-    /// Whether the local state has changed since the last `Converged` or `Partial` event.
-    has_unreported_change: bool,
+    /// Whether the local state has changed, or more members agree, since the last `Converged` or `Partial`.
+    has_news: bool,
     /// The lowest number of agreeing members since the last `Converged` or `Partial` event.
     fewest_agreeing: usize,
     /// The earliest time of the next `Partial` event.
@@ -111,7 +112,7 @@ impl Agreement {
             oldest_write: None,
             converged_at: is_newcomer.then_some(now),
             reachable_at: now,
-            has_unreported_change: false,
+            has_news: false,
             fewest_agreeing: 1,
             partial_from: now,
             resumed_at: None,
@@ -200,7 +201,7 @@ impl Agreement {
         let before = self.status;
         let since = if let Status::Differing { since } = before { since } else { now };
         self.status = self.next_status(members, has_changed, since);
-        self.has_unreported_change |= has_changed;
+        self.has_news |= has_changed;
         self.fewest_agreeing = self.fewest_agreeing.min(members.alive_others() + 1);
 
         if before == Status::Converged && (has_changed || self.is_differing()) {
@@ -209,12 +210,20 @@ impl Agreement {
 
         // A new member may be known to agree from the start, because its summary precedes its record.
         let has_grown = self.agreeing_count() > self.fewest_agreeing;
+        self.has_news |= match self.status {
+            Status::Converged => has_grown || before != Status::Converged,
+            // A member that merely goes offline lacks no write yet, so that alone emits no event.
+            Status::Partial => has_grown,
+            Status::Alone | Status::Differing { .. } => false,
+        };
+
         match self.status {
-            Status::Converged if before != Status::Converged || has_changed || has_grown => {
+            Status::Converged if self.has_news && !members.has_doubtful_member() => {
                 self.report_converged(cx, state, since);
             }
-            // A member that merely goes offline lacks no write yet, so that alone emits no event.
-            Status::Partial if (self.has_unreported_change || has_grown) && self.partial_from <= now => {
+            Status::Partial
+                if self.has_news && self.partial_from <= now && !members.has_doubtful_member() =>
+            {
                 self.report_partial(cx, state);
             }
             // Before the first member list arrives, this node can't know that it is the only member.
@@ -260,7 +269,7 @@ impl Agreement {
         cx.event(Event::Converged { digest, members: self.agreeing_count(), after, took });
 
         self.converged_at = Some(now);
-        self.has_unreported_change = false;
+        self.has_news = false;
         self.fewest_agreeing = self.agreeing_count();
     }
 
@@ -270,7 +279,7 @@ impl Agreement {
         cx.event(Event::Partial { digest, members: self.agreeing_count(), missing });
 
         self.partial_from = cx.now() + PARTIAL_EVENT_SPACING;
-        self.has_unreported_change = false;
+        self.has_news = false;
         self.fewest_agreeing = self.agreeing_count();
     }
 }

@@ -7,7 +7,7 @@
 
 use crate::Member;
 use chinwag_base::limits::CONNECTIONS_ON_DEMAND_MAX;
-use chinwag_base::{Moment, NodeId, Role};
+use chinwag_base::{MemberState, Moment, NodeId, Role};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -131,6 +131,11 @@ impl Members {
 
     pub(crate) fn alive_others(&self) -> usize {
         self.alive_others
+    }
+
+    /// Whether another member counts as online although it may be gone: it is suspect, or connecting.
+    pub(crate) fn has_doubtful_member(&self) -> bool {
+        self.others().any(|member| matches!(member.state, MemberState::Suspect | MemberState::Connecting))
     }
 
     /// Whether this node has the lowest id of the online members.

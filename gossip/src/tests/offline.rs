@@ -406,3 +406,57 @@ fn the_time_that_convergence_took_leaves_out_an_absence() {
         assert_eq!(times, Some((true, true)));
     }
 }
+
+/// Tells node 0 that node 1 has this state.
+fn set_state_of_second(world: &mut World, state: MemberState) {
+    let mut members = world.members();
+    members[1].state = state;
+    world.handle(0, Input::Members { members });
+}
+
+/// The agreements that a node has reported: whether each is one of all members, and the number of members.
+fn agreements(world: &World, node: usize) -> Vec<(bool, usize)> {
+    let reports = world.events.iter().filter_map(|(_, at, event)| match event {
+        Event::Converged { members, .. } if *at == node => Some((true, *members)),
+        Event::Partial { members, .. } if *at == node => Some((false, *members)),
+        _ => None,
+    });
+    reports.collect()
+}
+
+#[test]
+fn an_agreement_is_reported_only_when_no_member_is_suspect_or_connecting() {
+    for doubt in [MemberState::Suspect, MemberState::Connecting] {
+        for (outcome, report) in [(MemberState::Alive, (true, 3)), (MemberState::Down, (false, 2))] {
+            let mut world = converged_world(3, 19);
+            set_state_of_second(&mut world, doubt);
+            world.events.clear();
+            world.write(0, vec![set("k", "v")]);
+            world.run(2 * S);
+            assert_eq!(world.gossip(0).convergence(), Convergence::All, "no client waits for the report");
+            assert_eq!(agreements(&world, 0), [], "{doubt}");
+
+            set_state_of_second(&mut world, outcome);
+            world.run(2 * S);
+            assert_eq!(agreements(&world, 0), [report], "{doubt}, then {outcome}");
+        }
+    }
+}
+
+#[test]
+fn a_join_reports_no_agreement_with_a_suspect_that_sleeps() {
+    let mut world = converged_world(2, 20);
+    world.stop(1);
+    set_state_of_second(&mut world, MemberState::Suspect);
+    world.events.clear();
+    world.join();
+    set_state_of_second(&mut world, MemberState::Suspect);
+    world.connect(0, 2);
+    world.run(3 * S);
+    // The newcomer takes the sleeper for alive, but has no summary of it.
+    assert_eq!([0, 2].map(|node| agreements(&world, node)), [[], []]);
+
+    set_state_of_second(&mut world, MemberState::Down);
+    world.run(2 * S);
+    assert_eq!(agreements(&world, 0), [(false, 2)]);
+}

@@ -51,7 +51,8 @@ events! {
         shared role: Role,
         private invited_by: String,
     };
-    /// A member is found after a start, or is back after being `away`.
+    /// A member is found after a start, or is back after being `away`. This daemon may have that from another
+    /// member, which vouches for a silent member until its verdict.
     MemberAlive = "member.alive", Membership, Info | Debug, Shared
     [RunsHook, CommonFact, Ends(MemberSuspect), Ends(MemberDown)] {
         shared name: String [Subject],
