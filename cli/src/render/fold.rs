@@ -74,7 +74,7 @@ impl Burst {
 }
 
 /// Adds a report to the first equal fact after the member's last one about that subject.
-fn add_report(facts: &mut Vec<Folded>, new: Folded) {
+fn add_report(facts: &mut Vec<Folded>, mut new: Folded) {
     let start = facts.iter().rposition(|fact| fact.must_precede(&new)).map_or(0, |at| at + 1);
     let is_same = |fact: &Folded| {
         fact.subjects == new.subjects
@@ -82,13 +82,18 @@ fn add_report(facts: &mut Vec<Folded>, new: Folded) {
             && !fact.is_receipt_of_write_before(&new)
             && !fact.is_write_long_before(&new)
     };
-    match facts[start..].iter_mut().find(|fact| is_same(fact)) {
-        Some(fact) => {
-            fact.reporters.extend(new.reporters);
-            fact.reports.extend(new.reports);
-        }
-        None => facts.push(new),
+    let Some(at) = (start..facts.len()).find(|at| is_same(&facts[*at])) else { return facts.push(new) };
+
+    let later = &facts[at + 1..];
+    if !later.iter().any(|fact| fact.is_return_before(&new)) {
+        return facts[at].absorb(new);
     }
+    // A returning member may log the agreement before the others have logged its return. So the agreement
+    // moves behind the return, unless it would pass a write or a digest of its first reporters.
+    if !later.iter().any(|fact| fact.must_precede(&facts[at])) {
+        new.absorb(facts.remove(at));
+    }
+    facts.push(new);
 }
 
 fn add_fact(lines: &mut Vec<Folded>, mut fact: Folded) {
@@ -135,6 +140,18 @@ impl Folded {
             reporters: [member].into(),
             reports: vec![(member, event)],
         }
+    }
+
+    /// Adds the reports of an equal fact.
+    fn absorb(&mut self, same: Folded) {
+        self.reporters.extend(same.reporters);
+        self.reports.extend(same.reports);
+    }
+
+    /// Whether a member has logged this return or join of another, and then the agreement `later`.
+    fn is_return_before(&self, later: &Folded) -> bool {
+        let is_return = self.claim.is(EventKind::MemberAlive) || self.claim.is(EventKind::MemberJoined);
+        is_return && later.is_about_state && !self.reporters.is_disjoint(&later.reporters)
     }
 
     fn is_write(&self) -> bool {

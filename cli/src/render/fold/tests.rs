@@ -50,6 +50,24 @@ fn both_sides_of_a_cut_have_one_line() {
 }
 
 #[test]
+fn an_agreement_follows_the_return_that_has_caused_it() {
+    let converged = |member, at| (member, event(at, "converged", json!({"members": 2, "digest": "d"})));
+    let kinds = |reports: &[Report]| Vec::from_iter(fold(reports).iter().map(|line| line.summary().event));
+    for name in ["member.alive", "member.joined"] {
+        // bob has ada's summary before ada has his record.
+        let back = (0, event(2, name, json!({"name": "bob"})));
+        assert_eq!(kinds(&[converged(1, 0), back.clone(), converged(0, 3)]), [name, "converged"]);
+
+        // bob's report doesn't move behind his next write, which its digest doesn't cover.
+        let write = (1, event(1, "write.local", json!({"key": "k", "op": "set"})));
+        assert_eq!(
+            kinds(&[converged(1, 0), write, back, converged(0, 3)]),
+            ["converged", "write.local", name, "converged"]
+        );
+    }
+}
+
+#[test]
 fn a_write_has_one_line_and_a_late_receiver_another() {
     let received = |at| event(at, "write.received", json!({"key": "k", "op": "del", "from": "bob"}));
     let local = event(1, "write.local", json!({"key": "k", "op": "del"}));
