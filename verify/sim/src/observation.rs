@@ -228,6 +228,8 @@ pub enum Fact {
     /// A node reported that all members have the same state as the node.
     Converged {
         host: Host,
+        /// The other members in the node's list.
+        counted: Vec<Host>,
         /// The members that the node must take into account, running or not, and whose disks have never
         /// stored all writes in the node's state.
         lacking: Vec<Host>,

@@ -2,7 +2,8 @@
 //!
 //! - A wait for all members is met only if every member's disk has stored the write, and a wait for a
 //!   majority only if more than half of them have.
-//! - A node reports `converged` only if every member's disk has stored all writes of that node's state.
+//! - A node reports `converged` only if every member's disk has stored all writes of that node's state,
+//!   and if the node's last event about each member says that it is alive.
 //! - A wait for handoffs ends only if the online owners' disks have the records that online members held at
 //!   its start.
 //!
@@ -12,13 +13,17 @@
 
 use super::Checker;
 use super::reads::format_hosts;
-use crate::observation::{Fact, Observation, Request};
+use crate::observation::{Fact, Host, Observation, Request};
 use crate::plan::WaitFor;
+use chinwag_membership::State;
+use std::collections::BTreeSet;
 
 /// Checks each successful write wait and each report of convergence against the contents of the members'
 /// disks.
 #[derive(Debug, Default)]
 pub struct HolderCounts {
+    /// Each host with the members that its process has last reported as alive.
+    alive: BTreeSet<(Host, Host)>,
     waits: u64,
     convergences: u64,
     handoff_waits: u64,
@@ -45,8 +50,22 @@ impl Checker for HolderCounts {
                     ));
                 }
             }
-            Fact::Converged { host, lacking } => {
+            Fact::Started { host } => self.alive.retain(|(observer, _)| observer != host),
+            Fact::MemberChanged { host, about, state: State::Alive, .. } => {
+                self.alive.insert((*host, *about));
+            }
+            Fact::MemberChanged { host, about, .. } => {
+                self.alive.remove(&(*host, *about));
+            }
+            Fact::Converged { host, counted, lacking } => {
                 self.convergences += 1;
+                let mut absent = counted.clone();
+                absent.retain(|member| !self.alive.contains(&(*host, *member)));
+                if !absent.is_empty() {
+                    let absent = format_hosts(&absent);
+                    violations
+                        .push(format!("{host} reports convergence before it reports {absent} as alive"));
+                }
                 if !lacking.is_empty() {
                     violations.push(format!(
                         "{host} reports convergence, but {} never had its state",
@@ -80,7 +99,6 @@ impl Checker for HolderCounts {
 mod tests {
     use super::super::history::*;
     use super::*;
-    use crate::observation::Host;
 
     fn is_violation(fact: Fact) -> bool {
         !run_checker_untimed(&mut HolderCounts::default(), [fact]).is_empty()
@@ -112,8 +130,22 @@ mod tests {
 
     #[test]
     fn reporting_convergence_while_a_member_lacks_writes_is_a_violation() {
-        assert!(!is_violation(Fact::Converged { host: Host(0), lacking: Vec::new() }));
-        assert!(is_violation(Fact::Converged { host: Host(0), lacking: vec![Host(2)] }));
+        let converged = |lacking| Fact::Converged { host: Host(0), counted: Vec::new(), lacking };
+        assert!(!is_violation(converged(Vec::new())));
+        assert!(is_violation(converged(vec![Host(2)])));
+    }
+
+    #[test]
+    fn reporting_convergence_before_a_member_is_reported_as_alive_is_a_violation() {
+        let violations = |history: &[Fact]| {
+            let converged = Fact::Converged { host: Host(0), counted: vec![Host(1)], lacking: Vec::new() };
+            run_checker_untimed(&mut HolderCounts::default(), [history, &[converged]].concat()).len()
+        };
+        let alive = || member_changed(0, 1, State::Alive);
+        assert_eq!(violations(&[alive()]), 0);
+        assert_eq!(violations(&[]), 1);
+        assert_eq!(violations(&[alive(), member_changed(0, 1, State::Suspect)]), 1);
+        assert_eq!(violations(&[alive(), host_started(0)]), 1);
     }
 
     #[test]

@@ -85,7 +85,8 @@ fn two_of_three_members_return_after_a_year_offline_and_converge() {
     assert!(outcome.checked["deleted records compared"] > 0);
     assert!(!outcome.exercised.contains_key("transfers"), "the log was kept for them");
     for host in [ADA, BOB, CLEO] {
-        assert!(facts.contains(&Fact::Converged { host, lacking: Vec::new() }), "{host}");
+        let is_report = |fact: &Fact| matches!(fact, Fact::Converged { host: by, .. } if *by == host);
+        assert!(facts.iter().any(is_report), "{host}");
     }
 }
 
@@ -186,6 +187,23 @@ impl Interceptor for ConvergesWithoutOfflineMembers {
 #[test]
 fn a_convergence_report_that_ignores_stopped_members_is_detected() {
     assert_mutant_detected("counts", &plan_with_ada_alone(WaitFor::Local), || ConvergesWithoutOfflineMembers);
+}
+
+/// A mutant that reports no member as alive.
+struct HidesLiveMembers;
+
+impl Interceptor for HidesLiveMembers {
+    fn output(&mut self, _: Host, output: Output) -> Vec<Output> {
+        match output {
+            Output::Event(Event::Membership(chinwag_membership::Event::Alive { .. })) => Vec::new(),
+            output => vec![output],
+        }
+    }
+}
+
+#[test]
+fn a_convergence_report_before_the_report_of_a_live_member_is_detected() {
+    assert_mutant_detected("counts", &plan_with_ada_alone(WaitFor::Local), || HidesLiveMembers);
 }
 
 /// A mutant that replaces every ttl with this many milliseconds.

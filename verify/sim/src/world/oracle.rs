@@ -42,7 +42,9 @@ impl World {
             let writes = node.gossip().replica().clock();
             let lacking =
                 self.members_counted_by(host).filter(|member| !self.has_stored(*member, writes)).collect();
-            self.observe(Fact::Converged { host, lacking });
+            let members = node.membership().records().filter_map(|record| self.host_of(&record.id()));
+            let counted = members.filter(|member| *member != host).collect();
+            self.observe(Fact::Converged { host, counted, lacking });
         }
     }
 
