@@ -13,7 +13,7 @@ const START_EVENTS: [EventKind; 10] = [
     EventKind::SelfJoined,
     EventKind::MemberJoined,
     EventKind::MemberAlive,
-    EventKind::SyncPartial,
+    EventKind::ConvergedOnline,
     EventKind::Converged,
     EventKind::SelfStalled,
     EventKind::DaemonHealthy,

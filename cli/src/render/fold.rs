@@ -195,7 +195,7 @@ impl Folded {
     /// While a cut heals, members report each growth of the group that has the final state.
     fn is_step_towards(&self, end: &Folded) -> bool {
         end.claim.is(EventKind::Converged)
-            && self.claim.is(EventKind::SyncPartial)
+            && self.claim.is(EventKind::ConvergedOnline)
             && self.claim.get(FieldRole::State) == end.claim.get(FieldRole::State)
             && self.reporters.is_subset(&end.reporters)
     }

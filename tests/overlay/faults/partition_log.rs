@@ -110,7 +110,9 @@ async fn every_members_default_log_shows_a_partition_and_its_repair() {
             .await;
         let text = tail.text();
         eprintln!("--- {}:\n{text}", tail.daemon.name);
-        assert_eq!(text.find("converged"), Some(agreed), "no member has converged during the cut");
+        assert_eq!(text.find("converged "), Some(agreed), "no member has converged during the cut");
+        let side = format!("converged.online members={}/3 missing={} ", 3 - missing.len(), missing.join(","));
+        assert!(text[..agreed].contains(&side), "each side has agreed during the cut: {text}");
         assert!(seconds(&took[0]) <= cut.elapsed().as_secs_f64() - at_least + 1.0);
         for name in missing {
             let (back, away) = tail.wait_for_line(&format!(r"member.alive name={name} away=(\S+)")).await;

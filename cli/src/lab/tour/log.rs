@@ -31,10 +31,10 @@ impl TourLog {
         let Ok(event) = from_json::<NodeEvent>(line.as_bytes()) else {
             return self.other_lines.push(format!("{name}  {}", printable(line)));
         };
-        if event.is(EventKind::Converged) || event.is(EventKind::SyncPartial) {
+        if event.is(EventKind::Converged) || event.is(EventKind::ConvergedOnline) {
             // Two writes in a row cause two such lines, and the second says all that matters.
             self.unprinted
-                .retain(|(author, earlier)| *author != daemon || !earlier.is(EventKind::SyncPartial));
+                .retain(|(author, earlier)| *author != daemon || !earlier.is(EventKind::ConvergedOnline));
             self.agreements.insert(name.clone(), event.clone());
         } else if event.is(EventKind::MemberDown) {
             self.agreements.remove(name);

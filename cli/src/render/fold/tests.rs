@@ -134,7 +134,7 @@ fn reports() -> impl Strategy<Value = Vec<Report>> {
                 1 => ("member.alive", json!({"name": word})),
                 2 => ("write.received", json!({"key": "k", "op": "set", "from": word})),
                 3 => ("conflict", json!({"key": "k", "shown": word})),
-                4 => ("sync.partial", json!({"digest": word})),
+                4 => ("converged.online", json!({"digest": word})),
                 _ => ("converged", json!({"digest": word})),
             };
             (member, event(at, name, fields))

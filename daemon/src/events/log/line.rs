@@ -265,8 +265,8 @@ mod tests {
         let fields =
             json!({"members": 2, "of": 3, "missing": ["ada", "cleo"], "id": "12D3", "after_ms": 52_300});
         assert_eq!(
-            line(&event("sync.partial", fields), Style::default()),
-            "2023-11-14T22:13:21.234Z INFO  sync.partial    members=2/3 missing=ada,cleo after=52.3s"
+            line(&event("converged.online", fields), Style::default()),
+            "2023-11-14T22:13:21.234Z INFO  converged.online members=2/3 missing=ada,cleo after=52.3s"
         );
         let durations =
             [0.0, 0.4, 139.5, 6_100.0, 252_000.0, 11_100_000.0, 31_536_000_000.0].map(format_duration);

@@ -220,7 +220,7 @@ impl<'a> Describer<'a> {
             Gossip::ExchangeAbandoned { peer, why } => {
                 LogEvent::SyncAbandoned { peer: self.name(peer), why: format!("{why:?}").to_lowercase() }
             }
-            Gossip::Partial { digest, members, missing } => LogEvent::SyncPartial {
+            Gossip::Partial { digest, members, missing } => LogEvent::ConvergedOnline {
                 members: *members,
                 of: members + missing.len(),
                 missing: self.names.labels(missing),

@@ -664,7 +664,7 @@ fn the_removal_of_an_expired_element_is_not_logged_but_a_delete_before_the_expir
 
     world.write(0, vec![Op::Delete { key: key(), kind: None }]);
     world.run(2 * SECOND);
-    world.assert_logs(CLEO, since, &["write.received key=list op=del from=ada", "converged"]);
+    world.assert_logs(CLEO, since, &["write.received key=list op=del from=ada", "converged members"]);
 }
 
 #[test]

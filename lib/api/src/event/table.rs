@@ -305,8 +305,9 @@ events! {
         shared after_ms: Duration [Detail(1)],
         shared took_ms: Duration,
     };
-    /// The online members hold the same state, and the `missing` ones are offline.
-    SyncPartial = "sync.partial", Gossip, Info | Debug, Shared {
+    /// The online `members` hold the same state, and the `missing` ones are offline; `of` counts both. With
+    /// one member, this daemon reaches no other.
+    ConvergedOnline = "converged.online", Gossip, Info | Debug, Shared {
         shared members: usize,
         shared of: usize,
         shared missing: MemberNames,

@@ -98,7 +98,7 @@ async fn converge(overlay: &mut Chinwag, members: usize, keys: usize) -> Result<
             };
             let digest = status.digest.to_string();
             let is_agreement =
-                |event: &&Value| event["event"] == "converged" || event["event"] == "sync.partial";
+                |event: &&Value| event["event"] == "converged" || event["event"] == "converged.online";
             let has_agreed = overlay.events(member)?.iter().rfind(is_agreement).is_some_and(|event| {
                 let logged = event["fields"]["digest"].as_str();
                 event["fields"]["members"] == members && logged.is_some_and(|short| digest.starts_with(short))
