@@ -58,10 +58,10 @@ mod tests {
     #[test]
     fn the_log_begins_with_the_first_event_that_the_start_has_not_caused() {
         let mut filter = StartupFilter::Hiding { agreed_unix_ms: 100 };
-        assert!(!filter.admit(&line(90, "warn", "member.suspect")));
+        assert!(!filter.admit(&line(90, "info", "member.suspect")));
         assert!(!filter.admit(&line(110, "info", "member.joined")));
         assert!(!filter.admit(&line(900, "info", "converged")));
-        assert!(filter.admit(&line(950, "warn", "member.suspect")));
+        assert!(filter.admit(&line(950, "info", "member.suspect")));
         assert!(filter.admit(&line(960, "info", "member.alive")));
         assert!(filter.admit(&line(970, "info", "converged")));
     }

@@ -3,7 +3,7 @@
 //! A program that embeds a node and calls `tracing_subscriber::fmt()` prints a line such as this:
 //!
 //! ```text
-//! WARN node{name="ada"}: chinwag::membership: member.suspect name="bob" phi=1.2 by="ada" unverified=true
+//! INFO node{name="ada"}: chinwag::membership: member.suspect name="bob" phi=1.2 by="ada" unverified=true
 //! ```
 //!
 //! The target is the event's area, and the message is its name. Numbers, flags and strings keep their types.

@@ -89,7 +89,10 @@ async fn check_first_screen(daemons: usize) -> String {
     env.run("-n alpha set greeting hello").await.exits(0);
     let first = next_line().await;
     // On a busy machine, a suspicion may precede the write.
-    assert!(first.contains(" greeting op=set ") || first.contains(" WARN "), "the log begins with: {first}");
+    assert!(
+        first.contains(" greeting op=set ") || first.contains(" member.suspect "),
+        "the log begins with: {first}"
+    );
     // A write causes the same event as a start, and now it is printed.
     while !next_line().await.contains(&all) {}
 

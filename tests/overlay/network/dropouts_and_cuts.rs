@@ -140,7 +140,7 @@ async fn repeated_dropouts_are_logged_once_and_explained() {
     let explained = env.run("-n ada explain cleo").await.exits(0).out;
     assert!(explained.contains("times in 10 min"), "{explained}");
     if is_machine_idle() {
-        let log = env.run("-n ada logs --level warn").await.exits(0).out;
+        let log = env.run("-n ada logs").await.exits(0).out;
         let counts = ["member.suspect", "link.unstable", "member.down"].map(|it| log.matches(it).count());
         assert_eq!(counts, [2, 1, 0], "{log}");
     }

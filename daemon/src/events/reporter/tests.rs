@@ -551,6 +551,20 @@ fn a_member_that_was_never_seen_online_is_logged_by_its_name() {
 }
 
 #[test]
+fn an_absence_has_one_warning_and_other_members_can_read_the_suspicion() {
+    let mut world = World::new();
+    let since = world.wall();
+    world.is_cut = true;
+    world.run(20 * SECOND);
+
+    let events = world.events(0, since);
+    let warnings = events.iter().filter(|event| event.level >= Level::Warn);
+    assert_eq!(Vec::from_iter(warnings.map(|event| event.event.as_str())), ["member.down"]);
+    let suspicion = events.iter().find(|event| event.is(EventKind::MemberSuspect)).unwrap();
+    assert!(crate::events::shared::is_shared(suspicion.level, &suspicion.event));
+}
+
+#[test]
 fn a_removal_that_loses_to_a_concurrent_add_is_logged_as_a_removal() {
     let mut world = World::new();
     let key = || "list".parse().unwrap();

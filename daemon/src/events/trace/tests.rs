@@ -35,7 +35,7 @@ fn numbers_flags_and_strings_keep_their_types() {
 
     let id = NodeId::from_bytes([1; 32]);
     let fields = format!(r#"name="bob" id="{id}" incarnation=3 phi=1.3 by="ada" unverified=true"#);
-    assert_eq!(lines, [format!("WARN chinwag::membership: member.suspect {fields}")]);
+    assert_eq!(lines, [format!("INFO chinwag::membership: member.suspect {fields}")]);
 }
 
 #[test]

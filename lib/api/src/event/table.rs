@@ -53,8 +53,7 @@ events! {
     };
     /// A member is found after a start, or is back after being `away`. This daemon may have that from another
     /// member, which vouches for a silent member until its verdict.
-    MemberAlive = "member.alive", Membership, Info | Debug, Shared
-    [RunsHook, CommonFact, Ends(MemberSuspect), Ends(MemberDown)] {
+    MemberAlive = "member.alive", Membership, Info | Debug, Shared [RunsHook, CommonFact, Ends(MemberDown)] {
         shared name: String [Subject],
         shared id: NodeId [Id],
         private incarnation: Option<u64> [Measured],
@@ -72,7 +71,7 @@ events! {
     };
     /// A member is suspected: `by` this member, with this phi; `debug`, like its end, while the link is
     /// `unstable`.
-    MemberSuspect = "member.suspect", Membership, Warn | Debug, Shared [RunsHook, CommonFact] {
+    MemberSuspect = "member.suspect", Membership, Info | Debug, Shared [RunsHook, CommonFact] {
         shared name: String [Subject],
         shared id: NodeId [Id],
         private incarnation: Option<u64> [Measured],

@@ -122,7 +122,12 @@ impl System<'_> {
     /// No number for serf, which logs only the suspicions of its own probes.
     fn warnings(&self, host: usize) -> Result<f64> {
         let System::Chinwag(overlay) = self else { return Ok(f64::NAN) };
-        Ok(overlay.events(host)?.iter().filter(|event| event["level"] == "warn").count() as f64)
+        let events = overlay.events(host)?;
+        // A suspicion has the level `info`, unless the link is known to be unstable.
+        let alarms = events.iter().filter(|event| {
+            event["level"] == "warn" || (event["event"] == "member.suspect" && event["level"] == "info")
+        });
+        Ok(alarms.count() as f64)
     }
 }
 
