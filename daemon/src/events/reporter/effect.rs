@@ -6,7 +6,7 @@
 use chinwag_api::Count;
 use chinwag_api::event::{LoggedEffect, LoggedOp};
 use chinwag_base::Value;
-use chinwag_crdt::{Change, ChangeKind, WriteKind};
+use chinwag_crdt::{Change, ChangeKind, Kind, Replica, WriteKind};
 
 /// Maximum number of values in one event. A deleted set can have any number of elements.
 const VALUES_MAX: usize = 16;
@@ -31,6 +31,25 @@ pub(super) fn op(change: &Change) -> Option<LoggedOp> {
             WriteKind::Enable => LoggedOp::Enable,
         },
     })
+}
+
+/// Whether a change is a delete that has left content which its writer had not seen.
+///
+/// A key with several types is deleted by one write for each, and an expired value is still stored. So the
+/// content must also be visible in `replica`, which has the rest of the commit.
+pub(super) fn survives(change: &Change, replica: &Replica) -> bool {
+    let remains = |kind: Kind| change.kinds.contains(&kind) && replica.kinds(&change.key).contains(&kind);
+    match (&change.what, change.operation) {
+        (ChangeKind::Deleted { kind, survives, .. }, _) => *survives && remains(*kind),
+        (ChangeKind::Reset { .. }, _) | (ChangeKind::NoEffect, Some(WriteKind::Reset)) => {
+            remains(Kind::Counter)
+        }
+        // A concurrent write has already replaced all that the writer had seen.
+        (ChangeKind::NoEffect, Some(WriteKind::Delete)) => {
+            [Kind::Register, Kind::Set, Kind::Flag].into_iter().any(remains)
+        }
+        _ => false,
+    }
 }
 
 /// The values that a write has changed.

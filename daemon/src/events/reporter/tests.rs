@@ -4,6 +4,7 @@ use super::*;
 use crate::events::log::{Style, line};
 use crate::events::open_warnings::Warning;
 use chinwag_api::NodeEvent;
+use chinwag_api::event::FieldRole;
 use chinwag_base::{Generation, Grant, Keypair, Lane, OverlayId, RequestId, Role};
 use chinwag_crdt::Op;
 use chinwag_gossip::{BatchId, Wait};
@@ -585,6 +586,38 @@ fn a_removal_that_loses_to_a_concurrent_add_is_logged_as_a_removal() {
     );
     let lines = world.lines(0, since);
     assert!(lines.iter().any(|line| line.ends_with("by=anti-entropy unchanged=true")), "{lines:#?}");
+}
+
+#[test]
+fn a_delete_is_logged_as_survived_only_if_a_concurrent_write_keeps_the_key() {
+    let mut world = World::new();
+    let delete = |key: &str| Op::Delete { key: key.parse().unwrap(), kind: None };
+    let increment = || Op::Increment { key: "count".parse().unwrap(), by: 1 };
+    for key in ["rewritten", "twice", "once"] {
+        world.set(0, key, "old");
+    }
+    world.write(0, vec![increment()]);
+    world.run(2 * SECOND);
+
+    world.is_cut = true;
+    world.write(0, ["rewritten", "twice", "once", "count"].map(delete).into());
+    world.set(CLEO, "rewritten", "new");
+    world.write(CLEO, vec![delete("twice"), increment()]);
+    world.run(20 * SECOND);
+    let since = world.wall();
+    world.is_cut = false;
+    world.run(60 * SECOND);
+
+    let mut receipts = world.events(CLEO, since);
+    receipts.retain(|event| event.is(EventKind::WriteReceived));
+    let outcomes = receipts.iter().map(|event| {
+        let has = |field| event.fields.contains_key(field);
+        (event.text(FieldRole::Subject).unwrap(), has("unchanged"), has("survives"))
+    });
+    assert_eq!(
+        Vec::from_iter(outcomes),
+        [("rewritten", true, true), ("twice", true, false), ("once", false, false), ("count", false, true)]
+    );
 }
 
 #[test]

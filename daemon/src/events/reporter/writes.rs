@@ -7,7 +7,7 @@ use super::throttle::{Priority, Throttle, WriteSource};
 use super::{LogEvent, LogLine};
 use crate::events::EventSink;
 use crate::events::names::{Names, key_as_arguments};
-use crate::events::reporter::effect::op;
+use crate::events::reporter::effect::{op, survives};
 use chinwag_api::event::{EventKind, Level, MemberNames};
 use chinwag_api::{HealthStatus, Service};
 use chinwag_base::limits::LOG_PENDING_MAX;
@@ -111,7 +111,7 @@ impl WriteLog {
             Path::Transferred { .. } => (WriteSource::Transferred, EventKind::WriteTransferred),
             _ => (WriteSource::Received, EventKind::WriteReceived),
         };
-        let line = || write_line(change, path, age_ms, names).into();
+        let line = || write_line(change, (path, age_ms), replica, names).into();
         self.events.count(kind);
         if let Some(line) = self.throttle.write(now, change.key.root_str(), source, author, line) {
             self.events.publish(at, line);
@@ -215,13 +215,14 @@ fn author(change: &Change, path: Path) -> Option<NodeId> {
     change.dot.filter(|_| path != Path::Local).map(|dot| dot.replica.node)
 }
 
-fn write_line(change: &Change, path: Path, age_ms: u64, names: &Names) -> LogEvent {
+fn write_line(change: &Change, (path, age_ms): (Path, u64), replica: &Replica, names: &Names) -> LogEvent {
     let (key, field) = key_fields(&change.key);
     let op = op(change);
     let unchanged = change.what == ChangeKind::NoEffect;
     let from = author(change, path).map(|author| names.label(&author));
     let delay_ms = (from.is_some() && change.hlc.is_some()).then_some(age_ms);
     let overwritten = change.overwritten.is_some();
+    let survives = survives(change, replica);
 
     match path {
         Path::Local => LogEvent::WriteLocal { key, field, op, unchanged },
@@ -233,6 +234,7 @@ fn write_line(change: &Change, path: Path, age_ms: u64, names: &Names) -> LogEve
             delay_ms,
             peer: names.label(&peer),
             overwritten,
+            survives,
         },
         _ => LogEvent::WriteReceived {
             key,
@@ -243,6 +245,7 @@ fn write_line(change: &Change, path: Path, age_ms: u64, names: &Names) -> LogEve
             overwritten,
             by: detour(path),
             unchanged,
+            survives,
         },
     }
 }

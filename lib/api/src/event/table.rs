@@ -222,7 +222,8 @@ events! {
     };
     /// A write `from` another member is visible here; `delay` is by the two machines' clocks. With
     /// `overwritten`, a later write had arrived first, so reads never show this one.
-    /// With `by=anti-entropy`, this daemon had missed the write, and has fetched it.
+    /// With `by=anti-entropy`, this daemon had missed the write, and has fetched it. With `survives`, the
+    /// write is a delete, and the key keeps content that its writer had not seen.
     WriteReceived = "write.received", Gossip, Info, Shared [ReceiptOf(WriteLocal)] {
         shared key: String [Subject, Keys],
         shared field: Vec<String> [KeyPath, IfSet],
@@ -232,6 +233,7 @@ events! {
         shared overwritten: bool [IfSet],
         shared by: Option<Word> [Detour, Detail(2)],
         shared unchanged: bool [IfSet],
+        shared survives: bool [IfSet],
     };
     /// A state transfer from `peer` has changed a key. The line has only the result of the writes that this
     /// daemon missed, and not their order; `from` is absent if the writer is unknown, as for a removal.
@@ -243,6 +245,7 @@ events! {
         shared delay_ms: Option<u64> [Delay, Detail(1)],
         shared peer: String,
         shared overwritten: bool [IfSet],
+        shared survives: bool [IfSet],
     };
     /// The numbers of these three within a second, and their `keys`, under load.
     Writes = "writes", Gossip, Info, Shared {
