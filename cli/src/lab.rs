@@ -17,9 +17,9 @@ mod suggestions;
 pub(crate) mod tour;
 
 use crate::context::Context;
-use crate::daemon;
 use crate::exit::Abort;
 use crate::render::fold::{Burst, Folded};
+use crate::render::log::LogFormat;
 use crate::render::output::{Output, Tone};
 use crate::render::time::now_unix_ms;
 pub(crate) use child::DaemonOptions;
@@ -286,7 +286,7 @@ impl Lab {
         let source = out.paint_message(Tone::Source(number), &format!("{name:<width$}  "));
         match (from_json::<NodeEvent>(line.text.as_bytes()), burst) {
             (Ok(event), Some(burst)) => self.print_folded(out, &burst.push(number, name, event)),
-            (Ok(event), None) => out.message(&out.message_log_format().event(&source, &event)),
+            (Ok(event), None) => out.message(&out.message_log_format().event(&source, Some(name), &event)),
             (Err(_), _) => out.message(&format!("{source}{}", printable(&line.text))),
         }
     }
@@ -327,8 +327,11 @@ impl Lab {
     pub(crate) fn with_log(&mut self, mut failure: Failure) -> Failure {
         const LINES: usize = 30;
         self.log.collect();
-        let lines: Vec<String> =
-            self.log.last(LINES).map(|l| format!("{}: {}", l.source, format_log_line(&l.text))).collect();
+        let lines: Vec<String> = self
+            .log
+            .last(LINES)
+            .map(|l| format!("{}: {}", l.source, format_log_line(&l.source, &l.text)))
+            .collect();
         failure.because.extend(lines);
         failure
     }
@@ -346,9 +349,9 @@ fn member(status: &Status) -> LabMember {
 
 /// Formats a daemon's JSON log event as `chinwag logs` does.
 /// Other output, such as an error message, is only escaped.
-fn format_log_line(line: &str) -> String {
+fn format_log_line(member: &str, line: &str) -> String {
     match from_json::<NodeEvent>(line.as_bytes()) {
-        Ok(event) => daemon::line(&event, daemon::Style { for_terminal: true, ..Default::default() }),
+        Ok(event) => LogFormat::new(true, false, None).event("", Some(member), &event),
         Err(_) => printable(line).into_owned(),
     }
 }
@@ -380,10 +383,11 @@ mod tests {
     #[test]
     fn the_log_of_a_lab_has_local_times() {
         let event = r#"{"at_unix_ms":1797602602118,"level":"info","event":"member.alive","fields":{"away_ms":52000}}"#;
-        let line = format_log_line(event);
-        assert!(line.ends_with(":22.118 INFO  member.alive    away=52s") && !line.contains('Z'), "{line}");
+        let line = format_log_line("alpha", event);
+        let end = ":22.118 INFO  member.alive     alpha hears from a member again after 52 s";
+        assert!(line.ends_with(end) && !line.contains('Z'), "{line}");
         for other in ["", "error: port 7171 is taken", "thread 'main' panicked"] {
-            assert_eq!(format_log_line(other), other);
+            assert_eq!(format_log_line("alpha", other), other);
         }
     }
 }

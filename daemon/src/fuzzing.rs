@@ -72,10 +72,11 @@ pub fn record_row(id: &[u8], row: &[u8]) -> Option<Vec<u8>> {
 
 /// The lines that `chinwag logs --all` prints for the events in a member's page.
 pub fn log_page(events: &str, ahead_ms: i64) -> Vec<String> {
-    use crate::events::log::{Style, line};
+    use crate::events::log::{Layout, Reporters, Style};
     let page = chinwag_node::queries::EventPage { events: events.to_owned(), ..Default::default() };
     let page = crate::ops::logs::shift(page, ahead_ms, chinwag_base::WallTime::from_unix_ms(1 << 40));
-    page.events.iter().map(|event| line(event, Style::default())).collect()
+    let layout = Layout { style: Style::default(), columns: None, has_all_keys: false };
+    page.events.iter().map(|event| layout.line("", event, &Reporters::of_log(Some("bob")))).collect()
 }
 
 /// Parses `overlay.toml`.

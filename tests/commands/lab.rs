@@ -37,15 +37,21 @@ async fn the_tour_shows_each_algorithm_as_the_readme_says() {
 
     let steps = Vec::from_iter(tour.split("\n── "));
     for (step, algorithm, evidence) in [
-        (2, "SWIM", "member.alive gamma"),
-        (2, "phi-accrual", "member.down"),
-        (4, "anti-entropy", "by=anti-entropy"),
+        (2, "SWIM", "hear from gamma again"),
+        (2, "phi-accrual", "declare gamma down"),
+        (4, "anti-entropy", "by anti-entropy"),
+        (4, "CRDTs", "concurrent values of lunch: gamma's is shown, and alpha's is kept too"),
         (4, "CRDTs", "\nbeta    5 "),
         (4, "CRDTs", "All 3 members agree."),
         (6, "Kademlia", "2^"),
     ] {
         let (title, body) = steps[step].split_once('\n').unwrap();
-        assert!(title.contains(algorithm) && body.contains(evidence), "{algorithm}");
+        // A sentence may continue in the next row.
+        let words = Vec::from_iter(body.split_whitespace()).join(" ");
+        assert!(
+            title.contains(algorithm) && (body.contains(evidence) || words.contains(evidence)),
+            "{algorithm}"
+        );
     }
     let suspect = Regex::new(r"· (\d)\.\d suspect").unwrap();
     let phis = BTreeSet::from_iter(suspect.captures_iter(steps[2]).map(|found| found[1].to_owned()));

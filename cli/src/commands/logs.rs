@@ -24,13 +24,16 @@ const FOLLOW_PAST_EVENTS: usize = 20;
 
 /// Show the daemon's log, or the logs of all members
 ///
+/// Events about members, writes, conflicts and convergence are sentences, whose wording may change. For a
+/// script, use --json.
+///
 /// The daemon keeps its last 10,000 or so events, and older warnings, across restarts. It also has its last
 /// 1,000 debug events. Those of single writes and requests, and all trace events, appear only with --follow.
 ///
 /// If no daemon is running, this shows the log that is saved in the data directory.
 ///
 /// With --all, each member gives its warnings and its events about members, keys, files and services. A fact
-/// that several members report has one short line, by this machine's clock. A member that is offline is
+/// that several members report has one line, by this machine's clock. A member that is offline is
 /// named, and without --follow the exit code is then 1.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
@@ -45,7 +48,7 @@ pub(crate) struct LogsArgs {
     /// Merge the logs of all members
     #[arg(long, short, conflicts_with = "data")]
     all: bool,
-    /// With --all, print each member's own line, with all fields that it shares
+    /// With --all, print each member's own line
     #[arg(long)]
     unfold: bool,
     /// Merge the logs of only these members; may be repeated
@@ -154,13 +157,18 @@ impl LogsArgs {
     ) -> Result<(), Abort> {
         let mut events = context.client()?.events_with_query(query).await?;
         let mut past = Vec::new();
-        while let EventItem::Event(event) = events.next().await? {
-            past.extend(self.is_shown(&event).then_some(event));
-        }
+        let name = loop {
+            match events.next().await? {
+                EventItem::Event(event) => past.extend(self.is_shown(&event).then_some(event)),
+                EventItem::Ready(ready) => break Some(ready.name),
+                EventItem::Reset(_) => break None,
+            }
+        };
+        let name = name.as_deref();
         outage.on_answer(&mut context.out)?;
 
         let skipped = seen.as_ref().map_or(self.skipped(past.len()), |last| count_seen(&past, last.as_ref()));
-        past[skipped..].iter().try_for_each(|event| self.print_event(context, event))?;
+        past[skipped..].iter().try_for_each(|event| self.print_event(context, name, event))?;
         let last = seen.insert(past.pop());
         if !self.follow {
             if last.is_none() {
@@ -172,7 +180,7 @@ impl LogsArgs {
         loop {
             match events.next().await? {
                 EventItem::Event(event) if self.is_shown(&event) => {
-                    self.print_event(context, last.insert(event))?
+                    self.print_event(context, name, last.insert(event))?
                 }
                 EventItem::Reset(reset) => {
                     if !context.out.json(&reset)? {
@@ -185,10 +193,11 @@ impl LogsArgs {
         }
     }
 
-    fn print_event(&self, context: &mut Context, event: &NodeEvent) -> Result<(), Abort> {
+    /// `name` is that of the daemon that has logged the event.
+    fn print_event(&self, context: &mut Context, name: Option<&str>, event: &NodeEvent) -> Result<(), Abort> {
         let out = &mut context.out;
         if !out.json(event)? {
-            out.line(&self.format(out).event("", event))?;
+            out.line(&self.format(out).event("", name, event))?;
         }
         Ok(())
     }
@@ -210,9 +219,13 @@ impl LogsArgs {
         };
         let events = daemon::stored_events(data)
             .map_err(|error| no_daemon.clone().because(format!("its log can't be read: {error}")))?;
+        let last_start = events.iter().rfind(|event| event.is(EventKind::DaemonStarted));
+        let name = last_start.and_then(|start| start.fields.get("name")?.as_str());
         let wanted: Vec<&NodeEvent> =
             events.iter().filter(|event| self.is_shown(event) && event.at_unix_ms >= since).collect();
-        wanted[self.skipped(wanted.len())..].iter().try_for_each(|event| self.print_event(context, event))?;
+        wanted[self.skipped(wanted.len())..]
+            .iter()
+            .try_for_each(|event| self.print_event(context, name, event))?;
         if self.follow || self.level < Level::Info {
             return Err(no_daemon.because("only past events from info up are kept").into());
         }

@@ -5,6 +5,7 @@
 //! members report them. So each member of a line has reported all of it, and the two sides of a cut stay
 //! apart. A member's events about one subject keep their order, and so do the writes that it reports.
 
+use crate::daemon::SUBJECTS;
 use chinwag_api::NodeEvent;
 use chinwag_api::event::{EventKind, EventRule, Field, FieldRole, LoggedOp};
 use serde_json::{Value, json};
@@ -226,7 +227,7 @@ impl Folded {
         self.reporters.len() > 1 || self.subjects.len() > 1
     }
 
-    /// One event for the line. It has the subjects in a field without a name, the fields that are equal in
+    /// One event for the line. It has the subjects in the field [`SUBJECTS`], the fields that are equal in
     /// all events, and the longest of each duration unless the subjects differ in it.
     pub(crate) fn summary(&self) -> NodeEvent {
         let reported = self.reports.iter().map(|(_, event)| event);
@@ -255,7 +256,7 @@ impl Folded {
         });
 
         if !self.subjects.is_empty() {
-            summary.fields.shift_insert(0, String::new(), self.counted_subjects());
+            summary.fields.shift_insert(0, SUBJECTS.to_owned(), self.counted_subjects());
         }
         summary
     }

@@ -1,5 +1,5 @@
 //! The log: lines such as `2026-12-18T14:03:22.118Z INFO  member.suspect name=gamma phi=1.2 by=alpha`,
-//! or JSON objects.
+//! or JSON objects. On a terminal, everyday events are sentences.
 //!
 //! The log is written to standard error. For a background daemon that is a file, which is rotated by copying
 //! it to `chinwag.log.1` and truncating it. The file is opened by its path for each line, because a person or
@@ -9,9 +9,14 @@
 //! of the table whole, through `Log::write`, because the fields of `tracing` can't hold their lists. All
 //! other events, such as those of libp2p, arrive through `tracing`, and are named after their target.
 
+mod layout;
 mod line;
+mod sentence;
+mod value;
 
-pub use line::{Style, line, line_parts, shorten_list, width, wrap};
+pub use layout::{Layout, width};
+pub use line::{Style, line, line_parts};
+pub use sentence::{Reporters, SUBJECTS};
 
 use crate::config::{Config, LogFormat};
 use crate::events::backlog;
@@ -175,17 +180,15 @@ pub(super) struct Log {
 }
 
 impl Log {
-    /// Writes an event that has passed the filter.
-    pub(super) fn write(&self, mut event: NodeEvent) {
+    /// Writes an event that has passed the filter. `member` is this daemon's name, once it has one.
+    pub(super) fn write(&self, member: Option<&str>, event: &NodeEvent) {
         let mut line = match self.format {
             Format::Json => json!(event).to_string(),
-            Format::Text(style) => {
+            Format::Text(style) if style.for_terminal => {
                 let columns = terminal_size_of(io::stderr()).map(|(Width(columns), _)| usize::from(columns));
-                if let Some(columns) = columns {
-                    shorten_list(&mut event, style, columns);
-                }
-                wrap(&line_parts(&event, style), columns)
+                Layout { style, columns, has_all_keys: false }.line("", event, &Reporters::of_log(member))
             }
+            Format::Text(style) => line(event, style),
         };
         line.push('\n');
 
@@ -198,7 +201,7 @@ impl<S: Subscriber> Layer<S> for Log {
     fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
         let mut fields = FieldVisitor::default();
         event.record(&mut fields);
-        self.write(NodeEvent {
+        let event = NodeEvent {
             at_unix_ms: clock::wall().unix_ms(),
             level: match *event.metadata().level() {
                 tracing::Level::TRACE => Level::Trace,
@@ -209,7 +212,8 @@ impl<S: Subscriber> Layer<S> for Log {
             },
             event: event.metadata().target().to_owned(),
             fields: fields.0,
-        });
+        };
+        self.write(None, &event);
     }
 }
 
@@ -269,6 +273,21 @@ mod tests {
                 r#""fields":{"missing":["bob","cleo"]}}"#
             )
         );
+    }
+
+    #[test]
+    fn a_terminal_gets_sentences_with_the_name_of_the_daemon() {
+        let emit = || {
+            let sink = EventSink::in_memory();
+            sink.emit(LogEvent::SelfSlept { lasted_ms: 54_000 });
+            sink.set_node_name(&"cleo".parse().unwrap());
+            sink.emit(LogEvent::SelfSlept { lasted_ms: 54_000 });
+        };
+        let log = logged(Format::Text(Style { for_terminal: true, ..Style::default() }), "info", emit);
+        // The terminal in which the test runs may be narrow.
+        let log = Vec::from_iter(log.split_whitespace()).join(" ");
+        assert!(log.contains("self.slept this member wakes after sleeping for 54 s "), "{log}");
+        assert!(log.ends_with("self.slept cleo wakes after sleeping for 54 s"), "{log}");
     }
 
     #[test]

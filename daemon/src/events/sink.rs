@@ -12,7 +12,7 @@ use chinwag_os::task::spawn_blocking;
 use chinwag_os::{clock, lock};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 use tokio::sync::Notify;
 use tracing::Span;
@@ -31,6 +31,7 @@ pub(crate) struct EventSink {
     file: Option<Arc<Mutex<BacklogFile>>>,
     /// The node's span. It is kept here, because the tasks of an embedding program emit events too.
     span: Span,
+    name: Arc<OnceLock<Name>>,
 }
 
 #[derive(Debug, Default)]
@@ -47,7 +48,7 @@ impl EventSink {
         let (file, backlog) = BacklogFile::open(path);
         let inner = Arc::new(Mutex::new(SinkState { backlog, ..SinkState::default() }));
         let file = Some(Arc::new(Mutex::new(file)));
-        EventSink { bus, inner, new_deadline: Arc::default(), file, span: Span::none() }
+        EventSink { bus, inner, new_deadline: Arc::default(), file, span: Span::none(), name: Arc::default() }
     }
 
     /// Logs all events in `span`, which [`trace::node_span`] has opened.
@@ -60,9 +61,10 @@ impl EventSink {
         &self.span
     }
 
-    /// Records the node's name in its span. Call it once.
+    /// Records the node's name, for its span and for the log's sentences. Call it once.
     pub(crate) fn set_node_name(&self, name: &Name) {
         self.span.record(trace::NODE_NAME, name.as_str());
+        self.name.get_or_init(|| name.clone());
     }
 
     pub(crate) fn bus(&self) -> &EventBus {
@@ -117,7 +119,7 @@ impl EventSink {
         drop(inner);
 
         for event in events {
-            trace::emit(&self.span, event);
+            trace::emit(&self.span, self.name.get().map(Name::as_str), event);
         }
     }
 
@@ -211,6 +213,7 @@ impl EventSink {
             new_deadline: Arc::default(),
             file: None,
             span: Span::none(),
+            name: Arc::default(),
         }
     }
 

@@ -54,8 +54,8 @@ pub(super) fn is_enabled(node: &Span, kind: EventKind, level: Level) -> bool {
     is_level_enabled(to_tracing(level)) && node.in_scope(|| is_wanted(event_metadata(kind, level)))
 }
 
-/// Passes an event of the node with this span to the current subscriber, if that wants it.
-pub(super) fn emit(node: &Span, event: NodeEvent) {
+/// Passes an event of the node with this span and name to the current subscriber, if that wants it.
+pub(super) fn emit(node: &Span, name: Option<&str>, event: NodeEvent) {
     let kind = event.kind().expect("a row in the table, because the event was made from one");
     if !is_enabled(node, kind, event.level) {
         return;
@@ -63,7 +63,7 @@ pub(super) fn emit(node: &Span, event: NodeEvent) {
 
     let subscriber = dispatcher::get_default(tracing::Dispatch::clone);
     match subscriber.downcast_ref::<Log>() {
-        Some(log) => log.write(event),
+        Some(log) => log.write(name, &event),
         None => node.in_scope(|| dispatch(event_metadata(kind, event.level), &event)),
     }
 }

@@ -123,8 +123,8 @@ mod tests {
         assert_eq!(
             lines(events.to_owned(), 60_000),
             [
-                "1970-01-01T00:00:01.000Z WARN  conflict        key=k",
-                r#"1970-01-01T00:01:40.000Z INFO  writes          keys="\nbob \u{20}WARN\u{202e}""#,
+                "1970-01-01T00:00:01.000Z WARN  conflict         key=k",
+                r#"1970-01-01T00:01:40.000Z INFO  writes           keys="\nbob \u{20}WARN\u{202e}""#,
             ]
         );
     }

@@ -41,6 +41,11 @@ impl LogTail<'_> {
     }
 }
 
+/// The time, level and name of each line.
+fn heads(log: &str) -> String {
+    log.lines().flat_map(|line| line.split_whitespace().take(3)).collect()
+}
+
 /// Parses a logged duration below an hour: `140ms`, `6.1s`, `1m02s`.
 fn seconds(text: &str) -> f64 {
     let number = |text: &str| text.parse::<f64>().unwrap();
@@ -129,6 +134,12 @@ async fn every_members_default_log_shows_a_partition_and_its_repair() {
         assert_eq!(env.run(&format!("-n {name} keys --conflicts")).await.exits(0).out, "note\n");
         assert_eq!(tail.daemon.status().await.conflicts, 1);
         let shown = env.run(&format!("-n {name} logs")).await.exits(0).out;
-        assert!(shown.contains(&text), "`logs` has the same lines: {shown}");
+        assert!(heads(&shown).contains(&heads(&text)), "`logs` has the same events: {shown}");
+        for sentence in [
+            format!("{name} has concurrent values of note: cleo's is shown, and bob's is kept too"),
+            format!("(5 keys, digest {})", &digest[..8]),
+        ] {
+            assert!(shown.contains(&sentence), "{shown}");
+        }
     }
 }

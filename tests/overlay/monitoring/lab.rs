@@ -80,7 +80,7 @@ async fn check_first_screen(daemons: usize) -> String {
     assert!(others.len() + 3 <= ROWS, "{screen}");
     assert!(others.iter().all(|line| line.chars().count() <= COLUMNS), "{screen}");
 
-    let all = format!("members={daemons}/{daemons}");
+    let all = format!("all {daemons} members agree");
     eventually("the start is over", async || {
         let log = env.run("-n epsilon logs").await.exits(0).out;
         ensure(log.contains(&all), || log.clone())
@@ -90,7 +90,7 @@ async fn check_first_screen(daemons: usize) -> String {
     let first = next_line().await;
     // On a busy machine, a suspicion may precede the write.
     assert!(
-        first.contains(" greeting op=set ") || first.contains(" member.suspect "),
+        first.contains(" alpha sets greeting") || first.contains(" member.suspect "),
         "the log begins with: {first}"
     );
     // A write causes the same event as a start, and now it is printed.
@@ -114,7 +114,7 @@ async fn check_first_screen(daemons: usize) -> String {
     env.run("-n beta up").await.exits(0);
     env.run("-n beta dht find restarted --lookup").await;
     // Only the restarted daemon logs this.
-    while !next_line().await.contains("record.lookup restarted cause=requested") {}
+    while !next_line().await.contains("beta looks up the DHT record restarted") {}
     // The container's image sets this variable.
     let mut up = env.chinwag();
     up.args(["-n", "beta", "up"]).env("CHINWAG_DATA", env.data_dir("own"));

@@ -136,7 +136,7 @@ async fn the_logs_command_shows_past_events_across_a_restart_and_without_a_daemo
     let data = ada.data.display().to_string();
     let stopped = env.cli(["logs", "--data", &data]).await.exits(0).assert_stderr("no daemon runs");
     assert!(
-        stopped.out.contains("key=pin op=set") && stopped.out.ends_with("daemon.stopped\n"),
+        stopped.out.contains(" ada sets pin\n") && stopped.out.ends_with("daemon.stopped\n"),
         "{stopped:?}"
     );
     env.cli(["logs", "-f", "--data", &data]).await.exits(3);
@@ -144,7 +144,7 @@ async fn the_logs_command_shows_past_events_across_a_restart_and_without_a_daemo
     ada.restart().await;
     let running = env.run("logs").await.exits(0).out;
     assert!(running.starts_with(&stopped.out) && !running.contains("secret"), "{running}");
-    assert!(!env.run("logs --since 0s").await.exits(0).out.contains("key=pin"));
+    assert!(!env.run("logs --since 0s").await.exits(0).out.contains("sets pin"));
     assert!(!env.run("logs --level warn").await.exits(0).out.contains("INFO"));
     let json = env.run("logs --since 1h --json").await.exits(0).out;
     let events: Vec<NodeEvent> = json.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
@@ -271,12 +271,12 @@ async fn logs_follow_shows_each_line_once_through_restarts() {
         }
 
         ada.write(vec![set(key, "v")]).await.unwrap();
-        while !followed.contains(&format!("key={key}")) {
+        while !followed.contains(&format!("ada sets {key}")) {
             followed += &tokio::time::timeout(TIMEOUT, lines.next_line()).await.unwrap().unwrap().unwrap();
         }
     }
 
-    let counts = ["daemon.started", "daemon.stopped", "key=first", "key=stopped"];
+    let counts = ["daemon.started", "daemon.stopped", "sets first", "sets stopped"];
     assert_eq!(counts.map(|text| followed.matches(text).count()), [3, 1, 1, 1], "{followed}");
 }
 

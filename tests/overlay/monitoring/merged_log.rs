@@ -61,7 +61,7 @@ async fn the_merged_log_is_filtered_and_names_a_member_that_is_offline() {
     .await;
 
     let all = log("--all").await;
-    let private = ["secret", "config.", "invited_by", "generation", "incarnation", "pid", "DEBUG"];
+    let private = ["secret", "config.", "invited", "generation", "incarnation", "pid", "DEBUG"];
     assert!(all.contains("member.joined") && !private.iter().any(|text| all.contains(text)), "{all}");
     let members = |text: String| text.lines().map(|line| line[..3].to_owned()).collect::<Vec<_>>();
     assert_eq!(members(log("--all --unfold --key cfg/").await).len(), 2);
@@ -97,7 +97,7 @@ async fn a_member_shares_nothing_from_an_earlier_overlay() {
     env.run(&format!("-n bob join {}", ada.invite().await)).await.exits(0);
     bob.write_everywhere(vec![set("shared", "v")]).await;
     FollowedLog::start(&env, "-n ada logs --member bob -f").wait_for("bob", "shared").await;
-    assert!(env.run("-n bob logs").await.exits(0).out.contains("key=private"));
+    assert!(env.run("-n bob logs").await.exits(0).out.contains("bob sets private"));
     assert!(!env.run("-n ada logs --all").await.exits(0).out.contains("private"));
 }
 
@@ -145,7 +145,7 @@ async fn three_laptops_with_wrong_clocks_a_cut_a_sleep_and_a_restart_have_one_lo
     let text = FollowedLog::start(&env, "-n ada logs --all --unfold -f");
     let folded = FollowedLog::start(&env, "-n ada logs --all -f");
     let json = FollowedLog::start(&env, "-n ada logs --all -f --since 1h --json");
-    text.wait_for("cleo", "converged").await;
+    text.wait_for("cleo", "converged cleo finds that all 3 members agree").await;
 
     let recorder = Recorder::default();
     net.cut(&[0, 1], &[2], &recorder);
@@ -158,13 +158,13 @@ async fn three_laptops_with_wrong_clocks_a_cut_a_sleep_and_a_restart_have_one_lo
     net.heal(&[0, 1], &[2], &recorder);
     net.heal(&[2], &[0, 1], &recorder);
     text.wait_for("—", "cleo is back; its log since").await;
-    text.wait_for("cleo", "member.down name=ada").await;
-    text.wait_for("cleo", "conflict key=note").await;
+    text.wait_for("cleo", "member.down cleo can't reach ada").await;
+    text.wait_for("cleo", "conflict cleo has concurrent values of note").await;
 
     bob.pause();
     text.wait_for("—", "bob is offline").await;
     cleo.write(vec![set("asleep", "v")]).await.unwrap();
-    text.wait_for("ada", "key=asleep").await;
+    text.wait_for("ada", "ada gets cleo's write to asleep").await;
     bob.resume();
     cleo.shut_down().await;
     bob.write(vec![set("stopped", "v")]).await.unwrap();
@@ -174,7 +174,7 @@ async fn three_laptops_with_wrong_clocks_a_cut_a_sleep_and_a_restart_have_one_lo
     for name in ["ada", "bob", "cleo"] {
         json.wait_for(&format!(r#"{{"schema":"chinwag.event/1","member":"{name}""#), r#""last""#).await;
     }
-    folded.wait_for("2", "conflict note shown=").await;
+    folded.wait_for("2", "concurrent values of note: ").await;
     eprintln!("{}", folded.text());
 
     let lines: Vec<Value> = json.text().lines().map(|line| serde_json::from_str(line).unwrap()).collect();

@@ -168,7 +168,7 @@ async fn an_offline_member_has_a_date_and_unconfirmed_writes_after_a_restart() {
         ("-n ada status", " ago · 2 unconfirmed writes"),
         ("-n ada explain cleo", "has not confirmed 2 writes\nKEY    WRITES\nlunch"),
         ("-n bob explain cleo --verbose", "learned that it was stopped"),
-        ("-n bob logs", "time=earlier"),
+        ("-n bob logs", "bob finds that cleo shut down earlier"),
     ] {
         let output = env.run(command).await.exits(0).out;
         assert!(output.contains(text), "{command}: {output}");
@@ -208,18 +208,20 @@ async fn the_program_alone_fits_a_terminal() {
     assert!(overview.lines().count() < 24 && overview.lines().all(|line| line.len() <= 80), "{overview}");
 }
 
-/// The rows that the merged log since `begun` takes at 80 columns, where a time has 8 characters and not 20.
-async fn assert_rows_at_most(env: &TestEnv, begun: Instant, rows_max: usize) {
+/// Checks the number of lines in the merged log since `begun`, and that they take two or three rows. At 80
+/// columns, a row has 49 for the sentence.
+async fn assert_lines_at_most(env: &TestEnv, begun: Instant, lines_max: usize) {
     let since_ms = begun.elapsed().as_millis() + 500;
     let log = env.run(&format!("-n alpha logs --all --since {since_ms}ms")).await.exits(0).out;
-    let rows: usize = log.lines().map(|line| (line.chars().count() - 12).div_ceil(80)).sum();
+    let sentence = |line: &str| Vec::from_iter(line.split_whitespace().skip(3)).join(" ");
+    let rows: usize = log.lines().map(|line| sentence(line).chars().count().div_ceil(49)).sum();
     eprintln!("{log}");
-    assert!((1..=rows_max).contains(&rows), "{rows} rows");
+    assert!((1..=lines_max).contains(&log.lines().count()) && rows <= lines_max * 5 / 2, "{rows} rows");
 }
 
 #[tokio::test]
 #[ignore = "slow"]
-async fn the_lessons_cut_fits_one_screen() {
+async fn the_lessons_cut_takes_two_dozen_lines() {
     let env = TestEnv::new();
     let names = ["alpha", "beta", "gamma", "delta", "epsilon", "zeta", "eta"];
     let daemons = env.overlay_with(names, &["--listen", "127.0.0.1:0", "--lab"]).await;
@@ -247,14 +249,14 @@ async fn the_lessons_cut_fits_one_screen() {
     }
     wait_converged(&daemons.each_ref()).await;
     pause().await;
-    assert_rows_at_most(&env, begun, 24).await;
+    assert_lines_at_most(&env, begun, 24).await;
 
     // This write also resolves the conflict.
     let begun = Instant::now();
     left[1].write_everywhere(vec![set("greeting", "beta")]).await;
     right[0].wait_for_events("conflict.resolved", 1).await;
     pause().await;
-    assert_rows_at_most(&env, begun, 3).await;
+    assert_lines_at_most(&env, begun, 3).await;
 }
 
 #[tokio::test]

@@ -25,11 +25,12 @@ fn fold(reports: &[Report]) -> Vec<Folded> {
     lines
 }
 
-/// The lines without their times and levels.
+/// The lines without their times, levels and padding.
 fn texts(reports: &[Report]) -> Vec<String> {
     let text = |line| LogFormat::new(false, false, None).folded(line, &MEMBERS);
     let lines = fold(reports);
-    lines.iter().map(text).map(|line| line.split_once("INFO ").unwrap().1.to_owned()).collect()
+    let words = |line: String| Vec::from_iter(line.split_whitespace().skip(2)).join(" ");
+    lines.iter().map(text).map(words).collect()
 }
 
 #[test]
@@ -43,8 +44,8 @@ fn both_sides_of_a_cut_have_one_line() {
     assert_eq!(
         texts(&reports),
         [
-            "member.down  dan,eve silent≤6.2s  seen by ada,bob,cleo",
-            "member.down  ada,bob,cleo silent≤6.4s  seen by dan,eve"
+            "member.down ada, bob and cleo declare dan and eve down after at most 6.2 s of silence",
+            "member.down dan and eve declare ada, bob and cleo down after at most 6.4 s of silence"
         ]
     );
 }
@@ -73,7 +74,7 @@ fn a_write_has_one_line_and_a_late_receiver_another() {
     let local = event(1, "write.local", json!({"key": "k", "op": "del"}));
     assert_eq!(
         texts(&[(0, received(0)), (1, local), (2, received(9_000))]),
-        ["write.local  k op=del from=bob  seen by ada,bob", "write.received k op=del from=bob  seen by cleo"]
+        ["write.local bob deletes k; ada applies that too", "write.received cleo gets bob's delete of k"]
     );
 }
 
@@ -85,7 +86,7 @@ fn a_new_write_is_not_folded_into_the_late_receipt_of_an_earlier_one() {
     let local = (0, event(600, "write.local", json!({"key": "k", "op": "set"})));
     let lines = texts(&[received("set", "ada"), received("del", "bob"), local]);
     assert_eq!(lines.len(), 3);
-    assert_eq!(lines[2], "write.local  k op=set from=ada  seen by ada");
+    assert_eq!(lines[2], "write.local ada sets k");
 }
 
 #[test]
@@ -96,18 +97,18 @@ fn writes_to_different_keys_keep_their_order() {
     assert_eq!(
         texts(&reports),
         [
-            "write.received z,y op=set from=ada  seen by cleo",
-            "write.received x op=set from=bob  seen by cleo",
-            "write.received w op=set from=ada  seen by cleo"
+            "write.received cleo gets ada's writes to z and y",
+            "write.received cleo gets bob's write to x",
+            "write.received cleo gets ada's write to w"
         ]
     );
 }
 
 #[test]
 fn a_line_breaks_between_fields() {
-    let event = event(0, "conflict", json!({"key": "a b c", "try": "chinwag keys --conflicts", "n": 1}));
-    let text = LogFormat::new(false, false, Some(70)).event("", &event);
-    assert!(text.ends_with("key=\"a b c\"\n    try=\"chinwag keys --conflicts\" n=1"), "{text}");
+    let event = event(0, "record.refused", json!({"key": "a b c", "why": "its signature is wrong", "n": 1}));
+    let text = LogFormat::new(false, false, Some(70)).event("", Some("ada"), &event);
+    assert!(text.ends_with("key=\"a b c\"\n    why=\"its signature is wrong\" n=1"), "{text}");
 }
 
 #[tokio::test(start_paused = true)]
@@ -181,31 +182,42 @@ fn a_line_does_not_give_the_absence_of_one_member_to_another() {
     let alive = |name, ms| (0, event(0, "member.alive", json!({"name": name, "away_ms": ms})));
     assert_eq!(
         texts(&[alive("bob", 9_000_000), alive("cleo", 5_000)]),
-        ["member.alive bob,cleo  seen by ada"]
+        ["member.alive ada sees bob and cleo as alive"]
     );
 }
 
 #[test]
-fn a_terminal_gets_as_many_keys_as_fit_a_row() {
+fn a_terminal_gets_as_many_keys_as_fit_two_rows_of_a_sentence() {
     let keys = Vec::from_iter((10..40).map(|n| format!("config/{n}")));
     let writes = event(0, "writes", json!({"local": 30, "keys": keys}));
     let lines = fold(&[(0, writes.clone())]);
     let terminal = LogFormat::new(false, false, Some(90));
-    for text in [terminal.event("ada  ", &writes), terminal.folded(&lines[0], &MEMBERS)] {
-        assert!(text.contains("keys=config/10,config/11,…") && !text.contains('\n'), "{text}");
+    for text in [terminal.event("ada  ", Some("ada"), &writes), terminal.folded(&lines[0], &MEMBERS)] {
+        assert!(text.contains("config/12, ") && text.ends_with(", …") && text.lines().count() == 2, "{text}");
     }
     for format in [terminal.with_all_keys(true), LogFormat::new(false, false, None)] {
-        assert!(format.event("", &writes).ends_with(&keys.join(",")));
+        let text = format.event("", Some("ada"), &writes);
+        assert!(Vec::from_iter(text.split_whitespace()).join(" ").ends_with(&keys.join(", ")), "{text}");
     }
-    assert!(LogFormat::new(false, false, Some(1)).event("", &writes).ends_with("keys=config/10,…"));
+    assert!(
+        LogFormat::new(false, false, Some(1)).event("", Some("ada"), &writes).ends_with("config/10,\n    …")
+    );
+}
+
+#[test]
+fn a_terminal_gets_as_many_names_as_fit_a_row_of_fields() {
+    let more = Vec::from_iter((10..40).map(|n| format!("f{n}")));
+    let put = event(0, "file.put", json!({"name": "f", "more": more}));
+    let text = LogFormat::new(false, false, Some(70)).event("", None, &put);
+    assert!(text.ends_with("name=f more=f10,f11,…") && !text.contains('\n'), "{text}");
 }
 
 #[test]
 fn a_figure_that_only_one_member_has_is_left_out() {
     let alive = |fields| event(0, "member.alive", fields);
     let reports = [(0, alive(json!({"name": "eve", "away_ms": 9_000}))), (1, alive(json!({"name": "eve"})))];
-    assert_eq!(texts(&reports), ["member.alive eve  seen by ada,bob"]);
-    assert_eq!(texts(&reports[..1]), ["member.alive eve away=9s  seen by ada"]);
+    assert_eq!(texts(&reports), ["member.alive ada and bob see eve as alive"]);
+    assert_eq!(texts(&reports[..1]), ["member.alive ada hears from eve again after 9 s"]);
 }
 
 #[test]
@@ -217,9 +229,9 @@ fn a_member_that_was_cut_off_has_not_seen_the_write() {
     assert_eq!(
         texts(&[local, (1, fetched), (2, delayed)]),
         [
-            "write.local  k op=set from=ada  seen by ada",
-            "write.received k op=set from=ada by=anti-entropy  seen by bob",
-            "write.received k op=set from=ada  seen by cleo"
+            "write.local ada sets k",
+            "write.received bob gets ada's write to k by anti-entropy",
+            "write.received cleo gets ada's write to k"
         ]
     );
 }
@@ -227,13 +239,13 @@ fn a_member_that_was_cut_off_has_not_seen_the_write() {
 #[test]
 fn a_removal_by_an_unknown_member_is_not_given_to_its_reporter() {
     let removed = event(0, "file.removed", json!({"name": "plan", "by": "state-transfer"}));
-    assert_eq!(texts(&[(1, removed)]), ["file.removed plan by=state-transfer  on bob"]);
+    assert_eq!(texts(&[(1, removed)]), ["file.removed plan by=state-transfer on bob"]);
 }
 
 #[test]
 fn a_long_line_without_an_author_keeps_its_detour() {
     let removed = event(0, "file.removed", json!({"name": "x".repeat(80), "by": "state-transfer"}));
-    assert!(texts(&[(1, removed)])[0].ends_with("by=state-transfer  on bob"));
+    assert!(texts(&[(1, removed)])[0].ends_with("by=state-transfer on bob"));
 }
 
 #[test]
@@ -256,16 +268,16 @@ fn a_line_names_a_few_members_or_the_few_others_and_says_where_its_details_are()
             burst.push(number, name, failed.clone());
         }
         let line = format.folded(&burst.take()[0], &members);
-        assert!(line.ends_with(&format!("hook.failed   details on {expected}")), "{line}");
+        assert!(line.ends_with(&format!("hook.failed       details on {expected}")), "{line}");
     }
     assert!(format.shared_event("", "bob", failed).ends_with("  details on bob"));
 }
 
 #[test]
-fn the_receivers_of_a_write_are_counted_if_that_saves_a_row() {
-    for (key, expected) in [("short", "ada,bob,cleo,dan"), ("a/much/longer/key/name", "4 members")] {
-        let received = event(0, "write.received", json!({"key": key, "from": "eve"}));
+fn the_receivers_of_a_file_are_counted_if_that_saves_a_row() {
+    for (key, expected) in [("short", "ada,bob,cleo,dan"), ("a/much/longer/name", "4 members")] {
+        let received = event(0, "file.put", json!({"name": key, "from": "eve"}));
         let reports = Vec::from_iter((0..4).map(|member| (member, received.clone())));
-        assert_eq!(texts(&reports), [format!("write.received {key} from=eve  seen by {expected}")]);
+        assert_eq!(texts(&reports), [format!("file.put {key} from=eve seen by {expected}")]);
     }
 }

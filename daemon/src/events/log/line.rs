@@ -1,4 +1,5 @@
-//! An event as a line of text: the same in the log, in `chinwag logs` and in `chinwag lab`.
+//! An event as a line of fields: each event in the log's file, and for people those without a
+//! [sentence](super::sentence).
 //!
 //! JSON has plain numbers and full ids. For people, a line shortens the fields by their names:
 //!
@@ -13,22 +14,17 @@
 //!
 //! A terminal also gets words for the fields that are about the log itself, such as `and 94 more`.
 
-use chinwag_api::event::{EventKind, Field, FieldRole, Level};
+use super::value::format_value;
+use chinwag_api::event::{EventKind, Level};
 use chinwag_api::{NodeEvent, human};
 use chinwag_base::key::printable;
-use chinwag_base::limits::LOG_NAMES_MAX;
 use jiff::{Timestamp, ZonedDateTime};
 use serde_json::Value;
-use unicode_width::UnicodeWidthStr as _;
 
-/// The width to which event names are padded, so that the fields of frequent events line up.
-const NAME_WIDTH: usize = 15;
-const COMPACT_NAME_WIDTH: usize = 12;
+/// The width to which event names are padded, so that the lines of frequent events line up.
+const NAME_WIDTH: usize = 16;
 
 const ANSI_FAINT: &str = "2";
-
-const RECORD_WRITES: [EventKind; 3] =
-    [EventKind::RecordPut, EventKind::RecordReceived, EventKind::RecordRemoved];
 
 /// The style of a log line. The default suits files and pipes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -40,7 +36,7 @@ pub struct Style {
     pub color: bool,
     /// Whether to leave out the milliseconds and some padding.
     pub compact: bool,
-    /// Whether each duration is the longest of several, and is shown as `took≤40ms`.
+    /// Whether each duration is the longest of several, and is shown as `took≤40ms` or `at most 40 ms`.
     pub upper_bounds: bool,
 }
 
@@ -59,21 +55,6 @@ pub fn line(event: &NodeEvent, style: Style) -> String {
     line_parts(event, style).join(" ").trim_end().to_owned()
 }
 
-/// Shortens the list of keys or names in a summary, until the event's line has at most `columns`. The list
-/// keeps its first item, and then ends in `…`.
-pub fn shorten_list(event: &mut NodeEvent, style: Style, columns: usize) {
-    for field in event.field(FieldRole::Keys).into_iter().chain([&Field::MORE]) {
-        let Some(items) = event.fields.get(field.name()).and_then(Value::as_array).cloned() else { continue };
-        // A daemon lists no more than this, but the event may come from a hostile member.
-        for kept in (1..items.len().min(LOG_NAMES_MAX)).rev() {
-            if line(event, Style { color: false, ..style }).width() <= columns {
-                break;
-            }
-            event.set(field, [&items[..kept], &["…".into()]].concat());
-        }
-    }
-}
-
 /// The parts between which a [`line()`] may break: its head, and each field. A field without a name is its
 /// value.
 pub fn line_parts(event: &NodeEvent, style: Style) -> Vec<String> {
@@ -90,12 +71,7 @@ pub fn line_parts(event: &NodeEvent, style: Style) -> Vec<String> {
         let sign = if style.upper_bounds && field.ends_with("_ms") { '≤' } else { '=' };
         let (field, value) = match (field.as_str(), field.strip_suffix("_ms").zip(value.as_f64())) {
             ("id", _) => continue,
-            ("missing", _) if style.for_terminal => ("offline", format_value(value)),
-            ("phi", _) if style.for_terminal => ("suspicion", format_value(value)),
             ("after_ms", _) if event.fields.contains_key("took_ms") => continue,
-            ("after_ms", Some((_, ms))) if style.for_terminal && event.is(EventKind::SyncDone) => {
-                ("took", format_duration(ms))
-            }
             ("of", _) if value.is_number() => {
                 *parts.last_mut().expect("at least the head") += &format!("/{value}");
                 continue;
@@ -113,32 +89,27 @@ pub fn line_parts(event: &NodeEvent, style: Style) -> Vec<String> {
         parts.push(label + &value);
     }
 
-    // Without the book, a record looks like a key that `converged` has missed.
-    if style.for_terminal && RECORD_WRITES.iter().any(|kind| event.is(*kind)) {
-        parts.push("(in the DHT)".to_owned());
-    }
     parts
 }
 
 /// The start of a line: the event's time, level and name.
-fn head(event: &NodeEvent, style: Style) -> String {
+pub(super) fn head(event: &NodeEvent, style: Style) -> String {
     let (of_level, of_name) = match event.level {
         Level::Trace | Level::Debug => (ANSI_FAINT, ANSI_FAINT),
         Level::Info if event.is(EventKind::Converged) => ("32", "1;32"),
+        Level::Info if event.is(EventKind::ConvergedOnline) => ("32", "32"),
         Level::Info => ("32", ""),
         Level::Warn => ("33", "1;33"),
         Level::Error => ("31", "1;31"),
     };
 
     let at = format_time(event.at_unix_ms, style.for_terminal.then(ZonedDateTime::now).as_ref());
-    let (at, level_width, name_width) = match at.rsplit_once('.').filter(|_| style.compact) {
-        Some((seconds, rest)) => {
-            (seconds.to_owned() + rest.trim_start_matches(char::is_numeric), 4, COMPACT_NAME_WIDTH)
-        }
-        None => (at, 5, NAME_WIDTH),
+    let (at, level_width) = match at.rsplit_once('.').filter(|_| style.compact) {
+        Some((seconds, rest)) => (seconds.to_owned() + rest.trim_start_matches(char::is_numeric), 4),
+        None => (at, 5),
     };
     let level = format!("{:<level_width$}", event.level.as_str().to_uppercase());
-    let name = format!("{:<name_width$}", printable(&event.event));
+    let name = format!("{:<NAME_WIDTH$}", printable(&event.event));
 
     let parts = [style.paint(ANSI_FAINT, &at), style.paint(of_level, &level), style.paint(of_name, &name)];
     parts.join(" ")
@@ -154,70 +125,10 @@ fn plain_words(event: &NodeEvent, field: &str, value: &Value) -> Option<Vec<Stri
             return Some(vec![format!("and {} more:", value.as_u64()?), format_value(&event.fields["more"])]);
         }
         ("suppressed" | "others", _) => format!("and {} more", value.as_u64()?),
-        ("before_start", _) => "(last seen before this start)".to_owned(),
-        ("time", Some("earlier")) if has("before_start") => return Some(Vec::new()),
-        ("time", Some("earlier")) => "(happened earlier)".to_owned(),
         ("time", Some("guessed")) => "(the time is a guess)".to_owned(),
         _ => return None,
     };
     Some(vec![words])
-}
-
-/// Joins the parts of a line, and breaks it between them where a row would exceed `columns`.
-pub fn wrap(parts: &[String], columns: Option<usize>) -> String {
-    let mut rows: Vec<String> = Vec::new();
-    for part in parts {
-        match rows.last_mut() {
-            None => rows.push(part.clone()),
-            Some(row) if columns.is_none_or(|max| width(row) + width(part) < max) => {
-                *row += &format!(" {part}")
-            }
-            Some(_) => rows.push(format!("    {}", part.trim_start())),
-        }
-    }
-    rows.join("\n").trim_end().to_owned()
-}
-
-/// The columns of a text on a terminal, without its colour codes.
-pub fn width(text: &str) -> usize {
-    let mut pieces = text.split('\x1b');
-    let first = pieces.next().unwrap_or_default().width();
-    first + pieces.map(|piece| piece.split_once('m').map_or(0, |(_, shown)| shown.width())).sum::<usize>()
-}
-
-/// Formats a field's value, quoted if it would run into the next field.
-fn format_value(value: &Value) -> String {
-    let plain = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
-    let text = match value {
-        Value::Array(items) => items.iter().map(plain).collect::<Vec<_>>().join(","),
-        value => plain(value),
-    };
-    if text.is_empty() || text.contains(|c: char| is_blank(c) && !c.is_control() || c == '"' || c == '=') {
-        format!("\"{}\"", escape_padding(&printable(&text.replace('"', "\\\""))))
-    } else {
-        printable(&text).into_owned()
-    }
-}
-
-/// Escapes each space that follows another. A value could otherwise fill the terminal's row, and continue
-/// like a line of its own.
-fn escape_padding(text: &str) -> String {
-    let mut escaped = String::new();
-    let mut follows_space = false;
-    for c in text.chars() {
-        match is_blank(c) && follows_space {
-            true => escaped.extend(c.escape_unicode()),
-            false => escaped.push(c),
-        }
-        // Marks and format characters have no width. Rust escapes them for debugging.
-        follows_space = is_blank(c) || follows_space && !c.is_ascii() && c.escape_debug().len() > 1;
-    }
-    escaped
-}
-
-/// Whether a terminal shows `c` as a space. That includes the empty Braille pattern and the Hangul fillers.
-fn is_blank(c: char) -> bool {
-    c.is_whitespace() || matches!(c, '\u{2800}' | '\u{115f}' | '\u{1160}' | '\u{3164}' | '\u{ffa0}')
 }
 
 /// Formats a duration as one word: `0.4ms`, `140ms`, `6.1s`, `52s`, `4m12s`.
@@ -247,14 +158,6 @@ mod tests {
 
     const AT_MS: u64 = 1_700_000_001_234;
 
-    #[test]
-    fn no_kind_of_space_can_fill_a_row() {
-        for padding in [" ", "\u{a0}", " \u{200b}", " \u{301}", "\u{2800}", "\u{3164}"] {
-            let shown = format_value(&json!(padding.repeat(80)));
-            assert_eq!(shown.chars().filter(|c| is_blank(*c)).count(), 1, "{shown}");
-        }
-    }
-
     fn event(name: &str, fields: Value) -> NodeEvent {
         let Value::Object(fields) = fields else { panic!("{fields}") };
         NodeEvent { at_unix_ms: AT_MS, level: Level::Info, event: name.into(), fields }
@@ -271,16 +174,6 @@ mod tests {
         let durations =
             [0.0, 0.4, 139.5, 6_100.0, 252_000.0, 11_100_000.0, 31_536_000_000.0].map(format_duration);
         assert_eq!(durations, ["0ms", "0.4ms", "140ms", "6.1s", "4m12s", "3h05m", "365d00h"]);
-    }
-
-    #[test]
-    fn values_are_quoted_and_control_characters_escaped() {
-        assert_eq!(format_value(&json!("plain")), "plain");
-        assert_eq!(format_value(&json!("two words")), "\"two words\"");
-        assert_eq!(format_value(&json!("a\u{1b}[2Jb\nc")), "a\\u{1b}[2Jb\\nc");
-        assert_eq!(format_value(&json!(["a b", "c\n"])), "\"a b,c\\n\"");
-        assert_eq!(format_value(&json!("")), "\"\"");
-        assert_eq!(format_value(&json!(7)), "7");
     }
 
     #[test]
@@ -301,9 +194,8 @@ mod tests {
     fn only_a_terminal_gets_words_for_what_the_log_has_left_out() {
         for (fields, in_file, on_terminal) in [
             (r#"{"more":["b","c"],"suppressed":94}"#, "more=b,c suppressed=94", "and 94 more: b,c"),
-            (r#"{"missing":["dan"],"others":2}"#, "missing=dan others=2", "offline=dan and 2 more"),
-            (r#"{"phi":8.0}"#, "phi=8.0", "suspicion=8.0"),
-            (r#"{"time":"earlier"}"#, "time=earlier", "(happened earlier)"),
+            (r#"{"missing":["dan"],"others":2}"#, "missing=dan others=2", "missing=dan and 2 more"),
+            (r#"{"time":"guessed"}"#, "time=guessed", "(the time is a guess)"),
         ] {
             let fields = serde_json::from_str(fields).unwrap();
             let event = NodeEvent { at_unix_ms: 0, level: Level::Info, event: "any".into(), fields };
@@ -311,12 +203,5 @@ mod tests {
                 |for_terminal| line_parts(&event, Style { for_terminal, ..Style::default() })[1..].join(" ");
             assert_eq!([text(false), text(true)], [in_file, on_terminal]);
         }
-    }
-
-    #[test]
-    fn a_line_breaks_between_its_parts_and_colours_take_no_room() {
-        let parts = ["\x1b[2mhead\x1b[0m", "a=1", "b=2"].map(String::from);
-        assert_eq!(wrap(&parts, Some(8)), "\x1b[2mhead\x1b[0m a=1\n    b=2");
-        assert_eq!(wrap(&parts, None), parts.join(" "));
     }
 }

@@ -122,7 +122,7 @@ pub enum FieldRole {
     Routine,
     /// Members that report the same fact may differ in it, as in any duration.
     Measured,
-    /// A folded line that is too long leaves it out, the lowest number first.
+    /// A folded line of fields that is too long leaves it out, the lowest number first.
     Detail(u8),
     /// A folded line always leaves it out.
     Redundant,

@@ -4,6 +4,8 @@
 //! [`Sharing`], and its [`EventRule`]s. Each field is `shared` with the other members or `private`, and has a
 //! type and its [`FieldRole`]s. The log prints the fields in this order. The row's comment is for the book.
 //!
+//! People read an everyday event as a sentence, which is in `daemon/src/events/log/sentence.rs`.
+//!
 //! Keep a field private if it has an invite, a path, a setting, a value, or the free text of an error.
 
 use super::Level;
@@ -59,7 +61,7 @@ events! {
         private incarnation: Option<u64> [Measured],
         private generation: Option<Generation>,
         private unstable: bool [Routine, IfSet],
-        shared away_ms: Option<Duration> [Detail(1)],
+        shared away_ms: Option<Duration>,
     };
     /// This daemon has started, and no member has answered, though the `missing` ones hadn't stopped.
     MemberUnreached = "member.unreached", Membership, Info, Shared { shared missing: MemberNames };
@@ -76,8 +78,8 @@ events! {
         shared id: NodeId [Id],
         private incarnation: Option<u64> [Measured],
         private generation: Option<Generation>,
-        shared phi: f64 [Measured, Detail(2)],
-        shared by: String [Measured, Detail(1)],
+        shared phi: f64 [Measured],
+        shared by: String [Measured],
         shared unverified: bool [IfSet],
         private unstable: bool [Routine, IfSet],
         shared connection: Option<Word> [Measured],
@@ -91,9 +93,9 @@ events! {
         shared id: NodeId [Id],
         private incarnation: Option<u64> [Measured],
         private generation: Option<Generation>,
-        shared phi: Option<f64> [Measured, Detail(2)],
-        shared silent_ms: Option<Duration> [Detail(3)],
-        shared by: Option<String> [Measured, Detail(1)],
+        shared phi: Option<f64> [Measured],
+        shared silent_ms: Option<Duration>,
+        shared by: Option<String> [Measured],
         shared unverified: bool [IfSet],
         shared time: Option<Word>,
         shared before_start: bool [IfSet],
@@ -229,9 +231,9 @@ events! {
         shared field: Vec<String> [KeyPath, IfSet],
         shared op: Option<LoggedOp> [Op],
         shared from: Option<String> [Author],
-        shared delay_ms: Option<u64> [Delay, Detail(1)],
+        shared delay_ms: Option<u64> [Delay],
         shared overwritten: bool [IfSet],
-        shared by: Option<Word> [Detour, Detail(2)],
+        shared by: Option<Word> [Detour],
         shared unchanged: bool [IfSet],
         shared survives: bool [IfSet],
     };
@@ -242,7 +244,7 @@ events! {
         shared field: Vec<String> [KeyPath, IfSet],
         shared op: Option<LoggedOp> [Op],
         shared from: Option<String> [Author],
-        shared delay_ms: Option<u64> [Delay, Detail(1)],
+        shared delay_ms: Option<u64> [Delay],
         shared peer: String,
         shared overwritten: bool [IfSet],
         shared survives: bool [IfSet],
@@ -278,7 +280,7 @@ events! {
         shared shown: Option<String> [Author],
         shared also: MemberNames,
         shared types: Vec<Word> [IfSet],
-        private r#try: String [Measured, Detail(1)],
+        private r#try: String [Measured, Redundant],
     };
     /// The conflict is resolved.
     ConflictResolved = "conflict.resolved", Gossip, Info, Shared [Ends(Conflict)] {
@@ -289,11 +291,11 @@ events! {
     SyncBegan = "sync.began", Gossip, Debug, Private;
     /// This daemon and such peers hold each other's writes; `debug` if none was missing.
     SyncDone = "sync.done", Gossip, Info | Debug, Shared {
-        shared peer: MemberNames [Measured, Detail(3)],
+        shared peer: MemberNames [Measured],
         shared received: u64,
         shared sent: u64 [Measured],
-        shared by: Word [Detail(2)],
-        shared after_ms: Duration [Detail(1)],
+        shared by: Word,
+        shared after_ms: Duration [Redundant],
     };
     /// Values of a key may have been hidden or shown again, because of a lease.
     LeaseToggled = "lease.toggled", Gossip, Trace, Private { private key: String [Subject, Keys] };
@@ -304,7 +306,7 @@ events! {
         shared of: usize,
         shared keys: usize [Redundant],
         shared digest: Digest [State],
-        shared after_ms: Duration [Detail(1)],
+        shared after_ms: Duration,
         shared took_ms: Duration,
     };
     /// The online `members` hold the same state, and the `missing` ones are offline; `of` counts both. With
@@ -353,7 +355,7 @@ events! {
     TransferDone = "transfer.done", Gossip, Info, Shared {
         shared peer: String,
         shared copied: usize,
-        shared after_ms: Duration [Detail(1)],
+        shared after_ms: Duration [Redundant],
     };
     /// A state transfer from this peer has deleted `keys` keys here, and given `overwritten` others a new
     /// value (`info` if that is all); `file` has their former content ([Keys have
@@ -468,7 +470,7 @@ events! {
         shared field: Vec<String> [KeyPath, IfSet],
         shared shown: Option<String> [Author],
         shared also: MemberNames,
-        private r#try: String [Measured],
+        private r#try: String [Measured, Redundant],
     };
     /// The conflict is resolved.
     RecordResolved = "record.resolved", Dht, Info, Shared [Ends(RecordConflict)] {

@@ -1,0 +1,431 @@
+//! The sentence of each everyday event, which people get in place of its fields.
+//!
+//! ```text
+//! member.down      ada and bob declare cleo down after at most 7 s of silence (phi 8.0)
+//! write.local      ada sets lunch; bob has it
+//! converged.online ada and bob agree, without cleo (digest 1dfdf8a7)
+//! ```
+//!
+//! The subject is the members that have logged the event, so a line shows whose view it is. A sentence says
+//! no more than the fields do. Any field may be private or missing, so each has a clause of its own, or a
+//! general word in its place. A field may also come from a hostile member, so sentences read fields only
+//! through [`Fact`], which quotes, escapes and bounds them.
+
+mod fact;
+
+pub use fact::{Reporters, SUBJECTS};
+
+use chinwag_api::NodeEvent;
+use chinwag_api::event::{EventKind, Field, LoggedOp};
+use fact::{Fact, Names, clause, counted, join, split_words, unbroken};
+
+/// The words of an event's sentence; `None` if the event has none. With `upper_bounds`, each duration is the
+/// longest of several.
+pub(super) fn words(event: &NodeEvent, reporters: &Reporters, upper_bounds: bool) -> Option<Vec<String>> {
+    let fact = &Fact::new(event, reporters, upper_bounds);
+    let sentence = match event.kind()? {
+        EventKind::MemberJoined => member_joined(fact),
+        EventKind::MemberAlive => member_alive(fact),
+        EventKind::MemberUnreached => member_unreached(fact),
+        EventKind::MemberSuspect => member_suspect(fact),
+        EventKind::MemberDown => member_down(fact),
+        EventKind::MemberStopped => member_stopped(fact),
+        EventKind::MemberLeft => member_left(fact),
+        EventKind::MemberEvicted => member_evicted(fact),
+        EventKind::LinkUnstable => link_unstable(fact),
+        EventKind::LinkSteady => link_steady(fact),
+        EventKind::SelfJoined => self_joined(fact),
+        EventKind::SelfStalled => self_stalled(fact),
+        EventKind::SelfSlept => self_slept(fact),
+        EventKind::NetworkChanged => network_changed(fact),
+        EventKind::WriteLocal => write_local(fact),
+        EventKind::WriteReceived | EventKind::WriteTransferred => write_received(fact),
+        EventKind::Writes => writes(fact),
+        EventKind::RecordPut => record_put(fact),
+        EventKind::RecordReceived => record_received(fact),
+        EventKind::RecordRemoved => record_removed(fact),
+        EventKind::RecordLookup => record_lookup(fact),
+        EventKind::Conflict => conflict(fact, "values", &fact.keys()),
+        EventKind::RecordConflict => conflict(fact, "values", &fact.records()),
+        EventKind::FileConflict => conflict(fact, "versions", &fact.files()),
+        EventKind::ConflictResolved => resolved(fact, &fact.keys()),
+        EventKind::RecordResolved => resolved(fact, &fact.records()),
+        EventKind::FileResolved => resolved(fact, &fact.files()),
+        EventKind::SyncDone => sync_done(fact),
+        EventKind::TransferProgress => transfer_progress(fact),
+        EventKind::TransferDone => transfer_done(fact),
+        EventKind::Converged => converged(fact),
+        EventKind::ConvergedOnline => converged_online(fact),
+        _ => return None,
+    };
+    Some(split_words(&(sentence + &remarks(fact))))
+}
+
+/// The fields that any event can gain on its way to a reader.
+fn remarks(fact: &Fact) -> String {
+    let more = clause(": ", fact.list(Field::MORE.name()));
+    let suppressed = fact.number(Field::SUPPRESSED.name());
+    let mut text = clause("; and ", suppressed.map(|count| format!("{count} more like this{more}")));
+    if fact.says("time", "guessed") {
+        text += " (the time is a guess)";
+    }
+    text
+}
+
+/// The terms and figures that follow a sentence, such as ` (anti-entropy, 20 ms)`.
+fn notes<const N: usize>(notes: [Option<String>; N]) -> String {
+    let notes = Vec::from_iter(notes.into_iter().flatten());
+    if notes.is_empty() { String::new() } else { format!(" ({})", notes.join(", ")) }
+}
+
+// Members
+
+fn member_joined(fact: &Fact) -> String {
+    let role = clause(" as ", fact.name("role"));
+    let inviter = clause(", invited by ", fact.name("invited_by"));
+    format!("{} {} join{role}{inviter}", fact.reporters_do("see"), fact.members())
+}
+
+fn member_alive(fact: &Fact) -> String {
+    match fact.duration("away_ms") {
+        Some(away) => format!("{} from {} again after {away}", fact.reporters_do("hear"), fact.members()),
+        // A daemon that has just started may only have another member's word for it.
+        None => format!("{} {} as alive", fact.reporters_do("see"), fact.members()),
+    }
+}
+
+fn member_unreached(fact: &Fact) -> String {
+    let missing = fact.names("missing").unwrap_or(Names::one("any other member"));
+    format!("{} started, and can't reach {missing}", fact.reporters_do("have"))
+}
+
+fn member_suspect(fact: &Fact) -> String {
+    let members = fact.members();
+    if fact.is_set("unverified") {
+        return format!("{} no answer from {members}{}", fact.reporters_do("get"), evidence(fact));
+    }
+    format!("{} that {} down{}", fact.reporters_do("suspect"), members.doing("be"), evidence(fact))
+}
+
+fn member_down(fact: &Fact) -> String {
+    let members = fact.members();
+    if fact.is_set("before_start") {
+        return format!("{} {members}, last seen before this start", fact.reporters_do("can't reach"));
+    }
+
+    // The fault behind a verdict that the others haven't confirmed may be the reporter's own.
+    let is_unverified = fact.is_set("unverified");
+    let silence = fact.duration("silent_ms").map(|silent| format!(" after {silent} of silence"));
+    let silence = silence.unwrap_or_default();
+    let verdict = match (is_unverified, fact.says("time", "earlier")) {
+        (true, true) => format!("{} {members}, last seen earlier", fact.reporters_do("can't reach")),
+        (true, false) => format!("{} {members}{silence}", fact.reporters_do("can't reach")),
+        (false, true) => format!("{} that {members} went down earlier", fact.reporters_do("find")),
+        (false, false) => format!("{} {members} down{silence}", fact.reporters_do("declare")),
+    };
+    verdict + &evidence(fact)
+}
+
+/// The evidence for a suspicion or a verdict. Its phi is that of the member that has raised it.
+fn evidence(fact: &Fact) -> String {
+    let refused = fact.says("connection", "refused").then(|| "connection refused".to_owned());
+    let accuser = fact.name("by").filter(|_| !fact.is_reporter("by"));
+    let whose = accuser.map_or_else(String::new, |accuser| format!("{accuser}'s "));
+    notes([refused, fact.phi().map(|phi| unbroken(&format!("{whose}phi {phi:.1}")))])
+}
+
+fn member_stopped(fact: &Fact) -> String {
+    match fact.says("time", "earlier") {
+        true => format!("{} that {} shut down earlier", fact.reporters_do("find"), fact.members()),
+        false => format!("{} {} shut down", fact.reporters_do("see"), fact.members()),
+    }
+}
+
+fn member_left(fact: &Fact) -> String {
+    format!("{} that {} left the overlay", fact.reporters_do("learn"), fact.members().doing("have"))
+}
+
+fn member_evicted(fact: &Fact) -> String {
+    let admin = fact.name("by").unwrap_or("an admin".to_owned());
+    format!("{} that {admin} has evicted {}", fact.reporters_do("learn"), fact.members())
+}
+
+fn link_unstable(fact: &Fact) -> String {
+    let silences = fact.number("count").map(|count| {
+        let mean = fact.duration("mean_ms").map(|mean| format!("{mean} on average"));
+        format!("{} in ten minutes{}", counted(count, "silence"), clause(", of ", mean))
+    });
+    let silences = clause(" after ", silences);
+    let patience = clause("; a verdict now takes ", fact.duration("down_after_ms"));
+    format!("{} the link of {} unstable{silences}{patience}", fact.reporters_do("find"), fact.members())
+}
+
+fn link_steady(fact: &Fact) -> String {
+    format!("{} the link of {} steady again", fact.reporters_do("find"), fact.members())
+}
+
+// This machine
+
+fn self_joined(fact: &Fact) -> String {
+    let overlay = fact.name("overlay").map_or("an overlay".to_owned(), |name| format!("the overlay {name}"));
+    format!("{} {overlay}{}", fact.reporters_do("join"), clause(" as ", fact.name("role")))
+}
+
+fn self_stalled(fact: &Fact) -> String {
+    format!("{} again after a pause{}", fact.reporters_do("run"), clause(" of ", fact.duration("lasted_ms")))
+}
+
+fn self_slept(fact: &Fact) -> String {
+    format!("{} after sleeping{}", fact.reporters_do("wake"), clause(" for ", fact.duration("lasted_ms")))
+}
+
+fn network_changed(fact: &Fact) -> String {
+    let own = if fact.reporters().is_plural() { "their own" } else { "its own" };
+    match fact.is_set("no_route") {
+        true => format!("{} no route to any other member: {own} network is down", fact.reporters_do("have")),
+        // The absence of `no_route` doesn't prove that there is a route.
+        false => format!("{} the others again, because {own} network has changed", fact.reporters_do("dial")),
+    }
+}
+
+// Writes
+
+fn write_local(fact: &Fact) -> String {
+    let verb = match fact.op() {
+        Some(LoggedOp::Set) => "set",
+        Some(LoggedOp::Del) => "delete",
+        Some(LoggedOp::Incr) => "increment",
+        Some(LoggedOp::Reset) => "reset",
+        Some(LoggedOp::Sadd) => "add to",
+        Some(LoggedOp::Srem) => "remove from",
+        Some(LoggedOp::Enable) => "enable",
+        None => "write",
+    };
+    let is_deletion = matches!(fact.op(), Some(LoggedOp::Del | LoggedOp::Reset | LoggedOp::Srem));
+    let receipt = match (is_deletion, fact.subject_count() > 1) {
+        // "bob has it" would read as if bob still had the key.
+        (true, _) => "apply that too",
+        (false, true) => "have them",
+        (false, false) => "have it",
+    };
+    format!("{} {}{}{}", fact.author().doing(verb), fact.keys(), outcome(fact), receivers(fact, receipt))
+}
+
+/// The other members in the line of a write's author, and what they have done.
+fn receivers(fact: &Fact, verb: &str) -> String {
+    clause("; ", fact.receivers().map(|receivers| receivers.doing(verb)))
+}
+
+fn write_received(fact: &Fact) -> String {
+    let (noun, preposition) = match fact.op() {
+        Some(LoggedOp::Del) => ("delete", "of"),
+        Some(LoggedOp::Incr) => ("increment", "of"),
+        Some(LoggedOp::Reset) => ("reset", "of"),
+        Some(LoggedOp::Sadd) => ("addition", "to"),
+        Some(LoggedOp::Srem) => ("removal", "from"),
+        Some(LoggedOp::Set | LoggedOp::Enable) | None => ("write", "to"),
+    };
+    let plural = if fact.subject_count() > 1 { "s" } else { "" };
+    let write = format!("{} {noun}{plural} {preposition} {}", whose(fact), fact.keys());
+
+    let arrival = if fact.is(EventKind::WriteTransferred) {
+        format!(" in a state transfer{}", clause(" from ", fact.name("peer")))
+    } else if fact.says("by", "anti-entropy") {
+        " by anti-entropy".to_owned()
+    } else {
+        // A delay that would be negative, because the writer's clock is ahead, is logged as zero.
+        let delay = fact.duration("delay_ms").filter(|_| !fact.is_zero("delay_ms"));
+        clause(" after ", delay.map(|delay| format!("{delay} by their clocks")))
+    };
+    format!("{} {write}{arrival}{}", fact.reporters_do("get"), outcome(fact))
+}
+
+/// The author of a received write, as in `ada's`.
+fn whose(fact: &Fact) -> String {
+    fact.name("from").map_or("a member's".to_owned(), |author| format!("{author}'s"))
+}
+
+/// The result of a write that a read doesn't show as it was meant.
+fn outcome(fact: &Fact) -> String {
+    if fact.is_set("survives") {
+        let author = fact.name("from").unwrap_or("that member".to_owned());
+        format!(", but a write that {author} hadn't seen keeps the key")
+    } else if fact.is_set("overwritten") {
+        ", but a later write has arrived first".to_owned()
+    } else if fact.is_set("unchanged") {
+        ", which changes nothing".to_owned()
+    } else {
+        String::new()
+    }
+}
+
+fn writes(fact: &Fact) -> String {
+    let reporters = fact.reporters();
+    let writes = |verb, field, suffix| {
+        Some(format!("{} {}{suffix}", reporters.verb(verb), counted(fact.number(field)?, "write")))
+    };
+    let counts = [
+        writes("make", "local", ""),
+        writes("get", "received", ""),
+        writes("get", "transferred", " in a state transfer"),
+    ];
+    let mut counts = Vec::from_iter(counts.into_iter().flatten());
+    if counts.is_empty() {
+        counts.push(reporters.verb("apply writes"));
+    }
+    let each = if reporters.is_plural() { " each" } else { "" };
+    let authors = clause(", from ", fact.names("from"));
+    format!("{reporters}{each} {}{authors}{}", join(&counts), clause(": ", fact.list("keys")))
+}
+
+// Records. Each sentence names the DHT, or a record would look like a key that `converged` has missed.
+
+fn record_put(fact: &Fact) -> String {
+    let receipt = if fact.subject_count() > 1 { "store them" } else { "store it" };
+    format!("{} {}{}", fact.author().doing("put"), fact.records(), receivers(fact, receipt))
+}
+
+fn record_received(fact: &Fact) -> String {
+    format!("{} {}{}", fact.reporters_do("store"), fact.records(), clause(", put by ", fact.name("from")))
+}
+
+fn record_removed(fact: &Fact) -> String {
+    if fact.name("from").is_some() && !fact.is_reporter("from") {
+        return format!("{} {} delete of {}", fact.reporters_do("get"), whose(fact), fact.records());
+    }
+    format!("{} {}{}", fact.author().doing("delete"), fact.records(), receivers(fact, "apply that too"))
+}
+
+fn record_lookup(fact: &Fact) -> String {
+    let reporters = fact.reporters();
+    let mut steps = vec![format!("{} {}", reporters.verb("look up"), fact.records())];
+    steps.extend(fact.names("peer").map(|peers| format!("{} {peers}", reporters.verb("ask"))));
+    steps.extend(fact.names("found").map(|found| format!("{} {found}", reporters.verb("discover"))));
+    let failure = if fact.is_false("finished") { ", but the lookup doesn't finish" } else { "" };
+
+    let cause = fact.name("cause").filter(|_| !fact.says("cause", "requested"));
+    let cause = cause.map(|cause| format!("cause: {cause}"));
+    let notes = notes([Some("Kademlia".to_owned()), cause, fact.duration("after_ms")]);
+    format!("{reporters} {}{failure}{notes}", join(&steps))
+}
+
+// Conflicts
+
+fn conflict(fact: &Fact, contents: &str, of: &str) -> String {
+    let have = fact.reporters_do("have");
+    let hint = clause("; try: ", fact.command("try"));
+    if let Some(types) = fact.names("types") {
+        return format!("{have} concurrent types of {of}: {types}, which are all kept{hint}");
+    }
+
+    let shown = fact.name("shown").map_or("one".to_owned(), |author| format!("{author}'s"));
+    let kept = match fact.names("also") {
+        Some(authors) if authors.is_plural() => format!("those of {authors} are kept too"),
+        Some(author) => format!("{author}'s is kept too"),
+        None => "all are kept".to_owned(),
+    };
+    format!("{have} concurrent {contents} of {of}: {shown} is shown, and {kept}{hint}")
+}
+
+fn resolved(fact: &Fact, of: &str) -> String {
+    format!("{} the conflict in {of} resolved", fact.reporters_do("see"))
+}
+
+// Syncs and convergence
+
+fn sync_done(fact: &Fact) -> String {
+    let count = |field| fact.number(field).filter(|count| *count > 0);
+    let peers = fact.names("peer");
+    // `sent` is the highest number among the peers.
+    let bound = if peers.as_ref().is_none_or(Names::is_plural) { "up to " } else { "" };
+    let sent = count("sent").map(|sent| format!("{bound}{}", counted(sent, "write")));
+    let sent = clause(", who had missed ", sent);
+
+    // Only the member that fetches writes knows how they arrive.
+    let Some(received) = count("received") else {
+        let peers = peers.unwrap_or(Names::one("other members"));
+        return format!(
+            "{} {peers}{sent}{}",
+            fact.reporters_do("sync with"),
+            notes([fact.duration("after_ms")])
+        );
+    };
+    let fetch = format!("{} {}", each_does(fact, "fetch"), counted(received, "missed write"));
+    let peers = clause(" with ", peers.map(|peers| format!("{peers}{sent}")));
+    let by = match fact.says("by", "state-transfer") {
+        true => Some("state transfer".to_owned()),
+        false => fact.name("by"),
+    };
+    format!("{fetch} in a sync{peers}{}", notes([by, fact.duration("after_ms")]))
+}
+
+/// The reporters with a verb whose number applies to each of them.
+fn each_does(fact: &Fact, verb: &str) -> String {
+    let reporters = fact.reporters();
+    if reporters.is_plural() { format!("{reporters} each {verb}") } else { reporters.doing(verb) }
+}
+
+fn transfer_progress(fact: &Fact) -> String {
+    let counts = fact.number("copied").map(|copied| match fact.number("of") {
+        Some(all) => format!("{copied} of {}", counted(all, "key")),
+        None => counted(copied, "key"),
+    });
+    let keys = counts.unwrap_or("keys".to_owned());
+    let peer = clause(" from ", fact.name("peer"));
+    format!("{} copied {keys}{peer} so far, in a state transfer", fact.reporters_do("have"))
+}
+
+fn transfer_done(fact: &Fact) -> String {
+    let keys = fact.number("copied").map_or("keys".to_owned(), |copied| counted(copied, "key"));
+    let peer = clause(" from ", fact.name("peer"));
+    format!(
+        "{} {keys}{peer} in a state transfer{}",
+        each_does(fact, "copy"),
+        notes([fact.duration("after_ms")])
+    )
+}
+
+fn converged(fact: &Fact) -> String {
+    let members = fact.number("members");
+    let all = match members {
+        None | Some(0 | 1) => "all members".to_owned(),
+        Some(2) => "both members".to_owned(),
+        Some(count) => format!("all {count} members"),
+    };
+    let took = clause(" within ", fact.exact_duration("took_ms"));
+    let keys = fact.number("keys").map(|keys| counted(keys, "key"));
+    format!("{}{all} agree{took}{}", finding(fact), notes([keys, digest(fact)]))
+}
+
+fn converged_online(fact: &Fact) -> String {
+    let digest = notes([digest(fact)]);
+    let group = match (fact.number("members"), fact.number("of")) {
+        (Some(1), _) => return format!("{} no other member{digest}", fact.reporters_do("reach")),
+        _ if is_reported_by_all_that_agree(fact) && fact.names_all_reporters() => {
+            fact.reporters().to_string()
+        }
+        (Some(members @ 2..), Some(of)) if members < of => format!("{members} of {of} members"),
+        (Some(members @ 2..), _) => format!("{members} members"),
+        _ => "the online members".to_owned(),
+    };
+    format!("{}{group} agree{}{digest}", finding(fact), clause(", without ", fact.names("missing")))
+}
+
+/// An agreement is only the reporters' view, unless each member of it has reported it.
+fn finding(fact: &Fact) -> String {
+    match is_reported_by_all_that_agree(fact) {
+        true => String::new(),
+        false => format!("{} that ", fact.reporters_do("find")),
+    }
+}
+
+fn is_reported_by_all_that_agree(fact: &Fact) -> bool {
+    fact.reporter_count() > 1 && fact.number("members") == Some(fact.reporter_count() as u64)
+}
+
+fn digest(fact: &Fact) -> Option<String> {
+    fact.name("digest").map(|digest| unbroken(&format!("digest {digest}")))
+}
+
+#[cfg(test)]
+mod tests;
