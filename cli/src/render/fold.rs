@@ -149,9 +149,11 @@ impl Folded {
         self.reports.extend(same.reports);
     }
 
-    /// Whether a member has logged this return or join of another, and then the agreement `later`.
+    /// Whether a member has logged this return, join or catch-up, and then the agreement `later`.
     fn is_return_before(&self, later: &Folded) -> bool {
-        let is_return = self.claim.is(EventKind::MemberAlive) || self.claim.is(EventKind::MemberJoined);
+        let kinds =
+            [EventKind::MemberAlive, EventKind::MemberJoined, EventKind::SyncDone, EventKind::TransferDone];
+        let is_return = kinds.iter().any(|kind| self.claim.is(*kind));
         is_return && later.is_about_state && !self.reporters.is_disjoint(&later.reporters)
     }
 

@@ -69,6 +69,15 @@ fn an_agreement_follows_the_return_that_has_caused_it() {
 }
 
 #[test]
+fn an_agreement_follows_the_catch_up_of_its_last_member() {
+    let converged = |member, at| (member, event(at, "converged", json!({"members": 2, "digest": "d"})));
+    for name in ["sync.done", "transfer.done"] {
+        let lines = fold(&[converged(0, 0), (1, event(1, name, json!({}))), converged(1, 2)]);
+        assert_eq!(Vec::from_iter(lines.iter().map(|line| line.summary().event)), [name, "converged"]);
+    }
+}
+
+#[test]
 fn a_write_has_one_line_and_a_late_receiver_another() {
     let received = |at| event(at, "write.received", json!({"key": "k", "op": "del", "from": "bob"}));
     let local = event(1, "write.local", json!({"key": "k", "op": "del"}));
