@@ -246,7 +246,7 @@ impl Reporter {
 
     fn on_membership_event(&mut self, now: Moment, at: WallTime, event: &Membership, node: &Node) {
         if let Membership::Alive { id, .. } = event {
-            self.writes.on_news();
+            self.writes.on_member_alive(id);
             if let Some(seen) = self.last_seen.unix_ms(id) {
                 self.absences.lengthen(now, id, Duration::from_millis(at.unix_ms().saturating_sub(seen)));
             }

@@ -756,6 +756,31 @@ fn each_absence_has_one_line_however_many_verdicts_arrive() {
     }
 }
 
+/// The rate limit defers the agreement after many writes, and cleo returns meanwhile.
+#[test]
+fn no_member_is_logged_as_missing_after_its_return() {
+    let mut world = World::new();
+    world.is_cut = true;
+    world.run(30 * SECOND);
+    let since = world.wall();
+    for n in 0..50 {
+        world.set(0, &format!("k{n}"), "v");
+    }
+    world.run(SECOND / 2);
+
+    world.is_cut = false;
+    world.connect(0, CLEO);
+    let is_return = |line: &String| line.starts_with("member.alive name=cleo");
+    world.run_until(SECOND / 4, "cleo is back", |world| world.lines(0, since).iter().any(is_return));
+    // She doesn't get the writes yet, so no new agreement replaces the deferred one.
+    world.is_cut = true;
+    world.run(SECOND);
+
+    let lines = world.lines(0, since);
+    let mut after_return = lines.iter().skip_while(|line| !is_return(line));
+    assert!(!after_return.any(|line| line.contains("missing=cleo")), "{lines:#?}");
+}
+
 #[test]
 fn a_brief_stall_is_not_in_the_default_log() {
     let mut world = World::new();

@@ -36,6 +36,8 @@ pub(super) struct WriteLog {
     /// which has at most [`LOG_PENDING_MAX`] keys.
     more_conflicts: u64,
     since_agreement: SinceAgreement,
+    /// The members that were offline at the last agreement.
+    missing: Vec<NodeId>,
 }
 
 /// What has happened since the last line about the members' agreement.
@@ -57,12 +59,22 @@ impl WriteLog {
             conflicts: BTreeSet::new(),
             more_conflicts: 0,
             since_agreement: SinceAgreement::News,
+            missing: Vec::new(),
         }
     }
 
     /// Records a write or a member's return, after which a reader waits for the members to agree.
     pub(super) fn on_news(&mut self) {
         self.since_agreement = SinceAgreement::News;
+    }
+
+    /// Records a member's return. A deferred `converged.online` that names it as missing must not follow its
+    /// `member.alive`.
+    pub(super) fn on_member_alive(&mut self, member: &NodeId) {
+        self.on_news();
+        if self.missing.contains(member) {
+            self.throttle.drop_convergence_line();
+        }
     }
 
     /// Drops a deferred line about an agreement, if a `pause` of this process has made it old.
@@ -143,6 +155,8 @@ impl WriteLog {
                     line = line.with_level(Level::Debug);
                 }
                 self.since_agreement = SinceAgreement::Nothing;
+                self.missing =
+                    if let Event::Partial { missing, .. } = event { missing.clone() } else { Vec::new() };
                 self.throttle.drop_convergence_line();
                 if !self.is_catching_up {
                     self.log_conflicts(now, replica, names);
