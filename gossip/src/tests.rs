@@ -2,6 +2,7 @@
 
 mod catch_up;
 mod cost;
+mod cut_logs;
 mod damage;
 mod downlink;
 mod durable;
@@ -23,4 +24,5 @@ mod slow_links;
 mod transfer;
 mod tree;
 mod turns;
+mod urgent;
 mod world;

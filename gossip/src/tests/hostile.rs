@@ -30,13 +30,13 @@ fn clock_up_to(dot: Dot) -> Clock {
     clock
 }
 
-fn report(number: u32, clock: Clock) -> Message {
+pub(super) fn report(number: u32, clock: Clock) -> Message {
     let summary =
         Summary { number, clock: clock.digest(), state: Digest::EMPTY, unsettled: false, incomplete: false };
     Message::Report(Report { summary, since: None, clock, more: false, ask: false })
 }
 
-fn chunk(number: u32, dots: impl IntoIterator<Item = Dot>, next: Option<u64>) -> Message {
+pub(super) fn chunk(number: u32, dots: impl IntoIterator<Item = Dot>, next: Option<u64>) -> Message {
     let bundles = dots.into_iter().map(|dot| signed(entry(dot))).collect();
     Message::Chunk { number, answer: LogAnswer::Bundles { bundles, next } }
 }
@@ -144,6 +144,17 @@ fn a_peer_that_does_not_deliver_its_claimed_entries_is_put_in_back_off() {
 }
 
 #[test]
+fn a_peer_that_repeats_a_false_claim_is_asked_only_after_its_back_off() {
+    let mut world = World::new(2, 62);
+    world.run(1_000 * MS);
+    for number in 900..940 {
+        receive(&mut world, report(number, clock_up_to(dot(5, 1, 1))));
+        world.run(100 * MS);
+    }
+    assert_eq!(world.traffic.by_name["want"], 2, "with the changes of the clock, and with all of it");
+}
+
+#[test]
 fn a_peer_that_answers_with_known_bundles_again_and_again_is_put_in_back_off() {
     let mut world = World::new(2, 63);
     world.run(1_000 * MS);
@@ -174,6 +185,20 @@ fn an_impossible_entry_is_refused_and_not_requested_again() {
     let wants = world.traffic.by_name.get("want").copied();
     world.run(1_000 * MS);
     assert_eq!(world.traffic.by_name.get("want").copied(), wants);
+}
+
+#[test]
+fn a_write_that_stays_refused_is_fetched_once_a_minute() {
+    let mut world = World::unconnected(2, 64);
+    world.crash(1);
+    let far_ahead = [dot(5, 1, u64::MAX / 2)].into_iter().collect();
+    world.nodes[1].plant(Entry { removed: far_ahead, ..deletion(dot(1, 1, 1)) });
+    world.start(1);
+    world.connect_all();
+
+    world.run(90_000 * MS);
+    assert_eq!(world.count(|event| matches!(event, Event::EntryRefused { .. })), 2);
+    assert_eq!(world.traffic.pulled, 2);
 }
 
 #[test]

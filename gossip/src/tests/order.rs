@@ -17,7 +17,7 @@ const B: usize = 1;
 const C: usize = 2;
 
 /// What a node has shown, such as `["note=one", "del note"]`. A conflict has a `!` at its end.
-fn shown(world: &World, node: usize) -> Vec<String> {
+pub(super) fn shown(world: &World, node: usize) -> Vec<String> {
     let mut lines = Vec::new();
     for (_, _, event) in world.events.iter().filter(|(_, at, _)| *at == node) {
         let Event::Applied { change, path, .. } = event else { continue };
@@ -34,7 +34,7 @@ fn shown(world: &World, node: usize) -> Vec<String> {
 }
 
 /// Makes a write, and runs until `reader` has it.
-fn write_for(world: &mut World, writer: usize, reader: usize, op: Op) {
+pub(super) fn write_for(world: &mut World, writer: usize, reader: usize, op: Op) {
     let request = world.write(writer, vec![op]);
     world.run_until(1_000 * MS, "the write is durable", |w| w.reply(request).is_some());
     let dot = world.written(request).token[0];
@@ -52,7 +52,7 @@ fn quiet_world(seed: u64) -> World {
     world
 }
 
-fn sent(world: &World, name: &str) -> usize {
+pub(super) fn sent(world: &World, name: &str) -> usize {
     world.traffic.by_name.get(name).copied().unwrap_or(0)
 }
 
@@ -332,7 +332,7 @@ fn a_full_queue_drops_all_that_follows() {
 }
 
 /// A and B make four writes in turn while C is off. Then the log of A keeps only the last of them.
-fn world_with_a_cut_log(seed: u64) -> World {
+pub(super) fn world_with_a_cut_log(seed: u64) -> World {
     let mut world = World::new(3, seed);
     world.partition(&[C]);
     for (turn, value) in ["one", "two", "three", "four"].into_iter().enumerate() {
@@ -352,6 +352,7 @@ fn after_a_cut_log_another_log_is_tried() {
     world.connect(B, C);
     settle(&mut world);
     assert_eq!(shown(&world, C), ["one=v", "two=v", "three=v", "four=v"]);
+    assert_eq!(sent(&world, "open"), 0);
 }
 
 #[test]

@@ -4,7 +4,7 @@
 use super::downlink::Downlink;
 use super::world::*;
 use crate::{Config, Event, Input, Message};
-use chinwag_base::limits::VALUE_BYTES_MAX;
+use chinwag_base::limits::{CHUNK_ENTRIES_MAX, VALUE_BYTES_MAX};
 use std::time::Duration;
 
 const MS: Duration = Duration::from_millis(1);
@@ -314,23 +314,34 @@ fn write_for_a_second(world: &mut World, value_bytes: usize, interval: Duration)
     }
 }
 
-fn assert_overtakes_a_writer(peers: usize, interval: Duration) {
-    let mut world = overlay(peers, Config::default());
-    // The pushes take 70 % of the link, with their signatures and the headers of their packets.
-    let value_bytes = (87_500.0 * interval.as_secs_f64() / 1.05) as usize - 150;
+/// A steady writer, and the laptop that it has left behind.
+#[derive(Clone, Copy)]
+struct Race {
+    kbit: usize,
+    /// The share of the link that the pushes take, with their signatures and the headers of their packets.
+    percent: usize,
+    interval: Duration,
+    absence_s: u32,
+}
+
+const RACE: Race = Race { kbit: 1_000, percent: 70, interval: Duration::from_millis(100), absence_s: 6 };
+
+/// Returns the last of the 70 seconds after its return in which the laptop is behind.
+fn seconds_until_level(world: &mut World, race: Race) -> u32 {
+    let Race { kbit, percent, interval, absence_s } = race;
+    let bytes_per_second = (kbit * 125 * percent / 100) as f64;
+    let value_bytes = (bytes_per_second * interval.as_secs_f64() / 1.05) as usize - 150;
 
     world.partition(&[LAPTOP]);
-    for _ in 0..10 {
-        write_for_a_second(&mut world, value_bytes, interval);
+    for _ in 0..absence_s {
+        write_for_a_second(world, value_bytes, interval);
     }
-    world.nodes[LAPTOP].downlink = Some(Downlink::new(1_000));
+    world.nodes[LAPTOP].downlink = Some(Downlink::new(kbit));
     world.connect_all();
 
-    // The spare 30 % carry the missed writes in 23 s. The laptop must be level after twice that time, and
-    // stay so.
     let mut last_behind = 0;
     for second in 1..=70 {
-        write_for_a_second(&mut world, value_bytes, interval);
+        write_for_a_second(world, value_bytes, interval);
         let [ours, theirs] = [LAPTOP, WRITER].map(|node| world.gossip(node).replica().clock());
         let lag = interval * theirs.count_minus(ours) as u32;
         println!("{second} s: {lag:?} behind, {} writes fetched", world.traffic.pulled);
@@ -338,8 +349,49 @@ fn assert_overtakes_a_writer(peers: usize, interval: Duration) {
             last_behind = second;
         }
     }
-    println!("{peers} peers, {value_bytes} bytes: level after {last_behind} s");
-    assert!(last_behind < 46, "{peers} peers");
+    println!("level after {last_behind} s");
+    last_behind
+}
+
+fn assert_overtakes_a_writer(peers: usize, interval: Duration) {
+    let mut world = overlay(peers, Config::default());
+    // The spare 30 % carry the missed writes in 23 s. The laptop must be level after twice that time, and
+    // stay so.
+    let seconds = seconds_until_level(&mut world, Race { interval, absence_s: 10, ..RACE });
+    assert!(seconds < 46, "{peers} peers: level after {seconds} s");
+}
+
+/// The spare 20 % carry the missed writes in 24 s.
+#[test]
+fn a_member_overtakes_a_writer_that_leaves_a_fifth_of_its_link() {
+    let mut world = overlay(1, Config::default());
+    let seconds = seconds_until_level(&mut world, Race { percent: 80, ..RACE });
+    assert!(seconds < 55, "level after {seconds} s");
+}
+
+/// The fetch that closes the gap is slow enough for a further pause, which would leave a further gap.
+#[test]
+fn one_pause_of_the_pushes_is_enough_to_overtake_a_writer() {
+    let mut world = overlay(1, Config::default());
+    seconds_until_level(&mut world, RACE);
+    assert_eq!(world.traffic.by_name["resume-pushes"], 1);
+}
+
+/// A chunk of the usual size would repeat more of the held pushes, which takes three seconds longer.
+#[test]
+fn the_gap_after_a_pause_is_closed_in_small_chunks() {
+    let mut world = overlay(3, Config::default());
+    let seconds = seconds_until_level(&mut world, Race { kbit: 512, ..RACE });
+    assert!(seconds < 26, "level after {seconds} s");
+}
+
+/// With round trips of 600 ms, the gap stays open for longer than a push is usually held.
+#[test]
+fn the_pushes_behind_the_gap_are_kept_on_a_satellite_link() {
+    let mut world = overlay(1, Config::default());
+    world.conditions.latency_us = 300_000..=300_000;
+    let seconds = seconds_until_level(&mut world, Race { kbit: 64, percent: 60, interval: 200 * MS, ..RACE });
+    assert!(seconds < 33, "level after {seconds} s");
 }
 
 #[test]
@@ -357,6 +409,43 @@ fn a_member_overtakes_a_writer_of_small_values() {
             assert_overtakes_a_writer(peers, interval);
         }
     }
+}
+
+/// After a fetch, the laptop starts no other one while the writer's pushes arrive in order.
+#[test]
+fn the_loss_of_the_last_push_is_noticed_soon_after_a_fetch() {
+    let mut world = overlay(1, Config::default());
+    miss(&mut world, 1, 100, 1);
+    world.conditions.latency_us = 100_000..=100_000;
+    world.connect_all();
+    world.run_until(SECOND, "it has caught up", |w| w.is_settled());
+    write_for_a_second(&mut world, 100, 100 * MS);
+
+    world.conditions.lossy.insert((WRITER, LAPTOP));
+    world.write(WRITER, vec![set("last", "v")]);
+    world.run(10 * MS);
+    world.conditions.lossy.clear();
+    let took = world.run_until(10 * SECOND, "it has the write", |w| w.read(LAPTOP, "last").is_some());
+    assert!(took < 1_300 * MS, "{took:?}");
+}
+
+/// Only a fetch that has reached the end of a log leaves a small gap. This laptop is still far behind.
+#[test]
+fn the_pushes_pause_again_if_a_long_fetch_follows_a_full_disk() {
+    let mut world = overlay(1, Config::default());
+    world.nodes[LAPTOP].downlink = Some(Downlink::new(1_000));
+    world.set_disk_full(LAPTOP, true);
+    for _ in 0..10 {
+        write_for_a_second(&mut world, 8_000, 100 * MS);
+    }
+
+    world.set_disk_full(LAPTOP, false);
+    world.traffic = Traffic::default();
+    for _ in 0..10 {
+        write_for_a_second(&mut world, 8_000, 100 * MS);
+    }
+    let pushes = world.traffic.by_name["push"];
+    assert!(pushes < 20, "{pushes} of 100 writes were pushed");
 }
 
 #[test]
@@ -435,6 +524,21 @@ fn peers_rarely_repeat_their_summaries_while_a_member_catches_up() {
     // Only the rounds send summaries. One to each peer after each chunk would be 96 more.
     let summaries = world.traffic.by_name["summary"];
     assert!(summaries <= 280, "{summaries}");
+}
+
+/// The first report shows that the fetch will be long, so the exchanges wait even for its first chunk.
+#[test]
+fn a_member_that_lacks_many_writes_begins_one_exchange() {
+    const PEERS: usize = 6;
+    let mut world = overlay(PEERS, Config::default());
+    miss(&mut world, 2 * CHUNK_ENTRIES_MAX, 50, 100);
+    world.traffic = Traffic::default();
+    world.connect_all();
+    world.run_until(SECOND, "it has a key", |w| w.gossip(LAPTOP).replica().cells() > 0);
+
+    // Each peer begins one too, and a round may fall into this time.
+    let exchanges = world.traffic.by_name["compare"];
+    assert!(exchanges <= 1 + PEERS + 1, "{exchanges}");
 }
 
 #[test]

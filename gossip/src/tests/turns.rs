@@ -1,7 +1,12 @@
 //! A node that has missed writes fetches them from one peer at a time.
 
+use super::downlink::Downlink;
+use super::hostile::deletion;
+use super::order::shown;
 use super::world::*;
-use crate::{AbandonReason, Event, Input, Path};
+use crate::{AbandonReason, After, Event, Input, Message, Path};
+use chinwag_base::MemberState;
+use chinwag_base::limits::STAGED_ENTRIES_MAX;
 use std::time::Duration;
 
 const MS: Duration = Duration::from_millis(1);
@@ -192,4 +197,133 @@ fn a_long_fetch_awaits_the_answer_of_a_replaced_connection() {
             0
         );
     }
+}
+
+/// Node 0 has missed `writes` large writes, which three peers have. It awaits an answer of node 1 that takes
+/// a minute, and the other two have reported their clocks.
+fn world_with_two_waiting_peers(seed: u64, writes: usize) -> World {
+    let mut world = World::new(4, seed);
+    world.partition(&[0]);
+    for n in 0..writes {
+        world.write(1, vec![set(&format!("k{n}"), &"v".repeat(60_000))]);
+    }
+    world.run(500 * MS);
+
+    world.traffic = Traffic::default();
+    world.connect(1, 0);
+    world.run_until(100 * MS, "it has asked", |w| w.traffic.by_name.contains_key("want"));
+    world.conditions.detours.insert((1, 0), 60_000 * MS);
+    world.connect_all();
+    world.run(1_500 * MS);
+    world
+}
+
+/// A member is declared down some seconds before its connection times out.
+#[test]
+fn a_peer_that_is_declared_down_is_asked_last() {
+    for seed in 0..8 {
+        let mut world = world_with_two_waiting_peers(seed, 1);
+        world.stop(2);
+        let mut members = world.members();
+        members[2].state = MemberState::Down;
+        world.handle(0, Input::Members { members });
+
+        world.cut(1, 0);
+        let took = world.run_until(20_000 * MS, "it has caught up", |w| w.read(0, "k0").is_some());
+        assert!(took < 100 * MS, "seed {seed}: {took:?}");
+    }
+}
+
+/// Their answers take less than two seconds, so they don't count as slow.
+#[test]
+fn two_far_peers_do_not_pass_the_turn_only_to_each_other() {
+    let mut world = world_with_two_waiting_peers(1, 20);
+    for far in [1, 2] {
+        world.conditions.detours.insert((far, 0), 1_500 * MS);
+    }
+    world.replace_connection(1, 0);
+    let took = world.run_until(60_000 * MS, "it has caught up", |w| w.is_settled());
+    assert!(took < 15_000 * MS, "{took:?}");
+}
+
+#[test]
+fn a_node_with_a_slow_disk_requests_no_more_than_its_queue_takes() {
+    let mut world = World::unconnected(2, 1);
+    let writes = STAGED_ENTRIES_MAX * 3 / 2;
+    for batch in 0..writes / 256 {
+        world.write(0, (0..256).map(|n| set(&format!("k{batch}/{n}"), "v")).collect());
+        world.run(10 * MS);
+    }
+
+    world.conditions.fsync_us = 300_000..=300_000;
+    world.connect_all();
+    world.run_until(20_000 * MS, "it has caught up", |w| w.is_settled());
+    assert_eq!(world.traffic.pulled, writes);
+}
+
+#[test]
+fn a_chunk_that_does_not_fit_the_queue_is_requested_again_before_the_next() {
+    let mut world = world_with_a_first_request(50 * MS);
+    world.conditions.fsync_us = 300_000..=300_000;
+    for counter in 1..=STAGED_ENTRIES_MAX as u64 + 1 {
+        let bundles = vec![signed(deletion(dot(SLOW, 9, counter)))];
+        let message = Message::Push { bundles, after: After::default() };
+        world.handle(BEHIND, Input::Message { from: id(SLOW), message });
+    }
+
+    world.run_until(10_000 * MS, "it has the second chunk", |w| w.read(BEHIND, "k1").is_some());
+    assert!(world.count(|event| matches!(event, Event::Overflow { .. })) > 0);
+    let first = shown(&world, BEHIND).into_iter().find(|line| line.starts_with('k')).unwrap();
+    assert_eq!(&first[..3], "k0=");
+}
+
+/// Two nodes have one large write that the third has missed.
+fn world_with_one_missed_write() -> World {
+    let mut world = World::new(3, 1);
+    world.partition(&[BEHIND]);
+    world.write(SLOW, vec![set("k", &"v".repeat(60_000))]);
+    world.run(100 * MS);
+    world
+}
+
+#[test]
+fn a_first_chunk_that_is_arriving_is_not_requested_again_on_a_new_connection() {
+    let mut world = world_with_one_missed_write();
+    world.nodes[BEHIND].downlink = Some(Downlink::new(128));
+    world.connect(SLOW, BEHIND);
+    world.connect(FAST, BEHIND);
+    world.run(1_500 * MS);
+
+    world.handle(BEHIND, Input::ConnectionReplaced { peer: id(SLOW) });
+    world.run(10_000 * MS);
+    assert!(world.is_settled());
+    assert_eq!(world.traffic.pulled, 1);
+}
+
+#[test]
+fn a_further_chunk_is_not_requested_from_another_peer_when_its_connection_is_replaced() {
+    let mut world = world_with_a_first_request(700 * MS);
+    world.connect(FAST, BEHIND);
+    world.run_until(1_000 * MS, "it has asked again", |w| w.traffic.by_name["want"] == 2);
+    world.run(600 * MS);
+
+    world.handle(BEHIND, Input::ConnectionReplaced { peer: id(SLOW) });
+    world.run_until(5_000 * MS, "it has caught up", |w| w.is_settled());
+    assert_eq!(world.traffic.pulled, WRITES);
+}
+
+#[test]
+fn on_a_congested_link_the_answer_of_a_replaced_connection_is_awaited() {
+    let mut world = world_with_one_missed_write();
+    world.conditions.detours.insert((SLOW, BEHIND), 1_500 * MS);
+    world.connect(SLOW, BEHIND);
+    world.run_until(2_000 * MS, "it has asked", |w| w.traffic.by_name.contains_key("want"));
+
+    // The old connection still delivers its frames, while the new one is quick.
+    world.run(10 * MS);
+    world.conditions.detours.clear();
+    world.handle(BEHIND, Input::ConnectionReplaced { peer: id(SLOW) });
+    world.run(10_000 * MS);
+    assert!(world.is_settled());
+    assert_eq!(world.traffic.pulled, 1);
 }

@@ -82,3 +82,25 @@ impl FetchSuppression {
         self.pushed_at.retain(|_, at| now < *at + SILENCE_MAX);
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A hostile peer can cause a short fetch at any time.
+    #[test]
+    fn further_fetches_do_not_postpone_a_fetch_for_ever() {
+        let author = NodeId::from_bytes([1; 32]);
+        let mut suppression = FetchSuppression::default();
+        suppression.on_fetch_ended(Duration::from_millis(500), Moment::ZERO);
+
+        let is_postponed_at = |second: u64| {
+            let now = Moment::from_millis(second * 1_000);
+            suppression.on_push_in_order(author, now);
+            let is_postponed = suppression.postpones(author, now);
+            suppression.on_fetch_ended(Duration::from_millis(500), now);
+            is_postponed
+        };
+        assert_eq!([1, 2, 3, 4].map(is_postponed_at), [true, true, true, false]);
+    }
+}
