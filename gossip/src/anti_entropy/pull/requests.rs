@@ -156,10 +156,6 @@ impl Pull {
         } else {
             self.long_fetch_began = None;
             self.suppression.on_fetch_ended(now.since(request.sent_at), now);
-            // This node now has all that the peer had, so its earlier reports are dealt with.
-            if matches!(self.sources.get(&from), Some(Source::Reported)) {
-                self.sources.remove(&from);
-            }
         }
         ChunkOutcome::Entries(FetchedBundles { bundles, urgency: request.urgency })
     }
