@@ -118,7 +118,7 @@ impl Pull {
 
         let now = cx.now();
         let is_full = matches!(answer, LogAnswer::Bundles { next: Some(_), .. });
-        cx.pacing_mut().on_request_ended(from, request.sent_at, now, is_full && !self.is_closing_gap(now));
+        cx.pacing_mut().on_request_ended(from, request.sent_at, now, is_full);
 
         let (bundles, next) = match answer {
             // This node doesn't need that write, or has asked for the rest of the log without it.
