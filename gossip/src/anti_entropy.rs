@@ -411,8 +411,8 @@ impl AntiEntropy {
         backlog: Backlog<'_>,
     ) {
         let AntiEntropy { exchanges, pull, transfer, .. } = self;
+        pull.plan(cx, state, backlog);
         if !pull.is_paused() {
-            pull.plan(cx, state, backlog);
             transfer.plan(cx, state, |cx| pull.transfer_source(cx, state, backlog));
         }
         if pull.is_receiving() {

@@ -7,7 +7,7 @@
 //! She also checks that he delivers. If his clock covers a write that he never sends, she would otherwise ask
 //! him for ever.
 
-use super::{ChunkOutcome, FetchedBundles, Named, Pull, Request, Source, Urgency, other_logs_timeout};
+use super::{ChunkOutcome, FetchedBundles, Pull, Source, Urgency};
 use crate::anti_entropy::pacing::PartialAnswer;
 use crate::commit::backlog::Backlog;
 use crate::context::Context;
@@ -15,12 +15,70 @@ use crate::frames::split_clock;
 use crate::state::State;
 use crate::state::peer::Peer;
 use crate::{LogAnswer, Message, Refusal, Want};
-use chinwag_base::limits::{CHUNK_BYTES_MIN, CLOCK_PART_BYTES_MAX};
-use chinwag_base::{NodeId, ReplicaId};
+use chinwag_base::limits::{CHUNK_BYTES_MIN, CHUNK_ENTRIES_MAX, CLOCK_PART_BYTES_MAX};
+use chinwag_base::{Moment, NodeId, ReplicaId};
 use chinwag_crdt::{Clock, Dot};
 
 /// How many times smaller the chunks are that close the gap after a pause: see `suppression`.
 const GAP_CHUNK_DIVISOR: usize = 4;
+
+#[derive(Debug)]
+pub(super) struct Request {
+    number: u32,
+    sent_at: Moment,
+    /// If its connection was replaced: when the request counts as lost, unless the answer has begun.
+    lost_at: Option<Moment>,
+    answer: PartialAnswer,
+    position: u64,
+    accepts_gaps: bool,
+    /// The writes that this node had when it sent the request.
+    had: Clock,
+    /// How many of them the request has named.
+    named: Named,
+    /// A missing write that the peer's clock covers, so that the fetch must not end without it.
+    expected: Option<Dot>,
+    urgency: Option<Urgency>,
+}
+
+/// How much of this node's clock a request has carried.
+#[derive(Debug, Clone, Copy)]
+enum Named {
+    /// The changes since the last report.
+    Changes,
+    All,
+    /// As many as fit the request.
+    Some,
+}
+
+impl Request {
+    pub(super) fn number(&self) -> u32 {
+        self.number
+    }
+
+    pub(super) fn sent_at(&self) -> Moment {
+        self.sent_at
+    }
+
+    pub(super) fn has_answer_begun(&self) -> bool {
+        self.answer.has_begun()
+    }
+
+    pub(super) fn on_partial_answer(&mut self, bytes: usize, now: Moment) {
+        self.answer.record(bytes, now);
+    }
+
+    pub(super) fn overdue_at(&self, cx: &Context, peer: NodeId) -> Moment {
+        cx.pacing().overdue_at(peer, self.answer, cx.config().turn_timeout)
+    }
+
+    pub(super) fn timeout(&self, cx: &Context, peer: &NodeId) -> Moment {
+        let deadline = cx.deadline(peer, self.sent_at, cx.config().exchange_timeout);
+        match self.lost_at {
+            Some(lost_at) if !self.answer.has_begun() => deadline.min(lost_at),
+            _ => deadline,
+        }
+    }
+}
 
 impl Pull {
     /// Asks the peer `to` for the next chunk of its log.
@@ -68,8 +126,9 @@ impl Pull {
     /// many of them it names.
     fn unwanted_clock(&self, state: &State, peer: &Peer, had: &Clock) -> (Clock, Named) {
         let mut unwanted = had.clone();
-        self.refused.dots().add_to(&mut unwanted);
-        self.early.dots().add_to(&mut unwanted);
+        for refused in self.refused.sets() {
+            refused.add_to(&mut unwanted);
+        }
 
         // The whole clock grows with the overlay's age, so the request omits what the peer knows already.
         let reported = peer.last_whole_report();
@@ -89,6 +148,32 @@ impl Pull {
             None => Named::Some,
         };
         (parts.swap_remove(0), named)
+    }
+
+    /// Whether the open request to the peer `id` belongs to a fetch of several chunks.
+    pub(super) fn is_long_fetch(&self, id: NodeId, state: &State) -> bool {
+        if self.long_fetch_began.is_some() {
+            return true;
+        }
+        let Some(request) = self.requests.get(&id) else { return false };
+        let Some(peer) = state.peers().get(&id) else { return false };
+        request.position > 0 || peer.known_clock().count_minus(&request.had) >= CHUNK_ENTRIES_MAX as u64
+    }
+
+    /// Starts anew with a peer, unless a second copy of its answer would be expensive. The old connection
+    /// finishes a frame that it has begun, and on a slow link the move from TCP to QUIC always meets one.
+    pub(crate) fn on_connection_replaced(&mut self, cx: &Context, peer: NodeId) {
+        let now = cx.now();
+        let is_link_busy = self.long_fetch_began.is_some() || cx.pacing().is_congested(now);
+        let request = self.requests.get_mut(&peer).filter(|request| now < request.overdue_at(cx, peer));
+        match request {
+            Some(request) if request.answer.has_begun() || is_link_busy => {
+                // A fetch that has lasted long is on a slow link, where the first bytes take long too.
+                let lasted = now.since(self.long_fetch_began.unwrap_or(now));
+                request.lost_at.get_or_insert(now + cx.config().turn_timeout + lasted);
+            }
+            _ => self.on_peer_connected(peer),
+        }
     }
 
     /// Removes the open request to `peer`, if it has this number.
@@ -197,25 +282,5 @@ impl Pull {
         }
         self.sources.insert(from, Source::Reading { position: 0, accepts_gaps: request.accepts_gaps });
         ChunkOutcome::Ignored
-    }
-
-    /// Records that the peer `from` has the missing write `dot`, but no longer in its log.
-    fn on_cut(&mut self, cx: &Context, state: &State, from: NodeId, dot: Dot) {
-        // If the replica refuses this write, a state transfer would not make the clock cover it either.
-        if !state.replica().can_accept(dot) {
-            self.sources.insert(from, Source::CutWithoutCells { dot });
-            return;
-        }
-        // Just after a reconnection the other peers haven't reported their clocks yet, so all are asked.
-        let is_recent_cut = |source: &Source| match source {
-            Source::Cut { since, .. } => cx.now() < *since + other_logs_timeout(cx),
-            _ => false,
-        };
-        if !self.sources.values().any(is_recent_cut) {
-            for (id, _) in state.live_peers() {
-                self.read_log_of(id);
-            }
-        }
-        self.sources.insert(from, Source::Cut { dot, since: cx.now() });
     }
 }
