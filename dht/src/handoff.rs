@@ -12,8 +12,8 @@
 //! 5. ada sends them. Of a file's blob he may lack only a *pin*, the mark of a file that needs it
 //!    (`pins.rs`). So she sends the pins first ([`Message::Pin`]), and the bytes on request.
 //!
-//! This file decides when to compare, and which sessions run. A node whose network is metered starts no
-//! session, but answers those of its peers.
+//! This file decides when to compare, and which sessions run; `handoff/peer.rs` has the states of one member.
+//! A node whose network is metered starts no session, but answers those of its peers.
 //!
 //! The receiver decides which bytes it needs. For example, a member with a full disk can't record that a file
 //! was deleted, and keeps offering its chunks. The receiver refuses them ([`Refusal::Unneeded`]). The sender
@@ -34,22 +34,22 @@
 //! each other.
 
 mod offers;
+mod peer;
 mod session;
 mod strays;
 mod sums;
 
 use crate::context::Context;
 use crate::distance::Id;
-use crate::event::Event;
 use crate::members::Members;
 use crate::message::{GetResult, HandoffProgress, Message, PutResult, Refusal, RpcId};
 use crate::owner::{DigestChange, Store};
 use crate::record::RecordKind;
-use chinwag_base::limits::OFFER_RECORDS_MAX;
 use chinwag_base::{Digest, Moment, NodeId};
 use offers::Offers;
-use session::{FinishedSession, PeerCopy, PutOutcome, Session};
-use std::collections::{BTreeMap, BTreeSet};
+use peer::HandoffPeer;
+use session::{PeerCopy, PutOutcome, Session};
+use std::collections::BTreeMap;
 use std::time::Duration;
 use strays::Strays;
 use sums::{DigestSum, DigestSums};
@@ -70,15 +70,6 @@ pub(crate) struct Comparison {
     pub(crate) answer: bool,
 }
 
-/// The records that an owner has acknowledged, and that no event has reported yet.
-#[derive(Debug)]
-struct Transferred {
-    records: usize,
-    bytes: usize,
-    began: Moment,
-    after: Duration,
-}
-
 #[derive(Debug, Default)]
 pub(crate) struct Handoff {
     sums: DigestSums,
@@ -87,22 +78,10 @@ pub(crate) struct Handoff {
     /// Commits after which the sums are sent again, because they lacked records that were on their way to the
     /// disk.
     commits_until_compare: u8,
-    /// Members whose digest sum differs from this node's, and when to compare again.
-    recheck_at: BTreeMap<NodeId, Moment>,
-    /// Members that refused records for lack of space, and until when the handoff to each is paused.
-    backoff_until: BTreeMap<NodeId, Moment>,
-    /// Members that wait for a handoff session, including those in back-off.
-    queued: BTreeSet<NodeId>,
-    sessions: BTreeMap<NodeId, Session>,
+    peers: BTreeMap<NodeId, HandoffPeer>,
     offers: Offers,
-    /// For each full peer, the blobs that it has offered in another version than ours. It has room for those.
-    differing_blobs: BTreeMap<NodeId, BTreeSet<Id>>,
-    /// The members that own a record of this node, or have owned one since the last recount.
-    owners: BTreeSet<NodeId>,
     /// When the owners last changed, or one of them gained room. Earlier sessions may have left out records.
     changed_at: Moment,
-    finished: BTreeMap<NodeId, FinishedSession>,
-    transferred: BTreeMap<NodeId, Transferred>,
 }
 
 impl Handoff {
@@ -111,39 +90,36 @@ impl Handoff {
     }
 
     pub(crate) fn next_deadline(&self, cx: &Context, members: &Members) -> Option<Moment> {
-        let has_work =
-            self.next_in_queue(members).is_some() || self.sessions.values().any(Session::is_between_offers);
-        if self.sums.is_ready() && has_work {
+        let mut earliest = Moment::earliest(&[
+            Some(self.compare_at),
+            self.sums.next_deadline(),
+            self.offers.next_deadline(),
+        ]);
+        for peer in self.peers.values() {
+            earliest = Moment::earliest(&[earliest, peer.next_deadline(cx)]);
+        }
+
+        // The sessions pause while the sums are recomputed.
+        if !self.sums.is_ready() {
+            return earliest;
+        }
+        if self.next_in_queue(members).is_some() {
             return Some(Moment::ZERO);
         }
-
-        let mut earliest = self.compare_at;
-        for session in self.sessions.values() {
-            earliest = earliest.min(session.times_out_at(cx));
-            // The sessions pause while the sums are recomputed.
-            if self.sums.is_ready()
-                && let Some(retry_at) = session.retry_at()
-            {
-                earliest = earliest.min(retry_at);
+        for session in self.sessions() {
+            if session.is_between_offers() {
+                return Some(Moment::ZERO);
             }
+            earliest = Moment::earliest(&[earliest, session.retry_at()]);
         }
-
-        for recheck_at in self.recheck_at.values() {
-            earliest = earliest.min(*recheck_at);
-        }
-        for (peer, until) in &self.backoff_until {
-            if self.queued.contains(peer) {
-                earliest = earliest.min(*until);
-            }
-        }
-        Moment::earliest(&[Some(earliest), self.sums.next_deadline(), self.offers.next_deadline()])
+        earliest
     }
 
     /// See [`Dht::pending_handoffs`](crate::Dht::pending_handoffs).
     pub(crate) fn pending_count(&self) -> usize {
         usize::from(!self.sums.is_ready())
-            + self.queued.len()
-            + self.sessions.len()
+            + self.peers.values().filter(|peer| peer.is_queued()).count()
+            + self.sessions().count()
             + self.strays.count_not_confirmed_by_all_owners()
     }
 
@@ -156,7 +132,7 @@ impl Handoff {
     /// See [`Dht::leave_refusal`](crate::Dht::leave_refusal).
     pub(crate) fn leave_refusal(&self, members: &Members, store: &Store) -> Option<(NodeId, Refusal)> {
         let is_idle =
-            self.sums.is_ready() && self.sessions.is_empty() && self.next_in_queue(members).is_none();
+            self.sums.is_ready() && self.sessions().next().is_none() && self.next_in_queue(members).is_none();
         if !members.is_leaving() || !is_idle || self.strays.count_confirmed_by_no_owner() == 0 {
             return None;
         }
@@ -168,9 +144,9 @@ impl Handoff {
         }
 
         let mut refusal = None;
-        for owner in self.owners.iter().filter(|owner| members.can_own(owner)) {
+        for (owner, peer) in self.peers.iter().filter(|(id, peer)| peer.is_owner() && members.can_own(id)) {
             // An owner that has had no session since the last change may still take the records.
-            let session = self.finished.get(owner)?;
+            let session = peer.finished()?;
             if session.began < self.changed_at {
                 return None;
             }
@@ -215,8 +191,11 @@ impl Handoff {
         // Deleting the blobs of removed files may free room, which starts the check again. So this node isn't
         // finished before that, or the client could be told that it is full.
         let mut is_finished = self.sums.is_ready() && !store.is_collecting();
-        for owner in self.owners.iter().filter(|owner| **owner != me && members.can_own(owner)) {
-            if let Some(session) = self.finished.get(owner)
+        for (owner, peer) in &mut self.peers {
+            if *owner == me || !peer.is_owner() || !members.can_own(owner) {
+                continue;
+            }
+            if let Some(session) = peer.finished()
                 && session.began > since
             {
                 if session.refusal.as_ref().is_some_and(|why| *why != Refusal::Unneeded) {
@@ -230,11 +209,11 @@ impl Handoff {
             }
 
             is_finished = false;
-            if !self.sessions.contains_key(owner) {
-                self.backoff_until.remove(owner);
-                self.queued.insert(*owner);
-            } else if let Some(transferred) = self.transferred.get(owner) {
-                progress.records += transferred.records as u64;
+            if peer.is_running() {
+                progress.records += peer.transferred_records() as u64;
+            } else {
+                peer.end_backoff();
+                peer.queue();
             }
         }
 
@@ -255,6 +234,23 @@ impl Handoff {
             Vec::new()
         }
     }
+
+    /// The state of a member, which is created if there is none.
+    fn peer_mut(&mut self, id: NodeId) -> &mut HandoffPeer {
+        self.peers.entry(id).or_default()
+    }
+
+    fn sessions(&self) -> impl Iterator<Item = &Session> {
+        self.peers.values().filter_map(HandoffPeer::session)
+    }
+
+    fn session(&self, peer: NodeId) -> Option<&Session> {
+        self.peers.get(&peer)?.session()
+    }
+
+    fn session_mut(&mut self, peer: NodeId) -> Option<&mut Session> {
+        self.peers.get_mut(&peer)?.session_mut()
+    }
 }
 
 /// Changes of members, connections and records.
@@ -262,9 +258,13 @@ impl Handoff {
     pub(crate) fn on_placement_changed(&mut self, cx: &Context, members: &Members) {
         self.sums.invalidate(cx.now(), members.ids().count());
         self.changed_at = cx.now();
-        self.finished.clear();
-        self.sessions.retain(|peer, _| members.can_own(peer));
-        self.queued.retain(|peer| members.can_own(peer));
+        for (id, peer) in &mut self.peers {
+            peer.forget_finished();
+            if !members.can_own(id) {
+                peer.end_session();
+                peer.dequeue();
+            }
+        }
     }
 
     /// Announces that this node starts or cancels its departure.
@@ -272,7 +272,7 @@ impl Handoff {
         // Also needed for a node without a role, whose placement doesn't change:
         // confirmations from before the departure must not count.
         self.on_placement_changed(cx, members);
-        self.backoff_until.clear();
+        self.peers.values_mut().for_each(HandoffPeer::end_backoff);
         // A leaving node confirms no record.
         self.offers = Offers::default();
         for peer in members.peers() {
@@ -285,14 +285,14 @@ impl Handoff {
         if self.sums.is_ready() || members.is_leaving() {
             self.send_sum(cx, members, peer, true, false);
             if !self.strays.is_empty() {
-                self.queued.insert(peer);
+                self.peer_mut(peer).queue();
             }
         }
     }
 
     /// Restarts the session with the peer, whose requests may be lost, and repeats the comparison.
     pub(crate) fn on_connection_replaced(&mut self, cx: &mut Context, members: &Members, peer: NodeId) {
-        if let Some(session) = self.sessions.get_mut(&peer) {
+        if let Some(session) = self.session_mut(peer) {
             session.restart(cx.now());
         }
         self.on_peer_up(cx, members, peer);
@@ -301,29 +301,29 @@ impl Handoff {
     pub(crate) fn on_peer_down(&mut self, cx: &mut Context, members: &Members, store: &Store, peer: NodeId) {
         self.offers.remove(&peer);
         self.offers.answer(cx, members, store);
-        self.sessions.remove(&peer);
-        self.recheck_at.remove(&peer);
-        self.differing_blobs.remove(&peer);
+        self.peer_mut(peer).on_disconnected();
     }
 
     /// Resumes the handoff of blobs to a peer that was full or metered.
     pub(crate) fn on_peer_has_room(&mut self, cx: &Context, members: &Members, peer: NodeId) {
         self.changed_at = cx.now();
         if peer != members.me() && members.can_own(&peer) {
-            self.queued.insert(peer);
+            self.peer_mut(peer).queue();
         }
     }
 
     /// The latest unanswered request of the session with `peer`.
     pub(crate) fn last_rpc_to(&self, peer: NodeId) -> Option<RpcId> {
-        self.sessions.get(&peer)?.last_rpc()
+        self.session(peer)?.last_rpc()
     }
 
     /// Handles a full bulk lane: the last message was lost.
     /// The session starts again after the next comparison.
     pub(crate) fn on_send_refused(&mut self, cx: &Context, peer: NodeId) {
-        if self.sessions.remove(&peer).is_some() {
-            self.recheck_at.insert(peer, cx.now() + RECHECK_DELAY);
+        let peer = self.peer_mut(peer);
+        if peer.is_running() {
+            peer.end_session();
+            peer.plan_recheck(cx.now() + RECHECK_DELAY);
         }
     }
 
@@ -338,7 +338,9 @@ impl Handoff {
     fn apply_to_sums_and_strays(&mut self, members: &Members, change: DigestChange) {
         let me = members.me();
         let owners = members.owners(&change.id, change.kind);
-        self.owners.extend(&owners);
+        for owner in &owners {
+            self.peer_mut(*owner).set_owner(true);
+        }
         if owners.contains(&me) {
             for owner in owners.into_iter().filter(|owner| *owner != me) {
                 self.sums.update(owner, change);
@@ -348,7 +350,9 @@ impl Handoff {
         } else if change.after != change.before {
             // A changed stray must be offered to all owners again.
             self.strays.reset(change.id, change.kind);
-            self.queued.extend(owners);
+            for owner in owners {
+                self.peer_mut(owner).queue();
+            }
         }
     }
 }
@@ -366,7 +370,9 @@ impl Handoff {
         self.compare_at = cx.now() + cx.config().compare_every;
         if self.sums.is_ready() {
             self.send_all_sums(cx, members, false);
-            self.queued.extend(self.strays.owners_to_retry(members));
+            for owner in self.strays.owners_to_retry(members) {
+                self.peers.entry(owner).or_default().queue();
+            }
         }
         self.sums.is_ready()
     }
@@ -376,7 +382,9 @@ impl Handoff {
     fn continue_recount(&mut self, cx: &mut Context, members: &Members, store: &Store) {
         if self.sums.start_recount_if_due(cx.now()) {
             self.strays.clear();
-            self.owners.clear();
+            for peer in self.peers.values_mut() {
+                peer.set_owner(false);
+            }
         }
 
         let Some(slice) = self.sums.next_slice(store) else { return };
@@ -450,17 +458,18 @@ impl Handoff {
 
         let is_equal = self.sums.shared_with(&from) == theirs.sum;
         if members.can_own(&from) {
+            let peer = self.peer_mut(from);
             if is_equal {
-                self.recheck_at.remove(&from);
-            } else if theirs.urgent || theirs.answer || self.recheck_at.remove(&from).is_some() {
+                peer.cancel_recheck();
+            } else if theirs.urgent || theirs.answer || peer.cancel_recheck() {
                 // The members have changed, or the difference was seen before, so it is taken as real.
+                peer.queue();
                 if !theirs.answer {
                     self.send_sum(cx, members, from, theirs.urgent, true);
                 }
-                self.queued.insert(from);
             } else {
                 // The cause may be a put that has reached only one of the two so far.
-                self.recheck_at.insert(from, cx.now() + RECHECK_DELAY);
+                peer.plan_recheck(cx.now() + RECHECK_DELAY);
             }
         }
         is_equal && !theirs.has_strays
@@ -473,33 +482,32 @@ impl Handoff {
     pub(crate) fn on_tick(&mut self, cx: &mut Context, members: &Members, store: &Store) {
         let now = cx.now();
         let due: Vec<NodeId> =
-            self.recheck_at.iter().filter(|(_, at)| **at <= now).map(|(peer, _)| *peer).collect();
+            self.peers.iter().filter(|(_, peer)| peer.is_recheck_due(now)).map(|(id, _)| *id).collect();
         for peer in due {
-            // The peer stays in `recheck_at`, so that a differing sum from it starts a session at once.
-            self.recheck_at.insert(peer, now + cx.config().compare_every);
+            // A recheck stays planned, so that a differing sum from the peer starts a session at once.
+            self.peer_mut(peer).plan_recheck(now + cx.config().compare_every);
             self.send_sum(cx, members, peer, false, false);
             // Sums don't cover strays, so no answer would resume their handoff.
             if !self.strays.is_empty() {
-                self.queued.insert(peer);
+                self.peer_mut(peer).queue();
             }
         }
         if self.offers.next_deadline().is_some_and(|at| at <= now) {
             self.offers.answer(cx, members, store);
         }
-        self.sessions.retain(|_, session| session.times_out_at(cx) > now);
-        self.backoff_until.retain(|_, until| *until > now);
+        self.peers.retain(|_, peer| {
+            peer.on_tick(cx);
+            !peer.is_empty()
+        });
         self.run_sessions(cx, members, store);
     }
 
     /// Returns the next queued member for which a session can start. A member with a running session stays
     /// queued until that session ends.
     fn next_in_queue(&self, members: &Members) -> Option<NodeId> {
-        if self.sessions.len() >= SESSIONS_MAX || members.is_metered(&members.me()) {
-            return None;
-        }
-        let is_ready =
-            |peer: &NodeId| !self.sessions.contains_key(peer) && !self.backoff_until.contains_key(peer);
-        self.queued.iter().copied().find(is_ready)
+        let (id, _) = self.peers.iter().find(|(_, peer)| peer.can_start())?;
+        let may_start = self.sessions().count() < SESSIONS_MAX && !members.is_metered(&members.me());
+        may_start.then_some(*id)
     }
 
     /// Starts sessions for queued members, and advances all running sessions.
@@ -510,37 +518,34 @@ impl Handoff {
 
         // The sessions of a node that has become metered wait in the queue until that ends.
         if members.is_metered(&cx.me()) {
-            self.queued.extend(std::mem::take(&mut self.sessions).into_keys());
+            self.peers.values_mut().for_each(HandoffPeer::requeue);
         }
 
         while let Some(peer) = self.next_in_queue(members) {
-            self.queued.remove(&peer);
             members.request_connection(cx, peer);
             if peer != cx.me() && members.is_connected(&peer) {
-                let differing_blobs = self.differing_blobs.remove(&peer).unwrap_or_default();
-                self.sessions.insert(peer, Session::new(peer, differing_blobs, cx.now()));
+                self.peer_mut(peer).start(peer, cx.now());
+            } else {
+                self.peer_mut(peer).dequeue();
             }
         }
 
-        let receivers: Vec<NodeId> = self.sessions.keys().copied().collect();
-        self.sessions.retain(|peer, session| {
+        let receivers: Vec<NodeId> =
+            self.peers.iter().filter(|(_, peer)| peer.is_running()).map(|(id, _)| *id).collect();
+        for peer in self.peers.values_mut() {
+            let Some(session) = peer.session_mut() else { continue };
             let is_running = session.advance(cx, members, store, &receivers);
             if !is_running {
-                self.finished.insert(*peer, session.finish());
+                peer.finish_session();
             }
-            is_running
-        });
+        }
     }
 
     /// Reports the records that each session has handed off, once it has ended or was interrupted.
     pub(crate) fn report_ended_sessions(&mut self, cx: &mut Context) {
-        self.transferred.retain(|&to, &mut Transferred { records, bytes, after, .. }| {
-            let is_running = self.sessions.contains_key(&to);
-            if !is_running {
-                cx.event(Event::HandedOff { to, records, bytes, after });
-            }
-            is_running
-        });
+        for (id, peer) in &mut self.peers {
+            peer.report_ended_session(cx, *id);
+        }
     }
 
     /// Answers an offer with the records that are missing here, now or once no other member is sending them.
@@ -563,9 +568,7 @@ impl Handoff {
         // or expiry, which take no room.
         if members.is_full(&from) {
             let differs = |(id, digest): &&(Id, Digest)| store.digest(id).is_some_and(|ours| ours != *digest);
-            let ids = self.differing_blobs.entry(from).or_default();
-            let room = OFFER_RECORDS_MAX - ids.len();
-            ids.extend(offered.iter().filter(differs).map(|(id, _)| *id).take(room));
+            self.peer_mut(from).add_differing_blobs(offered.iter().filter(differs).map(|(id, _)| *id));
         }
 
         self.offers.insert(cx.now(), from, rpc, offered);
@@ -579,7 +582,7 @@ impl Handoff {
     }
 
     pub(crate) fn on_offer_deferred(&mut self, cx: &Context, from: NodeId, rpc: RpcId) {
-        if let Some(session) = self.sessions.get_mut(&from) {
+        if let Some(session) = self.session_mut(from) {
             session.on_offer_deferred(cx.now(), rpc);
         }
     }
@@ -592,7 +595,7 @@ impl Handoff {
         from: NodeId,
         rpc: RpcId,
     ) {
-        if let Some(session) = self.sessions.get_mut(&from) {
+        if let Some(session) = self.session_mut(from) {
             session.on_staged(cx.now(), rpc);
             self.run_sessions(cx, members, store);
         }
@@ -607,7 +610,7 @@ impl Handoff {
         rpc: RpcId,
         positions: &[u16],
     ) {
-        let Some(session) = self.sessions.get_mut(&from) else { return };
+        let Some(session) = self.session_mut(from) else { return };
         let Some(present) = session.on_missing(cx.now(), rpc, positions) else { return };
         for copy in present {
             self.count_copy(cx, members, store, from, copy);
@@ -624,7 +627,7 @@ impl Handoff {
         from: NodeId,
         rpc: RpcId,
     ) -> bool {
-        let Some(session) = self.sessions.get_mut(&from) else { return false };
+        let Some(session) = self.session_mut(from) else { return false };
         if !session.on_blob_missing(cx.now(), rpc) {
             return false;
         }
@@ -642,7 +645,7 @@ impl Handoff {
         (id, digest): PeerCopy,
     ) {
         if self.strays.needs_verification(members, &id, peer) {
-            if let Some(session) = self.sessions.get_mut(&peer) {
+            if let Some(session) = self.session_mut(peer) {
                 session.verify((id, digest));
             }
         } else {
@@ -652,7 +655,7 @@ impl Handoff {
 
     /// Whether `rpc` is a request that `peer` verify a blob.
     pub(crate) fn is_verifying(&self, peer: NodeId, rpc: RpcId) -> bool {
-        self.sessions.get(&peer).is_some_and(|session| session.is_verifying(rpc))
+        self.session(peer).is_some_and(|session| session.is_verifying(rpc))
     }
 
     pub(crate) fn on_verified(
@@ -664,7 +667,7 @@ impl Handoff {
         rpc: RpcId,
         result: GetResult,
     ) {
-        if let Some(session) = self.sessions.get_mut(&from)
+        if let Some(session) = self.session_mut(from)
             && let Some((id, digest)) = session.on_verified(cx.now(), rpc, result)
         {
             self.strays.confirm(cx.now(), members, store, id, digest, from);
@@ -682,7 +685,7 @@ impl Handoff {
         id: Id,
         blob: GetResult,
     ) {
-        let Some(session) = self.sessions.get_mut(&to) else { return };
+        let Some(session) = self.session_mut(to) else { return };
         session.on_loaded(cx, store, id, blob);
         self.run_sessions(cx, members, store);
     }
@@ -697,34 +700,26 @@ impl Handoff {
         rpc: RpcId,
         result: &PutResult,
     ) -> bool {
-        let Some(session) = self.sessions.get_mut(&from) else { return false };
+        let Some(session) = self.session_mut(from) else { return false };
 
         match session.on_put_reply(cx, store, rpc, result) {
             None => return false,
             Some(PutOutcome::Stored { copy, bytes }) => {
-                let first =
-                    Transferred { records: 0, bytes: 0, began: session.began(), after: Duration::ZERO };
-                let sum = self.transferred.entry(from).or_insert(first);
-                sum.records += 1;
-                sum.bytes += bytes;
-                sum.after = cx.now().since(sum.began);
+                self.peer_mut(from).count_transferred(cx.now(), bytes);
                 self.count_copy(cx, members, store, from, copy);
             }
             Some(PutOutcome::Unneeded(id, digest)) => {
                 self.strays.confirm(cx.now(), members, store, id, digest, from)
             }
             Some(PutOutcome::RecordRefused) => {}
-            // Keep the owner queued, so that the handoff resumes after the back-off and doesn't depend on a
-            // later comparison.
             Some(PutOutcome::OwnerUnavailable) => {
+                let peer = self.peer_mut(from);
                 // A busy or leaving owner is soon ready or replaced. Any other refusal may last, so the
                 // session counts as finished, and a client doesn't wait for it.
                 if !matches!(result, PutResult::Refused(Refusal::Busy | Refusal::Leaving)) {
-                    self.finished.insert(from, session.finish());
+                    peer.finish_session();
                 }
-                self.sessions.remove(&from);
-                self.queued.insert(from);
-                self.backoff_until.insert(from, cx.now() + OWNER_FULL_BACKOFF);
+                peer.back_off(cx.now() + OWNER_FULL_BACKOFF);
             }
         }
 
