@@ -155,6 +155,11 @@ impl Dht {
         self.handoff.pending_count()
     }
 
+    /// Whether blobs that peers have for this node may be waiting. See [`Input::PauseHandoff`].
+    pub fn is_reception_paused(&self) -> bool {
+        self.handoff.is_reception_paused()
+    }
+
     /// The progress of all online members since the start of a client's wait. See [`Input::CheckHandoffs`].
     pub fn handoffs_since(&self, since: Moment) -> HandoffProgress {
         self.check.progress(&self.members, self.handoff.valid_since(since))
@@ -254,6 +259,7 @@ impl Core for Dht {
                 let own_progress = handoff.check(members, owner.store(), since);
                 self.check.ask(cx, members, since, own_progress);
             }
+            Input::PauseHandoff(peers) => handoff.set_paused(cx, members, owner.store(), peers),
             Input::RoundTrip { peer, shortest } => {
                 members.set_shortest_rtt(peer, shortest);
                 coordinator.hint_rtt(peer, shortest);
@@ -422,6 +428,8 @@ impl Dht {
             }
             Message::Receiving(_) | Message::Progress => {}
             Message::OfferDeferred { rpc } => handoff.on_offer_deferred(cx, from, rpc),
+            Message::PauseHandoff => handoff.on_pause_requested(cx, members, owner.store(), from),
+            Message::ResumeHandoff => handoff.on_resume_requested(cx, members, owner.store(), from),
             Message::Staged { rpc } => {
                 handoff.on_staged(cx, members, owner.store(), from, rpc);
                 coordinator.on_staged(from, rpc);

@@ -38,6 +38,8 @@ pub enum Event {
     },
     /// Missing records were sent to another owner.
     HandedOff { to: NodeId, records: usize, bytes: usize, after: Duration },
+    /// The blobs for another owner wait, because that owner or this node has paused the handoff.
+    HandoffPaused { to: NodeId, by: NodeId },
     /// Records that this node no longer owns were deleted, because every owner has them.
     Dropped { records: usize },
     /// Blobs were deleted, because their files are purged or have expired,

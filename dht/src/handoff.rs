@@ -13,7 +13,8 @@
 //!    (`pins.rs`). So she sends the pins first ([`Message::Pin`]), and the bytes on request.
 //!
 //! This file decides when to compare, and which sessions run; `handoff/peer.rs` has the states of one member.
-//! A node whose network is metered starts no session, but answers those of its peers.
+//! A node whose network is metered starts no session, but answers those of its peers. While a member fetches
+//! missed keys, the sessions to and from it pause before their next blob (`handoff/pause.rs`).
 //!
 //! The receiver decides which bytes it needs. For example, a member with a full disk can't record that a file
 //! was deleted, and keeps offering its chunks. The receiver refuses them ([`Refusal::Unneeded`]). The sender
@@ -34,10 +35,13 @@
 //! each other.
 
 mod offers;
+mod pause;
 mod peer;
 mod session;
 mod strays;
 mod sums;
+
+pub use pause::PausedPeers;
 
 use crate::context::Context;
 use crate::distance::Id;
@@ -80,6 +84,7 @@ pub(crate) struct Handoff {
     commits_until_compare: u8,
     peers: BTreeMap<NodeId, HandoffPeer>,
     offers: Offers,
+    paused: PausedPeers,
     /// When the owners last changed, or one of them gained room. Earlier sessions may have left out records.
     changed_at: Moment,
 }
@@ -95,8 +100,8 @@ impl Handoff {
             self.sums.next_deadline(),
             self.offers.next_deadline(),
         ]);
-        for peer in self.peers.values() {
-            earliest = Moment::earliest(&[earliest, peer.next_deadline(cx)]);
+        for (id, peer) in &self.peers {
+            earliest = Moment::earliest(&[earliest, peer.next_deadline(cx, id)]);
         }
 
         // The sessions pause while the sums are recomputed.
@@ -472,7 +477,63 @@ impl Handoff {
                 peer.plan_recheck(cx.now() + RECHECK_DELAY);
             }
         }
-        is_equal && !theirs.has_strays
+
+        let is_in_sync = is_equal && !theirs.has_strays;
+        if is_in_sync {
+            self.peer_mut(from).pause_requests_mut().on_in_sync();
+        }
+        is_in_sync
+    }
+}
+
+/// Pausing the handoff of blobs.
+impl Handoff {
+    /// See [`Dht::is_reception_paused`](crate::Dht::is_reception_paused).
+    pub(crate) fn is_reception_paused(&self) -> bool {
+        self.peers.iter().any(|(id, peer)| {
+            let requests = peer.pause_requests();
+            requests.has_offered() && (self.paused.contains(id) || requests.is_requested_by_peer())
+        })
+    }
+
+    pub(crate) fn set_paused(
+        &mut self,
+        cx: &mut Context,
+        members: &Members,
+        store: &Store,
+        paused: PausedPeers,
+    ) {
+        self.paused = paused;
+        self.update_pause_requests(cx);
+        self.run_sessions(cx, members, store);
+    }
+
+    pub(crate) fn on_pause_requested(
+        &mut self,
+        cx: &mut Context,
+        members: &Members,
+        store: &Store,
+        from: NodeId,
+    ) {
+        self.peer_mut(from).pause_requests_mut().on_pause_requested(cx.now());
+        self.run_sessions(cx, members, store);
+    }
+
+    pub(crate) fn on_resume_requested(
+        &mut self,
+        cx: &mut Context,
+        members: &Members,
+        store: &Store,
+        from: NodeId,
+    ) {
+        self.peer_mut(from).pause_requests_mut().on_resume_requested();
+        self.run_sessions(cx, members, store);
+    }
+
+    fn update_pause_requests(&mut self, cx: &mut Context) {
+        for (id, peer) in &mut self.peers {
+            peer.pause_requests_mut().update(cx, *id, &self.paused);
+        }
     }
 }
 
@@ -495,6 +556,7 @@ impl Handoff {
         if self.offers.next_deadline().is_some_and(|at| at <= now) {
             self.offers.answer(cx, members, store);
         }
+        self.update_pause_requests(cx);
         self.peers.retain(|_, peer| {
             peer.on_tick(cx);
             !peer.is_empty()
@@ -532,7 +594,8 @@ impl Handoff {
 
         let receivers: Vec<NodeId> =
             self.peers.iter().filter(|(_, peer)| peer.is_running()).map(|(id, _)| *id).collect();
-        for peer in self.peers.values_mut() {
+        for (id, peer) in &mut self.peers {
+            peer.pause_or_resume(cx, members, store, *id, &self.paused);
             let Some(session) = peer.session_mut() else { continue };
             let is_running = session.advance(cx, members, store, &receivers);
             if !is_running {
@@ -570,6 +633,10 @@ impl Handoff {
             let differs = |(id, digest): &&(Id, Digest)| store.digest(id).is_some_and(|ours| ours != *digest);
             self.peer_mut(from).add_differing_blobs(offered.iter().filter(differs).map(|(id, _)| *id));
         }
+
+        // A request to pause must precede the answer, which would start the blobs.
+        self.peer_mut(from).pause_requests_mut().on_offer(cx.now());
+        self.update_pause_requests(cx);
 
         self.offers.insert(cx.now(), from, rpc, offered);
         self.offers.answer(cx, members, store);

@@ -12,6 +12,7 @@
 use crate::cell::{CellError, Edit};
 use crate::distance::Id;
 use crate::event::Event;
+use crate::handoff::PausedPeers;
 use crate::index_entry::IndexEntry;
 use crate::message::{Message, Refusal};
 use crate::pins::{CollectionMode, PinStates};
@@ -104,6 +105,9 @@ pub enum Input {
     CheckHandoffs {
         since: Moment,
     },
+    /// Pauses the handoff of blobs to and from these peers, and resumes it with all others. The blobs that
+    /// are on their way still arrive. A leave and the requests of clients don't wait.
+    PauseHandoff(PausedPeers),
     /// The shortest round trip to a connected peer, as measured by membership.
     RoundTrip {
         peer: NodeId,

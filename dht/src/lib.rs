@@ -126,6 +126,7 @@ pub use config::{Config, StoreLimits};
 pub use dht::Dht;
 pub use distance::Id;
 pub use event::Event;
+pub use handoff::PausedPeers;
 pub use index_entry::{IndexEntry, IndexedContent, Retention};
 pub use io::{
     Attempt, AttemptStatus, BatchId, Change, DhtError, Input, LoadId, Member, Outcome, Output, RecordOp,

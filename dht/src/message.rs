@@ -10,7 +10,8 @@
 //! | find the records that an owner lacks | `Offer` | `Missing`, perhaps after `OfferDeferred` |
 //! | wait until all records are on their owners | `HandoffQuery` | `HandoffReport` |
 //!
-//! `Space`, `Receiving` and `Progress` have no answer. The [crate's documentation](crate) explains the terms.
+//! `Space`, `Receiving`, `Progress`, `PauseHandoff` and `ResumeHandoff` have no answer. The
+//! [crate's documentation](crate) explains the terms.
 
 mod handoff_progress;
 
@@ -127,6 +128,10 @@ pub enum Message {
     Staged {
         rpc: RpcId,
     },
+    /// Hand off no further blob to the sender, which needs its link for keys. Repeated while that lasts.
+    PauseHandoff,
+    /// Withdraws a [`Message::PauseHandoff`].
+    ResumeHandoff,
 }
 
 impl Message {

@@ -7,6 +7,7 @@ mod handoff;
 mod handoff_check;
 mod lost;
 mod operations;
+mod pauses;
 mod pins;
 mod quorums;
 mod random_faults;

@@ -14,12 +14,16 @@
 //! ```
 //!
 //! A member can also be queued during its session or its back-off, because the records may change meanwhile.
-//! It is then `Queued` when that state ends, and otherwise `Idle`.
+//! It is then `Queued` when that state ends, and otherwise `Idle`. A paused session is `Running`, and keeps
+//! its place, because other sessions may wait for it.
 
+use super::pause::{PauseRequests, PausedPeers};
 use super::session::{FinishedSession, Session};
 use crate::context::Context;
 use crate::distance::Id;
 use crate::event::Event;
+use crate::members::Members;
+use crate::owner::Store;
 use chinwag_base::limits::OFFER_RECORDS_MAX;
 use chinwag_base::{Moment, NodeId};
 use std::collections::BTreeSet;
@@ -38,6 +42,7 @@ pub(super) struct HandoffPeer {
     /// The last session that has finished since the owners changed.
     finished: Option<FinishedSession>,
     transferred: Option<Transferred>,
+    pause_requests: PauseRequests,
 }
 
 #[derive(Debug, Default)]
@@ -91,6 +96,25 @@ impl HandoffPeer {
         }
     }
 
+    /// Pauses the session before its next blob if either side asks for that, and otherwise resumes it.
+    pub(super) fn pause_or_resume(
+        &mut self,
+        cx: &mut Context,
+        members: &Members,
+        store: &Store,
+        id: NodeId,
+        paused: &PausedPeers,
+    ) {
+        let State::Running { session, .. } = &mut self.state else { return };
+        let is_paused_here = paused.contains(&id);
+        if members.is_leaving() || !(is_paused_here || self.pause_requests.is_requested_by_peer()) {
+            session.resume(cx.now());
+        } else if !session.is_paused() && session.has_blobs_to_send(store) {
+            session.pause(cx.now());
+            cx.event(Event::HandoffPaused { to: id, by: if is_paused_here { cx.me() } else { id } });
+        }
+    }
+
     /// Drops the session without a result.
     pub(super) fn end_session(&mut self) {
         if self.is_running() {
@@ -128,7 +152,9 @@ impl HandoffPeer {
     /// Ends a session that makes no progress, or a back-off that is over.
     pub(super) fn on_tick(&mut self, cx: &Context) {
         match &self.state {
-            State::Running { session, .. } if session.times_out_at(cx) <= cx.now() => self.end_session(),
+            State::Running { session, .. } if session.times_out_at(cx).is_some_and(|at| at <= cx.now()) => {
+                self.end_session()
+            }
             State::BackedOff { until, .. } if *until <= cx.now() => self.end_backoff(),
             State::Idle | State::Queued | State::Running { .. } | State::BackedOff { .. } => {}
         }
@@ -138,6 +164,7 @@ impl HandoffPeer {
         self.end_session();
         self.recheck_at = None;
         self.differing_blobs.clear();
+        self.pause_requests = PauseRequests::default();
     }
 
     fn queued_or_idle(&self) -> State {
@@ -174,25 +201,34 @@ impl HandoffPeer {
         Some(session)
     }
 
-    /// When the session times out, the back-off of a queued member ends, or the next comparison is due.
-    pub(super) fn next_deadline(&self, cx: &Context) -> Option<Moment> {
+    /// When the session times out, the back-off of a queued member ends, or a message is due.
+    pub(super) fn next_deadline(&self, cx: &Context, id: &NodeId) -> Option<Moment> {
         let state_ends_at = match &self.state {
-            State::Running { session, .. } => Some(session.times_out_at(cx)),
+            State::Running { session, .. } => session.times_out_at(cx),
             State::BackedOff { until, is_queued } => is_queued.then_some(*until),
             State::Idle | State::Queued => None,
         };
-        Moment::earliest(&[state_ends_at, self.recheck_at])
+        Moment::earliest(&[state_ends_at, self.recheck_at, self.pause_requests.next_deadline(cx, id)])
     }
 
     /// Whether nothing is known about the member, so that this struct can be dropped.
     pub(super) fn is_empty(&self) -> bool {
-        let HandoffPeer { state, is_owner, recheck_at, differing_blobs, finished, transferred } = self;
+        let HandoffPeer {
+            state,
+            is_owner,
+            recheck_at,
+            differing_blobs,
+            finished,
+            transferred,
+            pause_requests,
+        } = self;
         matches!(state, State::Idle)
             && !is_owner
             && recheck_at.is_none()
             && differing_blobs.is_empty()
             && finished.is_none()
             && transferred.is_none()
+            && *pause_requests == PauseRequests::default()
     }
 }
 
@@ -223,6 +259,14 @@ impl HandoffPeer {
     pub(super) fn add_differing_blobs(&mut self, ids: impl Iterator<Item = Id>) {
         let room = OFFER_RECORDS_MAX - self.differing_blobs.len();
         self.differing_blobs.extend(ids.take(room));
+    }
+
+    pub(super) fn pause_requests(&self) -> &PauseRequests {
+        &self.pause_requests
+    }
+
+    pub(super) fn pause_requests_mut(&mut self) -> &mut PauseRequests {
+        &mut self.pause_requests
     }
 
     pub(super) fn finished(&self) -> Option<&FinishedSession> {

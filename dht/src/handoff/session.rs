@@ -33,6 +33,9 @@ use std::time::Duration;
 const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Interval at which a session checks whether the transfer that it waits for has ended.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
+/// After a pause of this length, the peer may have asked another member for the same records. It does that
+/// after five seconds (`offers.rs`), which leaves a margin for the round trip.
+const LONG_PAUSE: Duration = Duration::from_secs(2);
 /// An owner that refuses this many records in a row is full. A single refusal may be caused by a publisher's
 /// quota or by a clock difference, and must not block the other records.
 const REFUSALS_MAX: usize = 16;
@@ -57,6 +60,8 @@ pub(super) struct Session {
     peer: NodeId,
     /// All records with an id up to this one have been offered.
     cursor: Option<Id>,
+    /// The cursor before the last offer.
+    page_start: Option<Id>,
     offered_all: bool,
     /// The unanswered offer.
     offer: Option<(RpcId, Vec<(Id, Digest)>)>,
@@ -82,6 +87,8 @@ pub(super) struct Session {
     /// Consecutive records refused for a reason other than space.
     refusals: usize,
     last_progress: Moment,
+    /// Since when the session sends nothing (`pause.rs`).
+    paused_since: Option<Moment>,
     /// Blobs that the peer holds in another version, and so accepts even if it is full.
     differing_blobs: BTreeSet<Id>,
     /// Whether the peer has refused a blob for lack of room.
@@ -105,6 +112,7 @@ impl Session {
         Session {
             peer,
             cursor: None,
+            page_start: None,
             offered_all: false,
             offer: None,
             requested: VecDeque::new(),
@@ -120,6 +128,7 @@ impl Session {
             began: now,
             refusals: 0,
             last_progress: now,
+            paused_since: None,
             differing_blobs,
             is_peer_full: false,
             refusal: None,
@@ -144,8 +153,43 @@ impl Session {
         }
     }
 
-    pub(super) fn times_out_at(&self, cx: &Context) -> Moment {
-        cx.activity().deadline(&self.peer, self.last_progress, IDLE_TIMEOUT)
+    pub(super) fn is_paused(&self) -> bool {
+        self.paused_since.is_some()
+    }
+
+    /// Whether the peer has asked for a blob that isn't on its way yet. A pin counts too, because it may make
+    /// the peer fetch the bytes from a third member.
+    pub(super) fn has_blobs_to_send(&self, store: &Store) -> bool {
+        let is_blob = |id: &Id| store.row(id).is_some_and(|entry| entry.key.kind() == RecordKind::Blob);
+        self.requested.iter().chain(&self.missing).any(is_blob)
+    }
+
+    /// Stops sending. The answers to the open requests are still handled.
+    pub(super) fn pause(&mut self, now: Moment) {
+        self.paused_since = Some(now);
+        self.retry_at = None;
+    }
+
+    /// Ends a pause, if any. After a long one the last page is offered again, so that the peer can again
+    /// choose one sender for each record.
+    pub(super) fn resume(&mut self, now: Moment) {
+        let Some(since) = self.paused_since.take() else { return };
+        self.last_progress = now;
+        if now.since(since) >= LONG_PAUSE {
+            self.cursor = self.page_start;
+            self.offered_all = false;
+            self.requested.clear();
+            // The peer may not ask for a blob that has failed its verification.
+            self.missing.retain(|id| self.damaged.contains(id));
+        }
+    }
+
+    /// `None` while the session is paused.
+    pub(super) fn times_out_at(&self, cx: &Context) -> Option<Moment> {
+        if self.is_paused() {
+            return None;
+        }
+        Some(cx.activity().deadline(&self.peer, self.last_progress, IDLE_TIMEOUT))
     }
 
     pub(super) fn retry_at(&self) -> Option<Moment> {
@@ -179,6 +223,9 @@ impl Session {
         store: &Store,
         receivers: &[NodeId],
     ) -> bool {
+        if self.is_paused() {
+            return true;
+        }
         if !self.is_between_offers() {
             self.send_verifications(cx, store);
             self.send_pins(cx, members, store, receivers);
@@ -194,6 +241,7 @@ impl Session {
     /// Scans one page of the store, and offers the records in it that the peer owns.
     fn send_offer(&mut self, cx: &mut Context, members: &Members, store: &Store) {
         let page = SCAN_RECORDS_MAX.min(OFFER_RECORDS_MAX);
+        self.page_start = self.cursor;
         let mut scanned = 0;
         let mut offered = Vec::new();
         for (id, entry, digest) in store.after(self.cursor).take(page) {

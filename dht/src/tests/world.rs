@@ -469,5 +469,7 @@ fn kind(message: &Message) -> &'static str {
         Message::Progress => "progress",
         Message::OfferDeferred { .. } => "offer deferred",
         Message::Staged { .. } => "staged",
+        Message::PauseHandoff => "pause",
+        Message::ResumeHandoff => "resume",
     }
 }

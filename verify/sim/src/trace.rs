@@ -154,6 +154,8 @@ fn describe_frame(hosts: &HostsById, frame: &Frame) -> String {
             Dht::Progress => "progress",
             Dht::OfferDeferred { .. } => "offer deferred",
             Dht::Staged { .. } => "staged",
+            Dht::PauseHandoff => "pause the handoff",
+            Dht::ResumeHandoff => "resume the handoff",
             Dht::Receiving(_) => "receiving a file",
         }
         .to_owned(),

@@ -81,6 +81,9 @@ impl<'a> Describer<'a> {
                 bytes: *bytes,
                 after_ms: *after,
             },
+            Record::HandoffPaused { to, by } => {
+                LogEvent::HandoffPaused { to: self.name(to), by: self.name(by) }
+            }
             Record::Dropped { records } => LogEvent::RecordDropped { records: *records },
             Record::Collected { blobs } => LogEvent::RecordCollected { records: blobs.len() },
             Record::Expired { records } => LogEvent::RecordExpired { records: *records },

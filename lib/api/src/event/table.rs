@@ -485,6 +485,11 @@ events! {
         private bytes: usize,
         private after_ms: Duration [Detail(1)],
     };
+    /// The chunks for an owner (`to`) wait, because a member (`by`) compares its keys or fetches missed ones.
+    HandoffPaused = "handoff.paused", Dht, Debug, Private {
+        private to: String [Peer],
+        private by: String,
+    };
     /// A record of the DHT was refused, and why.
     RecordRefused = "record.refused", Dht, Warn, Redacted {
         private key: String [Subject, Keys],

@@ -200,6 +200,7 @@ impl World {
             E::Irreparable { .. } => "records_irreparable",
             E::ReadRepaired { .. } => "reads_repaired",
             E::HandedOff { .. } => "handoffs",
+            E::HandoffPaused { .. } => "handoffs_paused",
             E::Dropped { .. } => "records_dropped",
             E::Collected { .. } => "collections",
             E::Expired { .. } => "records_expired",
