@@ -690,6 +690,11 @@ impl AntiEntropy {
         self.exchanges.last_exchange(peer)
     }
 
+    /// A write that `clock` covers and that is worth requesting.
+    pub(crate) fn first_missing(&self, clock: &Clock, state: &State, backlog: Backlog<'_>) -> Option<Dot> {
+        self.pull.first_missing(clock, state, backlog)
+    }
+
     pub(crate) fn is_catching_up(&self) -> bool {
         self.pull.is_catching_up() || self.transfer.peer().is_some()
     }
@@ -719,7 +724,6 @@ impl AntiEntropy {
         (self.pull.last_request_number(), self.transfer.last_request_number())
     }
 
-    #[cfg(test)]
     pub(crate) fn is_pulling(&self) -> bool {
         self.pull.has_open_requests()
     }

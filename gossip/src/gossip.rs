@@ -9,6 +9,7 @@
 //! The crate's documentation explains the [terms](crate#terms) and lists the [components](crate#components).
 
 mod dispatch;
+mod fetches;
 mod queries;
 mod receive;
 

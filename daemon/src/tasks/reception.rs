@@ -54,8 +54,10 @@ async fn update(
         }
     }
     let Some(reception) = incoming_files.to_announce() else { return Ok(None) };
-    // Nothing is on its way to a full member.
-    let is_full = |node: &Node, _: &_, _| room_of(node, &node.membership().me()) != Room::Available;
-    let is_full = engine.query(is_full).await?;
-    Ok((!is_full).then_some(reception))
+    // Nothing is on its way to a full member, or while the chunks wait for keys.
+    let is_stopped = |node: &Node, _: &_, _| {
+        room_of(node, &node.membership().me()) != Room::Available || node.dht().is_reception_paused()
+    };
+    let is_stopped = engine.query(is_stopped).await?;
+    Ok((!is_stopped).then_some(reception))
 }

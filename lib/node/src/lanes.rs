@@ -25,8 +25,8 @@ pub struct LaneQueues {
     /// The newest frame of each slot, in the order in which the slots were first filled. At most 256 slots.
     probe: VecDeque<(u8, Vec<u8>)>,
     gossip: Queue,
-    /// The bulk frames of membership and gossip. They overtake the others, so no write waits for a file or
-    /// a log.
+    /// The bulk frames of membership and gossip. They overtake the others, so a write waits only for the
+    /// frame that is on the link. `keys_first.rs` keeps the chunks of a handoff off the link too.
     bulk: Queue,
     /// Queries and their answers. They overtake `records`, so that a transfer can be watched in the logs.
     queries: Queue,

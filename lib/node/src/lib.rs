@@ -27,6 +27,7 @@ mod admitted;
 mod event;
 pub mod files;
 mod io;
+mod keys_first;
 pub mod lanes;
 mod leave;
 mod member_feed;

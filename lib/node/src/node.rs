@@ -12,6 +12,7 @@ use crate::admitted::AdmittedPeers;
 use crate::event::{Event, FrameError};
 use crate::files::{self, FileVersion, Manifests, PinReview};
 use crate::io::{Ages, Config, Identity, Input, Output, Recovered, Reply};
+use crate::keys_first::KeysFirst;
 use crate::leave::{Leave, LeaveError, Left, SoleCopies, Step};
 use crate::member_feed::MemberFeed;
 use crate::pending_reads::PendingReads;
@@ -41,6 +42,7 @@ pub struct Node {
     pending_reads: PendingReads,
     queries: Queries,
     feed: MemberFeed,
+    keys_first: KeysFirst,
     /// Since when a client may have waited for other members.
     awaited_since: Option<Moment>,
     pins: PinReview,
@@ -95,6 +97,7 @@ impl Node {
             pending_reads: PendingReads::default(),
             queries: Queries::default(),
             feed: MemberFeed::new(),
+            keys_first: KeysFirst::default(),
             awaited_since: None,
             pins: PinReview::new(config.decode_manifest),
             bad_frames: BTreeMap::new(),
@@ -279,6 +282,7 @@ impl Core for Node {
             self.leave.as_ref().and_then(Leave::deadline),
             self.pending_reads.next_deadline(),
             self.queries.next_deadline(),
+            self.keys_first.next_deadline(),
             self.awaited_since.map(|since| since + AWAITED_PROBE_DELAY),
         ];
         Moment::earliest(&deadlines)
@@ -563,6 +567,7 @@ impl Node {
         } else {
             self.gossip.handle(now, chinwag_gossip::Input::PeerUp { peer });
         }
+        self.keys_first.on_peer_up(now, peer);
         self.dht.handle(now, chinwag_dht::Input::PeerUp { peer });
         self.repeat_queries(peer);
     }
@@ -591,6 +596,7 @@ impl Node {
         }
         self.gossip.handle(now, chinwag_gossip::Input::PeerDown { peer });
         self.dht.handle(now, chinwag_dht::Input::PeerDown { peer });
+        self.keys_first.on_peer_down(peer, &self.gossip);
         self.queries.on_peer_down(peer);
     }
 
@@ -712,6 +718,7 @@ impl Node {
                 is_idle = false;
                 self.gossip_output(now, output);
             }
+            self.keys_first.update(now, &self.gossip, &mut self.dht);
             while let Some(output) = self.dht.poll_output() {
                 is_idle = false;
                 self.dht_output(now, output);
