@@ -147,6 +147,8 @@ pub struct NetworkPlan {
     pub bytes_per_second: Option<u64>,
     /// If set, only the links to this host have that bandwidth, and their long frames share it.
     pub slow_host: Option<Host>,
+    /// If set, all hosts except `slow_host` are on one LAN, with this one-way latency in microseconds.
+    pub lan_latency_us: Option<u64>,
 }
 
 impl Default for NetworkPlan {
@@ -160,6 +162,7 @@ impl Default for NetworkPlan {
             reorder: 0.0,
             bytes_per_second: None,
             slow_host: None,
+            lan_latency_us: None,
         }
     }
 }

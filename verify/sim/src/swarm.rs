@@ -304,6 +304,7 @@ fn draw_network(rng: &mut ChaCha8Rng, overrides: &Overrides) -> NetworkPlan {
         reorder: if rng.random_bool(0.5) { 0.05 } else { 0.0 },
         bytes_per_second: rng.random_bool(0.2).then(|| rng.random_range(50_000..2_000_000)),
         slow_host: None,
+        lan_latency_us: None,
     };
 
     if overrides.quiet {

@@ -5,6 +5,7 @@ mod causality;
 mod determinism;
 mod files;
 mod households;
+mod keys_first;
 mod lan;
 mod laptops;
 mod mutants;

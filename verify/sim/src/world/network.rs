@@ -526,6 +526,12 @@ impl World {
 
     /// Draws the latency of one packet.
     pub(crate) fn latency(&mut self, from: Host, to: Host) -> Duration {
+        if let Some(lan_us) = self.plan.network.lan_latency_us
+            && self.plan.network.slow_host.is_none_or(|host| host != from && host != to)
+        {
+            return Duration::from_micros(lan_us);
+        }
+
         let (min, max) = self.plan.network.latency_us;
         let distance = match self.plan.network.distance_us {
             0 => 0,
