@@ -102,6 +102,7 @@ mod network {
     mod dropouts_and_cuts;
     mod first_connections;
     mod floods;
+    mod keys_first;
     mod lan;
     mod nat;
     mod server_and_laptops;

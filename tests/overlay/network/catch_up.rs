@@ -29,7 +29,7 @@ const IMPORT: Absence =
     Absence { kbit: 128, keys: 1_000, value_bytes: 1_000, needs_transfer: false, copies_max: 1.3 };
 
 /// Returns the size of the keys and values, which is a little less than any message with them needs.
-async fn import(daemon: &Daemon, keys: usize, value_bytes: usize) -> usize {
+pub(super) async fn import(daemon: &Daemon, keys: usize, value_bytes: usize) -> usize {
     let value = "v".repeat(value_bytes);
     let keys: Vec<String> = (0..keys).map(|n| format!("settings/key-{n:05}")).collect();
     for batch in keys.chunks(200_000 / value_bytes) {
