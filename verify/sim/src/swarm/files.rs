@@ -154,6 +154,8 @@ impl PlanBuilder<'_> {
         let chunk_ms = *[1_000, 4_000, 12_000].choose(self.rng).expect(NOT_EMPTY);
         self.plan.network.bytes_per_second = Some(BYTES_PER_SECOND);
         self.plan.network.loss = overrides.loss.unwrap_or(0.0);
+        // A step after the end would be dropped, and the steps determine the end.
+        self.plan.heal_ms = u64::MAX;
         self.plan.files = self.plan.files.map(|files| FilePlan {
             owners: files.owners + 1,
             chunks_max: None,
@@ -187,7 +189,51 @@ impl PlanBuilder<'_> {
             self.push(cut_at, Action::PowerCut { host });
             self.push(cut_at + 15_000, Action::Start { host, damage: None });
         }
-        self.plan.heal_ms = at + 2 * file_ms + 20_000;
+        at += 2 * file_ms + 20_000;
+
+        if self.rng.random_bool(0.75) {
+            at = self.add_missed_keys_and_file(overrides, at, file_ms);
+        }
+        self.plan.heal_ms = at;
+    }
+
+    /// Extends a plan with slow links by an absence in which both a file and large keys are missed: by the
+    /// last host, or by all others. The return may be interrupted. Returns when all should have arrived.
+    fn add_missed_keys_and_file(&mut self, overrides: &Overrides, mut at: u64, file_ms: u64) -> u64 {
+        const VALUE_BYTES: usize = 16_000;
+        /// The time that a slow link needs for such a value, with a margin.
+        const VALUE_MS: u64 = 1_500;
+
+        let laptop = Host(self.plan.hosts - 1);
+        let (writer, absent) = match self.rng.random_bool(0.5) {
+            true => (Host(0), vec![laptop]),
+            false => (laptop, (0..laptop.0).map(Host).collect()),
+        };
+        for &host in &absent {
+            self.push(at, Action::Stop { host });
+        }
+
+        let op = FileOp::Put { content: 6, ttl_ms: None, pause_ms: 0 };
+        self.push(at + 1_000, Action::File { host: writer, name: 2, op });
+        at += file_ms;
+        let values = self.rng.random_range(2..30);
+        for _ in 0..values {
+            let ops = vec![PlannedOp::Large(VALUE_BYTES)];
+            self.push(at, Action::Write { host: writer, ops, wait: WaitFor::Local });
+            at += VALUE_MS;
+        }
+
+        for host in absent {
+            self.push(at, Action::Start { host, damage: None });
+        }
+        let keys_ms = values * VALUE_MS;
+        if !overrides.quiet && self.rng.random_bool(0.3) {
+            let host = self.any_host();
+            let cut_at = at + 2_000 + self.rng.random_range(0..keys_ms);
+            self.push(cut_at, Action::PowerCut { host });
+            self.push(cut_at + 15_000, Action::Start { host, damage: None });
+        }
+        at + 2 * keys_ms + 2 * file_ms + 20_000
     }
 
     /// Puts one name more often than versions are kept. Each version shares chunks with the one before.

@@ -416,6 +416,27 @@ fn the_regression_seeds_with_files_pass() {
     }
 }
 
+/// In these seeds, fetches from the first holder timed out while their chunks arrived, and were repeated.
+#[test]
+#[ignore = "slow"]
+fn the_regression_seeds_with_files_and_slow_links_pass() {
+    for seed in [108_213, 108_877, 108_925] {
+        let outcome = run(&draw(seed, &Overrides { files: true, ..Overrides::default() }));
+        assert!(outcome.failed.is_empty(), "seed {seed}: {:#?}", outcome.failed);
+    }
+}
+
+#[test]
+fn a_plan_with_slow_links_keeps_its_late_steps() {
+    let plan = draw(108_925, &Overrides { files: true, ..Overrides::default() });
+    for name in 0..3 {
+        assert!(
+            plan.has(|action| matches!(action, Action::File { name: put, .. } if *put == name)),
+            "{name}"
+        );
+    }
+}
+
 #[test]
 #[ignore = "slow"]
 fn the_first_seeds_with_files_pass() {
