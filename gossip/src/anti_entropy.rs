@@ -754,11 +754,13 @@ impl AntiEntropy {
 
     /// Finishes the state transfer, and resumes fetching entries from the logs of all peers.
     pub(crate) fn end_transfer(&mut self, cx: &mut Context, state: &mut State) {
-        self.pull.on_transfer_ended(cx.now(), state);
-        if let Some(peer) = self.transfer.finish(cx) {
-            // Request the peer's clock, to learn which writes the peer had when it sent its cells.
-            self.exchanges.plan(peer, cx.now());
-            self.send_clock_report(cx, state, peer, false);
-        }
+        let Some(peer) = self.transfer.finish(cx) else {
+            return self.pull.on_transfer_aborted(cx.now(), state);
+        };
+        self.pull.on_transfer_completed(cx.now(), state);
+
+        // Request the peer's clock, to learn which writes the peer had when it sent its cells.
+        self.exchanges.plan(peer, cx.now());
+        self.send_clock_report(cx, state, peer, false);
     }
 }

@@ -78,8 +78,9 @@ pub(crate) struct Pull {
     abandoned: BTreeMap<NodeId, u32>,
     /// When the fetch began, if its last answer has announced a further chunk.
     long_fetch_began: Option<Moment>,
-    /// The end of the last state transfer.
+    /// The end of the last state transfer, apart from a single aborted one.
     transferred_at: Option<Moment>,
+    was_transfer_aborted: bool,
     suppression: FetchSuppression,
     refused: RefusedDots,
     /// After the queue for the disk was dropped, no request is sent until this time.
@@ -159,6 +160,7 @@ impl Pull {
             abandoned: BTreeMap::new(),
             long_fetch_began: None,
             transferred_at: None,
+            was_transfer_aborted: false,
             suppression: FetchSuppression::default(),
             refused: RefusedDots::default(),
             paused_until: None,
@@ -540,8 +542,23 @@ impl Pull {
         self.paused_until.is_some()
     }
 
-    pub(crate) fn on_transfer_ended(&mut self, now: Moment, state: &State) {
+    pub(crate) fn on_transfer_completed(&mut self, now: Moment, state: &State) {
         self.transferred_at = Some(now);
+        self.was_transfer_aborted = false;
+        self.on_transfer_ended(state);
+    }
+
+    /// One abort is usually this node's own interruption, so the most trusted peer is asked again. After
+    /// another one the next peer is random, or two trusted peers that never deliver would take endless turns.
+    pub(crate) fn on_transfer_aborted(&mut self, now: Moment, state: &State) {
+        if self.was_transfer_aborted {
+            self.transferred_at = Some(now);
+        }
+        self.was_transfer_aborted = true;
+        self.on_transfer_ended(state);
+    }
+
+    fn on_transfer_ended(&mut self, state: &State) {
         // These requests may have claimed the writes of a transfer that was aborted.
         self.abandoned.clear();
         self.reconsider_all_peers(state);

@@ -244,6 +244,28 @@ fn an_interrupted_transfer_of_differing_cells_does_not_copy_the_others() {
     }
 }
 
+#[test]
+fn an_interrupted_transfer_begins_again_with_the_admin() {
+    for admin in 1..=3 {
+        let mut world = overlay(3, without_log());
+        world.admin = Some(admin);
+        world.send_members();
+        import(&mut world, 120, 5_000, 20);
+        miss(&mut world, 40, 5_000, 20);
+        world.nodes[LAPTOP].downlink = Some(Downlink::new(200));
+        world.connect_all();
+        world.run_until(30 * SECOND, "half has arrived", |w| downlink(w).carried_bytes() > 100_000);
+
+        world.partition(&[LAPTOP]);
+        world.run(SECOND);
+        world.connect_all();
+        world.run_until(60 * SECOND, "it has caught up", |w| w.is_settled());
+        let is_from_admin =
+            |event: &Event| matches!(event, Event::TransferDone { from, .. } if *from == id(admin));
+        assert_eq!(world.count(is_from_admin), 1, "admin {admin}");
+    }
+}
+
 /// The laptop has no keys, as after a join. A new transfer would begin with the first key again.
 #[test]
 fn an_interrupted_transfer_of_all_cells_keeps_its_cursor_however_long_it_has_no_peer() {

@@ -276,6 +276,24 @@ fn a_transfer_that_no_peer_can_continue_is_abandoned_soon() {
     assert_eq!(world.gossip(2).replica().len(), 2_500);
 }
 
+/// The two nodes that are asked first open each transfer, but their slices never arrive.
+#[test]
+fn peers_that_send_no_slice_do_not_keep_a_third_from_being_asked() {
+    let mut world = with_short_log(4, 5, 300);
+    world.partition(&[3]);
+    for i in 0..100 {
+        world.write(0, vec![set(&format!("k{i}"), "v")]);
+        world.run(MS);
+    }
+    world.run(5_000 * MS);
+
+    let mut by_id = [0, 1, 2];
+    by_id.sort_by_key(|node| id(*node));
+    world.conditions.without_slices = [by_id[0], by_id[1]].into();
+    world.connect_all();
+    world.run_until(300_000 * MS, "the third has sent them", |w| w.gossip(3).replica().len() == 100);
+}
+
 /// The receiving node is killed during the transfer, and continues it after its restart.
 #[test]
 fn a_transfer_survives_a_restart() {

@@ -43,6 +43,8 @@ pub(super) struct Conditions {
     pub(super) detours: BTreeMap<(usize, usize), Duration>,
     /// Pairs of nodes from whose first to whose second all gossip frames are lost.
     pub(super) lossy: BTreeSet<(usize, usize)>,
+    /// The nodes whose slices are all lost.
+    pub(super) without_slices: BTreeSet<usize>,
 }
 
 impl Default for Conditions {
@@ -56,6 +58,7 @@ impl Default for Conditions {
             uplink: None,
             detours: BTreeMap::new(),
             lossy: BTreeSet::new(),
+            without_slices: BTreeSet::new(),
         }
     }
 }
@@ -471,6 +474,9 @@ impl World {
 
     /// Passes a frame to the node, or to its downlink if it has one.
     fn arrive(&mut self, node: usize, from: usize, message: Message) {
+        if matches!(message, Message::Slice { .. }) && self.conditions.without_slices.contains(&from) {
+            return;
+        }
         let Some(downlink) = &mut self.nodes[node].downlink else {
             return self.handle(node, Input::Message { from: id(from), message });
         };
