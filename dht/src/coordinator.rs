@@ -298,7 +298,7 @@ impl Coordinator {
             self.latencies.sample(from, is_put, rtt);
             // A member that was late has probably hung, which says nothing about the link.
             if operation.round_kind().key().kind() == RecordKind::Blob && !attempts.is_late(attempt.index) {
-                self.latencies.on_blob_moved(cx.now(), rtt);
+                self.latencies.on_blob_moved(from, cx.now(), rtt);
             }
         }
         self.forget_rpc(rpc);
@@ -519,7 +519,7 @@ impl Coordinator {
         let attempt = AttemptId { operation: number, index };
         let request = operation.round_kind().request(rpc, is_pin);
         let may_hang = members.has_state(&node, MemberState::Suspect)
-            && !follows_slow_blob(cx, &self.latencies, operation);
+            && !follows_slow_blob(cx, members, &self.latencies, &node, operation);
 
         if is_local {
             self.ask_locally(cx, attempt, request);
@@ -757,11 +757,21 @@ fn get_chunk(key: RecordKey) -> RecordOp {
     }
 }
 
-/// Whether the operation moves a blob, and another one has just crossed a very slow link. The connections to
-/// all members have then lost packets, so a silent or suspected member is probably only recovering from that.
-fn follows_slow_blob(cx: &Context, latencies: &Latencies, operation: &Operation) -> bool {
+/// Whether the operation moves a blob, and another one has just crossed a very slow link that `node` may be
+/// behind too. All connections over that link have then lost packets, so a silent or suspected member is
+/// probably only recovering from that.
+fn follows_slow_blob(
+    cx: &Context,
+    members: &Members,
+    latencies: &Latencies,
+    node: &NodeId,
+    operation: &Operation,
+) -> bool {
+    let Some((slow_peer, arrived_at)) = latencies.last_slow_blob() else { return false };
     let moves_blob = operation.round_kind().is_blob_get() || operation.round_kind().put_blob_len().is_some();
-    moves_blob && latencies.last_slow_blob().is_some_and(|at| cx.now() < at + LONG_TRANSFER_PAUSE_MAX)
+    // The slow link of a far laptop says nothing about the members at home.
+    let is_before_link = members.is_near(node) && !members.is_near(&slow_peer);
+    moves_blob && !is_before_link && cx.now() < arrived_at + LONG_TRANSFER_PAUSE_MAX
 }
 
 /// The time after which `node` is late; `None` if it isn't connected.
@@ -772,7 +782,7 @@ fn request_timeout(
     node: &NodeId,
     operation: &Operation,
 ) -> Option<Duration> {
-    if follows_slow_blob(cx, latencies, operation) {
+    if follows_slow_blob(cx, members, latencies, node, operation) {
         return members.is_connected(node).then_some(LONG_TRANSFER_PAUSE_MAX);
     }
     // While this machine's link is busy, the first bytes of a blob wait in its queue behind other transfers.

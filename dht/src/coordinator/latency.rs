@@ -45,7 +45,7 @@ struct PeerLatency {
 #[derive(Debug, Default)]
 pub(super) struct Latencies {
     peers: BTreeMap<NodeId, PeerLatency>,
-    last_slow_blob: Option<Moment>,
+    last_slow_blob: Option<(NodeId, Moment)>,
 }
 
 impl Latencies {
@@ -77,15 +77,15 @@ impl Latencies {
         }
     }
 
-    /// Records that a blob has crossed the link to any peer, and the time that it took.
-    pub(super) fn on_blob_moved(&mut self, now: Moment, took: Duration) {
+    /// Records that a blob has crossed the link to `peer`, and the time that it took.
+    pub(super) fn on_blob_moved(&mut self, peer: NodeId, now: Moment, took: Duration) {
         if took > SLOW_BLOB_TIME {
-            self.last_slow_blob = Some(now);
+            self.last_slow_blob = Some((peer, now));
         }
     }
 
-    /// When the last blob arrived that took longer than [`SLOW_BLOB_TIME`].
-    pub(super) fn last_slow_blob(&self) -> Option<Moment> {
+    /// The peer and the arrival of the last blob that took longer than [`SLOW_BLOB_TIME`].
+    pub(super) fn last_slow_blob(&self) -> Option<(NodeId, Moment)> {
         self.last_slow_blob
     }
 

@@ -203,6 +203,21 @@ fn the_first_bytes_may_take_longer_only_just_after_a_slow_chunk() {
 }
 
 #[test]
+fn a_slow_chunk_from_a_far_member_does_not_excuse_a_near_one() {
+    let (mut world, [first, second]) = overlay_with_chunk(FAR);
+    world.hang(first);
+    let request = world.submit_for(LAPTOP, get_chunk(), TIMEOUT);
+    repeat_for(&mut world, LAPTOP, &[bytes_from(first)], TIMEOUT);
+    world.resume(first);
+    repeat_until_reply(&mut world, request, &[]);
+
+    world.set_round_trip(second, LAPTOP, NEAR);
+    world.hang(second);
+    let (reply, took) = world.execute_op(LAPTOP, get_chunk());
+    assert!(is_found(&reply) && took <= ms(341), "{took:?}: {reply:?}");
+}
+
+#[test]
 fn owners_that_hang_cost_one_timeout_whatever_other_members_send() {
     for op in [get_chunk(), put_chunk(Some(Quorum::ALL))] {
         let mut world = overlay(FAR);
