@@ -11,6 +11,7 @@
 
 use crate::context::Context;
 use crate::message::Message;
+use chinwag_base::limits::SLOW_REQUEST_MS_MAX;
 use chinwag_base::{Moment, NodeId};
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -18,7 +19,7 @@ use std::time::Duration;
 /// Interval of [`Message::PauseHandoff`].
 const REPEAT_INTERVAL: Duration = Duration::from_secs(3);
 /// The time after which a request that wasn't repeated is void. It restarts while a long frame is on the
-/// link, because the repetition waits behind that.
+/// link, because the repetition waits behind that, but for a minute at most.
 const REQUEST_TTL: Duration = Duration::from_secs(10);
 
 /// The peers with which this node exchanges no blobs for now.
@@ -69,7 +70,9 @@ impl PauseRequests {
     }
 
     fn void_at(&self, cx: &Context, peer: &NodeId) -> Option<Moment> {
-        Some(cx.activity().deadline(peer, self.received_at?, REQUEST_TTL))
+        let received_at = self.received_at?;
+        let limit = received_at + Duration::from_millis(SLOW_REQUEST_MS_MAX);
+        Some(cx.activity().deadline(peer, received_at, REQUEST_TTL).min(limit))
     }
 
     /// Call [`PauseRequests::update`] before the offer is answered.

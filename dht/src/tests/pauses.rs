@@ -107,6 +107,26 @@ fn a_request_to_pause_that_is_not_repeated_ends_after_ten_seconds() {
 }
 
 #[test]
+fn other_traffic_prolongs_a_request_to_pause_for_a_minute_at_most() {
+    let mut world = after_an_absence(&[1, 2]);
+    let from_peers = |world: &mut World, message: Message| {
+        for peer in [1, 2] {
+            world.handle(
+                usize::from(LAPTOP) - 1,
+                Input::Message { from: node(peer), message: message.clone() },
+            );
+        }
+    };
+    from_peers(&mut world, Message::PauseHandoff);
+    for second in 0..62 {
+        assert!(second >= 60 || world.blob_routes.is_empty());
+        from_peers(&mut world, Message::Progress);
+        world.run(ms(1_000));
+    }
+    assert!(has_file(&world, 1) && has_file(&world, 2));
+}
+
+#[test]
 fn a_leave_ends_the_pause_of_its_sessions() {
     let mut world = after_an_absence(&[1, 2]);
     (1..=LAPTOP).for_each(|n| pause(&mut world, n, PausedPeers::All));
@@ -131,7 +151,7 @@ fn the_requests_of_clients_do_not_wait() {
 }
 
 #[test]
-fn cells_are_handed_off_during_a_pause() {
+fn a_handoff_without_blobs_does_not_pause() {
     let mut world = World::with_nodes(3);
     world.stop(LAPTOP);
     world.put(1, "k", "v");
