@@ -44,7 +44,7 @@ pub(super) struct GetArgs {
     /// Leave out the entries of a folder that have this name, or this path in it; they are still transferred
     #[arg(long, value_name = "PATTERN")]
     exclude: Vec<Pattern>,
-    /// Give up when no bytes have arrived for this long, such as 30s or 5m [default: 1m]
+    /// Give up when no bytes move for this long, such as 30s or 5m [default: 1m, tried twice]
     #[arg(long, value_name = "TIME", value_parser = timeout)]
     timeout: Option<Duration>,
 }

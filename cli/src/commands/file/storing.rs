@@ -21,7 +21,7 @@ pub(super) struct StoreArgs {
     /// `all` and `majority` count offline members too; `online` does not.
     #[arg(long, value_name = "N|all|majority|online")]
     wait: Option<Wait>,
-    /// Give up when a chunk has made no progress for this long, such as 30s or 5m [default: 1m]
+    /// Give up when no bytes move for this long, such as 30s or 5m [default: 1m, tried twice]
     ///
     /// With --timeout, --wait also waits for offline members to return. Without it, --wait gives up at once
     /// if too few members are online.
