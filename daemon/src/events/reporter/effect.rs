@@ -15,6 +15,8 @@ const VALUES_MAX: usize = 16;
 pub(super) fn op(change: &Change) -> Option<LoggedOp> {
     Some(match change.what {
         ChangeKind::Set { .. } => LoggedOp::Set,
+        // A state transfer shows only that a set has lost several of its elements.
+        ChangeKind::Deleted { kind: Kind::Set, survives: true, .. } if change.dot.is_none() => LoggedOp::Srem,
         ChangeKind::Deleted { .. } => LoggedOp::Del,
         ChangeKind::Incremented { .. } => LoggedOp::Incr,
         ChangeKind::Reset { .. } => LoggedOp::Reset,

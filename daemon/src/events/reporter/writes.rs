@@ -248,7 +248,6 @@ fn write_line(change: &Change, (path, age_ms): (Path, u64), replica: &Replica, n
             delay_ms,
             peer: names.label(&peer),
             overwritten,
-            survives,
         },
         _ => LogEvent::WriteReceived {
             key,

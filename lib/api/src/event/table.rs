@@ -247,7 +247,6 @@ events! {
         shared delay_ms: Option<u64> [Delay],
         shared peer: String,
         shared overwritten: bool [IfSet],
-        shared survives: bool [IfSet],
     };
     /// The numbers of these three within a second, and their `keys`, under load.
     Writes = "writes", Gossip, Info, Shared {
