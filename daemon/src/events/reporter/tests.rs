@@ -621,6 +621,28 @@ fn a_delete_is_logged_as_survived_only_if_a_concurrent_write_keeps_the_key() {
 }
 
 #[test]
+fn a_delete_that_has_lost_keeps_its_line_among_many_missed_writes() {
+    let mut world = World::new();
+    world.set(0, "doomed", "old");
+    world.run(2 * SECOND);
+
+    world.is_cut = true;
+    world.set(CLEO, "doomed", "new");
+    for n in 0..20 {
+        world.set(0, &format!("k{n}"), "v");
+    }
+    world.write(0, vec![Op::Delete { key: "doomed".parse().unwrap(), kind: None }]);
+    world.run(20 * SECOND);
+    let since = world.wall();
+    world.is_cut = false;
+    world.run(60 * SECOND);
+
+    let events = world.events(CLEO, since);
+    assert!(events.iter().any(|event| event.is(EventKind::Writes)));
+    assert!(events.iter().any(|event| event.fields.contains_key("survives")), "{events:#?}");
+}
+
+#[test]
 fn an_eviction_with_the_root_code_is_by_root() {
     let mut world = World::new();
     let since = world.wall();

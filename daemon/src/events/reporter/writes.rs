@@ -124,6 +124,11 @@ impl WriteLog {
             _ => (WriteSource::Received, EventKind::WriteReceived),
         };
         let line = || write_line(change, (path, age_ms), replica, names).into();
+        if kind == EventKind::WriteReceived && survives(change, replica) {
+            // This line is the only trace of a delete that has lost, so it isn't summed with other writes.
+            self.throttle.drop_convergence_line();
+            return self.log((now, at), line());
+        }
         self.events.count(kind);
         if let Some(line) = self.throttle.write(now, change.key.root_str(), source, author, line) {
             self.events.publish(at, line);
