@@ -191,7 +191,7 @@ fn a_line_does_not_give_the_absence_of_one_member_to_another() {
     let alive = |name, ms| (0, event(0, "member.alive", json!({"name": name, "away_ms": ms})));
     assert_eq!(
         texts(&[alive("bob", 9_000_000), alive("cleo", 5_000)]),
-        ["member.alive ada sees bob and cleo as alive"]
+        ["member.alive ada counts bob and cleo as alive"]
     );
 }
 
@@ -225,7 +225,7 @@ fn a_terminal_gets_as_many_names_as_fit_a_row_of_fields() {
 fn a_figure_that_only_one_member_has_is_left_out() {
     let alive = |fields| event(0, "member.alive", fields);
     let reports = [(0, alive(json!({"name": "eve", "away_ms": 9_000}))), (1, alive(json!({"name": "eve"})))];
-    assert_eq!(texts(&reports), ["member.alive ada and bob see eve as alive"]);
+    assert_eq!(texts(&reports), ["member.alive ada and bob count eve as alive"]);
     assert_eq!(texts(&reports[..1]), ["member.alive ada hears from eve again after 9 s"]);
 }
 

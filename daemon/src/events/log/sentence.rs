@@ -90,7 +90,7 @@ fn member_alive(fact: &Fact) -> String {
     match fact.duration("away_ms") {
         Some(away) => format!("{} from {} again after {away}", fact.reporters_do("hear"), fact.members()),
         // A daemon that has just started may only have another member's word for it.
-        None => format!("{} {} as alive", fact.reporters_do("see"), fact.members()),
+        None => format!("{} {} as alive", fact.reporters_do("count"), fact.members()),
     }
 }
 

@@ -156,7 +156,7 @@ impl Fact<'_> {
             (0, _) => return None,
             (3.., 0) => Names::several("all others".to_owned()),
             (..=Reporters::NAMED_MAX, _) => Names::of(&names),
-            (_, ..=Reporters::NAMED_MAX) => Names::several(format!("all but {}", Names::of(others))),
+            // "all but cleo" would be false if she has the write, and only her log is unavailable.
             (count, _) => Names::several(format!("{count} others")),
         })
     }

@@ -199,7 +199,7 @@ fn many_reporters_are_counted_or_named_by_the_few_others() {
     for (count, subject, receivers) in [
         (3, "m0, m1 and m2", "m1 and m2"),
         (10, "10 members", "9 others"),
-        (28, "all but m28 and m29", "all but m28 and m29"),
+        (28, "all but m28 and m29", "27 others"),
         (30, "all 30 members", "all others"),
     ] {
         let reporters = Reporters { names: members[..count].to_vec(), others: members[count..].to_vec() };
