@@ -46,6 +46,8 @@ const TIE_BREAK_DELAY: Duration = Duration::from_millis(500);
 const DIAL_TIMEOUT: Duration = Duration::from_millis(DIAL_MS_MAX + 5_000);
 /// Maximum number of peers that are known only from invites and the runtime directory.
 const SEEDS_MAX: usize = 64;
+/// Maximum addresses of one seed: those from an invite, and those from the runtime directory.
+const SEED_ADDRESSES_MAX: usize = 2 * ADDRESSES_MAX;
 /// Concurrent dials for investigations and indirect probes, in addition to the limit for planned dials.
 const URGENT_DIALS_MAX: usize = INVESTIGATIONS_MAX;
 /// Lookups and clients start no dial while this many are running, so that the failure detector always has
@@ -143,8 +145,15 @@ impl Dialer {
         }
 
         addresses.truncate(ADDRESSES_MAX);
-        if self.seeds.get(&peer) == Some(&addresses) {
-            return; // The daemon repeats its seeds, which must not reset the back-off.
+        if let Some(known) = self.seeds.get(&peer) {
+            // The daemon repeats its seeds, which must not reset the back-off. An invite and the runtime
+            // directory name different addresses of one peer in turn, so those of both are kept.
+            if addresses.iter().all(|address| known.contains(address)) {
+                return;
+            }
+            let others = Vec::from_iter(known.iter().copied().filter(|address| !addresses.contains(address)));
+            addresses.extend(others);
+            addresses.truncate(SEED_ADDRESSES_MAX);
         }
 
         if self.is_absent(view, &peer) {

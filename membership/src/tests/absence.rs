@@ -457,6 +457,29 @@ fn a_repeated_seed_and_a_return_cost_one_dial_of_each_absent_member() {
     assert!(dials <= 2 * 8 + 8, "{dials}");
 }
 
+/// The daemon repeats the addresses of `--join` and those in the runtime directory, each every few seconds.
+#[test]
+fn two_sources_of_seeds_for_one_member_do_not_reset_its_backoff() {
+    let mut network = Network::converged(Profile::Lan, 1, 2, s(5));
+    network.partition(&[0], &[1]);
+    network.run(s(120));
+    network.dialled.clear();
+    let seed = |network: &mut Network, address: &str| {
+        let addresses = vec![address.parse().unwrap()];
+        network.handle(0, Input::Seed { peer: network.id(1), addresses });
+        network.run(s(5));
+    };
+    for _ in 0..60 {
+        seed(&mut network, "/ip4/10.0.0.1/tcp/7171");
+        seed(&mut network, "/ip4/127.0.0.1/tcp/7171");
+    }
+    assert!(network.dialled.len() <= 20, "{:?}", network.dialled);
+
+    network.dialled.clear();
+    seed(&mut network, "/ip4/10.0.0.1/tcp/7272");
+    assert!(!network.dialled.is_empty(), "a new address is dialled at once");
+}
+
 #[test]
 fn a_member_that_a_client_wants_is_dialled_once_in_ten_seconds() {
     let inputs: [fn(NodeId, Moment) -> Input; 2] =
