@@ -38,6 +38,7 @@ use crate::context::{Context, Effect};
 use crate::evidence::Evidence;
 use crate::io::{DialFailure, DisconnectCause, Output};
 use crate::message::{Claim, PingReq, ProbeResult};
+use crate::quiet::{self, QuietObservers};
 use crate::timers::Timer;
 use crate::view::View;
 use crate::view::entry::Entry;
@@ -72,6 +73,7 @@ pub(crate) struct Detector {
     links: Links,
     silences: Silences,
     schedule: ObserverSchedule,
+    quiet_observers: QuietObservers,
     investigations: InvestigationTable,
     indirect_probes: IndirectProbes,
     isolation: IsolationMonitor,
@@ -89,6 +91,7 @@ impl Detector {
             links: Links::default(),
             silences: Silences::default(),
             schedule: ObserverSchedule::default(),
+            quiet_observers: QuietObservers::default(),
             investigations: InvestigationTable::default(),
             indirect_probes: IndirectProbes::default(),
             isolation: IsolationMonitor::new(now),
@@ -128,6 +131,16 @@ impl Detector {
         self.rings_changed = cx.now();
     }
 
+    /// Sends a subject its regular ping. On a quiet link no ack names the time of the next one.
+    pub(crate) fn on_ping_due(&mut self, cx: &mut Context, view: &View, subject: NodeId) {
+        self.swim().on_ping_due(cx, view, subject);
+        if cx.is_timer_set(Timer::Ping(subject))
+            && let Some(next) = quiet::next_ping(cx, view, &subject)
+        {
+            cx.set_timer(Timer::Ping(subject), next);
+        }
+    }
+
     /// Investigates a subject or a connecting member that is still unconnected.
     /// The dial of a host that has vanished would take five seconds to fail.
     pub(crate) fn on_slow_dial(&mut self, cx: &mut Context, view: &View, id: NodeId) {
@@ -145,6 +158,9 @@ impl Detector {
     pub(crate) fn on_unobserved(&self, cx: &mut Context, view: &View) {
         let gap = cx.period().mul_f64(UNOBSERVED_PERIODS);
         for subject in &self.subjects {
+            if cx.connections().is_quiet(subject) {
+                continue;
+            }
             let is_silent = self.links.last_heard(subject).is_some_and(|heard| cx.now().since(heard) >= gap);
             if is_silent && !self.is_investigating(subject) && !view.has_stopped() {
                 cx.effect(Effect::Ping(*subject));
@@ -175,11 +191,16 @@ impl Detector {
         cx.is_connected(&to) && self.links.may_prompt_refutation(cx, to)
     }
 
-    /// Schedules the next ping of an observer that pings now. Returns the milliseconds until that ping.
-    pub(crate) fn next_ping_ms(&mut self, cx: &mut Context, observer: NodeId) -> u32 {
+    /// Schedules the next ping of an observer that pings now. Returns the milliseconds until that ping, or
+    /// `None` on a quiet link, where the observer keeps its own time.
+    pub(crate) fn next_ping_ms(&mut self, cx: &mut Context, view: &View, observer: NodeId) -> Option<u32> {
+        if cx.connections().is_quiet(&observer) {
+            self.quiet_observers.on_ping(cx, view, observer);
+            return None;
+        }
         cx.set_timer(Timer::Unobserved, cx.now() + cx.period().mul_f64(UNOBSERVED_PERIODS));
         let next = self.schedule.next(cx.now(), observer, cx.period());
-        u32::try_from(next.as_millis()).unwrap_or(u32::MAX)
+        Some(u32::try_from(next.as_millis()).unwrap_or(u32::MAX))
     }
 
     /// Records a frame from `peer` as evidence that the peer and our own network work.
@@ -295,8 +316,10 @@ impl Detector {
         self.silences.on_suspicion(cx, view, &self.links, id);
     }
 
-    pub(crate) fn expire_silences(&mut self, cx: &mut Context, view: &View) {
+    /// Forgets old silences and former observers.
+    pub(crate) fn expire(&mut self, cx: &mut Context, view: &View) {
         self.silences.expire(cx, view);
+        self.quiet_observers.expire(cx.now());
     }
 
     /// Ends all probing of a member after a sign of life, and prompts an accused member to refute.
@@ -461,7 +484,8 @@ impl Detector {
     }
 
     pub(crate) fn needs_connection_to(&self, peer: &NodeId) -> bool {
-        self.schedule.is_observer(peer) || self.is_investigating(peer) || self.indirect_probes.contains(peer)
+        let is_observer = self.schedule.is_observer(peer) || self.quiet_observers.contains(peer);
+        is_observer || self.is_investigating(peer) || self.indirect_probes.contains(peer)
     }
 
     /// Whether this node is probing `id`, directly and through other members,

@@ -26,6 +26,7 @@
 //! - A claim that a connected member is down is checked before it is accepted (`view/claims`).
 //! - A process that didn't run discards the evidence it was collecting, and advertises repeated short stalls
 //!   (`stall`). It also reports when no member on another machine answers (`isolation`).
+//! - A link with a metered end is *quiet*: it has a ping every 20 s, and a later verdict (`quiet.rs`).
 //!
 //! **The view** (`view/`)
 //! - Only a member's own signature can announce, change or retire it, or refute an accusation (`record`,
@@ -127,6 +128,7 @@ mod io;
 mod membership;
 mod message;
 mod priority_map;
+mod quiet;
 mod timers;
 mod view;
 
@@ -142,6 +144,10 @@ pub use message::{
     Ack, Claim, Hello, HolePunch, MemberVersion, Message, PARTS_BITS_MAX, Ping, PingReq, PingReqReply,
     ProbeResult, Purpose, ReachQuery, ReachReply, ReachReport, Summary, UnreachablePeer, UnreachableReason,
     Update, Verdict, ViewParts,
+};
+pub use quiet::{
+    QUIC_IDLE_TIMEOUT, QUIET_DIAL_INTERVAL, QUIET_QUIC_IDLE_TIMEOUT, QUIET_QUIC_KEEP_ALIVE,
+    QUIET_VERDICT_DELAY,
 };
 pub use view::member::{Liveness, Member};
 pub use view::pool::RecordPool;

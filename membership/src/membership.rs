@@ -31,6 +31,7 @@ use crate::dissemination::view_sync::ViewSync;
 use crate::evidence::Evidence;
 use crate::io::{DialFailure, DisconnectCause, Input, Output};
 use crate::message::{Ack, Hello, Message, PIGGYBACK_BYTES_MAX, Ping, Purpose, Update};
+use crate::quiet;
 use crate::timers::Timer;
 use crate::view::access::Access;
 use crate::view::entry::Entry;
@@ -181,7 +182,12 @@ impl Core for Membership {
                     self.nat.reset();
                 }
             }
-            Input::Tags(tags) => self.local.set_tags(cx, view, tags),
+            Input::Tags(tags) => {
+                self.local.set_tags(cx, view, tags);
+                for peer in cx.peers() {
+                    quiet::update_connection(cx, view, peer);
+                }
+            }
             Input::Awaited { peer, since } => {
                 if !cx.is_connected(&peer) {
                     self.dialer.dial_for_client(cx, view, self.detector.links(), peer);
@@ -222,8 +228,11 @@ impl Core for Membership {
                 }
             }
             Input::Stop => {
-                // The observers get the announcement directly, or they would suspect this node.
-                if self.local.stop(cx, view, self.detector.observers()) {
+                // The observers get the announcement directly, or they would suspect this node. A quiet
+                // peer may be an observer without ever sending a ping.
+                let observers: Vec<NodeId> =
+                    self.detector.observers().chain(cx.connections().quiet_peers()).collect();
+                if self.local.stop(cx, view, observers.into_iter()) {
                     self.detector.stop(cx);
                 }
             }
@@ -248,7 +257,7 @@ impl Membership {
         match timer {
             Timer::Ping(subject) => match self.dialer.subject_delayed_until(cx, view, &subject) {
                 Some(until) => detector.postpone_ping(cx, subject, until),
-                None => detector.swim().on_ping_due(cx, view, subject),
+                None => detector.on_ping_due(cx, view, subject),
             },
             Timer::Unobserved => detector.on_unobserved(cx, view),
             Timer::SlowDial(subject) => detector.on_slow_dial(cx, view, subject),
@@ -394,6 +403,7 @@ impl Membership {
         let Membership { cx, view, detector, dialer, .. } = self;
         self.broadcasts.enqueue(id);
         self.view_sync.on_record(&id);
+        quiet::update_connection(cx, view, id);
 
         // A new member counts in every majority, so it is stored sooner than a changed record.
         if is_new {
@@ -416,6 +426,7 @@ impl Membership {
         // The record of an offline member is not broadcast. Peers get it when they compare views.
         self.broadcasts.remove(&id);
         self.view_sync.on_record(&id);
+        quiet::update_connection(cx, view, id);
         self.snapshots.on_added(cx, id);
         detector.on_offline_record(cx, view, id);
         dialer.plan_redial(cx, view, id);
@@ -489,7 +500,7 @@ impl Membership {
         let Membership { cx, view, .. } = self;
         self.snapshots.schedule_offline_time(cx, view);
         self.view_sync.mark_complete_if_digests_match(cx, view, self.local.grant());
-        self.detector.expire_silences(cx, view);
+        self.detector.expire(cx, view);
         self.local.advertise_pauses(cx, view, self.detector.silences().own_stretch(cx));
         if !view.has_stopped() {
             let do_views_differ = self.view_sync.has_seen_a_difference(cx, HOUSEKEEPING_INTERVAL);
@@ -520,6 +531,7 @@ impl Membership {
         let now = cx.now();
         let was_offline = view.is_offline(&peer);
         cx.connections_mut().insert(peer, now, is_outbound);
+        quiet::update_connection(cx, view, peer);
         self.detector.on_connected(cx, peer);
 
         self.view_sync.on_connected(cx, view, peer);
@@ -545,6 +557,9 @@ impl Membership {
     }
 
     fn on_disconnected(&mut self, peer: NodeId, reason: DisconnectCause) {
+        if self.cx.connections().is_quiet(&peer) {
+            quiet::resume_pings(&mut self.cx, peer);
+        }
         if !self.cx.connections_mut().remove(&peer) {
             return;
         }
@@ -671,7 +686,7 @@ impl Membership {
         let needs_our_record = self.on_belief(from, ping.belief);
         self.merge_updates(from, ping.updates);
         let next_ms = match ping.purpose {
-            Purpose::Observe => Some(self.detector.next_ping_ms(&mut self.cx, from)),
+            Purpose::Observe => self.detector.next_ping_ms(&mut self.cx, &self.view, from),
             Purpose::Check => None,
         };
         let mut updates = Vec::new();

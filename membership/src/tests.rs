@@ -15,6 +15,7 @@ mod missed_events;
 mod nat;
 pub(crate) mod network;
 mod overload;
+mod quiet;
 mod reach;
 mod scale;
 mod sleep;

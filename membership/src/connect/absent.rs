@@ -8,6 +8,8 @@
 //! That seldom delays a reunion, because a returning member dials by itself, and because this node dials all
 //! offline members as soon as one of them has connected.
 //!
+//! A metered node leaves out most of these dials: see [`quiet`](crate::quiet).
+//!
 //! The budget is for idle time. A client that waits for a member dials it at once: see
 //! [`Input::Wanted`](crate::Input::Wanted).
 

@@ -28,6 +28,8 @@ pub(crate) struct Connection {
     generation: Option<Generation>,
     /// Whether this machine has slept since the connection opened.
     is_stale: bool,
+    /// See [`quiet`](crate::quiet).
+    is_quiet: bool,
 }
 
 #[derive(Debug, Default)]
@@ -40,7 +42,9 @@ pub(crate) struct Connections {
 
 impl Connections {
     pub(crate) fn insert(&mut self, peer: NodeId, opened: Moment, is_outbound: bool) {
-        self.open.insert(peer, Connection { opened, is_outbound, generation: None, is_stale: false });
+        let connection =
+            Connection { opened, is_outbound, generation: None, is_stale: false, is_quiet: false };
+        self.open.insert(peer, connection);
     }
 
     pub(crate) fn set_generation(&mut self, peer: NodeId, generation: Generation) {
@@ -59,6 +63,21 @@ impl Connections {
     /// Whether the frames of `peer` may have waited in their connection while this machine slept.
     pub(crate) fn is_stale(&self, peer: &NodeId) -> bool {
         self.open.get(peer).is_some_and(|connection| connection.is_stale)
+    }
+
+    pub(crate) fn set_quiet(&mut self, peer: NodeId, is_quiet: bool) {
+        if let Some(connection) = self.open.get_mut(&peer) {
+            connection.is_quiet = is_quiet;
+        }
+    }
+
+    /// Whether `peer` is connected across a [`quiet`](crate::quiet) link.
+    pub(crate) fn is_quiet(&self, peer: &NodeId) -> bool {
+        self.open.get(peer).is_some_and(|connection| connection.is_quiet)
+    }
+
+    pub(crate) fn quiet_peers(&self) -> impl Iterator<Item = NodeId> + '_ {
+        self.open.iter().filter(|(_, connection)| connection.is_quiet).map(|(peer, _)| *peer)
     }
 
     /// Whether the open connection to `peer` leads to a process of this generation.

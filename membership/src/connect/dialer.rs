@@ -20,6 +20,7 @@ use crate::detector::links::Links;
 use crate::event::Event;
 use crate::io::{DialFailure, Output};
 use crate::priority_map::PriorityMap;
+use crate::quiet;
 use crate::timers::Timer;
 use crate::view::View;
 use crate::view::entry::Entry;
@@ -221,7 +222,7 @@ impl Dialer {
                 self.drop_plan(&peer);
                 continue;
             }
-            if let Some(due) = self.postponed_until(cx, view, &peer) {
+            if let Some(due) = self.postponed_until(cx, view, links, &peer) {
                 self.plans.set(peer, PlannedDial { due, ..plan });
                 continue;
             }
@@ -234,8 +235,12 @@ impl Dialer {
         }
     }
 
-    /// The new time of a due dial that has to wait for the pace, or for other dials of long-absent members.
-    fn postponed_until(&self, cx: &mut Context, view: &View, peer: &NodeId) -> Option<Moment> {
+    /// The new time of a due dial that has to wait for the pace or for other dials of long-absent members, or
+    /// that a metered node leaves out.
+    fn postponed_until(&self, cx: &mut Context, view: &View, links: &Links, peer: &NodeId) -> Option<Moment> {
+        if self.is_absent(view, peer) && quiet::spares_dial(cx, view, links, peer) {
+            return Some(Self::retry_time(cx, view, peer, self.failures(peer)));
+        }
         if self.is_paced(cx, view, peer) && cx.now() < self.pace.next_dial() {
             // In random order, or all members would dial the same one at a time.
             let delay = self.pace.next_dial().since(cx.now());

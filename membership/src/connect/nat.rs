@@ -13,8 +13,9 @@
 //! Members of a LAN relay too, for example between the isolated clients of a Wi-Fi, but only once the direct
 //! path has failed. A dial that is merely slow there means a busy machine.
 //!
-//! A relay in use is pinged every second. If it, or a peer behind it, stops answering, the peer is dialled
-//! through another relay. Meanwhile the peer's silence is no evidence against it: see `indirect_probe`.
+//! A relay in use is pinged every second, unless its link is [`quiet`]. If it, or a peer behind it, stops
+//! answering, the peer is dialled through another relay. Meanwhile the peer's silence is no evidence against
+//! it: see `indirect_probe`.
 
 use crate::connect::connections::Route;
 use crate::connect::relays::choose_relays;
@@ -23,6 +24,7 @@ use crate::detector::links::Links;
 use crate::event::Event;
 use crate::io::{DialFailure, Output};
 use crate::message::{HolePunch, Message};
+use crate::quiet;
 use crate::timers::Timer;
 use crate::view::View;
 use chinwag_base::{Lane, Moment, NodeId};
@@ -287,7 +289,9 @@ impl NatTraversal {
         let relays_in_use: BTreeSet<NodeId> = relayed.iter().map(|(_, relay)| *relay).collect();
         for relay in relays_in_use {
             cx.effect(Effect::KeepConnected(relay));
-            if links.last_heard(&relay).is_none_or(|heard| cx.now().since(heard) >= RELAY_IDLE_MAX) {
+            let is_idle =
+                links.last_heard(&relay).is_none_or(|heard| cx.now().since(heard) >= RELAY_IDLE_MAX);
+            if is_idle && !cx.connections().is_quiet(&relay) {
                 cx.effect(Effect::Ping(relay));
             }
         }
@@ -334,11 +338,12 @@ impl NatTraversal {
             return;
         }
         traversal.next_punch = cx.now() + Duration::from_secs(PUNCH_INTERVALS_S[traversal.punches]);
-        // The intervals stay short if the obstacle is no NAT, and may end at any time.
+        // The intervals stay short if the obstacle is no NAT and may end at any time, except on a quiet link.
         let is_temporary = view.is_publicly_reachable(&peer)
             || matches!(traversal.direct, DirectPath::Cut(at) if cx.now().since(at) < BRIEF_CUT_MAX)
             || cx.connections().are_all_local();
-        let last = if is_temporary { 1 } else { PUNCH_INTERVALS_S.len() - 1 };
+        let is_frequent = is_temporary && !quiet::is_quiet(cx, view, &peer);
+        let last = if is_frequent { 1 } else { PUNCH_INTERVALS_S.len() - 1 };
         traversal.punches = (traversal.punches + 1).min(last);
         let request = HolePunch { from: cx.me(), to: peer };
         for member in through {

@@ -12,6 +12,7 @@ use crate::connect::connections::Route;
 use crate::context::Context;
 use crate::detector::links::Links;
 use crate::io::DialFailure;
+use crate::quiet::{self, QUIET_VERDICT_DELAY};
 use crate::view::View;
 use crate::view::version::State;
 use chinwag_base::{Address, Moment, NodeId, address};
@@ -98,7 +99,8 @@ impl IsolationMonitor {
     pub(super) fn check(&self, cx: &Context, view: &View, links: &Links, now: Moment) -> Option<Isolation> {
         let silent = now.since(self.last_contact(cx, view, links));
         let detection = cx.config().usual_curve().silence_at(cx.config().phi_down);
-        if silent <= detection + cx.period() * ISOLATION_MARGIN_PERIODS {
+        let allowed = detection + cx.period() * ISOLATION_MARGIN_PERIODS;
+        if silent <= allowed {
             return None;
         }
         let mut missed = Vec::new();
@@ -111,6 +113,10 @@ impl IsolationMonitor {
             }
         }
         let first = *missed.first()?;
+        let may_be_between_pings = |id: &NodeId| view.is_online(id) && quiet::is_quiet(cx, view, id);
+        if silent <= allowed + QUIET_VERDICT_DELAY && missed.iter().any(may_be_between_pings) {
+            return None;
+        }
         let is_rejected =
             missed.iter().all(|id| matches!(links.failed_dial(id), Some((_, DialFailure::Rejected))));
         Some(Isolation { silent, is_rejected, missed: missed.len(), first })

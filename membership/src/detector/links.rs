@@ -13,6 +13,7 @@ use crate::context::Context;
 use crate::detector::estimate::{LossRate, RoundTrip};
 use crate::detector::stall::Stall;
 use crate::io::DialFailure;
+use crate::quiet;
 use crate::timers::Timer;
 use chinwag_base::{Moment, NodeId};
 use std::collections::{BTreeMap, VecDeque};
@@ -235,7 +236,8 @@ impl Links {
     /// The timeout of a ping to this peer.
     pub(crate) fn rto(&self, cx: &Context, peer: &NodeId) -> Duration {
         let initial = cx.config().profile.rto_initial();
-        self.links.get(peer).map_or(initial, |link| link.rtt.rto(initial))
+        let measured = self.links.get(peer).map_or(initial, |link| link.rtt.rto(initial));
+        quiet::ping_timeout(cx, peer, measured)
     }
 
     /// The smoothed round-trip time to a peer.

@@ -73,6 +73,11 @@ impl PhiCurve {
         PhiCurve { at_8: self.at_8.max(allowance), ..self }
     }
 
+    /// Postpones both points.
+    pub(crate) fn delayed_by(self, delay: Duration) -> Self {
+        PhiCurve { at_1: self.at_1 + delay, at_8: self.at_8 + delay }
+    }
+
     /// The silence at phi 8.
     pub(crate) fn allowance(self) -> Duration {
         self.at_8

@@ -21,6 +21,7 @@ use crate::detector::links::Links;
 use crate::detector::phi::{History, PhiCurve, STRETCH_MAX, SilenceSummary};
 use crate::event::Event;
 use crate::io::DialFailure;
+use crate::quiet;
 use crate::view::View;
 use crate::view::version::State;
 use chinwag_base::{Generation, Moment, NodeId};
@@ -252,7 +253,8 @@ impl Silences {
             curve = curve.stretched_to(peer.history.allowance(cx.now(), usual.allowance()));
         }
         // A dropout of our own link silences every member.
-        curve.stretched_to(self.own.allowance(cx.now(), usual.allowance()))
+        curve = curve.stretched_to(self.own.allowance(cx.now(), usual.allowance()));
+        quiet::curve(cx, view, id, curve)
     }
 
     /// The factor by which this node's own dropouts stretch its allowance.

@@ -153,6 +153,11 @@ impl Membership {
         self.cx.is_connected(peer)
     }
 
+    /// The connected peers whose links are quiet, because they or this node are metered.
+    pub fn quiet_peers(&self) -> impl Iterator<Item = NodeId> + '_ {
+        self.cx.connections().quiet_peers()
+    }
+
     /// Whether this node connects to only some of the online members, and to others on
     /// [`Input::ConnectionNeeded`](crate::Input::ConnectionNeeded).
     pub fn has_partial_mesh(&self) -> bool {

@@ -17,6 +17,7 @@ pub(crate) use chinwag_world::World;
 use chinwag_world::{Due, Hosts};
 use rand::RngExt;
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -100,6 +101,23 @@ pub(crate) struct Node {
     is_unplugged: bool,
     /// Time at which the host's process was suspended.
     paused_at: Moment,
+    /// The frames that the host has sent or received.
+    pub(crate) frames: u64,
+    /// For a host with a mobile radio, the time in which that is awake, or last was.
+    pub(crate) radio_awake: Option<Range<Moment>>,
+}
+
+impl Node {
+    /// The time at which the host's link can carry a packet. A radio sleeps after 10 s, and wakes in 1.3 s.
+    fn wake_radio(&mut self, now: Moment) -> Moment {
+        let Some(awake) = &mut self.radio_awake else { return now };
+        if now >= awake.end {
+            awake.start = now + ms(1_300);
+        }
+        let ready = now.max(awake.start);
+        awake.end = ready + s(10);
+        ready
+    }
 }
 
 /// The router in front of a node.
@@ -151,7 +169,7 @@ pub(crate) struct Network {
     /// The time and the target of each dial of node 0.
     pub(crate) dialled: Vec<(Moment, usize)>,
     /// One-way latency, uniform, in microseconds.
-    pub(crate) latency_us: core::ops::Range<u64>,
+    pub(crate) latency_us: Range<u64>,
     pub(crate) config: Config,
     /// Number of connections and dials so far.
     serial: u64,
@@ -502,7 +520,9 @@ impl Network {
         if is_cut || self.nodes[to].is_unplugged {
             return;
         }
-        let at = self.now() + self.latency();
+        let now = self.now();
+        let sent = self.nodes[from].wake_radio(now);
+        let at = self.nodes[to].wake_radio(sent) + self.latency();
         let last = self.order.entry((from, to, lane)).or_default();
         *last = at.max(*last);
         self.hosts.put(*last, to, arrival);
@@ -565,6 +585,8 @@ impl World for Network {
                 }
 
                 self.frames += 1;
+                self.nodes[n].frames += 1;
+                self.nodes[peer].frames += 1;
                 self.bytes += message.weight() as u64;
                 if lane != Lane::Bulk && self.hosts.rng().random_bool(self.loss) {
                     return;
