@@ -397,7 +397,7 @@ impl AntiEntropy {
         // During a transfer, each exchange would find the same difference. The summaries still show a peer's
         // new writes, and the peers begin their own exchanges.
         if self.transfer.peer().is_none()
-            && let Some(peer) = self.exchanges.pick_peer(cx)
+            && let Some(peer) = self.exchanges.pick_peer(cx, state)
         {
             self.begin_exchange(cx, state, peer);
         }

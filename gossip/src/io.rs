@@ -150,6 +150,8 @@ pub struct Member {
     pub state: MemberState,
     /// Whether the member is suspect, and has been silent for so long that a request no longer waits for it.
     pub is_silent: bool,
+    /// Whether the member pays for its traffic. The rounds spare a link with such an end.
+    pub is_metered: bool,
     /// The member's newest known generation.
     pub generation: Generation,
     /// The member's role. Only this node can be without one: after its removal, or if it has no overlay.

@@ -222,6 +222,7 @@ mod tests {
                 node: id(n),
                 state,
                 is_silent: false,
+                is_metered: false,
                 generation,
                 role: Some(Role::Member),
             });

@@ -7,23 +7,28 @@
 //!
 //! Rounds are rarer while nothing changes and all members agree, as in Trickle (Levis and others, RFC 6206).
 //! That delays no write: a node that has one differs from its peers,
-//! and keeps the short rounds until they have it too.
+//! and keeps the short rounds until they have it too. For the same reason the rounds can skip a *quiet* link,
+//! one with a metered end, while its peer is in sync.
 //!
 //! For example, bob's summary shows ada that their clocks differ (see the [terms](crate#terms)). She *plans*
 //! an exchange for 100 ms later, and cancels it if their clocks are equal by then. This file only keeps the
 //! schedule and the open exchanges. `anti_entropy` sends the messages.
 
 use crate::context::Context;
+use crate::state::State;
 use crate::state::versions::Version;
 use crate::{AbandonReason, Event};
 use chinwag_base::{Moment, NodeId};
 use chinwag_crdt::Clock;
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 /// Rounds without a change or a difference after which a node is idle.
 const ACTIVE_ROUNDS: u32 = 10;
 /// An idle node's round is this many times as long.
 const IDLE_ROUND_FACTOR: u32 = 5;
+/// The interval of exchanges across a quiet link while its ends seem to be in sync.
+const QUIET_INTERVAL: Duration = Duration::from_secs(600);
 
 /// An open exchange that this node started.
 #[derive(Debug)]
@@ -115,9 +120,9 @@ impl Exchanges {
     }
 
     /// Picks the peer for a round: of two random peers, the peer whose last exchange is older.
-    pub(crate) fn pick_peer(&self, cx: &mut Context) -> Option<NodeId> {
-        let free: Vec<NodeId> =
-            self.history.keys().copied().filter(|id| !self.open.contains_key(id)).collect();
+    pub(crate) fn pick_peer(&self, cx: &mut Context, state: &State) -> Option<NodeId> {
+        let is_free = |id: &NodeId| !self.open.contains_key(id) && !self.is_spared(cx, state, *id);
+        let free: Vec<NodeId> = self.history.keys().copied().filter(is_free).collect();
         if free.is_empty() {
             return None;
         }
@@ -125,6 +130,14 @@ impl Exchanges {
         let second = free[cx.random(free.len())];
         // `None` is less than any time, so a peer that has never had an exchange is preferred.
         if self.last_exchange(first) <= self.last_exchange(second) { Some(first) } else { Some(second) }
+    }
+
+    /// Whether the rounds skip a peer, because its link is quiet and an exchange would find nothing.
+    fn is_spared(&self, cx: &Context, state: &State, id: NodeId) -> bool {
+        let is_metered = |node| state.members().get(node).is_some_and(|member| member.is_metered);
+        (is_metered(cx.me().node) || is_metered(id))
+            && self.last_exchange(id).is_some_and(|at| cx.now().since(at) < QUIET_INTERVAL)
+            && state.agrees(id)
     }
 
     /// Returns the peer of the most overdue additional exchange,

@@ -77,6 +77,30 @@ fn convergence_is_reported_with_a_new_member_whose_summary_precedes_its_record()
 }
 
 #[test]
+fn idle_rounds_skip_a_quiet_link_but_a_lost_write_still_crosses_it() {
+    let mut world = World::new(2, 3);
+    let mut members = world.members();
+    members[1].is_metered = true;
+    (0..2).for_each(|node| world.handle(node, Input::Members { members: members.clone() }));
+    world.run(20_000 * MS);
+
+    world.traffic = Traffic::default();
+    world.run(1_300_000 * MS);
+    assert_eq!(world.traffic.by_name["compare"], 4, "each end begins one in ten minutes");
+
+    for writer in 0..2 {
+        world.conditions.loss = 1.0;
+        world.write(writer, vec![set("where", &format!("at {writer}"))]);
+        world.run(500 * MS);
+        world.conditions.loss = 0.0;
+        assert_ne!(world.gossip(0).replica().digest(), world.gossip(1).replica().digest());
+        world.run(2_500 * MS);
+        assert_eq!(world.gossip(0).replica().digest(), world.gossip(1).replica().digest());
+        world.run(30_000 * MS);
+    }
+}
+
+#[test]
 fn an_idle_anti_entropy_round_costs_thirty_bytes() {
     let mut world = World::new(3, 3);
     for i in 0..20 {

@@ -357,6 +357,7 @@ impl World {
                 node: id(n),
                 state: if self.is_up(n) { MemberState::Alive } else { MemberState::Down },
                 is_silent: false,
+                is_metered: false,
                 generation,
                 role,
             }

@@ -116,9 +116,10 @@ impl MemberFeed {
 /// Converts a member into the member types of gossip and of the DHT.
 fn convert(membership: &Membership, member: Member) -> (chinwag_gossip::Member, chinwag_dht::Member) {
     let Member { id: node, state, is_silent, rtt, generation, role, .. } = member;
+    let is_metered = membership.is_metered(&node);
     (
-        chinwag_gossip::Member { node, state, is_silent, generation, role },
-        chinwag_dht::Member { node, state, is_silent, role, rtt, is_metered: membership.is_metered(&node) },
+        chinwag_gossip::Member { node, state, is_silent, is_metered, generation, role },
+        chinwag_dht::Member { node, state, is_silent, role, rtt, is_metered },
     )
 }
 

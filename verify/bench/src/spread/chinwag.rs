@@ -74,7 +74,14 @@ impl World {
         self.hosts.add(node);
         self.start(number, Gossip::new(Config::default(), me, signer, Recovered::default(), seed, now));
         self.handle(number, Input::Wall(WallTime::from_unix_ms(WALL_MS + now.as_millis())));
-        Member { node, state: MemberState::Alive, is_silent: false, generation, role: Some(Role::Member) }
+        Member {
+            node,
+            state: MemberState::Alive,
+            is_silent: false,
+            is_metered: false,
+            generation,
+            role: Some(Role::Member),
+        }
     }
 
     fn send(&mut self, from: usize, to: usize, lane: Lane, message: Message) {
