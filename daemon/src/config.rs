@@ -90,8 +90,9 @@ pub struct Config {
         deserialize_with = "amount::deserialize_optional_bytes"
     )]
     pub storage_max: Option<usize>,
-    /// The network is paid by the byte: accept no chunks of files, and hand none off.
-    /// Keys, and your own puts and gets, still work
+    /// The network is paid by the byte: accept no chunks of files, hand none off, and ping only every 20 s.
+    /// Keys, and your own puts and gets, still work. But it takes about 30 s to notice that this machine is
+    /// down or cut off, so ephemeral keys, services and `members --first` follow that much later
     #[arg(long, default_value = "off")]
     pub metered: bool,
     /// The timing of failure detection

@@ -257,6 +257,7 @@ impl Driver {
         for ping in self.connections.seek_better_paths(now, self.node.membership()) {
             self.handle(now, ping);
         }
+        self.connections.update_quiet_peers(self.node.membership());
 
         // A member's addresses can change without an event.
         self.connections.mark_contacts_stale();

@@ -103,11 +103,6 @@ const DRAIN_MS_MAX: u64 = 30_000;
 const CLOSE_MS_MAX: u64 = 500;
 /// Connections established within this time of each other count as dialled at the same time.
 const SIMULTANEOUS_DIAL_WINDOW_MS: u64 = 2 * ANSWER_MS_MAX;
-/// QUIC's idle timeout. QUIC reports no resets, so the timeout must not be much longer than SWIM's suspicion
-/// timeout.
-const QUIC_IDLE_MS_MAX: u32 = 8_000;
-/// Interval of QUIC keep-alives: short enough that an idle connection survives the loss of one.
-const QUIC_KEEP_ALIVE_MS: u64 = 2_500;
 /// QUIC's receive window per stream: two of the largest frames,
 /// so that one can be read while the next arrives.
 const QUIC_STREAM_WINDOW_BYTES: u32 = 2 * 1024 * 1024;
@@ -261,6 +256,12 @@ impl Network {
         let connected_peers = lock(&self.connected_peers);
         connected_peers.iter().for_each(|(id, peer)| peer.set_cut(peers.contains(id)));
         self.shared.set_cut(peers);
+    }
+
+    /// Sets the members whose links are quiet: their QUIC connections get few keep-alives, and a long idle
+    /// timeout.
+    pub fn set_quiet_peers(&self, peers: impl Iterator<Item = NodeId>) {
+        self.shared.quiet_peers().set(peers.collect());
     }
 
     /// Also listens on these addresses, as soon as they can be bound.

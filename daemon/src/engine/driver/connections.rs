@@ -218,6 +218,13 @@ impl Connections {
         pings
     }
 
+    /// Passes on which links are quiet, so that the transport spares them its keep-alives.
+    pub(super) fn update_quiet_peers(&self, membership: &chinwag_membership::Membership) {
+        if let Some(network) = self.network() {
+            network.set_quiet_peers(membership.quiet_peers());
+        }
+    }
+
     /// Updates and returns the addresses that belong in our member record.
     pub(super) fn advertised_addresses(
         &mut self,

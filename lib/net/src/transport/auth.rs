@@ -15,6 +15,7 @@ use super::dialling::{DialPlans, DialSlot};
 use super::event::AuthTransportError;
 use super::exchange::{self, Handshake, Outcome};
 use super::inbox::{EventSender, QueuedEvent};
+use super::quic::QuietPeers;
 use super::source::ConnectionSource;
 use super::{ANSWER_MS_MAX, DialFailure, HANDSHAKE_MS_MAX, NetEvent, OPEN_LANES_MS_MAX};
 use chinwag_base::NodeId;
@@ -74,6 +75,7 @@ pub(super) struct Shared {
     clocks: PeerClocks,
     /// Peers from which `chinwag lab` has partitioned this node, see [`Network::cut`](super::Network::cut).
     cut: watch::Sender<BTreeSet<NodeId>>,
+    quiet_peers: QuietPeers,
     queue: AdmissionQueue,
     /// The connections that stay open only so that their peer can read its answer.
     lingering: AdmissionQueue,
@@ -95,10 +97,15 @@ impl Shared {
             handshakes: Mutex::default(),
             clocks: PeerClocks::default(),
             cut: watch::Sender::default(),
+            quiet_peers: QuietPeers::default(),
             queue: AdmissionQueue::default(),
             lingering: AdmissionQueue::default(),
             events: events.downgrade(),
         })
+    }
+
+    pub(super) fn quiet_peers(&self) -> &QuietPeers {
+        &self.quiet_peers
     }
 
     fn instance(&self, peer: &NodeId) -> u64 {

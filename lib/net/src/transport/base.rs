@@ -5,7 +5,7 @@ use super::budget::Unadmitted;
 use super::dialling::on_tcp_accepted;
 use super::first_answer::FirstAnswer;
 use super::multiplexer::Multiplexer;
-use super::quic::Quic;
+use super::quic::{Quic, QuietPeers};
 use super::relay::Circuits;
 use super::segments::SmallSegmentTcp;
 use super::{ANSWER_MS_MAX, NetworkError, STREAMS_MAX};
@@ -75,12 +75,12 @@ pub(super) fn base_transport(
     keypair: &Keypair,
     answer_timeout: Duration,
 ) -> Result<Boxed<Secured>, NetworkError> {
-    tcp_and_quic(keypair, Limits::MEMBERS, answer_timeout)
+    tcp_and_quic(keypair, Limits::MEMBERS, answer_timeout, QuietPeers::default())
 }
 
 /// TCP and QUIC for the gateway, which admits no peer. So each connection keeps its budget.
 pub(crate) fn gateway_transport(keypair: &Keypair) -> Result<Boxed<(PeerId, StreamMuxerBox)>, NetworkError> {
-    let transport = tcp_and_quic(keypair, Limits::GATEWAY, ANSWER_TIMEOUT)?;
+    let transport = tcp_and_quic(keypair, Limits::GATEWAY, ANSWER_TIMEOUT, QuietPeers::default())?;
     Ok(transport.map(|(peer, unadmitted), _| (peer, StreamMuxerBox::new(unadmitted))).boxed())
 }
 
@@ -88,12 +88,13 @@ pub(crate) fn gateway_transport(keypair: &Keypair) -> Result<Boxed<(PeerId, Stre
 pub(super) fn transport_with_circuits(
     keypair: &Keypair,
     circuits: Circuits,
+    quiet: QuietPeers,
 ) -> Result<Boxed<Secured>, NetworkError> {
     let multiplexer = Multiplexer::new(STREAMS_MAX, UNADMITTED_BYTES_MAX);
     let circuits = with_noise_and_yamux(circuits, &libp2p_keypair(keypair)?, multiplexer, ANSWER_TIMEOUT)?;
     Ok(circuits
         .map_err(IoErrorAsSource)
-        .or_transport(base_transport(keypair, ANSWER_TIMEOUT)?.map_err(IoErrorAsSource))
+        .or_transport(tcp_and_quic(keypair, Limits::MEMBERS, ANSWER_TIMEOUT, quiet)?.map_err(IoErrorAsSource))
         .map(|either, _| either.into_inner())
         .boxed())
 }
@@ -124,6 +125,7 @@ fn tcp_and_quic(
     keypair: &Keypair,
     limits: Limits,
     answer_timeout: Duration,
+    quiet: QuietPeers,
 ) -> Result<Boxed<Secured>, NetworkError> {
     let keypair = libp2p_keypair(keypair)?;
 
@@ -135,7 +137,7 @@ fn tcp_and_quic(
     let multiplexer = Multiplexer::new(limits.tcp_streams, limits.budget_bytes);
     let tcp = with_noise_and_yamux(tcp, &keypair, multiplexer, answer_timeout)?.map_err(IoErrorAsSource);
 
-    let quic = Quic::new(&keypair, limits)?.map_err(IoErrorAsSource);
+    let quic = Quic::new(&keypair, limits, quiet)?.map_err(IoErrorAsSource);
     Ok(tcp.or_transport(quic).map(|either, _| either.into_inner()).boxed())
 }
 

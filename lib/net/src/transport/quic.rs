@@ -12,6 +12,7 @@
 //! | the listener screens it | when busy, it demands a Retry; at `QUIC_UNADMITTED_MAX`, it refuses | `listener.rs` |
 //! | the swarm's transport needs a slot | the [admission queue](super::admission_queue) may refuse | `../auth.rs` |
 //! | the handshake, and then admission | the connection has a [budget](super::budget) | `budget.rs` |
+//! | the peer is silent | the connection is closed after 8 s | `keep_alive.rs` |
 //! | the connection is dropped | its memory is freed after 100 ms | `budget.rs` |
 //!
 //! # Dials come from the listening port
@@ -23,10 +24,13 @@
 mod budget;
 mod config;
 mod connection;
+mod keep_alive;
 mod listener;
 mod socket;
 #[cfg(test)]
 mod tests;
+
+pub(super) use keep_alive::QuietPeers;
 
 use super::NetworkError;
 use super::address::{from_multiaddr, source_for};
@@ -56,6 +60,7 @@ const RELEASE_POLL_INTERVAL: Duration = Duration::from_millis(20);
 pub(super) struct Quic {
     config: Config,
     limits: Limits,
+    quiet: QuietPeers,
     gate: Gate,
     listeners: Vec<Listener>,
     /// The listener to poll first, so that a flood at one doesn't starve the others.
@@ -67,11 +72,16 @@ pub(super) struct Quic {
 }
 
 impl Quic {
-    pub(super) fn new(keypair: &identity::Keypair, limits: Limits) -> Result<Self, NetworkError> {
+    pub(super) fn new(
+        keypair: &identity::Keypair,
+        limits: Limits,
+        quiet: QuietPeers,
+    ) -> Result<Self, NetworkError> {
         Ok(Quic {
             config: Config::new(keypair, &limits)?,
             limits,
-            gate: Gate::new(limits),
+            gate: Gate::new(limits, quiet.clone()),
+            quiet,
             listeners: Vec::new(),
             next_listener: 0,
             ipv4_dialler: None,
@@ -153,7 +163,7 @@ impl Transport for Quic {
     fn dial(&mut self, address: Multiaddr, opts: DialOpts) -> Result<Self::Dial, TransportError<io::Error>> {
         let to = socket_of(address)?;
         let endpoint = self.endpoint_for(to.ip(), opts.port_use).map_err(TransportError::Other)?;
-        Ok(connection::dial(endpoint, to, self.limits).boxed())
+        Ok(connection::dial(endpoint, to, self.limits, self.quiet.clone()).boxed())
     }
 
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Event> {

@@ -76,7 +76,8 @@ fn build_swarm(
     let kad = kad::NoDialKad::for_members(me, config.bucket_size, is_cut);
     let behaviour = Behaviour { connections, identify: identify::Behaviour::new(identify), kad };
 
-    let transport = AuthTransport::new(transport_with_circuits(&config.keypair, circuits)?, shared).boxed();
+    let base = transport_with_circuits(&config.keypair, circuits, shared.quiet_peers().clone())?;
+    let transport = AuthTransport::new(base, shared).boxed();
     let dials =
         NonZeroU8::new(ADDRESSES_MAX as u8).expect("a peer has addresses, because the limit is above 0");
     let swarm_config = swarm::Config::with_tokio_executor()

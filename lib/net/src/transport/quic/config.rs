@@ -2,10 +2,10 @@
 
 use super::super::base::Limits;
 use super::super::{NetworkError, QUIC_CONNECTION_WINDOW_BYTES, QUIC_STREAM_WINDOW_BYTES};
-use super::super::{QUIC_IDLE_MS_MAX, QUIC_KEEP_ALIVE_MS};
 use super::budget::BudgetRuntime;
 use super::socket::UnbatchedSocket;
 use chinwag_base::limits::{QUIC_INCOMING_BYTES_MAX, QUIC_INCOMING_MAX, QUIC_INCOMING_TOTAL_BYTES_MAX};
+use chinwag_membership::{QUIET_QUIC_IDLE_TIMEOUT, QUIET_QUIC_KEEP_ALIVE};
 use libp2p::{identity, tls};
 use quinn::crypto::rustls::{QuicClientConfig, QuicServerConfig};
 use quinn::rustls::client::Resumption;
@@ -18,7 +18,6 @@ use std::error::Error;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::sync::Arc;
-use std::time::Duration;
 
 /// The only version of QUIC that libp2p's `/quic-v1` allows (RFC 9000).
 const QUIC_VERSION: u32 = 1;
@@ -68,8 +67,10 @@ impl Config {
 
 fn transport_config(limits: &Limits) -> TransportConfig {
     let mut config = TransportConfig::default();
-    config.max_idle_timeout(Some(VarInt::from_u32(QUIC_IDLE_MS_MAX).into()));
-    config.keep_alive_interval(Some(Duration::from_millis(QUIC_KEEP_ALIVE_MS)));
+    // `keep_alive.rs` shortens both times unless the link is quiet.
+    config.max_idle_timeout(Some(VarInt::from_u32(QUIET_QUIC_IDLE_TIMEOUT.as_millis() as u32).into()));
+    config.keep_alive_interval(Some(QUIET_QUIC_KEEP_ALIVE));
+
     config.max_concurrent_bidi_streams(VarInt::from_u32(limits.quic_unadmitted_streams as u32));
     config.stream_receive_window(QUIC_STREAM_WINDOW_BYTES.into());
     config.receive_window(QUIC_CONNECTION_WINDOW_BYTES.into());

@@ -4,6 +4,7 @@ use super::super::HANDSHAKE_MS_MAX;
 use super::super::base::{Limits, Secured};
 use super::super::budget::Unadmitted;
 use super::budget::QuicBudget;
+use super::keep_alive::{IdleFlag, KeepAlive, QuietPeers};
 use futures::stream::{self, BoxStream};
 use futures::{AsyncRead, AsyncWrite, StreamExt};
 use libp2p::core::muxing::{StreamMuxer, StreamMuxerBox, StreamMuxerEvent};
@@ -25,7 +26,12 @@ use tokio::time::timeout;
 const SERVER_NAME: &str = "l";
 
 /// Runs the handshake of a dial. It fails with `TimedOut` if the address doesn't answer.
-pub(super) async fn dial(endpoint: Endpoint, to: SocketAddr, limits: Limits) -> io::Result<Secured> {
+pub(super) async fn dial(
+    endpoint: Endpoint,
+    to: SocketAddr,
+    limits: Limits,
+    quiet: QuietPeers,
+) -> io::Result<Secured> {
     let (connecting, budget) = QuicBudget::start(&limits, None, || endpoint.connect(to, SERVER_NAME));
     let connecting = connecting.map_err(io::Error::other)?;
 
@@ -34,7 +40,7 @@ pub(super) async fn dial(endpoint: Endpoint, to: SocketAddr, limits: Limits) -> 
     let handshake = timeout(Duration::from_millis(HANDSHAKE_MS_MAX), connecting);
     let connection = handshake.await?.map_err(to_io_error)?;
     budget.meter(&connection);
-    secured(connection, budget)
+    secured(connection, budget, quiet)
 }
 
 /// Runs the handshake of an incoming connection. The caller limits its time.
@@ -45,6 +51,7 @@ pub(super) async fn accept(
     incoming: Incoming,
     permit: OwnedSemaphorePermit,
     limits: Limits,
+    quiet: QuietPeers,
 ) -> io::Result<Secured> {
     let (connecting, budget) = QuicBudget::start(&limits, Some(permit), || incoming.accept());
 
@@ -60,12 +67,13 @@ pub(super) async fn accept(
     if let Some(error) = connection.close_reason() {
         return Err(to_io_error(error));
     }
-    secured(connection, budget)
+    secured(connection, budget, quiet)
 }
 
-fn secured(connection: quinn::Connection, budget: QuicBudget) -> io::Result<Secured> {
+fn secured(connection: quinn::Connection, budget: QuicBudget, quiet: QuietPeers) -> io::Result<Secured> {
     let peer = peer_of(&connection).ok_or_else(|| io::Error::other("it has shown no libp2p certificate"))?;
-    let muxer = Muxer::new(connection, budget.bytes_written());
+    let keep_alive = KeepAlive::start(connection.clone(), peer, quiet);
+    let muxer = Muxer::new(connection, budget.bytes_written(), keep_alive);
     Ok((peer, Unadmitted::new(StreamMuxerBox::new(muxer), budget)))
 }
 
@@ -105,20 +113,22 @@ struct Muxer {
     inbound: Streams,
     outbound: Streams,
     bytes_written: Arc<AtomicU64>,
+    keep_alive: KeepAlive,
 }
 
 impl Muxer {
-    fn new(connection: quinn::Connection, bytes_written: Arc<AtomicU64>) -> Self {
+    fn new(connection: quinn::Connection, bytes_written: Arc<AtomicU64>, keep_alive: KeepAlive) -> Self {
         let inbound = stream::unfold(connection.clone(), async |it| Some((it.accept_bi().await, it)));
         let outbound = stream::unfold(connection.clone(), async |it| Some((it.open_bi().await, it)));
-        Muxer { connection, inbound: inbound.boxed(), outbound: outbound.boxed(), bytes_written }
+        Muxer { connection, inbound: inbound.boxed(), outbound: outbound.boxed(), bytes_written, keep_alive }
     }
 
     /// Converts an item of [`Streams`].
     fn substream(&self, item: Option<Opened>) -> io::Result<Substream> {
         let opened = item.expect("an item, because `Muxer::new` yields them for ever");
-        let (send, receive) = opened.map_err(to_io_error)?;
-        Ok(Substream { send, receive, bytes_written: self.bytes_written.clone() })
+        let idle = self.keep_alive.idle_flag().clone();
+        let (send, receive) = opened.map_err(|error| idle.explain(to_io_error(error)))?;
+        Ok(Substream { send, receive, bytes_written: self.bytes_written.clone(), idle })
     }
 }
 
@@ -151,17 +161,19 @@ struct Substream {
     send: SendStream,
     receive: RecvStream,
     bytes_written: Arc<AtomicU64>,
+    idle: IdleFlag,
 }
 
 impl AsyncRead for Substream {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, into: &mut [u8]) -> Poll<io::Result<usize>> {
-        AsyncRead::poll_read(Pin::new(&mut self.receive), cx, into)
+        AsyncRead::poll_read(Pin::new(&mut self.receive), cx, into).map_err(|error| self.idle.explain(error))
     }
 }
 
 impl AsyncWrite for Substream {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        let len = ready!(AsyncWrite::poll_write(Pin::new(&mut self.send), cx, bytes))?;
+        let written = ready!(AsyncWrite::poll_write(Pin::new(&mut self.send), cx, bytes));
+        let len = written.map_err(|error| self.idle.explain(error))?;
         self.bytes_written.fetch_add(len as u64, Ordering::Relaxed);
         Poll::Ready(Ok(len))
     }

@@ -3,6 +3,7 @@
 use super::super::address::to_multiaddr;
 use super::super::base::{Limits, Secured};
 use super::connection;
+use super::keep_alive::QuietPeers;
 use chinwag_base::Address;
 use chinwag_base::address::Transport as Kind;
 use chinwag_base::limits::{QUIC_INCOMING_MAX, QUIC_UNADMITTED_MAX};
@@ -27,11 +28,12 @@ pub(super) struct Gate {
     /// A permit for each incoming connection that is not admitted, until its task has ended.
     permits: Arc<Semaphore>,
     limits: Limits,
+    quiet: QuietPeers,
 }
 
 impl Gate {
-    pub(super) fn new(limits: Limits) -> Self {
-        Gate { permits: Arc::new(Semaphore::new(QUIC_UNADMITTED_MAX)), limits }
+    pub(super) fn new(limits: Limits, quiet: QuietPeers) -> Self {
+        Gate { permits: Arc::new(Semaphore::new(QUIC_UNADMITTED_MAX)), limits, quiet }
     }
 
     pub(super) fn unadmitted(&self) -> usize {
@@ -108,7 +110,7 @@ impl Listener {
                     listener_id: self.id,
                     local_addr: quic_multiaddr(self.bound),
                     send_back_addr: quic_multiaddr(incoming.remote_address()),
-                    upgrade: connection::accept(incoming, permit, gate.limits).boxed(),
+                    upgrade: connection::accept(incoming, permit, gate.limits, gate.quiet.clone()).boxed(),
                 });
             }
         }

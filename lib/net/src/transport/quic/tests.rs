@@ -34,7 +34,7 @@ fn multiaddr(socket: SocketAddr) -> Multiaddr {
 
 /// Starts a dial with key 2.
 fn dial(to: SocketAddr) -> Handshake {
-    Quic::new(&key(2), Limits::MEMBERS).unwrap().dial(multiaddr(to), DIAL).unwrap()
+    Quic::new(&key(2), Limits::MEMBERS, QuietPeers::default()).unwrap().dial(multiaddr(to), DIAL).unwrap()
 }
 
 /// A transport with key 1 and one listener.
@@ -45,7 +45,7 @@ struct Server {
 
 impl Server {
     async fn start(limits: Limits) -> Self {
-        let mut quic = Quic::new(&key(1), limits).unwrap();
+        let mut quic = Quic::new(&key(1), limits, QuietPeers::default()).unwrap();
         quic.listen_on(ListenerId::next(), LOOPBACK.parse().unwrap()).unwrap();
         let event = poll_fn(|cx| Pin::new(&mut quic).poll(cx)).await;
         let address = socket_of(event.into_new_address().unwrap()).unwrap();
@@ -181,7 +181,7 @@ async fn a_dial_does_not_use_the_token_of_an_earlier_one() {
     let stranger = Endpoint::server(config, "127.0.0.1:0".parse().unwrap()).unwrap();
     let address = multiaddr(stranger.local_addr().unwrap());
 
-    let mut quic = Quic::new(&key(1), Limits::MEMBERS).unwrap();
+    let mut quic = Quic::new(&key(1), Limits::MEMBERS, QuietPeers::default()).unwrap();
     for _ in 0..2 {
         let accept = async {
             let incoming = stranger.accept().await.unwrap();
@@ -288,8 +288,13 @@ async fn a_connection_that_its_peer_has_closed_frees_its_permit_at_once() {
 async fn a_dropped_dial_is_forgotten_after_the_close_timeout() {
     let server = Server::start(Limits::MEMBERS).await;
     let silent = UdpSocket::bind("127.0.0.1:0").unwrap();
-    let mut dial =
-        connection::dial(server.endpoint().clone(), silent.local_addr().unwrap(), Limits::MEMBERS).boxed();
+    let mut dial = connection::dial(
+        server.endpoint().clone(),
+        silent.local_addr().unwrap(),
+        Limits::MEMBERS,
+        QuietPeers::default(),
+    )
+    .boxed();
     assert!(futures::poll!(&mut dial).is_pending());
     assert_eq!(server.endpoint().open_connections(), 1);
 

@@ -321,6 +321,35 @@ async fn a_killed_quic_peer_times_out() {
 }
 
 #[tokio::test]
+async fn a_killed_quic_peer_on_a_quiet_link_times_out_after_a_minute() {
+    let mut a = Node::start(1, &[]).await;
+    let (runtime, mut b) = start_killable(2, &[QUIC]).await;
+    connect(&mut a, &mut b).await;
+    a.network.set_quiet_peers([b.id].into_iter());
+    kill(runtime).await;
+
+    // The first keep-alive restarts the timeout, after 25 s.
+    tokio::time::pause();
+    tokio::time::sleep(Duration::from_secs(50)).await;
+    assert_eq!(a.network.shared.connections(), 1);
+    tokio::time::sleep(Duration::from_secs(40)).await;
+    assert_eq!(a.next().await, NetEvent::Disconnected { peer: b.id, reason: DisconnectReason::TimedOut });
+}
+
+#[tokio::test]
+async fn a_quic_link_that_stops_being_quiet_stays_open() {
+    let (mut a, mut b) = pair(QUIC).await;
+    a.network.set_quiet_peers([b.id].into_iter());
+    b.network.set_quiet_peers([a.id].into_iter());
+    fast_forward(12_000).await;
+    a.network.set_quiet_peers([].into_iter());
+    fast_forward(12_000).await;
+    assert_eq!(connection_events(&a.collect_events_for(1).await), Vec::<&NetEvent>::new());
+    a.network.send(b.id, Lane::Probe, 0, vec![1]).unwrap();
+    b.frame().await;
+}
+
+#[tokio::test]
 async fn a_tcp_reset_fails_the_dial_without_waiting_for_quic() {
     let port = fixed_port();
     let resetting = tokio::net::TcpListener::bind(("127.0.0.1", port)).await.unwrap();
