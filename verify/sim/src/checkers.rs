@@ -14,6 +14,7 @@ mod lan;
 mod ledger;
 mod neighbours;
 mod paths;
+mod quiet_links;
 mod reads;
 mod registers;
 mod time_limits;

@@ -166,6 +166,11 @@ pub enum Fact {
     Moved {
         host: Host,
     },
+    /// A host's process has announced that its network is metered, or no longer is.
+    Metered {
+        host: Host,
+        is_metered: bool,
+    },
     /// A Wi-Fi, a NAT or a firewall drops these dials during the whole run.
     DialsBlocked {
         from: Host,

@@ -10,6 +10,7 @@ mod files;
 mod households;
 mod lan;
 mod laptops;
+mod metered;
 mod turns;
 
 use crate::observation::{Damage, Host};
@@ -81,6 +82,14 @@ const FAULT_KINDS: [FaultKind; 12] = [
 ];
 
 pub fn draw(seed: u64, overrides: &Overrides) -> Plan {
+    let mut plan = draw_unmetered(seed, overrides);
+    if *overrides == Overrides::default() || overrides.households {
+        metered::draw(&mut plan);
+    }
+    plan
+}
+
+fn draw_unmetered(seed: u64, overrides: &Overrides) -> Plan {
     if let Some(plan) = draw_special(seed, overrides) {
         return plan;
     }

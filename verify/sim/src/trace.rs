@@ -261,6 +261,8 @@ pub(crate) fn describe_fact(fact: &Fact) -> Option<String> {
         Fact::Cut { from, to } => format!("-- {from} -> {to} is cut"),
         Fact::Restored { from, to } => format!("-- {from} -> {to} is restored"),
         Fact::Moved { host } => format!("-- {host} gets another address"),
+        Fact::Metered { host, is_metered: true } => format!("-- {host} is metered"),
+        Fact::Metered { host, is_metered: false } => format!("-- {host} is no longer metered"),
         Fact::SilenceBlamed { host } => format!("{host} has counted a dropout of its own"),
         Fact::Healed => "-- all faults have ended".to_owned(),
         Fact::Meshed => "-- all hosts see each other alive".to_owned(),

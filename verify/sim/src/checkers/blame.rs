@@ -10,8 +10,10 @@
 
 use super::Checker;
 use super::paths::{Paths, is_fault};
+use super::quiet_links::QuietLinks;
 use crate::observation::{Fact, Host, Observation};
 use chinwag_base::Moment;
+use chinwag_membership::QUIET_VERDICT_DELAY;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -26,6 +28,7 @@ pub(super) struct Blame {
     /// A longer silence is an absence, and isn't counted.
     silence_max: Duration,
     paths: Paths,
+    quiet_links: QuietLinks,
     evicted: BTreeSet<Host>,
     /// The last time at which each host had a fault, as of `counted_until`.
     last_faults: BTreeMap<Host, Moment>,
@@ -38,6 +41,7 @@ impl Blame {
         Blame {
             silence_max,
             paths: Paths::default(),
+            quiet_links: QuietLinks::default(),
             evicted: BTreeSet::new(),
             last_faults: BTreeMap::new(),
             counted_until: Moment::ZERO,
@@ -55,7 +59,12 @@ impl Blame {
     fn is_justified(&mut self, host: Host, now: Moment, within: Duration) -> bool {
         self.pass_until(now);
         self.applied += 1;
-        let had_fault = |it: Host| self.last_faults.get(&it).is_some_and(|at| now.since(*at) <= within);
+        let had_fault = |it: Host| {
+            let Some(&at) = self.last_faults.get(&it) else { return false };
+            // A connection that the fault has broken is noticed only at the next ping of a quiet link.
+            let is_quiet = self.quiet_links.was_quiet(host, it, at);
+            now.since(at) <= if is_quiet { within + QUIET_VERDICT_DELAY } else { within }
+        };
         let mut peers = self.paths.hosts().filter(|it| *it != host && !self.paths.are_kept_apart(host, *it));
         had_fault(host) || self.evicted.contains(&host) || peers.all(had_fault)
     }
@@ -72,6 +81,7 @@ impl Checker for Blame {
             self.pass_until(now);
         }
         self.paths.observe(&observation.fact);
+        self.quiet_links.observe(observation);
         match observation.fact {
             Fact::Moved { host } | Fact::Disturbed { host } => _ = self.last_faults.insert(host, now),
             Fact::Evicted { about, .. } => _ = self.evicted.insert(about),

@@ -4,7 +4,7 @@
 //! detected by every member; section 3.1: how fast). The checker checks each end of a process, crash or clean
 //! shutdown, that lasts for [`TimeLimits::crash_known`]. By then every observer that considered the member
 //! alive or suspect when it ended, and that has run unpaused since, must consider it down or left,
-//! or no longer show it.
+//! or no longer show it. An observer whose link to the member is quiet gets [`QUIET_VERDICT_DELAY`] more.
 //!
 //! A crash is not checked if a link was cut at any moment of that span, or within
 //! [`TimeLimits::grace_period`] before it, because dissemination and verification may then fail. For the same
@@ -16,12 +16,13 @@
 
 use super::bit_set::BitSet;
 use super::faults::Faults;
+use super::quiet_links::QuietLinks;
 use super::reads::format_hosts;
 use super::{Checker, TimeLimits};
 use crate::observation::{Fact, Host, Observation, Stop};
 use chinwag_base::Moment;
-use chinwag_membership::State;
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use chinwag_membership::{QUIET_VERDICT_DELAY, State};
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// Tracks which members detect each crash, and when.
@@ -29,14 +30,16 @@ use std::time::Duration;
 pub struct CrashDetection {
     time_limits: TimeLimits,
     faults: Faults,
+    quiet_links: QuietLinks,
     /// For each member, the hosts that consider that member alive or suspect.
     present: Vec<BitSet>,
     /// The nodes whose eviction any host knows.
     evicted: BTreeSet<Host>,
     /// The latest crash or shutdown of each host that isn't running.
     crashes: BTreeMap<Host, Crash>,
-    /// The time by which each crashed host must have been detected, earliest first.
-    deadlines: VecDeque<(Moment, Host)>,
+    /// The times by which each crashed host must have been detected: across other links, and across quiet
+    /// ones.
+    deadlines: BTreeSet<(Moment, Host)>,
     detections: Vec<Detection>,
     is_healed: bool,
     /// Whether all hosts have connected to each other since the faults ended.
@@ -78,10 +81,11 @@ impl CrashDetection {
         CrashDetection {
             time_limits,
             faults: Faults::default(),
+            quiet_links: QuietLinks::default(),
             present: Vec::new(),
             evicted: BTreeSet::new(),
             crashes: BTreeMap::new(),
-            deadlines: VecDeque::new(),
+            deadlines: BTreeSet::new(),
             detections: Vec::new(),
             is_healed: false,
             has_meshed: false,
@@ -108,6 +112,7 @@ impl Checker for CrashDetection {
         self.check_due(now, violations);
         let was_cut = self.faults.is_cut(now, Duration::ZERO);
         self.faults.observe(observation);
+        self.quiet_links.observe(observation);
 
         match &observation.fact {
             Fact::Started { host } => {
@@ -168,7 +173,8 @@ impl CrashDetection {
         let detection = Detection { killed, first_suspect: None, first_down: None, all_down: None };
         if !waiting.is_empty() {
             self.crashes.insert(host, Crash { at: now, how, waiting, is_undisturbed, detection });
-            self.deadlines.push_back((now + self.time_limits.crash_known, host));
+            let deadline = now + self.time_limits.crash_known;
+            self.deadlines.extend([(deadline, host), (deadline + QUIET_VERDICT_DELAY, host)]);
         }
     }
 
@@ -240,15 +246,18 @@ impl CrashDetection {
 
     /// Reports undetected crashes whose deadline passed before `now`.
     fn check_due(&mut self, now: Moment, violations: &mut Vec<String>) {
-        while let Some(&(deadline, host)) = self.deadlines.front().filter(|(deadline, _)| *deadline < now) {
-            self.deadlines.pop_front();
+        while let Some(&(deadline, host)) = self.deadlines.first().filter(|(deadline, _)| *deadline < now) {
+            self.deadlines.pop_first();
             // The host may have restarted and crashed again since this deadline was set.
             let Some(crash) = self.crashes.get_mut(&host) else { continue };
-            if crash.at + self.time_limits.crash_known != deadline || !crash.is_undisturbed {
+            let usual = crash.at + self.time_limits.crash_known;
+            let is_for_quiet_links = deadline == usual + QUIET_VERDICT_DELAY;
+            if (deadline != usual && !is_for_quiet_links) || !crash.is_undisturbed {
                 continue;
             }
-            self.checked += 1;
-            let unaware: Vec<Host> = crash.waiting.iter().map(|it| Host(it as u32)).collect();
+            self.checked += u64::from(!is_for_quiet_links);
+            let is_due = |it: &Host| self.quiet_links.was_quiet(*it, host, crash.at) == is_for_quiet_links;
+            let unaware: Vec<Host> = crash.waiting.iter().map(|it| Host(it as u32)).filter(is_due).collect();
             if !unaware.is_empty() {
                 self.observers += unaware.len() as u64;
                 let who = format_hosts(&unaware);
@@ -281,7 +290,11 @@ impl CrashDetection {
                 violations.push(format!("{host} considers {about} {shown}, but it runs"));
             }
         } else if state.is_some_and(State::is_online) {
-            let time_limits = self.time_limits.crash_known;
+            let mut time_limits = self.time_limits.crash_known;
+            if self.crashes.get(&about).is_some_and(|crash| self.quiet_links.was_quiet(host, about, crash.at))
+            {
+                time_limits += QUIET_VERDICT_DELAY;
+            }
             // A host that was cut off or has just started gets the full detection time,
             // counted from that fault.
             let is_exempt = self.faults.is_cut(now, time_limits)
@@ -324,6 +337,19 @@ mod tests {
 
     fn violations(more: impl IntoIterator<Item = (u64, Fact)>) -> usize {
         check(crash_and(more)).1.len()
+    }
+
+    #[test]
+    fn only_an_observer_with_a_quiet_link_gets_more_time() {
+        let violations = |first_ms, metered_ms| {
+            let crash = [(1_000, host_metered(1, true)), (5_000, host_killed(2)), (60_000, Fact::Ended)];
+            let verdicts = [(first_ms, declared_down_fact(0)), (metered_ms, declared_down_fact(1))];
+            check([&crash[..], &verdicts].concat()).1.len()
+        };
+        assert_eq!(
+            [violations(6_000, 32_000), violations(6_001, 32_000), violations(6_000, 32_001)],
+            [0, 1, 1]
+        );
     }
 
     #[test]

@@ -2,10 +2,11 @@
 //!
 //! A *dropout* cuts one host off from all others. After [`LESSONS`] of them, a further one below
 //! [`DROPOUT_MAX`] that lasts at most 8/5 of the shortest causes no verdict, by that host or about
-//! it.
+//! it. A quiet link is exempt, because most dropouts fall between its pings and teach nothing.
 
 use super::Checker;
 use super::lan::Lan;
+use super::quiet_links::QuietLinks;
 use crate::observation::{Fact, Host, Observation};
 use chinwag_base::Moment;
 use chinwag_membership::State;
@@ -20,6 +21,7 @@ const MEMORY: Duration = Duration::from_secs(280);
 #[derive(Debug)]
 pub(super) struct Dropouts {
     lan: Lan,
+    quiet_links: QuietLinks,
     /// The start and the end of each host's dropouts, since any process last started or ended.
     dropouts: BTreeMap<Host, Vec<(Moment, Option<Moment>)>>,
     checked: u64,
@@ -27,7 +29,7 @@ pub(super) struct Dropouts {
 
 impl Dropouts {
     pub(super) fn new(lan: Lan) -> Self {
-        Dropouts { lan, dropouts: BTreeMap::new(), checked: 0 }
+        Dropouts { lan, quiet_links: QuietLinks::default(), dropouts: BTreeMap::new(), checked: 0 }
     }
 
     /// Whether the latest dropout of `host` must be tolerated, as far as it has lasted.
@@ -48,6 +50,7 @@ impl Checker for Dropouts {
     fn observe(&mut self, observation: &Observation, violations: &mut Vec<String>) {
         let now = observation.at;
         self.lan.observe(observation);
+        self.quiet_links.observe(observation);
         match observation.fact {
             Fact::Started { .. } | Fact::Stopped { .. } => self.dropouts.clear(),
             Fact::Cut { from, .. } if self.lan.reaches_no_host(from) => {
@@ -60,7 +63,9 @@ impl Checker for Dropouts {
                 }
             }
             Fact::MemberChanged { host, about, state: State::Down, .. }
-                if self.lan.all_run() && (self.is_learned(about, now) || self.is_learned(host, now)) =>
+                if self.lan.all_run()
+                    && !self.quiet_links.was_quiet(host, about, Moment::ZERO)
+                    && (self.is_learned(about, now) || self.is_learned(host, now)) =>
             {
                 violations.push(format!("{host} declared {about} down in a dropout like the four before it"));
             }

@@ -2,13 +2,14 @@
 //!
 //! A member vouches for a peer until its own verdict. So a laptop that starts just after another has fallen
 //! asleep may be told that the other is alive, but a laptop that starts the next morning may not. The limit
-//! is the longest time to a verdict.
+//! is the longest time to a verdict, which is longer if a quiet link leads to the absent member.
 //!
 //! The time doesn't count while a process is stalled: its machine queues frames, which it later takes for
 //! new. A sleep, in which the link is down too, is no such exemption.
 
 use super::Checker;
 use super::paths::{Paths, is_fault};
+use super::quiet_links::QuietLinks;
 use crate::observation::{Fact, Host, Observation};
 use chinwag_base::Moment;
 use chinwag_membership::State;
@@ -22,6 +23,7 @@ pub(super) const APPLIED: &str = "reports of life while a member was long absent
 pub(super) struct FalseLife {
     verdict_time_max: Duration,
     paths: Paths,
+    quiet_links: QuietLinks,
     /// For how long each absent host has been asleep, off or cut off, as of `counted_until`.
     absences: BTreeMap<Host, Duration>,
     counted_until: Moment,
@@ -33,6 +35,7 @@ impl FalseLife {
         FalseLife {
             verdict_time_max,
             paths: Paths::default(),
+            quiet_links: QuietLinks::default(),
             absences: BTreeMap::new(),
             counted_until: Moment::ZERO,
             applied: 0,
@@ -69,11 +72,15 @@ impl Checker for FalseLife {
             self.pass_until(observation.at);
         }
         self.paths.observe(&observation.fact);
+        self.quiet_links.observe(observation);
         match observation.fact {
             Fact::TimeSkipped { time } => self.pass(time),
             Fact::MemberChanged { host, about, state: State::Alive, .. } => {
                 self.pass_until(observation.at);
-                let is_long = |absence: &&Duration| **absence > self.verdict_time_max;
+                let is_long = |absence: &&Duration| {
+                    let began = Moment::ZERO + observation.at.since(Moment::ZERO).saturating_sub(**absence);
+                    **absence > self.verdict_time_max + self.quiet_links.delay_of_any_link(began)
+                };
                 self.applied += u64::from(self.absences.values().any(|absence| is_long(&absence)));
                 if let Some(absence) = self.absences.get(&about).filter(is_long)
                     && !self.paths.can_be_heard(about)
@@ -129,6 +136,14 @@ mod tests {
         assert_eq!([6_500, 6_501].map(|ms| violations(&stall, ms)), [0, 1]);
         let sleep = [&[(400, host_unplugged(2))], &stall[..]].concat();
         assert_eq!(violations(&sleep, 5_600), 1);
+    }
+
+    #[test]
+    fn a_metered_host_may_vouch_for_longer() {
+        let metered = [(100, host_metered(2, true)), (500, host_killed(1))];
+        assert_eq!([27_500, 27_501].map(|ms| violations(&metered, ms)), [0, 1]);
+        let no_longer = [(100, host_metered(2, true)), (200, host_metered(2, false)), (500, host_killed(1))];
+        assert_eq!(violations(&no_longer, 1_501), 1);
     }
 
     #[test]

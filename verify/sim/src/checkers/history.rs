@@ -99,6 +99,10 @@ pub(crate) fn host_unplugged(host: u32) -> Fact {
     Fact::Unplugged { host: Host(host) }
 }
 
+pub(crate) fn host_metered(host: u32, is_metered: bool) -> Fact {
+    Fact::Metered { host: Host(host), is_metered }
+}
+
 pub(crate) fn cut(from: u32, to: u32) -> Fact {
     Fact::Cut { from: Host(from), to: Host(to) }
 }

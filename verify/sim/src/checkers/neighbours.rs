@@ -1,12 +1,15 @@
 //! In a full mesh, members with a common neighbour confirm each other's writes.
 //!
 //! From [`SETTLE_TIME`] after the last cut or start, a write that waits for all members succeeds if each of
-//! them is reachable, directly or through one relay.
+//! them is reachable, directly or through one relay. The cut of a quiet link is noticed later, so a writer
+//! with such a cut gets more time.
 
 use super::Checker;
 use super::lan::Lan;
+use super::quiet_links::QuietLinks;
 use crate::observation::{Answer, Fact, Host, Observation, Request};
 use chinwag_base::Moment;
+use chinwag_membership::QUIET_VERDICT_DELAY;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -15,6 +18,7 @@ const SETTLE_TIME: Duration = Duration::from_secs(15);
 #[derive(Debug)]
 pub(super) struct Neighbours {
     lan: Lan,
+    quiet_links: QuietLinks,
     /// The time from which writes are checked; `None` once a link has returned, whose dials may back off.
     settled: Option<Moment>,
     /// The open writes that need a relay, and must succeed.
@@ -24,7 +28,20 @@ pub(super) struct Neighbours {
 
 impl Neighbours {
     pub(super) fn new(lan: Lan) -> Self {
-        Neighbours { lan, settled: Some(Moment::ZERO), requests: BTreeMap::new(), checked: 0 }
+        Neighbours {
+            lan,
+            quiet_links: QuietLinks::default(),
+            settled: Some(Moment::ZERO),
+            requests: BTreeMap::new(),
+            checked: 0,
+        }
+    }
+
+    fn has_settled(&self, host: Host, now: Moment) -> bool {
+        let is_quiet_cut =
+            |peer| !self.lan.are_linked(host, peer) && self.quiet_links.was_quiet(host, peer, Moment::ZERO);
+        let delay = if self.lan.hosts().any(is_quiet_cut) { QUIET_VERDICT_DELAY } else { Duration::ZERO };
+        self.settled.is_some_and(|at| at + delay <= now)
     }
 
     fn reaches_all_with_relays(&self, host: Host) -> bool {
@@ -43,6 +60,7 @@ impl Checker for Neighbours {
     fn observe(&mut self, observation: &Observation, violations: &mut Vec<String>) {
         let now = observation.at;
         self.lan.observe(observation);
+        self.quiet_links.observe(observation);
         match observation.fact {
             Fact::Started { .. } | Fact::Stopped { .. } | Fact::Cut { .. } => {
                 self.settled = self.settled.and(Some(now + SETTLE_TIME));
@@ -50,7 +68,7 @@ impl Checker for Neighbours {
             }
             Fact::Restored { .. } => self.settled = None,
             Fact::FullWaitBegan { request, host }
-                if self.settled.is_some_and(|at| at <= now) && self.reaches_all_with_relays(host) =>
+                if self.has_settled(host, now) && self.reaches_all_with_relays(host) =>
             {
                 self.requests.insert(request, host);
             }

@@ -6,12 +6,15 @@
 //! Two members that have to find each other by the *idle budget* of dials get its time. That is the case if
 //! their path opens when they have been apart for long, and the member that can dial has not just started,
 //! woken or moved. But a client that waits with a timeout makes its member dial, so its write is confirmed by
-//! each peer that the member can dial, whatever the budget.
+//! each peer that the member can dial, whatever the budget. A metered member's budget is smaller while it has
+//! an unmetered peer.
 
 use super::Checker;
 use super::paths::{Paths, is_fault};
+use super::quiet_links::QuietLinks;
 use crate::observation::{Fact, Host, Observation, Request};
 use chinwag_base::Moment;
+use chinwag_membership::QUIET_DIAL_INTERVAL;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -45,6 +48,7 @@ pub(super) struct Reunion {
     /// False if disks refuse or delay writes, which this checker doesn't follow.
     checks_writes: bool,
     paths: Paths,
+    quiet_links: QuietLinks,
     removed: BTreeSet<Host>,
     last_fault: Moment,
     /// Whether `pairs` lacks the effects of the faults at `last_fault`.
@@ -86,6 +90,7 @@ impl Reunion {
             idle_budget_time: idle_budget_time(hosts),
             checks_writes,
             paths: Paths::default(),
+            quiet_links: QuietLinks::default(),
             removed: BTreeSet::new(),
             last_fault: Moment::ZERO,
             is_outdated: false,
@@ -136,6 +141,7 @@ impl Reunion {
         let now = self.last_fault;
         for one in self.paths.hosts() {
             for other in self.paths.hosts().filter(|other| *other > one) {
+                let idle_time = self.idle_time(one, other);
                 let pair = self.pairs.entry((one, other)).or_default();
                 let dials = [(one, other), (other, one)].into_iter();
                 let dials = dials.filter(|(from, to)| self.paths.can_dial(*from, *to));
@@ -145,11 +151,24 @@ impl Reunion {
                 };
                 // A back-off doubles, so the next dial is about as far away as the first one.
                 let searched = now.since(search.max(pair.parted));
-                let wait =
-                    if searched <= OWN_DIALS_TIME { searched + DIAL_TIME } else { self.idle_budget_time };
+                let wait = if searched <= OWN_DIALS_TIME { searched + DIAL_TIME } else { idle_time };
                 pair.connected_by.get_or_insert(now + wait);
             }
         }
+    }
+
+    /// The time in which two hosts find each other by the idle budget.
+    fn idle_time(&self, one: Host, other: Host) -> Duration {
+        let is_metered = |host| self.quiet_links.was_metered(host, self.last_fault);
+        let dials_regularly = |from: Host, to: Host| {
+            let is_peer = |it| self.paths.can_dial(from, it) || self.paths.can_dial(it, from);
+            let has_unmetered_peer = self.paths.hosts().any(|it| it != to && !is_metered(it) && is_peer(it));
+            self.paths.can_dial(from, to) && !(is_metered(from) && has_unmetered_peer)
+        };
+        if dials_regularly(one, other) || dials_regularly(other, one) {
+            return self.idle_budget_time;
+        }
+        self.idle_budget_time + QUIET_DIAL_INTERVAL
     }
 
     fn connected_by(&self, one: Host, other: Host) -> Option<Moment> {
@@ -224,6 +243,7 @@ impl Checker for Reunion {
             self.on_fault(now, &observation.fact);
         }
         self.paths.observe(&observation.fact);
+        self.quiet_links.observe(observation);
         let is_calm = now.since(self.last_fault) >= SETTLE_TIME;
         match observation.fact {
             Fact::Evicted { about, .. } | Fact::MemberRemoved { about, .. } => _ = self.removed.insert(about),

@@ -7,7 +7,10 @@
 //!   overlay has vanished.
 //! - If it alone has vanished, a write that waits for the online members and a put of a record succeed within
 //!   [`WAIT_MAX`].
+//!
+//! Across a quiet link, one with a metered end, both limits are later.
 
+use super::quiet_links::QuietLinks;
 use super::{Checker, TimeLimits};
 use crate::observation::{Answer, Fact, Host, Observation, Request};
 use chinwag_base::Moment;
@@ -23,6 +26,10 @@ pub const MASS_DOWN_MAX: Duration = Duration::from_secs(40);
 pub const MASS_MIN: usize = 10;
 /// Three seconds for the vanished member, and the round trips and fsyncs of the others.
 pub const WAIT_MAX: Duration = Duration::from_millis(3_100);
+/// Added to the limits of a verdict across a quiet link, which makes [`DOWN_MAX`] 35 s.
+const QUIET_DOWN_DELAY: Duration = Duration::from_secs(25);
+/// Added to [`WAIT_MAX`] across a quiet link, where a radio gets time to wake.
+const QUIET_WAIT_DELAY: Duration = Duration::from_secs(2);
 const STALL_MAX: Duration = Duration::from_secs(31);
 const STALL_MEMORY: Duration = Duration::from_secs(620);
 
@@ -30,6 +37,7 @@ const STALL_MEMORY: Duration = Duration::from_secs(620);
 #[derive(Debug, Default)]
 pub struct Sleep {
     is_enabled: bool,
+    quiet_links: QuietLinks,
     /// Since when each host that is awake has been so.
     awake: BTreeMap<Host, Moment>,
     /// When each host last vanished.
@@ -65,7 +73,11 @@ impl Sleep {
         let took = now.since(awake.max(vanished));
         self.detections += 1;
         self.slowest[usize::from(is_mass)] = self.slowest[usize::from(is_mass)].max(took);
-        if took > if is_mass { MASS_DOWN_MAX } else { DOWN_MAX } {
+        let mut limit = if is_mass { MASS_DOWN_MAX } else { DOWN_MAX };
+        if self.quiet_links.was_quiet(host, about, vanished) {
+            limit += QUIET_DOWN_DELAY;
+        }
+        if took > limit {
             violations.push(format!("{host} showed {about} as online for {took:?} after it had vanished"));
         }
     }
@@ -83,8 +95,12 @@ impl Sleep {
 
     fn check_answer(&mut self, request: Request, is_met: bool, now: Moment, violations: &mut Vec<String>) {
         let Some((host, asked)) = self.requests.remove(&request) else { return };
-        let mut recent =
-            self.vanished.iter().filter(|(other, at)| **other != host && asked.since(**at) <= DOWN_MAX);
+        let is_recent = |(other, at): &(&Host, &Moment)| {
+            let is_quiet = self.quiet_links.was_quiet(host, **other, **at);
+            **other != host
+                && asked.since(**at) <= if is_quiet { DOWN_MAX + QUIET_DOWN_DELAY } else { DOWN_MAX }
+        };
+        let mut recent = self.vanished.iter().filter(is_recent);
         let (Some((gone, vanished)), None) = (recent.next(), recent.next()) else { return };
         if self.stalling.contains(gone) || self.awake.get(&host).is_none_or(|since| *since > asked) {
             return;
@@ -92,7 +108,9 @@ impl Sleep {
         let took = now.since(asked);
         self.waits += 1;
         self.slowest[2] = self.slowest[2].max(took);
-        if took > WAIT_MAX || !is_met {
+        let is_quiet = self.quiet_links.was_quiet(host, *gone, *vanished);
+        let limit = if is_quiet { WAIT_MAX + QUIET_WAIT_DELAY } else { WAIT_MAX };
+        if took > limit || !is_met {
             let result = if is_met { "succeeded" } else { "failed" };
             let awake = now.since(self.awake[&host]);
             let silent = now.since(*vanished);
@@ -108,6 +126,7 @@ impl Checker for Sleep {
 
     fn observe(&mut self, observation: &Observation, violations: &mut Vec<String>) {
         let now = observation.at;
+        self.quiet_links.observe(observation);
         match observation.fact {
             _ if !self.is_enabled => {}
             Fact::Paused { host } | Fact::Stopped { host, .. } => {
@@ -199,6 +218,23 @@ mod tests {
         let stall = |at| [(at, host_paused(1)), (at + 2_000, host_resumed(1))];
         assert_eq!(violations(&[stall(10_000), down_at(76_000)].concat()), 1);
         assert_eq!(violations(&[stall(10_000), stall(20_000), down_at(76_000)].concat()), 0);
+    }
+
+    #[test]
+    fn only_a_quiet_link_gets_35_seconds() {
+        let down_at = |metered, ms| {
+            violations(&[
+                (1_000, host_metered(metered, true)),
+                (60_000, host_paused(1)),
+                (ms, member_changed(0, 1, State::Down)),
+            ])
+        };
+        assert_eq!([down_at(0, 95_000), down_at(1, 95_000), down_at(1, 95_001)], [0, 0, 1]);
+        assert_eq!(down_at(2, 70_001), 1, "a third host is metered");
+
+        let ended = [(1_000, host_metered(1, true)), (2_000, host_metered(1, false))];
+        let late = [(60_000, host_paused(1)), (70_001, member_changed(0, 1, State::Down))];
+        assert_eq!(violations(&[ended, late].concat()), 1);
     }
 
     #[test]

@@ -50,7 +50,9 @@ impl TimeLimits {
         let has_other_faults = plan.has(|action| {
             let is_vanishing = matches!(action, Action::Pause { .. } | Action::PowerCut { .. });
             let is_return = matches!(action, Action::Resume { .. } | Action::Start { damage: None, .. });
-            !(is_vanishing || is_return || matches!(action, Action::Write { .. } | Action::Put { .. }))
+            let is_no_fault =
+                matches!(action, Action::Write { .. } | Action::Put { .. } | Action::Meter { .. });
+            !(is_vanishing || is_return || is_no_fault)
         });
 
         let data = network.bytes_per_second.map_or(Duration::ZERO, |rate| {

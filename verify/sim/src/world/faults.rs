@@ -519,6 +519,13 @@ impl World {
             self.count("metered_changes");
             let tag = is_metered.then(|| (tag::METERED.to_owned(), "on".to_owned()));
             self.feed(host, chinwag_membership::Input::Tags(tag.into_iter().collect()));
+            self.observe(Fact::Metered { host, is_metered });
+
+            // The idle time-out of its connections has changed.
+            let links = self.machines[host.index()].links.values();
+            for connection in Vec::from_iter(links.map(|link| link.connection)) {
+                self.schedule_idle_check(connection);
+            }
         }
     }
 

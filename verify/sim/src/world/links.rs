@@ -14,7 +14,7 @@ use crate::observation::{Host, Stop};
 use crate::plan::Transport;
 use chinwag_base::limits::CONNECTIONS_INBOUND_MAX;
 use chinwag_base::{Address, Core, Lane, NodeId};
-use chinwag_membership::{DialFailure, DisconnectCause, Route};
+use chinwag_membership::{DialFailure, DisconnectCause, QUIC_IDLE_TIMEOUT, QUIET_QUIC_IDLE_TIMEOUT, Route};
 use chinwag_node::{Input, Node};
 use std::time::Duration;
 
@@ -23,8 +23,6 @@ const DIAL_TIMEOUT: Duration = Duration::from_secs(5);
 const SYN_RETRY_DELAYS: [Duration; 9] = [Duration::from_millis(500); 9];
 const DIAL_RETRY_DELAYS: [Duration; 3] =
     [Duration::from_millis(500), Duration::from_secs(1), Duration::from_secs(2)];
-/// Idle time-out of a QUIC connection.
-const QUIC_IDLE: Duration = Duration::from_secs(8);
 /// Idle time-out over TCP, where the kernel keeps retransmitting for long.
 const TCP_IDLE: Duration = Duration::from_secs(60);
 
@@ -261,11 +259,23 @@ impl World {
 
     /// Schedules a check for an idle connection.
     pub(crate) fn schedule_idle_check(&mut self, id: ConnectionId) {
-        self.queue.put(self.now + self.idle_max(), SimEvent::Idle { connection: id });
+        self.queue.put(self.now + self.idle_max(id), SimEvent::Idle { connection: id });
     }
 
-    fn idle_max(&self) -> Duration {
-        if self.plan.network.transport == Transport::Quic { QUIC_IDLE } else { TCP_IDLE }
+    fn idle_max(&self, id: ConnectionId) -> Duration {
+        match self.plan.network.transport {
+            Transport::Quic if self.is_quiet(id) => QUIET_QUIC_IDLE_TIMEOUT,
+            Transport::Quic => QUIC_IDLE_TIMEOUT,
+            Transport::Tcp | Transport::Datagrams => TCP_IDLE,
+        }
+    }
+
+    /// Whether a node at either end of a connection takes its link for quiet.
+    fn is_quiet(&self, id: ConnectionId) -> bool {
+        let Some(connection) = self.network.get(id) else { return false };
+        let ends = connection.hosts.map(|host| self.id_of(host));
+        let mut nodes = connection.hosts.into_iter().filter_map(|host| self.node(host));
+        nodes.any(|node| ends.iter().any(|end| node.membership().is_metered(end)))
     }
 
     /// Ends a connection to a dead process, or one whose links have been cut for too long.
@@ -273,7 +283,7 @@ impl World {
         let Some(connection) = self.network.get(id).filter(|it| it.relay.is_none()) else { return };
         let hosts = connection.hosts;
         let processes = connection.processes;
-        let since = self.now - self.idle_max();
+        let since = self.now - self.idle_max(id);
         for to in [0u8, 1] {
             let host = hosts[to as usize];
             let peer = hosts[1 - to as usize];
