@@ -10,6 +10,7 @@
 mod direct;
 mod gateway;
 mod mapped;
+mod metered;
 mod relayed;
 mod testbed;
 

@@ -95,6 +95,24 @@ impl Internet {
         }
     }
 
+    /// Sets the silence after which a router forgets a flow of UDP.
+    pub(super) fn set_udp_timeout(&self, site: usize, timeout: Duration) {
+        for setting in ["nf_conntrack_udp_timeout", "nf_conntrack_udp_timeout_stream"] {
+            let path = format!("/proc/sys/net/netfilter/{setting}");
+            self.site(site).call_inside(|| std::fs::write(path, timeout.as_secs().to_string())).unwrap();
+        }
+    }
+
+    /// The bytes of all IP packets that a site has sent and received, including those that its router drops.
+    pub(super) fn wan_bytes(&self, site: usize) -> u64 {
+        let devices =
+            self.site(site).call_inside(|| std::fs::read_to_string("/proc/thread-self/net/dev")).unwrap();
+        let line = devices.lines().find_map(|line| line.trim_start().strip_prefix("wan:")).unwrap();
+        let counters: Vec<u64> = line.split_whitespace().map(|counter| counter.parse().unwrap()).collect();
+        // Each direction has eight counters, of which the first is its bytes.
+        counters[0] + counters[8]
+    }
+
     /// Starts the first member of an overlay, on a server or behind a router.
     pub(super) async fn init(&self, name: &str, site: usize, flags: &[&str]) -> Host {
         self.start(name, site, flags, &["--init", "home"]).await
