@@ -445,6 +445,7 @@ impl Detector {
             // time.
             self.indirect_probes.on_short_stall();
             self.investigations.postpone_all(cx, stall.unreported());
+            quiet::investigate_unanswered(cx, &self.links);
             self.links.reset_pings(cx);
         } else {
             self.discard_evidence(cx, &Evidence::LocalStall);
@@ -458,12 +459,16 @@ impl Detector {
         self.discard_evidence(cx, &Evidence::LocalOutage);
         self.links.on_network_changed();
         self.isolation.on_network_changed(cx);
+        for peer in Vec::from_iter(cx.connections().quiet_peers()) {
+            quiet::resume_pings(cx, peer);
+        }
     }
 
     /// Discards all evidence and restarts the investigations, because the silence was this node's fault.
     pub(crate) fn discard_evidence(&mut self, cx: &mut Context, reason: &Evidence) {
         self.indirect_probes.clear(cx);
         self.investigations.restart_all(cx, reason);
+        quiet::investigate_unanswered(cx, &self.links);
         self.links.reset_pings(cx);
     }
 }

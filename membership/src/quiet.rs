@@ -18,7 +18,7 @@
 //! Anti-entropy and the transport's keep-alives spare these links too, and ask
 //! [`Membership`](crate::Membership) which they are.
 
-use crate::context::Context;
+use crate::context::{Context, Effect};
 use crate::detector::links::Links;
 use crate::detector::phi::PhiCurve;
 use crate::timers::Timer;
@@ -64,11 +64,21 @@ pub(crate) fn update_connection(cx: &mut Context, view: &View, peer: NodeId) {
     }
 }
 
-/// Brings forward the next ping of a subject whose connection is no longer quiet, or has closed.
+/// Brings forward the next ping of a subject whose connection is no longer quiet, has closed, or may have
+/// broken.
 pub(crate) fn resume_pings(cx: &mut Context, peer: NodeId) {
     if cx.is_timer_set(Timer::Ping(peer)) {
         let at = cx.random_deadline(cx.period() / 4, cx.period());
         cx.set_timer_earlier(Timer::Ping(peer), at);
+    }
+}
+
+/// Investigates the quiet peers whose unanswered pings are about to be forgotten, for example after a stall.
+/// The next regular ping would delay a verdict by another 24 s, and a busy machine may stall each time.
+pub(crate) fn investigate_unanswered(cx: &mut Context, links: &Links) {
+    let unanswered = Vec::from_iter(cx.connections().quiet_peers().filter(|peer| links.is_unanswered(peer)));
+    for peer in unanswered {
+        cx.effect(Effect::Investigate(peer));
     }
 }
 

@@ -77,7 +77,7 @@ fn convergence_is_reported_with_a_new_member_whose_summary_precedes_its_record()
 }
 
 #[test]
-fn idle_rounds_skip_a_quiet_link_but_a_lost_write_still_crosses_it() {
+fn idle_rounds_skip_a_quiet_link_but_writes_and_their_repair_are_not_delayed() {
     let mut world = World::new(2, 3);
     let mut members = world.members();
     members[1].is_metered = true;
@@ -89,11 +89,17 @@ fn idle_rounds_skip_a_quiet_link_but_a_lost_write_still_crosses_it() {
     assert_eq!(world.traffic.by_name["compare"], 4, "each end begins one in ten minutes");
 
     for writer in 0..2 {
+        world.write(writer, vec![set("who", &format!("member {writer}"))]);
+        world.run(100 * MS);
+        assert_eq!(world.gossip(0).replica().digest(), world.gossip(1).replica().digest());
+        world.run(300_000 * MS);
+
+        world.traffic = Traffic::default();
         world.conditions.loss = 1.0;
         world.write(writer, vec![set("where", &format!("at {writer}"))]);
         world.run(500 * MS);
         world.conditions.loss = 0.0;
-        assert_ne!(world.gossip(0).replica().digest(), world.gossip(1).replica().digest());
+        assert!(world.traffic.lost >= 2, "the push and the summary");
         world.run(2_500 * MS);
         assert_eq!(world.gossip(0).replica().digest(), world.gossip(1).replica().digest());
         world.run(30_000 * MS);

@@ -38,9 +38,16 @@ impl Network {
     }
 }
 
+/// A network with a steady round trip of 60 ms. After a late ack the laptop would be asked for a probe.
+fn steady_network(seed: u64) -> Network {
+    let mut network = Network::new(Profile::Lan, seed);
+    network.latency_us = 28_000..32_000;
+    network
+}
+
 /// An idle overlay with a metered laptop. The seed also chooses the time since the laptop's last pings.
 fn with_laptop(seed: u64, count: usize) -> Network {
-    let mut network = Network::converged(Profile::Lan, seed, count, s(10));
+    let mut network = steady_network(seed).grow(count, s(10));
     network.set_metered(LAPTOP, true);
     network.run(s(40) + ms(seed * 2_300));
     network
@@ -48,7 +55,7 @@ fn with_laptop(seed: u64, count: usize) -> Network {
 
 /// The laptop and node 2 are behind hard NATs, and node 1 relays between them.
 fn with_relayed_laptop(seed: u64) -> Network {
-    let mut network = Network::new(Profile::Lan, seed);
+    let mut network = steady_network(seed);
     network.nats = [(LAPTOP, Nat::Hard), (2, Nat::Hard)].into();
     (0..3).for_each(|n| _ = network.add(n));
     [LAPTOP, 2].into_iter().for_each(|n| network.seed(n, 1));
@@ -96,6 +103,29 @@ fn a_verdict_among_metered_members_takes_at_most_35_seconds() {
         network.run(s(50));
         network.unplug(2);
         network.wait_for(VERDICT_MAX, |network| network.is_down_for_all(2));
+    }
+}
+
+#[test]
+fn short_stalls_of_an_observer_do_not_cost_it_its_rare_pings() {
+    let mut network = with_laptop(1, 2);
+    network.unplug(LAPTOP);
+    for _ in 0..35 {
+        network.run(ms(850));
+        network.pause(1);
+        network.run(ms(150));
+        network.resume(1);
+    }
+    assert!(network.is_down_for_all(LAPTOP));
+}
+
+#[test]
+fn a_metered_member_tests_its_connections_at_once_on_a_new_network() {
+    for seed in 0..3 {
+        let mut network = with_laptop(seed, 2);
+        network.cut_off(LAPTOP);
+        network.handle(LAPTOP, Input::NetworkChanged);
+        network.wait_for(s(9), |network| network.is_down_for_all(1));
     }
 }
 
