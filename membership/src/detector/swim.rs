@@ -68,8 +68,8 @@ impl Swim<'_> {
             return;
         }
         // The ack will name the time of the next ping. In case none arrives, assume that the subject's
-        // observers take turns of one period each.
-        let other_members = view.online_count().saturating_sub(1);
+        // observers take turns of one period each. Those across quiet links take none.
+        let other_members = view.online_count().saturating_sub(1 + cx.connections().quiet_peers().count());
         let observers = other_members.min(cx.config().rings).max(1) as u32;
         cx.set_timer(Timer::Ping(subject), cx.now() + cx.period() * observers);
 
