@@ -24,7 +24,7 @@ use crate::detector::links::Links;
 use crate::event::Event;
 use crate::io::{DialFailure, Output};
 use crate::message::{HolePunch, Message};
-use crate::quiet;
+use crate::quiet::{self, QUIET_DIAL_INTERVAL};
 use crate::timers::Timer;
 use crate::view::View;
 use chinwag_base::{Lane, Moment, NodeId};
@@ -84,6 +84,8 @@ struct Traversal {
     /// Index into [`PUNCH_INTERVALS_S`].
     punches: usize,
     next_punch: Moment,
+    /// While the link is quiet, the last interval lasts until this time.
+    next_quiet_punch: Moment,
     punch_dials: RateLimit,
     new_address_dials: RateLimit,
     /// Time since which the peer's relayed connection is silent or closed.
@@ -274,6 +276,7 @@ impl NatTraversal {
         if traversal.new_address_dials.allow(cx.now(), NEW_ADDRESS_DIALS_MAX) {
             traversal.punches = 0;
             traversal.next_punch = cx.now();
+            traversal.next_quiet_punch = cx.now();
             cx.effect(Effect::RestartDial(peer));
         }
     }
@@ -334,16 +337,19 @@ impl NatTraversal {
     /// If a hole-punch request is due, sends it through these members and dials.
     fn punch(&mut self, cx: &mut Context, view: &View, peer: NodeId, through: &[NodeId]) {
         let traversal = self.traversal(peer);
-        if cx.now() < traversal.next_punch {
+        let is_spared = quiet::is_quiet(cx, view, &peer) && cx.now() < traversal.next_quiet_punch;
+        if cx.now() < traversal.next_punch || is_spared {
             return;
         }
         traversal.next_punch = cx.now() + Duration::from_secs(PUNCH_INTERVALS_S[traversal.punches]);
-        // The intervals stay short if the obstacle is no NAT and may end at any time, except on a quiet link.
+        // The intervals stay short if the obstacle is no NAT, and may end at any time.
         let is_temporary = view.is_publicly_reachable(&peer)
             || matches!(traversal.direct, DirectPath::Cut(at) if cx.now().since(at) < BRIEF_CUT_MAX)
             || cx.connections().are_all_local();
-        let is_frequent = is_temporary && !quiet::is_quiet(cx, view, &peer);
-        let last = if is_frequent { 1 } else { PUNCH_INTERVALS_S.len() - 1 };
+        let last = if is_temporary { 1 } else { PUNCH_INTERVALS_S.len() - 1 };
+        if traversal.punches >= last {
+            traversal.next_quiet_punch = cx.now() + QUIET_DIAL_INTERVAL;
+        }
         traversal.punches = (traversal.punches + 1).min(last);
         let request = HolePunch { from: cx.me(), to: peer };
         for member in through {

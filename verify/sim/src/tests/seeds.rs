@@ -228,3 +228,11 @@ fn writes_keep_their_order_when_a_hostile_transfer_splits_a_bundle() {
     let outcome = run(&draw(81600672, &Overrides::default()));
     assert!(outcome.failed.is_empty(), "{:#?}", outcome.failed);
 }
+
+/// A path is cut while one end is metered. Its next direct dial was still ten minutes away after both ended.
+#[test]
+#[ignore = "slow"]
+fn a_relayed_link_that_stops_being_quiet_soon_becomes_direct() {
+    let outcome = run(&draw(110000175, &Overrides::default()));
+    assert!(outcome.failed.is_empty(), "{:#?}", outcome.failed);
+}
