@@ -184,7 +184,11 @@ fn network_changed(fact: &Fact) -> String {
     match fact.is_set("no_route") {
         true => format!("{} no route to any other member: {own} network is down", fact.reporters_do("have")),
         // The absence of `no_route` doesn't prove that there is a route.
-        false => format!("{} the others again, because {own} network has changed", fact.reporters_do("dial")),
+        false => {
+            let reporters = fact.reporters();
+            let redial = reporters.verb("dial the others again");
+            format!("{} a recent change of {own} network, and {redial}", reporters.doing("notice"))
+        }
     }
 }
 
@@ -350,7 +354,10 @@ fn sync_done(fact: &Fact) -> String {
             notes([fact.duration("after_ms")])
         );
     };
-    let fetch = format!("{} {}", each_does(fact, "fetch"), counted(received, "missed write"));
+    // The line sums up the lines before it, and must not read as a further fetch.
+    let each = if fact.reporters().is_plural() { " each" } else { "" };
+    let writes = counted(received, "missed write");
+    let fetch = format!("{}{each} fetched a total of {writes}", fact.reporters_do("have"));
     let peers = clause(" with ", peers.map(|peers| format!("{peers}{sent}")));
     let by = match fact.says("by", "state-transfer") {
         true => Some("state transfer".to_owned()),
@@ -400,7 +407,14 @@ fn converged(fact: &Fact) -> String {
 fn converged_online(fact: &Fact) -> String {
     let digest = notes([digest(fact)]);
     let group = match (fact.number("members"), fact.number("of")) {
-        (Some(1), _) => return format!("{} no other member{digest}", fact.reporters_do("reach")),
+        (Some(1), _) => {
+            let reporters = fact.reporters();
+            return format!(
+                "{} alone, and {}{digest}",
+                reporters.doing("be"),
+                reporters.verb("reach no other member")
+            );
+        }
         _ if is_reported_by_all_that_agree(fact) && fact.names_all_reporters() => {
             fact.reporters().to_string()
         }
