@@ -774,6 +774,14 @@ fn follows_slow_blob(
     moves_blob && !is_before_link && cx.now() < arrived_at + LONG_TRANSFER_PAUSE_MAX
 }
 
+/// Whether the operation fetches a blob over a metered link, where a wait is cheaper than a second copy.
+///
+/// A throttled link hides behind a short round trip, and TCP shows no byte before a whole record of 16 KiB
+/// has been decrypted, which takes two seconds at 64 kbit/s. So a short silence proves nothing there.
+fn saves_bytes(cx: &Context, members: &Members, operation: &Operation) -> bool {
+    members.is_metered(&cx.me()) && operation.round_kind().is_blob_get()
+}
+
 /// The time after which `node` is late; `None` if it isn't connected.
 fn request_timeout(
     cx: &Context,
@@ -782,7 +790,7 @@ fn request_timeout(
     node: &NodeId,
     operation: &Operation,
 ) -> Option<Duration> {
-    if follows_slow_blob(cx, members, latencies, node, operation) {
+    if follows_slow_blob(cx, members, latencies, node, operation) || saves_bytes(cx, members, operation) {
         return members.is_connected(node).then_some(LONG_TRANSFER_PAUSE_MAX);
     }
     // While this machine's link is busy, the first bytes of a blob wait in its queue behind other transfers.
@@ -803,7 +811,9 @@ fn request_timeout(
 /// together with the bytes.
 fn transfer_deadline(cx: &Context, members: &Members, node: &NodeId, sent_at: Moment) -> Moment {
     let moved_for = cx.activity().last(node).map_or(Duration::ZERO, |last| last.since(sent_at));
-    let pause_max = if moved_for > LONG_TRANSFER_TIME {
+    let pause_max = if members.is_metered(&cx.me()) {
+        LONG_TRANSFER_PAUSE_MAX
+    } else if moved_for > LONG_TRANSFER_TIME {
         LONG_TRANSFER_PAUSE_MAX.min(2 * moved_for)
     } else if members.has_state(node, MemberState::Suspect) {
         Duration::ZERO

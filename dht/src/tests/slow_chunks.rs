@@ -40,10 +40,10 @@ fn overlay(round_trip: Duration) -> World {
     world
 }
 
-/// The laptop is metered, and lacks the chunk. Also returns the owners, in the order in which it asks them.
+/// The laptop has no room, and lacks the chunk. Also returns the owners, in the order in which it asks them.
 fn overlay_with_chunk(round_trip: Duration) -> (World, [u8; 2]) {
     let mut world = overlay(round_trip);
-    world.set_metered(LAPTOP, true);
+    world.measure_disk(LAPTOP, 0);
     world.run(ms(500));
     assert!(world.execute_op(1, put_chunk(None)).0.result.is_ok());
     world.run(ms(500));
@@ -127,7 +127,7 @@ fn a_handoff_sends_once_a_chunk_that_takes_five_minutes() {
     let (mut world, _) = overlay_with_chunk(FAR);
     world.stop(2);
     world.blob_routes.clear();
-    world.set_metered(LAPTOP, false);
+    world.measure_disk(LAPTOP, 1 << 30);
     world.run_until(ms(4_000), "the chunk", |world| !world.blob_routes.is_empty());
     let offers = world.sent["offer"];
     world.hang(LAPTOP);
@@ -146,6 +146,22 @@ fn an_owner_that_hangs_delays_a_get_by_a_fraction_of_a_second() {
         let (reply, took) = world.execute_op(LAPTOP, get_chunk());
         assert!(is_found(&reply) && took <= ms(341), "{took:?}: {reply:?}");
     }
+}
+
+#[test]
+fn a_metered_member_waits_longer_before_it_pays_for_a_second_copy() {
+    let (mut world, [first, _]) = overlay_with_chunk(NEAR);
+    world.set_metered(LAPTOP, true);
+    world.hang(first);
+    let request = world.submit_for(LAPTOP, get_chunk(), TIMEOUT);
+    for _ in 0..5 {
+        world.run(ms(3_000));
+        repeat_for(&mut world, LAPTOP, &[bytes_from(first)], STEP);
+    }
+    assert_eq!(world.sent["get"], 1);
+
+    let (reply, took) = repeat_until_reply(&mut world, request, &[]);
+    assert!(is_found(&reply) && took <= ms(20_000), "{took:?}: {reply:?}");
 }
 
 #[test]
