@@ -124,6 +124,11 @@ impl Dht {
         space.map(|space| space.free_bytes)
     }
 
+    /// When a part of a large frame last crossed the connection to `peer`, in either direction.
+    pub fn last_bulk_activity_with(&self, peer: &NodeId) -> Option<Moment> {
+        self.cx.activity().last(peer)
+    }
+
     /// When a part of a large frame last crossed the connection to any peer.
     pub fn last_bulk_activity(&self) -> Option<Moment> {
         self.cx.activity().latest()

@@ -254,7 +254,7 @@ impl Driver {
         self.cancel_abandoned_requests(now);
 
         self.advertise_addresses(now);
-        for ping in self.connections.seek_better_paths(now, self.node.membership()) {
+        for ping in self.connections.seek_better_paths(now, &self.node) {
             self.handle(now, ping);
         }
         self.connections.update_quiet_peers(self.node.membership());

@@ -184,7 +184,6 @@ async fn a_get_succeeds_behind_a_throttle_of_64_kbit() {
     assert_same_bytes(&env, "photo", "copy");
     let copies = (laptop.received_and_sent("eth0").0 - received_before) as f64 / 600_000.0;
     eprintln!("{copies:.2} times the bytes");
-    // Runs take 1.4 to 1.6, because a suspicion replaces the connection, which restarts the chunk. With two
-    // owners that both send, they took 2.3 to 3.
-    assert!(copies <= 2.2, "{copies:.2} times the bytes");
+    // Most runs take 1.1, and one in four took 1.4. With two owners that both send, they took 2.3 to 3.
+    assert!(copies <= 2.0, "{copies:.2} times the bytes");
 }

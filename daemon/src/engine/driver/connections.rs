@@ -200,14 +200,10 @@ impl Connections {
     }
 
     /// Dials the peers that may have a better path. Returns the inputs that measure the paths in use.
-    pub(super) fn seek_better_paths(
-        &mut self,
-        now: Moment,
-        membership: &chinwag_membership::Membership,
-    ) -> Vec<Membership> {
+    pub(super) fn seek_better_paths(&mut self, now: Moment, node: &Node) -> Vec<Membership> {
         let Some((network, _)) = &self.transport else { return Vec::new() };
         let mut pings = Vec::new();
-        for (peer, step) in self.reroutes.poll(now, membership, network) {
+        for (peer, step) in self.reroutes.poll(now, node, network) {
             match step {
                 RerouteStep::Ping => pings.push(Membership::Measure { peer }),
                 RerouteStep::Dial { addresses, prefers_quic } => {

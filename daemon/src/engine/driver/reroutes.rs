@@ -10,8 +10,8 @@ use chinwag_base::address::Transport;
 use chinwag_base::limits::DIALS_MAX;
 use chinwag_base::rtt::NEAR_ROUND_TRIP_MAX;
 use chinwag_base::{Address, Moment, NodeId};
-use chinwag_membership::Membership;
 use chinwag_net::transport::{Network, Path};
+use chinwag_node::Node;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -72,13 +72,12 @@ impl Reroutes {
     }
 
     /// The steps that are due, as many as the transport dials at once. Call it every second.
-    pub(super) fn poll(
-        &mut self,
-        now: Moment,
-        membership: &Membership,
-        network: &Network,
-    ) -> Vec<(NodeId, RerouteStep)> {
+    pub(super) fn poll(&mut self, now: Moment, node: &Node, network: &Network) -> Vec<(NodeId, RerouteStep)> {
+        let membership = node.membership();
         let steps = self.0.iter_mut().filter_map(|(peer, search)| {
+            if node.is_in_metered_transfer(now, *peer) {
+                return None;
+            }
             let addresses = &membership.record_of(peer)?.statement().addresses;
             search.set_crowded(search.is_tcp && network.is_crowded(peer));
             Some((*peer, search.poll(now, addresses, membership.shortest_round_trip(peer))?))
