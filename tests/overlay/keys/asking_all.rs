@@ -38,9 +38,17 @@ async fn a_key_that_only_a_peer_has_is_shown_as_a_difference() {
     // A full disk keeps bob behind while he is connected.
     std::fs::write(env.data_dir("bob").join("filler"), vec![0; 12 * 1024 * 1024]).unwrap_err();
     let value = "v".repeat(60_000);
+    // One refusal doesn't show that the journal is full: a write that shares its commit with other work goes
+    // to the database instead.
     let mut written = 0;
-    while bob.write(vec![set(format!("k{written}"), &value)]).await.is_ok() {
-        written += 1;
+    let mut refusals_in_a_row = 0;
+    while refusals_in_a_row < 10 {
+        if bob.write(vec![set(format!("k{written}"), &value)]).await.is_ok() {
+            written += 1;
+            refusals_in_a_row = 0;
+        } else {
+            refusals_in_a_row += 1;
+        }
     }
 
     ada.write(vec![set("new", &value)]).await.unwrap();
