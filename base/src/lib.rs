@@ -23,6 +23,7 @@ pub mod member_state;
 pub mod name;
 pub mod pattern;
 pub mod reserved;
+pub mod rings;
 pub mod rtt;
 pub mod tag;
 pub mod time;

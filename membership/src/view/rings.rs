@@ -10,10 +10,11 @@
 //! and others 2018, section 4.1, uses such rings for the same purpose.)
 
 use chinwag_base::NodeId;
+use chinwag_base::rings::positions;
 use std::collections::BTreeSet;
 
 /// K, the number of rings. In an overlay of up to K + 1 members, all members observe each other.
-pub(crate) const RINGS: usize = 8;
+pub(crate) const RINGS: usize = chinwag_base::rings::RINGS;
 
 /// Successors kept per ring: enough that most of them may leave before a full scan is needed.
 const SUCCESSORS_MAX: usize = 16;
@@ -60,21 +61,6 @@ impl Successors {
             self.next.remove(at);
         }
     }
-}
-
-/// A member's position on each ring.
-fn positions(id: &NodeId) -> [u64; RINGS] {
-    let mut bytes = [0; 8 * RINGS];
-    let mut hasher = blake3::Hasher::new();
-    hasher.update(b"chinwag rings 1");
-    hasher.update(id.as_bytes());
-    hasher.finalize_xof().fill(&mut bytes);
-    let mut positions = [0; RINGS];
-    let (chunks, _) = bytes.as_chunks::<8>();
-    for (position, chunk) in positions.iter_mut().zip(chunks) {
-        *position = u64::from_be_bytes(*chunk);
-    }
-    positions
 }
 
 /// The direct predecessor of `subject` on each ring: most of its observers.
