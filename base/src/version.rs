@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 /// The protocol version of release 0.3.0, the first one.
-pub const PROTOCOL_0_3: u16 = 13;
+pub const PROTOCOL_0_3: u16 = 14;
 /// The newest protocol version that this build supports.
 pub const PROTOCOL_VERSION: u16 = PROTOCOL_0_3;
 /// The oldest protocol version that this build supports: that of the previous release, or an older one.
