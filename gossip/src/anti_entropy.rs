@@ -29,7 +29,7 @@ mod summaries;
 pub(crate) mod transfer;
 
 use crate::anti_entropy::exchange::Exchanges;
-use crate::anti_entropy::pull::{ChunkOutcome, FetchedBundles, Pull, Urgency, answer_want, latest_bundles};
+use crate::anti_entropy::pull::{ChunkOutcome, Pull, answer_want, latest_bundles};
 use crate::anti_entropy::summaries::Summaries;
 use crate::anti_entropy::transfer::{Transfer, TransferProgress, TransferRows};
 use crate::broadcast::held::HOLD_TIMEOUT;
@@ -256,10 +256,10 @@ impl AntiEntropy {
         from: NodeId,
         number: u32,
         answer: LogAnswer,
-    ) -> FetchedBundles {
+    ) -> Vec<Arc<Bundle>> {
         let received = count_entries(&answer);
         match self.pull.on_chunk(cx, state, backlog, from, number, answer) {
-            ChunkOutcome::Ignored => FetchedBundles::default(),
+            ChunkOutcome::Ignored => Vec::new(),
             ChunkOutcome::Undelivered => {
                 // The peer's clock covers entries that it doesn't send. With that clock, this node
                 // would ask it again and again.
@@ -267,7 +267,7 @@ impl AntiEntropy {
                 if let Some(peer) = state.peer_mut(from) {
                     peer.forget_clock();
                 }
-                FetchedBundles::default()
+                Vec::new()
             }
             ChunkOutcome::Entries(fetched) => {
                 self.exchanges.count_received_entries(from, received, cx.now());
@@ -603,33 +603,6 @@ impl AntiEntropy {
         self.pull.on_queue_dropped(cx.now(), state);
     }
 
-    /// Whether `announced` covers entries that are neither applied nor queued for the disk.
-    /// Always false during a state transfer, when many entries are missing anyway.
-    pub(crate) fn lacks_announced_entries(
-        &self,
-        state: &State,
-        announced: &Clock,
-        backlog: Backlog<'_>,
-    ) -> bool {
-        state.replica().session().is_none() && self.pull.first_missing(announced, state, backlog).is_some()
-    }
-
-    /// Fetches the entries that a peer has announced, if they are still missing. Returns false if that must
-    /// be tried again later.
-    pub(crate) fn request_announced_entries(
-        &mut self,
-        cx: &mut Context,
-        state: &State,
-        backlog: Backlog<'_>,
-        from: NodeId,
-    ) -> bool {
-        let Some(peer) = state.peers().get(&from) else { return true };
-        if !state.is_alive(from) || !self.lacks_announced_entries(state, peer.known_clock(), backlog) {
-            return true;
-        }
-        self.request_urgently(cx, state, backlog, from, Urgency::Announced)
-    }
-
     /// Fetches from a peer whose bundles are held back.
     pub(crate) fn request_past_of_held(
         &mut self,
@@ -638,24 +611,13 @@ impl AntiEntropy {
         backlog: Backlog<'_>,
         from: NodeId,
     ) {
-        self.request_urgently(cx, state, backlog, from, Urgency::Held);
-    }
-
-    fn request_urgently(
-        &mut self,
-        cx: &mut Context,
-        state: &State,
-        backlog: Backlog<'_>,
-        from: NodeId,
-        urgency: Urgency,
-    ) -> bool {
         // Just after a return, each peer would answer with the oldest missed writes, so the peers take turns.
         if self.exchanges.is_first_contact(from) {
             self.pull.read_log_of(from);
             self.pull.mark_planning_due();
-            return false;
+        } else {
+            self.pull.request_urgently(cx, state, backlog, from);
         }
-        self.pull.request_urgently(cx, state, backlog, from, urgency)
     }
 
     /// Whether an exchange with `peer` began after `since` and has completed.

@@ -24,13 +24,8 @@ pub struct Config {
     /// How long a pushed bundle waits for a write that it follows, before this node fetches from its sender.
     pub gap_timeout: Duration,
     /// With up to this many peers, a writer pushes to each peer directly. With more peers, or if some members
-    /// aren't connected, entries travel along the broadcast tree.
+    /// aren't connected, entries are forwarded along the rings.
     pub push_peers_max: usize,
-    /// Timeout after which an announced entry is fetched, if it hasn't arrived along the tree.
-    /// It must exceed the extra latency of the tree path over the announcement, or the tree never stabilises.
-    pub graft_timeout: Duration,
-    /// Time for which a node keeps two paths in the tree after it had to fetch an entry.
-    pub dual_path_duration: Duration,
     /// Delay before an additional exchange with a peer whose clock differs; entries in flight make clocks
     /// differ for a round trip and two fsyncs. The delay doubles, up to three times, with each exchange that
     /// found nothing new.
@@ -63,8 +58,6 @@ impl Default for Config {
             summary_spacing: Duration::from_millis(50),
             gap_timeout: Duration::from_millis(50),
             push_peers_max: PUSH_PEERS_MAX,
-            graft_timeout: Duration::from_millis(150),
-            dual_path_duration: Duration::from_secs(300),
             difference_timeout: Duration::from_millis(100),
             exchange_spacing: Duration::from_millis(50),
             exchange_timeout: Duration::from_secs(10),

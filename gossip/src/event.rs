@@ -216,7 +216,7 @@ pub enum Path {
         /// The writer.
         by: NodeId,
     },
-    /// Forwarded along the tree.
+    /// Forwarded along the rings.
     Relayed {
         /// The peer that forwarded the entry.
         by: NodeId,

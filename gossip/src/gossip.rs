@@ -18,10 +18,10 @@ use crate::agreement::completion::Completion;
 use crate::agreement::indirect::IndirectAgreement;
 use crate::anti_entropy::AntiEntropy;
 use crate::anti_entropy::transfer::{CellServer, TransferRows};
-use crate::broadcast::Broadcast;
 use crate::broadcast::after::Frontier;
 use crate::broadcast::held::HeldBundles;
 use crate::broadcast::push_pauses::PushPauses;
+use crate::broadcast::{Broadcast, acknowledge_bundles};
 use crate::commit::checkpoints::Checkpoints;
 use crate::commit::deferred::DeferredMessages;
 use crate::commit::queue::{Batch, Write};
@@ -145,7 +145,6 @@ impl Core for Gossip {
         let deadlines = [
             Some(self.anti_entropy.next_deadline(&self.cx)),
             self.commits.next_deadline(),
-            self.broadcast.next_deadline(),
             self.held.next_deadline(),
             self.indirect_agreement.next_deadline(),
             self.traces.next_deadline(),
@@ -396,13 +395,13 @@ impl Gossip {
         }
         // Nothing is kept from an earlier connection, because the peer may have returned with another disk.
         state.connect(peer, Peer::default());
+        self.broadcast.end_pause(peer);
         self.pauses.on_peer_disconnected(peer);
         self.deferred.on_peer_disconnected(peer);
         self.indirect_agreement.on_peer_disconnected(peer);
         self.completion.on_peer_disconnected(peer);
         self.agreement.on_member_reachable(cx.now());
         self.catch_up.on_peer_connected(cx, state, peer);
-        self.broadcast.on_peer_connected(cx, state, peer);
         self.anti_entropy.on_peer_connected(cx, state, peer);
     }
 
@@ -412,7 +411,7 @@ impl Gossip {
         self.catch_up.on_peer_disconnected(peer);
         let was_connected = state.disconnect(peer);
         if was_connected {
-            self.broadcast.on_peer_disconnected(peer);
+            self.broadcast.end_pause(peer);
             self.held.on_peer_disconnected(peer);
             self.pauses.on_peer_disconnected(peer);
             self.deferred.on_peer_disconnected(peer);
@@ -428,13 +427,6 @@ impl Gossip {
         let Gossip { cx, state, commits, .. } = self;
         commits.expire_waits(cx, state);
         self.indirect_agreement.on_tick(cx, state);
-
-        for peer in self.broadcast.take_overdue_announcers(cx.now()) {
-            if !self.anti_entropy.request_announced_entries(cx, state, commits.backlog(), peer) {
-                // The peer can't be asked now, so its timer starts again.
-                self.broadcast.on_announcement(cx, peer);
-            }
-        }
 
         if !self.anti_entropy.is_closing_gap(cx.now()) {
             self.held.drop_timed_out(cx.now());
@@ -554,8 +546,8 @@ impl Gossip {
             self.on_change_applied(change, path);
         }
 
-        let Gossip { cx, state, broadcast, .. } = self;
-        broadcast.announce(cx, state, &batch.bundles, |dot| batch.paths.get(&dot).copied());
+        let Gossip { cx, state, .. } = self;
+        acknowledge_bundles(cx, state, &batch.bundles, &batch.paths);
         self.commits.answer_clients(cx, state, batch);
         state.replica_mut().cut_log_to(cx.config().log_bytes_max);
     }
@@ -628,11 +620,6 @@ impl Gossip {
 
     pub(crate) fn commits(&self) -> u64 {
         self.state.versions().now().commit
-    }
-
-    /// Number of peers to which new entries are forwarded.
-    pub(crate) fn eager_peer_count(&self) -> usize {
-        self.broadcast.eager_peer_count()
     }
 
     /// The numbers of the last requests for entries and for cells.

@@ -44,7 +44,7 @@
 //!
 //! - **Push.** A write is sent at once to all peers on the gossip lane, which may drop it. They
 //!   acknowledge it when it is durable there. If not all members are one hop away, or there are many, it
-//!   travels along a self-repairing tree (`broadcast`).
+//!   is forwarded along three rings (`broadcast`).
 //! - **Summaries.** Shortly after a change, a node sends its peers the digests of its clock and its state.
 //!   From these each node knows which peers hold the same state: all members ([`Event::Converged`]), or all
 //!   that are online ([`Event::Partial`]). A peer whose clock differs for longer than entries need to arrive
@@ -118,9 +118,10 @@
 //!
 //! | component | owns | file |
 //! |---|---|---|
-//! | `State` | the replica, the versions of its clock, and the three components below | `state.rs` |
+//! | `State` | the replica, the versions of its clock, and the components below | `state.rs` |
 //! | · `Members` | the member list | `state/members.rs` |
 //! | · `Peer` | the known clock and the summary of a connected member | `state/peer.rs` |
+//! | · `Rings` | the order of the connected members on three rings | `state/rings.rs` |
 //! | · `AcknowledgedClocks` | each member's clock at the end of its last connection | `state/acknowledged.rs` |
 //!
 //! **Commits** (`commit/`): from a client or a peer to the disk.
@@ -137,7 +138,7 @@
 //!
 //! | component | owns | file |
 //! |---|---|---|
-//! | `Broadcast` | the tree on which new entries travel | `broadcast.rs` |
+//! | `Broadcast` | the bundles that it has forwarded, and the paused peers | `broadcast.rs` |
 //! | `Frontier` | the writes that the next own write follows | `broadcast/after.rs` |
 //! | `HeldBundles` | pushed bundles that wait for a write that they follow | `broadcast/held.rs` |
 //! | `PushPauses` | the peers that were asked not to push for now | `broadcast/push_pauses.rs` |

@@ -5,7 +5,7 @@
 //!
 //! | purpose | messages | explained in |
 //! |---|---|---|
-//! | spread new writes | `Push`, `Relay`, `Ack`, `Prune`, `Graft` | `broadcast` |
+//! | spread new writes | `Push`, `Relay`, `Ack` | `broadcast` |
 //! | stop pushes that would be dropped | `PausePushes`, `ResumePushes` | `broadcast/push_pauses` |
 //! | compare digests | `Summary`, `Compare`, `Same`, `Latest` | `anti_entropy` |
 //! | exchange clocks | `Report`, `WantClock` | `anti_entropy` |
@@ -69,7 +69,7 @@ pub enum Message {
         /// What the first bundle follows. The others are the writer's next bundles.
         after: After,
     },
-    /// Gossip lane: entries of any author that travel along the broadcast tree.
+    /// Gossip lane: entries of any author that travel along the rings.
     /// A receiver forwards the entries that it hasn't seen before.
     Relay {
         #[serde(with = "packed::bundles")]
@@ -77,17 +77,11 @@ pub enum Message {
         /// Like that of a `Push`.
         after: After,
     },
-    /// Gossip lane: the durable clock of the sender for some replicas,
-    /// as an acknowledgement or an announcement.
+    /// Gossip lane: the durable clock of the sender for some replicas, as an acknowledgement.
     Ack {
         /// The sender's clock, restricted to the acknowledged replicas.
         clock: Clock,
     },
-    /// Gossip lane: a forwarded entry was a duplicate; the connection becomes lazy in both directions.
-    Prune,
-    /// Gossip lane: an announced entry didn't arrive along the tree;
-    /// the connection becomes eager in both directions.
-    Graft,
     /// Bulk lane: the sender would drop a `Push` or a `Relay`, so it gets none for the next 30 s.
     PausePushes,
     /// Bulk lane: ends that pause.
@@ -348,8 +342,6 @@ impl Message {
             Message::Push { .. }
             | Message::Relay { .. }
             | Message::Ack { .. }
-            | Message::Prune
-            | Message::Graft
             | Message::Summary { .. }
             | Message::Agreeing { .. } => Lane::Gossip,
             Message::PausePushes
@@ -384,8 +376,6 @@ impl Message {
             | Message::Latest { bundles } => bundles,
             // There is no wildcard arm, because the bundles of a forgotten message would pass unverified.
             Message::Ack { .. }
-            | Message::Prune
-            | Message::Graft
             | Message::PausePushes
             | Message::ResumePushes
             | Message::Summary { .. }
@@ -440,9 +430,7 @@ impl Message {
                 let parts = slice.cells.iter().flat_map(|(_, parts)| parts);
                 highest_counter(parts.map(Part::newest), writer)
             }
-            Message::Prune
-            | Message::Graft
-            | Message::PausePushes
+            Message::PausePushes
             | Message::ResumePushes
             | Message::Summary { .. }
             | Message::Compare { .. }
@@ -466,8 +454,6 @@ impl Message {
             Message::Push { .. } => "push",
             Message::Relay { .. } => "relay",
             Message::Ack { .. } => "ack",
-            Message::Prune => "prune",
-            Message::Graft => "graft",
             Message::PausePushes => "pause-pushes",
             Message::ResumePushes => "resume-pushes",
             Message::Summary { .. } => "summary",

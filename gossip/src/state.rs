@@ -8,6 +8,7 @@
 //!
 //! - [`members`] is the member list, and [`versions`] numbers the states of the local clock.
 //! - [`peer`] has what this node knows about a connected member, within the limits of [`peer_clock`].
+//! - [`rings`] orders the connected members, to choose those to which a write is forwarded.
 //! - [`acknowledged`] keeps a member's clock after its connection has ended.
 //!
 //! The crate's documentation explains the [terms](crate#terms).
@@ -16,6 +17,7 @@ pub(crate) mod acknowledged;
 pub(crate) mod members;
 pub(crate) mod peer;
 mod peer_clock;
+mod rings;
 pub(crate) mod versions;
 
 use crate::commit::backlog::Backlog;
@@ -23,6 +25,7 @@ use crate::spans::Spans;
 use crate::state::acknowledged::{AcknowledgedClocks, common_prefix};
 use crate::state::members::Members;
 use crate::state::peer::{Comparison, Peer};
+use crate::state::rings::Rings;
 use crate::state::versions::{Version, Versions};
 use crate::{Member, Refusal, Report, Summary};
 use chinwag_base::limits::COUNTER_AHEAD_MAX;
@@ -38,6 +41,7 @@ pub(crate) struct State {
     versions: Versions,
     members: Members,
     peers: BTreeMap<NodeId, Peer>,
+    rings: Rings,
     acknowledged: AcknowledgedClocks,
     /// In a partial mesh: online members that have had the local state,
     /// as this node has seen or a peer has reported.
@@ -55,11 +59,13 @@ impl State {
     pub(crate) fn new(replica: Replica, acknowledged: AcknowledgedClocks) -> Self {
         let versions = Versions::new(replica.clock_digest());
         let members = Members::new(replica.me().node);
+        let rings = Rings::new(replica.me().node);
         State {
             replica,
             versions,
             members,
             peers: BTreeMap::new(),
+            rings,
             acknowledged,
             indirectly_agreeing: BTreeSet::new(),
             backoffs: BTreeMap::new(),
@@ -269,12 +275,14 @@ impl State {
     pub(crate) fn connect(&mut self, id: NodeId, peer: Peer) {
         self.disconnect(id);
         self.updated.insert(id);
+        self.rings.insert(id);
         self.peers.insert(id, peer);
     }
 
     /// Removes a peer and stores its acknowledged clock. Returns whether the peer was connected.
     pub(crate) fn disconnect(&mut self, id: NodeId) -> bool {
         self.backoffs.remove(&id);
+        self.rings.remove(id);
         self.updated.insert(id);
         let Some(peer) = self.peers.remove(&id) else { return false };
         if self.members.get(id).is_some() {
@@ -285,6 +293,11 @@ impl State {
 
     pub(crate) fn live_peers(&self) -> impl Iterator<Item = (NodeId, &Peer)> {
         self.peers.iter().map(|(id, peer)| (*id, peer)).filter(|(id, _)| self.is_alive(*id))
+    }
+
+    /// This node's successors on three rings, among the live peers that are candidates.
+    pub(crate) fn successors(&self, is_candidate: impl Fn(NodeId) -> bool) -> Vec<NodeId> {
+        self.rings.successors(|id| self.is_alive(id) && is_candidate(id))
     }
 
     /// Suspends requests to the connected peer `id` until the time `until`.

@@ -3,16 +3,17 @@
 use super::{BULK_QUEUE_BYTES_MAX, STAGED_BYTES_MAX, STAGED_ENTRIES_MAX};
 
 /// Peers up to which a writer pushes its entries to all of them directly: those of the largest full mesh,
-/// which has 72 members. In a larger overlay entries travel along a broadcast tree.
+/// which has 72 members. In a larger overlay entries are forwarded along the rings.
 pub const PUSH_PEERS_MAX: usize = 71;
-/// Peers to which a node forwards an entry in the broadcast tree, however many of them send grafts.
-pub const EAGER_PEERS_MAX: usize = 32;
-/// Peers that start as eager (push) peers in the broadcast tree. Fewer make the tree deep; more cause more
-/// duplicates of the first entry.
-pub const INITIAL_EAGER_PEERS: usize = 12;
-/// Entries whose first sender in the broadcast tree is recorded, to recognise redundant links.
-pub const TREE_FIRST_SENDERS_MAX: usize = 4_096;
-/// Peers asked at about the same time for a write that was announced or is held back.
+/// Rings along which a write is forwarded, and so the copies that a member receives. With two, both copies
+/// are lost too often, and each repair takes hundreds of milliseconds.
+pub const FORWARD_RINGS: usize = 3;
+/// Bundles of which a node remembers that it has forwarded them.
+pub const FORWARDED_BUNDLES_MAX: usize = 4_096;
+/// Copies of a forwarded bundle that count as useful work. Correct peers send about [`FORWARD_RINGS`], and a
+/// few more where connections are missing.
+pub const FORWARDED_COPIES_MAX: usize = 3 * FORWARD_RINGS;
+/// Peers asked at about the same time for a write that is held back.
 /// More than one, because a frame was already lost and a request may be lost too.
 pub const URGENT_REQUESTS_MAX: usize = 3;
 /// Writes that a push names as those that it follows. Each takes about 10 bytes. A writer has more only if

@@ -34,9 +34,9 @@
 //!    slow, and then those that didn't have the last turn.
 //! 6. **A cut log is the last resort**, after the other logs and a state transfer (`cut_logs`).
 //!
-//! There is one way around the turns. A write is *urgent* if a peer has announced it and it didn't arrive
-//! (`broadcast`), or if a pushed bundle waits for it (`held`). [`Pull::request_urgently`] asks that peer at
-//! once, unless rule 1 forbids it or an answer is already arriving.
+//! There is one way around the turns. A write is *urgent* if a pushed bundle waits for it (`held`).
+//! [`Pull::request_urgently`] asks that bundle's sender at once, unless rule 1 forbids it or an answer is
+//! already arriving.
 //!
 //! Each rule has a scenario that fails without it, most of them in `turns.rs`, `urgent.rs`, `cut_logs.rs` and
 //! `slow_links.rs` of the crate's tests.
@@ -64,6 +64,8 @@ use suppression::FetchSuppression;
 
 /// Delay before the bundles of a dropped queue are requested again, because the cause may still be there.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
+/// The time for which an open request counts towards [`URGENT_REQUESTS_MAX`], about a long round trip.
+const URGENT_ANSWER_TIME: Duration = Duration::from_millis(150);
 
 /// The peers that may have missing writes, the open requests, and the dots in back-off.
 #[derive(Debug)]
@@ -128,26 +130,10 @@ enum Progress {
 pub(crate) enum ChunkOutcome {
     /// The chunk was unsolicited, or its request has claimed writes that were dropped since.
     Ignored,
-    Entries(FetchedBundles),
+    /// The fetched bundles, in the order in which they must be applied.
+    Entries(Vec<Arc<Bundle>>),
     /// The answer had nothing new, although the peer claims to have missing writes.
     Undelivered,
-}
-
-/// Fetched bundles, in the order in which they must be applied.
-#[derive(Debug, Default)]
-pub(crate) struct FetchedBundles {
-    pub(crate) bundles: Vec<Arc<Bundle>>,
-    /// Why they were requested without a turn, if they were.
-    pub(crate) urgency: Option<Urgency>,
-}
-
-/// Why a peer is asked without a turn.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Urgency {
-    /// The peer has announced a write that didn't arrive along the tree.
-    Announced,
-    /// A bundle from the peer is held back.
-    Held,
 }
 
 impl Pull {
@@ -356,7 +342,7 @@ impl Pull {
             cx.pacing_mut().on_congestion(now);
         }
 
-        self.request(cx, state, backlog, peer, None);
+        self.request(cx, state, backlog, peer);
         let progress = if self.is_long_fetch(peer, state) { Progress::Long } else { Progress::Short };
         self.turn = Some(Turn { peer, began, progress });
     }
@@ -364,37 +350,29 @@ impl Pull {
 
 /// Urgent requests and timers.
 impl Pull {
-    /// Asks the peer `from` without waiting for a turn. Returns false if that must be tried again later.
+    /// Asks the peer `from` without waiting for a turn, if that is of use now.
     pub(crate) fn request_urgently(
         &mut self,
         cx: &mut Context,
         state: &State,
         backlog: Backlog<'_>,
         from: NodeId,
-        urgency: Urgency,
-    ) -> bool {
+    ) {
         // During a long fetch, every pushed write arrives before those that it follows. Each peer would
         // answer with the chunk that is already on its way, so this peer is only noted for a later turn.
         if self.is_receiving() {
-            if urgency == Urgency::Held {
-                self.read_log_of(from);
-            }
-            return false;
+            return self.read_log_of(from);
         }
 
         if !self.can_store_answer(backlog) || !self.may_ask(from, state, backlog) {
-            return false;
+            return;
         }
 
         // One lost write makes many peers' bundles wait, and the first answer usually releases them all.
-        let is_recent = |request: &&Request| cx.now() < request.sent_at() + cx.config().graft_timeout;
-        let recent = self.requests.values().filter(is_recent).count();
-        if recent >= URGENT_REQUESTS_MAX {
-            return false;
+        let is_recent = |request: &&Request| cx.now() < request.sent_at() + URGENT_ANSWER_TIME;
+        if self.requests.values().filter(is_recent).count() < URGENT_REQUESTS_MAX {
+            self.request(cx, state, backlog, from);
         }
-
-        self.request(cx, state, backlog, from, Some(urgency));
-        true
     }
 
     /// Records that the first `bytes` of a frame from `peer` have arrived.

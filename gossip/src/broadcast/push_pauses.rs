@@ -3,7 +3,7 @@
 //! Suppose that cleo is a minute behind, and that ada keeps writing. Each push follows writes that cleo
 //! lacks, so she drops it (`held`) and fetches it later. If the pushes take over half of her link, she never
 //! catches up. So she sends ada [`Message::PausePushes`], and [`Message::ResumePushes`] when her fetch has
-//! ended. She does the same while her disk refuses writes. ada's summaries and announcements go on, so cleo
+//! ended. She does the same while her disk refuses writes. ada's summaries go on, so cleo
 //! still learns what to fetch.
 //!
 //! A pause ends by itself unless cleo renews it, because her last message may be lost.

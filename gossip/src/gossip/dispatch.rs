@@ -6,7 +6,6 @@
 use super::Gossip;
 use crate::{Message, Path};
 use chinwag_base::NodeId;
-use chinwag_crdt::Clock;
 
 impl Gossip {
     pub(super) fn on_message(&mut self, from: NodeId, message: Message) {
@@ -37,11 +36,13 @@ impl Gossip {
             Message::Relay { bundles, after } => {
                 self.on_bundles(from, bundles, after, Path::Relayed { by: from })
             }
-            Message::Ack { clock } => self.on_ack(from, &clock),
-            Message::Prune => broadcast.on_prune(from),
-            Message::Graft => broadcast.on_graft(cx, state, from),
+            Message::Ack { clock } => {
+                if let Err(why) = state.record_acknowledgement(from, &clock) {
+                    cx.refuse(from, why);
+                }
+            }
             Message::PausePushes => broadcast.on_pause(cx, from),
-            Message::ResumePushes => broadcast.on_resume(from),
+            Message::ResumePushes => broadcast.end_pause(from),
 
             // Anti-entropy, step 1: digests.
             Message::Summary { summary, ask } => anti_entropy.on_summary(cx, state, from, summary, ask),
@@ -93,17 +94,6 @@ impl Gossip {
             // Diagnosis.
             Message::Trace { number, dot } => cx.send(from, self.traces.answer(state, number, dot)),
             Message::Traced { number, holds, arrival } => self.traces.on_traced(from, number, holds, arrival),
-        }
-    }
-
-    fn on_ack(&mut self, from: NodeId, clock: &Clock) {
-        if let Err(why) = self.state.record_acknowledgement(from, clock) {
-            return self.cx.refuse(from, why);
-        }
-
-        // An acknowledgement also announces entries that this node may lack.
-        if self.anti_entropy.lacks_announced_entries(&self.state, clock, self.commits.backlog()) {
-            self.broadcast.on_announcement(&self.cx, from);
         }
     }
 

@@ -3,10 +3,9 @@
 //!
 //! Suppose that cleo receives a bundle with ada's write 7 (see the [terms](crate#terms)). If she has that
 //! write already, the bundle is a duplicate. If she still lacks write 6, she holds the bundle back (`held`).
-//! Otherwise she queues it. If it is the first copy that came along the broadcast tree, she also forwards it.
+//! Otherwise she queues it. If it is the first copy of a `Relay`, she also forwards it.
 
 use super::Gossip;
-use crate::anti_entropy::pull::{FetchedBundles, Urgency};
 use crate::broadcast::acknowledge;
 use crate::broadcast::held::Stream;
 use crate::commit::queue::ReceivedBundle;
@@ -21,19 +20,17 @@ use std::sync::Arc;
 struct PushOutcome {
     /// The writers whose bundles were durable here already.
     to_acknowledge: BTreeSet<ReplicaId>,
-    /// The first dot of each bundle that had arrived before.
-    duplicates: Vec<Dot>,
     to_forward: Vec<Arc<Bundle>>,
     /// What the first bundle of `to_forward` follows.
     forwarded_after: After,
     /// The number of entries that didn't fit the queue for the disk.
     dropped: usize,
-    /// Whether any bundle was queued or held.
-    has_new: bool,
+    /// Whether any bundle was queued or held, or is one of the copies that the rings bring.
+    is_productive: bool,
 }
 
 impl Gossip {
-    /// Handles bundles that a peer has pushed directly or forwarded along the tree.
+    /// Handles bundles that a peer has pushed directly or forwarded along the rings.
     pub(super) fn on_bundles(
         &mut self,
         from: NodeId,
@@ -55,24 +52,19 @@ impl Gossip {
                 outcome.forwarded_after = after.clone();
             }
             if self.is_known(&bundle) {
-                self.on_known_bundle(from, bundle, is_relayed, &mut outcome);
+                outcome.is_productive |= is_relayed && self.broadcast.count_copy(&bundle);
+                self.on_known_bundle(from, &bundle, &mut outcome);
             } else if !self.is_unwanted(&bundle) {
                 self.on_new_bundle(from, ReceivedBundle { bundle, path, after }, is_relayed, &mut outcome);
             }
         }
 
-        self.respond_to_push(from, is_relayed, outcome);
+        self.respond_to_push(from, outcome);
     }
 
-    fn on_known_bundle(
-        &mut self,
-        from: NodeId,
-        bundle: Arc<Bundle>,
-        is_relayed: bool,
-        outcome: &mut PushOutcome,
-    ) {
+    fn on_known_bundle(&mut self, from: NodeId, bundle: &Bundle, outcome: &mut PushOutcome) {
         // The dots are known, but a malicious author may have signed other content for them.
-        self.cx.report_fork(&self.state, &bundle);
+        self.cx.report_fork(&self.state, bundle);
         self.anti_entropy.on_push_in_order(&self.cx, &self.state, bundle.author());
 
         // A long fetch has overtaken the pushes, so each write crosses the link twice.
@@ -81,15 +73,8 @@ impl Gossip {
         }
 
         // No commit follows that would acknowledge these entries, and their writer may be waiting for that.
-        if bundle.author() == from && self.is_durable(&bundle) {
+        if bundle.author() == from && self.is_durable(bundle) {
             outcome.to_acknowledge.insert(bundle.first().replica);
-        }
-
-        if is_relayed && self.broadcast.has_only_fetched(&bundle) {
-            // The nodes behind this one in the tree still wait for their copy.
-            outcome.to_forward.push(bundle);
-        } else {
-            outcome.duplicates.push(bundle.first());
         }
     }
 
@@ -109,12 +94,9 @@ impl Gossip {
         }
 
         // If this copy is ready while an earlier one is still held, the earlier one came with an invented
-        // list of the writes that it follows. Then the tree needs this copy, and this connection.
+        // list of the writes that it follows. Then the successors need this copy.
         let replaces_held_copy = || is_ready && self.held.contains(bundle.first());
         let is_duplicate = self.broadcast.was_forwarded(&bundle) && !replaces_held_copy();
-        if is_duplicate {
-            outcome.duplicates.push(bundle.first());
-        }
         // A bundle that is refused or dropped never enters the clock. So it isn't forwarded, or it could
         // circulate forever.
         let is_forwarded = is_relayed && !is_duplicate && self.replica().would_accept(&bundle);
@@ -133,7 +115,7 @@ impl Gossip {
             }
         }
 
-        outcome.has_new = true;
+        outcome.is_productive = true;
         if is_forwarded {
             outcome.to_forward.push(bundle);
         }
@@ -148,11 +130,10 @@ impl Gossip {
         }
     }
 
-    fn respond_to_push(&mut self, from: NodeId, is_relayed: bool, outcome: PushOutcome) {
-        let PushOutcome { to_acknowledge, duplicates, to_forward, forwarded_after, dropped, has_new } =
-            outcome;
+    fn respond_to_push(&mut self, from: NodeId, outcome: PushOutcome) {
+        let PushOutcome { to_acknowledge, to_forward, forwarded_after, dropped, is_productive } = outcome;
         let Gossip { cx, state, broadcast, .. } = self;
-        if !has_new {
+        if !is_productive {
             // A peer can repeat such bundles for free, so the driver limits the time for these messages.
             broadcast.count_unproductive();
         }
@@ -161,22 +142,14 @@ impl Gossip {
             acknowledge(cx, state, from, to_acknowledge);
         }
 
-        // Plumtree: a connection that delivers first joins the tree, and one that only repeats is pruned. The
-        // entries are forwarded before they are durable here, because their writer's disk has taken them.
-        if !to_forward.is_empty() {
-            broadcast.on_first_delivery(cx, state, from);
-            broadcast.forward(cx, state, to_forward, forwarded_after, Some(from));
-        } else if is_relayed && dropped == 0 {
-            // A relay whose entries were dropped had new ones, so its connection is still needed.
-            broadcast.on_duplicate_relay(cx, from, &duplicates);
-        }
+        // The entries are forwarded before they are durable here, because their writer's disk has taken them.
+        broadcast.forward(cx, state, to_forward, forwarded_after, from);
     }
 
     /// Queues the bundles that the peer `from` has sent from its log.
-    pub(super) fn on_fetched(&mut self, from: NodeId, fetched: FetchedBundles) {
-        let mut graft = None;
+    pub(super) fn on_fetched(&mut self, from: NodeId, bundles: Vec<Arc<Bundle>>) {
         let mut dropped = 0;
-        for bundle in fetched.bundles {
+        for bundle in bundles {
             if self.is_known(&bundle) {
                 self.cx.report_fork(&self.state, &bundle);
                 continue;
@@ -187,12 +160,6 @@ impl Gossip {
             }
 
             self.catch_up.expect_return(&mut self.cx, &self.state, bundle.author());
-            if graft.is_none() {
-                graft = self.peer_to_graft(from, &bundle, fetched.urgency);
-            }
-            if !self.anti_entropy.is_catching_up() {
-                self.broadcast.record_fetched(&bundle);
-            }
 
             let entries = bundle.entries().len();
             let received = ReceivedBundle { bundle, path: Path::Synced { from }, after: After::default() };
@@ -202,22 +169,7 @@ impl Gossip {
             }
         }
 
-        if let Some(peer) = graft {
-            self.broadcast.graft_after_fetch(&mut self.cx, &self.state, peer);
-        }
         self.anti_entropy.on_queue_overflow(&mut self.cx, from, dropped);
-    }
-
-    /// The peer whose connection should join the broadcast tree, if the fetch of `bundle` from the peer
-    /// `from` shows that the tree has failed to deliver it.
-    fn peer_to_graft(&self, from: NodeId, bundle: &Bundle, urgency: Option<Urgency>) -> Option<NodeId> {
-        match urgency? {
-            Urgency::Announced => Some(from),
-            Urgency::Held if self.broadcast.was_forwarded(bundle) => None,
-            // This fetch has repaired a loss before the announcements of the lost bundle were overdue.
-            // The tree still needs the second path that they would have given it.
-            Urgency::Held => self.broadcast.first_announcer(),
-        }
     }
 
     /// Queues the held bundles whose past has arrived, and forgets those that have arrived in another way.

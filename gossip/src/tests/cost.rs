@@ -3,7 +3,6 @@
 //! The figures named "unordered" were measured with the same scenes when pushes had no lists, and were
 //! applied in any order.
 
-use super::tree::world_with_formed_tree;
 use super::world::*;
 use std::time::Duration;
 
@@ -44,7 +43,7 @@ fn a_hundred_members_converge_in_at_most_half_as_long_again_also_with_loss() {
     {
         let mut total = Duration::ZERO;
         for seed in 0..2 {
-            let mut world = world_with_formed_tree(100, 8, seed);
+            let mut world = World::wide_area(100, seed);
             world.conditions.loss = loss;
             for round in 0..3 {
                 total += write_on_each_node(&mut world, spacing_ms * MS, round).0;

@@ -158,7 +158,7 @@ fn writes_that_overflow_the_queue_of_deferred_messages_are_fetched_later() {
     let mut world = slow_disks();
     write_with_long_fsync(&mut world, set("k", "v"));
     for _ in 0..DEFERRED_MESSAGES_MAX {
-        world.handle(0, Input::Message { from: id(1), message: Message::Prune });
+        world.handle(0, Input::Message { from: id(1), message: Message::ResumePushes });
     }
     world.write(1, vec![set("later", "v")]);
     world.run(100 * MS);

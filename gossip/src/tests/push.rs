@@ -2,7 +2,7 @@
 
 use super::world::*;
 use crate::{After, Config, Event, Input, Message, Path, Wait};
-use chinwag_base::limits::{EAGER_PEERS_MAX, PUSH_PEERS_MAX, VALUE_BYTES_MAX};
+use chinwag_base::limits::{PUSH_PEERS_MAX, VALUE_BYTES_MAX};
 use chinwag_base::{Digest, Lane};
 use chinwag_crdt::KeyContent;
 use std::collections::BTreeMap;
@@ -338,7 +338,7 @@ fn steady_writes_cause_few_duplicates() {
 }
 
 #[test]
-fn with_too_many_peers_for_direct_pushes_a_write_travels_along_a_tree() {
+fn with_too_many_peers_for_direct_pushes_a_write_travels_along_the_rings() {
     const NODES: usize = 16;
     let mut world = World::with(NODES, 14, Config { push_peers_max: NODES - 2, ..Config::default() });
     world.connect_all();
@@ -351,9 +351,9 @@ fn with_too_many_peers_for_direct_pushes_a_write_travels_along_a_tree() {
     assert!((0..NODES).all(|n| world.gossip(n).is_converged()));
 }
 
-/// Each member chooses by its own number of peers, so some may use the tree while others push.
+/// Each member chooses by its own number of peers, so some may use the rings while others push.
 #[test]
-fn members_that_push_also_forward_the_writes_of_members_that_use_the_tree() {
+fn members_that_push_also_forward_the_writes_of_members_that_use_the_rings() {
     const NODES: usize = 16;
     let mut world = World::unconnected(NODES, 16);
     world.config.push_peers_max = 0;
@@ -364,41 +364,18 @@ fn members_that_push_also_forward_the_writes_of_members_that_use_the_tree() {
     world.connect_all();
     world.run(2_000 * MS);
 
-    // The first round forms the tree.
-    for round in 0..2 {
-        world.traffic = Traffic::default();
-        world.write(0, vec![set("relayed", &format!("{round}"))]);
-        world.write(1, vec![set("pushed", &format!("{round}"))]);
-        world.run_until(100 * MS, "all have both", |w| w.is_settled());
-        world.run(1_000 * MS);
-    }
+    world.traffic = Traffic::default();
+    world.write(0, vec![set("relayed", "v")]);
+    world.write(1, vec![set("pushed", "v")]);
+    world.run_until(100 * MS, "all have both", |w| w.is_settled());
+    world.run(1_000 * MS);
 
     let traffic = &world.traffic;
-    assert_eq!([traffic.by_name["relay"], traffic.by_name["push"]], [NODES - 1; 2], "{traffic:?}");
+    assert_eq!([traffic.by_name["relay"], traffic.by_name["push"]], [3 * NODES, NODES - 1], "{traffic:?}");
     assert!(
         world.count(|e| matches!(e, Event::Applied { path: Path::Relayed { by }, .. } if *by != id(0))) > 0
     );
     assert!((0..NODES).all(|n| world.gossip(n).is_converged()));
-}
-
-/// A full mesh on links of 5 to 25 ms, after its first exchanges.
-fn wide_area_mesh(nodes: usize) -> World {
-    let mut world = World::unconnected(nodes, 1);
-    world.conditions.link_us = 5_000..=25_000;
-    world.conditions.latency_us = 0..=500;
-    world.connect_all();
-    world.run(2_000 * MS);
-    world.traffic = Traffic::default();
-    world
-}
-
-#[test]
-fn a_writer_pushes_to_more_peers_than_a_node_of_the_tree_forwards_to() {
-    const NODES: usize = EAGER_PEERS_MAX + 2;
-    let mut world = World::new(NODES, 17);
-    world.write(0, vec![set("k", "v")]);
-    world.run(5 * MS);
-    assert_eq!(world.traffic.by_name.get("push"), Some(&(NODES - 1)));
 }
 
 #[test]
@@ -406,7 +383,7 @@ fn a_writer_pushes_to_more_peers_than_a_node_of_the_tree_forwards_to() {
 fn five_concurrent_writes_from_each_of_40_members_send_at_most_8_mb() {
     const NODES: usize = 40;
     const ROUNDS: usize = 5;
-    let mut world = wide_area_mesh(NODES);
+    let mut world = World::wide_area(NODES, 1);
     for round in 0..ROUNDS {
         for node in 0..NODES {
             world.write(node, vec![set(&format!("k/{node}/{round}"), &"v".repeat(100))]);
@@ -425,7 +402,7 @@ fn five_concurrent_writes_from_each_of_40_members_send_at_most_8_mb() {
 #[ignore = "slow"]
 fn peers_relieve_a_slow_uplink_that_pushes_a_large_value_to_the_largest_full_mesh() {
     const NODES: usize = PUSH_PEERS_MAX + 1;
-    let mut world = wide_area_mesh(NODES);
+    let mut world = World::wide_area(NODES, 1);
     // 20 Mbit/s: the last push leaves the writer after 1.9 s.
     world.conditions.uplink = Some(2_500_000);
     world.write(0, vec![set("k", &"v".repeat(VALUE_BYTES_MAX))]);

@@ -9,7 +9,8 @@ use crate::{
     TraceError, Wait, WriteError, Written,
 };
 use chinwag_base::codec;
-use chinwag_base::limits::{BULK_FRAME_BYTES_MAX, ENTRY_BYTES_MAX, GOSSIP_QUEUE_FRAMES_MAX};
+use chinwag_base::limits::{BULK_FRAME_BYTES_MAX, ENTRY_BYTES_MAX, GOSSIP_QUEUE_FRAMES_MAX, PUSH_PEERS_MAX};
+use chinwag_base::rings::{RINGS, positions};
 use chinwag_base::{
     Digest, Generation, Keypair, Lane, MemberState, Moment, NodeId, OverlayId, ReplicaId, Role, WallTime,
 };
@@ -186,6 +187,22 @@ impl World {
     pub(super) fn new(n: usize, seed: u64) -> Self {
         let mut world = World::unconnected(n, seed);
         world.connect_all();
+        world
+    }
+
+    /// `n` nodes on links of 5 to 25 ms, connected as membership connects them, after their first exchanges.
+    pub(super) fn wide_area(n: usize, seed: u64) -> Self {
+        let mut world = World::unconnected(n, seed);
+        world.conditions.link_us = 5_000..=25_000;
+        world.conditions.latency_us = 0..=500;
+        if n <= PUSH_PEERS_MAX + 1 {
+            world.connect_all();
+        } else {
+            world.connect_along_rings();
+        }
+        world.run(Duration::from_secs(5));
+        world.traffic = Traffic::default();
+        world.events.clear();
         world
     }
 
@@ -397,6 +414,23 @@ impl World {
         }
     }
 
+    /// Makes a partial mesh: each node connects to a successor on each ring, and to a second one on half of
+    /// them.
+    fn connect_along_rings(&mut self) {
+        let nodes = self.nodes.len();
+        let at: Vec<_> = (0..nodes).map(|node| positions(&id(node))).collect();
+        for node in 0..nodes {
+            self.handle(node, Input::PartialMesh(true));
+            let mut others: BTreeSet<usize> = (0..nodes).filter(|other| *other != node).collect();
+            for ring in (0..RINGS).chain(0..RINGS / 2) {
+                let distance = |other: &usize| at[*other][ring].wrapping_sub(at[node][ring]);
+                let successor = others.iter().copied().min_by_key(distance).expect("there are many nodes");
+                others.remove(&successor);
+                self.connect(node, successor);
+            }
+        }
+    }
+
     /// Replaces a connection, and loses the frames on the old one.
     pub(super) fn replace_connection(&mut self, a: usize, b: usize) {
         self.number += 1;
@@ -522,7 +556,7 @@ impl World {
                     assert!(dot.replica != self.gossip(from).replica().me() || has_taken(&self.nodes[from]));
                 }
             }
-            Message::Prune | Message::Graft | Message::Agreeing { .. } => {}
+            Message::Agreeing { .. } => {}
             Message::Ack { clock } => assert!(durable.contains_all(clock)),
             Message::Report(report) => {
                 assert!(durable.contains_all(&report.clock));

@@ -48,7 +48,7 @@ pub enum TracePath {
     Local,
     /// The writer pushed the write as soon as it was durable.
     Pushed,
-    /// Another member relayed the write along the broadcast tree.
+    /// Another member relayed the write along the rings.
     Relayed,
     /// The member fetched the write by anti-entropy.
     Synced,

@@ -47,7 +47,7 @@ pub(crate) const DHT_SLOT: u8 = 1;
 pub(crate) const QUERY_SLOT: u8 = u8::MAX;
 
 /// For each protocol version, oldest first, how many messages membership, gossip, the DHT and queries have.
-pub const MESSAGE_COUNTS: &[(u16, [u8; 4])] = &[(PROTOCOL_0_3, [19, 27, 18, 4])];
+pub const MESSAGE_COUNTS: &[(u16, [u8; 4])] = &[(PROTOCOL_0_3, [19, 25, 18, 4])];
 
 const VERSION: u8 = PROTOCOL_VERSION as u8;
 
@@ -86,8 +86,8 @@ pub fn may_be_signed(bytes: &[u8]) -> bool {
     const DHT: u8 = 2;
     const PUSH: u8 = 0;
     const RELAY: u8 = 1;
-    const LATEST: u8 = 10;
-    const CHUNK: u8 = 14;
+    const LATEST: u8 = 8;
+    const CHUNK: u8 = 12;
     matches!(bytes, [_, GOSSIP, PUSH | RELAY | LATEST | CHUNK, ..] | [_, DHT, ..])
 }
 

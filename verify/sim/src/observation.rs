@@ -517,7 +517,7 @@ pub struct Delivery {
 pub enum Source {
     /// The node has made the write.
     Local,
-    /// The writer has pushed the write, directly or along the tree.
+    /// The writer has pushed the write, directly or along the rings.
     Push,
     /// The node has fetched the write from this peer's log.
     Fetch(Host),

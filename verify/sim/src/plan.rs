@@ -205,7 +205,7 @@ pub struct StatePlan {
     pub slice_bytes: usize,
     /// Number of log rows between two checkpoints.
     pub checkpoint_rows: u64,
-    /// Number of peers to which a writer pushes directly; with more peers, writes travel along a tree.
+    /// Number of peers to which a writer pushes directly; with more peers, writes travel along the rings.
     pub push_peers: usize,
 }
 

@@ -220,7 +220,7 @@ pub(crate) fn keep_an_inviter(plan: &mut Plan) {
 }
 
 /// Draws how much of the replication log is kept. Two in three plans keep so little that logs are truncated
-/// and state transfers happen; in one of three, writes travel along a tree even among a few hosts; in one of
+/// and state transfers happen; in one of three, writes travel along the rings even among a few hosts; in one of
 /// three, causal clocks with a few generations are first sent as compact sketches.
 /// Uses a random stream of its own, so that other draws stay the same.
 fn draw_state(seed: u64) -> StatePlan {

@@ -7,7 +7,7 @@
 //! She also checks that he delivers. If his clock covers a write that he never sends, she would otherwise ask
 //! him for ever.
 
-use super::{ChunkOutcome, FetchedBundles, Pull, Source, Urgency};
+use super::{ChunkOutcome, Pull, Source};
 use crate::anti_entropy::pacing::PartialAnswer;
 use crate::commit::backlog::Backlog;
 use crate::context::Context;
@@ -37,7 +37,6 @@ pub(super) struct Request {
     named: Named,
     /// A missing write that the peer's clock covers, so that the fetch must not end without it.
     expected: Option<Dot>,
-    urgency: Option<Urgency>,
 }
 
 /// How much of this node's clock a request has carried.
@@ -82,14 +81,7 @@ impl Request {
 
 impl Pull {
     /// Asks the peer `to` for the next chunk of its log.
-    pub(super) fn request(
-        &mut self,
-        cx: &mut Context,
-        state: &State,
-        backlog: Backlog<'_>,
-        to: NodeId,
-        urgency: Option<Urgency>,
-    ) {
+    pub(super) fn request(&mut self, cx: &mut Context, state: &State, backlog: Backlog<'_>, to: NodeId) {
         let Some(peer) = state.peers().get(&to) else { return };
         let (position, accepts_gaps) = match self.sources.remove(&to) {
             Some(Source::Reading { position, accepts_gaps }) => (position, accepts_gaps),
@@ -117,7 +109,6 @@ impl Pull {
             had,
             named,
             expected,
-            urgency,
         };
         self.requests.insert(to, request);
     }
@@ -212,7 +203,7 @@ impl Pull {
             }
             LogAnswer::Cut { dot } => {
                 self.on_cut(cx, state, from, dot);
-                return ChunkOutcome::Entries(FetchedBundles::default());
+                return ChunkOutcome::Entries(Vec::new());
             }
             LogAnswer::Bundles { bundles, next } => (bundles, next),
         };
@@ -242,7 +233,7 @@ impl Pull {
             self.long_fetch_began = None;
             self.suppression.on_fetch_ended(now.since(request.sent_at), now);
         }
-        ChunkOutcome::Entries(FetchedBundles { bundles, urgency: request.urgency })
+        ChunkOutcome::Entries(bundles)
     }
 
     /// Takes the bundles of an abandoned request, so that they needn't cross the link again.
@@ -261,9 +252,7 @@ impl Pull {
         }
         self.abandoned.remove(&from);
         match answer {
-            LogAnswer::Bundles { bundles, .. } => {
-                ChunkOutcome::Entries(FetchedBundles { bundles, urgency: None })
-            }
+            LogAnswer::Bundles { bundles, .. } => ChunkOutcome::Entries(bundles),
             LogAnswer::Cut { .. } => ChunkOutcome::Ignored,
         }
     }

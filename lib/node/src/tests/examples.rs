@@ -104,7 +104,7 @@ fn frames_with_bundles_are_recognised_by_their_tags() {
     }
 }
 
-/// Version 11 had gossip's messages in another order, so its `Graft` would now be read as a `Piece`.
+/// Version 11 had gossip's messages in another order, so this one would now be read as a `Symbols`.
 #[test]
 fn a_frame_from_before_the_first_release_is_refused() {
     assert_eq!(wire::decode(Lane::Gossip, &[11, 1, 18]), Err(wire::WireError::Version(11)));
