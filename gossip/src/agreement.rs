@@ -13,12 +13,12 @@
 //! show an agreement that has long ended. So it reports none until it has completed a new exchange with
 //! each peer.
 //!
-//! In a partial mesh, the peers report the members that aren't connected ([`indirect`], [`bitmap`]).
-//! [`completion`] decides when a new or damaged replica has caught up with the other members.
+//! bob and cleo get no summary from each other. They learn of their agreement from ada ([`echo`],
+//! [`bitmap`]). [`completion`] decides when a new or damaged replica has caught up with the other members.
 
 pub(crate) mod bitmap;
 pub(crate) mod completion;
-pub(crate) mod indirect;
+pub(crate) mod echo;
 
 use crate::Event;
 use crate::context::Context;
@@ -31,6 +31,9 @@ use std::time::Duration;
 /// Minimum time between two [`Event::Partial`] events. With no other member online, every commit would
 /// otherwise emit the event.
 const PARTIAL_EVENT_SPACING: Duration = Duration::from_secs(1);
+
+/// The time within which the echo of a write ends in a full mesh, unless its links are slow.
+const ECHO_TIME: Duration = Duration::from_millis(200);
 
 /// Which members are currently known to have the same state as this node.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -129,6 +132,12 @@ impl Agreement {
         matches!(self.status, Status::Differing { .. })
     }
 
+    /// Whether the members have differed for less than an echo usually takes, so that nothing seems to be
+    /// lost.
+    pub(crate) fn has_just_diverged(&self, now: Moment) -> bool {
+        matches!(self.status, Status::Differing { since } if now < since + ECHO_TIME)
+    }
+
     pub(crate) fn convergence(&self, state: &State) -> Convergence {
         let missing = state.members().offline().collect();
         match self.status {
@@ -150,7 +159,7 @@ impl Agreement {
     ) -> bool {
         let mut has_grown = false;
         for peer in peers {
-            state.record_clock_if_in_sync(peer);
+            state.record_clock_if_agreeing(peer);
             if state.agrees(peer) {
                 has_grown |= self.in_sync.insert(peer);
             } else {

@@ -37,11 +37,15 @@ use crate::commit::backlog::Backlog;
 use crate::context::Context;
 use crate::state::State;
 use crate::state::peer::{Comparison, Peer};
-use crate::{AbandonReason, Event, LogAnswer, Message, Output, Report, Summary, Want};
+use crate::{AbandonReason, Event, LogAnswer, Message, Output, Path, Report, Summary, Want};
 use chinwag_base::{Digest, Key, Moment, NodeId};
 use chinwag_crdt::{Bundle, Change, Clock, Dot, Refusal, Replica, Slice, Symbol, TransferContext};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+
+/// A bundle of this size may take its writer's uplink seconds for all members. So each receiver sends a
+/// summary, which costs far less, and the members that still wait fetch the bundle from there.
+const LARGE_BUNDLE_BYTES: usize = 16 * 1024;
 
 #[derive(Debug)]
 pub(crate) struct AntiEntropy {
@@ -54,6 +58,17 @@ pub(crate) struct AntiEntropy {
     /// Number of `Want` and `Latest` messages so far. The driver limits the time that a peer can use up with
     /// them.
     requests: u64,
+}
+
+/// What the timers of [`AntiEntropy::on_tick`] mean for the other components.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Tick {
+    /// The local state has stopped changing.
+    pub(crate) have_changes_ended: bool,
+    /// A new round has begun.
+    pub(crate) is_round: bool,
+    /// Members differ, and this round repeats what they may have missed.
+    pub(crate) is_repeat: bool,
 }
 
 impl AntiEntropy {
@@ -349,22 +364,24 @@ impl AntiEntropy {
         others.into_iter().flatten().fold(self.exchanges.next_deadline(cx), Moment::min)
     }
 
-    /// Handles timeouts, and starts the exchanges that are due.
-    /// Returns whether a new anti-entropy round has begun.
-    pub(crate) fn on_tick(&mut self, cx: &mut Context, state: &mut State) -> bool {
+    /// Handles timeouts, and sends the summaries and starts the exchanges that are due. A round repeats
+    /// no summary if the members `have_just_diverged`.
+    pub(crate) fn on_tick(&mut self, cx: &mut Context, state: &mut State, have_just_diverged: bool) -> Tick {
         self.abandon_timed_out(cx, state);
         self.transfer.on_tick(cx.now());
-        self.summaries.send_due(cx, state);
+        let have_changes_ended = self.summaries.send_due(cx, state);
 
         let is_round = self.exchanges.is_round_due(cx);
+        let mut is_repeat = false;
         if is_round {
             self.transfer.on_round(state);
-            self.begin_round(cx, state);
+            is_repeat = !have_just_diverged && self.repeat_summary(cx, state);
+            self.begin_regular_exchange(cx, state);
         }
         if let Some(peer) = self.exchanges.next_planned(cx) {
             self.begin_exchange(cx, state, peer);
         }
-        is_round
+        Tick { have_changes_ended, is_round, is_repeat }
     }
 
     fn abandon_timed_out(&mut self, cx: &mut Context, state: &mut State) {
@@ -379,21 +396,17 @@ impl AntiEntropy {
         }
     }
 
-    /// Sends a summary to each peer that differs, if a repeat is due, and begins an exchange with one peer,
-    /// unless a transfer is running.
-    fn begin_round(&mut self, cx: &mut Context, state: &State) {
-        // A new peer whose first summary is late has been asked for it already.
-        let differs = |peer: &Peer| peer.summary().is_some() && !state.is_in_sync(peer);
-        let differing: Vec<NodeId> =
-            state.peers().iter().filter(|(_, peer)| differs(peer)).map(|(id, _)| *id).collect();
+    /// Sends a summary to some of the peers that differ. Returns whether a repeat was due.
+    fn repeat_summary(&mut self, cx: &mut Context, state: &State) -> bool {
+        let Some(differing) = self.summaries.on_round(cx.me().node, state) else { return false };
+        // A planned summary shows that writes are going on. Then each peer sends its summary in its own
+        // round, and needn't be asked for it. The same holds while this node catches up.
+        let ask = self.summaries.next_deadline().is_none() && !self.is_catching_up();
+        self.summaries.send(cx, state, differing, ask);
+        true
+    }
 
-        if self.summaries.on_round(!differing.is_empty()) {
-            // A planned summary shows that writes are going on. Then each peer sends its summary in its own
-            // round, and needn't be asked for it. The same holds while this node catches up.
-            let ask = self.summaries.next_deadline().is_none() && !self.is_catching_up();
-            self.summaries.send(cx, state, differing, ask);
-        }
-
+    fn begin_regular_exchange(&mut self, cx: &mut Context, state: &State) {
         // During a transfer, each exchange would find the same difference. The summaries still show a peer's
         // new writes, and the peers begin their own exchanges.
         if self.transfer.peer().is_none()
@@ -535,8 +548,41 @@ impl AntiEntropy {
         }
     }
 
-    /// Schedules a summary for the peers after the local state has changed.
+    /// Sends the next summary to all peers, if they may lack one of these bundles. `paths` has the received
+    /// ones.
+    pub(crate) fn on_bundles_committed(&mut self, bundles: &[Arc<Bundle>], paths: &BTreeMap<Dot, Path>) {
+        let is_spreading = |bundle: &Arc<Bundle>| {
+            let is_pushed =
+                matches!(paths.get(&bundle.first()), Some(Path::Pushed { .. } | Path::Relayed { .. }));
+            is_pushed && bundle.weight() < LARGE_BUNDLE_BYTES
+        };
+        if !bundles.iter().all(is_spreading) {
+            self.summaries.address_all();
+        }
+    }
+
+    /// Like [`AntiEntropy::on_bundles_committed`], for the cells of a state transfer.
+    pub(crate) fn on_cells_committed(&mut self) {
+        self.summaries.address_all();
+    }
+
+    /// Called when more members are known to agree.
+    pub(crate) fn on_agreement_grown(&mut self) {
+        self.summaries.on_progress();
+    }
+
+    /// A summary of the local state, for a message of another component.
+    pub(crate) fn next_summary(&mut self, state: &State) -> Summary {
+        self.summaries.next(state)
+    }
+
+    pub(crate) fn ask_for_summaries(&mut self, cx: &mut Context, state: &State, peers: Vec<NodeId>) {
+        self.summaries.ask(cx, state, peers);
+    }
+
+    /// Starts the timer of the summary after the local state has changed.
     pub(crate) fn state_changed(&mut self, cx: &Context, state: &State) {
+        self.exchanges.cancel_for_differences(|peer| state.is_peer_in_sync(peer));
         self.needs_summary = true;
         self.plan_summary(cx, state);
     }

@@ -9,13 +9,14 @@
 //! The crate's documentation explains the [terms](crate#terms) and lists the [components](crate#components).
 
 mod dispatch;
+mod echo;
 mod fetches;
 mod queries;
 mod receive;
 
 use crate::agreement::Agreement;
 use crate::agreement::completion::Completion;
-use crate::agreement::indirect::IndirectAgreement;
+use crate::agreement::echo::Echo;
 use crate::anti_entropy::AntiEntropy;
 use crate::anti_entropy::transfer::{CellServer, TransferRows};
 use crate::broadcast::after::Frontier;
@@ -57,7 +58,7 @@ pub struct Gossip {
     anti_entropy: AntiEntropy,
     cell_server: CellServer,
     agreement: Agreement,
-    indirect_agreement: IndirectAgreement,
+    echo: Echo,
     completion: Completion,
     differences: StuckSyncDetector,
     catch_up: CatchUp,
@@ -66,6 +67,8 @@ pub struct Gossip {
     began: Moment,
     /// The local clock digest and state digest when the peers were last compared with the local state.
     compared: (Digest, Digest),
+    /// Until this time, no bit of the echo spares a peer its own summary. See [`Input::VerifyAgreement`].
+    verifies_all_until: Moment,
 }
 
 /// Construction.
@@ -104,12 +107,13 @@ impl Gossip {
             anti_entropy: AntiEntropy::new(&mut cx),
             cell_server: CellServer::default(),
             agreement,
-            indirect_agreement: IndirectAgreement::default(),
+            echo: Echo::new(now),
             completion: Completion::default(),
             differences: StuckSyncDetector::new(now),
             catch_up: CatchUp::default(),
             traces: Traces::default(),
             began: now,
+            verifies_all_until: now,
             compared: (replica.clock_digest(), replica.digest()),
             state,
             cx,
@@ -146,7 +150,7 @@ impl Core for Gossip {
             Some(self.anti_entropy.next_deadline(&self.cx)),
             self.commits.next_deadline(),
             self.held.next_deadline(),
-            self.indirect_agreement.next_deadline(),
+            self.echo.next_deadline(),
             self.traces.next_deadline(),
             self.state.next_backoff_end(),
             expiry::next_deadline(&self.cx, &self.state),
@@ -222,8 +226,9 @@ impl Gossip {
                 self.commits.members_changed(cx, state);
             }
             Input::PartialMesh(is_partial) => {
-                state.members_mut().set_partial_mesh(is_partial);
-                self.indirect_agreement.plan(cx, state);
+                state.set_partial_mesh(is_partial);
+                self.echo.on_overlay_grown(cx, state);
+                self.echo.on_news(cx, state);
             }
             Input::CommonProtocol(version) => state.replica_mut().set_common_protocol(version),
 
@@ -235,7 +240,11 @@ impl Gossip {
                 }
             }
             Input::Trace { request, key } => self.traces.start(cx, state, request, &key),
-            Input::CompareAll { since } => self.anti_entropy.compare_all(cx, state, since),
+            Input::CompareAll { since } => {
+                self.anti_entropy.compare_all(cx, state, since);
+                self.verify_all_bits();
+            }
+            Input::VerifyAgreement => self.verify_all_bits(),
             Input::AcceptLoss => self.end_loss(true),
             Input::ForgetLoss => state.integrity_mut().forget_loss(),
             Input::Cancel { request } => self.commits.cancel(request),
@@ -265,6 +274,8 @@ impl Gossip {
     /// Runs the follow-up work of all components after an input,
     /// in the order in which they produce work for each other.
     fn run_follow_up_work(&mut self) {
+        // This comes first, because a deferred message may be about the new state.
+        let has_changed = self.propagate_local_change();
         self.release_deferred_messages();
         self.propagate_peer_updates();
         self.release_held_bundles();
@@ -281,7 +292,6 @@ impl Gossip {
         if !self.replica().integrity().may_read_all() && self.completion.check(&self.state) {
             self.end_loss(false);
         }
-        let has_changed = self.propagate_local_change();
         self.catch_up.finish_if_over(&mut self.cx, &self.state);
         self.update_agreement(has_changed);
 
@@ -332,10 +342,10 @@ impl Gossip {
             return false;
         }
         self.compared = ours;
-        let mut members = state.take_indirectly_agreeing();
+        let mut members = state.take_bits();
         members.extend(state.peers().keys());
         self.agreement.compare_peers(state, members);
-        self.indirect_agreement.on_local_change(cx, state);
+        self.echo.on_local_change();
         self.anti_entropy.state_changed(cx, state);
         true
     }
@@ -360,7 +370,8 @@ impl Gossip {
             self.commits.on_known_clock_advanced(&mut self.cx, &self.state, *peer);
         }
         if self.agreement.compare_peers(&mut self.state, updated) {
-            self.indirect_agreement.plan(&self.cx, &self.state);
+            self.echo.on_news(&self.cx, &self.state);
+            self.anti_entropy.on_agreement_grown();
         }
     }
 
@@ -398,7 +409,7 @@ impl Gossip {
         self.broadcast.end_pause(peer);
         self.pauses.on_peer_disconnected(peer);
         self.deferred.on_peer_disconnected(peer);
-        self.indirect_agreement.on_peer_disconnected(peer);
+        self.echo.on_peer_disconnected(peer);
         self.completion.on_peer_disconnected(peer);
         self.agreement.on_member_reachable(cx.now());
         self.catch_up.on_peer_connected(cx, state, peer);
@@ -415,7 +426,7 @@ impl Gossip {
             self.held.on_peer_disconnected(peer);
             self.pauses.on_peer_disconnected(peer);
             self.deferred.on_peer_disconnected(peer);
-            self.indirect_agreement.on_peer_disconnected(peer);
+            self.echo.on_peer_disconnected(peer);
             self.completion.on_peer_disconnected(peer);
             self.cell_server.on_peer_disconnected(peer);
             self.anti_entropy.on_peer_disconnected(cx, state, peer);
@@ -426,7 +437,6 @@ impl Gossip {
         self.retry_refused_bundles();
         let Gossip { cx, state, commits, .. } = self;
         commits.expire_waits(cx, state);
-        self.indirect_agreement.on_tick(cx, state);
 
         if !self.anti_entropy.is_closing_gap(cx.now()) {
             self.held.drop_timed_out(cx.now());
@@ -435,17 +445,20 @@ impl Gossip {
             self.anti_entropy.request_past_of_held(cx, state, commits.backlog(), peer);
         }
 
-        let has_round_begun = self.anti_entropy.on_tick(cx, state);
-        if has_round_begun {
+        let tick = self.anti_entropy.on_tick(cx, state, self.agreement.has_just_diverged(cx.now()));
+        self.advance_echo(tick);
+        if tick.is_round {
             self.on_round();
         }
     }
 
     /// Does the periodic work that has no timer of its own, once in each round of anti-entropy.
     fn on_round(&mut self) {
+        // A question or its answer may have been lost.
+        self.verify_bits();
+
         let Gossip { cx, state, commits, .. } = self;
         commits.request_connections(cx, state);
-        self.indirect_agreement.on_round(cx, state, self.agreement.online_peers_agree());
         state.cut_log(cx.config().log_bytes_max);
 
         let transferred_cells = self.anti_entropy.transfer_progress().map(|progress| progress.cells);
@@ -471,7 +484,7 @@ impl Gossip {
             self.catch_up.on_member(&mut self.cx, &self.state, &member);
             self.state.set_member(member);
             if before.is_none() {
-                self.indirect_agreement.on_member_added(&self.cx);
+                self.echo.on_overlay_grown(&self.cx, &self.state);
             }
 
             let may_have_returned =
@@ -491,7 +504,7 @@ impl Gossip {
         }
 
         self.anti_entropy.members_changed();
-        self.indirect_agreement.plan(&self.cx, &self.state);
+        self.echo.on_news(&self.cx, &self.state);
         self.commits.members_changed(&mut self.cx, &self.state);
     }
 
@@ -532,6 +545,7 @@ impl Gossip {
         for (writer, after) in &batch.received {
             self.frontier.on_applied(state.replica(), state.versions(), *writer, after);
         }
+        self.anti_entropy.on_bundles_committed(&batch.bundles, &batch.paths);
         self.commits.remove_pending(batch.bundles.iter().flat_map(|bundle| bundle.dots()));
 
         for (write, (dots, _)) in &batch.writes {
@@ -548,8 +562,13 @@ impl Gossip {
 
         let Gossip { cx, state, .. } = self;
         acknowledge_bundles(cx, state, &batch.bundles, &batch.paths);
+        let has_changed_nothing = batch.bundles.is_empty();
         self.commits.answer_clients(cx, state, batch);
         state.replica_mut().cut_log_to(cx.config().log_bytes_max);
+        if has_changed_nothing {
+            // No acknowledgement follows, so a client that waits needs the peers' summaries.
+            self.verify_bits();
+        }
     }
 
     /// Merges the durable rows of a state transfer into the replica.
@@ -560,6 +579,7 @@ impl Gossip {
         }
 
         self.frontier.on_transfer(self.state.versions());
+        self.anti_entropy.on_cells_committed();
         if is_over {
             self.anti_entropy.end_transfer(&mut self.cx, &mut self.state);
         }
@@ -583,6 +603,8 @@ impl Gossip {
         }
 
         self.agreement.record_missing_write(missing_for, now);
+        let author = change.dot.map(|dot| dot.replica.node);
+        self.echo.on_write_applied(now, change.hlc.zip(author), path.peer());
         self.catch_up.on_write_applied(change.dot, path);
         self.traces.record_applied(&change, path, wall);
         self.cx.event(Event::Applied { change, path, age_ms });

@@ -95,6 +95,10 @@ pub enum Input {
         /// Earlier exchanges don't count.
         since: Moment,
     },
+    /// Asks the peers for their own summaries, if only a third member has reported that they agree. This
+    /// lasts for one round, so repeat it while waiting for
+    /// [`Gossip::has_acknowledged_all`](crate::Gossip::has_acknowledged_all). `CompareAll` includes it.
+    VerifyAgreement,
     /// Whether this node is connected to only some of the online members by design;
     /// assumed not until this input says so.
     PartialMesh(bool),

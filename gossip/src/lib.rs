@@ -45,12 +45,13 @@
 //! - **Push.** A write is sent at once to all peers on the gossip lane, which may drop it. They
 //!   acknowledge it when it is durable there. If not all members are one hop away, or there are many, it
 //!   is forwarded along three rings (`broadcast`).
-//! - **Summaries.** Shortly after a change, a node sends its peers the digests of its clock and its state.
-//!   From these each node knows which peers hold the same state: all members ([`Event::Converged`]), or all
-//!   that are online ([`Event::Partial`]). A peer whose clock differs for longer than entries need to arrive
-//!   gets an additional exchange. A difference that makes no progress is reported ([`Event::Stuck`]).
-//! - **Partial meshes.** Peers gossip which other members have their state (`agreement/indirect`). A client's
-//!   wait needs each member's own acknowledgement, so it asks for the connections that it lacks
+//! - **Summaries.** Shortly after a write or a fetch, a node sends its peers the digests of its clock and its
+//!   state. A peer whose clock differs for longer than entries need to arrive gets an additional exchange. A
+//!   difference that makes no progress is reported ([`Event::Stuck`]).
+//! - **The echo.** The receivers of a push tell only its sender, who tells them in turn once all have
+//!   answered (`agreement/echo`). So each node knows which members hold the same state: all
+//!   ([`Event::Converged`]), or all that are online ([`Event::Partial`]). A client's wait needs each member's
+//!   own acknowledgement, so in a partial mesh it asks for the connections that it lacks
 //!   ([`Output::Connect`]).
 //! - **Anti-entropy.** In every round, and at first contact, two replicas run an exchange of up to three
 //!   steps, as few as needed. *Step 1* compares the digests, which costs 30 bytes and ends most exchanges.
@@ -122,6 +123,7 @@
 //! | · `Members` | the member list | `state/members.rs` |
 //! | · `Peer` | the known clock and the summary of a connected member | `state/peer.rs` |
 //! | · `Rings` | the order of the connected members on three rings | `state/rings.rs` |
+//! | · `SecondHand` | what the peers report about other members | `state/second_hand.rs` |
 //! | · `AcknowledgedClocks` | each member's clock at the end of its last connection | `state/acknowledged.rs` |
 //!
 //! **Commits** (`commit/`): from a client or a peer to the disk.
@@ -160,7 +162,7 @@
 //! | component | owns | may also change | file |
 //! |---|---|---|---|
 //! | `Agreement` | which members are in sync, and since when one lacks a write | `State`: records the clock of a peer in sync | `agreement.rs` |
-//! | `IndirectAgreement` | in a partial mesh, the peers' bitmaps of members in sync | `State`: records those members | `agreement/indirect.rs` |
+//! | `Echo` | the parent, and the peers' bitmaps of members in sync | `State`: records their bits | `agreement/echo.rs` |
 //! | `Completion` | how far an incomplete replica has caught up | | `agreement/completion.rs` |
 //!
 //! **Diagnosis** (`diagnosis/`): reports for people, on which replication doesn't depend.

@@ -13,7 +13,7 @@
 //! | begin a state transfer | `Open`, `Context`, `NextPiece`, `Piece` | `anti_entropy/transfer` |
 //! | find the cells that differ | `MoreSymbols`, `Symbols` | `anti_entropy/transfer` |
 //! | copy cells | `Cells`, `NextSlice`, `Slice` | `anti_entropy/transfer` |
-//! | learn which unconnected members are in sync | `Agreeing` | `agreement/indirect` |
+//! | learn which members are in sync | `Echo` | `agreement/echo` |
 //! | answer `GET /v1/trace` | `Trace`, `Traced` | `diagnosis/trace` |
 //!
 //! The encoding identifies a variant by its position. So once these messages are released, a new one goes at
@@ -221,12 +221,9 @@ pub enum Message {
     },
 
     // Agreement.
-    /// Gossip lane, in a partial mesh: the members that are known to have the sender's state.
-    Agreeing {
-        bitmap: AgreementBitmap,
-        /// Whether the sender requests the receiver's bitmap, because its own is incomplete.
-        ask: bool,
-    },
+    /// Gossip lane: the sender's state, and the members that are known to have it. The receiver answers if it
+    /// knows more of them.
+    Echo { summary: Summary, bitmap: AgreementBitmap },
 
     // Diagnosis.
     /// Bulk lane: asks how and when a write arrived at the receiver, for `GET /v1/trace`.
@@ -343,7 +340,7 @@ impl Message {
             | Message::Relay { .. }
             | Message::Ack { .. }
             | Message::Summary { .. }
-            | Message::Agreeing { .. } => Lane::Gossip,
+            | Message::Echo { .. } => Lane::Gossip,
             Message::PausePushes
             | Message::ResumePushes
             | Message::Compare { .. }
@@ -394,7 +391,7 @@ impl Message {
             | Message::Cells { .. }
             | Message::NextSlice { .. }
             | Message::Slice { .. }
-            | Message::Agreeing { .. }
+            | Message::Echo { .. }
             | Message::Trace { .. }
             | Message::Traced { .. } => &[],
         }
@@ -443,7 +440,7 @@ impl Message {
             | Message::Symbols { .. }
             | Message::Cells { .. }
             | Message::NextSlice { .. }
-            | Message::Agreeing { .. }
+            | Message::Echo { .. }
             | Message::Traced { .. } => 0,
         }
     }
@@ -473,7 +470,7 @@ impl Message {
             Message::Cells { .. } => "cells",
             Message::NextSlice { .. } => "next-slice",
             Message::Slice { .. } => "slice",
-            Message::Agreeing { .. } => "agreeing",
+            Message::Echo { .. } => "echo",
             Message::Trace { .. } => "trace",
             Message::Traced { .. } => "traced",
         }

@@ -9,6 +9,7 @@
 //! - [`members`] is the member list, and [`versions`] numbers the states of the local clock.
 //! - [`peer`] has what this node knows about a connected member, within the limits of [`peer_clock`].
 //! - [`rings`] orders the connected members, to choose those to which a write is forwarded.
+//! - [`second_hand`] has what the peers report about other members.
 //! - [`acknowledged`] keeps a member's clock after its connection has ended.
 //!
 //! The crate's documentation explains the [terms](crate#terms).
@@ -18,6 +19,7 @@ pub(crate) mod members;
 pub(crate) mod peer;
 mod peer_clock;
 mod rings;
+mod second_hand;
 pub(crate) mod versions;
 
 use crate::commit::backlog::Backlog;
@@ -26,11 +28,13 @@ use crate::state::acknowledged::{AcknowledgedClocks, common_prefix};
 use crate::state::members::Members;
 use crate::state::peer::{Comparison, Peer};
 use crate::state::rings::Rings;
+use crate::state::second_hand::SecondHand;
 use crate::state::versions::{Version, Versions};
 use crate::{Member, Refusal, Report, Summary};
 use chinwag_base::limits::COUNTER_AHEAD_MAX;
 use chinwag_base::{Digest, MemberState, Moment, NodeId, ReplicaId};
 use chinwag_crdt::{Bundle, Change, Clock, Dot, Entry, Integrity, Replica};
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -43,9 +47,7 @@ pub(crate) struct State {
     peers: BTreeMap<NodeId, Peer>,
     rings: Rings,
     acknowledged: AcknowledgedClocks,
-    /// In a partial mesh: online members that have had the local state,
-    /// as this node has seen or a peer has reported.
-    indirectly_agreeing: BTreeSet<NodeId>,
+    second_hand: SecondHand,
     /// Peers that get no requests until the given time, because they failed to deliver.
     backoffs: BTreeMap<NodeId, Moment>,
     /// Nodes whose clock, summary, connection or membership has changed since the last
@@ -60,6 +62,7 @@ impl State {
         let versions = Versions::new(replica.clock_digest());
         let members = Members::new(replica.me().node);
         let rings = Rings::new(replica.me().node);
+        let second_hand = SecondHand::new(&replica);
         State {
             replica,
             versions,
@@ -67,7 +70,7 @@ impl State {
             peers: BTreeMap::new(),
             rings,
             acknowledged,
-            indirectly_agreeing: BTreeSet::new(),
+            second_hand,
             backoffs: BTreeMap::new(),
             updated: BTreeSet::new(),
             claimed: 0,
@@ -113,10 +116,14 @@ impl State {
         self.replica.integrity_mut()
     }
 
-    /// Records that all online members have the local state.
+    /// Records that all online members have the local state. A connected one must have said so itself.
     pub(crate) fn record_online_agreement(&mut self) {
-        let others = self.members.others().map(|member| member.node);
-        self.replica.integrity_mut().on_online_members_agree(self.members.online(), others);
+        let certain: Vec<NodeId> = self.members.online().filter(|id| self.agrees_first_hand(*id)).collect();
+        // The first agreement needs all of them at once, and a later one adds single members.
+        if certain.len() == self.members.alive_others() || self.integrity().may_complete_peer() {
+            let others = self.members.others().map(|member| member.node);
+            self.replica.integrity_mut().on_online_members_agree(certain.into_iter(), others);
+        }
     }
 
     /// Returns the dot of an entry in `bundle` that differs from the local log's entry with the same dot.
@@ -233,7 +240,7 @@ impl State {
         let is_new_process =
             self.members.get(member.node).is_none_or(|old| old.generation != member.generation);
         if !member.state.is_online() || is_new_process {
-            self.indirectly_agreeing.remove(&member.node);
+            self.second_hand.remove_bit(member.node);
         }
         if self.begins_outage(&member)
             && let Some(peer) = self.peers.get_mut(&member.node)
@@ -255,8 +262,15 @@ impl State {
         }
         self.members.remove(node);
         self.acknowledged.remove(node);
-        self.indirectly_agreeing.remove(&node);
+        self.second_hand.remove_bit(node);
+        self.second_hand.forget_shared_state(node);
         self.replica.set_present(node, None);
+    }
+
+    pub(crate) fn set_partial_mesh(&mut self, is_partial: bool) {
+        self.members.set_partial_mesh(is_partial);
+        // This decides whether the bits of unconnected members count.
+        self.updated.extend(self.members.online());
     }
 
     pub(crate) fn is_alive(&self, node: NodeId) -> bool {
@@ -364,15 +378,37 @@ impl State {
         peer.summary().is_some_and(|theirs| theirs.clock == clock && theirs.state == state)
     }
 
-    /// Whether the member `id` is alive and has exactly the local state. Its own summary outweighs the
-    /// reports of other peers.
+    /// Like [`State::is_in_sync`]; false if `id` isn't connected.
+    pub(crate) fn is_peer_in_sync(&self, id: NodeId) -> bool {
+        self.peers.get(&id).is_some_and(|peer| self.is_in_sync(peer))
+    }
+
+    /// Like [`State::is_peer_in_sync`], but a bit counts too.
+    pub(crate) fn seems_in_sync(&self, id: NodeId) -> bool {
+        self.is_peer_in_sync(id) || self.agrees_by_bit(id)
+    }
+
+    /// Whether the member `id` is alive and has exactly the local state, by its own word or by a bit.
     pub(crate) fn agrees(&self, id: NodeId) -> bool {
+        self.agrees_first_hand(id) || self.agrees_by_bit(id)
+    }
+
+    /// Like [`State::agrees`], but a peer's own summary must show it. A partial mesh has no connection to
+    /// most members, so for those a bit counts.
+    pub(crate) fn agrees_first_hand(&self, id: NodeId) -> bool {
         if let Some(peer) = self.peers.get(&id)
             && peer.summary().is_some()
         {
             return self.is_alive(id) && self.is_in_sync(peer) && !self.needs_confirmation(id);
         }
-        self.indirectly_agreeing.contains(&id)
+        self.members.has_partial_mesh() && self.has_bit(id)
+    }
+
+    /// Whether the peer `id` has a bit, and has said nothing itself that casts doubt on it.
+    fn agrees_by_bit(&self, id: NodeId) -> bool {
+        let ours = self.replica.clock_digest();
+        let is_plausible = |peer: &Peer| peer.is_following() && !peer.may_predate_outage(ours);
+        self.has_bit(id) && self.peers.get(&id).is_some_and(is_plausible)
     }
 
     /// Whether the peer `id` is in sync only by a summary that may be older than an outage.
@@ -381,25 +417,35 @@ impl State {
         self.is_in_sync(peer) && peer.may_predate_outage(self.replica.clock_digest())
     }
 
-    /// Records that the online member `id` has had the local state.
-    pub(crate) fn record_indirect_agreement(&mut self, id: NodeId) {
-        if self.indirectly_agreeing.insert(id) {
+    /// Whether the online member `id` has had the local state, as this node has seen or a peer has reported.
+    pub(crate) fn has_bit(&self, id: NodeId) -> bool {
+        self.second_hand.has_bit(id, &self.replica)
+    }
+
+    pub(crate) fn bit_count(&self) -> usize {
+        self.second_hand.bit_count()
+    }
+
+    pub(crate) fn record_bit(&mut self, id: NodeId) {
+        if self.second_hand.insert_bit(id) {
             self.updated.insert(id);
         }
     }
 
     /// Takes the members that have had the local state, after that state has changed.
-    pub(crate) fn take_indirectly_agreeing(&mut self) -> BTreeSet<NodeId> {
-        std::mem::take(&mut self.indirectly_agreeing)
+    pub(crate) fn take_bits(&mut self) -> BTreeSet<NodeId> {
+        self.second_hand.take_bits(&self.replica)
     }
 
-    /// Records the local clock as the clock of the peer `id`, if that peer has exactly the local state.
-    pub(crate) fn record_clock_if_in_sync(&mut self, id: NodeId) {
-        if self.peers.get(&id).is_some_and(|peer| self.is_in_sync(peer))
+    /// Records the local clock as the clock of the member `id`, if that member has exactly the local state.
+    pub(crate) fn record_clock_if_agreeing(&mut self, id: NodeId) {
+        if self.is_peer_in_sync(id)
             && let Some(peer) = self.peers.get_mut(&id)
         {
             peer.mark_in_sync(self.replica.clock());
             self.acknowledged.mark_synced(id);
+        } else if self.agrees(id) {
+            self.second_hand.record_shared_state(id, &self.replica);
         }
     }
 
@@ -443,6 +489,10 @@ impl State {
         self.check_clock(&report.clock)?;
         let Some(peer) = self.peers.get_mut(&from) else { return Ok(false) };
         self.updated.insert(from);
+        if !peer.is_clock_known() {
+            // The peer may have returned with an older disk.
+            self.second_hand.forget_shared_state(from);
+        }
         peer.merge_reported_clock(&report.clock, self.replica.clock());
         if report.more {
             return Ok(true);
@@ -465,8 +515,21 @@ impl State {
         settle_timeout: Duration,
     ) -> Comparison {
         let ours = self.summary();
+        let has_bit = self.has_bit(from);
         let Some(peer) = self.peers.get_mut(&from) else { return Comparison::Outdated };
         let comparison = peer.compare(theirs, ours, now, settle_timeout);
+
+        let is_behind = comparison == Comparison::OtherClock && self.versions.had_recent_digest(theirs.clock);
+        if is_behind && has_bit {
+            // A bit may overtake a summary that is merely behind. But here the bit was first, so it is
+            // suspect.
+            peer.doubt_bits();
+            self.second_hand.forget_shared_state(from);
+        } else if !is_behind && !matches!(comparison, Comparison::Outdated | Comparison::Same) {
+            // The peer may have a write that this node lacks, and a bit may be older than that write.
+            peer.doubt_bits();
+        }
+
         if comparison != Comparison::Outdated {
             self.updated.insert(from);
         }
@@ -503,16 +566,26 @@ impl State {
 
 /// Which writes each member has, whether the member is connected or not.
 impl State {
-    /// Whether a member has made or acknowledged a write.
+    /// Whether a member has made or acknowledged a write, or is reported to have it.
     pub(crate) fn holds(&self, member: NodeId, dot: Dot) -> bool {
         dot.replica.node == member
             || self.acknowledged.covers(member, self.peers.get(&member), dot)
-            || (self.indirectly_agreeing.contains(&member) && self.replica.clock().covers(dot))
+            || self.second_hand.shared_state(member).is_some_and(|shared| shared.clock.covers(dot))
     }
 
-    /// A member's acknowledged clock at the end of its last connection.
-    pub(crate) fn last_clock(&self, member: NodeId) -> Option<&Clock> {
-        self.acknowledged.clock_at_disconnect(member)
+    /// Adds the writes that `member` is reported to have to `clock`, which it has sent itself. The result is
+    /// only for what this node shows.
+    pub(crate) fn with_second_hand<'a>(&self, member: NodeId, clock: &'a Clock) -> Cow<'a, Clock> {
+        let mut clock = Cow::Borrowed(clock);
+        if let Some(shared) = self.second_hand.shared_state(member) {
+            clock.to_mut().merge(&shared.clock);
+        }
+        clock
+    }
+
+    /// A member's acknowledged clock at the end of its last connection, [`State::with_second_hand`].
+    pub(crate) fn last_clock(&self, member: NodeId) -> Option<Cow<'_, Clock>> {
+        Some(self.with_second_hand(member, self.acknowledged.clock_at_disconnect(member)?))
     }
 
     pub(crate) fn acknowledged_clock(&self, member: NodeId) -> Clock {
@@ -552,7 +625,8 @@ impl State {
     /// [`Integrity::awaits`].
     pub(crate) fn record_synced_members(&mut self) {
         if self.replica.loss().synced.is_some() && self.members.are_known() {
-            let others: Vec<_> = self.members.others().map(|it| (it.node, self.agrees(it.node))).collect();
+            let others: Vec<_> =
+                self.members.others().map(|it| (it.node, self.agrees_first_hand(it.node))).collect();
             self.integrity_mut().on_members_compared(&others);
         }
     }
@@ -591,20 +665,29 @@ impl State {
         self.drop_reset_baselines();
     }
 
-    /// The log position up to which every member is known to have all entries. An unconnected member counts
-    /// as having none, so the log is kept for its return, unless it is online and reported to have the local
-    /// state.
+    /// The log position up to which every member is known to have all entries.
     fn log_position_covered_by_all(&mut self) -> u64 {
         if !self.members.are_known() {
             return 0;
         }
-        let State { replica, versions, members, peers, indirectly_agreeing, .. } = self;
-        let covered = members.others().map(|member| match peers.get_mut(&member.node) {
-            Some(peer) => peer.advance_covered_log_position(replica, versions.now()),
-            None if indirectly_agreeing.contains(&member.node) => replica.position(),
-            None => 0,
+        for peer in self.peers.values_mut() {
+            peer.advance_covered_log_position(&self.replica, self.versions.now());
+        }
+        let covered = self.members.others().map(|member| {
+            let first_hand = self.peers.get(&member.node).map_or(0, Peer::covered_log_position);
+            first_hand.max(self.second_hand_log_position(member.node))
         });
-        covered.min().unwrap_or(replica.position())
+        covered.min().unwrap_or(self.replica.position())
+    }
+
+    /// The log position up to which `member` is reported to have all entries. An unconnected one counts as
+    /// having none, so that the log is kept for its return.
+    fn second_hand_log_position(&self, member: NodeId) -> u64 {
+        if self.agrees(member) {
+            return self.replica.position();
+        }
+        let is_following = self.peers.get(&member).is_some_and(Peer::is_following);
+        self.second_hand.shared_state(member).filter(|_| is_following).map_or(0, |shared| shared.position)
     }
 
     /// Members for which log entries are kept, because these members aren't known to have every logged entry.
@@ -615,13 +698,9 @@ impl State {
         let now = self.versions.now();
         let mut lacking = Vec::new();
         for member in self.members.others() {
-            let has_all = match self.peers.get(&member.node) {
-                Some(peer) => {
-                    peer.covered_log_position_from(0, &self.replica, now) == self.replica.position()
-                }
-                None => self.indirectly_agreeing.contains(&member.node),
-            };
-            if !has_all {
+            let peer = self.peers.get(&member.node);
+            let first_hand = peer.map_or(0, |peer| peer.covered_log_position_from(0, &self.replica, now));
+            if first_hand.max(self.second_hand_log_position(member.node)) < self.replica.position() {
                 lacking.push(member.node);
             }
         }

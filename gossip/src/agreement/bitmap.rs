@@ -2,8 +2,9 @@
 //!
 //! If ada, bob and cleo are online and their ids have this order, the bits 0 and 2 stand for ada and cleo. A
 //! node with another list of members would misread these bits, so each bitmap carries a digest of that list
-//! and of the state, its *subject*. `agreement/indirect` exchanges the bitmaps.
+//! and of the state, its *subject*. `agreement/echo` exchanges the bitmaps.
 
+use crate::{Member, Summary};
 use chinwag_base::Digest;
 use chinwag_base::limits::MEMBERS_MAX;
 use serde::{Deserialize, Serialize};
@@ -19,8 +20,19 @@ pub struct AgreementBitmap {
 }
 
 impl AgreementBitmap {
-    pub(crate) fn empty(subject: Digest, members: usize) -> Self {
-        AgreementBitmap { subject, bits: vec![0; members.div_ceil(8)] }
+    /// A bitmap without bits, for the state of `summary` and the `online` members, in id order.
+    pub(crate) fn empty_for<'a>(summary: &Summary, online: impl Iterator<Item = &'a Member>) -> Self {
+        let mut subject = summary.both().to_bytes().to_vec();
+        let mut count: usize = 0;
+        for member in online {
+            subject.extend_from_slice(member.node.as_bytes());
+            subject.extend_from_slice(&member.generation.get().to_le_bytes());
+            count += 1;
+        }
+        AgreementBitmap {
+            subject: Digest::of("chinwag agreement", &subject),
+            bits: vec![0; count.div_ceil(8)],
+        }
     }
 
     pub(crate) fn subject(&self) -> Digest {

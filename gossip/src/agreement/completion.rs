@@ -64,7 +64,7 @@ impl Completion {
         if !has_reached_each {
             return false;
         }
-        let do_all_agree = members.others().all(|member| state.agrees(member.node));
+        let do_all_agree = members.others().all(|member| state.agrees_first_hand(member.node));
         may_end(if do_all_agree { CaughtUp::WithAll } else { CaughtUp::WithEach })
     }
 

@@ -48,6 +48,14 @@ struct Exchange {
     sent: usize,
 }
 
+/// An additional exchange that hasn't begun.
+#[derive(Debug)]
+struct Plan {
+    at: Moment,
+    /// Whether its only reason is a summary with another clock.
+    is_for_difference: bool,
+}
+
 /// Times and outcomes of the completed exchanges with one peer.
 #[derive(Debug, Default)]
 struct ExchangeHistory {
@@ -66,7 +74,7 @@ struct ExchangeHistory {
 pub(crate) struct Exchanges {
     open: BTreeMap<NodeId, Exchange>,
     /// When to start an additional exchange (outside the regular rounds) with each peer.
-    planned: BTreeMap<NodeId, Moment>,
+    planned: BTreeMap<NodeId, Plan>,
     /// Has an entry for each connected peer, and for no other node.
     history: BTreeMap<NodeId, ExchangeHistory>,
     next_round: Moment,
@@ -97,7 +105,7 @@ impl Exchanges {
     pub(crate) fn next_deadline(&self, cx: &Context) -> Moment {
         let ends = self.timeouts(cx).map(|(_, at)| at);
         let free = self.planned.iter().filter(|(id, _)| !self.open.contains_key(id));
-        let starts = free.map(|(_, at)| self.earliest_start(*at, cx));
+        let starts = free.map(|(_, plan)| self.earliest_start(plan.at, cx));
         ends.chain(starts).fold(self.next_round, Moment::min)
     }
 
@@ -137,15 +145,15 @@ impl Exchanges {
         let is_metered = |node| state.members().get(node).is_some_and(|member| member.is_metered);
         (is_metered(cx.me().node) || is_metered(id))
             && self.last_exchange(id).is_some_and(|at| cx.now().since(at) < QUIET_INTERVAL)
-            && state.agrees(id)
+            && state.agrees_first_hand(id)
     }
 
     /// Returns the peer of the most overdue additional exchange,
     /// if `exchange_spacing` allows an exchange now.
     pub(crate) fn next_planned(&mut self, cx: &Context) -> Option<NodeId> {
         let free = self.planned.iter().filter(|(id, _)| !self.open.contains_key(id));
-        let due = free.filter(|(_, at)| self.earliest_start(**at, cx) <= cx.now());
-        let (&peer, _) = due.min_by_key(|(_, at)| **at)?;
+        let due = free.filter(|(_, plan)| self.earliest_start(plan.at, cx) <= cx.now());
+        let (&peer, _) = due.min_by_key(|(_, plan)| plan.at)?;
         self.spaced_until = cx.now() + cx.config().exchange_spacing;
         Some(peer)
     }
@@ -168,9 +176,16 @@ impl Exchanges {
 
     /// Plans an exchange at `at` or earlier.
     pub(crate) fn plan(&mut self, with: NodeId, at: Moment) {
+        self.add_plan(with, Plan { at, is_for_difference: false });
+    }
+
+    fn add_plan(&mut self, with: NodeId, mut plan: Plan) {
+        if let Some(earlier) = self.planned.get(&with) {
+            plan.at = plan.at.min(earlier.at);
+            plan.is_for_difference &= earlier.is_for_difference;
+        }
         if self.history.contains_key(&with) {
-            let planned = self.planned.entry(with).or_insert(at);
-            *planned = at.min(*planned);
+            self.planned.insert(with, plan);
         }
     }
 
@@ -180,7 +195,18 @@ impl Exchanges {
         const DOUBLINGS_MAX: u32 = 3;
         let empty_in_a_row = self.history.get(&with).map_or(0, |history| history.empty_in_a_row);
         let factor = 2_u32.pow(empty_in_a_row.min(DOUBLINGS_MAX));
-        self.plan(with, cx.now() + cx.config().difference_timeout * factor);
+        let at = cx.now() + cx.config().difference_timeout * factor;
+        self.add_plan(with, Plan { at, is_for_difference: true });
+    }
+
+    /// Cancels the exchanges that were planned for a difference that has ended. For example, a writer's
+    /// summary may arrive before the local disk has taken the write, and no further summary follows.
+    pub(crate) fn cancel_for_differences(&mut self, has_ended: impl Fn(NodeId) -> bool) {
+        self.planned.retain(|peer, plan| {
+            // A first contact needs its exchange in any case.
+            let has_compared = self.history.get(peer).is_some_and(|history| history.has_compared);
+            !(plan.is_for_difference && has_compared && has_ended(*peer))
+        });
     }
 
     /// Cancels the planned exchange with a peer that is in sync.

@@ -105,7 +105,7 @@ impl CatchUp {
 
     pub(crate) fn on_peer_connected(&mut self, cx: &mut Context, state: &State, id: NodeId) {
         self.interrupted.remove(&id);
-        self.add_returning(cx, state, id, state.last_clock(id), cx.now());
+        self.add_returning(cx, state, id, state.last_clock(id).as_deref(), cx.now());
     }
 
     /// Makes the catch-up wait for the peer `id`. `last` is its acknowledged clock from before its absence.
@@ -154,7 +154,8 @@ impl CatchUp {
     pub(crate) fn on_message(&mut self, cx: &mut Context, state: &State, id: NodeId) {
         let has_returned = self.interrupted.remove(&id);
         if has_returned {
-            let last = state.acknowledged_clock(id);
+            let acknowledged = state.acknowledged_clock(id);
+            let last = state.with_second_hand(id, &acknowledged);
             self.add_returning(cx, state, id, Some(&last), cx.now() + RETURNING_PEERS_WINDOW);
         }
         self.indirect.remove(&id);
@@ -286,7 +287,7 @@ impl ReturningPeer {
     /// the peer reported.
     fn has_caught_up(&self, state: &State, id: NodeId) -> bool {
         let Some(peer) = state.peers().get(&id) else { return false };
-        if state.is_in_sync(peer) && !state.needs_confirmation(id) {
+        if state.seems_in_sync(id) && !state.needs_confirmation(id) {
             return true;
         }
         self.has_reported

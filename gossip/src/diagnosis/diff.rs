@@ -37,7 +37,7 @@ pub struct Diff {
 pub(crate) fn unconfirmed(state: &State, member: NodeId) -> Option<u64> {
     let theirs = state.last_clock(member)?;
     let mut count: u64 = 0;
-    for (writer, counters) in state.replica().clock().minus(theirs) {
+    for (writer, counters) in state.replica().clock().minus(&theirs) {
         // A member has its own writes, whether it has acknowledged them or not.
         if writer.node != member {
             count = count.saturating_add(counters.end() - counters.start() + 1);
@@ -49,7 +49,7 @@ pub(crate) fn unconfirmed(state: &State, member: NodeId) -> Option<u64> {
 /// Computes the difference to a peer, or to the last clock of an offline member.
 pub(crate) fn diff(state: &State, member: NodeId) -> Option<Diff> {
     match state.peers().get(&member) {
-        Some(peer) => Some(diff_to_peer(state, peer)),
+        Some(peer) => Some(diff_to_peer(state, member, peer)),
         // The member gets writes from other peers, so its last clock is outdated.
         None if state.is_alive(member) => None,
         None => diff_to_offline_member(state, member),
@@ -62,10 +62,10 @@ fn diff_to_offline_member(state: &State, member: NodeId) -> Option<Diff> {
     Some(with_keys(diff, state.replica(), |dot| state.holds(member, dot)))
 }
 
-fn diff_to_peer(state: &State, peer: &Peer) -> Diff {
+fn diff_to_peer(state: &State, id: NodeId, peer: &Peer) -> Diff {
     let ours = state.replica().clock();
     let mut diff = Diff {
-        in_sync: state.is_in_sync(peer),
+        in_sync: state.seems_in_sync(id),
         has_reported: peer.has_reported(),
         digest: peer.summary().map(|summary| summary.state),
         is_truncated: peer.is_truncated(),
@@ -79,10 +79,12 @@ fn diff_to_peer(state: &State, peer: &Peer) -> Diff {
     }
 
     if diff.in_sync {
-        return diff;
+        // The peer's last summary may be older than its bit.
+        return Diff { digest: Some(state.replica().digest()), ..diff };
     }
-    diff.they_lack = ours.count_minus(peer.known_clock());
-    with_keys(diff, state.replica(), |dot| peer.covers(dot))
+    let theirs = state.with_second_hand(id, peer.known_clock());
+    diff.they_lack = ours.count_minus(&theirs);
+    with_keys(diff, state.replica(), |dot| theirs.covers(dot))
 }
 
 /// Adds the keys of the logged writes that the member doesn't hold.

@@ -73,21 +73,22 @@ impl StuckSyncDetector {
         self.cells = cells;
 
         self.open.retain(|id, _| state.is_alive(*id) && !state.agrees(*id));
-        for (id, peer) in state.live_peers().filter(|(_, peer)| !state.is_in_sync(peer)) {
+        for (id, peer) in state.live_peers().filter(|(id, _)| !state.seems_in_sync(*id)) {
+            let theirs = state.with_second_hand(id, peer.known_clock());
             let Some(difference) = self.open.get_mut(&id) else {
-                self.open.insert(id, Difference::new(state, peer));
+                self.open.insert(id, Difference::new(state, peer, &theirs));
                 continue;
             };
 
             let was_stuck = difference.idle >= STUCK_AFTER;
-            let has_progressed = difference.update(state, peer) || has_new_cells;
+            let has_progressed = difference.update(state, peer, &theirs) || has_new_cells;
             difference.idle = if has_progressed { Duration::ZERO } else { difference.idle + elapsed };
             if difference.idle >= STUCK_AFTER && !was_stuck {
                 let ours = state.replica().clock();
                 cx.event(Event::Stuck {
                     peer: id,
-                    they_lack: ours.count_minus(peer.known_clock()),
-                    we_lack: peer.known_clock().count_minus(ours),
+                    they_lack: ours.count_minus(&theirs),
+                    we_lack: theirs.count_minus(ours),
                     after: difference.idle,
                 });
             }
@@ -96,16 +97,16 @@ impl StuckSyncDetector {
 }
 
 impl Difference {
-    fn new(state: &State, peer: &Peer) -> Self {
+    fn new(state: &State, peer: &Peer, theirs: &Clock) -> Self {
         let ours = state.replica().clock().clone();
-        let theirs = peer.known_clock().clone();
+        let theirs = theirs.clone();
         let remaining = ours.count_minus(&theirs).saturating_add(theirs.count_minus(&ours));
         let digests = peer.summary().map(|summary| (summary.clock, summary.state));
         Difference { ours, theirs, remaining, digests, idle: Duration::ZERO }
     }
 
-    /// Returns whether sync with `peer` has advanced since the last call.
-    fn update(&mut self, state: &State, peer: &Peer) -> bool {
+    /// Returns whether sync with `peer` has advanced since the last call. `theirs` is its clock now.
+    fn update(&mut self, state: &State, peer: &Peer, theirs: &Clock) -> bool {
         let mut is_following = false;
         let mut receives_cells = false;
         if let Some(summary) = peer.summary() {
@@ -120,13 +121,13 @@ impl Difference {
             self.digests = Some((summary.clock, summary.state));
         }
 
-        let they_lack = self.ours.count_minus(peer.known_clock());
+        let they_lack = self.ours.count_minus(theirs);
         let we_lack = self.theirs.count_minus(state.replica().clock());
         let remaining = they_lack.saturating_add(we_lack);
         let has_fallen = remaining < self.remaining;
         self.remaining = self.remaining.min(remaining);
         if remaining == 0 || is_following {
-            *self = Difference { idle: self.idle, ..Difference::new(state, peer) };
+            *self = Difference { idle: self.idle, ..Difference::new(state, peer, theirs) };
         }
 
         if peer.has_other_state() {

@@ -87,9 +87,7 @@ impl Gossip {
             }
 
             // Agreement.
-            Message::Agreeing { bitmap, ask } => {
-                self.indirect_agreement.on_bitmap(cx, state, from, bitmap, ask)
-            }
+            Message::Echo { summary, bitmap } => self.on_echo(from, summary, bitmap),
 
             // Diagnosis.
             Message::Trace { number, dot } => cx.send(from, self.traces.answer(state, number, dot)),

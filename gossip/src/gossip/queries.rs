@@ -27,7 +27,7 @@ impl Gossip {
             peer: *id,
             digest: peer.summary().map(|summary| summary.state),
             behind,
-            in_sync: self.state.is_in_sync(peer),
+            in_sync: self.state.seems_in_sync(*id),
             last_exchange: self.anti_entropy.last_exchange(*id),
         })
     }
@@ -39,7 +39,8 @@ impl Gossip {
         clock: &'a Clock,
     ) -> impl Iterator<Item = (NodeId, Option<u64>)> + 'a {
         self.state.peers().iter().map(move |(id, peer)| {
-            let lacked = if self.state.is_in_sync(peer) { 0 } else { clock.count_minus(peer.known_clock()) };
+            let theirs = || self.state.with_second_hand(*id, peer.known_clock());
+            let lacked = if self.state.seems_in_sync(*id) { 0 } else { clock.count_minus(&theirs()) };
             (*id, peer.has_reported().then_some(lacked))
         })
     }
@@ -47,7 +48,7 @@ impl Gossip {
     /// The writes that the connected peers are known to have, except for peers with this node's state.
     pub fn clock_of_differing_peers(&self) -> Clock {
         let mut clock = Clock::new();
-        for peer in self.state.peers().values().filter(|peer| !self.state.is_in_sync(peer)) {
+        for (_, peer) in self.state.peers().iter().filter(|(id, _)| !self.state.seems_in_sync(**id)) {
             clock.merge(peer.known_clock());
         }
         clock
@@ -167,15 +168,20 @@ impl Gossip {
         Convergence::Differing { differing, missing: members.offline().collect() }
     }
 
-    /// Whether `member` is online and known to have this node's state.
-    /// In a partial mesh it needn't be connected.
+    /// Whether each online member has this node's state, and each connected one has said so itself.
+    pub fn do_online_members_confirm(&self) -> bool {
+        !self.agreement.is_differing()
+            && self.state.members().online().all(|id| self.state.agrees_first_hand(id))
+    }
+
+    /// Whether `member` is online and has this node's state, by its own word or by that of a peer.
     pub fn agrees_with(&self, member: NodeId) -> bool {
         self.state.agrees(member)
     }
 
     /// Whether `peer` has this node's state, and has had an exchange with this node that began after `since`.
     pub fn agrees_since(&self, peer: NodeId, since: Moment) -> bool {
-        self.state.agrees(peer) && self.anti_entropy.has_exchanged_since(peer, since)
+        self.state.agrees_first_hand(peer) && self.anti_entropy.has_exchanged_since(peer, since)
     }
 
     /// Whether all members, online or not, are known to have this node's state.
@@ -204,11 +210,11 @@ impl Gossip {
     }
 
     /// The number of received messages that cost work and brought no new entry: requests for entries or
-    /// cells, and duplicate or refused bundles. A peer can repeat such messages for free, so the driver
-    /// limits the time spent on them.
+    /// cells, duplicate or refused bundles, and bitmaps without news. A peer can repeat such messages for
+    /// free, so the driver limits the time spent on them.
     pub fn unproductive_messages(&self) -> u64 {
         let requests = self.anti_entropy.received_request_count() + self.cell_server.received_request_count();
-        requests + self.broadcast.unproductive_message_count()
+        requests + self.broadcast.unproductive_message_count() + self.echo.unproductive_message_count()
     }
 
     /// The wall-clock time at the last input.

@@ -29,6 +29,9 @@ pub(crate) struct Peer {
     /// The local clock when the peer last had exactly the local state. `known` may be behind this clock, if
     /// the peer's summary arrived before the entries.
     in_sync_at: Clock,
+    /// Whether the peer has been in sync on this connection, and has sent no summary since that speaks
+    /// against a bit of the echo.
+    is_following: bool,
     /// Whether the peer's state differed from the local state when the two clocks were last equal.
     has_other_state: bool,
     /// The clock digest of the peer's last complete report,
@@ -128,6 +131,10 @@ impl Peer {
         &self.in_sync_at
     }
 
+    pub(crate) fn is_following(&self) -> bool {
+        self.is_following
+    }
+
     pub(crate) fn has_other_state(&self) -> bool {
         self.has_other_state
     }
@@ -203,6 +210,12 @@ impl Peer {
     pub(crate) fn mark_in_sync(&mut self, ours: &Clock) {
         self.in_sync_at = ours.clone();
         self.has_other_state = false;
+        self.is_following = true;
+    }
+
+    /// Ignores what other peers report about this one, until it has been in sync again by its own word.
+    pub(crate) fn doubt_bits(&mut self) {
+        self.is_following = false;
     }
 
     /// Returns the number of writes in `ours` that the peer lacks; `None` if it lacks none or was already
@@ -220,11 +233,10 @@ impl Peer {
         self.covers_to
     }
 
-    /// Advances and returns the local log position up to which the peer is known to have all entries.
-    pub(crate) fn advance_covered_log_position(&mut self, replica: &Replica, now: Version) -> u64 {
+    /// Advances the local log position up to which the peer is known to have all entries.
+    pub(crate) fn advance_covered_log_position(&mut self, replica: &Replica, now: Version) {
         let after = self.covers_to.max(replica.log_floor());
         self.covers_to = self.covered_log_position_from(after, replica, now);
-        self.covers_to
     }
 
     /// Like [`Peer::advance_covered_log_position`], given that the peer has all entries up to the position
@@ -368,7 +380,7 @@ pub struct PeerView {
     pub digest: Option<Digest>,
     /// Number of local entries that the peer isn't known to have; `None` before the peer's first report.
     pub behind: Option<u64>,
-    /// Whether the peer is known to have exactly this node's state.
+    /// Whether the peer has exactly this node's state, by its own word or by that of another peer.
     pub in_sync: bool,
     /// When the last exchange with the peer completed.
     pub last_exchange: Option<Moment>,

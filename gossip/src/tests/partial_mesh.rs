@@ -20,7 +20,7 @@ fn ring() -> World {
 }
 
 fn bitmaps_sent(world: &World) -> usize {
-    world.traffic.by_name.get("agreeing").copied().unwrap_or(0)
+    world.traffic.by_name.get("echo").copied().unwrap_or(0)
 }
 
 #[test]

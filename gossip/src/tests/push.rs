@@ -406,8 +406,8 @@ fn peers_relieve_a_slow_uplink_that_pushes_a_large_value_to_the_largest_full_mes
     // 20 Mbit/s: the last push leaves the writer after 1.9 s.
     world.conditions.uplink = Some(2_500_000);
     world.write(0, vec![set("k", &"v".repeat(VALUE_BYTES_MAX))]);
-    world.run(1_200 * MS);
-    assert!((0..NODES).all(|n| world.read(n, "k").is_some()));
+    let took = world.run_until(3_000 * MS, "all have it", |w| (0..NODES).all(|n| w.read(n, "k").is_some()));
+    assert!(took <= 1_200 * MS, "{took:?}");
     world.run(2_000 * MS);
     assert_eq!(world.traffic.by_name["push"], NODES - 1);
     assert!(world.traffic.entries <= 2 * (NODES - 1), "{:?}", world.traffic);

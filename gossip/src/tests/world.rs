@@ -556,13 +556,14 @@ impl World {
                     assert!(dot.replica != self.gossip(from).replica().me() || has_taken(&self.nodes[from]));
                 }
             }
-            Message::Agreeing { .. } => {}
             Message::Ack { clock } => assert!(durable.contains_all(clock)),
             Message::Report(report) => {
                 assert!(durable.contains_all(&report.clock));
                 assert_eq!(report.summary.clock, durable.digest());
             }
-            Message::Summary { summary, .. } => assert_eq!(summary.clock, durable.digest()),
+            Message::Summary { summary, .. } | Message::Echo { summary, .. } => {
+                assert_eq!(summary.clock, durable.digest())
+            }
             Message::Compare { number, both, unsettled } => {
                 let state = self.gossip(from).replica().digest();
                 let number = *number;

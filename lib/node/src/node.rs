@@ -267,6 +267,11 @@ impl Core for Node {
             Input::Dht(input) => self.pass_to_dht(now, input),
         }
 
+        if self.leave.as_ref().is_some_and(|leave| !leave.is_sent()) {
+            // The successor must say itself that it has all writes.
+            self.gossip.handle(now, chinwag_gossip::Input::VerifyAgreement);
+        }
+
         self.drain(now);
         // Almost any input can complete a step of a leave, so the leave checks the cores after each one.
         self.advance_leave(now);

@@ -63,6 +63,8 @@ pub(crate) struct Manifests {
     requested: Option<ManifestId>,
     /// Those whose last request has failed. They may be queued again.
     unreachable: BTreeSet<ManifestId>,
+    /// Whether the last manifest that no owner had is among them, because the members weren't in sync.
+    is_loss_unconfirmed: bool,
     failed_at: Moment,
     retry_delay: Duration,
     /// The number of members that couldn't be asked at the last retry.
@@ -81,6 +83,7 @@ impl Manifests {
             queued: BTreeSet::new(),
             requested: None,
             unreachable: BTreeSet::new(),
+            is_loss_unconfirmed: false,
             failed_at: Moment::ZERO,
             retry_delay: RETRY_DELAY_MIN,
             unavailable_members: 0,
@@ -181,6 +184,11 @@ impl Manifests {
         }
     }
 
+    /// Whether a manifest can be given up as lost once the online members are in sync.
+    pub(super) fn awaits_sync(&self) -> bool {
+        self.is_loss_unconfirmed && !self.unreachable.is_empty()
+    }
+
     /// Handles the answer to the open request. `is_in_sync` says whether the online members have the local
     /// keys.
     pub(super) fn on_reply(&mut self, now: Moment, reply: Reply, is_in_sync: bool, dht: &mut Dht) {
@@ -195,6 +203,9 @@ impl Manifests {
 
         let is_absent =
             reply.unasked.is_empty() && reply.trace.iter().all(|asked| asked.status == AttemptStatus::Absent);
+        if is_absent {
+            self.is_loss_unconfirmed = !is_in_sync;
+        }
         match reply.result {
             Ok(Outcome::Found(Some(Record { content: Content::Blob(bytes), .. }))) => {
                 match (self.decode)(&bytes) {

@@ -16,7 +16,7 @@ use super::version::{PREFIX, Phase, name_in};
 use chinwag_base::{Core, Digest, Key, Moment};
 use chinwag_crdt::{Dot, Loss, Replica};
 use chinwag_dht::{CollectionMode, Dht, PinState, PinStates, Pins};
-use chinwag_gossip::{Convergence, Gossip};
+use chinwag_gossip::Gossip;
 use chinwag_membership::Membership;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -66,6 +66,9 @@ impl PinReview {
         gossip: &mut Gossip,
         dht: &mut Dht,
     ) {
+        if self.manifests.awaits_sync() {
+            gossip.handle(now, chinwag_gossip::Input::VerifyAgreement);
+        }
         if self.next_scan <= now {
             self.update(now, gossip, dht);
         }
@@ -102,7 +105,7 @@ impl PinReview {
         gossip: &Gossip,
         dht: &mut Dht,
     ) {
-        let is_in_sync = !matches!(gossip.convergence(), Convergence::Differing { .. });
+        let is_in_sync = gossip.do_online_members_confirm();
         self.manifests.on_reply(now, reply, is_in_sync, dht);
         if !self.manifests.fetch_next(now, dht) {
             self.update(now, gossip, dht);

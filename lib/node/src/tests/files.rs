@@ -361,6 +361,29 @@ fn a_manifest_that_is_invalid_or_lost_delays_no_collection() {
     }
 }
 
+/// The last writes come from a third member, so the others know of each other's state only by the echo.
+#[test]
+fn a_lost_manifest_is_given_up_while_another_member_keeps_writing() {
+    let (mut world, a, b) = pair();
+    let mut all = vec![a, b];
+    for n in 3..=8 {
+        let new = world.join(n);
+        all.iter().for_each(|id| world.connect(*id, new));
+        all.push(new);
+    }
+    world.run(Duration::from_secs(5));
+    world.put_file(a, 10, None);
+    let holder = *all[1..].iter().find(|id| world.node(**id).dht().store().usage().blob_bytes > 0).unwrap();
+    world.name_without_pinning(a, &Blob::new(vec![1; 3]), &[]);
+    world.purge(a, "film.mkv");
+
+    for n in 0..20 {
+        world.write_batch(a, vec![set("beat", &n.to_string())]).unwrap();
+        world.collect(holder, 0);
+    }
+    assert_eq!(world.collect(holder, 0), 0);
+}
+
 impl World {
     fn remove(&mut self, id: NodeId, name: &str) {
         self.write_batch(id, files::remove(self.replica_of(id), &name.parse().unwrap())).unwrap();

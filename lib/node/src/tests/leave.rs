@@ -51,6 +51,24 @@ fn a_leave_hands_over_the_writes_that_a_newcomer_lacks() {
     assert_eq!(world.replies[&(old, RequestId(2))], refusal);
 }
 
+/// The two that remain have heard of each other's state only from the writer.
+#[test]
+fn a_leave_after_the_writer_has_stopped_ends_within_a_few_round_trips() {
+    let (mut world, writer, leaving) = pair();
+    let successor = world.join(3);
+    [writer, leaving].into_iter().for_each(|id| world.connect(id, successor));
+    world.run(20 * S);
+    world.write(writer, 1, set("k", "v"), Wait::Local);
+    world.run(S / 10);
+    world.disconnect(writer, leaving);
+    world.hosts.stop(world.hosts.host_of(&writer).unwrap());
+    assert!(!world.node(leaving).gossip().has_acknowledged_all(successor));
+
+    world.leave(leaving, false);
+    world.run(10 * LATENCY);
+    assert_eq!(world.take_leave_result(leaving), CLEAN_LEAVE);
+}
+
 #[test]
 fn a_leave_is_refused_while_all_peers_are_offline_unless_forced() {
     let (mut world, a, b) = pair();

@@ -1,0 +1,304 @@
+//! The echo: what its bits are trusted for, and how members find their parent.
+
+use super::order::sent;
+use super::world::*;
+use crate::{AgreementBitmap, Convergence, Event, Input, Member, Message, Summary, Wait};
+use chinwag_base::MemberState;
+use chinwag_crdt::Op;
+use std::time::Duration;
+
+const MS: Duration = Duration::from_millis(1);
+const SECOND: Duration = Duration::from_secs(1);
+const ADA: usize = 0;
+const BOB: usize = 1;
+const CLEO: usize = 2;
+
+/// A full mesh with round trips of 20 ms, and without rounds in which the members would meet by chance.
+fn overlay_without_rounds(nodes: usize) -> World {
+    let mut world = World::with(nodes, 1, crate::Config { round: 600 * SECOND, ..Default::default() });
+    world.conditions.latency_us = 10_000..=10_000;
+    world.connect_all();
+    world.run(2 * SECOND);
+    world.traffic = Traffic::default();
+    world.events.clear();
+    world
+}
+
+/// ada has made a write, and bob knows only from her that cleo has it.
+fn after_a_write_of_ada() -> World {
+    let mut world = overlay_without_rounds(3);
+    world.write(ADA, vec![set("k", "v")]);
+    world.run(SECOND);
+    assert!(world.gossip(BOB).agrees_with(id(CLEO)) && !world.gossip(BOB).has_acknowledged_all(id(CLEO)));
+    world
+}
+
+fn summary_of(world: &World, node: usize, number: u32) -> Summary {
+    let replica = world.gossip(node).replica();
+    Summary {
+        number,
+        clock: replica.clock_digest(),
+        state: replica.digest(),
+        unsettled: false,
+        incomplete: false,
+    }
+}
+
+/// Makes ada tell bob that all members have her state.
+fn claim_that_all_agree(world: &mut World, number: u32) {
+    let summary = summary_of(world, ADA, number);
+    let members = world.members();
+    let mut bitmap = AgreementBitmap::empty_for(&summary, members.iter());
+    (0..members.len()).for_each(|index| bitmap.insert(index));
+    world.handle(BOB, Input::Message { from: id(ADA), message: Message::Echo { summary, bitmap } });
+}
+
+fn count_converged(world: &World, node: usize) -> usize {
+    world
+        .events
+        .iter()
+        .filter(|(_, at, event)| *at == node && matches!(event, Event::Converged { .. }))
+        .count()
+}
+
+#[test]
+fn a_lone_write_costs_each_member_five_frames() {
+    const NODES: usize = 12;
+    let mut world = overlay_without_rounds(NODES);
+    world.write(ADA, vec![set("k", "v")]);
+    world.run(5 * SECOND);
+
+    assert!((0..NODES).all(|node| count_converged(&world, node) == 1));
+    let frames: Vec<_> = world.traffic.by_name.iter().map(|(name, n)| (*name, n / (NODES - 1))).collect();
+    assert_eq!(frames, [("ack", 1), ("echo", 2), ("push", 1), ("summary", 1)]);
+}
+
+#[test]
+fn a_bit_serves_what_a_member_shows_even_after_the_next_write_and_a_crash() {
+    let mut world = after_a_write_of_ada();
+    world.crash(CLEO);
+    world.write(ADA, vec![set("missed", "v")]);
+    world.run(SECOND);
+
+    let bob = world.gossip(BOB);
+    assert_eq!(bob.unconfirmed_by(id(CLEO)), Some(1));
+    assert!(bob.holders(dot(ADA, 1, 1), id(CLEO)).all(|(_, has)| has));
+
+    world.events.clear();
+    world.start(CLEO);
+    world.connect_all();
+    world.run(SECOND);
+    let reports_one =
+        |(_, at, event): &(_, usize, Event)| *at == BOB && matches!(event, Event::CaughtUp { sent: 1, .. });
+    assert!(world.events.iter().any(reports_one), "{:?}", world.events);
+}
+
+#[test]
+fn a_bit_shortens_the_log_while_further_writes_follow() {
+    let mut world = World::wide_area(10, 1);
+    for n in 0..100 {
+        world.write(ADA, vec![set("k", &format!("{n}"))]);
+        world.run(120 * MS);
+    }
+    assert!((0..10).all(|node| world.gossip(node).replica().log_len() <= 12));
+}
+
+#[test]
+fn a_false_bit_counts_for_no_copy_of_a_write() {
+    let mut world = overlay_without_rounds(3);
+    world.stop(CLEO);
+    let request = world.write_and_wait(BOB, vec![set("k", "v")], Wait::All, Some(5 * SECOND));
+    let since = world.hosts.now();
+    world.run(100 * MS);
+    claim_that_all_agree(&mut world, 1_000);
+    world.handle(BOB, Input::CompareAll { since });
+    assert!(world.gossip(BOB).is_converged(), "the bit is believed");
+
+    world.run(6 * SECOND);
+    assert_eq!(world.written(request).lacking, [id(CLEO)]);
+    let bob = world.gossip(BOB);
+    assert!(!bob.has_acknowledged_all(id(CLEO)) && !bob.do_online_members_confirm());
+    assert!(bob.acknowledged()[&id(CLEO)].is_empty());
+    assert_eq!(
+        bob.convergence_since(since),
+        Convergence::Differing { differing: vec![id(CLEO)], missing: vec![] }
+    );
+
+    world.evict(ADA);
+    assert_eq!(world.gossip(BOB).writes_only_here(), 1);
+}
+
+#[test]
+fn a_member_that_is_behind_refutes_a_false_bit_for_good() {
+    let mut world = overlay_without_rounds(3);
+    world.set_disk_full(CLEO, true);
+    world.write(ADA, vec![set("k", "v")]);
+    world.run(SECOND);
+    claim_that_all_agree(&mut world, 1_000);
+    assert!(world.gossip(BOB).is_converged());
+
+    let since = world.hosts.now();
+    world.handle(CLEO, Input::CompareAll { since });
+    world.run(SECOND);
+    claim_that_all_agree(&mut world, 1_001);
+    world.run(SECOND);
+    assert!(!world.gossip(BOB).agrees_with(id(CLEO)));
+    assert_eq!(count_converged(&world, BOB), 1);
+    let behind = world.gossip(BOB).peers().find(|peer| peer.peer == id(CLEO)).unwrap().behind;
+    assert_eq!(behind, Some(1));
+}
+
+/// cleo's bit is true, but she has written since, and her pushes are lost.
+#[test]
+fn an_old_bit_does_not_outweigh_a_summary_with_a_newer_write() {
+    let mut world = overlay_without_rounds(3);
+    world.conditions.detours.insert((ADA, BOB), 30 * MS);
+    world.write(ADA, vec![set("k", "v")]);
+    world.run(50 * MS);
+    world.conditions.lossy.extend([(CLEO, ADA), (CLEO, BOB)]);
+    world.write(CLEO, vec![set("newer", "v")]);
+    world.run(5 * MS);
+    world.conditions.lossy.remove(&(CLEO, BOB));
+
+    world.run_until(SECOND, "bob has the write", |w| w.read(BOB, "newer").is_some());
+    assert_eq!(count_converged(&world, BOB), 0);
+}
+
+/// Only bob has lost cleo, so ada's bitmap still has her bit when she returns in the same generation.
+#[test]
+fn the_bit_of_a_member_that_has_been_offline_does_not_count_on_its_return() {
+    for keeps_connection in [false, true] {
+        let mut world = after_a_write_of_ada();
+        let tell_bob = |world: &mut World, state| {
+            let members = vec![Member { state, ..world.members().remove(CLEO) }];
+            world.handle(BOB, Input::MembersChanged { members, gone: Vec::new() });
+        };
+        if !keeps_connection {
+            world.cut(BOB, CLEO);
+        }
+        tell_bob(&mut world, MemberState::Down);
+        world.conditions.lossy.extend([(CLEO, ADA), (CLEO, BOB)]);
+        world.write(CLEO, vec![set("offline", "v")]);
+        world.run(SECOND);
+
+        world.events.clear();
+        world.conditions.lossy.clear();
+        world.connect(BOB, CLEO);
+        tell_bob(&mut world, MemberState::Alive);
+        claim_that_all_agree(&mut world, 1_000);
+        world.run_until(SECOND, "bob has the write", |w| w.read(BOB, "offline").is_some());
+        assert_eq!(count_converged(&world, BOB), 0, "keeps the connection: {keeps_connection}");
+    }
+}
+
+#[test]
+fn a_member_that_needs_the_word_of_each_peer_asks_for_it_at_once() {
+    let mut world = after_a_write_of_ada();
+    world.handle(BOB, Input::VerifyAgreement);
+    world.run(20 * MS);
+    assert!(world.gossip(BOB).has_acknowledged_all(id(CLEO)));
+
+    // A write that changes nothing isn't acknowledged.
+    let mut world = after_a_write_of_ada();
+    let request =
+        world.write_and_wait(BOB, vec![Op::IfPresent { op: Box::new(delete("absent")) }], Wait::All, None);
+    world.run(25 * MS);
+    assert!(world.written(request).met);
+
+    // The exchanges of `chinwag wait` are over before the next write.
+    let mut world = after_a_write_of_ada();
+    let since = world.hosts.now();
+    world.run(MS);
+    for _poll in 0..2 {
+        world.handle(BOB, Input::CompareAll { since });
+        world.run(100 * MS);
+    }
+    world.write(ADA, vec![set("k", "next")]);
+    world.run(100 * MS);
+    assert_eq!(world.gossip(BOB).convergence_since(since), Convergence::All);
+}
+
+/// bob is not the root of the echo, so cleo's bit reaches him although her acknowledgement doesn't.
+#[test]
+fn a_lost_acknowledgement_is_repaired_although_a_bit_shows_agreement() {
+    let mut world = overlay_without_rounds(3);
+    world.conditions.lossy.insert((CLEO, BOB));
+    let request = world.write_and_wait(BOB, vec![set("k", "v")], Wait::All, None);
+    world.run(15 * MS);
+    world.write(ADA, vec![set("newer", "v")]);
+    world.run(10 * MS);
+    world.conditions.lossy.clear();
+    world.run(100 * MS);
+    assert!(world.written(request).met);
+}
+
+#[test]
+fn a_write_from_a_clock_that_is_ahead_does_not_stay_the_root() {
+    let mut world = overlay_without_rounds(5);
+    world.nodes[ADA].skew_ms = 3_600_000;
+    world.send_wall(ADA);
+    world.write(ADA, vec![set("k", "v")]);
+    world.run(SECOND);
+    world.crash(ADA);
+
+    world.write(BOB, vec![set("other", "v")]);
+    world.run(80 * MS);
+    assert!(
+        (1..5).all(|node| world.gossip(node).convergence() == Convergence::Online { missing: vec![id(ADA)] })
+    );
+}
+
+#[test]
+fn the_others_agree_although_one_member_hangs_and_their_questions_become_rare() {
+    const NODES: usize = 10;
+    let mut world = World::wide_area(NODES, 1);
+    world.stop(CLEO);
+    world.write(ADA, vec![set("k", "v")]);
+    world.run(600 * MS);
+    for node in (0..NODES).filter(|node| *node != CLEO) {
+        let expected = Convergence::Differing { differing: vec![id(CLEO)], missing: Vec::new() };
+        assert_eq!(world.gossip(node).convergence(), expected);
+    }
+
+    world.run(10 * SECOND);
+    world.traffic = Traffic::default();
+    world.run(40 * SECOND);
+    assert!(sent(&world, "echo") <= 6 * NODES && sent(&world, "summary") <= 6 * NODES, "{:?}", world.traffic);
+}
+
+#[test]
+fn members_with_different_lists_do_not_answer_each_other_for_ever() {
+    let mut world = overlay_without_rounds(4);
+    let members = vec![Member { state: MemberState::Down, ..world.members().remove(3) }];
+    world.handle(BOB, Input::MembersChanged { members, gone: Vec::new() });
+    world.write(ADA, vec![set("k", "v")]);
+    world.run(5 * SECOND);
+    assert!(sent(&world, "echo") <= 8, "{:?}", world.traffic);
+
+    world.send_members();
+    world.run(SECOND);
+    assert!(world.gossip(BOB).agrees_with(id(CLEO)));
+}
+
+/// ada pushes during her fsync, so the bitmaps arrive before she has the state that they are about.
+#[test]
+fn a_writer_with_a_slow_disk_completes_the_echo() {
+    let mut world = overlay_without_rounds(4);
+    world.conditions.fsync_us = 200_000..=200_000;
+    world.write(ADA, vec![set("k", "v")]);
+    world.conditions.fsync_us = 1_000..=1_000;
+    world.run(240 * MS);
+    assert!((0..4).all(|node| count_converged(&world, node) == 1));
+}
+
+#[test]
+fn the_bit_of_an_unconnected_member_counts_only_in_a_partial_mesh() {
+    let mut world = overlay_without_rounds(3);
+    world.cut(BOB, CLEO);
+    world.write(ADA, vec![set("k", "v")]);
+    world.run(SECOND);
+    assert!(!world.gossip(BOB).is_converged());
+
+    world.handle(BOB, Input::PartialMesh(true));
+    assert!(world.gossip(BOB).is_converged());
+}
