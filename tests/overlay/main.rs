@@ -61,6 +61,7 @@ mod keys {
     mod causal_order;
     mod deleting;
     mod equal_values;
+    mod fanout;
     mod history;
     mod linearizability;
     mod reads_and_writes;
