@@ -98,7 +98,8 @@ fn draw_unmetered(seed: u64, overrides: &Overrides) -> Plan {
     let mut rng = ChaCha8Rng::seed_from_u64(seed);
     rng.set_stream(1);
     let hosts = draw_hosts(&mut rng);
-    let hosts = overrides.hosts.unwrap_or(hosts);
+    let is_large = seed % LARGE_SEED_INTERVAL == LARGE_SEED_REMAINDER && *overrides == Overrides::default();
+    let hosts = if is_large { LARGE_HOSTS } else { overrides.hosts.unwrap_or(hosts) };
     let duration_ms = overrides.duration_ms.unwrap_or_else(|| rng.random_range(20_000..60_000));
     let network = draw_network(&mut rng, overrides);
     let profile =
@@ -220,9 +221,9 @@ pub(crate) fn keep_an_inviter(plan: &mut Plan) {
 }
 
 /// Draws how much of the replication log is kept. Two in three plans keep so little that logs are truncated
-/// and state transfers happen; in one of three, writes travel along the rings even among a few hosts; in one of
-/// three, causal clocks with a few generations are first sent as compact sketches.
-/// Uses a random stream of its own, so that other draws stay the same.
+/// and state transfers happen; in one of three, writes travel along the rings even among a few hosts; in one
+/// of three, causal clocks with a few generations are first sent as compact sketches. Uses a random stream of
+/// its own, so that other draws stay the same.
 fn draw_state(seed: u64) -> StatePlan {
     let mut rng = ChaCha8Rng::seed_from_u64(seed);
     rng.set_stream(2);
@@ -285,6 +286,13 @@ fn draw_hostile(plan: &mut Plan) {
 const BEGIN_MS: u64 = 5_000;
 /// Time until all members know a member's advertised stall time; the `wan` profile takes twice as long.
 const STALL_SPREAD_MS: u64 = 12_000;
+/// One seed in this many has an overlay that is too large for a full mesh. It takes as long as dozens of
+/// others.
+const LARGE_SEED_INTERVAL: u64 = 128;
+/// No other kind of plan has this remainder, and no regression seed had it when it was chosen.
+const LARGE_SEED_REMAINDER: u64 = 18;
+/// A few more than the largest full mesh, so that faults also make the mesh full again.
+const LARGE_HOSTS: u32 = 80;
 const NOT_EMPTY: &str = "an element, because the list is not empty";
 
 /// Draws the number of hosts, usually a small one: most bugs need only three hosts.
