@@ -1,7 +1,7 @@
-//! One write: the time until all members have it, and the number of copies sent.
+//! One write: the time until all members have it, the number of copies sent, and the bytes.
 //!
 //! Both systems are driven by their inputs and outputs, in virtual time. Each link has a constant latency.
-//! The first writes form the tree and aren't counted; each further write is one run.
+//! The first writes form iroh-gossip's tree and aren't counted; each further write is one run.
 
 pub mod chinwag;
 #[cfg(feature = "iroh-gossip")]
@@ -18,7 +18,7 @@ const LATENCY_US: Range<u64> = 10_000..50_000;
 const DELIVERY_TIMEOUT: Duration = Duration::from_secs(60);
 /// Time between two writes, in which announcements and summaries are exchanged.
 const WRITE_GAP: Duration = Duration::from_secs(3);
-/// Unmeasured broadcasts at the start; each prunes redundant links.
+/// Unmeasured broadcasts at the start; in iroh-gossip, each prunes redundant links.
 const WARM_UP_BROADCASTS: usize = 20;
 const VALUE_BYTES: usize = 64;
 
@@ -35,7 +35,8 @@ pub fn targets(options: &Options, figures: &Figures) -> Vec<Target> {
     let mut targets = vec![Target::all_complete(figures)];
     if options.loss == 0.0 {
         targets.push(Target::at_most(figures, "all_have_it_ms", Statistic::Median, 250.0));
-        targets.push(Target::at_most(figures, "duplicates_per_message", Statistic::Median, 0.05));
+        // Each of three rings brings a copy, and the writer's own peers get a fourth.
+        targets.push(Target::at_most(figures, "duplicates_per_message", Statistic::Median, 2.4));
     }
     targets
 }

@@ -12,11 +12,11 @@ use clap::Parser;
 use serde_json::{Map, Value, json};
 use std::process::ExitCode;
 
-/// Measure the time until all members have a write, and the number of copies sent
+/// Measure the time until all members have a write, and the copies and bytes that it costs
 #[derive(Debug, Parser)]
 #[command(name = "spread")]
 struct Args {
-    /// Number of members; more than 64 don't form a full mesh
+    /// Number of members; more than 72 don't form a full mesh
     #[arg(long, value_name = "N", default_value_t = 100, value_parser = clap::value_parser!(u16).range(2..=5_000))]
     nodes: u16,
     /// Number of writes, each by a random member

@@ -1,8 +1,7 @@
 //! chinwag's replicas, driven like by their daemons.
 //!
-//! Up to [`MESH_MAX`] members form a full mesh, as in a daemon's overlay; in larger overlays each is
-//! connected to some random others, about as many as membership keeps. Disks take no time, so that only the
-//! network is measured. A message counts with its size on the wire.
+//! The members are connected as in a daemon's overlay: a full mesh, or each with its successors on the rings.
+//! Disks take no time, so that only the network is measured. A message counts with its size on the wire.
 
 use super::{
     DELIVERY_TIMEOUT, LATENCY_US, Options, VALUE_BYTES, WARM_UP_BROADCASTS, WRITE_GAP, run_of_write,
@@ -10,6 +9,8 @@ use super::{
 use crate::figures::Figures;
 use crate::network::Network;
 use anyhow::Result;
+use chinwag_base::limits::PUSH_PEERS_MAX;
+use chinwag_base::rings::{RINGS, positions};
 use chinwag_base::{
     Generation, Key, Keypair, Lane, MemberState, Moment, NodeId, OverlayId, ReplicaId, Role, Value, WallTime,
 };
@@ -17,13 +18,12 @@ use chinwag_crdt::{Dot, Op, Signer};
 use chinwag_gossip::{Config, Event, Gossip, Input, Member, Message, Output, Recovered, RequestId, Wait};
 use chinwag_node::wire::{self, Frame};
 use chinwag_world::{Hosts, World as _};
-use rand::seq::SliceRandom as _;
 use rand::{RngExt as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
 use std::collections::{BTreeSet, HashMap};
 
 /// Members beyond which connections are bounded.
-const MESH_MAX: usize = 64;
+const MESH_MAX: usize = PUSH_PEERS_MAX + 1;
 /// Connections that each member of a larger overlay opens.
 const DIALS_PER_MEMBER: usize = 12;
 /// The wall clock's reading at the start. It makes a generation as large as a daemon's.
@@ -54,8 +54,9 @@ impl World {
         let members: Vec<Member> = (0..options.nodes).map(|number| world.add(number)).collect();
         for number in 0..options.nodes {
             world.handle(number, Input::Members { members: members.clone() });
+            world.handle(number, Input::PartialMesh(options.nodes > MESH_MAX));
         }
-        for (a, b) in links(options.nodes) {
+        for (a, b) in links(&members) {
             for (at, peer) in [(a, b), (b, a)] {
                 world.handle(at, Input::PeerUp { peer: members[peer].node });
             }
@@ -126,15 +127,19 @@ impl chinwag_world::World for World {
 }
 
 /// The pairs of connected members.
-fn links(nodes: usize) -> BTreeSet<(usize, usize)> {
+fn links(members: &[Member]) -> BTreeSet<(usize, usize)> {
+    let nodes = members.len();
     let dials = if nodes <= MESH_MAX { nodes - 1 } else { DIALS_PER_MEMBER };
-    let mut rng = ChaCha8Rng::seed_from_u64(1);
+    let at: Vec<_> = members.iter().map(|member| positions(&member.node)).collect();
     let mut links = BTreeSet::new();
     for a in 0..nodes {
-        let mut others: Vec<usize> = (0..nodes).filter(|b| *b != a).collect();
-        let (chosen, _) = others.partial_shuffle(&mut rng, dials);
-        // A ring guarantees that the graph is connected.
-        links.extend(chosen.iter().copied().chain([(a + 1) % nodes]).map(|b| (a.min(b), a.max(b))));
+        let mut others: BTreeSet<usize> = (0..nodes).filter(|b| *b != a).collect();
+        for ring in (0..RINGS).cycle().take(dials) {
+            let distance = |b: &usize| at[*b][ring].wrapping_sub(at[a][ring]);
+            let Some(b) = others.iter().copied().min_by_key(distance) else { break };
+            others.remove(&b);
+            links.insert((a.min(b), a.max(b)));
+        }
     }
     links
 }

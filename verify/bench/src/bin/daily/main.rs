@@ -83,7 +83,7 @@ enum Task {
     Reads(RunLength),
     /// Time a write until a watcher at another member receives it, compared with etcd and NATS
     Watch(RunLength),
-    /// Count the bytes that steady writes cost each receiver
+    /// Count the bytes that steady writes, lone writes and presence cost each member
     Fanout {
         /// The sizes of the overlay
         #[arg(long, value_name = "N,...", value_delimiter = ',', default_value = "3,6,12,25", value_parser = clap::value_parser!(u16).range(2..=100))]
