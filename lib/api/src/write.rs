@@ -40,7 +40,12 @@ impl WriteRequest {
     /// A [`Kind::BadRequest`](crate::Kind::BadRequest) that names the invalid part.
     pub fn from_json(body: &[u8]) -> Result<Self, Failure> {
         const EXAMPLE: &str = r#"{"ops":[{"op":"set","key":"greeting","value":"hello"}]}"#;
+        /// As a tree, JSON can take 70 times its size in memory.
+        const TREE_BODY_BYTES_MAX: usize = 512 * 1024;
         serde_json::from_slice(body).or_else(|error| {
+            if body.len() > TREE_BODY_BYTES_MAX {
+                return Err(json::invalid_body(json::explain(&error)).hint(EXAMPLE));
+            }
             // Only an invalid body is parsed again, as a tree, for a better message than serde's.
             let json: serde_json::Value = json::parse(body)?;
             for (index, op) in json["ops"].as_array().into_iter().flatten().enumerate() {
@@ -605,6 +610,14 @@ mod tests {
                 assert!(both.is_err() || field.is_empty(), "{op} with {field}");
             }
         }
+    }
+
+    #[test]
+    fn a_large_invalid_body_is_not_parsed_as_a_tree() {
+        let body = format!(r#"{{"ops":[{}0]}}"#, r#"{"op":"del","key":"k"},"#.repeat(30_000));
+        let error = WriteRequest::from_json(body.as_bytes()).unwrap_err();
+        // Only the tree has the index of the operation.
+        assert_eq!((error.kind, error.op), (crate::Kind::BadRequest, None));
     }
 
     #[test]
