@@ -60,7 +60,7 @@ impl DataDir {
     ///
     /// If the node was a member before, its values are saved as [`unsent`] and its store is set aside. So are
     /// its DHT records, unless it stays the same member of the same overlay. The chunks of shared files stay,
-    /// so that the new member needn't fetch them again.
+    /// so that the new member needn't fetch them again. The HTTP tokens of another membership are revoked.
     ///
     /// # Errors
     /// If a file can't be read, written or renamed. The credentials are unchanged then, and another call
@@ -76,10 +76,19 @@ impl DataDir {
         let has_writes = *old.clock() != Clock::default();
         let is_incomplete = !old.integrity().may_read_all();
         let was_member = has_writes || is_incomplete || self.file(DataFile::Members).exists();
+        let is_same_member = is_same_key && matches!(self.members(credentials.overlay()), Ok(Some(_)));
+
+        // This comes first, because the later steps remove the traces of the earlier membership. Tokens from
+        // before the first membership stay, so that a program can be set up before its daemon has joined.
+        let had_credentials = !matches!(self.credentials(), Ok(None));
+        if (was_member || had_credentials) && !is_same_member && self.path().join(http_secret::FILE).exists()
+        {
+            self.remove(http_secret::FILE)?;
+        }
 
         if was_member {
             unsent::save(self.path(), &old, UnsentOrigin::Join)?;
-            self.set_databases_aside(is_same_key, credentials)?;
+            self.set_databases_aside(is_same_member)?;
         }
         self.discard_files_of_old_store()?;
 
@@ -125,12 +134,11 @@ impl DataDir {
         if self.has_join_marker() { self.remove(JOINING) } else { Ok(()) }
     }
 
-    fn set_databases_aside(&self, is_same_key: bool, credentials: &Credentials) -> Result<(), StoreError> {
+    fn set_databases_aside(&self, is_same_member: bool) -> Result<(), StoreError> {
         // A start that finds a saved port reports missing databases as lost.
         if self.has_listened() {
             self.remove(ports::FILE)?;
         }
-        let is_same_member = is_same_key && matches!(self.members(credentials.overlay()), Ok(Some(_)));
         if !is_same_member && self.file(DataFile::Records).exists() {
             self.rename(&self.file(DataFile::Records), &self.unused_path(OLD_RECORDS))?;
         }

@@ -17,6 +17,21 @@ fn entropy() -> impl FnMut() -> [u8; 32] {
 }
 
 #[test]
+fn the_http_secret_survives_the_first_membership_but_not_the_second() {
+    let dir = tempfile::tempdir().unwrap();
+    let data_dir = DataDir::open(dir.path()).unwrap();
+    let name = "ada".parse().unwrap();
+    let mut entropy = entropy();
+    let secret = data_dir.create_http_secret(false).unwrap();
+
+    data_dir.init_overlay(&name, "home".parse().unwrap(), false, &mut entropy).unwrap();
+    assert_eq!(data_dir.http_secret(), Ok(Some(secret)));
+
+    data_dir.init_overlay(&name, "work".parse().unwrap(), false, &mut entropy).unwrap();
+    assert_eq!(data_dir.http_secret(), Ok(None));
+}
+
+#[test]
 fn key_and_credentials_survive_reopening_and_are_private() {
     let dir = tempfile::tempdir().unwrap();
     let data_dir = DataDir::open(dir.path()).unwrap();
