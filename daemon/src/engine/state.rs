@@ -360,7 +360,13 @@ impl State {
         change: impl FnOnce(&DataDir) -> Result<T, Failure> + Send + 'static,
     ) -> Result<T, Failure> {
         let mut slot = self.engine.write().await;
-        slot.take().ok_or_else(stopping)?.stop(StopMode::Stop).await;
+        let old = slot.take().ok_or_else(stopping)?;
+        old.stop(StopMode::Stop).await;
+        // The next membership begins with other keys, and its clients must not read the changes of this one.
+        if old.check_member().is_err() {
+            self.bus().discard_changes();
+        }
+        drop(old);
         let listened = self.addresses.send_replace(Vec::new());
         // Otherwise the new engine would find its port taken, and move to another one.
         chinwag_net::transport::wait_until_released(&listened).await;

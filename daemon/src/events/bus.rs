@@ -326,6 +326,13 @@ impl EventBus {
         }
     }
 
+    /// Drops the kept changes, and makes each watch and each earlier position start over.
+    pub(crate) fn discard_changes(&self) {
+        // The extra offset makes even a client that has read all changes miss one.
+        lock(&self.changes.buffer).count += 1;
+        self.changes.clear();
+    }
+
     pub(crate) fn has_event_subscribers(&self, level: Level) -> bool {
         self.events[..=level as usize].iter().any(Ring::has_subscribers)
     }
