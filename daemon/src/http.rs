@@ -6,18 +6,23 @@
 //!
 //! The socket has mode 0600 in a directory of mode 0700, and each client's user id is checked.
 //!
-//! Other programs use a second server, on TCP and with other paths: see [`tcp`].
+//! Programs of other users use a second server, on TCP: see [`tcp`]. It serves a few of the socket's routes
+//! to clients with a token, and [`port`] lists them.
 
 mod access;
 mod budget;
+mod caller;
 mod connections;
 mod consul;
 mod extract;
 mod files;
 mod keys;
 mod metrics;
+mod pass;
+mod port;
 mod response;
 mod router;
+mod share;
 mod socket;
 mod sse;
 mod tcp;

@@ -18,7 +18,7 @@
 //! | `doctor` | the checks of `chinwag doctor` and `chinwag doctor --store` |
 //! | `tasks` | supervised background tasks: discovery, health, checks of services, snapshots, hooks |
 //! | `dns` | the DNS server of `--dns` |
-//! | `http` | the HTTP API: routes to `ops`, event streams, metrics; the server of `--http`, with Consul's API |
+//! | `http` | the HTTP API: routes to `ops`, event streams, metrics; the server of `--http`, with its tokens, the routes for keys and Consul's API |
 //! | `handle` | starting and stopping a daemon |
 //! | `library` | the interface to `ops` for other programs: [`library::Node`] |
 //! | `process` | the daemon as a process: signals, detaching, the service manager |

@@ -115,6 +115,13 @@ mod network {
     mod unplugged;
 }
 
+/// chinwag's own routes on the port of `--http`, and the example programs that use them.
+mod port {
+    mod contract;
+    mod crowds;
+    mod revocation;
+}
+
 /// The catalog of services.
 mod services {
     mod catalog;

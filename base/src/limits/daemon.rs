@@ -1,6 +1,6 @@
 //! Limits of the API, the log and the health checks of a daemon.
 
-use super::{COMMIT_BYTES_MAX, VALUE_BYTES_MAX};
+use super::{COMMIT_BYTES_MAX, STAGED_BYTES_MAX, VALUE_BYTES_MAX};
 
 /// Bytes of one HTTP request's body: a batch of operations with its values, in JSON.
 pub const API_BODY_BYTES_MAX: usize = 8 * 1024 * 1024;
@@ -37,9 +37,18 @@ pub const CONSUL_ANSWER_BYTES_MAX: usize = 8 * 1024 * 1024;
 /// Lists under `/v1/kv` that are built at a time, each of up to [`CONSUL_ANSWER_BYTES_MAX`].
 /// Further requests wait.
 pub const CONSUL_LISTS_MAX: usize = 4;
-/// Parameters in the query of one request to `--http`. A blocking query keeps them for minutes, often without
-/// a token, and a short one takes twenty times its length in memory. Consul's clients send about ten.
+/// Parameters in the query of one request to Consul's API. A blocking query keeps them for minutes, often
+/// without a token, and a short one takes twenty times its length in memory. Consul's clients send about ten.
 pub const HTTP_PARAMETERS_MAX: usize = 64;
+/// Bytes of the writes and waiting reads that all clients of `--http` have in the node. It is half of the
+/// queue for the disk, so that the other half remains for the socket's clients and for peers.
+pub const HTTP_PENDING_BYTES_MAX: usize = STAGED_BYTES_MAX / 2;
+/// Reads of keys that the clients of `--http` run at once; further ones wait. An answer can have 40 MB, and
+/// counts against [`API_ANSWERS_BYTES_MAX`] only once it is encoded.
+pub const HTTP_READS_MAX: usize = 4;
+/// The interval at which a watch or a waiting request on `--http` checks its token again. The book promises
+/// five seconds, which leaves one for the check itself.
+pub const HTTP_TOKEN_CHECK_INTERVAL_MS: u64 = 4_000;
 /// How long a blocking query waits unless it has `wait`. Consul's default.
 pub const CONSUL_WAIT_MS_DEFAULT: u64 = 300_000;
 /// The longest `wait` of a blocking query, as in Consul.

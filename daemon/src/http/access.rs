@@ -1,4 +1,4 @@
-//! Access control of `--http`.
+//! Access control of `--http`, except for chinwag's own routes: [`port`](super::port) guards those.
 //!
 //! | request | needs |
 //! |---|---|
@@ -11,27 +11,28 @@
 //! but leaves the website's name in `Host`.
 
 use super::consul::KV_PATH;
-use super::extract::{Daemon, parse_query};
-use crate::data_dir::{HttpTokens, TokenScope};
-use crate::engine::State;
-use axum::extract::Request;
-use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, header};
+use super::extract::parse_query;
+use super::pass::{Gate, bearer_token};
+use crate::data_dir::TokenScope;
+use axum::extract::{Request, State};
+use axum::http::{HeaderMap, Method, StatusCode, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
+use chinwag_api::Failure;
 use chinwag_base::limits::HTTP_PARAMETERS_MAX;
-use chinwag_os::task::spawn_blocking;
 use std::net::{Ipv4Addr, Ipv6Addr};
+use std::sync::Arc;
 
 /// Middleware that answers 403 unless the request has the token that it needs, and 414 if it has too many
 /// parameters.
-pub(super) async fn guard(daemon: Daemon, request: Request, next: Next) -> Response {
+pub(super) async fn guard(State(gate): State<Arc<Gate>>, mut request: Request, next: Next) -> Response {
     // The token may be a parameter, so the query is parsed for strangers too.
     if request.uri().query().is_some_and(|query| query.split('&').count() > HTTP_PARAMETERS_MAX) {
         let why = format!("a request has at most {HTTP_PARAMETERS_MAX} parameters");
         return (StatusCode::URI_TOO_LONG, why).into_response();
     }
 
-    let is_loopback = daemon.http_address().get().is_some_and(|address| address.ip().is_loopback());
+    let is_loopback = gate.state().http_address().get().is_some_and(|address| address.ip().is_loopback());
     let needed = needed_scope(request.method(), request.uri().path(), request.headers(), is_loopback);
     let query: Vec<(String, String)> = parse_query(request.uri()).unwrap_or_default();
     let parameter =
@@ -41,16 +42,17 @@ pub(super) async fn guard(daemon: Daemon, request: Request, next: Next) -> Respo
     // A blocking query would keep this copy while it waits.
     drop(query);
 
-    if let Err(why) = check(&daemon, needed, token.as_deref()).await {
-        return forbidden(&why);
-    }
-    let mut response = next.run(request).await;
+    let Some(needed) = needed else { return next.run(request).await };
+    let pass = match gate.admit(token.as_deref(), needed).await {
+        Ok(pass) => pass,
+        Err(failure) => return forbidden(&failure),
+    };
+    request.extensions_mut().insert(pass.clone());
+    let response = next.run(request).await;
     // The tokens may have been renewed while a blocking query waited.
-    if may_block && let Err(why) = check(&daemon, needed, token.as_deref()).await {
-        return forbidden(&why);
+    if may_block && let Err(failure) = pass.check_token().await {
+        return forbidden(&failure);
     }
-    // A browser must not run a stored value as a script or show it as a page.
-    response.headers_mut().insert(header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
     response
 }
 
@@ -76,36 +78,12 @@ fn needs_no_dns(host: &str) -> bool {
 }
 
 fn token_in(headers: &HeaderMap) -> Option<&str> {
-    let text = |name: &str| headers.get(name)?.to_str().ok().filter(|value| !value.is_empty());
-    text("x-consul-token").or_else(|| {
-        let (scheme, token) = text("authorization")?.split_once(' ')?;
-        scheme.eq_ignore_ascii_case("bearer").then_some(token.trim())
-    })
-}
-
-/// Checks that `token` allows `needed`, and returns the reason if it doesn't.
-async fn check(state: &State, needed: Option<TokenScope>, token: Option<&str>) -> Result<(), String> {
-    let Some(needed) = needed else { return Ok(()) };
-    let (name, command) = match needed {
-        TokenScope::Read => ("read", "chinwag config token"),
-        TokenScope::Write => ("write", "chinwag config token --write"),
-    };
-    let Some(token) = token else {
-        return Err(format!("this request needs the {name} token; try: {command}"));
-    };
-    let dir = state.data_dir().path().to_owned();
-    // The error has a path, and the client may be a stranger, so only the command shows it.
-    let Ok(Ok(tokens)) = spawn_blocking(move || HttpTokens::read(&dir)).await else {
-        return Err(format!("the daemon's tokens are unusable; try: {command}"));
-    };
-    match tokens.and_then(|tokens| tokens.scope_of(token)) {
-        Some(scope) if scope >= needed => Ok(()),
-        _ => Err(format!("this is not the daemon's {name} token; try: {command}")),
-    }
+    let consul_token = headers.get("x-consul-token").and_then(|token| token.to_str().ok());
+    consul_token.filter(|token| !token.is_empty()).or_else(|| bearer_token(headers))
 }
 
 /// Consul's clients recognise the words "Permission denied".
-fn forbidden(why: &str) -> Response {
+fn forbidden(why: &Failure) -> Response {
     (StatusCode::FORBIDDEN, format!("Permission denied: {why}")).into_response()
 }
 

@@ -21,6 +21,7 @@ pub(super) use catalog::current_catalog;
 pub(super) use error::{ConsulError, RefusalLog};
 pub(super) use request::KV_PATH;
 
+use super::caller::Caller;
 use super::{Api, budget};
 use crate::ops::services;
 use axum::extract::Request;
@@ -44,10 +45,11 @@ pub(super) async fn handle(
 async fn execute(api: &Api, request: Request) -> Result<Response, ConsulError> {
     let state = &*api.state;
     let (head, body) = request.into_parts();
+    let caller = Caller::of(&head.extensions);
     // Only the write token gets this far with another method, so a stranger can't use up the budget.
     let body = match head.method {
         Method::GET | Method::HEAD => budget::Body::default(),
-        _ => budget::receive(body, &api.requests).await?,
+        _ => caller.receive(body, &api.requests).await?,
     };
 
     let ConsulRequest { call, datacenter, block } = ConsulRequest::parse(&head.method, &head.uri, &body)?;
@@ -68,9 +70,9 @@ async fn execute(api: &Api, request: Request) -> Result<Response, ConsulError> {
     let _turn = if is_kv_or_read { None } else { Some(api.registering.take().await) };
     match call {
         Call::Read(read) => return blocking::read(api, &read, block).await,
-        Call::PutKey(key) => return kv::put(state, key, &body).await,
-        Call::DeleteKey(key) => return kv::delete(state, &[key]).await,
-        Call::DeletePrefix(prefix) => return kv::delete_prefix(state, &prefix).await,
+        Call::PutKey(key) => return kv::put(state, &caller, key, &body).await,
+        Call::DeleteKey(key) => return kv::delete(state, &caller, &[key]).await,
+        Call::DeletePrefix(prefix) => return kv::delete_prefix(state, &caller, &prefix).await,
         Call::Register { id, registration } => services::register(state, id, *registration).await?,
         Call::Deregister(id) => services::deregister(state, &id).await?,
         Call::Maintenance { id, reason } => services::set_maintenance(state, &id, reason).await?,

@@ -1,7 +1,8 @@
 //! Extractors for the parts of a request. Unlike axum's own, they reject with the API's JSON errors.
 
 use super::Api;
-use super::budget::{self, Body};
+use super::budget::Body;
+use super::caller::Caller;
 use super::response::ApiError;
 use crate::engine::State;
 use axum::extract::{FromRequest, FromRequestParts, Request};
@@ -124,6 +125,7 @@ impl FromRequest<Api> for Body {
     type Rejection = ApiError;
 
     async fn from_request(request: Request, api: &Api) -> Result<Self, ApiError> {
-        Ok(budget::receive(request.into_body(), &api.requests).await?)
+        let caller = Caller::of(request.extensions());
+        Ok(caller.receive(request.into_body(), &api.requests).await?)
     }
 }

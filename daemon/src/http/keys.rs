@@ -8,6 +8,7 @@
 //! plain value, and `?values` lists them instead of the keys alone.
 
 use super::budget::{self, Body};
+use super::caller::Caller;
 use super::extract::{Daemon, Query, QueryParser, Segment};
 use super::response::{ApiResult, Json, LARGE_JSON_BYTES, json, offload, with_content_type, write_status};
 use super::{Api, sse};
@@ -17,7 +18,10 @@ use axum::Router;
 use axum::http::Uri;
 use axum::response::IntoResponse as _;
 use axum::routing::{get, post};
-use chinwag_api::{Failure, ImportQuery, KeyWriteQuery, WriteOp, WriteRequest, paths};
+use chinwag_api::{
+    CellQuery, CellsQuery, Failure, ImportQuery, KeyQuery, KeyWriteQuery, KeysQuery, WriteOp, WriteRequest,
+    paths,
+};
 use futures::TryStreamExt as _;
 
 pub(super) fn routes() -> Router<Api> {
@@ -34,25 +38,38 @@ pub(super) fn routes() -> Router<Api> {
         .route(paths::PAST, get(async |d: Daemon, Query(q)| json(key_changes::list(&d, q).await)))
 }
 
-async fn list_keys(daemon: Daemon, uri: Uri) -> ApiResult {
+pub(super) async fn list_keys(daemon: Daemon, caller: Caller, uri: Uri) -> ApiResult {
     let mut query = QueryParser::new(&uri);
     if query.take_flag("values")? {
-        let page = read::cells(&daemon, query.finish()?).await?;
+        let mut query: CellsQuery = query.finish()?;
+        caller.check_pattern(query.pattern.as_deref())?;
+        let _turn = caller.turn_to_read(&mut query.token, query.timeout_ms).await?;
+        let page = read::cells(&daemon, query).await?;
         return Ok(offload(true, || Json(page).into_response()).await?);
     }
-    json(read::keys(&daemon, query.finish()?).await)
+
+    let mut query: KeysQuery = query.finish()?;
+    caller.check_pattern(query.pattern.as_deref())?;
+    let _turn = caller.turn_to_read(&mut query.token, query.timeout_ms).await?;
+    json(read::keys(&daemon, query).await)
 }
 
-async fn get_key(daemon: Daemon, Segment(key): Segment, uri: Uri) -> ApiResult {
+pub(super) async fn get_key(daemon: Daemon, caller: Caller, Segment(key): Segment, uri: Uri) -> ApiResult {
+    caller.check_key(&key)?;
     let mut query = QueryParser::new(&uri);
     let field = query.take_all("field")?;
     if query.take_flag("json")? {
-        let cell = read::cell(&daemon, &key, &field, query.finish()?).await?;
+        let mut query: CellQuery = query.finish()?;
+        let _turn = caller.turn_to_read(&mut query.token, query.timeout_ms).await?;
+        let cell = read::cell(&daemon, &key, &field, query).await.map_err(|why| caller.redact(why))?;
         let is_large = cell.content.bytes() > LARGE_JSON_BYTES;
         return Ok(offload(is_large, || Json(cell).into_response()).await?);
     }
 
-    let (value, losers) = read::plain_value(&daemon, &key, &field, query.finish()?).await?;
+    let mut query: KeyQuery = query.finish()?;
+    let _turn = caller.turn_to_read(&mut query.token, query.timeout_ms).await?;
+    let (value, losers) =
+        read::plain_value(&daemon, &key, &field, query).await.map_err(|why| caller.redact(why))?;
     let content_type =
         if value.as_text().is_some() { "text/plain; charset=utf-8" } else { "application/octet-stream" };
     let mut response = with_content_type(content_type, value.as_bytes().to_vec());
@@ -63,33 +80,39 @@ async fn get_key(daemon: Daemon, Segment(key): Segment, uri: Uri) -> ApiResult {
     Ok(response)
 }
 
-async fn put_key(daemon: Daemon, Segment(key): Segment, uri: Uri, body: Body) -> ApiResult {
-    write_one(&daemon, WriteOp::Set { key, value: body.to_vec().into() }, &uri).await
+pub(super) async fn put_key(
+    daemon: Daemon,
+    caller: Caller,
+    Segment(key): Segment,
+    uri: Uri,
+    body: Body,
+) -> ApiResult {
+    write_one(&daemon, &caller, WriteOp::Set { key, value: body.to_vec().into() }, &uri).await
 }
 
-async fn delete_key(daemon: Daemon, Segment(key): Segment, uri: Uri) -> ApiResult {
-    write_one(&daemon, WriteOp::Del { key, kind: None }, &uri).await
+pub(super) async fn delete_key(daemon: Daemon, caller: Caller, Segment(key): Segment, uri: Uri) -> ApiResult {
+    write_one(&daemon, &caller, WriteOp::Del { key, kind: None }, &uri).await
 }
 
 /// Applies `op` with the field and the options in the query of `uri`.
-async fn write_one(daemon: &Daemon, op: WriteOp, uri: &Uri) -> ApiResult {
+async fn write_one(daemon: &Daemon, caller: &Caller, op: WriteOp, uri: &Uri) -> ApiResult {
     let mut query = QueryParser::new(uri);
     let field = query.take_all("field")?;
     let options: KeyWriteQuery = query.finish()?;
-    commit(daemon, Batch::new(options.into_request(op, field))?).await
+    commit(daemon, caller, Batch::new(options.into_request(op, field))?).await
 }
 
-async fn commit(daemon: &Daemon, batch: Batch) -> ApiResult {
-    let reply = ops::write::write(daemon, batch).await?;
+async fn commit(daemon: &Daemon, caller: &Caller, batch: Batch) -> ApiResult {
+    let reply = caller.write(daemon, batch).await?;
     Ok((write_status(reply.met), Json(reply)).into_response())
 }
 
-async fn write(daemon: Daemon, body: Body) -> ApiResult {
+pub(super) async fn write(daemon: Daemon, caller: Caller, body: Body) -> ApiResult {
     let is_large = body.len() > LARGE_JSON_BYTES;
     // The closure returns the body, so that the body counts against the budget until the write has finished.
     let (batch, _body) =
         offload(is_large, || (WriteRequest::from_json(&body).and_then(Batch::new), body)).await?;
-    commit(&daemon, batch?).await
+    commit(&daemon, &caller, batch?).await
 }
 
 /// The body is a stream without a time limit, because it may come from a slow pipe.

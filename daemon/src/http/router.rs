@@ -20,7 +20,7 @@ use chinwag_api::event::EventKind;
 use chinwag_api::json::parse;
 use chinwag_api::{
     Catalog, Deregistered, DhtBlobQuery, DhtCellQuery, DhtTimeQuery, DhtWrite, Failure, Index, Kind,
-    LeaveRequest, paths, precondition,
+    LeaveRequest, MembersQuery, paths, precondition,
 };
 use chinwag_base::key::printable;
 
@@ -75,7 +75,7 @@ fn member_routes() -> Router<Api> {
         .route(paths::GRANTS, get(async |d: Daemon| json(grants::list(&d).await)))
         .route(paths::GRANTS, post(async |d: Daemon, b: Body| json(grants::grant(&d, parse(&b)?).await)))
         .route(paths::EVICT, post(async |d: Daemon, b: Body| json(evict::evict(&d, parse(&b)?).await)))
-        .route(paths::MEMBERS, get(async |d: Daemon, Query(q)| json(members::list(&d, q).await)))
+        .route(paths::MEMBERS, get(list_members))
         .route(paths::REACH, get(async |d: Daemon| json(reach::reach(&d).await)))
         .route(paths::TIMELINE, get(async |d: Daemon, Query(q)| json(history::history(&d, q).await)))
         .route(paths::CONVERGENCE, get(async |d: Daemon, Query(q)| json(convergence::wait(&d, q).await)))
@@ -124,6 +124,10 @@ pub(super) async fn readiness(daemon: Daemon) -> Response {
 
 fn health_response(health: chinwag_api::Health) -> Response {
     (if health.ok { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE }, Json(health)).into_response()
+}
+
+pub(super) async fn list_members(daemon: Daemon, Query(query): Query<MembersQuery>) -> ApiResult {
+    json(members::list(&daemon, query).await)
 }
 
 async fn leave(daemon: Daemon, body: Body) -> ApiResult {
@@ -192,7 +196,7 @@ pub(super) async fn budget_and_log<F: Future<Output = Response>>(
 }
 
 /// Refuses a write with `If-Match` or a similar header, before its route changes anything.
-async fn refuse_preconditions(request: Request, next: Next) -> Response {
+pub(super) async fn refuse_preconditions(request: Request, next: Next) -> Response {
     match precondition::refused_header(request.method().as_str(), |name| request.headers().contains_key(name))
     {
         Some(header) => {
@@ -220,7 +224,7 @@ async fn unknown_path(uri: Uri) -> ApiError {
 }
 
 /// Builds the error for an unsupported method. The router adds the header `Allow` to this response.
-async fn wrong_method(request: Request) -> ApiError {
+pub(super) async fn wrong_method(request: Request) -> ApiError {
     let method = request.method();
     let path = request.uri().path();
     let mut failure = Failure::new(Kind::WrongMethod, format!("{} does not take {method}", printable(path)));

@@ -5,6 +5,7 @@
 
 use super::Api;
 use super::budget::with_permit;
+use super::caller::Caller;
 use super::extract::{Daemon, Query};
 use super::response::ApiResult;
 use crate::events::bus::encode;
@@ -27,9 +28,13 @@ const KEEP_ALIVE_FRAME: Bytes = Bytes::from_static(b":\n\n");
 /// `GET /v1/watch`: the changes to the keys that match a pattern.
 pub(super) async fn watch(
     State(api): State<Api>,
+    caller: Caller,
     headers: HeaderMap,
     Query(mut query): Query<WatchQuery>,
 ) -> ApiResult {
+    caller.check_pattern(query.pattern.as_deref())?;
+    let access_ends = caller.access_ends().await?;
+
     // A reconnecting client sends the last watch position that it has read: in the query, or as a browser in
     // `Last-Event-ID`.
     let header = headers.get("last-event-id").and_then(|id| id.to_str().ok()).filter(|id| !id.is_empty());
@@ -39,9 +44,10 @@ pub(super) async fn watch(
     let reserve = move |bytes: usize| budget.try_reserve(2 * bytes);
     let watcher = Watcher::open(&api.state, query, Some(Arc::new(reserve))).await?;
     // An error ends the stream. The client then reconnects, and gets the error as the reply.
-    Ok(sse_response(stream::unfold(watcher, |mut watcher| async {
+    let frames = stream::unfold(watcher, |mut watcher| async {
         Some((watch_frame(watcher.next().await.ok()?), watcher))
-    })))
+    });
+    Ok(sse_response(frames.take_until(access_ends)))
 }
 
 fn watch_frame(item: WatcherOutput) -> Bytes {

@@ -1,24 +1,28 @@
-//! The server of `--http`, for other programs: metrics, health,
+//! The server of `--http`, for other programs: chinwag's own routes for keys, metrics, health,
 //! Prometheus's service discovery and Consul's API.
 //!
-//! It has its own router, connections and byte budgets. No path of the socket's API exists here, so no token
-//! can invite or evict, and its clients can't lock the CLI out.
+//! It has its own router, connections and byte budgets, and a bounded [share](super::share) of the node, so
+//! its clients can't lock the CLI out. Of the socket's API it has only the routes that [`port`] lists, so no
+//! token can invite or evict.
 
 use super::consul::{self, ConsulError};
 use super::extract::Daemon;
-use super::{Api, access, connections, metrics, router};
+use super::pass::Gate;
+use super::response::ApiError;
+use super::{Api, access, connections, metrics, port, router};
 use crate::engine::{Slots, State, Supervisor};
 use crate::events::{EventSink, LogEvent};
 use axum::Router;
 use axum::extract::{self, Request};
-use axum::http::{StatusCode, header};
+use axum::http::{HeaderValue, StatusCode, Uri, header};
 use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
-use chinwag_api::{Catalog, paths};
+use chinwag_api::{Catalog, Failure, Kind, paths};
 use futures::TryFutureExt as _;
 use serde_json::json;
 use std::net::SocketAddr;
+use std::path::Path;
 use std::sync::Arc;
 use tokio::net::TcpListener;
 use tokio::task::JoinSet;
@@ -41,13 +45,10 @@ impl TcpServer {
                 why: "there is no TLS, so the network can read tokens and values",
             });
         }
-        let unavailable = async || {
-            (StatusCode::SERVICE_UNAVAILABLE, [(header::CONNECTION, "close")], "the daemon is starting")
-        };
         let mut starting = JoinSet::new();
         starting.spawn(connections::serve_tcp(
             listener.clone(),
-            Router::new().fallback(unavailable),
+            Router::new().fallback(reply_starting),
             events.clone(),
         ));
         Ok(TcpServer { listener, address, starting })
@@ -66,8 +67,19 @@ impl TcpServer {
     }
 }
 
+async fn reply_starting(uri: Uri) -> impl IntoResponse {
+    const WHY: &str = "the daemon is starting";
+    let response = if port::serves(uri.path()) {
+        ApiError::from(Failure::new(Kind::Busy, WHY).hint("try again in a moment")).into_response()
+    } else {
+        (StatusCode::SERVICE_UNAVAILABLE, WHY).into_response()
+    };
+    ([(header::CONNECTION, "close")], response)
+}
+
 fn routes(state: &Arc<State>) -> Router {
     let api = Api::new(state.clone());
+    let gate = Arc::new(Gate::new(state.clone()));
     Router::new()
         .route(paths::ROOT, get(async || "chinwag\n"))
         .route(paths::HEALTHZ, get(router::health))
@@ -75,7 +87,10 @@ fn routes(state: &Arc<State>) -> Router {
         .route(paths::METRICS, get(metrics::metrics))
         .route("/sd/prometheus", get(prometheus_targets))
         .fallback(consul::handle)
-        .layer(from_fn_with_state(state.clone(), access::guard))
+        .layer(from_fn_with_state(gate.clone(), access::guard))
+        // A layer wraps only the routes before it. These have a guard of their own.
+        .merge(port::router(gate))
+        .layer(from_fn_with_state(state.clone(), finish_response))
         .layer(from_fn_with_state(api.clone(), |extract::State(api), request, next: Next| {
             router::budget_and_log(api, request, |request| next.run(request))
         }))
@@ -90,6 +105,31 @@ async fn admit(extract::State(turn): extract::State<Slots<1>>, request: Request,
     tokio::task::yield_now().await;
     drop(slot);
     next.run(request).await
+}
+
+/// Middleware that prepares each response for a client that may be another user, or a browser.
+async fn finish_response(daemon: Daemon, request: Request, next: Next) -> Response {
+    let mut response = next.run(request).await;
+    // A browser must not run a stored value as a script or show it as a page.
+    response.headers_mut().insert(header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
+    if !response.status().is_server_error() {
+        return response;
+    }
+
+    // The faults of the disk, in errors and in the problems of `/healthz`, name files of the data directory.
+    let (mut head, body) = response.into_parts();
+    let body = axum::body::to_bytes(body, usize::MAX).await.unwrap_or_default();
+    let text = hide_directory(&String::from_utf8_lossy(&body), daemon.data_dir().path());
+    head.headers.remove(header::CONTENT_LENGTH);
+    Response::from_parts(head, text.into())
+}
+
+/// Replaces the path `dir` in plain text or in JSON by `DATA`.
+fn hide_directory(text: &str, dir: &Path) -> String {
+    let plain = dir.display().to_string();
+    let quoted = json!(plain).to_string();
+    let escaped = &quoted[1..quoted.len() - 1];
+    text.replace(escaped, "DATA").replace(&plain, "DATA")
 }
 
 /// Like the socket's `/readyz`, but also fails while this daemon has no catalog.
@@ -121,4 +161,17 @@ fn render_targets(catalog: &Catalog) -> Response {
         json!({ "targets": [SocketAddr::new(instance.address, service.port)], "labels": labels })
     });
     axum::Json(targets.collect::<Vec<_>>()).into_response()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_data_directory_is_hidden_in_text_and_in_json() {
+        let dir = Path::new(r"C:\Users\ada");
+        let message = r"cannot write C:\Users\ada\members";
+        assert_eq!(hide_directory(message, dir), r"cannot write DATA\members");
+        assert_eq!(hide_directory(&json!(message).to_string(), dir), r#""cannot write DATA\\members""#);
+    }
 }

@@ -155,13 +155,18 @@ fn check_not_reserved(ops: &[Op]) -> Result<(), Failure> {
     Ok(())
 }
 
-fn check_limits(ops: &[Op]) -> Result<(), Failure> {
-    if ops.len() > BATCH_OPS_MAX {
-        let message = format!("{} operations are too many for one request", ops.len());
+fn check_op_count(count: usize) -> Result<(), Failure> {
+    if count > BATCH_OPS_MAX {
+        let message = format!("{count} operations are too many for one request");
         return Err(
             Failure::new(Kind::TooLarge, message).because(format!("a request has at most {BATCH_OPS_MAX}"))
         );
     }
+    Ok(())
+}
+
+fn check_limits(ops: &[Op]) -> Result<(), Failure> {
+    check_op_count(ops.len())?;
     if ops.is_empty() {
         return Err(Failure::new(Kind::BadRequest, "a write needs at least one operation"));
     }

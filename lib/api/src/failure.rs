@@ -114,8 +114,10 @@ pub enum Kind {
     InviterUnreachable,
     /// An address, a port, a directory or a name is taken.
     Taken,
-    /// A file or directory has the wrong owner or mode.
+    /// A file or directory has the wrong owner or mode, or a change was requested with the read token.
     Permission,
+    /// A request to the port of `--http` has no token, or one that isn't valid.
+    Unauthorized,
     /// A newer process runs with this daemon's key, because the data directory was copied.
     /// A daemon reports this error only when it starts or exits.
     Superseded,
@@ -171,6 +173,7 @@ impl Kind {
         (Kind::InviterUnreachable, Exit::Refused, 502),
         (Kind::Taken, Exit::Refused, 409),
         (Kind::Permission, Exit::Refused, 403),
+        (Kind::Unauthorized, Exit::Refused, 401),
         (Kind::Superseded, Exit::Usage, 409),
         (Kind::Leaving, Exit::Refused, 503),
         (Kind::Refused, Exit::Refused, 409),

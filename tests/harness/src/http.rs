@@ -2,6 +2,7 @@
 //! server of `--http`.
 
 use crate::{Daemon, TIMEOUT, TestEnv, ensure, eventually};
+use chinwag_api::{Failure, Kind, from_json};
 use serde_json::Value;
 use std::io::{Read as _, Write as _};
 use std::net::SocketAddr;
@@ -70,15 +71,23 @@ impl HttpClient {
         Self::without_token(daemon).await.with_header(&format!("X-Consul-Token: {token}"))
     }
 
+    pub fn with_bearer(&self, token: &str) -> Self {
+        self.with_header(&format!("Authorization: Bearer {token}"))
+    }
+
     pub fn with_header(&self, header: &str) -> Self {
         HttpClient { headers: format!("{}{header}\r\n", self.headers), ..*self }
     }
 
     /// Sends `METHOD TARGET`, without waiting for the response.
     pub async fn start(&self, line: &str, body: &str) -> TcpStream {
+        self.start_partly(line, body, body.len()).await
+    }
+
+    /// Like [`HttpClient::start`], but `body` is only the beginning of a body of `length` bytes.
+    pub async fn start_partly(&self, line: &str, body: &str, length: usize) -> TcpStream {
         let mut stream = TcpStream::connect(self.address).await.unwrap();
         let headers = &self.headers;
-        let length = body.len();
         let request = format!(
             "{line} HTTP/1.1\r\n{headers}Connection: close\r\nContent-Length: {length}\r\n\r\n{body}"
         );
@@ -145,11 +154,29 @@ impl Response {
         serde_json::from_str(&self.body).unwrap()
     }
 
+    /// The status and the kind of an error, which must be a `chinwag.error/1`.
+    #[track_caller]
+    pub fn error(&self) -> (u16, Kind) {
+        let failure: Failure =
+            from_json(self.body.as_bytes()).unwrap_or_else(|_| panic!("no error: {self:?}"));
+        (self.status, failure.kind)
+    }
+
     /// The value at `pointer` in each element of a list.
     #[track_caller]
     pub fn column(&self, pointer: &str) -> Value {
         self.json().as_array().unwrap().iter().map(|row| row.pointer(pointer).cloned()).collect()
     }
+}
+
+/// Reads a response that doesn't end, until it contains `text`. Returns all that was read.
+pub async fn read_until(stream: &mut TcpStream, text: &str) -> String {
+    let mut bytes = Vec::new();
+    while !String::from_utf8_lossy(&bytes).contains(text) {
+        let read = tokio::time::timeout(TIMEOUT, stream.read_buf(&mut bytes)).await;
+        assert!(matches!(read, Ok(Ok(1..))), "no {text:?} in {:?}", String::from_utf8_lossy(&bytes));
+    }
+    String::from_utf8_lossy(&bytes).into_owned()
 }
 
 /// The token that `chinwag config token` prints with these flags.

@@ -36,8 +36,8 @@ async fn keys_need_a_token_and_no_token_can_invite_evict_or_run_a_command() {
         "/v1/%6bv/password",
         "//v1/kv/password",
         "/v1/agent/../kv/password",
-        "/v1/keys/password",
-        "/v1/keys?values",
+        "/v1/%6beys/password",
+        "//v1/keys?values",
     ] {
         assert_eq!(stranger.get(target).await.status, 501, "{target}");
     }
@@ -306,6 +306,9 @@ async fn a_daemon_answers_503_while_it_starts_and_after_its_eviction() {
     for target in targets {
         assert_eq!(stranger.get(target).await.status, 503, "{target}");
     }
+    for target in ["/v1/keys/k", "/v1/watch"] {
+        assert_eq!(stranger.get(target).await.error(), (503, chinwag_api::Kind::Busy), "{target}");
+    }
 
     let client = stranger.with_header(&format!("X-Consul-Token: {}", token(&env, &beta, "--write").await));
     chinwag_os::fs::replace(&invite, alpha.invite().await.as_bytes()).unwrap();
@@ -387,7 +390,10 @@ async fn a_change_of_a_service_succeeds_only_once_it_is_stored() {
         ("check/pass/service:job", ""),
     ] {
         let response = client.send(&format!("PUT /v1/agent/{target}"), body).await;
-        assert!(response.status >= 500 && response.body.contains("services.json"), "{target}: {response:?}");
+        assert!(
+            response.status >= 500 && response.body.contains("DATA/services.json"),
+            "{target}: {response:?}"
+        );
     }
     std::fs::remove_dir(&obstacle).unwrap();
     client.put("/v1/agent/check/pass/service:job", "").await;

@@ -7,18 +7,18 @@ use std::path::Path;
 
 /// Show the token with which other programs use --http
 ///
-/// The read token allows reading keys, services and metrics. The write token also allows writing keys and
-/// registering this member's services. Neither can invite, evict or run a command.
-/// Each daemon has its own tokens.
+/// The read token allows reading and watching keys, and reading members, services and metrics. The write
+/// token also allows writing keys and registering this member's services. Neither can invite, evict or run a
+/// command. Each daemon has its own tokens.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   chinwag config token
-  chinwag config token --write  # for CONSUL_HTTP_TOKEN")]
+  chinwag config token --write  # for the header Authorization: Bearer, or CONSUL_HTTP_TOKEN")]
 pub(super) struct TokenArgs {
     /// Show the write token
     #[arg(long)]
     write: bool,
-    /// Replace both tokens first. The old ones stop working at once
+    /// Replace both tokens first. The old ones stop working at once, and their watches end within 5 s
     #[arg(long)]
     renew: bool,
 }

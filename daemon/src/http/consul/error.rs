@@ -26,8 +26,8 @@ pub(super) const OTHER_CHECKS: &str =
     "chinwag runs only HTTP, TCP and TTL checks, and no commands: use TCP, or report a TTL check from cron";
 pub(super) const OWN_SERVICES: &str =
     "a chinwag member registers only its own services, with their checks: use /v1/agent/service/register";
-pub(super) const KEYS_ELSEWHERE: &str = "this port serves Consul's API, which has the keys at /v1/kv/KEY; \
-    chinwag's own API is on the local socket that `chinwag status --json` names";
+pub(super) const SOCKET_ONLY: &str =
+    "chinwag serves this route only on the local socket that `chinwag status --json` names";
 pub(super) const NOT_IMPLEMENTED: &str = "chinwag implements only a subset of Consul's API";
 
 /// How long a reason is not logged again. A client that needs a lock retries for as long as it runs.
@@ -60,6 +60,7 @@ impl IntoResponse for ConsulError {
     fn into_response(self) -> Response {
         let status = match &self {
             ConsulError::Refused { .. } => 501,
+            ConsulError::Failed(failure) if failure.kind == Kind::Unauthorized => 403,
             // 403 would tell the client that its token is wrong.
             ConsulError::Failed(failure) if matches!(failure.kind, Kind::NoOverlay | Kind::NotMember) => 503,
             // Consul's clients repeat a registration only after a server's error.

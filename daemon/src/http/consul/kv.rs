@@ -6,8 +6,9 @@
 use super::answer::{Answer, first_index};
 use super::error::ConsulError;
 use crate::engine::State;
+use crate::http::caller::Caller;
+use crate::ops::read;
 use crate::ops::write::Batch;
-use crate::ops::{self, read};
 use axum::response::{IntoResponse, Response};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -133,18 +134,27 @@ async fn read_keys(state: &State, prefix: &str, separator: Option<&str>) -> Resu
     }
 }
 
-pub(super) async fn put(state: &State, key: String, value: &[u8]) -> Result<Response, ConsulError> {
-    write(state, vec![WriteOp::Set { key, value: value.to_vec().into() }]).await?;
+pub(super) async fn put(
+    state: &State,
+    caller: &Caller,
+    key: String,
+    value: &[u8],
+) -> Result<Response, ConsulError> {
+    write(state, caller, vec![WriteOp::Set { key, value: value.to_vec().into() }]).await?;
     Ok(done())
 }
 
 /// Deletes `keys`, in several writes if there are many. After an error, the first ones may be deleted.
-pub(super) async fn delete(state: &State, mut keys: &[String]) -> Result<Response, ConsulError> {
+pub(super) async fn delete(
+    state: &State,
+    caller: &Caller,
+    mut keys: &[String],
+) -> Result<Response, ConsulError> {
     let mut batch_keys = DELETE_BATCH_KEYS;
     while !keys.is_empty() {
         let (batch, rest) = keys.split_at(batch_keys.min(keys.len()));
         let ops = batch.iter().map(|key| WriteOp::Del { key: key.clone(), kind: None }).collect();
-        match write(state, ops).await {
+        match write(state, caller, ops).await {
             Ok(()) => keys = rest,
             // The deletions of several large sets or maps may not fit one entry.
             Err(failure) if failure.kind == Kind::TooLarge && batch.len() > 1 => batch_keys = batch.len() / 2,
@@ -154,14 +164,18 @@ pub(super) async fn delete(state: &State, mut keys: &[String]) -> Result<Respons
     Ok(done())
 }
 
-pub(super) async fn delete_prefix(state: &State, prefix: &str) -> Result<Response, ConsulError> {
+pub(super) async fn delete_prefix(
+    state: &State,
+    caller: &Caller,
+    prefix: &str,
+) -> Result<Response, ConsulError> {
     let mut cursor = None;
     loop {
         let query = KeysQuery { pattern: Some(pattern_of(prefix)), cursor, ..KeysQuery::default() };
         let page = read::keys(state, query).await?;
         let keys: Vec<String> =
             page.keys.into_iter().map(|row| row.key).filter(|key| is_listed(prefix, key)).collect();
-        delete(state, &keys).await?;
+        delete(state, caller, &keys).await?;
         cursor = page.next;
         if cursor.is_none() {
             return Ok(done());
@@ -169,9 +183,9 @@ pub(super) async fn delete_prefix(state: &State, prefix: &str) -> Result<Respons
     }
 }
 
-async fn write(state: &State, ops: Vec<WriteOp>) -> Result<(), Failure> {
+async fn write(state: &State, caller: &Caller, ops: Vec<WriteOp>) -> Result<(), Failure> {
     let request = WriteRequest { ops: ops.into_iter().map(Into::into).collect(), ..WriteRequest::default() };
-    ops::write::write(state, Batch::new(request)?).await.map(drop)
+    caller.write(state, Batch::new(request)?).await.map(drop)
 }
 
 /// The answer to a write. It is never `false`, which would tell the client to try again.

@@ -218,8 +218,8 @@ fn unknown_endpoint(method: &str, path: &str) -> ConsulError {
         ["agent", "check", "register" | "deregister"] => (error::OWN_SERVICES, 4),
         ["connect", ..] | [_, "connect" | "ingress", ..] => (error::NO_MESH, 3),
         // A key or a token may follow, and the subject is logged.
-        ["kv" | "acl", ..] => (error::NOT_IMPLEMENTED, 2),
-        ["keys" | "write" | "watch" | "past" | "trace" | "answers", ..] => (error::KEYS_ELSEWHERE, 2),
+        ["kv" | "keys" | "acl", ..] => (error::NOT_IMPLEMENTED, 2),
+        ["past" | "trace" | "answers", ..] => (error::SOCKET_ONLY, 2),
         _ => (error::NOT_IMPLEMENTED, 3),
     };
     ConsulError::refused(reason, &format!("{method} /{}", parts[..shown.min(parts.len())].join("/")))
@@ -280,9 +280,9 @@ mod tests {
     }
 
     #[test]
-    fn a_path_of_the_sockets_api_is_refused_with_the_place_of_the_keys() {
-        let message = parse("GET keys/secret").unwrap_err().to_string();
-        assert_eq!(message, format!("GET /v1/keys: {}", error::KEYS_ELSEWHERE));
+    fn a_path_of_the_sockets_api_is_refused_without_its_key() {
+        let message = parse("GET past/secret").unwrap_err().to_string();
+        assert_eq!(message, format!("GET /v1/past: {}", error::SOCKET_ONLY));
     }
 
     #[test]

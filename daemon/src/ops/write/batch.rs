@@ -26,6 +26,9 @@ pub(crate) struct Batch {
 impl Batch {
     /// Converts `request`. It needs no node, so the caller can run a large conversion on another thread.
     pub(crate) fn new(request: WriteRequest) -> Result<Self, Failure> {
+        // Counted first, because the elements that fit one request would take 400 MB as CRDT operations.
+        super::check_op_count(request.ops.iter().map(op_count).sum())?;
+
         let mut ops = Vec::with_capacity(request.ops.len());
         let mut requested = Vec::with_capacity(request.ops.len());
         for (index, operation) in request.ops.into_iter().enumerate() {
@@ -37,6 +40,20 @@ impl Batch {
         let has_undo = request.undo || request.undo_file.is_some();
         let undo_file = request.undo_file;
         Ok(Batch { ops, wait, timeout, has_undo, undo_file, requested: RequestedOps(requested) })
+    }
+
+    pub(crate) fn ops(&self) -> &[Op] {
+        &self.ops
+    }
+
+    /// Whether the request has `undo` or `undo_file`.
+    pub(crate) fn has_undo(&self) -> bool {
+        self.has_undo
+    }
+
+    /// The index in the request of the CRDT operation `op`; `None` if the request has only one operation.
+    pub(crate) fn requested_index(&self, op: usize) -> Option<usize> {
+        self.requested.index_of(op)
     }
 }
 
@@ -59,6 +76,14 @@ impl RequestedOps {
             operation_result(op, outcomes.get(range).unwrap_or_default())
         });
         results.collect()
+    }
+}
+
+/// The number of CRDT operations that `operation` becomes.
+fn op_count(operation: &Operation) -> usize {
+    match &operation.op {
+        WriteOp::Add { elements, .. } | WriteOp::Rm { elements, .. } => elements.len().max(1),
+        _ => 1,
     }
 }
 
@@ -171,5 +196,21 @@ fn operation_result(op: WriteOp, outcomes: &[Outcome]) -> OperationResult {
         WriteOp::Rm { key, .. } => OperationResult::Rm { key, removed: changed(), size: size() },
         WriteOp::Enable { key } => OperationResult::Enable { key },
         WriteOp::Disable { key } => OperationResult::Disable { key, changed: outcomes != [Outcome::Absent] },
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use chinwag_base::limits::BATCH_OPS_MAX;
+
+    #[test]
+    fn too_many_elements_are_refused_before_they_are_converted() {
+        let add = |count| {
+            let op = WriteOp::Add { key: "s".into(), elements: vec![Bytes::default(); count] };
+            Batch::new(WriteRequest { ops: vec![op.into()], ..WriteRequest::default() })
+        };
+        assert!(add(BATCH_OPS_MAX).is_ok());
+        assert_eq!(add(BATCH_OPS_MAX + 1).err().map(|why| why.kind), Some(Kind::TooLarge));
     }
 }

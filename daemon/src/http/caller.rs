@@ -1,0 +1,140 @@
+//! The differences between a client of the socket and a client of `--http`, in the handlers that serve both.
+//!
+//! A client of the socket is the daemon's user, and may do everything. A client of the port has only a token:
+//!
+//! - It can't read, watch, write or delete a key with a [`ReservedPrefix`]. Those keys describe files and
+//!   services, to which these routes give no access.
+//! - It can't use `undo`, which writes a local file and returns its path.
+//! - Its requests count against the port's [share](super::share) of the node.
+//! - Its token is checked again after each wait.
+
+use super::budget::{self, Body, ByteBudget};
+use super::pass::Pass;
+use super::share;
+use crate::engine::State;
+use crate::ops;
+use crate::ops::write::Batch;
+use axum::extract::FromRequestParts;
+use axum::http::Extensions;
+use axum::http::request::Parts;
+use chinwag_api::{Failure, Kind, Token, WriteReply};
+use chinwag_base::ReservedPrefix;
+use futures::FutureExt as _;
+use futures::future::BoxFuture;
+use std::convert::Infallible;
+use tokio::sync::OwnedSemaphorePermit as Permit;
+use tokio::task::JoinSet;
+
+/// The sender of a request.
+pub(super) enum Caller {
+    Socket,
+    Port(Pass),
+}
+
+impl<S: Sync> FromRequestParts<S> for Caller {
+    type Rejection = Infallible;
+
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Infallible> {
+        Ok(Caller::of(&parts.extensions))
+    }
+}
+
+impl Caller {
+    /// The sender of the request with these extensions. The port's guards add the pass to each request that
+    /// reads or writes keys.
+    pub(super) fn of(extensions: &Extensions) -> Self {
+        extensions.get::<Pass>().cloned().map_or(Caller::Socket, Caller::Port)
+    }
+
+    /// Reads a request's body. A client of the port could send it slowly, until after its token's revocation.
+    pub(super) async fn receive(&self, body: axum::body::Body, budget: &ByteBudget) -> Result<Body, Failure> {
+        let body = budget::receive(body, budget).await?;
+        if let Caller::Port(pass) = self {
+            pass.check().await?;
+        }
+        Ok(body)
+    }
+
+    pub(super) fn check_key(&self, key: &str) -> Result<(), Failure> {
+        match self {
+            Caller::Socket => Ok(()),
+            Caller::Port(_) => check_not_reserved(key),
+        }
+    }
+
+    /// Refuses a pattern that begins with a reserved prefix. Any other pattern leaves the reserved keys out.
+    pub(super) fn check_pattern(&self, pattern: Option<&str>) -> Result<(), Failure> {
+        // No reserved prefix has a character that is special in a pattern, so the text can be compared.
+        self.check_key(pattern.unwrap_or_default())
+    }
+
+    /// Removes the hints from the error for a missing key, because they reveal the names of shared files.
+    pub(super) fn redact(&self, mut failure: Failure) -> Failure {
+        if matches!(self, Caller::Port(_)) && failure.kind == Kind::NoSuchKey {
+            failure.tries.clear();
+        }
+        failure
+    }
+
+    /// Waits until a read may run, which it then may until the result is dropped.
+    ///
+    /// For a client of the port, this takes the wait for the writes in `token` over from the read. So a
+    /// waiting read holds no turn, and the reads that one write releases don't all run at once.
+    pub(super) async fn turn_to_read(
+        &self,
+        token: &mut Option<Token>,
+        timeout_ms: Option<u64>,
+    ) -> Result<Option<Permit>, Failure> {
+        let Caller::Port(pass) = self else { return Ok(None) };
+        if let Some(token) = token.take() {
+            let engine = pass.state().read_engine().await?;
+            pass.share().run(0, ops::token::wait_until_visible(&engine, Some(&token), timeout_ms)).await?;
+            pass.check().await?;
+        }
+        Ok(Some(pass.share().turn_to_read().await))
+    }
+
+    pub(super) async fn write(&self, state: &State, batch: Batch) -> Result<WriteReply, Failure> {
+        let Caller::Port(pass) = self else { return ops::write::write(state, batch).await };
+        if batch.has_undo() {
+            return Err(Failure::new(
+                Kind::Refused,
+                "a write on this port cannot have `undo` or `undo_file`",
+            )
+            .because("they name a file on the daemon's machine; nothing was changed")
+            .hint("read the values before you delete them"));
+        }
+        // A condition is about the key of its operation, so this covers conditions too.
+        for (index, op) in batch.ops().iter().enumerate() {
+            if let Err(mut failure) = check_not_reserved(op.key().as_str()) {
+                failure.op = batch.requested_index(index);
+                return Err(failure);
+            }
+        }
+        pass.share().run(share::bytes_of(batch.ops()), ops::write::write(state, batch)).await
+    }
+
+    /// Returns a future that finishes when this client's watch must end: on the port, with its token or with
+    /// the daemon's membership.
+    pub(super) async fn access_ends(self) -> Result<BoxFuture<'static, ()>, Failure> {
+        let Caller::Port(pass) = self else { return Ok(std::future::pending().boxed()) };
+        // A leave and a join stop the engine, so the watch sends no change of a later overlay.
+        let stopped = pass.state().engine().await?.stopped();
+        // The checks have their own task, because a watch is not polled while its client doesn't read.
+        let mut checks = JoinSet::new();
+        checks.spawn(async move { pass.revoked().await });
+        let ends = async move {
+            tokio::select! {
+                _ = stopped => {}
+                _ = checks.join_next() => {}
+            }
+        };
+        Ok(ends.boxed())
+    }
+}
+
+fn check_not_reserved(key: &str) -> Result<(), Failure> {
+    let Some(prefix) = ReservedPrefix::of(key) else { return Ok(()) };
+    Err(Failure::new(Kind::Refused, format!("this port serves no key that begins with {}", prefix.as_str()))
+        .because(format!("those keys are reserved for `{}`", prefix.command())))
+}

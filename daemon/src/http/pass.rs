@@ -1,0 +1,137 @@
+//! Checks the tokens of `--http`.
+//!
+//! The [`Gate`] gives a request with a valid token a [`Pass`]. A token can be revoked at any time, so a
+//! request that has waited, for its body or for a write, checks its pass again before it continues.
+
+use super::share::Share;
+use crate::data_dir::{HttpTokens, TokenScope};
+use crate::engine::{Slots, State};
+use axum::http::{HeaderMap, header};
+use chinwag_api::{Failure, Kind};
+use chinwag_base::limits::HTTP_TOKEN_CHECK_INTERVAL_MS;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::sleep;
+
+/// The state that all clients of `--http` with a token share.
+pub(super) struct Gate {
+    state: Arc<State>,
+    /// Held while the tokens are read. Otherwise strangers could occupy all threads that may block, which the
+    /// socket's requests need too.
+    reading_tokens: Slots<1>,
+    share: Share,
+}
+
+impl Gate {
+    pub(super) fn new(state: Arc<State>) -> Self {
+        Gate { state, reading_tokens: Slots::default(), share: Share::new() }
+    }
+
+    pub(super) fn state(&self) -> &State {
+        &self.state
+    }
+
+    /// Returns a pass if `token` allows `needed`.
+    ///
+    /// # Errors
+    /// `unauthorized` for a missing or invalid token, and `permission` for a change with the read token.
+    pub(super) async fn admit(
+        self: &Arc<Self>,
+        token: Option<&str>,
+        needed: TokenScope,
+    ) -> Result<Pass, Failure> {
+        let Some(token) = token else {
+            let message = format!("this request needs the {} token", name_of(needed));
+            return Err(refusal(Kind::Unauthorized, message, needed)
+                .because("it has no header `Authorization: Bearer TOKEN`"));
+        };
+        let pass = Pass { gate: self.clone(), token: token.into(), needed };
+        pass.check_token().await?;
+        Ok(pass)
+    }
+}
+
+/// The token of a request, which was valid when the request arrived.
+#[derive(Clone)]
+pub(super) struct Pass {
+    gate: Arc<Gate>,
+    token: Arc<str>,
+    needed: TokenScope,
+}
+
+impl Pass {
+    pub(super) fn state(&self) -> &State {
+        &self.gate.state
+    }
+
+    pub(super) fn share(&self) -> &Share {
+        &self.gate.share
+    }
+
+    /// Checks that the token is valid now. The errors are those of [`Gate::admit`].
+    pub(super) async fn check_token(&self) -> Result<(), Failure> {
+        let dir = self.state().data_dir().path().to_owned();
+        let read = async { Ok(move || HttpTokens::read(&dir)) };
+        // The error has a path, and the client may be a stranger, so only the command shows it.
+        let Ok(Ok(tokens)) = self.gate.reading_tokens.run(read).await else {
+            return Err(refusal(Kind::Unauthorized, "the daemon's tokens are unusable".into(), self.needed));
+        };
+
+        let kind = match tokens.and_then(|tokens| tokens.scope_of(&self.token)) {
+            Some(scope) if scope >= self.needed => return Ok(()),
+            Some(_) => Kind::Permission,
+            None => Kind::Unauthorized,
+        };
+        Err(refusal(kind, format!("this is not the daemon's {} token", name_of(self.needed)), self.needed))
+    }
+
+    /// Checks that the daemon still has the membership for which the token was just found valid.
+    ///
+    /// It must not wait for a restart of the engine, as the operations do. That restart may be the join of an
+    /// evicted machine, so the request would reach the next overlay with a token that the join has revoked.
+    pub(super) fn check_member(&self) -> Result<(), Failure> {
+        let Some(engine) = self.state().try_engine() else {
+            let failure = Failure::new(Kind::Busy, "the daemon is restarting its node, or is stopping");
+            return Err(failure.hint("try again in a moment"));
+        };
+        engine.check_member()
+    }
+
+    /// Checks the token, and then the membership.
+    pub(super) async fn check(&self) -> Result<(), Failure> {
+        self.check_token().await?;
+        self.check_member()
+    }
+
+    /// Repeats [`Pass::check`] until it fails, and returns its error. The future must be polled without
+    /// pauses, because the checks of all other clients wait behind it.
+    pub(super) async fn revoked(&self) -> Failure {
+        loop {
+            sleep(Duration::from_millis(HTTP_TOKEN_CHECK_INTERVAL_MS)).await;
+            if let Err(failure) = self.check().await {
+                return failure;
+            }
+        }
+    }
+}
+
+/// The token in the header `Authorization: Bearer TOKEN`.
+pub(super) fn bearer_token(headers: &HeaderMap) -> Option<&str> {
+    let (scheme, token) = headers.get(header::AUTHORIZATION)?.to_str().ok()?.split_once(' ')?;
+    scheme.eq_ignore_ascii_case("bearer").then_some(token.trim())
+}
+
+fn name_of(scope: TokenScope) -> &'static str {
+    match scope {
+        TokenScope::Read => "read",
+        TokenScope::Write => "write",
+    }
+}
+
+/// An error about a token, with the command that prints the right one.
+fn refusal(kind: Kind, message: String, needed: TokenScope) -> Failure {
+    Failure::new(kind, message).hint(match needed {
+        TokenScope::Read => "chinwag config token",
+        TokenScope::Write => "chinwag config token --write",
+    })
+}
