@@ -19,7 +19,7 @@ LABEL org.opencontainers.image.title="chinwag" \
 # The daemon needs no privilege, and runs as any user (`--user`). It must own its data and runtime directories, so it creates
 # them itself, inside sticky ones that all users may write. A new volume takes the mode of the directory that it covers.
 RUN useradd --uid 10001 --no-create-home --home-dir /var/lib/chinwag chinwag \
-    && install -d -m 1777 /var/lib/chinwag /invite
+    && install -d -m 1777 /var/lib/chinwag /invite /token
 COPY --from=build /src/target/release/chinwag /usr/local/bin/
 # A number, because Kubernetes can't check `runAsNonRoot` for a name.
 USER 10001

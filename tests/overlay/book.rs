@@ -20,7 +20,7 @@ const NOT_RUN: [(&str, usize); 14] = [
     ("not run: it is what runs this", 1),
     ("not run: it needs a DNS name", 1),
     ("not run: it needs a public address", 1),
-    ("not run: it needs docker", 2),
+    ("not run: it needs docker", 4),
     ("not run: it needs several networks", 1),
     ("not run: it needs systemd", 2),
     ("not run: it teaches the reader's own shell", 1),
@@ -88,7 +88,7 @@ fn two_machines() {
 
 #[test]
 fn recipes() {
-    run_page_on_a_lan(RECIPES, &["age", "node", "python3", "ssh"]);
+    run_page_on_a_lan(RECIPES, &["age", "curl", "node", "python3", "ssh"]);
 }
 
 fn run_page_on_a_lan(page: &str, programs: &[&str]) {

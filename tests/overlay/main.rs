@@ -119,6 +119,7 @@ mod network {
 mod port {
     mod contract;
     mod crowds;
+    mod examples;
     mod revocation;
 }
 
