@@ -59,6 +59,10 @@ async fn execute(api: &Api, request: Request) -> Result<Response, ConsulError> {
         return Err(ConsulError::refused(error::NO_TRANSACTIONS, header));
     }
 
+    // The next step would wait for the join of an evicted machine, which revokes the token.
+    if let Caller::Port(pass) = &caller {
+        pass.check_member()?;
+    }
     let current = current_catalog(state).await?;
     if let Some(other) = datacenter.filter(|name| !name.eq_ignore_ascii_case(&current.overlay_name)) {
         return Err(ConsulError::refused(error::ONE_DATACENTER, &format!("dc={other}")));

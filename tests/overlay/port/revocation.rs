@@ -99,9 +99,9 @@ async fn tokens_of_an_evicted_machine_are_refused_after_it_joins_or_founds_an_ov
         .await;
 
         // A thief keeps asking, also while the daemon replaces its node.
-        let keep_asking = async {
+        let keep_asking = async |target: &str| {
             loop {
-                let response = old.get("/v1/keys").await;
+                let response = old.get(target).await;
                 assert_ne!(response.status, 200, "{response:?}");
             }
         };
@@ -111,7 +111,8 @@ async fn tokens_of_an_evicted_machine_are_refused_after_it_joins_or_founds_an_ov
         };
         tokio::select! {
             begun = env.run(&command) => drop(begun.exits(0)),
-            () = keep_asking => {}
+            () = keep_asking("/v1/keys") => {}
+            () = keep_asking("/v1/kv/?keys") => {}
         }
 
         daemon.write(vec![set("password", "hunter2")]).await.unwrap();
