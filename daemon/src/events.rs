@@ -13,7 +13,6 @@
 
 mod backlog;
 pub(crate) mod bus;
-pub(crate) mod history;
 pub(crate) mod join_time;
 pub(crate) mod last_seen;
 pub mod log;
@@ -26,6 +25,7 @@ mod rate_limit;
 pub(crate) mod reporter;
 pub(crate) mod shared;
 mod sink;
+pub(crate) mod timeline;
 mod trace;
 
 pub(crate) use chinwag_api::event::LogEvent;

@@ -17,7 +17,7 @@ use super::authorizer::Authorizer;
 use super::gauges::Gauges;
 use super::services::Services;
 use super::{Command, KeyReader, StopMode, StopReason, awaited, health};
-use crate::events::history::Recorder;
+use crate::events::timeline::Recorder;
 use crate::events::{EventSink, Reporter};
 use catalog::CatalogNotifier;
 use chinwag_base::DiskError;

@@ -10,9 +10,9 @@ use super::{
 };
 use crate::config::Config;
 use crate::data_dir::store_failure;
-use crate::events::history::Recorder;
 use crate::events::join_time::JoinTime;
 use crate::events::last_seen::LastSeen;
+use crate::events::timeline::Recorder;
 use crate::events::{LogEvent, Reporter};
 use chinwag_api::{Failure, Kind};
 use chinwag_base::limits::API_QUEUE_MAX;

@@ -10,7 +10,7 @@ use super::{
 use crate::config::Config;
 use crate::data_dir::store_failure;
 use crate::events::bus::EventBus;
-use crate::events::history::History;
+use crate::events::timeline::History;
 use crate::events::{EventSink, LogEvent};
 use chinwag_api::runtime::{Claim, Entry};
 use chinwag_api::{Failure, Kind};

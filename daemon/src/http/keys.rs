@@ -13,7 +13,7 @@ use super::extract::{Daemon, Query, QueryParser, Segment};
 use super::response::{ApiResult, Json, LARGE_JSON_BYTES, json, offload, with_content_type, write_status};
 use super::{Api, sse};
 use crate::ops::write::Batch;
-use crate::ops::{self, history, key_changes, read};
+use crate::ops::{self, key_changes, read, timeline};
 use axum::Router;
 use axum::http::Uri;
 use axum::response::IntoResponse as _;
@@ -31,7 +31,7 @@ pub(super) fn routes() -> Router<Api> {
         .route(paths::WRITE, post(write))
         .route(paths::IMPORT, post(import))
         .route(paths::WATCH, get(sse::watch))
-        .route(paths::WRITES, get(async |d: Daemon, Query(q)| json(history::latest_writes(&d, q).await)))
+        .route(paths::WRITES, get(async |d: Daemon, Query(q)| json(timeline::latest_writes(&d, q).await)))
         .route(&format!("{}/{{*key}}", paths::TRACE), get(trace))
         .route(&format!("{}/{{*key}}", paths::ANSWERS), get(answers))
         .route(&format!("{}/{{*key}}", paths::PAST), get(past).delete(clear_past))

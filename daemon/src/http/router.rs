@@ -7,8 +7,8 @@ use super::{Api, metrics, sse};
 use crate::doctor;
 use crate::events::LogEvent;
 use crate::ops::{
-    self, convergence, dht, diff, evict, explain, grants, history, invite, join, lab, leave, members,
-    overlay, reach, snapshots, status, store,
+    self, convergence, dht, diff, evict, explain, grants, invite, join, lab, leave, members, overlay, reach,
+    snapshots, status, store, timeline,
 };
 use axum::Router;
 use axum::extract::{Request, State};
@@ -77,7 +77,7 @@ fn member_routes() -> Router<Api> {
         .route(paths::EVICT, post(async |d: Daemon, b: Body| json(evict::evict(&d, parse(&b)?).await)))
         .route(paths::MEMBERS, get(list_members))
         .route(paths::REACH, get(async |d: Daemon| json(reach::reach(&d).await)))
-        .route(paths::TIMELINE, get(async |d: Daemon, Query(q)| json(history::history(&d, q).await)))
+        .route(paths::TIMELINE, get(async |d: Daemon, Query(q)| json(timeline::history(&d, q).await)))
         .route(paths::CONVERGENCE, get(async |d: Daemon, Query(q)| json(convergence::wait(&d, q).await)))
         .route(
             &logs,
