@@ -140,7 +140,7 @@ async fn reply_from_state(bytes: &[u8], transport: Transport, state: Option<&Sta
     let Some(state) = state else { return reply(bytes, transport, None) };
     let prepare = async {
         let query = bytes.to_vec();
-        let catalog = ops::catalog::settled(state).await.ok();
+        let catalog = ops::services::catalog::settled(state).await.ok();
         Ok(move || reply(&query, transport, catalog.as_deref()))
     };
     state.locks().dns_reply.run(prepare).await.ok()?

@@ -74,7 +74,8 @@ pub fn record_row(id: &[u8], row: &[u8]) -> Option<Vec<u8>> {
 pub fn log_page(events: &str, ahead_ms: i64) -> Vec<String> {
     use crate::events::log::{Layout, Reporters, Style};
     let page = chinwag_node::queries::EventPage { events: events.to_owned(), ..Default::default() };
-    let page = crate::ops::logs::shift(page, ahead_ms, chinwag_base::WallTime::from_unix_ms(1 << 40));
+    let page =
+        crate::ops::monitoring::logs::shift(page, ahead_ms, chinwag_base::WallTime::from_unix_ms(1 << 40));
     let layout = Layout { style: Style::default(), columns: None, has_all_keys: false };
     page.events.iter().map(|event| layout.line("", event, &Reporters::of_log(Some("bob")))).collect()
 }
@@ -105,8 +106,8 @@ pub fn token(text: &str) -> Option<(usize, String)> {
     if text.contains(',') {
         return None;
     }
-    let dots = crate::ops::token::decode(&Token::from(text.to_owned())).ok()?;
-    Some((dots.len(), crate::ops::token::encode(&dots).to_string()))
+    let dots = crate::ops::keys::token::decode(&Token::from(text.to_owned())).ok()?;
+    Some((dots.len(), crate::ops::keys::token::encode(&dots).to_string()))
 }
 
 /// Parses the query string of a request target.

@@ -8,7 +8,7 @@ use crate::events::bus::EventBus;
 use crate::events::{EventSink, LogEvent, node_span};
 use crate::http::{self, TcpServer};
 use crate::ops;
-use crate::ops::join::StartupJoin;
+use crate::ops::overlay::join::StartupJoin;
 use crate::tasks::{self, unattended};
 use chinwag_api::runtime::{Claim, Runtime};
 use chinwag_api::{Counts, Failure, Kind};
@@ -99,13 +99,13 @@ impl Handle {
             unattended::init_overlay(&data_dir, name, overlay)?;
         }
         let joined = match &config.join {
-            Some(join) => ops::join::join_at_startup(&data_dir, name, join, &events).await?,
+            Some(join) => ops::overlay::join::join_at_startup(&data_dir, name, join, &events).await?,
             None => StartupJoin::WasMember,
         };
 
         let socket = claim.as_ref().map(|claim| claim.socket().to_owned());
         let state =
-            State::start(config, data_dir, claim, events, deferred, joined.seed(), ops::answers::read)
+            State::start(config, data_dir, claim, events, deferred, joined.seed(), ops::keys::answers::read)
                 .await?;
 
         // The socket appears only now, when the state is loaded, so that no client sees an empty state.
@@ -168,7 +168,7 @@ impl Handle {
     /// This call also succeeds on a former member, because a watchdog restart wouldn't help there.
     /// It doesn't probe the disk, so that an idle disk can sleep.
     pub(crate) async fn service_status(&self) -> Result<(Counts, Vec<String>), Failure> {
-        let stats = ops::status::NodeStats::query(&*self.state.engine().await?).await?;
+        let stats = ops::monitoring::status::NodeStats::query(&*self.state.engine().await?).await?;
         Ok((
             stats.members,
             self.state.problems().await.iter().map(|problem| problem.message().to_owned()).collect(),
@@ -222,7 +222,7 @@ impl Handle {
             && let Ok(engine) = self.state.engine().await
             && engine.credentials().is_some()
             && let Err(why) =
-                ops::leave::hand_over_and_leave(&self.state, false, Some(TERM_HANDOFF_TIMEOUT)).await
+                ops::overlay::leave::hand_over_and_leave(&self.state, false, Some(TERM_HANDOFF_TIMEOUT)).await
         {
             let why = format!("{}: {}", why.message, why.because.join("; "));
             self.state.events().emit(LogEvent::LeaveFailed { why });

@@ -28,10 +28,10 @@
 //! | feature | modules |
 //! |---|---|
 //! | admission | `chinwag_net::transport::admission`, `engine::authorizer` |
-//! | joining, and its retries | `ops::join`, `chinwag_net::transport::redeem`, `tasks::pending_join` |
+//! | joining, and its retries | `ops::overlay::join`, `chinwag_net::transport::redeem`, `tasks::pending_join` |
 //! | discovery on a local network | `chinwag_net::mdns::discovery`, `tasks::discovery` |
 //! | files | `ops::files`, `chinwag_store::dht::blob_files` |
-//! | services and the catalog | `tasks::services`, `ops::services`, `ops::catalog` |
+//! | services and the catalog | `tasks::services`, `ops::services` |
 //! | health | `engine::health`, `tasks::health`, `doctor` |
 //! | a line of the log | `events::reporter::describe`, under load `events::reporter::throttle`, as a sentence `events::log::sentence`, as fields `events::log::line` |
 //! | `tracing` | `events::trace`, `events::log` (the subscriber), `config::log_filter` |
@@ -56,6 +56,6 @@ mod tasks;
 pub use config::{Config, DaemonArgs};
 pub use data_dir::check_supported;
 pub use events::log;
+pub use ops::data::{snapshots, undo};
 pub use ops::overlay::init_overlay;
-pub use ops::{snapshots, undo};
 pub use process::{Background, failure_in_log, last_failure, log_file, program, run};

@@ -1,5 +1,17 @@
 //! The operations of a daemon, shared by the HTTP API and the library.
 //!
+//! | module | topic |
+//! |---|---|
+//! | [`keys`] | reads, writes and watches of the replicated keys |
+//! | [`files`], [`dht`] | files, and the records and chunks of the DHT |
+//! | [`services`] | this member's services, and the catalog of all |
+//! | [`overlay`] | who is a member: creating, inviting, joining, leaving and evicting |
+//! | [`members`] | the members' states, and the reasons for them |
+//! | [`monitoring`] | status, logs and convergence |
+//! | [`data`] | imports, snapshots, compaction and lost data |
+//! | [`config`], [`lab`] | the settings, and the faults of `chinwag lab` |
+//! | [`secrets`] | the check that no key, record or file contains the daemon's secret key |
+//!
 //! An operation has the shape `async fn(&State, Request) -> Result<Reply, Failure>`, and enforces all rules
 //! of its request: membership, role and limits. Its caller only converts the request and the reply.
 //!
@@ -17,43 +29,14 @@
 //! [`State::read_engine`]: crate::engine::State::read_engine
 //! [`State::engine`]: crate::engine::State::engine
 
-mod admins;
-pub(crate) mod answers;
-pub(crate) mod catalog;
 pub(crate) mod config;
-pub(crate) mod convergence;
+pub(crate) mod data;
 pub(crate) mod dht;
-pub(crate) mod diff;
-pub(crate) mod evict;
-pub(crate) mod explain;
 pub(crate) mod files;
-pub(crate) mod grants;
-pub(crate) mod import;
-pub(crate) mod invite;
-pub(crate) mod join;
-pub(crate) mod key;
-pub(crate) mod key_changes;
+pub(crate) mod keys;
 pub(crate) mod lab;
-pub(crate) mod leave;
-pub(crate) mod logs;
-pub(crate) mod loss;
-mod member_name;
 pub(crate) mod members;
-pub(crate) mod namesakes;
+pub(crate) mod monitoring;
 pub(crate) mod overlay;
-pub(crate) mod past;
-pub(crate) mod reach;
-pub(crate) mod read;
-mod reader;
-pub(crate) mod room;
 mod secrets;
 pub(crate) mod services;
-pub mod snapshots;
-pub(crate) mod status;
-pub(crate) mod store;
-pub(crate) mod timeline;
-pub(crate) mod token;
-pub(crate) mod trace;
-pub mod undo;
-pub(crate) mod watch;
-pub(crate) mod write;

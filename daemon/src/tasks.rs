@@ -18,7 +18,7 @@ mod unsent;
 
 use crate::engine::{State, Supervisor};
 use crate::events::bus::Subscription;
-use crate::ops::join::StartupJoin;
+use crate::ops::overlay::join::StartupJoin;
 use chinwag_api::Failure;
 use std::sync::Arc;
 use tokio::sync::watch;

@@ -169,7 +169,7 @@ fn operations_reach_the_keys_only_through_the_reader() {
     let direct = sources.iter().filter(|(_, text)| text.contains(".replica()"));
     assert_eq!(
         Vec::from_iter(direct.map(|(path, _)| repo_relative_path(path))),
-        ["daemon/src/ops/reader.rs"]
+        ["daemon/src/ops/keys/reader.rs"]
     );
 }
 

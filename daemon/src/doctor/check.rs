@@ -2,7 +2,8 @@
 
 use crate::data_dir::{check_utf8, store_failure};
 use crate::engine::{Command, ReplicaSummary, State};
-use crate::ops::{self, snapshots};
+use crate::ops;
+use crate::ops::data::snapshots;
 use chinwag_api::{BlobHash, Check, CheckQuery, CheckedRecords, CheckedStore, Failure, Finding, Kind};
 use chinwag_base::{DiskError, DiskErrorKind};
 use chinwag_os::task::spawn_blocking;
@@ -70,7 +71,9 @@ async fn check_and_repair(state: &Arc<State>, query: CheckQuery) -> Result<Check
     let mut repairs = Vec::new();
     let (examined, mut dht, live) = match examine_running(state, query).await {
         Err(damage) if damage.kind == Kind::Damaged => {
-            ops::store::rewrite_databases(state).await.map_err(|why| why.because(damage.message.clone()))?;
+            ops::data::store::rewrite_databases(state)
+                .await
+                .map_err(|why| why.because(damage.message.clone()))?;
             repairs.push(format!("{}; the daemon has written it anew from memory", damage.message));
             examine_running(state, query).await?
         }
@@ -106,7 +109,7 @@ async fn examine_running(
     query: CheckQuery,
 ) -> Result<(ExaminedStore, RecordsResult, ReplicaSummary), Failure> {
     let damaged = |file: &str, why: String| Failure::new(Kind::Damaged, format!("{file} was damaged: {why}"));
-    if ops::store::is_database_missing(state) {
+    if ops::data::store::is_database_missing(state) {
         return Err(damaged("a database", "it was deleted or emptied".to_owned()));
     }
     let engine = state.engine().await?;

@@ -7,7 +7,7 @@
 //! error and proves nothing, so the clock is read again, with a round trip.
 
 use crate::engine::Engine;
-use crate::ops::logs::read_clock;
+use crate::ops::monitoring::logs::read_clock;
 use chinwag_api::{CheckStatus, Finding, human};
 use chinwag_base::NodeId;
 use chinwag_base::limits::CLOCK_AHEAD_MS_MAX;

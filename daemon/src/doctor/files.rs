@@ -1,9 +1,10 @@
 //! Checks that each file has more than one copy, and that this member has room for more.
 
 use crate::engine::{Engine, State};
-use crate::ops::room::{no_room, room_of};
-use crate::ops::status::NodeStats;
-use crate::ops::{files, loss};
+use crate::ops::data::loss;
+use crate::ops::dht::room::{no_room, room_of};
+use crate::ops::files;
+use crate::ops::monitoring::status::NodeStats;
 use chinwag_api::{Failure, FileInfo, Files, FilesQuery, Finding, Room, human};
 use chinwag_node::files::FileVersion;
 

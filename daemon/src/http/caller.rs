@@ -13,7 +13,7 @@ use super::pass::Pass;
 use super::share;
 use crate::engine::State;
 use crate::ops;
-use crate::ops::write::Batch;
+use crate::ops::keys::write::Batch;
 use axum::extract::FromRequestParts;
 use axum::http::Extensions;
 use axum::http::request::Parts;
@@ -88,14 +88,16 @@ impl Caller {
         let Caller::Port(pass) = self else { return Ok(None) };
         if let Some(token) = token.take() {
             let engine = pass.state().read_engine().await?;
-            pass.share().run(0, ops::token::wait_until_visible(&engine, Some(&token), timeout_ms)).await?;
+            pass.share()
+                .run(0, ops::keys::token::wait_until_visible(&engine, Some(&token), timeout_ms))
+                .await?;
             pass.check().await?;
         }
         Ok(Some(pass.share().turn_to_read().await))
     }
 
     pub(super) async fn write(&self, state: &State, batch: Batch) -> Result<WriteReply, Failure> {
-        let Caller::Port(pass) = self else { return ops::write::write(state, batch).await };
+        let Caller::Port(pass) = self else { return ops::keys::write::write(state, batch).await };
         if batch.has_undo() {
             return Err(Failure::new(
                 Kind::Refused,
@@ -111,7 +113,7 @@ impl Caller {
                 return Err(failure);
             }
         }
-        pass.share().run(share::bytes_of(batch.ops()), ops::write::write(state, batch)).await
+        pass.share().run(share::bytes_of(batch.ops()), ops::keys::write::write(state, batch)).await
     }
 
     /// Returns a future that finishes when this client's watch must end: on the port, with its token or with

@@ -12,8 +12,10 @@ use super::caller::Caller;
 use super::extract::{Daemon, Query, QueryParser, Segment};
 use super::response::{ApiResult, Json, LARGE_JSON_BYTES, json, offload, with_content_type, write_status};
 use super::{Api, sse};
-use crate::ops::write::Batch;
-use crate::ops::{self, key_changes, read, timeline};
+use crate::ops;
+use crate::ops::keys::write::Batch;
+use crate::ops::keys::{key_changes, read};
+use crate::ops::monitoring::timeline;
 use axum::Router;
 use axum::http::Uri;
 use axum::response::IntoResponse as _;
@@ -118,25 +120,26 @@ pub(super) async fn write(daemon: Daemon, caller: Caller, body: Body) -> ApiResu
 /// The body is a stream without a time limit, because it may come from a slow pipe.
 async fn import(daemon: Daemon, Query(query): Query<ImportQuery>, body: axum::body::Body) -> ApiResult {
     let mut body = body.into_data_stream();
-    let imported = ops::import::import(&daemon, query, (&mut body).map_err(budget::incomplete_body)).await;
+    let imported =
+        ops::data::import::import(&daemon, query, (&mut body).map_err(budget::incomplete_body)).await;
     let imported = imported.inspect_err(|_| budget::discard(body))?;
     Ok(offload(true, || (write_status(imported.is_complete()), Json(imported)).into_response()).await?)
 }
 
 async fn answers(daemon: Daemon, Segment(key): Segment, uri: Uri) -> ApiResult {
-    json(ops::answers::ask_all(&daemon, &key, &only_field(&uri)?).await)
+    json(ops::keys::answers::ask_all(&daemon, &key, &only_field(&uri)?).await)
 }
 
 async fn trace(daemon: Daemon, Segment(key): Segment, uri: Uri) -> ApiResult {
-    json(ops::trace::trace(&daemon, &key, &only_field(&uri)?).await)
+    json(ops::keys::trace::trace(&daemon, &key, &only_field(&uri)?).await)
 }
 
 async fn past(daemon: Daemon, Segment(key): Segment, uri: Uri) -> ApiResult {
-    json(ops::past::list(&daemon, &key, &only_field(&uri)?).await)
+    json(ops::keys::past::list(&daemon, &key, &only_field(&uri)?).await)
 }
 
 async fn clear_past(daemon: Daemon, Segment(key): Segment, uri: Uri) -> ApiResult {
-    json(ops::past::clear(&daemon, &key, &only_field(&uri)?).await)
+    json(ops::keys::past::clear(&daemon, &key, &only_field(&uri)?).await)
 }
 
 /// Returns the field that a query names, and refuses all other parameters. If they were ignored, a request

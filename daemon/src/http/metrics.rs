@@ -8,7 +8,7 @@ use crate::engine::gauges::Gauges;
 use crate::engine::problem::{Problem, ProblemKind};
 use crate::events::Reporter;
 use crate::ops::members::peer_views;
-use crate::ops::status::NodeStats;
+use crate::ops::monitoring::status::NodeStats;
 use axum::http::header;
 use axum::response::IntoResponse;
 use chinwag_api::{Failure, Kind, LookupCause};

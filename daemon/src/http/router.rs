@@ -6,10 +6,11 @@ use super::response::{ApiError, ApiResult, Json, json, offload, write_status};
 use super::{Api, metrics, sse};
 use crate::doctor;
 use crate::events::LogEvent;
-use crate::ops::{
-    self, convergence, dht, diff, evict, explain, grants, invite, join, lab, leave, members, overlay, reach,
-    snapshots, status, store, timeline,
-};
+use crate::ops::data::{snapshots, store};
+use crate::ops::members::{explain, reach};
+use crate::ops::monitoring::{convergence, diff, status, timeline};
+use crate::ops::overlay::{evict, grants, invite, join, leave};
+use crate::ops::{self, dht, lab, members, overlay};
 use axum::Router;
 use axum::extract::{Request, State};
 use axum::http::{StatusCode, Uri, header};
@@ -56,7 +57,10 @@ fn daemon_routes() -> Router<Api> {
         .route(paths::DOCTOR, get(async |d: Daemon| json(doctor::examine(&d).await)))
         .route(paths::CHECK, get(async |d: Daemon, Query(q)| json(doctor::check(&d, q).await)))
         .route(paths::COMPACT, post(async |d: Daemon, Query(q)| json(store::compact(&d, q).await)))
-        .route(paths::ACCEPT_LOSS, post(async |d: Daemon, Query(q)| json(ops::loss::accept(&d, q).await)))
+        .route(
+            paths::ACCEPT_LOSS,
+            post(async |d: Daemon, Query(q)| json(ops::data::loss::accept(&d, q).await)),
+        )
         .route(paths::SNAPSHOT, post(async |d: Daemon| json(snapshots::take(&d).await)))
         .route(paths::STOP, post(async |d: Daemon, b: Body| json(overlay::stop(&d, parse(&b)?).await)))
         .route(paths::LAB_CUT, post(async |d: Daemon, b: Body| json(lab::cut(&d, parse(&b)?).await)))
@@ -81,7 +85,9 @@ fn member_routes() -> Router<Api> {
         .route(paths::CONVERGENCE, get(async |d: Daemon, Query(q)| json(convergence::wait(&d, q).await)))
         .route(
             &logs,
-            get(async |d: Daemon, Segment(name), Query(q)| json(ops::logs::page(&d, name, q).await)),
+            get(async |d: Daemon, Segment(name), Query(q)| {
+                json(ops::monitoring::logs::page(&d, name, q).await)
+            }),
         )
         .route(
             &explain,
@@ -136,7 +142,7 @@ async fn leave(daemon: Daemon, body: Body) -> ApiResult {
 }
 
 async fn list_services(daemon: Daemon) -> ApiResult {
-    let catalog = ops::catalog::settled(&daemon).await?;
+    let catalog = ops::services::catalog::settled(&daemon).await?;
     Ok(offload(true, move || Json(Catalog::clone(&catalog)).into_response()).await?)
 }
 

@@ -9,7 +9,7 @@ use super::caller::Caller;
 use super::extract::{Daemon, Query};
 use super::response::ApiResult;
 use crate::events::bus::encode;
-use crate::ops::watch::{IDLE_INTERVAL, Watcher, WatcherOutput};
+use crate::ops::keys::watch::{IDLE_INTERVAL, Watcher, WatcherOutput};
 use axum::body::{Body, Bytes};
 use axum::extract::State;
 use axum::http::{HeaderMap, header};

@@ -142,7 +142,8 @@ async fn readiness(daemon: Daemon) -> Result<Response, ConsulError> {
 /// Critical ones stay, so that `up == 0` can fire.
 async fn prometheus_targets(extract::State(api): extract::State<Api>) -> Result<Response, ConsulError> {
     consul::current_catalog(&api.state).await?;
-    let prepare = crate::ops::catalog::settled(&api.state).map_ok(|catalog| move || render_targets(&catalog));
+    let prepare =
+        crate::ops::services::catalog::settled(&api.state).map_ok(|catalog| move || render_targets(&catalog));
     Ok(api.rendering.run(prepare).await?)
 }
 

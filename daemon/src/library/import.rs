@@ -96,7 +96,7 @@ impl<'a> Import<'a> {
     }
 
     async fn run(self) -> Result<Imported> {
-        let done = ops::import::import(self.state, self.query, self.body).await?;
+        let done = ops::data::import::import(self.state, self.query, self.body).await?;
         match &done.replication {
             Some(reply) if !reply.met => Err(wait_not_met(reply, done.undo_file.as_deref())),
             _ => Ok(Imported::new(done)),

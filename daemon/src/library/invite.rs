@@ -46,6 +46,6 @@ impl<'a> IntoFuture for InviteBuilder<'a> {
     type IntoFuture = BoxFuture<'a, String>;
 
     fn into_future(self) -> Self::IntoFuture {
-        Box::pin(async move { Ok(ops::invite::invite(self.state, self.request).await?.token) })
+        Box::pin(async move { Ok(ops::overlay::invite::invite(self.state, self.request).await?.token) })
     }
 }

@@ -60,7 +60,7 @@ impl Node {
     /// # Errors
     /// If the handoff fails or doesn't finish within `timeout`. The node is stopped then, and still a member.
     pub async fn leave(self, timeout: Duration) -> Result<()> {
-        let left = ops::leave::leave(self.state(), false, Some(timeout)).await.map(drop);
+        let left = ops::overlay::leave::leave(self.state(), false, Some(timeout)).await.map(drop);
         left.and(self.shut_down().await)
     }
 
@@ -84,7 +84,7 @@ impl Node {
     /// The node's problems, such as a full disk; empty if it is healthy.
     /// It returns even while the disk hangs.
     pub async fn problems(&self) -> Vec<Problem> {
-        ops::status::health(self.state()).await.problems.into_iter().map(Problem::new).collect()
+        ops::monitoring::status::health(self.state()).await.problems.into_iter().map(Problem::new).collect()
     }
 }
 
@@ -163,7 +163,7 @@ impl Node {
     /// # Errors
     /// As for [`get`](Self::get).
     pub async fn cell(&self, key: &str) -> Result<Option<Cell>> {
-        Ok(ops::read::find(self.state(), key).await?.map(Cell::new))
+        Ok(ops::keys::read::find(self.state(), key).await?.map(Cell::new))
     }
 
     /// Lists the current values of `key`, and the last ones that this node has seen replaced or deleted,
@@ -172,7 +172,7 @@ impl Node {
     /// # Errors
     /// `no_such_key` or `wrong_kind` if there is no such value.
     pub async fn past(&self, key: &str, field: &[String]) -> Result<Vec<PastWrite>> {
-        let past = ops::past::list(self.state(), key, field).await?;
+        let past = ops::keys::past::list(self.state(), key, field).await?;
         Ok(past.writes.into_iter().map(PastWrite::new).collect())
     }
 
@@ -181,7 +181,7 @@ impl Node {
     /// # Errors
     /// `storage` if they may still be on the disk.
     pub async fn clear_past(&self, key: &str) -> Result<u64> {
-        Ok(ops::past::clear(self.state(), key, &[]).await?.values)
+        Ok(ops::keys::past::clear(self.state(), key, &[]).await?.values)
     }
 
     /// Lists the keys that match `pattern`, sorted.
@@ -192,7 +192,7 @@ impl Node {
         let mut query = KeysQuery { pattern: Some(pattern.to_owned()), ..KeysQuery::default() };
         let mut keys = Vec::new();
         loop {
-            let page = ops::read::keys(self.state(), query.clone()).await?;
+            let page = ops::keys::read::keys(self.state(), query.clone()).await?;
             keys.extend(page.keys.into_iter().map(|row| row.key));
             query.cursor = page.next;
             if query.cursor.is_none() {
@@ -210,7 +210,7 @@ impl Node {
         let mut query = CellsQuery { pattern: Some(pattern.to_owned()), ..CellsQuery::default() };
         let mut cells = Vec::new();
         loop {
-            let page = ops::read::cells_of(&*self.state().read_engine().await?, query.clone()).await?;
+            let page = ops::keys::read::cells_of(&*self.state().read_engine().await?, query.clone()).await?;
             cells.extend(page.cells.into_iter().map(Cell::new));
             query.cursor = page.next;
             if query.cursor.is_none() {
@@ -230,7 +230,7 @@ impl Node {
     /// `timeout` if the write doesn't arrive in time.
     pub async fn wait_for_write(&self, token: &Token, timeout: Duration) -> Result<()> {
         let engine = self.state().read_engine().await?;
-        ops::token::wait_until_visible(&engine, Some(token), Some(to_ms(timeout))).await
+        ops::keys::token::wait_until_visible(&engine, Some(token), Some(to_ms(timeout))).await
     }
 
     /// The overlay's files.
@@ -304,14 +304,14 @@ impl Node {
     /// `has_overlay` if the node is a member of another overlay, or the reason why the invite failed.
     pub async fn join(&self, invite: impl Into<String>) -> Result<()> {
         let request = JoinRequest { token: invite.into(), timeout_ms: None };
-        ops::join::join(self.state(), request).await?;
+        ops::overlay::join::join(self.state(), request).await?;
         self.opened().await
     }
 
     /// Waits for the sockets, and on a new member for the overlay's keys.
     pub(super) async fn opened(&self) -> Result<()> {
         self.handle.opened().await?;
-        ops::join::wait_until_ready(self.state()).await
+        ops::overlay::join::wait_until_ready(self.state()).await
     }
 
     /// Waits until all members, online or not, have confirmed that they have the same keys as this node, and
@@ -322,7 +322,7 @@ impl Node {
     /// `timeout`, with the names of the members that are not in sync; `no_overlay`.
     pub async fn wait_until_in_sync(&self, timeout: Duration) -> Result<Convergence> {
         let query = ConvergenceQuery { timeout_ms: Some(to_ms(timeout)), ..ConvergenceQuery::default() };
-        let reply = ops::convergence::wait(self.state(), query).await?;
+        let reply = ops::monitoring::convergence::wait(self.state(), query).await?;
         Convergence::new(reply, timeout)
     }
 }

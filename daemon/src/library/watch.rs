@@ -6,7 +6,7 @@
 use super::{BoxFuture, Cell, Change, Result};
 use crate::engine::State;
 use crate::events::bus::TypedChanges;
-use crate::ops::watch::{Watcher, WatcherOutput};
+use crate::ops::keys::watch::{Watcher, WatcherOutput};
 use chinwag_api::WatchQuery;
 use chinwag_os::task::spawn_detached;
 use futures::Stream;

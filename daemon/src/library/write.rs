@@ -4,7 +4,7 @@ use super::time::{from_fractional_ms, to_ms};
 use super::{BoxFuture, CellKind, Condition, Error, ErrorKind, Result, Token, Wait};
 use crate::engine::State;
 use crate::ops;
-use crate::ops::write::Batch;
+use crate::ops::keys::write::Batch;
 use chinwag_api::{self as api, Operation, Outcome, WriteOp, WriteRequest};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -111,7 +111,7 @@ impl<'a> Write<'a> {
             .hint("call `wait` on the batch"));
         }
 
-        let reply = ops::write::write(self.state, Batch::new(self.request)?).await?;
+        let reply = ops::keys::write::write(self.state, Batch::new(self.request)?).await?;
         if !reply.met {
             return Err(wait_not_met(&reply, reply.undo_file.as_deref()));
         }

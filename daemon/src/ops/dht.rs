@@ -4,12 +4,13 @@ mod lookup;
 pub(super) mod owners;
 mod records;
 pub(super) mod request;
+pub(crate) mod room;
 
 pub(crate) use lookup::{buckets, positions};
 pub(crate) use records::records;
 
-use super::key::{most_similar, parse_key};
 use crate::engine::{Engine, State};
+use crate::ops::keys::key::{most_similar, parse_key};
 use chinwag_api::convert::content;
 use chinwag_api::{
     BlobHash, DhtBlob, DhtBlobQuery, DhtCell, DhtCellQuery, DhtFound, DhtOp, DhtTimeQuery, DhtWrite,

@@ -21,11 +21,11 @@ pub(crate) use download::Download;
 pub(crate) use put::Put;
 pub(crate) use reception::count_owned_chunks;
 
-use super::key::parse_pattern;
-use super::reader::{self, Scope};
-use super::write::commit;
 use crate::engine::{Engine, State};
 use crate::events::Reporter;
+use crate::ops::keys::key::parse_pattern;
+use crate::ops::keys::reader::{self, Scope};
+use crate::ops::keys::write::commit;
 use blobs::FileLabel;
 use chinwag_api::file::normalize_name;
 use chinwag_api::{
@@ -123,7 +123,10 @@ pub(crate) async fn remove(
             has_removed = true;
         } else if has_removed {
             offline.extend(
-                super::write::summarize_members(state, lacking).await.into_iter().map(|member| member.name),
+                crate::ops::keys::write::summarize_members(state, lacking)
+                    .await
+                    .into_iter()
+                    .map(|member| member.name),
             );
             offline.sort();
             offline.dedup();

@@ -1,9 +1,18 @@
 //! Lists the members and their states.
+//!
+//! - [`explain`] gives the evidence for one member's state, and [`reach`] asks all which others they reach.
+//! - [`member_name`] resolves a name that a client has typed, and [`namesakes`] finds the old identities of
+//!   reinstalled machines.
 
-use super::reader;
+pub(crate) mod explain;
+pub(super) mod member_name;
+pub(crate) mod namesakes;
+pub(crate) mod reach;
+
 use crate::engine::gauges::Gauges;
 use crate::engine::{Engine, State};
 use crate::events::Reporter;
+use crate::ops::keys::reader;
 use chinwag_api::human;
 use chinwag_api::{
     Failure, FormerMember, Member, Members, MembersQuery, Problem, ReachMember, RemovalReason, Via,

@@ -1,4 +1,14 @@
-//! Creates an overlay, and stops the daemon.
+//! Creates an overlay, and stops the daemon. The submodules change who is a member:
+//!
+//! - [`invite`] and [`join`] add a member, and [`leave`] and [`evict`] remove one.
+//! - [`grants`] lists and raises the members' roles, and [`admins`] names the admins for an error's hint.
+
+pub(super) mod admins;
+pub(crate) mod evict;
+pub(crate) mod grants;
+pub(crate) mod invite;
+pub(crate) mod join;
+pub(crate) mod leave;
 
 use crate::data_dir::{self, store_failure};
 use crate::engine::authorizer::stored_exclusion;
@@ -88,7 +98,9 @@ pub(crate) async fn stop(state: &State, request: StopRequest) -> Result<StopRepl
 
     // A daemon that is stuck may need the restart most.
     if request.restart && state.engine().await?.check_responsive().is_ok() {
-        super::store::check_restart(state).await.map_err(|why| why.because("it keeps running as before"))?;
+        crate::ops::data::store::check_restart(state)
+            .await
+            .map_err(|why| why.because("it keeps running as before"))?;
     }
     if request.dry_run {
         return Ok(reply);

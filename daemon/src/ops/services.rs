@@ -2,10 +2,11 @@
 //!
 //! Each change is stored in `services.json` first, and then published in the member's keys.
 //! If the second step fails or is interrupted, the task `services` repeats it.
+//! The [`catalog`] has the services of all members.
 
+pub(crate) mod catalog;
 pub(super) mod keys;
 
-use super::catalog;
 use crate::engine::State;
 use crate::engine::services::{
     Clocks, DueProbe, Registry, RegistryGuard, StatusChange, Withdrawal, complete_registration,

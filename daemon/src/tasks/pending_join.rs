@@ -8,7 +8,7 @@ use crate::data_dir::read_checked;
 use crate::engine::State;
 use crate::engine::problem::{Problem, ProblemKind};
 use crate::events::LogEvent;
-use crate::ops::join::join;
+use crate::ops::overlay::join::join;
 use chinwag_api::{Failure, JoinRequest, Kind};
 use chinwag_net::Backoff;
 use std::sync::Arc;

@@ -5,8 +5,8 @@ mod incoming;
 
 use crate::engine::{Command, Engine, State};
 use crate::events::LogEvent;
+use crate::ops::dht::room::room_of;
 use crate::ops::files::count_owned_chunks;
-use crate::ops::room::room_of;
 use chinwag_api::{Failure, Room};
 use chinwag_dht::{Input, Reception};
 use chinwag_node::Node;

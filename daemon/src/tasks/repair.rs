@@ -2,9 +2,9 @@
 //! start has begun.
 
 use crate::engine::{Command, State};
-use crate::ops::join::{reduce_unsent, review_unsent, wait_for_sync};
-use crate::ops::loss;
-use crate::ops::store::{is_database_missing, rewrite_databases};
+use crate::ops::data::loss;
+use crate::ops::data::store::{is_database_missing, rewrite_databases};
+use crate::ops::overlay::join::{reduce_unsent, review_unsent, wait_for_sync};
 use chinwag_os::clock;
 use chinwag_os::task::spawn_blocking;
 use chinwag_store::FileGroup;

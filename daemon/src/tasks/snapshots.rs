@@ -2,7 +2,7 @@
 
 use crate::engine::State;
 use crate::events::LogEvent;
-use crate::ops::snapshots;
+use crate::ops::data::snapshots;
 use chinwag_api::Kind;
 use chinwag_base::{Moment, WallTime};
 use chinwag_os::clock;

@@ -1,6 +1,6 @@
 //! Checks that the members' DNS names resolve on this machine.
 
-use crate::ops::join::format_sockets;
+use crate::ops::overlay::join::format_sockets;
 use chinwag_api::Finding;
 use chinwag_base::{Address, HostAddress};
 use chinwag_net::dns::{self, LookupError};

@@ -2,8 +2,8 @@
 
 use super::{LISTED_PEERS_MAX, Peer};
 use crate::engine::gauges::Gauges;
-use crate::ops::join::format_sockets;
 use crate::ops::members::OFFLINE_PROBLEM;
+use crate::ops::overlay::join::format_sockets;
 use chinwag_api::{CheckStatus, Finding, Problem, on_member};
 use chinwag_base::address::Transport;
 use chinwag_base::{Address, MemberState, NodeId};

@@ -21,7 +21,7 @@ pub(super) async fn read(api: &Api, read: &Read, block: Option<Block>) -> Result
     loop {
         // Subscribed before the read, so that no change falls between the two.
         // Keys need the catalog's signal too: it includes an eviction, and a join that replaces all keys.
-        let mut catalog_changes = ops::catalog::changes(state);
+        let mut catalog_changes = ops::services::catalog::changes(state);
         catalog_changes.mark_unchanged();
         let key_changes = match read {
             Read::Kv(kv) if block.is_some() => Some((kv, state.bus().changes())),

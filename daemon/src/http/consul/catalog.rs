@@ -65,7 +65,7 @@ impl CatalogFilter {
 /// The catalog, or 503 while this daemon lacks the overlay's state or is no longer a member.
 /// An empty or outdated answer would make a proxy drop its routes.
 pub(in crate::http) async fn current_catalog(state: &State) -> Result<Arc<Catalog>, ConsulError> {
-    ops::catalog::current(state).await.map_err(|mut failure| {
+    ops::services::catalog::current(state).await.map_err(|mut failure| {
         failure.kind = Kind::Busy;
         failure.into()
     })
@@ -74,7 +74,7 @@ pub(in crate::http) async fn current_catalog(state: &State) -> Result<Arc<Catalo
 pub(super) async fn read(api: &Api, read: CatalogRead, filter: CatalogFilter) -> Result<Answer, ConsulError> {
     use CatalogRead::{AgentChecks, AgentService, AgentServices};
     let prepare = async move {
-        let catalog = ops::catalog::settled(&api.state).await?;
+        let catalog = ops::services::catalog::settled(&api.state).await?;
         let local = match read {
             AgentServices | AgentService(_) | AgentChecks => services::local(&api.state).await?,
             _ => Vec::new(),

@@ -1,6 +1,6 @@
 use super::*;
 use crate::engine::Command;
-use crate::ops::grants::eviction_problems;
+use crate::ops::overlay::grants::eviction_problems;
 use chinwag_base::limits::ACCESS_CHANGES_MAX;
 use chinwag_base::{AccessChange, Keypair, Removal, WallTime};
 use std::sync::Arc;

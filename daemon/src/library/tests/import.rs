@@ -3,7 +3,7 @@
 //! An export consists of the cells of the HTTP API, so these tests use its types instead of the library's.
 
 use super::*;
-use crate::ops::import::{Import, Record};
+use crate::ops::data::import::{Import, Record};
 use chinwag_api::{
     Cell, CellsQuery, Content, Count, ImportQuery, Imported, Operation, WriteOp, WriteReply, WriteRequest,
     export, from_json,
@@ -43,7 +43,7 @@ async fn import(node: &Node, cells: &[Cell], existing: Existing) -> Result<Impor
 
 async fn import_bytes(node: &Node, bytes: &[u8], query: ImportQuery) -> Result<Imported> {
     let body = futures::stream::iter([Ok(bytes.to_vec().into())]);
-    crate::ops::import::import(node.state(), query, body).await
+    crate::ops::data::import::import(node.state(), query, body).await
 }
 
 fn without_versions(cells: impl IntoIterator<Item = Cell>) -> Vec<Cell> {
@@ -55,7 +55,7 @@ async fn stored(node: &Node) -> Vec<Cell> {
     let mut query = CellsQuery::default();
     let mut cells = Vec::new();
     loop {
-        let page = crate::ops::read::cells_of(&engine, query.clone()).await.unwrap();
+        let page = crate::ops::keys::read::cells_of(&engine, query.clone()).await.unwrap();
         cells.extend(page.cells);
         query.cursor = page.next;
         if query.cursor.is_none() {
@@ -70,7 +70,7 @@ fn read_export(path: &Path) -> Vec<Cell> {
 }
 
 fn undo_files(node: &Node) -> usize {
-    crate::ops::undo::list(node.state().data_dir().path(), "replaced-by-").len()
+    crate::ops::data::undo::list(node.state().data_dir().path(), "replaced-by-").len()
 }
 
 fn skipped(done: &Imported) -> Vec<(SkipReason, String)> {
@@ -248,7 +248,7 @@ async fn a_damaged_truncated_or_empty_export_is_refused_before_any_write() {
         assert_eq!((error.message.as_str(), error.exit().code()), (expected, 1));
     }
     let broken_off = futures::stream::iter([Ok(whole.clone().into()), Err(Error::new(ErrorKind::Gone, ""))]);
-    assert!(crate::ops::import::import(ada.state(), partial.clone(), broken_off).await.is_err());
+    assert!(crate::ops::data::import::import(ada.state(), partial.clone(), broken_off).await.is_err());
     assert_eq!(stored(&ada).await, []);
 
     assert_eq!(ada.import(lines.as_bytes()).partial().await.unwrap().imported, 599);
@@ -346,7 +346,7 @@ async fn a_restore_saves_all_overwritten_values_in_one_file() {
     let ada = start(&dir, "ada", None).await;
     assert!(import(&ada, &registers(300), Existing::Fail).await.unwrap().is_complete());
     let old = stored(&ada).await;
-    let name = crate::ops::snapshots::take(ada.state()).await.unwrap().name;
+    let name = crate::ops::data::snapshots::take(ada.state()).await.unwrap().name;
     ada.batch(old.iter().map(|cell| ada.set(&cell.key, "new"))).await.unwrap();
     let new = stored(&ada).await;
     let restore =

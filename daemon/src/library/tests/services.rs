@@ -1,8 +1,9 @@
 //! Tests services on nodes in this process, which can also write what no client may.
 
 use super::*;
-use crate::ops::write::commit;
-use crate::ops::{catalog, services};
+use crate::ops::keys::write::commit;
+use crate::ops::services;
+use crate::ops::services::catalog;
 use chinwag_api::{CheckDefinition, HealthStatus, Probe, Registration};
 use chinwag_base::Value;
 use chinwag_crdt::Op;
@@ -163,7 +164,7 @@ async fn a_refused_leave_publishes_the_services_again() {
     wait_for_catalog(&bob, "ada/web passing").await;
     // A stopped member can't take over.
     bob.stop().await;
-    let refused = crate::ops::leave::hand_over_and_leave(ada.state(), false, Some(MINUTE)).await;
+    let refused = crate::ops::overlay::leave::hand_over_and_leave(ada.state(), false, Some(MINUTE)).await;
     assert_eq!(refused.unwrap_err().kind, ErrorKind::Refused);
     wait_for_catalog(&ada, "ada/web passing").await;
     ada.stop().await;

@@ -3,7 +3,7 @@
 use super::request::{record_name, unasked_names};
 use crate::engine::State;
 use crate::events::Reporter;
-use crate::ops::key::parse_pattern;
+use crate::ops::keys::key::parse_pattern;
 use chinwag_api::dht::DHT_PAGE_MAX;
 use chinwag_api::{BlobHash, DhtKind, DhtRecords, DhtRecordsQuery, DhtRow, Failure, Kind, Pattern};
 use chinwag_base::WallTime;

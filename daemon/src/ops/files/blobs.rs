@@ -4,7 +4,7 @@ use crate::data_dir::disk;
 use crate::engine::{Command, Engine, State};
 use crate::ops::dht::owners::Owners;
 use crate::ops::dht::request::{OwnerReplies, ask_owners};
-use crate::ops::reader;
+use crate::ops::keys::reader;
 use chinwag_api::file::CHUNK_TIMEOUT_MS;
 use chinwag_api::file::manifest::{Child, ManifestError};
 use chinwag_api::file::tree::{Seek, TreeCursor};

@@ -6,8 +6,8 @@
 use crate::data_dir::disk;
 use crate::engine::{Engine, State};
 use crate::events::Reporter;
-use crate::ops::reader;
-use crate::ops::room::{no_room, with_reasons};
+use crate::ops::dht::room::{no_room, with_reasons};
+use crate::ops::keys::reader;
 use chinwag_api::file::CHUNK_BYTES;
 use chinwag_api::{Failure, Kind, NoRoom, Room, human};
 use chinwag_base::DiskErrorKind;

@@ -2,8 +2,8 @@
 
 use crate::engine::State;
 use crate::engine::services::check_service;
-use crate::ops::reader;
-use crate::ops::write::commit;
+use crate::ops::keys::reader;
+use crate::ops::keys::write::commit;
 use chinwag_api::{Failure, Service};
 use chinwag_base::limits::{QUERY_STEP_VALUES_MAX, SERVICE_VALUE_BYTES_MAX};
 use chinwag_base::{Key, NodeId, ReservedPrefix, Value};

@@ -1,0 +1,294 @@
+//! Reads from the local replica: one cell (the value of a key or field), and pages of cells or keys.
+
+use super::key::{is_listed, most_similar, neighbours, parse_field, parse_key, parse_pattern};
+use super::reader::{self, Scope};
+use super::token::wait_until_visible;
+use crate::engine::{Engine, State};
+use crate::events::Reporter;
+use chinwag_api::cell::{CELLS_PAGE_BYTES_MAX, CELLS_PAGE_MAX, KEYS_PAGE_MAX};
+use chinwag_api::convert::{cell_kind, content, to_api_cell};
+use chinwag_api::file::normalize_name;
+use chinwag_api::{
+    Bytes, Cell, CellKind, CellQuery, Cells, CellsQuery, Content, Failure, KeyQuery, KeyRow, Keys, KeysQuery,
+    Kind, Pattern, paths,
+};
+use chinwag_base::limits::QUERY_STEP_VALUES_MAX;
+use chinwag_base::{Key, ReservedPrefix};
+use chinwag_crdt::{KeyContent, Replica};
+use chinwag_node::{Node, files};
+use chinwag_os::hints::quote;
+use tokio::task::yield_now;
+
+/// Returns the cell of `key`; `None` if the key doesn't exist.
+pub(crate) async fn find(state: &State, key: &str) -> Result<Option<Cell>, Failure> {
+    let engine = state.read_engine().await?;
+    let key = parse_key(key)?;
+    let find = move |node: &Node, reporter: &Reporter, _| {
+        let replica = reader::read(node, reporter, Scope::Key(&key))?;
+        Ok(replica.get(&key).map(|read| to_cell(replica, reporter, &key, &read, false)))
+    };
+    engine.query(find).await?
+}
+
+/// Returns the cell of each key or field; `None` where there is no key, or it doesn't exist.
+pub(in crate::ops) async fn find_all(
+    state: &State,
+    keys: Vec<Option<Key>>,
+) -> Result<Vec<Option<Cell>>, Failure> {
+    let engine = state.read_engine().await?;
+    let mut keys = keys.into_iter();
+    let mut cells = Vec::new();
+
+    while keys.len() > 0 {
+        let step = move |node: &Node, reporter: &Reporter, _| {
+            let mut values = 0;
+            while values < QUERY_STEP_VALUES_MAX
+                && let Some(key) = keys.next()
+            {
+                values += 1;
+                let Some(key) = key else {
+                    cells.push(None);
+                    continue;
+                };
+                let replica = reader::read(node, reporter, Scope::Key(&key))?;
+                let found = replica.get(&key);
+                values += found.as_ref().map_or(0, KeyContent::values);
+                cells.push(found.map(|read| to_cell(replica, reporter, &key, &read, false)));
+            }
+            Ok::<_, Failure>((keys, cells))
+        };
+
+        (keys, cells) = engine.query(step).await??;
+        yield_now().await;
+    }
+    Ok(cells)
+}
+
+/// Checks that no state transfer is arriving, for a client that takes a missing key for a deleted one.
+///
+/// # Errors
+/// `busy` during a transfer.
+pub(crate) async fn check_no_transfer(state: &State) -> Result<(), Failure> {
+    let engine = state.read_engine().await?;
+    if engine.query(|node, _, _| node.gossip().transfer_progress().is_some()).await? {
+        return Err(Failure::new(Kind::Busy, "this daemon is still receiving the overlay's keys")
+            .hint("chinwag status"));
+    }
+    Ok(())
+}
+
+/// Returns a register's value, or a counter's sum in decimal digits, and the number of concurrent values that
+/// have lost against it.
+pub(crate) async fn plain_value(
+    state: &State,
+    key: &str,
+    field: &[String],
+    query: KeyQuery,
+) -> Result<(Bytes, usize), Failure> {
+    let engine = state.read_engine().await?;
+    let parsed = parse_field(key, field)?;
+    wait_until_visible(&engine, query.token.as_ref(), query.timeout_ms).await?;
+
+    let read = move |node: &Node, reporter: &Reporter, _| {
+        let replica = reader::read(node, reporter, Scope::Key(&parsed))?;
+        get(replica, &parsed).map(|read| to_content(reporter, &read, false))
+    };
+    match engine.query(read).await?? {
+        Content::Register { value, siblings } => Ok((value, siblings.len().saturating_sub(1))),
+        Content::Counter { count } => Ok((count.to_string().into(), 0)),
+        other => Err(Failure::new(
+            Kind::WrongKind,
+            format!("`{}` is a {}", parse_field(key, field)?, other.kind()),
+        )
+        .because("only a register or a counter has a plain value")
+        .hint(format!("GET {}", paths::cell(key, field, &CellQuery::default())))),
+    }
+}
+
+/// Returns a key or field in the API's types. A missing key is an error, which suggests a similar one.
+pub(crate) async fn cell(
+    state: &State,
+    key: &str,
+    field: &[String],
+    query: CellQuery,
+) -> Result<Cell, Failure> {
+    let engine = state.read_engine().await?;
+    let key = parse_field(key, field)?;
+    wait_until_visible(&engine, query.token.as_ref(), query.timeout_ms).await?;
+    let read = move |node: &Node, reporter: &Reporter, _| {
+        let replica = reader::read(node, reporter, Scope::Key(&key))?;
+        get(replica, &key).map(|read| to_cell(replica, reporter, &key, &read, query.siblings))
+    };
+    engine.query(read).await?
+}
+
+fn get(replica: &Replica, key: &Key) -> Result<KeyContent, Failure> {
+    if let Some(read) = replica.get(key) {
+        return Ok(read);
+    }
+    let failure = no_such_key(replica, key);
+    match is_file(replica, key) {
+        true => Err(failure.hint("chinwag file --help    a shared file has this name")),
+        false => Err(failure),
+    }
+}
+
+fn is_file(replica: &Replica, key: &Key) -> bool {
+    let name = normalize_name(key.as_str()).parse();
+    name.is_ok_and(|name| !files::versions(replica, &name).is_empty())
+}
+
+/// The error for a missing key. A miss is an ordinary answer, so its cost must not grow with the number of
+/// keys.
+fn no_such_key(replica: &Replica, key: &Key) -> Failure {
+    let is_suggested = |key: &str| ReservedPrefix::of(key).is_none();
+    let exists =
+        |key: &str| is_suggested(key) && key.parse().is_ok_and(|key| !replica.kinds(&key).is_empty());
+    let get = |key: &str| format!("chinwag get {}", quote(key));
+    let root = key.root_str();
+
+    let failure = Failure::new(Kind::NoSuchKey, format!("no such key: {key}"));
+    if key.has_fields() {
+        // The client may have meant a key that contains a slash.
+        let joined = std::iter::once(root).chain(key.fields()).collect::<Vec<_>>().join("/");
+        if let Some(found) = [&joined, root].into_iter().find(|key| exists(key)) {
+            return failure.hint(get(found));
+        }
+    }
+
+    // `cfg`, `cfg/` and `cfg/*` probably mean all keys below `cfg/`.
+    let prefix = format!("{}/", root.trim_end_matches(['*', '/']));
+    if !key.has_fields() && is_suggested(&prefix) && replica.keys_with_prefix(&prefix).next().is_some() {
+        return failure.hint(format!("chinwag keys -l {}", quote(prefix)));
+    }
+
+    match most_similar(root, neighbours(replica, key)) {
+        Some(similar) => failure.hint(get(&similar)),
+        None if key.has_fields() => failure.hint(get(root)),
+        None => failure,
+    }
+}
+
+/// Converts the value of `key` to the API's type, and adds its version and expiry times.
+pub(crate) fn to_cell(
+    replica: &Replica,
+    reporter: &Reporter,
+    key: &Key,
+    read: &KeyContent,
+    siblings: bool,
+) -> Cell {
+    let content = to_content(reporter, read, siblings);
+    Cell { version: replica.version(key), ..to_api_cell(key, content, &replica.expiries(key)) }
+}
+
+fn to_content(reporter: &Reporter, read: &KeyContent, siblings: bool) -> Content {
+    content(read, siblings, &|dot| reporter.name(&dot.replica.node))
+}
+
+/// Returns one page of cells. A former member may still call it, to export its keys.
+pub(crate) async fn cells(state: &State, query: CellsQuery) -> Result<Cells, Failure> {
+    let engine = state.engine().await?;
+    state.check_readable(&engine).await?;
+    cells_of(&engine, query).await
+}
+
+/// Like [`cells`], but reads from the given engine, so that a caller gets all pages from the same engine.
+pub(crate) async fn cells_of(engine: &Engine, query: CellsQuery) -> Result<Cells, Failure> {
+    let CellsQuery { pattern, conflicts, siblings, limit, cursor, token, timeout_ms } = query;
+    let pattern = parse_pattern(pattern.as_deref())?;
+    wait_until_visible(engine, token.as_ref(), timeout_ms).await?;
+
+    let limit = limit.unwrap_or(CELLS_PAGE_MAX).clamp(1, CELLS_PAGE_MAX) as usize;
+    let is_full = move |page: &Cells, bytes| page.cells.len() == limit || bytes >= CELLS_PAGE_BYTES_MAX;
+    let mut page = Cells { cells: Vec::new(), next: cursor };
+    let mut bytes = 0;
+
+    // A page of large maps or sets, or of few matching keys, takes several queries, so that the driver can
+    // serve other requests in between.
+    loop {
+        let pattern = pattern.clone();
+        let fill = move |node: &Node, reporter: &Reporter, _| {
+            let replica = reader::read(node, reporter, Scope::Keys(&pattern))?;
+            let after = page.next.take().unwrap_or_default();
+            let mut values = 0;
+            let mut scanned = None::<Key>;
+            for key in candidates(replica, &pattern, conflicts, &after) {
+                if is_full(&page, bytes) || values >= QUERY_STEP_VALUES_MAX {
+                    page.next = scanned.map(|key| key.to_string());
+                    break;
+                }
+                scanned = Some(key.clone());
+                if !is_listed(&pattern, key.as_str()) {
+                    values += 1;
+                    continue;
+                }
+                let Some(read) = replica.get(&key) else { continue };
+                let cell = to_cell(replica, reporter, &key, &read, siblings);
+                bytes += key.as_str().len() + cell.content.bytes();
+                values += read.values();
+                page.cells.push(cell);
+            }
+            Ok::<_, Failure>((page, bytes))
+        };
+
+        (page, bytes) = engine.query(fill).await??;
+        if page.next.is_none() || is_full(&page, bytes) {
+            return Ok(page);
+        }
+        // Without a yield, this task and the driver keep waking each other, and tokio polls no socket.
+        yield_now().await;
+    }
+}
+
+/// Returns one page of the keys that match a pattern.
+pub(crate) async fn keys(state: &State, query: KeysQuery) -> Result<Keys, Failure> {
+    let engine = state.read_engine().await?;
+    let pattern = parse_pattern(query.pattern.as_deref())?;
+    let limit = query.limit.unwrap_or(KEYS_PAGE_MAX).clamp(1, KEYS_PAGE_MAX) as usize;
+    wait_until_visible(&engine, query.token.as_ref(), query.timeout_ms).await?;
+
+    let mut keys = Vec::new();
+    let mut next = Some(query.cursor.unwrap_or_default());
+    // A pattern may match few of many keys, so each query scans a bounded number.
+    while let Some(after) = next.take().filter(|_| keys.len() <= limit) {
+        let pattern = pattern.clone();
+        let scan = move |node: &Node, reporter: &Reporter, _| {
+            let replica = reader::read(node, reporter, Scope::Keys(&pattern))?;
+            let scanned: Vec<Key> =
+                candidates(replica, &pattern, query.conflicts, &after).take(QUERY_STEP_VALUES_MAX).collect();
+            let matching = scanned.iter().filter(|key| is_listed(&pattern, key.as_str()));
+            keys.extend(
+                matching.map(|key| KeyRow { kind: kind_of(&replica.kinds(key)), key: key.to_string() }),
+            );
+            Ok::<_, Failure>((keys, scanned.get(QUERY_STEP_VALUES_MAX - 1).map(Key::to_string)))
+        };
+        (keys, next) = engine.query(scan).await??;
+        yield_now().await;
+    }
+
+    let next = (keys.len() > limit).then(|| keys[limit - 1].key.clone());
+    keys.truncate(limit);
+    Ok(Keys { keys, next })
+}
+
+/// The keys after `after` that may match `pattern`; with `conflicts`,
+/// only those with concurrent values or types.
+fn candidates<'a>(
+    replica: &'a Replica,
+    pattern: &'a Pattern,
+    conflicts: bool,
+    after: &'a str,
+) -> Box<dyn Iterator<Item = Key> + 'a> {
+    if conflicts {
+        Box::new(replica.conflicts_after(after))
+    } else {
+        Box::new(replica.keys_after(pattern.prefix(), after))
+    }
+}
+
+fn kind_of(kinds: &[chinwag_crdt::Kind]) -> CellKind {
+    match kinds {
+        [kind] => cell_kind(*kind),
+        _ => CellKind::Conflict,
+    }
+}

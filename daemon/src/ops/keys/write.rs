@@ -1,0 +1,218 @@
+//! Writes to the replicated state.
+
+mod batch;
+mod failure;
+mod undo;
+
+pub(crate) use batch::Batch;
+
+use super::reader::{self, Scope};
+use super::token;
+use crate::engine::{Engine, State};
+use crate::events::Reporter;
+use crate::ops::members::summarize;
+use chinwag_api::{Failure, Kind, ReachMember, WriteReply};
+use chinwag_base::limits::{BATCH_OPS_MAX, TTL_MS_MAX};
+use chinwag_base::{Moment, NodeId, PROTOCOL_VERSION, ReservedPrefix};
+use chinwag_crdt::{LeaseDuration, Op};
+use chinwag_gossip::{self as gossip, Wait, Written};
+use chinwag_node::{Node, Reply};
+use chinwag_os::clock;
+use failure::write_failure;
+use std::time::Duration;
+
+/// Writes `batch` atomically and durably, then waits until the members in its `wait` have it too.
+///
+/// # Errors
+/// If the write is refused; nothing is written then. A wait that times out is not an error: see
+/// [`WriteReply::met`]. After `gone`, the write may be stored.
+pub(crate) async fn write(state: &State, batch: Batch) -> Result<WriteReply, Failure> {
+    let Batch { ops, wait, timeout, has_undo, undo_file, requested } = batch;
+    let with_requested_index = |mut failure: Failure| {
+        failure.op = failure.op.and_then(|op| requested.index_of(op));
+        failure
+    };
+
+    check_not_reserved(&ops).map_err(with_requested_index)?;
+    let values: Vec<&[u8]> = ops.iter().filter_map(written_value).collect();
+    crate::ops::secrets::check_values(state, &values).await?;
+    let inconclusive =
+        check_reads(&*state.overlay_engine().await?, &ops).await.map_err(with_requested_index)?;
+
+    let written = match has_undo {
+        true => undo::commit(state, ops, wait, timeout, undo_file).await,
+        false => commit(state, ops, wait, timeout).await.map(|written| (written, None)),
+    };
+    let (written, undo_file) = written.map_err(with_requested_index)?;
+
+    Ok(WriteReply {
+        token: token::encode(&written.token),
+        holders: written.holders as u64,
+        of: written.of as u64,
+        met: written.met,
+        lacking: summarize_members(state, written.lacking).await,
+        after_ms: written.after.as_secs_f64() * 1_000.0,
+        results: requested.into_results(&written.outcomes),
+        undo_file,
+        inconclusive,
+    })
+}
+
+/// Like [`write()`], for the daemon's own writes, which may have a [`ReservedPrefix`].
+pub(crate) async fn commit(
+    state: &State,
+    ops: Vec<Op>,
+    wait: Wait,
+    timeout: Option<Duration>,
+) -> Result<Written, Failure> {
+    let engine = state.overlay_engine().await?;
+    check_limits(&ops)?;
+    if let Wait::Count(members) = wait {
+        check_enough_members(&engine, members).await?;
+    }
+    let wait_until = timeout.map(|timeout| clock::now() + timeout);
+    let input = move |request| gossip::Input::Write { request, ops, wait, wait_until };
+    let Reply::Gossip(gossip::Reply::Written(result)) = engine.call_write(input).await? else {
+        unreachable!("`Write` is answered by `Written`")
+    };
+    match result.map_err(write_failure) {
+        Err(failure) if failure.kind == Kind::Incompatible => {
+            Err(engine.query(name_older_members(failure)).await?)
+        }
+        result => result,
+    }
+}
+
+/// An operation that changes nothing, because its key can't exist. Its wait is for all writes that this
+/// daemon has.
+pub(crate) fn no_change() -> Op {
+    let key = ReservedPrefix::Services.as_str().parse().expect("a key, because it is a prefix of keys");
+    Op::IfPresent { op: Box::new(Op::Delete { key, kind: None }) }
+}
+
+/// Adds the members to upgrade to the failure of a write that needs a newer protocol.
+fn name_older_members(failure: Failure) -> impl FnOnce(&Node, &Reporter, Moment) -> Failure {
+    |node, reporter, _| {
+        let older =
+            node.membership().records().filter(|record| record.statement().protocols.1 < PROTOCOL_VERSION);
+        let names: Vec<String> = older.map(|record| reporter.name(&record.id())).collect();
+        match names.is_empty() {
+            true => failure
+                .because("no member has confirmed the list of members since this daemon started")
+                .hint("start another member"),
+            false => {
+                failure.hint(format!("upgrade chinwag on {}, and let it connect once", names.join(", ")))
+            }
+        }
+    }
+}
+
+/// Refuses a condition or a removal on a key that this member may lack: it would act on a fragment.
+/// Returns whether a sum or a size in the reply is that of a fragment.
+async fn check_reads(engine: &Engine, ops: &[Op]) -> Result<bool, Failure> {
+    // The copy and the query would slow down each write.
+    if !engine.is_incomplete() {
+        return Ok(false);
+    }
+    let ops = ops.to_vec();
+    let check = move |node: &Node, reporter: &Reporter, _| {
+        let mut is_inconclusive = false;
+        for (index, op) in ops.iter().enumerate() {
+            let Err(failure) = reader::read(node, reporter, Scope::Key(op.key())) else { continue };
+            match op.bare() {
+                Op::Set { .. } | Op::Enable { .. } if !op.has_condition() => {}
+                Op::Increment { .. } | Op::Add { .. } if !op.has_condition() => is_inconclusive = true,
+                _ => return Err(failure.at(index)),
+            }
+        }
+        Ok(is_inconclusive)
+    };
+    engine.query(check).await?
+}
+
+fn written_value(op: &Op) -> Option<&[u8]> {
+    match op.bare() {
+        Op::Set { value, .. } | Op::Add { element: value, .. } => Some(value.as_bytes()),
+        _ => None,
+    }
+}
+
+fn check_not_reserved(ops: &[Op]) -> Result<(), Failure> {
+    for (index, op) in ops.iter().enumerate() {
+        if let Some(prefix) = ReservedPrefix::of(op.key().as_str())
+            && !(prefix.is_deletable() && matches!(op.bare(), Op::Delete { .. }))
+        {
+            return Err(Failure::new(Kind::Refused, format!("cannot write {}", op.key()))
+                .because(format!(
+                    "keys that begin with {} are reserved for `{}`",
+                    prefix.as_str(),
+                    prefix.command()
+                ))
+                .hint(format!("{} --help", prefix.command()))
+                .at(index));
+        }
+    }
+    Ok(())
+}
+
+fn check_op_count(count: usize) -> Result<(), Failure> {
+    if count > BATCH_OPS_MAX {
+        let message = format!("{count} operations are too many for one request");
+        return Err(
+            Failure::new(Kind::TooLarge, message).because(format!("a request has at most {BATCH_OPS_MAX}"))
+        );
+    }
+    Ok(())
+}
+
+fn check_limits(ops: &[Op]) -> Result<(), Failure> {
+    check_op_count(ops.len())?;
+    if ops.is_empty() {
+        return Err(Failure::new(Kind::BadRequest, "a write needs at least one operation"));
+    }
+    if let Some(index) = ops.iter().position(|op| !has_valid_ttl(op)) {
+        let message = format!("`ttl_ms` is between 1 and {TTL_MS_MAX}, which is ten years");
+        return Err(Failure::new(Kind::BadRequest, message).at(index));
+    }
+    Ok(())
+}
+
+fn has_valid_ttl(op: &Op) -> bool {
+    match op {
+        Op::Leased { term: LeaseDuration::Ms(ms), .. } if !(1..=TTL_MS_MAX).contains(ms) => false,
+        Op::Leased { op, .. } | Op::If { op, .. } => has_valid_ttl(op),
+        _ => true,
+    }
+}
+
+/// Refuses a wait for more members than there are, which could only time out.
+async fn check_enough_members(engine: &Engine, wanted: usize) -> Result<(), Failure> {
+    let count = engine.query(|node, _, _| {
+        let membership = node.membership();
+        (membership.records().count(), membership.knows_all_members())
+    });
+    let (members, is_complete) = count.await?;
+    if wanted <= members || !is_complete {
+        return Ok(());
+    }
+    let have = if members == 1 { "1 member".into() } else { format!("{members} members") };
+    Err(Failure::new(Kind::BadRequest, format!("cannot wait for {wanted} members: the overlay has {have}"))
+        .because("nothing was written")
+        .hint("--wait all, or --wait majority"))
+}
+
+/// Returns the members' names and states, sorted by name.
+/// The write is already durable, so an error yields an empty list.
+pub(in crate::ops) async fn summarize_members(state: &State, ids: Vec<NodeId>) -> Vec<ReachMember> {
+    if ids.is_empty() {
+        return Vec::new();
+    }
+    let Ok(engine) = state.engine().await else { return Vec::new() };
+    let members = engine.query(move |node, reporter, now| {
+        let members = ids.iter().filter_map(|id| node.membership().member(now, id));
+        members.map(|member| summarize(reporter, &member)).collect::<Vec<_>>()
+    });
+    let mut members = members.await.unwrap_or_default();
+    members.sort_by(|a, b| a.name.cmp(&b.name));
+    members
+}

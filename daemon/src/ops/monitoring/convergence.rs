@@ -1,0 +1,137 @@
+//! Waits until the members have the same keys, and the owners have their records and files.
+
+use crate::engine::{Command, State};
+use crate::events::Reporter;
+use crate::ops::dht::room::rooms_of;
+use crate::ops::files;
+use crate::ops::keys::reader;
+use chinwag_api::convergence::CONVERGENCE_WAIT_MS;
+use chinwag_api::{Convergence, ConvergenceQuery, Failure, FilesQuery, Room};
+use chinwag_base::{Moment, NodeId};
+use chinwag_gossip as gossip;
+use chinwag_node::Node;
+use chinwag_os::clock;
+use std::time::Duration;
+use tokio::time::sleep;
+
+/// Polling starts fast, because most waits take a few round trips,
+/// and slows down to a quarter of the time waited.
+const POLL_INTERVAL_MIN_MS: u64 = 2;
+const POLL_INTERVAL_MAX_MS: u64 = 100;
+
+/// Asks all online members until they agree and have handed off their records.
+/// A timeout is not an error: the reply lists the members that haven't.
+pub(crate) async fn wait(state: &State, query: ConvergenceQuery) -> Result<Convergence, Failure> {
+    // Whole microseconds, which a client can pass back without loss.
+    let began = query.began.unwrap_or(u64::MAX).min(clock::now().as_nanos() / 1_000);
+    let since = Moment::from_nanos(began * 1_000);
+
+    let mut reply = loop {
+        let engine = state.overlay_engine().await?;
+        engine.send(Command::Input(gossip::Input::CompareAll { since }.into()))?;
+        // A member that lacks the removal of a file would report that it has no room for the next one.
+        if !query.keys && engine.query(move |node, _, _| !do_keys_differ(node, since)).await? {
+            engine.send(Command::Input(chinwag_dht::Input::CheckHandoffs { since }.into()))?;
+        }
+
+        let mut reply =
+            engine.query(move |node, reporter, now| progress(node, reporter, query, since, now)).await?;
+        if !query.online && !reply.missing.is_empty() {
+            let offline = engine.query(|node, _, now| offline_members(node, now)).await?;
+            engine.send(Command::Input(chinwag_membership::Input::Wanted(offline).into()))?;
+        }
+
+        let has_timed_out = reply.after_ms >= query.timeout_ms.unwrap_or(CONVERGENCE_WAIT_MS);
+        if reply.met {
+            // A new or damaged member is ready a moment after it agrees with a peer, unless that one is
+            // incomplete too.
+            let is_completing = engine.is_incomplete() && reply.members > 1;
+            if has_timed_out || !is_completing {
+                reader::check_complete(&engine).await?;
+            }
+            reply.met = !engine.is_incomplete();
+        }
+        if reply.met || has_timed_out {
+            break reply;
+        }
+
+        drop(engine);
+        let interval_ms = (reply.after_ms / 4).clamp(POLL_INTERVAL_MIN_MS, POLL_INTERVAL_MAX_MS);
+        sleep(Duration::from_millis(interval_ms)).await;
+    };
+
+    if reply.met && !query.keys {
+        add_unavailable_files(state, &mut reply).await?;
+    }
+    Ok(reply)
+}
+
+/// Names the files without a copy on the online members, and counts those that could not be checked.
+async fn add_unavailable_files(state: &State, reply: &mut Convergence) -> Result<(), Failure> {
+    for file in files::list(state, FilesQuery { copies: true, ..FilesQuery::default() }).await?.files {
+        reply.unchecked += u64::from(file.copies.is_none());
+        reply.unavailable.extend((file.copies == Some(0)).then_some(file.name));
+    }
+    reply.unavailable.dedup();
+    Ok(())
+}
+
+fn offline_members(node: &Node, now: Moment) -> Vec<NodeId> {
+    node.membership()
+        .liveness(now)
+        .filter(|member| !member.state.is_online())
+        .map(|member| member.id)
+        .collect()
+}
+
+fn do_keys_differ(node: &Node, since: Moment) -> bool {
+    matches!(node.gossip().convergence_since(since), gossip::Convergence::Differing { .. })
+}
+
+fn progress(
+    node: &Node,
+    reporter: &Reporter,
+    query: ConvergenceQuery,
+    since: Moment,
+    now: Moment,
+) -> Convergence {
+    let (met, differing, missing) = match node.gossip().convergence_since(since) {
+        gossip::Convergence::All => (true, Vec::new(), Vec::new()),
+        gossip::Convergence::Online { missing } => (query.online, Vec::new(), missing),
+        gossip::Convergence::Differing { differing, missing } => (false, differing, missing),
+    };
+
+    let handoffs = if query.keys || !differing.is_empty() {
+        Default::default()
+    } else {
+        node.dht().handoffs_since(since)
+    };
+
+    let names = |ids: &[NodeId]| {
+        let mut names: Vec<String> = ids.iter().map(|id| reporter.name(id)).collect();
+        names.sort();
+        names
+    };
+    let no_room = rooms_of(node, reporter, handoffs.full);
+    let total = node.membership().liveness(now).count();
+    let replica = reader::unchecked(node);
+    Convergence {
+        met: met && handoffs.unfinished.is_empty(),
+        members: total.saturating_sub(differing.len() + missing.len()) as u64,
+        of: total as u64,
+        differing: names(&differing),
+        missing: names(&missing),
+        behind: node.gossip().missing_writes(),
+        handing_off: names(&Vec::from_iter(handoffs.unfinished)),
+        handed_off: handoffs.records,
+        full: no_room.0.keys().cloned().collect(),
+        metered: no_room.names(Room::Metered),
+        no_room,
+        unavailable: Vec::new(),
+        unchecked: 0,
+        keys: replica.unreserved_len() as u64,
+        digest: replica.digest(),
+        began: since.as_nanos() / 1_000,
+        after_ms: now.since(since).as_millis() as u64,
+    }
+}

@@ -1,0 +1,57 @@
+//! Compares this node's vector clock with a member's, and lists the writes that each side lacks.
+
+use crate::engine::State;
+use crate::events::Reporter;
+use crate::ops::keys::reader;
+use crate::ops::members::member_name::resolve;
+use chinwag_api::{Diff, DiffKey, DiffWriter, Failure, Kind, ReachMember};
+use chinwag_base::Moment;
+use chinwag_node::Node;
+
+/// The maximum number of keys that a reply lists. Further keys are only counted.
+const KEYS_MAX: usize = 1_000;
+
+/// Compares this node with the member `name`.
+pub(crate) async fn diff(state: &State, name: String) -> Result<Diff, Failure> {
+    let compare = move |node: &Node, reporter: &Reporter, now: Moment| {
+        let member = resolve(node, reporter, now, &name)?;
+        if member.id == node.membership().me() {
+            return Err(Failure::new(Kind::BadRequest, format!("{} is this daemon itself", member.name)));
+        }
+        let Some(diff) = node.gossip().diff(member.id) else { return Err(not_connected_failure(&member)) };
+
+        let more_keys = diff.keys.len().saturating_sub(KEYS_MAX) as u64;
+        let keys = diff.keys.iter().take(KEYS_MAX);
+        let writers = diff.we_lack.iter().map(|(id, writes)| DiffWriter {
+            name: reporter.name(id),
+            id: *id,
+            writes: *writes,
+        });
+        Ok(Diff {
+            in_sync: diff.in_sync,
+            clock_known: diff.has_reported,
+            digest: reader::unchecked(node).digest(),
+            their_digest: diff.digest,
+            they_lack: diff.they_lack,
+            keys: keys.map(|(key, writes)| DiffKey { key: key.to_string(), writes: *writes }).collect(),
+            more_keys,
+            beyond_log: diff.beyond_log,
+            we_lack: writers.collect(),
+            we_may_lack_more: diff.is_truncated,
+            name: member.name,
+            id: member.id,
+            state: member.state,
+        })
+    };
+    state.member_engine().await?.query(compare).await?
+}
+
+/// The error for a member that is not connected.
+fn not_connected_failure(member: &ReachMember) -> Failure {
+    Failure::new(
+        Kind::Refused,
+        format!("{} is {} and not connected to this daemon", member.name, member.state),
+    )
+    .because("this daemon does not know which writes it has")
+    .hint(format!("chinwag explain {}", member.name))
+}

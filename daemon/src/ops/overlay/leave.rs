@@ -1,0 +1,142 @@
+//! Leaves an overlay permanently, after handing over the data that only this node has.
+
+use crate::engine::{Engine, State};
+use crate::ops::dht::room::{rooms_of, with_reasons};
+use chinwag_api::{Failure, Kind, LeaveReply, PendingHandoff, Room};
+use chinwag_base::{OverlayName, Role};
+use chinwag_dht::Refusal;
+use chinwag_node::{Input, LeaveError, Left, Node, Reply, SoleCopies};
+use chinwag_os::clock;
+use std::time::Duration;
+
+const FORCE_HINT: &str = "to leave without a handoff: chinwag leave --force";
+
+/// Leaves at a client's request. The only member needs no `force`, because no member could take its data, or
+/// would go on counting it.
+pub(crate) async fn leave(
+    state: &State,
+    force: bool,
+    timeout: Option<Duration>,
+) -> Result<LeaveReply, Failure> {
+    let force = force || pending_handoff(state).await?.is_only_member;
+    hand_over_and_leave(state, force, timeout).await
+}
+
+/// Hands over the data that only this node has, and leaves the overlay, within `timeout` if given.
+/// On success the driver stops.
+///
+/// # Errors
+/// If the daemon has no overlay, or the handoff fails without `force`. The daemon then keeps running.
+pub(crate) async fn hand_over_and_leave(
+    state: &State,
+    force: bool,
+    timeout: Option<Duration>,
+) -> Result<LeaveReply, Failure> {
+    let engine = state.engine().await?;
+    let Some(credentials) = engine.credentials() else {
+        return Err(Failure::new(Kind::NoOverlay, "this daemon belongs to no overlay").hint("chinwag down"));
+    };
+
+    // No member accepts data from an evicted node. A node that has left may still have to erase its key.
+    if !force && engine.authorizer().access_list().leave(&engine.id()).is_none() {
+        engine.check_member().map_err(|excluded| excluded.hint(FORCE_HINT))?;
+    }
+    if !force && engine.check_member().is_ok() {
+        crate::ops::files::check_blob_disk(&engine).await.map_err(|failure| failure.hint(FORCE_HINT))?;
+        crate::ops::files::adopt(state).await.map_err(|failure| failure.hint(FORCE_HINT))?;
+    }
+
+    // Without a peer the deletions would reach no member, and only count as lost writes.
+    let has_peers = !engine.gauges().connections.is_empty();
+    let _withdrawal = if has_peers { Some(crate::ops::services::withdraw(state).await) } else { None };
+
+    let until = timeout.map(|timeout| clock::now() + timeout);
+    let Reply::Left(result) = engine.call(move |request| Input::Leave { request, force, until }).await?
+    else {
+        unreachable!("`Leave` is answered by `Left`")
+    };
+    let Left { is_confirmed, lost } = match (engine.check_member(), result) {
+        (_, Ok(left)) => left,
+        (Err(excluded), Err(LeaveError::NoSuccessor(_))) => return Err(excluded.hint(FORCE_HINT)),
+        (_, Err(error)) => return Err(leave_failure(state, &engine, error, &credentials.name).await),
+    };
+
+    Ok(LeaveReply {
+        name: state.name().to_string(),
+        pid: std::process::id(),
+        confirmed: is_confirmed,
+        lost_writes: lost.writes,
+        lost_records: lost.records,
+        archive: state.data_dir().archive_path(engine.id()),
+    })
+}
+
+/// Counts the writes and records that a leave would have to hand over.
+pub(crate) async fn pending_handoff(state: &State) -> Result<PendingHandoff, Failure> {
+    let count = |node: &Node, _: &_, now| {
+        let membership = node.membership();
+        let admins: Vec<_> =
+            membership.members(now).filter(|m| m.role == Some(Role::Admin)).map(|m| m.id).collect();
+        let is_last_admin = admins == [membership.me()] && membership.records().count() > 1;
+        let SoleCopies { writes, records } = node.sole_copies();
+        let is_only_member = membership.knows_all_members()
+            && membership.eviction().is_none()
+            && membership.records().all(|record| record.id() == membership.me());
+        PendingHandoff { writes, records, is_last_admin, is_only_member }
+    };
+    Ok(state.engine().await?.query(count).await?)
+}
+
+async fn leave_failure(state: &State, engine: &Engine, error: LeaveError, overlay: &OverlayName) -> Failure {
+    let not_left = |kind, why: &str, SoleCopies { writes, records }| {
+        let count = |n: u64, noun: &str| format!("{n} {noun}{}", if n == 1 { "" } else { "s" });
+        let lost = match (writes, records) {
+            (0, 0) => "the other members would not learn of the leave".to_owned(),
+            _ => format!(
+                "not handed over: {} and {}, including the chunks of files",
+                count(writes, "write"),
+                count(records, "DHT record")
+            ),
+        };
+        Failure::new(kind, format!("this daemon has not left {overlay}")).because(why).because(lost)
+    };
+    let refused = |kind, why, lost| {
+        not_left(kind, why, lost)
+            .hint("start another member, and leave again: chinwag members")
+            .hint(FORCE_HINT)
+    };
+
+    match error {
+        LeaveError::NoSuccessor(sole_copies) => refused(
+            Kind::Refused,
+            "no other member is online that can take over: it must not be leaving too",
+            sole_copies,
+        ),
+        LeaveError::Refused { lost, by, why } => {
+            let no_room = engine
+                .query(move |node, reporter, _| rooms_of(node, reporter, [by]))
+                .await
+                .unwrap_or_default();
+            let name = no_room.0.keys().next().map_or(by.to_string(), String::clone);
+            // The format of refusals is frozen, so each lack of room is `Full`.
+            let detail = if why == Refusal::Full { String::new() } else { format!(": {why}") };
+            let failure = not_left(Kind::Refused, &format!("the handoff has failed at {name}{detail}"), lost);
+            let mut failure =
+                with_reasons(failure, &no_room, state.name().as_str()).hint("start another member");
+            if !no_room.names(Room::Full).is_empty() {
+                failure = failure
+                    .hint("removed files are handed over too; to purge one: chinwag file rm --purge NAME");
+            }
+            failure.hint(FORCE_HINT)
+        }
+        LeaveError::Timeout(sole_copies) => {
+            refused(Kind::Timeout, "the handoff has not finished in time", sole_copies)
+        }
+        LeaveError::Unconfirmed => Failure::new(Kind::Timeout, "no member has confirmed the leave")
+            .because(
+                "the data is handed over, and the leave may still take effect, so this daemon refuses writes",
+            )
+            .hint("chinwag leave"),
+        LeaveError::InProgress => Failure::new(Kind::Busy, "this daemon is already leaving"),
+    }
+}
