@@ -32,9 +32,9 @@ pub(crate) use supervisor::Supervisor;
 
 use crate::config::Listen;
 use crate::data_dir::disk;
-use crate::events::{EventSink, Reporter};
+use crate::events::{EventSink, LastSeen, Names, Reporter};
 use authorizer::Authorizer;
-use chinwag_api::{Failure, Kind};
+use chinwag_api::{Failure, Kind, Writes};
 use chinwag_base::DiskError;
 use chinwag_base::auth::invite::Secret;
 use chinwag_base::{Address, Generation, Keypair, Moment, NodeId, RequestId, Role, WallTime};
@@ -72,6 +72,7 @@ pub(crate) struct Engine {
     has_lost_credentials: bool,
     authorizer: Authorizer,
     generation: Generation,
+    events: EventSink,
     gauges: Arc<Mutex<Gauges>>,
     external_addresses: Arc<Mutex<ExternalAddresses>>,
     driver_progress: Progress,
@@ -97,7 +98,6 @@ pub(crate) struct Engine {
 struct Shutdown {
     /// Receives the node when the driver ends, unless its state was never loaded.
     node: oneshot::Receiver<Box<Node>>,
-    events: EventSink,
     has_rewritten: bool,
 }
 
@@ -201,6 +201,10 @@ impl Engine {
             .map_err(|_| Failure::new(Kind::Gone, "the daemon stopped before it answered").after_write())
     }
 
+    pub(crate) fn events(&self) -> &EventSink {
+        &self.events
+    }
+
     /// Sends a command that has a reply channel, and waits for the reply.
     pub(crate) async fn request<T>(
         &self,
@@ -213,6 +217,29 @@ impl Engine {
 
     /// Reads from the node. `query` runs on the driver's task, so it must be quick.
     pub(crate) async fn query<T: Send + 'static>(
+        &self,
+        query: impl FnOnce(&Node, &Names, Moment) -> T + Send + 'static,
+    ) -> Result<T, EngineError> {
+        self.query_reporter(move |node, reporter, now| query(node, reporter.names(), now)).await
+    }
+
+    /// Like [`Engine::query`], with the times at which this daemon has last seen the members.
+    pub(crate) async fn query_with_last_seen<T: Send + 'static>(
+        &self,
+        query: impl FnOnce(&Node, &Names, &LastSeen, Moment) -> T + Send + 'static,
+    ) -> Result<T, EngineError> {
+        self.query_reporter(move |node, reporter, now| {
+            query(node, reporter.names(), reporter.last_seen(), now)
+        })
+        .await
+    }
+
+    /// The `limit` writes that the node has applied most recently.
+    pub(crate) async fn latest_writes(&self, limit: usize) -> Result<Writes, EngineError> {
+        self.query_reporter(move |node, reporter, _| reporter.latest(limit, node)).await
+    }
+
+    async fn query_reporter<T: Send + 'static>(
         &self,
         query: impl FnOnce(&Node, &Reporter, Moment) -> T + Send + 'static,
     ) -> Result<T, EngineError> {
@@ -275,7 +302,7 @@ impl Engine {
         peers: impl Fn(&Membership) -> Vec<NodeId> + Copy + Send + 'static,
         timeout: Duration,
     ) -> Result<(usize, usize), EngineError> {
-        let count = move |node: &Node, _: &Reporter, _| {
+        let count = move |node: &Node, _: &Names, _| {
             let peers = peers(node.membership());
             (peers.iter().filter(|peer| node.membership().has_receipt(peer)).count(), peers.len())
         };
@@ -436,10 +463,10 @@ impl Engine {
         let storage = self.storage.clone();
         let mut node = shutdown.node.try_recv().ok();
         let is_clean = matches!(reason, StopReason::Requested(_));
-        let events = shutdown.events.clone();
+        let events = self.events.clone();
         let report = move |notice| events.emit(recovery::notice_event(notice));
         let close = move || storage.close(threads, node.as_deref_mut(), is_clean, report);
-        let span = shutdown.events.span().clone();
+        let span = self.events.span().clone();
         shutdown.has_rewritten |= spawn_blocking(move || span.in_scope(close)).await.unwrap_or_default();
         reason
     }

@@ -29,7 +29,9 @@ pub(crate) mod timeline;
 mod trace;
 
 pub(crate) use chinwag_api::event::LogEvent;
+pub(crate) use last_seen::LastSeen;
 pub(crate) use log_line::LogLine;
+pub(crate) use names::Names;
 pub(crate) use notifications::notifier;
 pub(crate) use reporter::Reporter;
 pub(crate) use sink::EventSink;

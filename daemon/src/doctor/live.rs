@@ -8,7 +8,7 @@ mod ports;
 use super::clocks;
 use crate::engine::problem::ProblemKind;
 use crate::engine::{Engine, Gauges, State, health};
-use crate::events::Reporter;
+use crate::events::Names;
 use crate::ops::members::namesakes;
 use crate::ops::members::{OFFLINE_PROBLEM, isolation_problem, version_problem};
 use crate::ops::monitoring::status::NodeStats;
@@ -69,12 +69,12 @@ async fn examine_hosts(state: &State) -> Result<Vec<Finding>, Failure> {
     if engine.check_responsive().is_err() {
         return Ok(Vec::new());
     }
-    let query = engine.query(|node, reporter, now| {
+    let query = engine.query(|node, names, now| {
         let me = node.membership().me();
         let mut members: Vec<_> = node.membership().members(now).filter(|m| m.host.is_some()).collect();
         members.sort_by_key(|m| (m.id != me, m.connected));
         let named =
-            members.into_iter().filter_map(|m| Some(((m.id != me).then(|| reporter.name(&m.id)), m.host?)));
+            members.into_iter().filter_map(|m| Some(((m.id != me).then(|| names.label(&m.id)), m.host?)));
         named.collect::<Vec<_>>()
     });
     Ok(hosts::findings(query.await?).await)
@@ -116,10 +116,10 @@ async fn examine_member(state: &State, engine: &Engine, gauges: Gauges) -> Resul
     // Just after a start or a wake-up, it is not known yet which members can be reached.
     crate::ops::members::wait_for_first_dials(engine).await?;
     let external_addresses = engine.external_addresses();
-    let query = engine.query(|node, reporter, now| {
-        let peers = other_members(node, reporter, now);
-        let isolation = isolation_problem(node, reporter, now);
-        let nat = NatReport::new(external_addresses, node, |id| reporter.name(id), now);
+    let query = engine.query_with_last_seen(|node, names, last_seen, now| {
+        let peers = other_members(node, names, now);
+        let isolation = isolation_problem(node, names, last_seen, now);
+        let nat = NatReport::new(external_addresses, node, |id| names.label(id), now);
         (peers, isolation, nat)
     });
     let (peers, isolation, nat) = query.await?;
@@ -135,7 +135,7 @@ async fn examine_member(state: &State, engine: &Engine, gauges: Gauges) -> Resul
     let online = if is_offline { None } else { Some(stats.members.online()) };
     findings.extend(members::online_count_finding(online, stats.in_sync.of, stats.unreplicated_writes));
     findings.extend(conflicts_finding(stats.conflicts));
-    for problem in engine.query(namesakes::problems).await? {
+    for problem in engine.query_with_last_seen(namesakes::problems).await? {
         findings.push(Finding::warning(&problem.kind, problem.message, problem.hint.unwrap_or_default()));
     }
 
@@ -198,12 +198,12 @@ fn unhealthy_member_findings(peers: &[Peer], gauges: &Gauges) -> Vec<Finding> {
     findings
 }
 
-fn other_members(node: &Node, reporter: &Reporter, now: Moment) -> Vec<Peer> {
+fn other_members(node: &Node, names: &Names, now: Moment) -> Vec<Peer> {
     let me = node.membership().me();
     let members = node.membership().members(now).filter(|member| member.id != me);
     let peers = members.map(|member| Peer {
         id: member.id,
-        name: reporter.name(&member.id),
+        name: names.label(&member.id),
         state: member.state,
         is_unverified: node.membership().is_unverified(&member.id),
         rtt: member.rtt,
@@ -221,9 +221,9 @@ async fn version_and_eviction_findings(
     gauges: Gauges,
     members: Vec<NodeId>,
 ) -> Result<Vec<Finding>, Failure> {
-    let problems = engine.query(move |node, reporter, now| {
-        let versions = members.iter().filter_map(|id| version_problem(node, reporter, &gauges, id));
-        Vec::from_iter(versions.chain(eviction_problems(node, reporter, now)))
+    let problems = engine.query(move |node, names, now| {
+        let versions = members.iter().filter_map(|id| version_problem(node, names, &gauges, id));
+        Vec::from_iter(versions.chain(eviction_problems(node, names, now)))
     });
     let problems = problems.await?.into_iter();
     Ok(problems.map(|it| Finding::bad(&it.kind, it.message, it.hint.unwrap_or_default())).collect())

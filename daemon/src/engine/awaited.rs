@@ -1,6 +1,6 @@
 //! The members whose keys a new or a damaged member awaits, and the step that ends the wait for them.
 
-use crate::events::Reporter;
+use crate::events::Names;
 use chinwag_api::status::{AWAITED_PROBLEM, JOINING_PROBLEM};
 use chinwag_api::{Problem, on_member};
 use chinwag_base::{Moment, NodeId};
@@ -19,14 +19,14 @@ fn members(node: &Node) -> impl Iterator<Item = NodeId> {
     others.filter(|id| node.gossip().replica().integrity().awaits(*id))
 }
 
-fn names(reporter: &Reporter, members: impl Iterator<Item = NodeId>) -> Option<String> {
-    let mut names: Vec<String> = members.map(|id| reporter.name(&id)).collect();
-    names.sort();
-    (!names.is_empty()).then(|| names.join(", "))
+fn sorted_list(names: &Names, members: impl Iterator<Item = NodeId>) -> Option<String> {
+    let mut labels: Vec<String> = members.map(|id| names.label(&id)).collect();
+    labels.sort();
+    (!labels.is_empty()).then(|| labels.join(", "))
 }
 
 /// The step that ends the wait.
-pub(crate) fn hint(node: &Node, reporter: &Reporter) -> String {
+pub(crate) fn hint(node: &Node, names: &Names) -> String {
     let membership = node.membership();
     let integrity = node.gossip().replica().integrity();
     let last_resort = match integrity.may_read_all() {
@@ -35,7 +35,7 @@ pub(crate) fn hint(node: &Node, reporter: &Reporter) -> String {
     };
     if !membership.knows_all_members() {
         ACCEPT_LOSS_HINT.to_owned()
-    } else if let Some(offline) = names(reporter, members(node).filter(|id| !membership.is_alive(id))) {
+    } else if let Some(offline) = sorted_list(names, members(node).filter(|id| !membership.is_alive(id))) {
         format!("start {offline}; if a member is gone for good: {last_resort}")
     } else if members(node).next().is_some() {
         format!("chinwag wait    and if this lasts: {last_resort}")
@@ -50,17 +50,17 @@ pub(crate) fn inviter_problem() -> Problem {
 }
 
 /// The wait of a new member for the overlay's keys; `None` for any other member.
-pub(crate) fn joining_problem(node: &Node, reporter: &Reporter) -> Option<Problem> {
+pub(crate) fn joining_problem(node: &Node, names: &Names) -> Option<Problem> {
     if !node.gossip().replica().loss().is_newcomer() {
         return None;
     }
-    let Some(names) = names(reporter, members(node).take(NAMED_MEMBERS_MAX)) else {
+    let Some(listed) = sorted_list(names, members(node).take(NAMED_MEMBERS_MAX)) else {
         return Some(inviter_problem());
     };
     Some(joining_problem_for(&match members(node).count() {
-        1 => names,
-        2..=NAMED_MEMBERS_MAX => format!("one of {names}"),
-        _ => format!("{names} or another member"),
+        1 => listed,
+        2..=NAMED_MEMBERS_MAX => format!("one of {listed}"),
+        _ => format!("{listed} or another member"),
     }))
 }
 
@@ -75,9 +75,9 @@ fn joining_problem_for(senders: &str) -> Problem {
 }
 
 /// The wait of a member that serves its keys again. An incomplete one has a health problem instead.
-pub(crate) fn problem(node: &Node, reporter: &Reporter, _: Moment) -> Option<Problem> {
+pub(crate) fn problem(node: &Node, names: &Names, _: Moment) -> Option<Problem> {
     let integrity = node.gossip().replica().integrity();
-    let names = names(reporter, members(node)).filter(|_| integrity.may_read_all())?;
-    let message = format!("{names} may have writes that this member's disk has lost");
-    Some(Problem { kind: AWAITED_PROBLEM.into(), message, hint: Some(hint(node, reporter)) })
+    let listed = sorted_list(names, members(node)).filter(|_| integrity.may_read_all())?;
+    let message = format!("{listed} may have writes that this member's disk has lost");
+    Some(Problem { kind: AWAITED_PROBLEM.into(), message, hint: Some(hint(node, names)) })
 }

@@ -275,7 +275,7 @@ impl Driver {
 
         // The hint follows the members' states. Only an event ends the problem: the keys may still be
         // loading.
-        let hint = || awaited::hint(&self.node, &self.reporter);
+        let hint = || awaited::hint(&self.node, self.reporter.names());
         if let Some(problem) = health::loss_problem(self.node.gossip().replica().loss(), hint) {
             gauges.loss = Some(problem);
         }
@@ -292,7 +292,7 @@ impl Driver {
         if gauges.joining.is_none() || !self.node.is_recovered() {
             return;
         }
-        if let Some(problem) = awaited::joining_problem(&self.node, &self.reporter) {
+        if let Some(problem) = awaited::joining_problem(&self.node, self.reporter.names()) {
             gauges.joining = Some(problem);
         } else if self.node.gossip().is_checkpoint_done() {
             gauges.joining = None;
@@ -575,7 +575,7 @@ impl Driver {
             Output::MeasureBlob { load, id } => self.disks.submit(Request::MeasureBlob { load, id }),
             Output::LoadBlob { load, id } => self.disks.submit(Request::LoadBlob { load, id }),
             Output::ReadKey { peer, number, key } => {
-                let answer = (self.key_reader)(&self.node, &self.reporter, &key);
+                let answer = (self.key_reader)(&self.node, self.reporter.names(), &key);
                 return Some(Input::KeyRead { peer, number, answer });
             }
             Output::ReadLog { peer, number, start } => {

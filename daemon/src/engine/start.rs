@@ -11,9 +11,8 @@ use super::{
 use crate::config::Config;
 use crate::data_dir::store_failure;
 use crate::events::join_time::JoinTime;
-use crate::events::last_seen::LastSeen;
 use crate::events::timeline::Recorder;
-use crate::events::{LogEvent, Reporter};
+use crate::events::{LastSeen, LogEvent, Reporter};
 use chinwag_api::{Failure, Kind};
 use chinwag_base::limits::API_QUEUE_MAX;
 use chinwag_base::{Address, DiskError, Generation, Grant, Keypair};
@@ -295,7 +294,7 @@ impl<'a> Startup<'a> {
             services: state.services().clone(),
             progress: driver_progress.clone(),
         };
-        let (stopped, shutdown) = spawn_driver(state, &tasks, resources);
+        let (stopped, shutdown) = spawn_driver(&tasks, resources);
 
         Engine {
             keypair: self.keypair,
@@ -304,6 +303,7 @@ impl<'a> Startup<'a> {
             credentials,
             authorizer: sockets.authorizer,
             generation: stores.generation,
+            events: state.events().clone(),
             gauges,
             external_addresses: external,
             driver_progress,
@@ -325,7 +325,6 @@ impl<'a> Startup<'a> {
 }
 
 fn spawn_driver(
-    state: &State,
     tasks: &Supervisor,
     resources: DriverResources,
 ) -> (watch::Receiver<Option<StopReason>>, Shutdown) {
@@ -338,5 +337,5 @@ fn spawn_driver(
         }
         let _ = report_stop.send(Some(reason));
     });
-    (stopped, Shutdown { node, events: state.events().clone(), has_rewritten: false })
+    (stopped, Shutdown { node, has_rewritten: false })
 }

@@ -85,7 +85,7 @@ fn remove_bearer(by_name: &mut BTreeMap<Name, BTreeSet<NodeId>>, name: &Name, id
 ///
 /// # Errors
 /// `no_such_member` if none matches; `bad_request` with the candidates if several do.
-pub(crate) fn find(members: &[(NodeId, String)], query: &str) -> Result<NodeId, Failure> {
+pub(crate) fn find_member(members: &[(NodeId, String)], query: &str) -> Result<NodeId, Failure> {
     let unknown = || {
         Failure::new(Kind::NoSuchMember, format!("no member has the name or id {}", query.escape_debug()))
             .hint("chinwag members")
@@ -190,15 +190,19 @@ mod tests {
         for query in
             [&texts[0], &members[0].1, &id(1).short(), end(0), &format!("~{}", end(0)), &texts[0][..16]]
         {
-            assert_eq!(find(&members, query).ok(), Some(id(1)), "{query}");
+            assert_eq!(find_member(&members, query).ok(), Some(id(1)), "{query}");
         }
-        assert_eq!(find(&members, &texts[1][8..14]).ok(), Some(id(2)), "the part that differs is enough");
-        assert_eq!(find(&members, "pine").ok(), Some(id(3)));
-        let several = find(&members, "pi").unwrap_err();
+        assert_eq!(
+            find_member(&members, &texts[1][8..14]).ok(),
+            Some(id(2)),
+            "the part that differs is enough"
+        );
+        assert_eq!(find_member(&members, "pine").ok(), Some(id(3)));
+        let several = find_member(&members, "pi").unwrap_err();
         assert_eq!(several.kind, Kind::BadRequest);
         assert_eq!(several.tries, [format!("one of {}, {}", members[0].1, members[1].1)], "not pine");
         for query in ["", "12D3KooW", "x", "pin", "Pine", "ine", "~", "…"] {
-            assert!(find(&members, query).is_err(), "{query:?}");
+            assert!(find_member(&members, query).is_err(), "{query:?}");
         }
     }
 }

@@ -128,9 +128,8 @@ impl Reporter {
         self.names.label(id)
     }
 
-    /// Occurrences of each event since the daemon's start.
-    pub(crate) fn counts(&self) -> impl Iterator<Item = (EventKind, u64)> {
-        self.events.counts().into_iter()
+    pub(crate) fn names(&self) -> &Names {
+        &self.names
     }
 
     /// Logs and publishes an event of the node.

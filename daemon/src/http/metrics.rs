@@ -6,7 +6,7 @@ use super::response::ApiResult;
 use crate::engine::State;
 use crate::engine::gauges::Gauges;
 use crate::engine::problem::{Problem, ProblemKind};
-use crate::events::Reporter;
+use crate::events::{EventSink, Names};
 use crate::ops::members::peer_views;
 use crate::ops::monitoring::status::NodeStats;
 use axum::http::header;
@@ -44,18 +44,19 @@ async fn collect(state: &State) -> Result<Registry, Failure> {
     let storage = engine.storage().clone();
     let problems: Vec<ProblemKind> = state.problems().await.iter().map(Problem::kind).collect();
     let uptime = state.uptime();
+    let events = state.events().clone();
     let kad = engine.network().map(|network| network.kad_stats()).unwrap_or_default();
-    let read = move |node: &Node, reporter: &Reporter, now: Moment| {
+    let read = move |node: &Node, names: &Names, now: Moment| {
         let mut registry = Registry::with_prefix("chinwag");
         register_process(&mut registry, uptime);
         register_health(&mut registry, &problems);
-        register_members(&mut registry, node, reporter, now);
+        register_members(&mut registry, node, names, now);
         register_detector(&mut registry, node);
-        register_state(&mut registry, node, reporter, now);
+        register_state(&mut registry, node, names, now);
         register_traffic(&mut registry, &gauges);
         register_kad(&mut registry, &kad);
         storage.register_metrics(&mut registry);
-        register_events(&mut registry, reporter);
+        register_events(&mut registry, &events);
         registry
     };
     Ok(engine.query(read).await?)
@@ -88,7 +89,7 @@ fn register_health(registry: &mut Registry, problems: &[ProblemKind]) {
     );
 }
 
-fn register_members(registry: &mut Registry, node: &Node, reporter: &Reporter, now: Moment) {
+fn register_members(registry: &mut Registry, node: &Node, names: &Names, now: Moment) {
     let membership = node.membership();
     let states = GaugeFamily::default();
     let up = GaugeFamily::default();
@@ -108,7 +109,7 @@ fn register_members(registry: &mut Registry, node: &Node, reporter: &Reporter, n
     let peers = peer_views(node);
     for member in membership.members(now) {
         states.get_or_create(&[("state", member.state.to_string())]).inc();
-        let label = [("member", reporter.name(&member.id))];
+        let label = [("member", names.label(&member.id))];
         // Unknown for an unconnected member and before a peer's first report. The series is left out then,
         // because 0 means in sync.
         if let Some(operations) = peers.get(&member.id).and_then(|peer| peer.behind) {
@@ -170,8 +171,8 @@ fn register_detector(registry: &mut Registry, node: &Node) {
     registry.register("connections", "Members that are connected", connections);
 }
 
-fn register_state(registry: &mut Registry, node: &Node, reporter: &Reporter, now: Moment) {
-    let stats = NodeStats::of(node, reporter, now);
+fn register_state(registry: &mut Registry, node: &Node, names: &Names, now: Moment) {
+    let stats = NodeStats::of(node, names, now);
 
     let mut gauge = |name: &str, help: &str, value: u64| {
         registry.register(name, help, ConstGauge::new(i64::try_from(value).unwrap_or(i64::MAX)));
@@ -253,9 +254,9 @@ fn register_kad(registry: &mut Registry, kad: &KadStats) {
     );
 }
 
-fn register_events(registry: &mut Registry, reporter: &Reporter) {
+fn register_events(registry: &mut Registry, sink: &EventSink) {
     let events = Family::<[(&str, &str); 1], Counter>::default();
-    for (event, count) in reporter.counts() {
+    for (event, count) in sink.counts() {
         events.get_or_create(&[("event", event.name())]).inc_by(count);
     }
     registry.register("events", "Events by name, as in the log and the API", events);

@@ -101,8 +101,8 @@ pub(crate) async fn cell(state: &State, key: &str, query: DhtCellQuery) -> Resul
     };
 
     let content = engine
-        .query(move |_, reporter, _| {
-            let author = |dot: &Dot| reporter.name(&dot.replica.node);
+        .query(move |_, names, _| {
+            let author = |dot: &Dot| names.label(&dot.replica.node);
             content(&read, query.siblings, &author)
         })
         .await?;

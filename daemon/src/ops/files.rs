@@ -22,7 +22,7 @@ pub(crate) use put::Put;
 pub(crate) use reception::count_owned_chunks;
 
 use crate::engine::{Engine, State};
-use crate::events::Reporter;
+use crate::events::Names;
 use crate::ops::keys::key::parse_pattern;
 use crate::ops::keys::reader::{self, Scope};
 use crate::ops::keys::write::commit;
@@ -51,11 +51,11 @@ pub(crate) async fn list(state: &State, query: FilesQuery) -> Result<Files, Fail
     let engine = state.read_engine().await?;
     let pattern = parse_pattern(query.pattern.as_deref().map(normalize_name).as_deref())?;
     let removed = query.removed;
-    let listed = engine.query(move |node, reporter, _| {
-        let replica = reader::read(node, reporter, Scope::Files)?;
+    let listed = engine.query(move |node, names, _| {
+        let replica = reader::read(node, names, Scope::Files)?;
         let mut found = files::list_with_prefix(replica, pattern.prefix(), removed);
         found.retain(|file| pattern.matches(file.name.as_str()));
-        Ok::<_, Failure>(describe(found, node, reporter))
+        Ok::<_, Failure>(describe(found, node, names))
     });
     let mut listed = listed.await??;
     if query.copies {
@@ -69,9 +69,9 @@ pub(crate) async fn versions(state: &State, name: &str) -> Result<Files, Failure
     let engine = state.read_engine().await?;
     let name = parse_name(name)?;
     let wanted = name.clone();
-    let listed = engine.query(move |node, reporter, _| {
-        let replica = reader::read(node, reporter, Scope::File(&wanted));
-        replica.map(|replica| describe(files::versions(replica, &wanted), node, reporter))
+    let listed = engine.query(move |node, names, _| {
+        let replica = reader::read(node, names, Scope::File(&wanted));
+        replica.map(|replica| describe(files::versions(replica, &wanted), node, names))
     });
     let listed = listed.await??;
     if listed.files.is_empty() {
@@ -107,13 +107,13 @@ pub(crate) async fn remove(
 
     loop {
         let wanted = name.clone();
-        let planned = engine.query(move |node, reporter, _| {
+        let planned = engine.query(move |node, names, _| {
             // A file that was put since a loss can be removed, although its name is inconclusive afterwards.
             let replica = match has_removed {
                 true => reader::unchecked(node),
-                false => reader::read(node, reporter, Scope::File(&wanted))?,
+                false => reader::read(node, names, Scope::File(&wanted))?,
             };
-            Ok::<_, Failure>((plan(replica, &wanted), offline_names(node, reporter)))
+            Ok::<_, Failure>((plan(replica, &wanted), offline_names(node, names)))
         });
         let failed = move |failure: Failure| if has_removed { failure.after_write() } else { failure };
         let (ops, mut offline) = planned.await.map_err(|error| failed(error.into()))??;
@@ -156,9 +156,9 @@ pub(crate) async fn restore(
     let hash: Option<BlobHash> = name_or_hash.parse().ok();
     let name: Option<FileName> = normalize_name(name_or_hash).parse().ok();
 
-    let removed = engine.query(move |node, reporter, _| {
+    let removed = engine.query(move |node, names, _| {
         let scope = name.as_ref().filter(|_| hash.is_none()).map_or(Scope::All, Scope::File);
-        reader::read(node, reporter, scope).map(|replica| match hash {
+        reader::read(node, names, scope).map(|replica| match hash {
             Some(hash) => files::list_removed(replica).into_iter().find(|file| file.hash == hash),
             None => files::last_removed(replica, &name?),
         })
@@ -211,9 +211,9 @@ fn parse_name(text: &str) -> Result<FileName, Failure> {
 /// The error for a name without a file. It says whether the file was removed,
 /// or may be known to offline members only.
 async fn no_such_file(engine: &Engine, name: FileName) -> Result<Failure, Failure> {
-    let failure = engine.query(move |node, reporter, _| {
+    let failure = engine.query(move |node, names, _| {
         let failure = Failure::new(Kind::NoSuchKey, format!("no such file: {name}"));
-        let offline = offline_names(node, reporter);
+        let offline = offline_names(node, names);
         if files::last_removed(reader::unchecked(node), &name).is_some() {
             return failure
                 .because("it was removed")
@@ -229,7 +229,7 @@ async fn no_such_file(engine: &Engine, name: FileName) -> Result<Failure, Failur
     Ok(failure.await?)
 }
 
-fn describe(versions: Vec<FileVersion>, node: &Node, reporter: &Reporter) -> Files {
+fn describe(versions: Vec<FileVersion>, node: &Node, names: &Names) -> Files {
     let info = |file: FileVersion| FileInfo {
         name: file.name.into(),
         hash: file.hash,
@@ -237,16 +237,16 @@ fn describe(versions: Vec<FileVersion>, node: &Node, reporter: &Reporter) -> Fil
         attributes: file.attributes,
         copies: None,
         held_by: Vec::new(),
-        by: reporter.name(&file.by),
+        by: names.label(&file.by),
         added_unix_ms: file.added.unix_ms(),
         expires_unix_ms: file.expires.map(WallTime::unix_ms),
     };
-    Files { files: versions.into_iter().map(info).collect(), offline: offline_names(node, reporter) }
+    Files { files: versions.into_iter().map(info).collect(), offline: offline_names(node, names) }
 }
 
-fn offline_names(node: &Node, reporter: &Reporter) -> Vec<String> {
-    let mut names: Vec<String> =
-        node.dht().unavailable_members().map(|member| reporter.name(&member)).collect();
-    names.sort();
-    names
+fn offline_names(node: &Node, names: &Names) -> Vec<String> {
+    let mut offline: Vec<String> =
+        node.dht().unavailable_members().map(|member| names.label(&member)).collect();
+    offline.sort();
+    offline
 }

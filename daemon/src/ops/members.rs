@@ -11,7 +11,7 @@ pub(crate) mod reach;
 
 use crate::engine::gauges::Gauges;
 use crate::engine::{Engine, State};
-use crate::events::Reporter;
+use crate::events::{LastSeen, Names};
 use crate::ops::keys::reader;
 use chinwag_api::human;
 use chinwag_api::{
@@ -35,21 +35,21 @@ const SILENT_PROBLEM: &str = "silent";
 pub(crate) async fn list(state: &State, query: MembersQuery) -> Result<Members, Failure> {
     let engine = state.member_engine().await?;
     let gauges = engine.gauges();
-    let list = move |node: &Node, reporter: &Reporter, now: Moment| {
+    let list = move |node: &Node, names: &Names, last_seen: &LastSeen, now: Moment| {
         let peers = peer_views(node);
         let members = node.membership().members(now);
         let mut members: Vec<Member> =
-            members.map(|m| describe(node, reporter, &peers, &gauges, m)).collect();
+            members.map(|m| describe(node, names, last_seen, &peers, &gauges, m)).collect();
         members.sort_by(|a, b| (!a.is_self, &a.name, a.id).cmp(&(!b.is_self, &b.name, b.id)));
-        let versions = members.iter().filter_map(|m| version_problem(node, reporter, &gauges, &m.id));
+        let versions = members.iter().filter_map(|m| version_problem(node, names, &gauges, &m.id));
         let problems = versions
-            .chain(isolation_problem(node, reporter, now))
+            .chain(isolation_problem(node, names, last_seen, now))
             .chain(partial_list_problem(node))
             .collect();
-        let former = if query.all { former_members(node.membership(), reporter) } else { Vec::new() };
+        let former = if query.all { former_members(node.membership(), names) } else { Vec::new() };
         Members { members, former, problems, probe_loss: Some(node.membership().loss()) }
     };
-    Ok(engine.query(list).await?)
+    Ok(engine.query_with_last_seen(list).await?)
 }
 
 fn partial_list_problem(node: &Node) -> Option<Problem> {
@@ -74,7 +74,7 @@ pub(crate) fn peer_views(node: &Node) -> BTreeMap<NodeId, PeerView> {
 }
 
 /// Lists the nodes that left or were evicted, and those whose grant was voided by another node's eviction.
-pub(super) fn former_members(membership: &Membership, reporter: &Reporter) -> Vec<FormerMember> {
+pub(super) fn former_members(membership: &Membership, names: &Names) -> Vec<FormerMember> {
     let kind = |removal: &chinwag_base::Removal| {
         if removal.is_leave() { RemovalReason::Left } else { RemovalReason::Evicted }
     };
@@ -88,7 +88,7 @@ pub(super) fn former_members(membership: &Membership, reporter: &Reporter) -> Ve
     let mut former: Vec<FormerMember> = by_id
         .into_iter()
         .map(|(id, (removal, at))| FormerMember {
-            name: reporter.name(&id),
+            name: names.label(&id),
             id,
             removal,
             at_unix_ms: at.unix_ms(),
@@ -99,7 +99,12 @@ pub(super) fn former_members(membership: &Membership, reporter: &Reporter) -> Ve
 }
 
 /// Returns a problem if no member on another machine responds.
-pub(crate) fn isolation_problem(node: &Node, reporter: &Reporter, now: Moment) -> Option<Problem> {
+pub(crate) fn isolation_problem(
+    node: &Node,
+    names: &Names,
+    last_seen: &LastSeen,
+    now: Moment,
+) -> Option<Problem> {
     let Isolation { silent, is_rejected, missed, first } = node.membership().isolation(now)?;
     if Host::lacks_route(node.membership().peer_addresses()) {
         let message = "this machine has no route to any member".to_owned();
@@ -108,13 +113,13 @@ pub(crate) fn isolation_problem(node: &Node, reporter: &Reporter, now: Moment) -
 
     // The detector counts only from this daemon's start, and all other commands from the last sighting.
     let last_seen = match missed {
-        1 => reporter.last_seen().unix_ms(&first),
-        _ => node.membership().records().filter_map(|it| reporter.last_seen().unix_ms(&it.id())).max(),
+        1 => last_seen.unix_ms(&first),
+        _ => node.membership().records().filter_map(|it| last_seen.unix_ms(&it.id())).max(),
     };
     let unseen_ms = last_seen.map_or(0, |seen| clock::wall().unix_ms().saturating_sub(seen));
     let silent = human::duration(silent.max(Duration::from_millis(unseen_ms)));
 
-    let name = reporter.name(&first);
+    let name = names.label(&first);
     let message = match (is_rejected, missed) {
         (false, 1) => format!("{name} does not answer (for at least {silent})"),
         (false, _) => format!("{missed} members do not answer (for at least {silent})"),
@@ -127,12 +132,7 @@ pub(crate) fn isolation_problem(node: &Node, reporter: &Reporter, now: Moment) -
 
 /// Returns a problem if a member has no protocol version in common with this node, by its last greeting or
 /// else by its record.
-pub(crate) fn version_problem(
-    node: &Node,
-    reporter: &Reporter,
-    gauges: &Gauges,
-    id: &NodeId,
-) -> Option<Problem> {
+pub(crate) fn version_problem(node: &Node, names: &Names, gauges: &Gauges, id: &NodeId) -> Option<Problem> {
     let announced = node.membership().record_of(id)?.statement().protocols;
     let (min, max) = gauges.refused_versions.get(id).copied().unwrap_or(announced);
     let own_min = node.protocol_min();
@@ -140,7 +140,7 @@ pub(crate) fn version_problem(
     if min <= own_max && own_min <= max {
         return None;
     }
-    let name = reporter.name(id);
+    let name = names.label(id);
     let older = if min > own_max { "this machine" } else { &name };
     // A member that has not connected may have been upgraded since its record.
     let observed =
@@ -154,7 +154,8 @@ pub(crate) fn version_problem(
 /// Converts a member to the API's type.
 pub(super) fn describe(
     node: &Node,
-    reporter: &Reporter,
+    names: &Names,
+    last_seen: &LastSeen,
     peers: &BTreeMap<NodeId, PeerView>,
     gauges: &Gauges,
     mut member: membership::Member,
@@ -174,11 +175,10 @@ pub(super) fn describe(
     let (via, relay) = match node.membership().route(&member.id) {
         None => (None, None),
         Some(Route::Local | Route::Internet) => (Some(Via::Direct), None),
-        Some(Route::Relay(relay)) => (Some(Via::Relay), Some(reporter.name(&relay))),
+        Some(Route::Relay(relay)) => (Some(Via::Relay), Some(names.label(&relay))),
     };
 
-    let last_seen_unix_ms =
-        if member.state.is_online() { None } else { reporter.last_seen().unix_ms(&member.id) };
+    let last_seen_unix_ms = if member.state.is_online() { None } else { last_seen.unix_ms(&member.id) };
     // The age of an absence may come from a peer that was cut off from the member. `evict --offline-for` acts
     // on it, so it never exceeds what this daemon has seen itself.
     let unseen_ms = last_seen_unix_ms.map_or(u64::MAX, |seen| clock::wall().unix_ms().saturating_sub(seen));
@@ -197,12 +197,12 @@ pub(super) fn describe(
     };
 
     Member {
-        name: reporter.name(&member.id),
+        name: names.label(&member.id),
         id: member.id,
         is_self,
         state: member.state,
         unverified,
-        incompatible: version_problem(node, reporter, gauges, &member.id).is_some(),
+        incompatible: version_problem(node, names, gauges, &member.id).is_some(),
         release: node.membership().record_of(&member.id).map(|record| record.statement().release.to_string()),
         offline_ms: member.offline_for.map(|time| unseen_ms.min(time.as_millis() as u64)),
         health,
@@ -225,7 +225,7 @@ pub(super) fn describe(
         tags: member.tags,
         rto_ms: observed.then_some(member.rto.as_secs_f64() * 1_000.0),
         stall_ms: Some(member.stall_mean.as_millis() as u64),
-        suspected_by: member.suspected_by.iter().map(|id| reporter.name(id)).collect(),
+        suspected_by: member.suspected_by.iter().map(|id| names.label(id)).collect(),
         down_in_ms: member.down_in.map(|d| d.as_millis() as u64),
     }
 }
@@ -253,8 +253,8 @@ fn display_address(announced: &[Address], connected: Option<Address>) -> Option<
 }
 
 /// Returns a member's name, id and state.
-pub(super) fn summarize(reporter: &Reporter, member: &membership::Member) -> ReachMember {
-    ReachMember { name: reporter.name(&member.id), id: member.id, state: member.state }
+pub(super) fn summarize(names: &Names, member: &membership::Member) -> ReachMember {
+    ReachMember { name: names.label(&member.id), id: member.id, state: member.state }
 }
 
 #[cfg(test)]

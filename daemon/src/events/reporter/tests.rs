@@ -710,7 +710,7 @@ fn only_a_lasting_refusal_of_a_member_gets_a_line_of_its_own() {
         world.reporters[0].on_refusal(peer, None, why, world.hosts.core(0).unwrap());
     }
 
-    let counts = std::collections::BTreeMap::from_iter(world.reporters[0].counts());
+    let counts = world.reporters[0].events.counts();
     assert_eq!(counts[&EventKind::PeersRefused], 4);
     assert_eq!(counts[&EventKind::GrantRefused], 1);
 }

@@ -21,11 +21,11 @@ pub(crate) async fn compact(state: &State, query: CompactQuery) -> Result<Compac
         .request(Command::Compact)
         .await?
         .map_err(|why| disk::failure("the store could not be compacted; nothing is lost", why))?;
-    let reply = engine.query(move |node, reporter, _| Compacted {
+    let reply = engine.query(move |node, names, _| Compacted {
         before_bytes: sizes.before,
         after_bytes: sizes.after,
         log_entries: reader::unchecked(node).log_len() as u64,
-        log_for: node.gossip().log_waits_for().iter().map(|id| reporter.name(id)).collect(),
+        log_for: node.gossip().log_waits_for().iter().map(|id| names.label(id)).collect(),
         chunk_bytes,
     });
     Ok(reply.await?)

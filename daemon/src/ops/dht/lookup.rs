@@ -12,7 +12,7 @@
 //! reach one, the quorum still counts that owner.
 
 use crate::engine::{Engine, State, stopping};
-use crate::events::{LogEvent, LogLine, Reporter};
+use crate::events::{LogEvent, LogLine, Names};
 use chinwag_api::event::Level;
 use chinwag_api::{
     DhtBucket, DhtBucketMember, DhtBuckets, DhtLookup, DhtLookupStep, DhtPosition, DhtPositions, Failure,
@@ -81,7 +81,7 @@ impl Routing {
     /// Returns whether the request should be repeated.
     pub(super) async fn look_up_after_miss(&mut self, engine: &Engine) -> Result<bool, Failure> {
         let is_useful =
-            |node: &Node, _: &Reporter, _| may_find_members(node) && !are_all_members_connected(node);
+            |node: &Node, _: &Names, _| may_find_members(node) && !are_all_members_connected(node);
         if self.has_looked_up || self.time_for_lookup().is_zero() || !engine.query(is_useful).await? {
             return Ok(false);
         }
@@ -127,13 +127,10 @@ impl Routing {
         }
 
         let after_ms = self.elapsed().as_millis() as u64;
-        let key = self.key.to_string();
-        let report = engine.query(move |_, reporter, _| {
-            let lookup = lookup.map(|lookup| describe(reporter, cause, &lookup, &list_owners));
-            reporter.emit(log_event(key, cause, lookup.as_ref(), &listed, after_ms));
-            lookup
-        });
+        let report = engine
+            .query(move |_, names, _| lookup.map(|lookup| describe(names, cause, &lookup, &list_owners)));
         self.lookup = report.await?;
+        engine.events().emit(log_event(self.key.to_string(), cause, self.lookup.as_ref(), &listed, after_ms));
         Ok(())
     }
 
@@ -195,9 +192,9 @@ fn are_all_members_connected(node: &Node) -> bool {
         .all(|id| id == membership.me() || membership.is_connected(&id))
 }
 
-fn describe(reporter: &Reporter, cause: LookupCause, lookup: &Lookup, list_owners: &[NodeId]) -> DhtLookup {
+fn describe(names: &Names, cause: LookupCause, lookup: &Lookup, list_owners: &[NodeId]) -> DhtLookup {
     let steps = lookup.steps.iter().map(|step| DhtLookupStep {
-        name: reporter.name(&step.node),
+        name: names.label(&step.node),
         id: step.node,
         distance_log2: step.distance_log2,
         after_us: step.after.as_micros() as u64,
@@ -207,17 +204,17 @@ fn describe(reporter: &Reporter, cause: LookupCause, lookup: &Lookup, list_owner
     DhtLookup {
         cause,
         steps: steps.collect(),
-        found_owners: lookup.nearest.iter().take(OWNERS_DEFAULT).map(|id| reporter.name(id)).collect(),
-        list_owners: list_owners.iter().map(|id| reporter.name(id)).collect(),
+        found_owners: lookup.nearest.iter().take(OWNERS_DEFAULT).map(|id| names.label(id)).collect(),
+        list_owners: list_owners.iter().map(|id| names.label(id)).collect(),
     }
 }
 
 /// Lists all members in the order of their positions in the id space.
 pub(crate) async fn positions(state: &State) -> Result<DhtPositions, Failure> {
     let engine = state.read_engine().await?;
-    let reply = engine.query(|node, reporter, now| {
+    let reply = engine.query(|node, names, now| {
         let members = node.membership().liveness(now).map(|member| DhtPosition {
-            name: reporter.name(&member.id),
+            name: names.label(&member.id),
             id: member.id,
             state: member.state,
             position: Id::of_node(&member.id).to_string(),
@@ -236,9 +233,9 @@ pub(crate) async fn buckets(state: &State) -> Result<DhtBuckets, Failure> {
         Some(network) => network.buckets().await.ok_or_else(stopping)?,
         None => Vec::new(),
     };
-    let reply = engine.query(move |node, reporter, _| {
+    let reply = engine.query(move |node, names, _| {
         let member = |id: &NodeId| DhtBucketMember {
-            name: reporter.name(id),
+            name: names.label(id),
             id: *id,
             connected: node.membership().is_connected(id),
         };

@@ -18,12 +18,12 @@ pub(in crate::ops) struct Owners {
 
 impl Owners {
     pub(in crate::ops) async fn of(engine: &Engine, key: RecordKey) -> Result<Self, Failure> {
-        let owners = engine.query(move |node, reporter, _| {
+        let owners = engine.query(move |node, names, _| {
             let dht = node.dht();
             let online = dht.owners_of(&key).len();
             let full = dht.full_owner_count(&key);
             let missing = dht.unavailable_members().filter(|_| online < full);
-            let mut offline: Vec<String> = missing.map(|member| reporter.name(&member)).collect();
+            let mut offline: Vec<String> = missing.map(|member| names.label(&member)).collect();
             offline.sort();
             Owners { online, full, offline }
         });

@@ -2,7 +2,7 @@
 
 use super::request::{record_name, unasked_names};
 use crate::engine::State;
-use crate::events::Reporter;
+use crate::events::Names;
 use crate::ops::keys::key::parse_pattern;
 use chinwag_api::dht::DHT_PAGE_MAX;
 use chinwag_api::{BlobHash, DhtKind, DhtRecords, DhtRecordsQuery, DhtRow, Failure, Kind, Pattern};
@@ -17,14 +17,14 @@ pub(crate) async fn records(state: &State, query: DhtRecordsQuery) -> Result<Dht
     let limit = query.limit.unwrap_or(DHT_PAGE_MAX).clamp(1, DHT_PAGE_MAX) as usize;
     let after = query.cursor.as_deref().map(parse_id).transpose()?;
     let pattern = parse_pattern(query.pattern.as_deref())?;
-    Ok(engine.query(move |node, reporter, _| page(node, reporter, after, &pattern, limit)).await?)
+    Ok(engine.query(move |node, names, _| page(node, names, after, &pattern, limit)).await?)
 }
 
 /// Builds one page of records. It scans at most [`SCAN_RECORDS_MAX`] records,
 /// because it runs on the driver's task.
-fn page(node: &Node, reporter: &Reporter, after: Option<Id>, pattern: &Pattern, limit: usize) -> DhtRecords {
+fn page(node: &Node, names: &Names, after: Option<Id>, pattern: &Pattern, limit: usize) -> DhtRecords {
     let me = node.membership().me();
-    let unasked = unasked_names(node, reporter, node.dht().unavailable_members());
+    let unasked = unasked_names(node, names, node.dht().unavailable_members());
     let mut page = DhtRecords { records: Vec::new(), next: None, unasked };
     for (scanned, (id, entry, _)) in node.dht().store().after(after).enumerate() {
         if scanned == SCAN_RECORDS_MAX || page.records.len() == limit {
@@ -33,14 +33,14 @@ fn page(node: &Node, reporter: &Reporter, after: Option<Id>, pattern: &Pattern, 
         page.next = Some(id.to_string());
         if pattern.matches(&record_name(&entry.key)) {
             let rank = node.dht().owners_of(&entry.key).iter().position(|owner| *owner == me);
-            page.records.push(to_row(entry, rank, reporter));
+            page.records.push(to_row(entry, rank, names));
         }
     }
     page.next = None;
     page
 }
 
-fn to_row(entry: &IndexEntry, rank: Option<usize>, reporter: &Reporter) -> DhtRow {
+fn to_row(entry: &IndexEntry, rank: Option<usize>, names: &Names) -> DhtRow {
     let (kind, bytes) = match &entry.body {
         IndexedContent::Blob { len } => (DhtKind::Blob, *len as usize),
         IndexedContent::Cell(cell) if cell.is_deleted() => (DhtKind::Tombstone, cell.weight()),
@@ -57,7 +57,7 @@ fn to_row(entry: &IndexEntry, rank: Option<usize>, reporter: &Reporter) -> DhtRo
         bytes: bytes as u64,
         rank: rank.map(|rank| rank as u64),
         expires_unix_ms: entry.expiry().map(WallTime::unix_ms),
-        publisher: reporter.name(&entry.publisher),
+        publisher: names.label(&entry.publisher),
     }
 }
 

@@ -2,7 +2,7 @@
 
 use super::lookup::Routing;
 use crate::engine::{Command, Engine};
-use crate::events::Reporter;
+use crate::events::Names;
 use chinwag_api::{DhtLookup, DhtResponse, DhtTraceEntry, Failure, Kind};
 use chinwag_base::{MemberState, Moment, NodeId};
 use chinwag_dht::{
@@ -62,13 +62,13 @@ pub(super) async fn ask_routed(
 
     let after_ms = routing.elapsed().as_secs_f64() * 1_000.0;
     let (key, lookup) = routing.into_parts();
-    let replies = engine.query(move |node, reporter, _| {
+    let replies = engine.query(move |node, names, _| {
         let owners = node.dht().owners_of(&key).len();
         OwnerReplies {
             key,
-            trace: reply.trace.iter().map(|asked| trace_entry(asked, owners, reporter)).collect(),
-            unasked: unasked_names(node, reporter, reply.unasked.into_iter()),
-            silent: silent_names(node, reporter, &reply.trace),
+            trace: reply.trace.iter().map(|asked| trace_entry(asked, owners, names)).collect(),
+            unasked: unasked_names(node, names, reply.unasked.into_iter()),
+            silent: silent_names(node, names, &reply.trace),
             has_sent_record: has_sent_record(node.membership().me(), &reply.trace),
             result: reply.result,
             owners,
@@ -80,10 +80,10 @@ pub(super) async fn ask_routed(
 }
 
 /// See [`OwnerReplies::silent`].
-fn silent_names(node: &Node, reporter: &Reporter, attempts: &[Attempt]) -> Vec<String> {
+fn silent_names(node: &Node, names: &Names, attempts: &[Attempt]) -> Vec<String> {
     let unanswered = attempts.iter().filter(|asked| asked.took.is_none()).map(|asked| asked.node);
     let silent = unanswered.filter(|id| node.membership().state(id) != Some(MemberState::Alive));
-    Vec::from_iter(silent.map(|id| reporter.name(&id)).collect::<BTreeSet<_>>())
+    Vec::from_iter(silent.map(|id| names.label(&id)).collect::<BTreeSet<_>>())
 }
 
 /// See [`OwnerReplies::has_sent_record`].
@@ -220,15 +220,15 @@ impl OwnerReplies {
 /// unknown members, which may store the record too.
 pub(super) fn unasked_names(
     node: &Node,
-    reporter: &Reporter,
+    names: &Names,
     members: impl Iterator<Item = NodeId>,
 ) -> Vec<String> {
-    let mut names: Vec<String> = members.map(|member| reporter.name(&member)).collect();
-    names.sort();
+    let mut labels: Vec<String> = members.map(|member| names.label(&member)).collect();
+    labels.sort();
     if !node.membership().knows_all_members() {
-        names.push("members that this daemon doesn't know yet".to_owned());
+        labels.push("members that this daemon doesn't know yet".to_owned());
     }
-    names
+    labels
 }
 
 pub(in crate::ops) fn record_name(key: &RecordKey) -> String {
@@ -238,7 +238,7 @@ pub(in crate::ops) fn record_name(key: &RecordKey) -> String {
     }
 }
 
-fn trace_entry(asked: &Attempt, owners: usize, reporter: &Reporter) -> DhtTraceEntry {
+fn trace_entry(asked: &Attempt, owners: usize, names: &Names) -> DhtTraceEntry {
     let response = match &asked.status {
         AttemptStatus::Waiting => DhtResponse::Waiting,
         AttemptStatus::Late => DhtResponse::Late,
@@ -253,7 +253,7 @@ fn trace_entry(asked: &Attempt, owners: usize, reporter: &Reporter) -> DhtTraceE
 
     let micros = |duration: Duration| duration.as_micros() as u64;
     DhtTraceEntry {
-        name: reporter.name(&asked.node),
+        name: names.label(&asked.node),
         id: asked.node,
         rank: asked.rank as u64,
         owner: asked.rank < owners,

@@ -1,6 +1,6 @@
 //! Derives why members take no chunks, from their announced space and their tags.
 
-use crate::events::Reporter;
+use crate::events::Names;
 use chinwag_api::{Failure, NoRoom, Room};
 use chinwag_base::{Moment, NodeId, tag};
 use chinwag_dht::BlobDisk;
@@ -18,19 +18,15 @@ pub(crate) fn room_of(node: &Node, member: &NodeId) -> Room {
     }
 }
 
-pub(crate) fn rooms_of(
-    node: &Node,
-    reporter: &Reporter,
-    members: impl IntoIterator<Item = NodeId>,
-) -> NoRoom {
-    NoRoom(members.into_iter().map(|id| (reporter.name(&id), room_of(node, &id))).collect())
+pub(crate) fn rooms_of(node: &Node, names: &Names, members: impl IntoIterator<Item = NodeId>) -> NoRoom {
+    NoRoom(members.into_iter().map(|id| (names.label(&id), room_of(node, &id))).collect())
 }
 
 /// The online members that take no chunks, and this member if it takes none.
-pub(crate) fn no_room(node: &Node, reporter: &Reporter, _: Moment) -> NoRoom {
+pub(crate) fn no_room(node: &Node, names: &Names, _: Moment) -> NoRoom {
     let membership = node.membership();
     let online = membership.alive_peers().chain([membership.me()]);
-    rooms_of(node, reporter, online.filter(|id| room_of(node, id) != Room::Available))
+    rooms_of(node, names, online.filter(|id| room_of(node, id) != Room::Available))
 }
 
 /// Adds the members' reasons to the failure of a request to the daemon `me`, and their hints.

@@ -19,9 +19,9 @@ pub(crate) async fn delayed_collection(engine: &Engine) -> Result<Option<(u64, V
     }
     let read = |node: &Node, _: &_, _| {
         let bytes = node.dht().store().deferred().map(IndexEntry::blob_bytes).sum::<usize>() as u64;
-        let names: Vec<String> =
+        let delaying: Vec<String> =
             node.files_delaying_collection().into_iter().map(|file| file.name.into()).collect();
-        (bytes > 0 && !names.is_empty()).then_some((bytes, names))
+        (bytes > 0 && !delaying.is_empty()).then_some((bytes, delaying))
     };
     Ok(engine.query(read).await?)
 }

@@ -115,7 +115,7 @@ impl Put {
     pub(crate) async fn check_room(&mut self, len: u64) -> Result<(), Failure> {
         let engine = self.state.member_engine().await?;
         let name = self.name.clone();
-        let refusal = engine.query(move |node, reporter, now| room::refusal(node, reporter, now, &name, len));
+        let refusal = engine.query(move |node, names, now| room::refusal(node, names, now, &name, len));
         refusal.await?.map_or(Ok(()), Err)
     }
 
@@ -236,14 +236,12 @@ impl Put {
 
         // The write removes the name's present versions, so it is planned on the driver's task, which has the
         // replica.
-        let planned = engine.query(move |node, reporter, _| {
+        let planned = engine.query(move |node, names, _| {
             let replica = reader::unchecked(node);
             let mut replaced = files::versions(replica, &name);
             replaced.retain(|old| old.hash != hash);
-            let other = replaced
-                .iter()
-                .find(|old| old.by != node.membership().me())
-                .map(|old| reporter.name(&old.by));
+            let other =
+                replaced.iter().find(|old| old.by != node.membership().me()).map(|old| names.label(&old.by));
             let ops = upload.finish(replica, hash, len, attributes, ttl_ms);
             Naming { ops, replaced: !replaced.is_empty(), replaced_put_by: other }
         });

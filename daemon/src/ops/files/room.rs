@@ -5,7 +5,7 @@
 
 use crate::data_dir::disk;
 use crate::engine::{Engine, State};
-use crate::events::Reporter;
+use crate::events::Names;
 use crate::ops::dht::room::{no_room, with_reasons};
 use crate::ops::keys::reader;
 use chinwag_api::file::CHUNK_BYTES;
@@ -18,13 +18,7 @@ use chinwag_os::hints::quote;
 use std::collections::BTreeSet;
 
 /// The error for a file of `len` bytes that exceeds the room of the online members; `None` if it may fit.
-pub(super) fn refusal(
-    node: &Node,
-    reporter: &Reporter,
-    now: Moment,
-    name: &FileName,
-    len: u64,
-) -> Option<Failure> {
+pub(super) fn refusal(node: &Node, names: &Names, now: Moment, name: &FileName, len: u64) -> Option<Failure> {
     let free = free_bytes_of_online_members(node, now)?;
     let room: Vec<u64> = free.iter().map(|(_, bytes)| *bytes).collect();
     // Most files fit, and need no search of the others.
@@ -38,7 +32,7 @@ pub(super) fn refusal(
     }
 
     let mut members: Vec<String> =
-        free.iter().map(|(id, bytes)| format!("{} ({})", reporter.name(id), human::size(*bytes))).collect();
+        free.iter().map(|(id, bytes)| format!("{} ({})", names.label(id), human::size(*bytes))).collect();
     members.sort();
     if node.dht().store().is_blob_disk_absent() {
         let failure = Failure::new(Kind::Storage, format!("{name} does not fit on the other members"));
@@ -57,9 +51,9 @@ pub(super) fn refusal(
     ));
 
     // For this file, the members with some room are full too.
-    let full = free.iter().map(|(id, _)| (reporter.name(id), Room::Full));
-    let reasons = NoRoom(full.chain(no_room(node, reporter, now).0).collect());
-    let failure = with_reasons(failure, &reasons, &reporter.name(&node.membership().me()))
+    let full = free.iter().map(|(id, _)| (names.label(id), Room::Full));
+    let reasons = NoRoom(full.chain(no_room(node, names, now).0).collect());
+    let failure = with_reasons(failure, &reasons, &names.label(&node.membership().me()))
         .hint(format!("{piped}    skips this check, if most of its chunks repeat or are stored already"));
     Some(failure)
 }

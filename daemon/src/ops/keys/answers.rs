@@ -6,7 +6,7 @@ use super::key::parse_field;
 use super::reader::{self, Scope};
 use super::trace;
 use crate::engine::{Engine, State};
-use crate::events::Reporter;
+use crate::events::Names;
 use crate::ops::members;
 use chinwag_api::{Answer, Answers, Failure, Kind, Member, MemberAnswer, MembersQuery, ValueComparison};
 use chinwag_base::Key;
@@ -53,7 +53,7 @@ async fn row(engine: &Engine, member: Member, key: &Key) -> Result<MemberAnswer,
 
 async fn ask(engine: &Engine, member: &Member, key: Key) -> Result<Answer, Failure> {
     if member.is_self {
-        return Ok(convert(engine.query(move |node, reporter, _| read(node, reporter, &key)).await?));
+        return Ok(convert(engine.query(move |node, names, _| read(node, names, &key)).await?));
     }
     if !member.state.is_online() {
         return Ok(Answer::Offline { last_seen_unix_ms: member.last_seen_unix_ms });
@@ -87,12 +87,12 @@ fn convert(answer: KeyAnswer) -> Answer {
 }
 
 /// This member's answer: what a read of the key returns to its own clients.
-pub(crate) fn read(node: &Node, reporter: &Reporter, key: &Key) -> KeyAnswer {
+pub(crate) fn read(node: &Node, names: &Names, key: &Key) -> KeyAnswer {
     // Peers can connect before the keys are loaded, whereas clients can't.
     if !node.is_recovered() {
         return KeyAnswer::NotReady { why: "this member is still loading its keys".to_owned() };
     }
-    match reader::read(node, reporter, Scope::Key(key)).map(|replica| replica.get(key)) {
+    match reader::read(node, names, Scope::Key(key)).map(|replica| replica.get(key)) {
         Ok(Some(content)) => {
             KeyAnswer::Value { digest: summary::digest(&content), preview: summary::preview(&content) }
         }

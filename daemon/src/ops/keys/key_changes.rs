@@ -7,7 +7,7 @@ use super::key::{is_listed, parse_pattern};
 use super::past::current_writes;
 use super::reader::{self, Scope};
 use crate::engine::{Engine, State};
-use crate::events::Reporter;
+use crate::events::Names;
 use crate::ops::members::member_name::resolve_with_former;
 use chinwag_api::cell::CELLS_PAGE_BYTES_MAX;
 use chinwag_api::past::CHANGES_MAX;
@@ -83,9 +83,9 @@ async fn scan_earlier_values(
         let Some(last) = keys.last() else { return Ok(selection) };
         start = Bound::Excluded(last.clone());
         keys.retain(|key| pattern.matches(key.root_str()));
-        let step = engine.query(move |_, reporter, _| {
+        let step = engine.query(move |_, names, _| {
             for key in keys {
-                selection.add_earlier(&key, &past.timed_writes(&key, clock::wall(), |id| reporter.name(id)));
+                selection.add_earlier(&key, &past.timed_writes(&key, clock::wall(), |id| names.label(id)));
             }
             selection
         });
@@ -102,8 +102,8 @@ async fn scan_current_values(
     let mut next = Some(String::new());
     while let Some(after) = next {
         let pattern = pattern.clone();
-        let step = move |node: &Node, reporter: &Reporter, _| {
-            let replica = reader::read(node, reporter, Scope::Keys(&pattern))?;
+        let step = move |node: &Node, names: &Names, _| {
+            let replica = reader::read(node, names, Scope::Keys(&pattern))?;
             let mut values = 0;
             for key in
                 replica.keys_after(pattern.prefix(), &after).take_while(|key| is_in_range(&pattern, key))
@@ -113,7 +113,7 @@ async fn scan_current_values(
                     && let Some(content) = replica.get(&key)
                 {
                     values += content.values();
-                    selection.add_current(&key, &content, reporter);
+                    selection.add_current(&key, &content, names);
                 }
                 if values >= QUERY_STEP_VALUES_MAX {
                     return Ok((selection, Some(key.to_string())));
@@ -133,11 +133,11 @@ async fn scan_files(
     pattern: Pattern,
     mut selection: Selection,
 ) -> Result<Selection, Failure> {
-    let scan = move |node: &Node, reporter: &Reporter, _| {
-        let replica = reader::read(node, reporter, Scope::Keys(&pattern))?;
+    let scan = move |node: &Node, names: &Names, _| {
+        let replica = reader::read(node, names, Scope::Keys(&pattern))?;
         for write in files::writes_with_prefix(replica, pattern.prefix()) {
             if pattern.matches(write.file.name.as_str()) {
-                selection.add_file(write, reporter);
+                selection.add_file(write, names);
             }
         }
         Ok(selection)
@@ -184,21 +184,21 @@ impl Selection {
         self.add(key, writes);
     }
 
-    fn add_current(&mut self, key: &Key, content: &KeyContent, reporter: &Reporter) {
+    fn add_current(&mut self, key: &Key, content: &KeyContent, names: &Names) {
         match content {
             KeyContent::Register { siblings, .. } => {
-                for (sibling, write) in siblings.iter().zip(current_writes(siblings, reporter)).rev() {
+                for (sibling, write) in siblings.iter().zip(current_writes(siblings, names)).rev() {
                     self.add(
                         key,
                         &[TimedWrite { hlc: sibling.hlc, writer: Some(sibling.dot.replica.node), write }],
                     );
                 }
             }
-            KeyContent::Conflict(all) => all.iter().for_each(|it| self.add_current(key, it, reporter)),
+            KeyContent::Conflict(all) => all.iter().for_each(|it| self.add_current(key, it, names)),
             KeyContent::Map(fields) => {
                 for (name, content) in fields {
                     let field = key.field(name).expect("a valid path, because the replica has it");
-                    self.add_current(&field, content, reporter);
+                    self.add_current(&field, content, names);
                 }
             }
             KeyContent::Counter(_) | KeyContent::Set(_) | KeyContent::Flag => self.without_history += 1,
@@ -221,7 +221,7 @@ impl Selection {
         }
     }
 
-    fn add_file(&mut self, write: FileWrite, reporter: &Reporter) {
+    fn add_file(&mut self, write: FileWrite, names: &Names) {
         let FileWrite { file, is_removal, writer, hlc } = write;
         self.select(hlc, Some(writer), |arrived_unix_ms| {
             Listed::File(FileChange {
@@ -229,7 +229,7 @@ impl Selection {
                 removed: is_removal,
                 hash: file.hash,
                 bytes: file.size,
-                origin: reporter.name(&writer),
+                origin: names.label(&writer),
                 at_unix_ms: hlc.millis(),
                 arrived_unix_ms,
             })

@@ -3,7 +3,7 @@
 use super::key::parse_field;
 use super::reader::{self, Scope};
 use crate::engine::State;
-use crate::events::Reporter;
+use crate::events::Names;
 use crate::events::names::key_as_arguments;
 use chinwag_api::{AppliedOp, Failure, Kind, Past, PastCleared, PastWrite};
 use chinwag_base::Key;
@@ -28,13 +28,13 @@ pub(crate) async fn list(state: &State, key: &str, field: &[String]) -> Result<P
     let recording = state.config().past;
 
     // The driver records the earlier values, so in its task a value is either current or earlier.
-    let list = move |node: &Node, reporter: &Reporter, _| {
-        let replica = reader::read(node, reporter, Scope::Key(&key))?;
+    let list = move |node: &Node, names: &Names, _| {
+        let replica = reader::read(node, names, Scope::Key(&key))?;
         let content = replica.get(&key);
         let current = content.as_ref().map_or(&[][..], siblings);
         let current = Vec::from_iter(Sibling::distinct(current).into_iter().cloned());
-        let mut writes = current_writes(&current, reporter);
-        let earlier = past.timed_writes(&key, clock::wall(), |id| reporter.name(id));
+        let mut writes = current_writes(&current, names);
+        let earlier = past.timed_writes(&key, clock::wall(), |id| names.label(id));
         writes.extend(earlier.into_iter().map(|timed| timed.write));
 
         if writes.is_empty() {
@@ -54,12 +54,12 @@ pub(crate) async fn list(state: &State, key: &str, field: &[String]) -> Result<P
     engine.query(list).await?
 }
 
-pub(super) fn current_writes(current: &[Sibling], reporter: &Reporter) -> Vec<PastWrite> {
+pub(super) fn current_writes(current: &[Sibling], names: &Names) -> Vec<PastWrite> {
     let is_conflict = Sibling::distinct(current).len() > 1;
     let describe = |sibling: &Sibling| PastWrite {
         back: None,
         what: AppliedOp::Set { value: (&sibling.value).into() },
-        origin: Some(reporter.name(&sibling.dot.replica.node)),
+        origin: Some(names.label(&sibling.dot.replica.node)),
         at_unix_ms: sibling.hlc.millis(),
         current: true,
         concurrent: is_conflict,

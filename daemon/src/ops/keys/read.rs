@@ -4,7 +4,7 @@ use super::key::{is_listed, most_similar, neighbours, parse_field, parse_key, pa
 use super::reader::{self, Scope};
 use super::token::wait_until_visible;
 use crate::engine::{Engine, State};
-use crate::events::Reporter;
+use crate::events::Names;
 use chinwag_api::cell::{CELLS_PAGE_BYTES_MAX, CELLS_PAGE_MAX, KEYS_PAGE_MAX};
 use chinwag_api::convert::{cell_kind, content, to_api_cell};
 use chinwag_api::file::normalize_name;
@@ -23,9 +23,9 @@ use tokio::task::yield_now;
 pub(crate) async fn find(state: &State, key: &str) -> Result<Option<Cell>, Failure> {
     let engine = state.read_engine().await?;
     let key = parse_key(key)?;
-    let find = move |node: &Node, reporter: &Reporter, _| {
-        let replica = reader::read(node, reporter, Scope::Key(&key))?;
-        Ok(replica.get(&key).map(|read| to_cell(replica, reporter, &key, &read, false)))
+    let find = move |node: &Node, names: &Names, _| {
+        let replica = reader::read(node, names, Scope::Key(&key))?;
+        Ok(replica.get(&key).map(|read| to_cell(replica, names, &key, &read, false)))
     };
     engine.query(find).await?
 }
@@ -40,7 +40,7 @@ pub(in crate::ops) async fn find_all(
     let mut cells = Vec::new();
 
     while keys.len() > 0 {
-        let step = move |node: &Node, reporter: &Reporter, _| {
+        let step = move |node: &Node, names: &Names, _| {
             let mut values = 0;
             while values < QUERY_STEP_VALUES_MAX
                 && let Some(key) = keys.next()
@@ -50,10 +50,10 @@ pub(in crate::ops) async fn find_all(
                     cells.push(None);
                     continue;
                 };
-                let replica = reader::read(node, reporter, Scope::Key(&key))?;
+                let replica = reader::read(node, names, Scope::Key(&key))?;
                 let found = replica.get(&key);
                 values += found.as_ref().map_or(0, KeyContent::values);
-                cells.push(found.map(|read| to_cell(replica, reporter, &key, &read, false)));
+                cells.push(found.map(|read| to_cell(replica, names, &key, &read, false)));
             }
             Ok::<_, Failure>((keys, cells))
         };
@@ -89,9 +89,9 @@ pub(crate) async fn plain_value(
     let parsed = parse_field(key, field)?;
     wait_until_visible(&engine, query.token.as_ref(), query.timeout_ms).await?;
 
-    let read = move |node: &Node, reporter: &Reporter, _| {
-        let replica = reader::read(node, reporter, Scope::Key(&parsed))?;
-        get(replica, &parsed).map(|read| to_content(reporter, &read, false))
+    let read = move |node: &Node, names: &Names, _| {
+        let replica = reader::read(node, names, Scope::Key(&parsed))?;
+        get(replica, &parsed).map(|read| to_content(names, &read, false))
     };
     match engine.query(read).await?? {
         Content::Register { value, siblings } => Ok((value, siblings.len().saturating_sub(1))),
@@ -115,9 +115,9 @@ pub(crate) async fn cell(
     let engine = state.read_engine().await?;
     let key = parse_field(key, field)?;
     wait_until_visible(&engine, query.token.as_ref(), query.timeout_ms).await?;
-    let read = move |node: &Node, reporter: &Reporter, _| {
-        let replica = reader::read(node, reporter, Scope::Key(&key))?;
-        get(replica, &key).map(|read| to_cell(replica, reporter, &key, &read, query.siblings))
+    let read = move |node: &Node, names: &Names, _| {
+        let replica = reader::read(node, names, Scope::Key(&key))?;
+        get(replica, &key).map(|read| to_cell(replica, names, &key, &read, query.siblings))
     };
     engine.query(read).await?
 }
@@ -172,17 +172,17 @@ fn no_such_key(replica: &Replica, key: &Key) -> Failure {
 /// Converts the value of `key` to the API's type, and adds its version and expiry times.
 pub(crate) fn to_cell(
     replica: &Replica,
-    reporter: &Reporter,
+    names: &Names,
     key: &Key,
     read: &KeyContent,
     siblings: bool,
 ) -> Cell {
-    let content = to_content(reporter, read, siblings);
+    let content = to_content(names, read, siblings);
     Cell { version: replica.version(key), ..to_api_cell(key, content, &replica.expiries(key)) }
 }
 
-fn to_content(reporter: &Reporter, read: &KeyContent, siblings: bool) -> Content {
-    content(read, siblings, &|dot| reporter.name(&dot.replica.node))
+fn to_content(names: &Names, read: &KeyContent, siblings: bool) -> Content {
+    content(read, siblings, &|dot| names.label(&dot.replica.node))
 }
 
 /// Returns one page of cells. A former member may still call it, to export its keys.
@@ -207,8 +207,8 @@ pub(crate) async fn cells_of(engine: &Engine, query: CellsQuery) -> Result<Cells
     // serve other requests in between.
     loop {
         let pattern = pattern.clone();
-        let fill = move |node: &Node, reporter: &Reporter, _| {
-            let replica = reader::read(node, reporter, Scope::Keys(&pattern))?;
+        let fill = move |node: &Node, names: &Names, _| {
+            let replica = reader::read(node, names, Scope::Keys(&pattern))?;
             let after = page.next.take().unwrap_or_default();
             let mut values = 0;
             let mut scanned = None::<Key>;
@@ -223,7 +223,7 @@ pub(crate) async fn cells_of(engine: &Engine, query: CellsQuery) -> Result<Cells
                     continue;
                 }
                 let Some(read) = replica.get(&key) else { continue };
-                let cell = to_cell(replica, reporter, &key, &read, siblings);
+                let cell = to_cell(replica, names, &key, &read, siblings);
                 bytes += key.as_str().len() + cell.content.bytes();
                 values += read.values();
                 page.cells.push(cell);
@@ -252,8 +252,8 @@ pub(crate) async fn keys(state: &State, query: KeysQuery) -> Result<Keys, Failur
     // A pattern may match few of many keys, so each query scans a bounded number.
     while let Some(after) = next.take().filter(|_| keys.len() <= limit) {
         let pattern = pattern.clone();
-        let scan = move |node: &Node, reporter: &Reporter, _| {
-            let replica = reader::read(node, reporter, Scope::Keys(&pattern))?;
+        let scan = move |node: &Node, names: &Names, _| {
+            let replica = reader::read(node, names, Scope::Keys(&pattern))?;
             let scanned: Vec<Key> =
                 candidates(replica, &pattern, query.conflicts, &after).take(QUERY_STEP_VALUES_MAX).collect();
             let matching = scanned.iter().filter(|key| is_listed(&pattern, key.as_str()));

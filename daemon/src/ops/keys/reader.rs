@@ -2,7 +2,7 @@
 //! this member may have lost that, or has just joined and may not have it yet ([`chinwag_crdt::loss`]).
 
 use crate::engine::{Engine, awaited};
-use crate::events::Reporter;
+use crate::events::Names;
 use chinwag_api::{Failure, Kind, Pattern};
 use chinwag_base::{FileName, Key};
 use chinwag_crdt::Replica;
@@ -25,19 +25,19 @@ pub(in crate::ops) enum Scope<'a> {
 /// `inconclusive` if keys within that scope may be missing.
 pub(in crate::ops) fn read<'a>(
     node: &'a Node,
-    reporter: &Reporter,
+    names: &Names,
     scope: Scope<'_>,
 ) -> Result<&'a Replica, Failure> {
     let replica = unchecked(node);
     let Some(lost) = lost_within(replica, scope) else { return Ok(replica) };
-    if let Some(joining) = awaited::joining_problem(node, reporter) {
+    if let Some(joining) = awaited::joining_problem(node, names) {
         let mut failure = Failure::new(Kind::Inconclusive, format!("{lost} may not have arrived here yet"));
         failure.tries.extend(joining.hint);
         return Err(failure.because(joining.message));
     }
     Err(Failure::new(Kind::Inconclusive, format!("this member may have lost {lost}"))
         .because("its disk was damaged, and other members have not returned what it had")
-        .hint(awaited::hint(node, reporter)))
+        .hint(awaited::hint(node, names)))
 }
 
 /// The replica, for statistics, and for work that stays right if keys are missing.
@@ -48,7 +48,7 @@ pub(in crate::ops) fn unchecked(node: &Node) -> &Replica {
 /// Checks a request that depends on all of the state, or would pass it on as complete. A loss begins only
 /// with an engine, so the check stays valid for the rest of the request.
 pub(in crate::ops) async fn check_complete(engine: &Engine) -> Result<(), Failure> {
-    engine.query(|node, reporter, _| read(node, reporter, Scope::All).map(drop)).await?
+    engine.query(|node, names, _| read(node, names, Scope::All).map(drop)).await?
 }
 
 fn lost_within(replica: &Replica, scope: Scope<'_>) -> Option<String> {

@@ -99,11 +99,11 @@ pub(crate) async fn wait_until_visible(
 
 /// Returns one line for each of the first few writes that this node has not applied.
 async fn describe_missing(engine: &Engine, writes: Vec<DotRange>) -> Result<Vec<String>, Failure> {
-    let lines = engine.query(move |node, reporter, _| {
+    let lines = engine.query(move |node, names, _| {
         let clock = reader::unchecked(node).clock();
         let missing = writes.iter().filter(|write| !dots_of(write).all(|dot| clock.covers(dot)));
         let describe = |(replica, first, last): &DotRange| {
-            let writer = reporter.name(&replica.node);
+            let writer = names.label(&replica.node);
             match clock.base(*replica) {
                 0 => format!("none of the writes that {writer} made since it last started has arrived"),
                 base if base < *first => {

@@ -3,7 +3,7 @@
 use super::key::parse_field;
 use super::reader::{self, Scope};
 use crate::engine::State;
-use crate::events::Reporter;
+use crate::events::Names;
 
 use crate::events::reporter::arrival_path;
 use chinwag_api::convert::dot_text;
@@ -17,9 +17,7 @@ pub(crate) async fn trace(state: &State, key: &str, field: &[String]) -> Result<
     let engine = state.read_engine().await?;
     let key = parse_field(key, field)?;
     let wanted = key.clone();
-    engine
-        .query(move |node, reporter, _| reader::read(node, reporter, Scope::Key(&wanted)).map(drop))
-        .await??;
+    engine.query(move |node, names, _| reader::read(node, names, Scope::Key(&wanted)).map(drop)).await??;
 
     let wanted = key.clone();
     let input = |request| chinwag_gossip::Input::Trace { request, key: wanted };
@@ -36,15 +34,15 @@ pub(crate) async fn trace(state: &State, key: &str, field: &[String]) -> Result<
             )),
     })?;
 
-    let with_names = move |_: &Node, reporter: &Reporter, _| {
+    let with_names = move |_: &Node, names: &Names, _| {
         let writer = traced.dot.replica.node;
         let mut members: Vec<TraceMember> =
-            traced.members.iter().map(|(id, report)| trace_member(reporter, *id, *report)).collect();
+            traced.members.iter().map(|(id, report)| trace_member(names, *id, *report)).collect();
         members.sort_by_key(|m| (m.id != writer, m.durable_unix_ms.is_none(), m.durable_unix_ms, m.id));
         Trace {
             key: traced.key.to_string(),
             dot: dot_text(&traced.dot),
-            writer: reporter.name(&writer),
+            writer: names.label(&writer),
             writer_id: writer,
             written_unix_ms: traced.hlc.millis(),
             members,
@@ -53,7 +51,7 @@ pub(crate) async fn trace(state: &State, key: &str, field: &[String]) -> Result<
     Ok(engine.query(with_names).await?)
 }
 
-fn trace_member(reporter: &Reporter, id: NodeId, report: TraceStatus) -> TraceMember {
+fn trace_member(names: &Names, id: NodeId, report: TraceStatus) -> TraceMember {
     let (path, from, arrived) = match report {
         TraceStatus::Arrived(arrived) => {
             let (path, from) = arrival_path(arrived.path);
@@ -67,10 +65,10 @@ fn trace_member(reporter: &Reporter, id: NodeId, report: TraceStatus) -> TraceMe
         TraceStatus::Offline { holds: false } => (TracePath::Offline, None, None),
     };
     TraceMember {
-        name: reporter.name(&id),
+        name: names.label(&id),
         id,
         path,
-        from: from.map(|id| reporter.name(&id)),
+        from: from.map(|id| names.label(&id)),
         from_id: from,
         arrived_unix_ms: arrived.map(|arrived| arrived.arrived.unix_ms()),
         durable_unix_ms: arrived.and_then(|arrived| arrived.durable).map(|wall| wall.unix_ms()),

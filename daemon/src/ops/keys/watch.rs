@@ -8,7 +8,7 @@ use super::key::{is_listed, parse_pattern};
 use super::read::to_cell;
 use super::reader::{self, Scope};
 use crate::engine::{State, stopping};
-use crate::events::Reporter;
+use crate::events::Names;
 use crate::events::bus::{BufferedEvent, Subscription};
 use chinwag_api::cell::CELLS_PAGE_MAX;
 use chinwag_api::{Cell, Failure, Kind, Pattern, Ready, WatchQuery};
@@ -221,9 +221,9 @@ impl Watcher {
         let pattern = self.pattern.clone();
         let reserve = self.reserve.clone();
         let after = cursor.clone();
-        let page = engine.query(move |node, reporter, _| {
-            let replica = reader::read(node, reporter, Scope::Keys(&pattern))?;
-            Ok::<_, Failure>(scan_page(replica, reporter, &pattern, after, reserve.as_ref()))
+        let page = engine.query(move |node, names, _| {
+            let replica = reader::read(node, names, Scope::Keys(&pattern))?;
+            Ok::<_, Failure>(scan_page(replica, names, &pattern, after, reserve.as_ref()))
         });
         let page = page.await??;
 
@@ -238,15 +238,13 @@ impl Watcher {
 /// Checks that this daemon can answer a read of the keys that match `pattern`.
 async fn check_cells(state: &State, pattern: Pattern) -> Result<(), Failure> {
     let engine = state.read_engine().await?;
-    engine
-        .query(move |node, reporter, _| reader::read(node, reporter, Scope::Keys(&pattern)).map(drop))
-        .await?
+    engine.query(move |node, names, _| reader::read(node, names, Scope::Keys(&pattern)).map(drop)).await?
 }
 
 /// Collects the matching cells behind the key `after`, until the page is full or a reservation fails.
 fn scan_page(
     replica: &Replica,
-    reporter: &Reporter,
+    names: &Names,
     pattern: &Pattern,
     after: Option<String>,
     reserve: Option<&Reserve>,
@@ -266,7 +264,7 @@ fn scan_page(
         if is_listed(pattern, key.as_str())
             && let Some(read) = replica.get(&key)
         {
-            let cell = to_cell(replica, reporter, &key, &read, false);
+            let cell = to_cell(replica, names, &key, &read, false);
             let cell_bytes = cell.content.bytes();
             let mut permit = None;
             if let Some(reserve) = reserve.filter(|_| cell_bytes > API_SMALL_ANSWER_BYTES) {

@@ -9,7 +9,7 @@ pub(crate) use batch::Batch;
 use super::reader::{self, Scope};
 use super::token;
 use crate::engine::{Engine, State};
-use crate::events::Reporter;
+use crate::events::Names;
 use crate::ops::members::summarize;
 use chinwag_api::{Failure, Kind, ReachMember, WriteReply};
 use chinwag_base::limits::{BATCH_OPS_MAX, TTL_MS_MAX};
@@ -91,17 +91,17 @@ pub(crate) fn no_change() -> Op {
 }
 
 /// Adds the members to upgrade to the failure of a write that needs a newer protocol.
-fn name_older_members(failure: Failure) -> impl FnOnce(&Node, &Reporter, Moment) -> Failure {
-    |node, reporter, _| {
+fn name_older_members(failure: Failure) -> impl FnOnce(&Node, &Names, Moment) -> Failure {
+    |node, names, _| {
         let older =
             node.membership().records().filter(|record| record.statement().protocols.1 < PROTOCOL_VERSION);
-        let names: Vec<String> = older.map(|record| reporter.name(&record.id())).collect();
-        match names.is_empty() {
+        let older: Vec<String> = older.map(|record| names.label(&record.id())).collect();
+        match older.is_empty() {
             true => failure
                 .because("no member has confirmed the list of members since this daemon started")
                 .hint("start another member"),
             false => {
-                failure.hint(format!("upgrade chinwag on {}, and let it connect once", names.join(", ")))
+                failure.hint(format!("upgrade chinwag on {}, and let it connect once", older.join(", ")))
             }
         }
     }
@@ -115,10 +115,10 @@ async fn check_reads(engine: &Engine, ops: &[Op]) -> Result<bool, Failure> {
         return Ok(false);
     }
     let ops = ops.to_vec();
-    let check = move |node: &Node, reporter: &Reporter, _| {
+    let check = move |node: &Node, names: &Names, _| {
         let mut is_inconclusive = false;
         for (index, op) in ops.iter().enumerate() {
-            let Err(failure) = reader::read(node, reporter, Scope::Key(op.key())) else { continue };
+            let Err(failure) = reader::read(node, names, Scope::Key(op.key())) else { continue };
             match op.bare() {
                 Op::Set { .. } | Op::Enable { .. } if !op.has_condition() => {}
                 Op::Increment { .. } | Op::Add { .. } if !op.has_condition() => is_inconclusive = true,
@@ -208,9 +208,9 @@ pub(in crate::ops) async fn summarize_members(state: &State, ids: Vec<NodeId>) -
         return Vec::new();
     }
     let Ok(engine) = state.engine().await else { return Vec::new() };
-    let members = engine.query(move |node, reporter, now| {
+    let members = engine.query(move |node, names, now| {
         let members = ids.iter().filter_map(|id| node.membership().member(now, id));
-        members.map(|member| summarize(reporter, &member)).collect::<Vec<_>>()
+        members.map(|member| summarize(names, &member)).collect::<Vec<_>>()
     });
     let mut members = members.await.unwrap_or_default();
     members.sort_by(|a, b| a.name.cmp(&b.name));

@@ -3,7 +3,7 @@
 use super::member_name::resolve;
 use super::{describe, former_members, isolation_problem, peer_views, version_problem};
 use crate::engine::{Command, Engine, State};
-use crate::events::Reporter;
+use crate::events::{LastSeen, Names};
 use chinwag_api::{
     EvidenceEntry, EvidenceKind, ExplainQuery, Explanation, FailedDial, Failure, Kind, Member, PhiSample,
     Silences,
@@ -30,36 +30,34 @@ pub(crate) async fn explain(
     if query.dial {
         let name = name.clone();
         // An unknown name gets its error below.
-        if let Ok(member) =
-            engine.query(move |node, reporter, now| resolve(node, reporter, now, &name)).await?
-        {
+        if let Ok(member) = engine.query(move |node, names, now| resolve(node, names, now, &name)).await? {
             dial(&engine, member.id).await?;
         }
     }
 
     let gauges = engine.gauges();
     let history = state.history().clone();
-    let explain = move |node: &Node, reporter: &Reporter, now: Moment| {
-        let id = match resolve(node, reporter, now, &name) {
+    let explain = move |node: &Node, names: &Names, last_seen: &LastSeen, now: Moment| {
+        let id = match resolve(node, names, now, &name) {
             Ok(member) => member.id,
-            Err(failure) => return Err(no_longer_a_member(node, reporter, &name).unwrap_or(failure)),
+            Err(failure) => return Err(no_longer_a_member(node, names, &name).unwrap_or(failure)),
         };
 
         let member =
             node.membership().member(now, &id).expect("a member, because its id came from this view");
-        let member = describe(node, reporter, &peer_views(node), &gauges, member);
+        let member = describe(node, names, last_seen, &peer_views(node), &gauges, member);
         let phi_samples = history.phi().of(now, &id);
-        let mut explanation = with_evidence(node, reporter, now, member, phi_samples);
-        explanation.problems.extend(version_problem(node, reporter, &gauges, &id));
+        let mut explanation = with_evidence(node, names, last_seen, now, member, phi_samples);
+        explanation.problems.extend(version_problem(node, names, &gauges, &id));
         Ok(explanation)
     };
-    engine.query(explain).await?
+    engine.query_with_last_seen(explain).await?
 }
 
 /// Dials a member that isn't connected, and waits for the result, for [`DIAL_WAIT`] at most.
 async fn dial(engine: &Engine, id: NodeId) -> Result<(), Failure> {
     engine.send(Command::Input(Input::Wanted(vec![id]).into()))?;
-    let is_undecided = move |node: &Node, _: &Reporter, _| {
+    let is_undecided = move |node: &Node, _: &Names, _| {
         let membership = node.membership();
         // A member that was down counts as alive only with its refutation, a moment after it has connected.
         let is_returning = membership.is_connected(&id) && membership.state(&id) == Some(MemberState::Down);
@@ -72,9 +70,9 @@ async fn dial(engine: &Engine, id: NodeId) -> Result<(), Failure> {
     Ok(())
 }
 
-fn no_longer_a_member(node: &Node, reporter: &Reporter, name: &str) -> Option<Failure> {
+fn no_longer_a_member(node: &Node, names: &Names, name: &str) -> Option<Failure> {
     let has_name = |label: &str| label == name || label.split('~').next() == Some(name);
-    let former = former_members(node.membership(), reporter).into_iter().filter(|it| has_name(&it.name));
+    let former = former_members(node.membership(), names).into_iter().filter(|it| has_name(&it.name));
     let former = former.max_by_key(|it| it.at_unix_ms)?;
     let message = format!("{name} is no longer a member ({})", former.removal);
     Some(Failure::new(Kind::NoSuchMember, message).hint("chinwag members --all"))
@@ -82,19 +80,20 @@ fn no_longer_a_member(node: &Node, reporter: &Reporter, name: &str) -> Option<Fa
 
 fn with_evidence(
     node: &Node,
-    reporter: &Reporter,
+    names: &Names,
+    last_seen: &LastSeen,
     now: Moment,
     member: Member,
     phi_samples: Vec<PhiSample>,
 ) -> Explanation {
     let membership = node.membership();
     let evidence =
-        membership.evidence(&member.id).map(|entry| describe_evidence(reporter, now, entry)).collect();
+        membership.evidence(&member.id).map(|entry| describe_evidence(names, now, entry)).collect();
 
     // A member on this machine is reachable even if the machine is offline,
     // so isolation doesn't explain its state.
     let is_local = address::is_here(&member.addresses, &membership.record().statement().addresses);
-    let problems = isolation_problem(node, reporter, now).filter(|_| !is_local).into_iter().collect();
+    let problems = isolation_problem(node, names, last_seen, now).filter(|_| !is_local).into_iter().collect();
 
     let silences = membership.silences(&member.id).map(describe_silences);
     let own_silences =
@@ -142,17 +141,17 @@ fn dial_failure_name(why: &DialFailure) -> &'static str {
     }
 }
 
-fn describe_evidence(reporter: &Reporter, now: Moment, entry: &LoggedEvidence) -> EvidenceEntry {
+fn describe_evidence(names: &Names, now: Moment, entry: &LoggedEvidence) -> EvidenceEntry {
     let ago = |moment: Moment| now.since(moment).as_millis() as u64;
     let what = match &entry.evidence {
         Evidence::PingTimeout { rto } => EvidenceKind::Unanswered { rto_ms: rto.as_secs_f64() * 1_000.0 },
         Evidence::ConnectionLost => EvidenceKind::Broken,
         Evidence::DialFailed(why) => EvidenceKind::NotReached { why: dial_failure_name(why).to_owned() },
         Evidence::IndirectProbesSent(ids) => {
-            EvidenceKind::ProbeRequested { members: ids.iter().map(|id| reporter.name(id)).collect() }
+            EvidenceKind::ProbeRequested { members: ids.iter().map(|id| names.label(id)).collect() }
         }
         Evidence::IndirectProbeResult { by, result: found } => EvidenceKind::ProbeResult {
-            by: reporter.name(by),
+            by: names.label(by),
             found: match found {
                 ProbeResult::Alive => "alive",
                 ProbeResult::Silent => "silent",
@@ -160,12 +159,12 @@ fn describe_evidence(reporter: &Reporter, now: Moment, entry: &LoggedEvidence) -
             }
             .to_owned(),
         },
-        Evidence::DownClaimed { by, phi } => EvidenceKind::ReportedDown { by: reporter.name(by), phi: *phi },
+        Evidence::DownClaimed { by, phi } => EvidenceKind::ReportedDown { by: names.label(by), phi: *phi },
         Evidence::Accused { state: of, by, phi } => {
             let is_down = *of == chinwag_membership::State::Down;
             EvidenceKind::Accused {
                 state: if is_down { MemberState::Down } else { MemberState::Suspect },
-                by: reporter.name(by),
+                by: names.label(by),
                 phi: *phi,
             }
         }

@@ -3,7 +3,7 @@
 //! A reinstalled machine joins with a new key, usually under its old name. Its old identity stays a member,
 //! and fails each `--wait all`. Two machines may also just share a host name, so only a person can decide.
 
-use crate::events::Reporter;
+use crate::events::{LastSeen, Names};
 use crate::ops::overlay::admins::{AdminTask, Admins};
 use chinwag_api::status::NAMESAKE_PROBLEM;
 use chinwag_api::{Problem, on_member};
@@ -15,26 +15,25 @@ use chinwag_node::Node;
 const REPORTED_MAX: usize = 3;
 
 /// One problem for each offline member that has a live one's name, and wasn't seen since that one joined.
-pub(crate) fn problems(node: &Node, reporter: &Reporter, now: Moment) -> Vec<Problem> {
+pub(crate) fn problems(node: &Node, names: &Names, times: &LastSeen, now: Moment) -> Vec<Problem> {
     let members = Vec::from_iter(node.membership().members(now));
     let offline = members.iter().filter(|it| matches!(it.state, MemberState::Down | MemberState::Stopped));
     let problem = |old: &Member| {
-        let new = members.iter().find(|new| may_replace(new, old, reporter))?;
-        let name = reporter.name(&old.id);
+        let new = members.iter().find(|new| may_replace(new, old, times))?;
+        let name = names.label(&old.id);
         // A daemon that is newer than both members can't know whether they have ever run side by side.
-        let message = format!("{name} is offline, and has the same name as {}", reporter.name(&new.id));
-        let evict = evict_hint(&Admins::of(node, reporter, now), node.membership().me(), old.id, &name);
+        let message = format!("{name} is offline, and has the same name as {}", names.label(&new.id));
+        let evict = evict_hint(&Admins::of(node, names, now), node.membership().me(), old.id, &name);
         let hint = Some(format!("if it was reinstalled: {evict}"));
         Some(Problem { kind: NAMESAKE_PROBLEM.into(), message, hint })
     };
     offline.filter_map(problem).take(REPORTED_MAX).collect()
 }
 
-fn may_replace(new: &Member, old: &Member, reporter: &Reporter) -> bool {
+fn may_replace(new: &Member, old: &Member, times: &LastSeen) -> bool {
     if new.state != MemberState::Alive || new.name != old.name {
         return false;
     }
-    let times = reporter.last_seen();
     // Of a member that this daemon has never seen, only the last start is known.
     let last_seen = times.unix_ms(&old.id).unwrap_or(old.generation.opened().unix_ms());
     times.first_listed_unix_ms(&new.id).is_none_or(|joined| last_seen < joined)

@@ -2,7 +2,7 @@
 
 use super::summarize;
 use crate::engine::{EngineError, State};
-use crate::events::Reporter;
+use crate::events::Names;
 use chinwag_api::{Failure, Reach, ReachAnswer, ReachFailure, UnreachableMember};
 use chinwag_base::{MemberState, Moment, NodeId};
 use chinwag_membership::{self as membership, ReachReport, ReachResult};
@@ -24,18 +24,18 @@ pub(crate) async fn reach(state: &State) -> Result<Reach, Failure> {
     };
     let reached = reached.ok_or(EngineError::Busy)?;
 
-    Ok(engine.query(move |node, reporter, now| describe(node, reporter, now, reached)).await?)
+    Ok(engine.query(move |node, names, now| describe(node, names, now, reached)).await?)
 }
 
 /// Adds the members' names to their reports, and sorts the members without a report by the reason.
-fn describe(node: &Node, reporter: &Reporter, now: Moment, reached: ReachResult) -> Reach {
+fn describe(node: &Node, names: &Names, now: Moment, reached: ReachResult) -> Reach {
     let me = node.membership().me();
     let answered: BTreeSet<NodeId> = reached.reports.iter().map(|(report, _)| report.by).collect();
 
     let mut missing = Vec::new();
     let mut down = Vec::new();
     for member in node.membership().members(now).filter(|m| !answered.contains(&m.id)) {
-        let summary = summarize(reporter, &member);
+        let summary = summarize(names, &member);
         #[warn(clippy::wildcard_enum_match_arm)]
         match member.state {
             _ if reached.asked.contains(&member.id) => missing.push(summary),
@@ -54,7 +54,7 @@ fn describe(node: &Node, reporter: &Reporter, now: Moment, reached: ReachResult)
     let is_participant = |id: &NodeId| answered.contains(id) || reached.asked.contains(id);
     let answers = reached.reports.into_iter().map(|(mut report, after)| {
         report.unreachable.retain(|unreachable| is_participant(&unreachable.id));
-        to_answer(reporter, report, after)
+        to_answer(names, report, after)
     });
     let mut answers: Vec<ReachAnswer> = answers.collect();
     answers.sort_by(|a, b| (a.id != me, &a.name, a.id).cmp(&(b.id != me, &b.name, b.id)));
@@ -63,7 +63,7 @@ fn describe(node: &Node, reporter: &Reporter, now: Moment, reached: ReachResult)
     let is_slow = |member: &membership::Member| {
         member.state == MemberState::Alive && member.connected && member.rtt > Some(TESTED_ROUND_TRIP_MAX)
     };
-    let slow = node.membership().members(now).filter(is_slow).map(|member| summarize(reporter, &member));
+    let slow = node.membership().members(now).filter(is_slow).map(|member| summarize(names, &member));
     without_slow_members(Reach { after_ms, answers, missing, down, slow: slow.collect() })
 }
 
@@ -79,9 +79,9 @@ fn without_slow_members(mut reach: Reach) -> Reach {
     reach
 }
 
-fn to_answer(reporter: &Reporter, report: ReachReport, after: Duration) -> ReachAnswer {
+fn to_answer(names: &Names, report: ReachReport, after: Duration) -> ReachAnswer {
     let unreachable = report.unreachable.into_iter().map(|unreachable| UnreachableMember {
-        name: reporter.name(&unreachable.id),
+        name: names.label(&unreachable.id),
         id: unreachable.id,
         why: match unreachable.why {
             membership::UnreachableReason::Silent => ReachFailure::Silent,
@@ -90,7 +90,7 @@ fn to_answer(reporter: &Reporter, report: ReachReport, after: Duration) -> Reach
         },
     });
     ReachAnswer {
-        name: reporter.name(&report.by),
+        name: names.label(&report.by),
         id: report.by,
         after_ms: after.as_secs_f64() * 1_000.0,
         reachable: report.heard,

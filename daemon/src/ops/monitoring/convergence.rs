@@ -1,7 +1,7 @@
 //! Waits until the members have the same keys, and the owners have their records and files.
 
 use crate::engine::{Command, State};
-use crate::events::Reporter;
+use crate::events::Names;
 use crate::ops::dht::room::rooms_of;
 use crate::ops::files;
 use crate::ops::keys::reader;
@@ -35,7 +35,7 @@ pub(crate) async fn wait(state: &State, query: ConvergenceQuery) -> Result<Conve
         }
 
         let mut reply =
-            engine.query(move |node, reporter, now| progress(node, reporter, query, since, now)).await?;
+            engine.query(move |node, names, now| progress(node, names, query, since, now)).await?;
         if !query.online && !reply.missing.is_empty() {
             let offline = engine.query(|node, _, now| offline_members(node, now)).await?;
             engine.send(Command::Input(chinwag_membership::Input::Wanted(offline).into()))?;
@@ -88,13 +88,7 @@ fn do_keys_differ(node: &Node, since: Moment) -> bool {
     matches!(node.gossip().convergence_since(since), gossip::Convergence::Differing { .. })
 }
 
-fn progress(
-    node: &Node,
-    reporter: &Reporter,
-    query: ConvergenceQuery,
-    since: Moment,
-    now: Moment,
-) -> Convergence {
+fn progress(node: &Node, names: &Names, query: ConvergenceQuery, since: Moment, now: Moment) -> Convergence {
     let (met, differing, missing) = match node.gossip().convergence_since(since) {
         gossip::Convergence::All => (true, Vec::new(), Vec::new()),
         gossip::Convergence::Online { missing } => (query.online, Vec::new(), missing),
@@ -107,22 +101,22 @@ fn progress(
         node.dht().handoffs_since(since)
     };
 
-    let names = |ids: &[NodeId]| {
-        let mut names: Vec<String> = ids.iter().map(|id| reporter.name(id)).collect();
-        names.sort();
-        names
+    let sorted_names = |ids: &[NodeId]| {
+        let mut labels: Vec<String> = ids.iter().map(|id| names.label(id)).collect();
+        labels.sort();
+        labels
     };
-    let no_room = rooms_of(node, reporter, handoffs.full);
+    let no_room = rooms_of(node, names, handoffs.full);
     let total = node.membership().liveness(now).count();
     let replica = reader::unchecked(node);
     Convergence {
         met: met && handoffs.unfinished.is_empty(),
         members: total.saturating_sub(differing.len() + missing.len()) as u64,
         of: total as u64,
-        differing: names(&differing),
-        missing: names(&missing),
+        differing: sorted_names(&differing),
+        missing: sorted_names(&missing),
         behind: node.gossip().missing_writes(),
-        handing_off: names(&Vec::from_iter(handoffs.unfinished)),
+        handing_off: sorted_names(&Vec::from_iter(handoffs.unfinished)),
         handed_off: handoffs.records,
         full: no_room.0.keys().cloned().collect(),
         metered: no_room.names(Room::Metered),

@@ -1,7 +1,7 @@
 //! Compares this node's vector clock with a member's, and lists the writes that each side lacks.
 
 use crate::engine::State;
-use crate::events::Reporter;
+use crate::events::Names;
 use crate::ops::keys::reader;
 use crate::ops::members::member_name::resolve;
 use chinwag_api::{Diff, DiffKey, DiffWriter, Failure, Kind, ReachMember};
@@ -13,8 +13,8 @@ const KEYS_MAX: usize = 1_000;
 
 /// Compares this node with the member `name`.
 pub(crate) async fn diff(state: &State, name: String) -> Result<Diff, Failure> {
-    let compare = move |node: &Node, reporter: &Reporter, now: Moment| {
-        let member = resolve(node, reporter, now, &name)?;
+    let compare = move |node: &Node, names: &Names, now: Moment| {
+        let member = resolve(node, names, now, &name)?;
         if member.id == node.membership().me() {
             return Err(Failure::new(Kind::BadRequest, format!("{} is this daemon itself", member.name)));
         }
@@ -23,7 +23,7 @@ pub(crate) async fn diff(state: &State, name: String) -> Result<Diff, Failure> {
         let more_keys = diff.keys.len().saturating_sub(KEYS_MAX) as u64;
         let keys = diff.keys.iter().take(KEYS_MAX);
         let writers = diff.we_lack.iter().map(|(id, writes)| DiffWriter {
-            name: reporter.name(id),
+            name: names.label(id),
             id: *id,
             writes: *writes,
         });

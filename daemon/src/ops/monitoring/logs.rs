@@ -1,7 +1,7 @@
 //! Reads a page of any member's log.
 
 use crate::engine::{Engine, State};
-use crate::events::{Reporter, shared};
+use crate::events::{Names, shared};
 use crate::ops::members::member_name::resolve;
 use crate::ops::members::summarize;
 use chinwag_api::{Failure, Kind, LogPage, LogQuery, NodeEvent, ReachMember};
@@ -18,10 +18,10 @@ use std::time::Duration;
 /// `inconclusive` if the member is offline or doesn't answer.
 pub(crate) async fn page(state: &State, name: String, query: LogQuery) -> Result<LogPage, Failure> {
     let engine = state.member_engine().await?;
-    let find = move |node: &Node, reporter: &Reporter, now| {
+    let find = move |node: &Node, names: &Names, now| {
         // A client that follows all members names them by id, which needs no search.
         let by_id = name.parse().ok().and_then(|id| node.membership().member(now, &id));
-        by_id.map_or_else(|| resolve(node, reporter, now, &name), |member| Ok(summarize(reporter, &member)))
+        by_id.map_or_else(|| resolve(node, names, now, &name), |member| Ok(summarize(names, &member)))
     };
     let member = engine.query(find).await??;
     let start = start_of(&query, clock::wall())?;

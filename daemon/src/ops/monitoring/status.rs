@@ -3,9 +3,9 @@
 use crate::engine::authorizer::format_eviction;
 use crate::engine::problem::ProblemKind;
 use crate::engine::{Engine, State, awaited};
-use crate::events::Reporter;
+use crate::events::{LastSeen, Names};
 use crate::ops::keys::reader;
-use crate::ops::members::isolation_problem;
+use crate::ops::members::{isolation_problem, namesakes};
 use crate::ops::overlay;
 use crate::ops::overlay::grants::eviction_problems;
 use chinwag_api::status::CONFLICTS_COUNTED_MAX;
@@ -59,7 +59,7 @@ pub(crate) async fn status(state: &State) -> Result<Status, Failure> {
     let stats = NodeStats::query(&engine).await?;
     let external_addresses = engine.external_addresses();
     let nat = engine
-        .query(|node, reporter, now| NatReport::new(external_addresses, node, |id| reporter.name(id), now))
+        .query(|node, names, now| NatReport::new(external_addresses, node, |id| names.label(id), now))
         .await?;
     let Health { ok: healthy, mut problems } = health(state).await;
     add_warnings(state, &engine, &mut problems).await?;
@@ -79,7 +79,7 @@ pub(crate) async fn status(state: &State) -> Result<Status, Failure> {
         problems,
         members: stats.members,
         phi_highest: stats.phi_highest,
-        offline: engine.query(offline_members).await?,
+        offline: engine.query_with_last_seen(offline_members).await?,
         keys: stats.keys,
         conflicts: stats.conflicts,
         digest: stats.digest,
@@ -116,15 +116,15 @@ async fn add_warnings(state: &State, engine: &Engine, problems: &mut Vec<Problem
     match problems.iter_mut().find(|problem| problem.kind == ProblemKind::Evicted.as_str()) {
         // The members refuse a former member, so their silence is no problem of its own.
         Some(removal) => {
-            let by = engine.query(|node, reporter, _| {
+            let by = engine.query(|node, names, _| {
                 let eviction = node.membership().eviction()?;
-                Some(format_eviction(eviction, &reporter.name(&eviction.signer())))
+                Some(format_eviction(eviction, &names.label(&eviction.signer())))
             });
             removal.message += &by.await?.unwrap_or_default();
         }
         None => {
-            problems.extend(engine.query(isolation_problem).await?);
-            problems.extend(engine.query(crate::ops::members::namesakes::problems).await?);
+            problems.extend(engine.query_with_last_seen(isolation_problem).await?);
+            problems.extend(engine.query_with_last_seen(namesakes::problems).await?);
         }
     }
     problems.extend(state.deferred().problems());
@@ -155,7 +155,7 @@ impl NodeStats {
         Ok(engine.query(Self::of).await?)
     }
 
-    pub(crate) fn of(node: &Node, reporter: &Reporter, now: Moment) -> Self {
+    pub(crate) fn of(node: &Node, names: &Names, now: Moment) -> Self {
         let me = node.membership().me();
         let mut members = Counts::default();
         let mut in_sync = SyncCount { members: 1, of: 0 };
@@ -179,7 +179,7 @@ impl NodeStats {
             in_sync.members += u64::from(node.gossip().agrees_with(member.id));
             if phi_highest.as_ref().is_none_or(|highest| member.phi > highest.phi) {
                 phi_highest = Some(Phi {
-                    name: reporter.name(&member.id),
+                    name: names.label(&member.id),
                     phi: member.phi,
                     down_at: node.membership().phi_down(),
                 });
@@ -197,7 +197,7 @@ impl NodeStats {
             unreplicated_writes: if in_sync.of > 1 { node.gossip().writes_only_here() } else { 0 },
             missing_writes: node.gossip().missing_writes(),
             transfer: node.gossip().transfer_progress().map(|transfer| StateTransfer {
-                from: reporter.name(&transfer.from),
+                from: names.label(&transfer.from),
                 cells: transfer.cells as u64,
                 of: transfer.of.map(|of| of as u64),
             }),
@@ -207,28 +207,28 @@ impl NodeStats {
     }
 }
 
-fn offline_members(node: &Node, reporter: &Reporter, now: Moment) -> Vec<OfflineMember> {
+fn offline_members(node: &Node, names: &Names, last_seen: &LastSeen, now: Moment) -> Vec<OfflineMember> {
     let offline = node
         .membership()
         .liveness(now)
         .filter(|it| matches!(it.state, MemberState::Down | MemberState::Stopped));
     let mut all = Vec::from_iter(offline.map(|member| OfflineMember {
-        name: reporter.name(&member.id),
+        name: names.label(&member.id),
         state: member.state,
         unverified: node.membership().is_unverified(&member.id),
-        last_seen_unix_ms: reporter.last_seen().unix_ms(&member.id),
+        last_seen_unix_ms: last_seen.unix_ms(&member.id),
         behind: node.gossip().unconfirmed_by(member.id),
     }));
     all.sort_by_key(|member| std::cmp::Reverse(member.last_seen_unix_ms));
     all
 }
 
-fn receiving(node: &Node, reporter: &Reporter, now: Moment) -> Vec<Receiving> {
+fn receiving(node: &Node, names: &Names, now: Moment) -> Vec<Receiving> {
     // Most of the time no member receives anything.
     let named = LazyCell::new(|| files::list(reader::unchecked(node)));
     let describe = |(member, Reception { pin, bytes, of_bytes })| {
         let file = named.iter().find(|file| file.pin == pin)?.name.to_string();
-        Some(Receiving { member: reporter.name(&member), file, bytes, of_bytes })
+        Some(Receiving { member: names.label(&member), file, bytes, of_bytes })
     };
     let mut all: Vec<Receiving> = node.dht().receptions(now).filter_map(describe).collect();
     all.sort_by(|one, other| one.member.cmp(&other.member));

@@ -1,7 +1,7 @@
 //! The members' states over time, and the latest writes.
 
 use crate::engine::State;
-use crate::events::Reporter;
+use crate::events::Names;
 use chinwag_api::{Failure, History, HistoryMember, HistoryQuery, WholeHistory, Writes, WritesQuery};
 use chinwag_base::limits::LATEST_WRITES_MAX;
 use chinwag_base::{Moment, NodeId};
@@ -31,8 +31,8 @@ pub(crate) async fn history(state: &State, query: HistoryQuery) -> Result<Histor
         (ring.members().collect::<Vec<NodeId>>(), full)
     };
 
-    let with_names = move |_: &Node, reporter: &Reporter, _: Moment| {
-        ids.iter().map(|id| HistoryMember { name: reporter.name(id), id: *id }).collect()
+    let with_names = move |_: &Node, names: &Names, _: Moment| {
+        ids.iter().map(|id| HistoryMember { name: names.label(id), id: *id }).collect()
     };
     full.members = engine.query(with_names).await?;
     Ok(History::Whole(full))
@@ -42,5 +42,5 @@ pub(crate) async fn history(state: &State, query: HistoryQuery) -> Result<Histor
 pub(crate) async fn latest_writes(state: &State, query: WritesQuery) -> Result<Writes, Failure> {
     let limit = query.limit.map_or(LATEST_WRITES_MAX, |limit| limit as usize);
     let engine = state.member_engine().await?;
-    Ok(engine.query(move |node, reporter, _| reporter.latest(limit, node)).await?)
+    Ok(engine.latest_writes(limit).await?)
 }

@@ -1,7 +1,7 @@
 //! Names the admins that can do what this member can't, or else the root code.
 
 use crate::engine::Engine;
-use crate::events::Reporter;
+use crate::events::Names;
 use crate::ops::members::wait_for_first_dials;
 use chinwag_api::{Failure, Kind, on_member};
 use chinwag_base::limits::RANK_MAX;
@@ -38,12 +38,12 @@ impl Admin {
 pub(in crate::ops) struct Admins(Vec<Admin>);
 
 impl Admins {
-    pub(in crate::ops) fn of(node: &Node, reporter: &Reporter, now: Moment) -> Self {
+    pub(in crate::ops) fn of(node: &Node, names: &Names, now: Moment) -> Self {
         let membership = node.membership();
         let members = membership.members(now).filter(|member| member.role == Some(Role::Admin));
         let mut admins = Vec::from_iter(members.filter_map(|member| {
             let grant = membership.access_list().grant(membership.record_of(&member.id)?.grant()).ok()?;
-            let name = reporter.name(&member.id);
+            let name = names.label(&member.id);
             Some(Admin { id: member.id, name, state: member.state, chain: grant.admins().collect() })
         }));
         admins.sort_by_key(|it| (!it.is_online(), it.chain.len(), it.name.clone()));
@@ -85,14 +85,14 @@ pub(super) async fn with_admins(
     if failure.kind != Kind::NotAdmin || wait_for_first_dials(engine).await.is_err() {
         return failure;
     }
-    let advice = engine.query(move |node, reporter, now| {
-        let admins = Admins::of(node, reporter, now);
+    let advice = engine.query(move |node, names, now| {
+        let admins = Admins::of(node, names, now);
         // An incomplete list may lack the admins, so it is no reason to reach for the root code.
         if !node.membership().knows_all_members() && admins.able_to(task).next().is_none() {
             let why = "this member doesn't have the list of members, so it can't name the admins";
             return (why.to_owned(), vec![on_member("an admin", &command)]);
         }
-        let inviter = reporter.name(&node.membership().record().grant().signer());
+        let inviter = names.label(&node.membership().record().grant().signer());
         (admins.describe(), hints(&admins, task, &command, &inviter))
     });
     let Ok((admins, hints)) = advice.await else { return failure };

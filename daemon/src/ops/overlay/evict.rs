@@ -7,7 +7,7 @@
 use super::admins::{AdminTask, with_admins};
 use super::grants::{announced_grants, not_admin_failure};
 use crate::engine::{Command, Engine, State};
-use crate::events::Reporter;
+use crate::events::Names;
 use crate::ops::members::member_name::{NamedNode, resolve_with_former};
 use chinwag_api::{EvictRequest, Evicted, Failure, Kind, Renewed};
 use chinwag_base::{
@@ -52,10 +52,10 @@ pub(crate) async fn evict(state: &State, request: EvictRequest) -> Result<Evicte
         }
     };
 
-    let labels = engine.query(move |_, reporter, _| {
+    let labels = engine.query(move |_, names, _| {
         let renewed =
-            renewed.into_iter().map(|(id, evicted)| Renewed { name: reporter.name(&id), id, evicted });
-        (renewed.collect(), unknown.iter().map(|id| reporter.name(id)).collect())
+            renewed.into_iter().map(|(id, evicted)| Renewed { name: names.label(&id), id, evicted });
+        (renewed.collect(), unknown.iter().map(|id| names.label(id)).collect())
     });
     let (renewed, unknown) = labels.await?;
     let role = unevicted_grant(&engine.authorizer().access_list(), &members, id).map(Grant::role);
@@ -73,8 +73,7 @@ pub(crate) async fn evict(state: &State, request: EvictRequest) -> Result<Evicte
     };
     let after_ms = started.elapsed().as_millis() as u64;
 
-    let uninformed =
-        engine.query(move |node, reporter, now| Uninformed::find(node, reporter, now, id, dry_run));
+    let uninformed = engine.query(move |node, names, now| Uninformed::find(node, names, now, id, dry_run));
     let Uninformed { offline, unconfirmed } = match uninformed.await {
         Ok(uninformed) => uninformed,
         Err(error) if dry_run => return Err(error.into()),
@@ -105,7 +104,7 @@ struct Uninformed {
 }
 
 impl Uninformed {
-    fn find(node: &Node, reporter: &Reporter, now: Moment, evicted: NodeId, is_dry_run: bool) -> Self {
+    fn find(node: &Node, names: &Names, now: Moment, evicted: NodeId, is_dry_run: bool) -> Self {
         let membership = node.membership();
         let mut found = Uninformed::default();
         for member in membership.members(now) {
@@ -115,9 +114,9 @@ impl Uninformed {
                 continue;
             }
             if member.state != MemberState::Alive {
-                found.offline.push(reporter.name(&member.id));
+                found.offline.push(names.label(&member.id));
             } else if !is_dry_run {
-                found.unconfirmed.push(reporter.name(&member.id));
+                found.unconfirmed.push(names.label(&member.id));
             }
         }
         found.offline.sort();

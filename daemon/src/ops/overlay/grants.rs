@@ -2,7 +2,7 @@
 
 use super::admins::{AdminTask, with_admins};
 use crate::engine::{Command, Engine, State};
-use crate::events::Reporter;
+use crate::events::Names;
 use crate::ops::members::member_name::{NamedNode, resolve_with_former};
 use chinwag_api::{Failure, GrantRequest, GrantRow, Grants, Kind, Problem};
 use chinwag_base::{AccessChange, AccessList, Grant, GrantError, Moment, Name, NodeId, Role};
@@ -28,14 +28,14 @@ pub(crate) async fn list(state: &State) -> Result<Grants, Failure> {
     state.check_overlay(&engine)?;
     let members = announced_grants(&engine).await?;
     let access_list = engine.authorizer().access_list();
-    Ok(engine.query(move |_, reporter, _| describe_grants(&members, &access_list, reporter)).await?)
+    Ok(engine.query(move |_, names, _| describe_grants(&members, &access_list, names)).await?)
 }
 
-fn describe_grants(members: &[(Name, Grant)], access_list: &AccessList, reporter: &Reporter) -> Grants {
+fn describe_grants(members: &[(Name, Grant)], access_list: &AccessList, names: &Names) -> Grants {
     let mut rows: Vec<GrantRow> = Vec::new();
     for (_, announced) in members {
         let Ok(grant) = access_list.grant(announced) else { continue };
-        rows.push(grant_row(reporter.name(&grant.node()), grant, reporter.name(&grant.signer())));
+        rows.push(grant_row(names.label(&grant.node()), grant, names.label(&grant.signer())));
     }
     rows.sort_by(|a, b| {
         (a.rank.unwrap_or(usize::MAX), &a.name).cmp(&(b.rank.unwrap_or(usize::MAX), &b.name))
@@ -44,11 +44,11 @@ fn describe_grants(members: &[(Name, Grant)], access_list: &AccessList, reporter
     let evicted = access_list.evicted().filter(|eviction| !is_member(&eviction.node()));
     let evicted: Vec<GrantRow> = evicted
         .map(|eviction| GrantRow {
-            name: reporter.name(&eviction.node()),
+            name: names.label(&eviction.node()),
             id: eviction.node(),
             role: None,
             rank: None,
-            by: reporter.name(&eviction.signer()),
+            by: names.label(&eviction.signer()),
             evicted_unix_ms: Some(eviction.at().unix_ms()),
         })
         .collect();
@@ -112,7 +112,7 @@ pub(crate) async fn grant(state: &State, request: GrantRequest) -> Result<GrantR
 
     let signer = grant.signer();
     let by = engine
-        .query(move |_, reporter, _| reporter.name(&signer))
+        .query(move |_, names, _| names.label(&signer))
         .await
         .map_err(|error| Failure::from(error).after_write())?;
     Ok(grant_row(name, &grant, by))
@@ -147,7 +147,7 @@ async fn sign_pardon(
 
 /// One problem for each unsettled eviction, and one if the access list may have dropped an eviction.
 /// Empty unless this node is an admin.
-pub(crate) fn eviction_problems(node: &Node, reporter: &Reporter, _: Moment) -> Vec<Problem> {
+pub(crate) fn eviction_problems(node: &Node, names: &Names, _: Moment) -> Vec<Problem> {
     let membership = node.membership();
     let mut problems = Vec::new();
     if membership.role(membership.record().grant()) != Some(Role::Admin) {
@@ -159,11 +159,11 @@ pub(crate) fn eviction_problems(node: &Node, reporter: &Reporter, _: Moment) -> 
     for record in membership.records().chain(membership.former_records()) {
         let Some(eviction) = membership.access_list().unsettled_eviction(record.grant()) else { continue };
         let id = record.id();
-        let by = reporter.name(&eviction.signer());
+        let by = names.label(&eviction.signer());
         // A member may have the name of an admin that has left.
-        let name = if membership.is_member(&id) { reporter.name(&id) } else { id.to_string() };
+        let name = if membership.is_member(&id) { names.label(&id) } else { id.to_string() };
         add(
-            format!("the eviction of {} by {by} has no effect: its key is still valid", reporter.name(&id)),
+            format!("the eviction of {} by {by} has no effect: its key is still valid", names.label(&id)),
             format!("chinwag evict {name} --dry-run    or, to keep it: chinwag grant {name} --pardon"),
         );
     }

@@ -6,7 +6,7 @@ use super::admins::{AdminTask, with_admins};
 use crate::data_dir::disk;
 use crate::engine::awaited::ACCEPT_LOSS_HINT;
 use crate::engine::{Engine, State};
-use crate::events::Reporter;
+use crate::events::Names;
 use crate::ops::keys::reader;
 use crate::ops::overlay;
 use chinwag_api::{Failure, InviteReply, InviteRequest, Kind};
@@ -44,15 +44,15 @@ pub(crate) async fn invite(state: &State, request: InviteRequest) -> Result<Invi
 }
 
 /// The names of the online admins that have an address which the internet can reach.
-fn reachable_admins(node: &Node, reporter: &Reporter, now: Moment) -> Vec<String> {
-    let mut names = Vec::new();
+fn reachable_admins(node: &Node, names: &Names, now: Moment) -> Vec<String> {
+    let mut admins = Vec::new();
     for member in node.membership().members(now) {
         let is_online_admin = member.state.is_online() && member.role == Some(Role::Admin);
         if is_online_admin && member.addresses.iter().any(Address::is_open) {
-            names.push(reporter.name(&member.id));
+            admins.push(names.label(&member.id));
         }
     }
-    names
+    admins
 }
 
 /// Creates an invite for `uses` nodes that expires after `ttl`. It is durable when this returns.

@@ -14,7 +14,7 @@ use crate::config::{InviteSource, parse_invite};
 use crate::data_dir::{read_checked, store_failure};
 use crate::engine::State;
 use crate::engine::authorizer::stored_exclusion;
-use crate::events::{EventSink, LogEvent, Reporter};
+use crate::events::{EventSink, LogEvent, Names};
 use crate::ops::keys::reader;
 use crate::ops::monitoring::status::NodeStats;
 use crate::ops::overlay;
@@ -139,7 +139,7 @@ impl Join<'_> {
         let (unsent_files, unsent_records) = find_left_behind(self.state).await?;
 
         let stats = NodeStats::query(&engine).await?;
-        let name = engine.query(move |_, reporter, _| reporter.name(&inviter)).await?;
+        let name = engine.query(move |_, names, _| names.label(&inviter)).await?;
         Ok(JoinReply {
             overlay: overlay::describe(engine.require_overlay()?),
             inviter: Inviter { name, address: Some(address) },
@@ -156,7 +156,7 @@ impl Join<'_> {
 /// Waits until this node has the keys and the members that `peer` has, or any peer if it is `None`, for
 /// [`SYNC_TIMEOUT`] at most.
 pub(crate) async fn wait_for_sync(state: &State, peer: Option<NodeId>) -> Result<(), Failure> {
-    let is_in_sync = move |node: &Node, _: &Reporter, _| {
+    let is_in_sync = move |node: &Node, _: &Names, _| {
         node.membership().knows_all_members()
             && node.gossip().peers().any(|p| peer.is_none_or(|peer| p.peer == peer) && p.in_sync)
     };
@@ -215,7 +215,7 @@ pub(crate) async fn reduce_unsent(state: &Arc<State>) -> Result<(), Failure> {
     Ok(())
 }
 
-fn overlay_clock(node: &Node, _: &Reporter, _: Moment) -> Clock {
+fn overlay_clock(node: &Node, _: &Names, _: Moment) -> Clock {
     let replica = reader::unchecked(node);
     let mut clock = replica.applied_or_removed();
     // A state transfer may still be running, but it sends its clock first.

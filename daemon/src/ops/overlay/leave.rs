@@ -113,10 +113,8 @@ async fn leave_failure(state: &State, engine: &Engine, error: LeaveError, overla
             sole_copies,
         ),
         LeaveError::Refused { lost, by, why } => {
-            let no_room = engine
-                .query(move |node, reporter, _| rooms_of(node, reporter, [by]))
-                .await
-                .unwrap_or_default();
+            let no_room =
+                engine.query(move |node, names, _| rooms_of(node, names, [by])).await.unwrap_or_default();
             let name = no_room.0.keys().next().map_or(by.to_string(), String::clone);
             // The format of refusals is frozen, so each lack of room is `Full`.
             let detail = if why == Refusal::Full { String::new() } else { format!(": {why}") };

@@ -7,7 +7,7 @@ mod address;
 
 use super::keys;
 use crate::engine::{Gauges, State};
-use crate::events::Reporter;
+use crate::events::Names;
 use crate::ops::keys::reader::{self, Scope};
 use address::MemberAddress;
 use chinwag_api::{
@@ -83,7 +83,7 @@ struct Publisher {
 
 async fn derive(state: &State) -> Result<Catalog, Failure> {
     let engine = state.member_engine().await?;
-    engine.query(|node, reporter, _| reader::read(node, reporter, Scope::Services).map(drop)).await??;
+    engine.query(|node, names, _| reader::read(node, names, Scope::Services).map(drop)).await??;
     let (catalog, is_partial) = assemble(state).await?;
     if is_partial {
         return Err(Failure::new(Kind::Busy, "this daemon hasn't received the overlay's services yet")
@@ -97,7 +97,7 @@ async fn assemble(state: &State) -> Result<(Catalog, bool), Failure> {
     let engine = state.member_engine().await?;
     let gauges = engine.gauges();
     let read =
-        engine.query(move |node, reporter, now| (publishers(node, reporter, now, &gauges), is_loading(node)));
+        engine.query(move |node, names, now| (publishers(node, names, now, &gauges), is_loading(node)));
     let (mut publishers, is_loading) = read.await?;
     publishers.sort_by(|a, b| a.member.name.cmp(&b.member.name));
     let mut instances: Vec<Instance> =
@@ -120,12 +120,12 @@ fn is_loading(node: &Node) -> bool {
 }
 
 /// Copies what the catalog needs from the node. Values are parsed later, because this blocks the driver.
-fn publishers(node: &Node, reporter: &Reporter, now: Moment, gauges: &Gauges) -> Vec<Publisher> {
+fn publishers(node: &Node, names: &Names, now: Moment, gauges: &Gauges) -> Vec<Publisher> {
     let membership = node.membership();
     let own = &membership.record().statement().addresses;
     let publisher = |mut member: chinwag_membership::Member| {
         let id = member.id;
-        let name = reporter.name(&member.id);
+        let name = names.label(&member.id);
         let state = member.state;
         let is_self = id == membership.me();
         let address = if is_self {
