@@ -243,7 +243,7 @@ impl Handle {
         {
             left = Some(engine.id());
         }
-        self.state.history().save();
+        self.state.timeline().save();
         self.state.events().flush();
         self.state.events().emit(LogEvent::DaemonStopped);
         self.state.events().save();

@@ -12,7 +12,7 @@
 //! |---|---|
 //! | `data_dir` | the default data directory, and the hints for the errors of `chinwag-store` |
 //! | `config` | settings from flags, environment variables and `config.toml` |
-//! | `events` | the path of every event to the log and to subscribers; the members' history |
+//! | `events` | the path of every event to the log and to subscribers; the members' timeline |
 //! | `engine` | the driver task that owns the node, and the `State` that outlives it |
 //! | `ops` | the operations, with their rules: membership, role and limits |
 //! | `doctor` | the checks of `chinwag doctor` and `chinwag doctor --store` |

@@ -242,7 +242,7 @@ impl Driver {
         }
     }
 
-    /// Passes the wall clock to the node, samples gauges and history for the API,
+    /// Passes the wall clock to the node, samples gauges and the timeline for the API,
     /// and does the other periodic work.
     async fn housekeeping(&mut self, now: Moment) {
         self.handle(now, Input::Wall(clock::wall()));

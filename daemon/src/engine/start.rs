@@ -287,7 +287,7 @@ impl<'a> Startup<'a> {
             commands: queue,
             key_reader: state.key_reader(),
             reporter,
-            recorder: Recorder::new(state.history().clone(), clock::now()),
+            recorder: Recorder::new(state.timeline().clone(), clock::now()),
             past: past.clone(),
             events: state.events().clone(),
             gauges: gauges.clone(),

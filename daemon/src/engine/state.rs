@@ -10,7 +10,7 @@ use super::{
 use crate::config::Config;
 use crate::data_dir::store_failure;
 use crate::events::bus::EventBus;
-use crate::events::timeline::History;
+use crate::events::timeline::Timeline;
 use crate::events::{EventSink, LogEvent};
 use chinwag_api::runtime::{Claim, Entry};
 use chinwag_api::{Failure, Kind};
@@ -45,7 +45,7 @@ pub(crate) struct State {
     name: Name,
     started: Moment,
     events: EventSink,
-    history: History,
+    timeline: Timeline,
     services: Arc<Services>,
     locks: OperationLocks,
     key_reader: KeyReader,
@@ -106,7 +106,7 @@ impl State {
         let me = data_dir.keypair(DataFile::IdentityKey, clock::entropy).map_err(store_failure)?.id();
         let mut state = State {
             name: claim.as_ref().map_or(&config.name, Claim::name).clone(),
-            history: History::open(data_dir.file(DataFile::History), me, clock::wall(), events.clone()),
+            timeline: Timeline::open(data_dir.file(DataFile::History), me, clock::wall(), events.clone()),
             services: Arc::new(Services::open(data_dir.path())?),
             tags: Mutex::new(config.tags.clone()),
             health_tag: Mutex::default(),
@@ -165,8 +165,8 @@ impl State {
         self.events.bus()
     }
 
-    pub(crate) fn history(&self) -> &History {
-        &self.history
+    pub(crate) fn timeline(&self) -> &Timeline {
+        &self.timeline
     }
 
     pub(crate) fn services(&self) -> &Arc<Services> {

@@ -16,7 +16,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 /// The interval of saves while no member comes or goes. After a crash, a time is too early by up to this. It
-/// is as long as that of the history's file, so that an idle disk can rest.
+/// is as long as that of the timeline's file, so that an idle disk can rest.
 const IDLE_SAVE_INTERVAL: Duration = Duration::from_secs(600);
 /// The interval after a write to a key, which has used the disk anyway.
 const BUSY_SAVE_INTERVAL: Duration = Duration::from_secs(5);

@@ -1,9 +1,9 @@
-//! The history: each member's state by second for the last 15 minutes, and by minute for the last day.
+//! The timeline: each member's state by second for the last 15 minutes, and by minute for the last day.
 //!
-//! The history is recorded whether or not a client reads it, so a page that is opened after an incident shows
+//! The timeline is recorded whether or not a client reads it, so a page that is opened after an incident shows
 //! the incident. All members are sampled once a second, and the node's events mark faults that end between
-//! two samples. While the process is stalled, the history for that time stays empty, except that a sleep is
-//! marked in this daemon's own row afterwards.
+//! two samples. While the process is stalled, the timeline for that time stays empty, except that a sleep is
+//! marked in this daemon's own row afterwards. The file in the data directory is named `history`.
 
 mod file;
 mod phi;
@@ -43,14 +43,14 @@ const SAMPLE_GAP_MAX: Duration = Duration::from_millis(1_500);
 /// so that its last sample is included.
 const WRITE_DELAY: Duration = Duration::from_secs(2);
 
-/// The history of member health: the in-memory ring and its file. Clones share both, and they survive a
+/// The timeline of member health: the in-memory ring and its file. Clones share both, and they survive a
 /// restart of the engine.
 #[derive(Clone)]
-pub(crate) struct History {
-    inner: Arc<SharedHistory>,
+pub(crate) struct Timeline {
+    inner: Arc<SharedTimeline>,
 }
 
-struct SharedHistory {
+struct SharedTimeline {
     me: NodeId,
     path: PathBuf,
     events: EventSink,
@@ -60,8 +60,8 @@ struct SharedHistory {
     written: Mutex<Option<WrittenMinutes>>,
 }
 
-impl History {
-    /// Loads the history of the daemon `me` from `path`. An unusable file is logged and replaced.
+impl Timeline {
+    /// Loads the timeline of the daemon `me` from `path`. An unusable file is logged and replaced.
     pub(crate) fn open(path: PathBuf, me: NodeId, now: WallTime, events: EventSink) -> Self {
         let unreadable = |why: String| {
             events.emit(LogEvent::HistoryUnreadable { path: path.to_owned(), why });
@@ -77,7 +77,7 @@ impl History {
             Err(why) => unreadable(why),
         }
 
-        let inner = SharedHistory {
+        let inner = SharedTimeline {
             me,
             path,
             events,
@@ -85,9 +85,9 @@ impl History {
             phi: Mutex::default(),
             written: Mutex::default(),
         };
-        let history = History { inner: Arc::new(inner) };
-        history.save();
-        history
+        let timeline = Timeline { inner: Arc::new(inner) };
+        timeline.save();
+        timeline
     }
 
     pub(crate) fn ring(&self) -> MutexGuard<'_, Ring> {
@@ -98,7 +98,7 @@ impl History {
         lock(&self.inner.phi)
     }
 
-    /// Writes the whole history file.
+    /// Writes the whole timeline file.
     pub(crate) fn save(&self) {
         self.write(true);
     }
@@ -123,16 +123,16 @@ impl History {
         loop {
             let into_minute = Duration::from_millis(clock::wall().unix_ms() % 60_000);
             sleep(Duration::from_secs(60) - into_minute + WRITE_DELAY).await;
-            let history = self.clone();
+            let timeline = self.clone();
             // The write runs on a blocking thread, because a disk may hang.
-            let _ = spawn_blocking(move || history.write(false)).await;
+            let _ = spawn_blocking(move || timeline.write(false)).await;
         }
     }
 }
 
-/// Records a node's events, and samples of its members' health, in the history.
+/// Records a node's events, and samples of its members' health, in the timeline.
 pub(crate) struct Recorder {
-    history: History,
+    timeline: Timeline,
     /// The start of this process, or the end of its last stall.
     started: Moment,
     sampled_at: Moment,
@@ -143,9 +143,9 @@ pub(crate) struct Recorder {
 }
 
 impl Recorder {
-    pub(crate) fn new(history: History, now: Moment) -> Self {
+    pub(crate) fn new(timeline: Timeline, now: Moment) -> Self {
         Recorder {
-            history,
+            timeline,
             started: now,
             sampled_at: now,
             clock: Clock::default(),
@@ -165,14 +165,14 @@ impl Recorder {
             }
             Event::Membership(Membership::Down { id, .. }) => (id, MemberHealth::DOWN),
             Event::Membership(Membership::SelfStalled { ms, is_sleep: true }) => {
-                return self.history.ring().mark_sleep(wall, Duration::from_millis(*ms));
+                return self.timeline.ring().mark_sleep(wall, Duration::from_millis(*ms));
             }
             Event::Gossip(Gossip::Applied { change, .. }) if change.what != ChangeKind::NoEffect => {
-                return self.history.ring().count_write(wall);
+                return self.timeline.ring().count_write(wall);
             }
             _ => return,
         };
-        self.history.ring().mark(wall, *id, mark);
+        self.timeline.ring().mark(wall, *id, mark);
     }
 
     fn record_phi_at_change(&self, now: Moment, event: &Membership, node: &Node) {
@@ -188,12 +188,12 @@ impl Recorder {
             // The phi of another accuser would be a jump that this node hasn't measured.
             _ => node.membership().liveness_of(now, &id).as_ref().and_then(measured_phi),
         };
-        self.history.phi().record(now, id, state, phi);
+        self.timeline.phi().record(now, id, state, phi);
     }
 
     fn sample_phi(&self, now: Moment, node: &Node) {
         let me = node.membership().me();
-        let mut samples = self.history.phi();
+        let mut samples = self.timeline.phi();
         samples.expire(now);
         for member in node.membership().liveness(now).filter(|member| member.id != me) {
             samples.record(now, member.id, member.state, measured_phi(&member));
@@ -236,7 +236,7 @@ impl Recorder {
             },
             connected: member.connected,
         });
-        self.history.ring().sample(wall, samples);
+        self.timeline.ring().sample(wall, samples);
         self.sample_phi(now, node);
     }
 }

@@ -81,7 +81,7 @@ fn member_routes() -> Router<Api> {
         .route(paths::EVICT, post(async |d: Daemon, b: Body| json(evict::evict(&d, parse(&b)?).await)))
         .route(paths::MEMBERS, get(list_members))
         .route(paths::REACH, get(async |d: Daemon| json(reach::reach(&d).await)))
-        .route(paths::TIMELINE, get(async |d: Daemon, Query(q)| json(timeline::history(&d, q).await)))
+        .route(paths::TIMELINE, get(async |d: Daemon, Query(q)| json(timeline::samples(&d, q).await)))
         .route(paths::CONVERGENCE, get(async |d: Daemon, Query(q)| json(convergence::wait(&d, q).await)))
         .route(
             &logs,

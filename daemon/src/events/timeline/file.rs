@@ -1,4 +1,4 @@
-//! The per-minute history of member health on disk: a file that survives a `kill -9` and is never synced.
+//! The per-minute timeline of member health on disk: a file that survives a `kill -9` and is never synced.
 //!
 //! The header lists the members. It is followed by a column with their health marks for each recorded minute;
 //! a later column replaces an earlier one of the same minute. The header and each column have a checksum, so
@@ -35,7 +35,7 @@ const fn column_bytes(members: usize) -> usize {
 }
 
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(crate) struct HistoryFileContent {
+pub(crate) struct TimelineFileContent {
     pub(crate) members: Vec<NodeId>,
     /// Minutes since 1970, each with its [`Ring::column`].
     pub(crate) minutes: Vec<(u64, Vec<u8>)>,
@@ -43,7 +43,7 @@ pub(crate) struct HistoryFileContent {
     pub(crate) damaged: usize,
 }
 
-/// Bytes to write to the history file, copied from the ring buffer so that its lock isn't held meanwhile.
+/// Bytes to write to the timeline file, copied from the ring buffer so that its lock isn't held meanwhile.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Update {
     Rewrite(Vec<u8>),
@@ -103,15 +103,15 @@ fn verify_checksum(bytes: &[u8]) -> Option<&[u8]> {
 ///
 /// # Errors
 /// The reason why the file is unusable.
-pub(crate) fn read(path: &Path, me: NodeId) -> Result<HistoryFileContent, String> {
+pub(crate) fn read(path: &Path, me: NodeId) -> Result<TimelineFileContent, String> {
     match plain_file::read(path, FILE_BYTES_MAX) {
         Ok(bytes) => parse(&bytes, me),
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(HistoryFileContent::default()),
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(TimelineFileContent::default()),
         Err(error) => Err(error.to_string()),
     }
 }
 
-pub(super) fn parse(bytes: &[u8], me: NodeId) -> Result<HistoryFileContent, String> {
+pub(super) fn parse(bytes: &[u8], me: NodeId) -> Result<TimelineFileContent, String> {
     let prefix = bytes.get(..PREFIX_BYTES).ok_or("it is truncated")?;
     let (owner, count) = prefix.strip_prefix(FORMAT).ok_or("it is newer or damaged")?.split_at(ID_BYTES);
     let count = usize::from(u16::from_le_bytes([count[0], count[1]]));
@@ -130,5 +130,5 @@ pub(super) fn parse(bytes: &[u8], me: NodeId) -> Result<HistoryFileContent, Stri
             None => damaged += 1,
         }
     }
-    Ok(HistoryFileContent { members, minutes: minutes.into_iter().collect(), damaged })
+    Ok(TimelineFileContent { members, minutes: minutes.into_iter().collect(), damaged })
 }

@@ -1,4 +1,4 @@
-//! The history's ring buffer: one byte of health (a *mark*) for each member in each of the last 900 seconds
+//! The timeline's ring buffer: one byte of health (a *mark*) for each member in each of the last 900 seconds
 //! and 1,440 minutes. Time is an argument.
 //!
 //! Rows have a fixed size, and there are at most [`HISTORY_ROWS_MAX`]. A mark is recorded in its second and
@@ -37,7 +37,7 @@ struct MarkSeries {
     minutes: [u8; MINUTES],
 }
 
-/// The health history of one member.
+/// The health timeline of one member.
 struct Row {
     id: NodeId,
     /// The last second with a fault of this member. 32 bits last until 2106.
@@ -185,7 +185,7 @@ impl Ring {
             let mark = &mut track.minutes[(minute % MINUTES as u64) as usize];
             *mark = (*mark).max(MemberHealth::ASLEEP.byte());
         }
-        // The past has changed, so clients and the file need the whole history again.
+        // The past has changed, so clients and the file need the whole timeline again.
         self.rows_rev += 1;
     }
 
@@ -328,8 +328,8 @@ impl Ring {
         self.second.saturating_sub(SECONDS as u64 - 1)
     }
 
-    /// The history of the completed seconds after the Unix time `after`; `None` if the client needs the full
-    /// history, because the rows have changed or `after` is too old.
+    /// The timeline of the completed seconds after the Unix time `after`; `None` if the client needs the full
+    /// timeline, because the rows have changed or `after` is too old.
     pub(crate) fn since(&self, after: u64, rows_rev: u64) -> Option<HistorySince> {
         let first = after.saturating_add(1);
         if rows_rev != self.rows_rev || first < self.oldest_second() {
@@ -356,7 +356,7 @@ fn copy_marks(bytes: &[u8], first: u64, end: u64) -> Base64 {
     Base64((first..end).map(|at| bytes[(at % bytes.len() as u64) as usize]).collect())
 }
 
-/// Methods that save and restore the per-minute history.
+/// Methods that save and restore the per-minute timeline.
 impl Ring {
     /// The current minute, in minutes since 1970.
     pub(crate) fn minute(&self) -> u64 {

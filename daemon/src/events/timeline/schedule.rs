@@ -1,4 +1,4 @@
-//! Decides what to write to the history file at the end of a minute,
+//! Decides what to write to the timeline file at the end of a minute,
 //! so that an idle daemon lets its disk rest.
 
 use super::file::Update;
@@ -6,7 +6,7 @@ use super::ring::{MINUTES, Ring};
 use chinwag_base::{MemberHealth, NodeId};
 
 /// Minutes without writes, in which all members were in sync or as in the last written minute, are written in
-/// groups of this size. After a crash the history shows fewer than this many such minutes as not recorded.
+/// groups of this size. After a crash the timeline shows fewer than this many such minutes as not recorded.
 const QUIET_MINUTES_MAX: u64 = 10;
 
 /// The part of the ring that the file has.

@@ -36,7 +36,7 @@ pub(crate) async fn explain(
     }
 
     let gauges = engine.gauges();
-    let history = state.history().clone();
+    let timeline = state.timeline().clone();
     let explain = move |node: &Node, names: &Names, last_seen: &LastSeen, now: Moment| {
         let id = match resolve(node, names, now, &name) {
             Ok(member) => member.id,
@@ -46,7 +46,7 @@ pub(crate) async fn explain(
         let member =
             node.membership().member(now, &id).expect("a member, because its id came from this view");
         let member = describe(node, names, last_seen, &peer_views(node), &gauges, member);
-        let phi_samples = history.phi().of(now, &id);
+        let phi_samples = timeline.phi().of(now, &id);
         let mut explanation = with_evidence(node, names, last_seen, now, member, phi_samples);
         explanation.problems.extend(version_problem(node, names, &gauges, &id));
         Ok(explanation)

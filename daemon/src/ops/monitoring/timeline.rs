@@ -7,19 +7,19 @@ use chinwag_base::limits::LATEST_WRITES_MAX;
 use chinwag_base::{Moment, NodeId};
 use chinwag_node::Node;
 
-/// Returns the samples that the client lacks, or the full history if they can't be sent as a delta.
-pub(crate) async fn history(state: &State, query: HistoryQuery) -> Result<History, Failure> {
+/// Returns the samples that the client lacks, or the whole timeline if they can't be sent as a delta.
+pub(crate) async fn samples(state: &State, query: HistoryQuery) -> Result<History, Failure> {
     let engine = state.member_engine().await?;
     let delta = query
         .since_unix_s
         .zip(query.rows)
-        .and_then(|(second, rows)| state.history().ring().since(second, rows));
+        .and_then(|(second, rows)| state.timeline().ring().since(second, rows));
     if let Some(delta) = delta {
         return Ok(History::Since(delta));
     }
 
     let (ids, mut full) = {
-        let ring = state.history().ring();
+        let ring = state.timeline().ring();
         let full = WholeHistory {
             name: state.name().to_string(),
             generation: engine.generation(),

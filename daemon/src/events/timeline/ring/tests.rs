@@ -1,4 +1,4 @@
-//! Tests of the history's ring buffer in virtual time.
+//! Tests of the timeline's ring buffer in virtual time.
 
 use super::super::file::{self, Update};
 use super::*;
@@ -48,7 +48,7 @@ fn a_down_event_between_two_samples_marks_its_second() {
 }
 
 #[test]
-fn the_history_has_no_health_marks_for_the_seconds_of_a_process_stall() {
+fn the_timeline_has_no_health_marks_for_the_seconds_of_a_process_stall() {
     let mut ring = ring();
     // Sampling every 1.05 s skips a second now and then, which is no stall.
     let drifting = (0..30).map(|n| f64::from(n) * 1.05);
@@ -70,7 +70,7 @@ fn the_history_has_no_health_marks_for_the_seconds_of_a_process_stall() {
 }
 
 #[test]
-fn a_clock_step_back_clears_only_the_history_that_is_now_in_the_future() {
+fn a_clock_step_back_clears_only_the_timeline_that_is_now_in_the_future() {
     let mut ring = ring();
     for second in 0..100 {
         ring.sample(wall_time(f64::from(second)), [sample(1, MemberHealth::DOWN)]);
@@ -109,7 +109,7 @@ fn a_client_gets_a_delta_unless_the_rows_changed_or_its_last_second_left_the_rin
 }
 
 #[test]
-fn a_full_history_prefers_rows_for_faulty_and_connected_members() {
+fn a_full_timeline_prefers_rows_for_faulty_and_connected_members() {
     let mut ring = ring();
     let rows = HISTORY_ROWS_MAX as u64;
     let all = |mark: fn(u64) -> MemberHealth| {
@@ -124,7 +124,7 @@ fn a_full_history_prefers_rows_for_faulty_and_connected_members() {
     );
     let has_row = |ring: &Ring, n| ring.members().any(|member| member == id(n));
     assert!((0..2 * rows).filter(|n| is_bad(*n)).all(|n| has_row(&ring, n)) && has_row(&ring, 0));
-    // Members keep their rows after they recover, because the history still shows the outage.
+    // Members keep their rows after they recover, because the timeline still shows the outage.
     (2..500).for_each(|second| ring.sample(wall_time(f64::from(second)), all(|_| MemberHealth::IN_SYNC)));
     assert!((0..2 * rows).filter(|n| is_bad(*n)).all(|n| has_row(&ring, n)) && has_row(&ring, 0));
     // An event of a member without a row is recorded in `others`.
@@ -164,7 +164,7 @@ fn the_row_of_a_removed_member_is_dropped_after_a_day() {
 }
 
 #[test]
-fn the_per_minute_history_is_restored_from_its_file_except_damaged_minutes() {
+fn the_per_minute_timeline_is_restored_from_its_file_except_damaged_minutes() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("history");
     let mut ring = ring();
@@ -212,7 +212,7 @@ fn the_per_minute_history_is_restored_from_its_file_except_damaged_minutes() {
     assert!(file::read(&path, id(0)).unwrap_err().contains("checksum"));
     std::fs::write(&path, &bytes[..60]).unwrap();
     assert!(file::read(&path, id(0)).unwrap_err().contains("truncated"));
-    assert_eq!(file::read(&dir.path().join("none"), id(0)), Ok(file::HistoryFileContent::default()));
+    assert_eq!(file::read(&dir.path().join("none"), id(0)), Ok(file::TimelineFileContent::default()));
 }
 
 proptest! {
@@ -245,10 +245,10 @@ proptest! {
         }
     }
 
-    /// A client that applies each second's delta has the same history as a client that fetches everything.
+    /// A client that applies each second's delta has the same timeline as a client that fetches everything.
     #[test]
     #[ignore = "slow"]
-    fn deltas_add_up_to_the_full_history(
+    fn deltas_add_up_to_the_full_timeline(
         steps in prop::collection::vec((1_u64..3_000, 0_u64..4, any::<u8>()), 1..200),
     ) {
         let mut ring = ring();
@@ -284,7 +284,7 @@ proptest! {
     }
 
     #[test]
-    fn a_corrupt_history_file_never_causes_a_panic(at in 0..WRITTEN.len(), byte in any::<u8>()) {
+    fn a_corrupt_timeline_file_never_causes_a_panic(at in 0..WRITTEN.len(), byte in any::<u8>()) {
         let mut bytes = WRITTEN.clone();
         bytes[at] = byte;
         if let Ok(recorded) = file::parse(&bytes, id(0)) {
