@@ -121,14 +121,15 @@ pub struct Config {
     /// Keep the earlier values of keys, for `chinwag history`; off erases them
     #[arg(long, default_value = "on", help_heading = TUNING)]
     pub past: bool,
-    /// Keep this much of the log for offline members; one that needs more gets a state transfer.
+    /// Keep this many bytes of writes for offline members; one that has missed more gets a state transfer.
     /// K, M and G are powers of 1000; KiB, MiB and GiB of 1024
-    #[arg(long, value_name = "BYTES", value_parser = amount::history_max, default_value = "32MiB", help_heading = TUNING)]
+    #[arg(long, value_name = "BYTES", value_parser = amount::catch_up_max, default_value = "32MiB", help_heading = TUNING)]
     #[serde(
+        alias = "history_max",
         serialize_with = "amount::serialize_bytes",
-        deserialize_with = "amount::deserialize_history_max"
+        deserialize_with = "amount::deserialize_catch_up_max"
     )]
-    pub history_max: usize,
+    pub catch_up_max: usize,
     /// Write a checkpoint of the state after this many writes; more make the start slower,
     /// fewer the disk busier
     #[arg(long, value_name = "WRITES", value_parser = amount::checkpoint_every, default_value = "4096", help_heading = TUNING)]

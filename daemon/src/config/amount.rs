@@ -5,12 +5,12 @@ use chinwag_base::limits::STATE_BYTES_MAX;
 use serde::Serializer;
 use serde::de::{Deserialize, Deserializer, Error};
 
-/// The smallest `history_max`. With less, one large write could be dropped from the write log before any
+/// The smallest `catch_up_max`. With less, one large write could be dropped from the write log before any
 /// member has received it.
-const HISTORY_BYTES_MIN: usize = 64 * 1024;
-/// The largest `history_max`. The write log is kept in memory,
+const CATCH_UP_BYTES_MIN: usize = 64 * 1024;
+/// The largest `catch_up_max`. The write log is kept in memory,
 /// and never needs to be larger than the largest state.
-const HISTORY_BYTES_MAX: usize = STATE_BYTES_MAX;
+const CATCH_UP_BYTES_MAX: usize = STATE_BYTES_MAX;
 /// The smallest `checkpoint_every`. With fewer writes, checkpoints would write more bytes than the log does.
 const CHECKPOINT_EVERY_MIN: u64 = 64;
 /// The largest `checkpoint_every`. With more writes, replaying the log at a start takes minutes.
@@ -21,9 +21,9 @@ pub(super) fn bytes(text: &str) -> Result<usize, String> {
     size.ok_or_else(|| "expected a number of bytes, such as 32MiB or 65536".into())
 }
 
-pub(super) fn history_max(text: &str) -> Result<usize, String> {
+pub(super) fn catch_up_max(text: &str) -> Result<usize, String> {
     Some(bytes(text)?)
-        .filter(|bytes| (HISTORY_BYTES_MIN..=HISTORY_BYTES_MAX).contains(bytes))
+        .filter(|bytes| (CATCH_UP_BYTES_MIN..=CATCH_UP_BYTES_MAX).contains(bytes))
         .ok_or_else(|| "expected 64KiB to 1GiB".into())
 }
 
@@ -34,8 +34,8 @@ pub(super) fn checkpoint_every(text: &str) -> Result<u64, String> {
         .ok_or_else(|| format!("expected {CHECKPOINT_EVERY_MIN} to {CHECKPOINT_EVERY_MAX} writes"))
 }
 
-pub(super) fn deserialize_history_max<'de, D: Deserializer<'de>>(d: D) -> Result<usize, D::Error> {
-    history_max(&number_or_string(d)?).map_err(D::Error::custom)
+pub(super) fn deserialize_catch_up_max<'de, D: Deserializer<'de>>(d: D) -> Result<usize, D::Error> {
+    catch_up_max(&number_or_string(d)?).map_err(D::Error::custom)
 }
 
 pub(super) fn deserialize_optional_bytes<'de, D: Deserializer<'de>>(d: D) -> Result<Option<usize>, D::Error> {
@@ -78,18 +78,18 @@ mod tests {
         for (text, bytes) in
             [("65536", 65_536), ("64KiB", 65_536), ("70 kb", 70_000), ("1.5M", 1_500_000), ("1GiB", 1 << 30)]
         {
-            assert_eq!(history_max(text), Ok(bytes), "{text}");
+            assert_eq!(catch_up_max(text), Ok(bytes), "{text}");
         }
         for text in ["", "M", "-1", "12i", "3 apples", "99999999999G"] {
-            assert!(history_max(text).is_err(), "{text}");
+            assert!(catch_up_max(text).is_err(), "{text}");
         }
     }
 
     #[test]
-    fn history_max_and_checkpoint_every_are_refused_outside_their_bounds() {
-        assert!(history_max("63KiB").unwrap_err().contains("64KiB to 1GiB"));
-        assert!(history_max("2GiB").is_err());
-        assert!(history_max("much").unwrap_err().contains("such as 32MiB"));
+    fn catch_up_max_and_checkpoint_every_are_refused_outside_their_bounds() {
+        assert!(catch_up_max("63KiB").unwrap_err().contains("64KiB to 1GiB"));
+        assert!(catch_up_max("2GiB").is_err());
+        assert!(catch_up_max("much").unwrap_err().contains("such as 32MiB"));
         assert_eq!(checkpoint_every("64"), Ok(64));
         assert!(checkpoint_every("63").unwrap_err().contains("64 to 1000000"));
     }

@@ -1,6 +1,7 @@
 //! Applies a [`Change`] to the text of `config.toml`, and keeps all comments, also those of a removed key.
 
 use super::change::{Action, Change, TAGS};
+use super::file::FORMER_KEYS;
 use toml_edit::{Decor, DocumentMut, InlineTable, Item, RawString, Table, TableLike, TomlError, Value};
 
 /// Returns `text` with the change applied.
@@ -14,7 +15,11 @@ pub(super) fn apply(text: &str, change: &Change) -> Result<String, TomlError> {
     // toml_edit writes the comments of a file without keys after a new key.
     let header = if document.is_empty() { raw(Some(document.trailing())).to_owned() } else { String::new() };
 
-    let orphans = match change.action() {
+    // A file with both keys of a setting would be invalid.
+    let former_keys = FORMER_KEYS.iter().filter(|(_, setting)| *setting == change.name());
+    let mut orphans: String = former_keys.map(|(former, _)| remove(&mut document, former)).collect();
+
+    orphans += &match change.action() {
         Action::Set(value) => {
             set(document.as_table_mut(), change.name(), value.clone());
             String::new()
@@ -145,7 +150,7 @@ mod tests {
         assert_eq!(set("", "port-mapping", "off"), "port_mapping = false\n");
         assert_eq!(set("", "listen", "7171,::1"), "listen = [\"7171\", \"::1\"]\n");
         assert_eq!(set("", "checkpoint_every", "64"), "checkpoint_every = 64\n");
-        assert_eq!(set("", "history_max", "1M"), "history_max = \"1M\"\n");
+        assert_eq!(set("", "catch_up_max", "1M"), "catch_up_max = \"1M\"\n");
         assert_eq!(set("", "name", "42"), "name = \"42\"\n");
         assert_eq!(set("", "tags", "a=1,b=2"), "tags = { a = \"1\", b = \"2\" }\n");
     }
@@ -169,6 +174,14 @@ mod tests {
         assert_eq!(unset("# a\nmdns = true\ntags.x = 'y'\n", "mdns"), "# a\ntags.x = 'y'\n");
         assert_eq!(unset("# a\n[tags] # b\n# c\nx = 'y'\n", "tags"), "# a\n# b\n# c\n");
         assert_eq!(unset("# no key", "mdns"), "# no key");
+    }
+
+    #[test]
+    fn a_change_removes_the_former_key_of_its_setting() {
+        let old = "# why\nhistory_max = '1M'\nmdns = true\n";
+        assert_eq!(set(old, "catch_up_max", "2M"), "# why\nmdns = true\ncatch_up_max = \"2M\"\n");
+        assert_eq!(unset(old, "catch_up_max"), "# why\nmdns = true\n");
+        assert_eq!(set(old, "mdns", "on"), old);
     }
 
     #[test]

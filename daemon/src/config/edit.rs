@@ -118,10 +118,11 @@ mod tests {
             ("mdns", "", "`mdns`: expected on or off"),
             ("profile", "quick", "`profile`: expected one of fast, lan, wan"),
             ("listen", "7171,nowhere", "`listen`: expected PORT, IP"),
-            ("history-max", "1", "`history_max`: expected 64KiB to 1GiB"),
+            ("catch-up-max", "1", "`catch_up_max`: expected 64KiB to 1GiB"),
             ("log", "loud", "`log`: not a log filter"),
             ("tags.role", "a b", "`tags`: a tag's value"),
             ("lisen", "1", "try: chinwag config set listen"),
+            ("history_max", "1M", "try: chinwag config set catch_up_max"),
             ("lab", "on", "there is no setting `lab`"),
         ] {
             let error = Change::set(key, value).unwrap_err().to_string();

@@ -12,6 +12,14 @@ use toml_edit::Document;
 /// The Jaro-Winkler similarity above which a key is suggested for a mistyped one.
 const SIMILARITY_MIN: f64 = 0.7;
 
+/// Former keys with their settings. Existing files may have them, so [`Config`] accepts each as an alias.
+pub(super) const FORMER_KEYS: [(&str, &str); 1] = [("history_max", "catch_up_max")];
+
+/// The name of the setting that a key of the file means.
+pub(super) fn setting_of(key: &str) -> &str {
+    FORMER_KEYS.iter().find(|(former, _)| *former == key).map_or(key, |(_, setting)| setting)
+}
+
 /// Reads the text of the file. `None` if the file is missing.
 pub(super) fn read(path: &Path) -> Result<Option<String>, Failure> {
     // An error quotes the text. So under `sudo`, another user's link would show a file of root.
@@ -69,7 +77,9 @@ fn describe(text: &str, error: &toml::de::Error) -> Failure {
     let message = message.replace("expected a boolean", "expected true or false");
     match key_at(text, offset_of(error)) {
         None => Failure::new(Kind::BadRequest, message),
-        Some(key) if setting_names().contains(&key) => invalid_value(&key, &message),
+        Some(key) if setting_names().iter().any(|name| name == setting_of(&key)) => {
+            invalid_value(&key, &message)
+        }
         Some(key) => unknown_setting(&key, |name| format!("{name} = …")),
     }
 }
@@ -86,7 +96,7 @@ pub(super) fn invalid_value(name: &str, why: &str) -> Failure {
 /// The error for an unknown key. `hint` formats the suggestion of a similar name.
 pub(super) fn unknown_setting(key: &str, hint: impl Fn(&str) -> String) -> Failure {
     let names = setting_names();
-    let similarity = |name: &str| strsim::jaro_winkler(name, key);
+    let similarity = |name: &str| strsim::jaro_winkler(name, setting_of(key));
     let nearest = names.iter().max_by(|a, b| similarity(a).total_cmp(&similarity(b)));
     let failure = Failure::new(Kind::BadRequest, format!("there is no setting `{}`", printable(key)));
     match nearest.filter(|name| similarity(name) > SIMILARITY_MIN) {

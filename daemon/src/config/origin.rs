@@ -1,7 +1,7 @@
 //! Where a daemon's settings come from, and the listing of `chinwag config show`.
 
 use super::launch::Launch;
-use super::{Config, DaemonArgs, setting_names};
+use super::{Config, DaemonArgs, file, setting_names};
 use chinwag_api::{Failure, Setting, SettingSource, Settings};
 use clap::parser::ValueSource;
 use serde_json::Value;
@@ -28,7 +28,7 @@ impl Origin {
         Origin {
             args: Box::new(args.clone()),
             file: std::path::absolute(file).unwrap_or_else(|_| file.to_owned()),
-            keys_in_file: table.into_iter().map(|(key, _)| key).collect(),
+            keys_in_file: table.into_iter().map(|(key, _)| file::setting_of(&key).to_owned()).collect(),
             launch: None,
         }
     }

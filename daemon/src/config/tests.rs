@@ -24,11 +24,12 @@ fn load(file: impl AsRef<[u8]>, flags: &str) -> Result<Config, String> {
     load_in(tempfile::tempdir().unwrap().path(), file, flags)
 }
 
-/// The keys of `config.toml`, as serde knows them.
+/// The keys of `config.toml`, as serde knows them, without the former ones.
 fn keys() -> Vec<String> {
     let error = toml::from_str::<Config>("zzz = 1").unwrap_err();
     let (_, keys) = error.message().split_once("expected one of ").unwrap();
-    keys.trim().replace('`', "").split(", ").map(Into::into).collect()
+    let keys = keys.trim().replace('`', "");
+    keys.split(", ").filter(|key| file::setting_of(key) == *key).map(Into::into).collect()
 }
 
 #[test]
@@ -60,23 +61,26 @@ fn the_docs_and_the_packaged_config_file_list_each_setting() {
 }
 
 #[test]
-fn default_history_and_checkpoint_settings_equal_those_of_the_gossip_core() {
+fn default_catch_up_and_checkpoint_settings_equal_those_of_the_gossip_core() {
     let config = args::defaults();
     let gossip = chinwag_gossip::Config::default();
-    assert_eq!((config.history_max, config.checkpoint_every), (gossip.log_bytes_max, gossip.checkpoint_rows));
+    assert_eq!(
+        (config.catch_up_max, config.checkpoint_every),
+        (gossip.log_bytes_max, gossip.checkpoint_rows)
+    );
     assert_eq!(parse_file(""), Ok(config));
 }
 
 #[test]
 fn a_flag_overrides_only_the_same_setting_in_the_config_file() {
-    let file = "listen = ['[::1]:0', '7171']\nprofile = 'fast'\nrelay = false\nhistory_max = 65536";
+    let file = "listen = ['[::1]:0', '7171']\nprofile = 'fast'\nrelay = false\ncatch_up_max = 65536";
     let config = load(file, "--snapshots off --lab").unwrap();
-    assert_eq!((config.listen.len(), config.profile, config.history_max), (2, ProfileName::Fast, 65_536));
+    assert_eq!((config.listen.len(), config.profile, config.catch_up_max), (2, ProfileName::Fast, 65_536));
     assert!(!config.relay && !config.snapshots && config.mdns && config.lab);
-    let config = load(file, "--listen 1,2 --listen 3 --profile lan --history-max 32MiB").unwrap();
+    let config = load(file, "--listen 1,2 --listen 3 --profile lan --catch-up-max 32MiB").unwrap();
     assert_eq!(config.listen, [1, 2, 3].map(Listen::Port));
     assert_eq!(
-        (config.profile, config.history_max),
+        (config.profile, config.catch_up_max),
         (ProfileName::Lan, 32 << 20),
         "even with the default value"
     );
@@ -157,7 +161,7 @@ fn an_invalid_config_value_is_reported_with_its_line_and_column() {
         ("listen = ['nowhere']", "c.toml:1:10: invalid value for `listen`: expected PORT, IP"),
         ("open = ['7172']", "c.toml:1:8: invalid value for `open`: expected IP, IP:PORT"),
         ("dns = '0.0.0.0:53'", "c.toml:1:7: invalid value for `dns`: expected PORT, or IP:PORT with one"),
-        ("history_max = true", "c.toml:1:15: invalid value for `history_max`: expected a number of bytes"),
+        ("catch_up_max = true", "c.toml:1:16: invalid value for `catch_up_max`: expected a number of bytes"),
         ("announce = ['a', 'b']", "c.toml:1:12: invalid value for `announce`: expected at most one"),
         ("mdns = true\nlog = 'loud'", "c.toml:2:7: invalid value for `log`: not a log filter"),
         ("mdns = true\n[tags]\n'a b' = 'c'", "c.toml:2:1: invalid value for `tags`: a tag's name"),
@@ -167,7 +171,7 @@ fn an_invalid_config_value_is_reported_with_its_line_and_column() {
     }
     assert_eq!(parse_file("open = ['127.0.0.1']").unwrap().open, ["127.0.0.1:7172".parse().unwrap()]);
     assert_eq!(parse_file("http = 8500").unwrap().http, "127.0.0.1:8500".parse().ok());
-    assert_eq!(parse_file("history_max = '1 MiB'").unwrap().history_max, 1 << 20);
+    assert_eq!(parse_file("catch_up_max = '1 MiB'").unwrap().catch_up_max, 1 << 20);
 }
 
 #[test]
@@ -180,7 +184,7 @@ fn the_config_file_may_have_a_byte_order_mark_and_crlf_but_not_utf16() {
 #[test]
 fn each_listed_value_has_its_source_and_is_valid_for_config_set() {
     let file = "listen = ['/ip4/127.0.0.1/tcp/1', '2']\nmdns = false\nstorage_max = '20GiB'\ntags.a = 'b'";
-    let settings = load(file, "--mdns on --history-max 1M").unwrap().settings().settings;
+    let settings = load(file, "--mdns on --catch-up-max 1M").unwrap().settings().settings;
     let listed = |name: &str| {
         let setting = settings.iter().find(|setting| setting.name == name).unwrap();
         (setting.value.as_str(), setting.source)
@@ -188,7 +192,7 @@ fn each_listed_value_has_its_source_and_is_valid_for_config_set() {
     assert_eq!(listed("listen"), ("/ip4/127.0.0.1/tcp/1,2", SettingSource::File));
     assert_eq!(listed("tags"), ("a=b", SettingSource::File));
     assert_eq!(listed("mdns"), ("on", SettingSource::Flag));
-    assert_eq!(listed("history_max"), ("1000000", SettingSource::Flag));
+    assert_eq!(listed("catch_up_max"), ("1000000", SettingSource::Flag));
     assert_eq!(listed("on_member"), ("", SettingSource::Default));
     for setting in settings.iter().filter(|setting| !setting.value.is_empty()) {
         Change::set(&setting.name, &setting.value).unwrap();
@@ -207,4 +211,14 @@ fn only_typed_flags_are_saved_and_their_tags_add_to_the_file() {
     edit(&path, &SettingFlags::from_arg_matches(&matches).unwrap().changes().unwrap()).unwrap();
     let expected = "listen = [\"1\", \"2\"]\nrelay = true\n[tags]\na = 'b'\nc = \"d\"\n";
     assert_eq!(std::fs::read_to_string(&path).unwrap(), expected);
+}
+
+#[test]
+fn a_file_may_have_the_former_key_of_a_setting() {
+    let settings = load("history_max = '1M'", "").unwrap().settings().settings;
+    let listed = settings.iter().find(|setting| setting.name == "catch_up_max").unwrap();
+    assert_eq!((listed.value.as_str(), listed.source), ("1000000", SettingSource::File));
+
+    let error = parse_file("history_max = 1").unwrap_err().to_string();
+    assert!(error.contains("invalid value for `history_max`: expected 64KiB"), "{error}");
 }

@@ -111,7 +111,7 @@ pub(super) fn build_node(
         chinwag_node::Config {
             membership,
             gossip: chinwag_gossip::Config {
-                log_bytes_max: config.history_max,
+                log_bytes_max: config.catch_up_max,
                 checkpoint_rows: config.checkpoint_every,
                 ..chinwag_gossip::Config::default()
             },

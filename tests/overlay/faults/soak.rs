@@ -11,7 +11,7 @@ use chinwag_harness::{Daemon, TestEnv, del, set, wait_converged};
 use std::time::{Duration, Instant};
 
 /// A small log and frequent checkpoints, so that the limit is reached within seconds.
-const FLAGS: [&str; 6] = ["--listen", "127.0.0.1:0", "--history-max", "64KiB", "--checkpoint-every", "256"];
+const FLAGS: [&str; 6] = ["--listen", "127.0.0.1:0", "--catch-up-max", "64KiB", "--checkpoint-every", "256"];
 /// Number of keys that exist at any time.
 const KEYS: usize = 64;
 /// Maximum allowed growth of a daemon's memory or store between two periods of samples,

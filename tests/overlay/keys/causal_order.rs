@@ -129,7 +129,7 @@ async fn a_watch_and_the_lists_of_a_returning_member_have_dependent_writes_in_or
 #[tokio::test]
 async fn the_changes_of_a_state_transfer_are_marked_and_name_no_false_writer() {
     let env = TestEnv::new();
-    let flags = ["--listen", "127.0.0.1:0", "--history-max", "64KiB", "--checkpoint-every", "64"];
+    let flags = ["--listen", "127.0.0.1:0", "--catch-up-max", "64KiB", "--checkpoint-every", "64"];
     let [ada, mut bob] = env.overlay_with(["ada", "bob"], &flags).await;
     ada.write_everywhere(vec![set("app/gone", "old"), set("app/plan", "old")]).await;
     bob.shut_down().await;

@@ -129,7 +129,7 @@ async fn an_undo_keeps_and_names_newer_values() {
 #[tokio::test]
 async fn a_member_with_large_undo_files_still_receives_a_state_transfer() {
     let env = TestEnv::new();
-    let flags = ["--listen", "127.0.0.1:0", "--history-max", "64KiB", "--checkpoint-every", "64"];
+    let flags = ["--listen", "127.0.0.1:0", "--catch-up-max", "64KiB", "--checkpoint-every", "64"];
     let [alpha, mut beta] = env.overlay_with(["alpha", "beta"], &flags).await;
     beta.write_everywhere(vec![set("old", "1"), set("gone", "1")]).await;
     let ops = vec![del("old").into()];

@@ -91,7 +91,7 @@ async fn fields_have_a_past_and_other_types_and_leases_have_none() {
 #[tokio::test]
 async fn values_in_conflict_and_those_that_a_state_transfer_replaces_are_listed() {
     let env = TestEnv::new();
-    let flags = ["--listen", "127.0.0.1:0", "--history-max", "64KiB", "--checkpoint-every", "64"];
+    let flags = ["--listen", "127.0.0.1:0", "--catch-up-max", "64KiB", "--checkpoint-every", "64"];
     let [mut ada, mut bob] = env.overlay_with(["ada", "bob"], &flags).await;
     ada.write_everywhere(vec![set("note", "base"), set("plan", "old")]).await;
 

@@ -659,7 +659,7 @@ async fn concurrent_increments_return_distinct_counts() {
 #[tokio::test]
 async fn keys_deleted_by_a_state_transfer_can_be_imported_again() {
     let env = TestEnv::new();
-    let flags = ["--listen", "127.0.0.1:0", "--history-max", "64KiB", "--checkpoint-every", "64"];
+    let flags = ["--listen", "127.0.0.1:0", "--catch-up-max", "64KiB", "--checkpoint-every", "64"];
     let [alpha, mut beta] = env.overlay_with(["alpha", "beta"], &flags).await;
     alpha.write((0..20).map(|n| set(format!("k{n:02}"), &n.to_string())).collect()).await.unwrap();
     wait_converged(&[&alpha, &beta]).await;

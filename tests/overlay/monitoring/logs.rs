@@ -12,8 +12,16 @@ const ERROR_LOG_FLAGS: [&str; 6] = ["--listen", "127.0.0.1:0", "--log-format", "
 
 /// Flags for the default log, and for a history so short that a few large writes make a state transfer
 /// necessary.
-const DEFAULT_LOG_FLAGS: [&str; 8] =
-    ["--listen", "127.0.0.1:0", "--log-format", "text", "--history-max", "64KiB", "--checkpoint-every", "64"];
+const DEFAULT_LOG_FLAGS: [&str; 8] = [
+    "--listen",
+    "127.0.0.1:0",
+    "--log-format",
+    "text",
+    "--catch-up-max",
+    "64KiB",
+    "--checkpoint-every",
+    "64",
+];
 
 /// Waits until the daemon's text log matches each of the regular expressions,
 /// in which a space stands for several.

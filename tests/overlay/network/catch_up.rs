@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 
 const LAPTOP: usize = 0;
 /// With these flags a peer drops the missed writes from its log.
-const SHORT_LOG: &[&str] = &["--history-max", "64KiB"];
+const SHORT_LOG: &[&str] = &["--catch-up-max", "64KiB"];
 
 #[derive(Debug, Clone, Copy)]
 struct Absence {

@@ -46,7 +46,7 @@ async fn overflow_log(daemon: &Daemon) {
 }
 
 async fn pair(env: &TestEnv) -> [Daemon; 2] {
-    env.overlay_with(["ada", "bob"], &["--listen", "127.0.0.1:0", "--history-max", "64KiB"]).await
+    env.overlay_with(["ada", "bob"], &["--listen", "127.0.0.1:0", "--catch-up-max", "64KiB"]).await
 }
 
 fn has_salvaged_store(daemon: &Daemon) -> bool {

@@ -68,7 +68,7 @@ async fn values(env: &TestEnv, member: &str, keys: &str) -> String {
 /// The stopped victim and its stopped peer. Each has writes that the other lacks.
 async fn overlay(env: &TestEnv, kind: Peer) -> (Daemon, Option<Daemon>) {
     let [mut victim] =
-        env.overlay_with(["victim"], &["--listen", "127.0.0.1:0", "--history-max", "64KiB"]).await;
+        env.overlay_with(["victim"], &["--listen", "127.0.0.1:0", "--catch-up-max", "64KiB"]).await;
     env.run_all(
         "victim",
         &[
