@@ -3,10 +3,9 @@
 //! - [`catch_up`] counts the writes that go each way when members meet again.
 //! - [`diff`] describes the difference to another member.
 //! - [`stuck`] detects a difference that makes no progress.
-//! - [`trace`] asks each member how and when a write has arrived, and [`trace_result`] has the answer.
+//! - [`trace`] records how and when the latest writes have arrived.
 
 pub(crate) mod catch_up;
 pub(crate) mod diff;
 pub(crate) mod stuck;
 pub(crate) mod trace;
-pub(crate) mod trace_result;

@@ -151,7 +151,6 @@ impl Core for Gossip {
             self.commits.next_deadline(),
             self.held.next_deadline(),
             self.echo.next_deadline(),
-            self.traces.next_deadline(),
             self.state.next_backoff_end(),
             expiry::next_deadline(&self.cx, &self.state),
         ];
@@ -196,7 +195,6 @@ impl Gossip {
             Input::ConnectionReplaced { peer } => {
                 if state.peers().contains_key(&peer) {
                     self.anti_entropy.on_connection_replaced(cx, state, peer);
-                    self.traces.on_connection_replaced(cx, peer);
                 }
             }
             Input::BulkProgress { peer, bytes } => {
@@ -239,7 +237,6 @@ impl Gossip {
                     cx.reply_to_write(request, Err(error));
                 }
             }
-            Input::Trace { request, key } => self.traces.start(cx, state, request, &key),
             Input::CompareAll { since } => {
                 self.anti_entropy.compare_all(cx, state, since);
                 self.verify_all_bits();
@@ -284,7 +281,6 @@ impl Gossip {
 
         let Gossip { cx, state, commits, .. } = self;
         self.anti_entropy.request_missing_and_finish_exchanges(cx, state, commits.backlog());
-        self.traces.answer_finished_traces(cx, state);
         // Anti-entropy may have rows for the disk.
         self.commit();
         self.review_push_pauses();

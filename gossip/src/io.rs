@@ -9,9 +9,9 @@
 //! Input::Persisted   ->  Output::Reply      the client gets its answer
 //! ```
 
-use crate::{Event, Message, Trace, TraceError};
+use crate::{Event, Message};
 use chinwag_base::limits::UNTHROTTLED_GENERATIONS_MAX;
-use chinwag_base::{DiskError, Generation, Key, Lane, MemberState, Moment, NodeId, Role, WallTime};
+use chinwag_base::{DiskError, Generation, Lane, MemberState, Moment, NodeId, Role, WallTime};
 use chinwag_crdt::{Checkpoint, Dot, Op, OpError, Outcome, Replaced, Row};
 use std::time::Duration;
 
@@ -81,12 +81,6 @@ pub enum Input {
         /// soon as the online members can't satisfy it, and after
         /// [`WAIT_DEFAULT_MS`](chinwag_base::limits::WAIT_DEFAULT_MS) at the latest.
         wait_until: Option<Moment>,
-    },
-    /// A client asks how and when the last write to a key reached each member. Answered by [`Reply::Traced`].
-    Trace {
-        /// Request id, repeated in the reply.
-        request: RequestId,
-        key: Key,
     },
     /// Starts an exchange with each peer that has had no exchange after `since`, for
     /// [`Gossip::convergence_since`](crate::Gossip::convergence_since). Repeat this input while waiting,
@@ -224,8 +218,6 @@ pub enum Output {
 #[derive(Debug, Clone, PartialEq)]
 pub enum Reply {
     Written(Result<Written, WriteError>),
-    /// How and when the last write to a key reached each member.
-    Traced(Result<Trace, TraceError>),
 }
 
 /// A write that is durable on this node and possibly on other members.

@@ -195,7 +195,7 @@ pub use anti_entropy::transfer::TransferProgress;
 pub use broadcast::after::{After, ShortDot};
 pub use config::{Config, Recovered};
 pub use diagnosis::diff::Diff;
-pub use diagnosis::trace_result::{Arrival, Trace, TraceError, TraceStatus};
+pub use diagnosis::trace::{Arrival, Delivery, TracedWrite};
 pub use event::{AbandonReason, Event, Path, Refusal};
 pub use gossip::Gossip;
 pub use io::{BatchId, Input, Member, Output, Reply, RequestId, Wait, WriteError, Written};

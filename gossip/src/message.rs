@@ -14,12 +14,11 @@
 //! | find the cells that differ | `MoreSymbols`, `Symbols` | `anti_entropy/transfer` |
 //! | copy cells | `Cells`, `NextSlice`, `Slice` | `anti_entropy/transfer` |
 //! | learn which members are in sync | `Echo` | `agreement/echo` |
-//! | answer `GET /v1/trace` | `Trace`, `Traced` | `diagnosis/trace` |
 //!
 //! The encoding identifies a variant by its position. So once these messages are released, a new one goes at
 //! the end of the enum, whatever its topic (`docs/src/releases.md`).
 
-use crate::{After, AgreementBitmap, Arrival};
+use crate::{After, AgreementBitmap};
 use chinwag_base::{Digest, Key, Lane, ReplicaId};
 use chinwag_crdt::clock::compact;
 use chinwag_crdt::{Bundle, CellId, Clock, Cursor, Dot, Part, Slice, Symbol, TransferContext, packed};
@@ -224,19 +223,6 @@ pub enum Message {
     /// Gossip lane: the sender's state, and the members that are known to have it. The receiver answers if it
     /// knows more of them.
     Echo { summary: Summary, bitmap: AgreementBitmap },
-
-    // Diagnosis.
-    /// Bulk lane: asks how and when a write arrived at the receiver, for `GET /v1/trace`.
-    Trace { number: u32, dot: Dot },
-    /// Bulk lane: the answer to a `Trace`.
-    Traced {
-        /// The `number` of the request that this message answers.
-        number: u32,
-        /// Whether the sender has applied the write.
-        holds: bool,
-        /// How and when the write arrived, if the sender still has that record.
-        arrival: Option<Arrival>,
-    },
 }
 
 /// A request for the next bundles of the receiver's log that the sender lacks.
@@ -358,9 +344,7 @@ impl Message {
             | Message::Symbols { .. }
             | Message::Cells { .. }
             | Message::NextSlice { .. }
-            | Message::Slice { .. }
-            | Message::Trace { .. }
-            | Message::Traced { .. } => Lane::Bulk,
+            | Message::Slice { .. } => Lane::Bulk,
         }
     }
 
@@ -391,9 +375,7 @@ impl Message {
             | Message::Cells { .. }
             | Message::NextSlice { .. }
             | Message::Slice { .. }
-            | Message::Echo { .. }
-            | Message::Trace { .. }
-            | Message::Traced { .. } => &[],
+            | Message::Echo { .. } => &[],
         }
     }
 
@@ -406,9 +388,7 @@ impl Message {
             Message::Ack { clock } => clock.last(writer),
             Message::Report(report) => report.clock.last(writer),
             Message::Want(want) => want.clock.last(writer),
-            Message::Trace { dot, .. } | Message::Chunk { answer: LogAnswer::Cut { dot }, .. } => {
-                highest_counter([*dot], writer)
-            }
+            Message::Chunk { answer: LogAnswer::Cut { dot }, .. } => highest_counter([*dot], writer),
             Message::Push { bundles, .. }
             | Message::Relay { bundles, .. }
             | Message::Chunk { answer: LogAnswer::Bundles { bundles, .. }, .. }
@@ -440,8 +420,7 @@ impl Message {
             | Message::Symbols { .. }
             | Message::Cells { .. }
             | Message::NextSlice { .. }
-            | Message::Echo { .. }
-            | Message::Traced { .. } => 0,
+            | Message::Echo { .. } => 0,
         }
     }
 
@@ -471,8 +450,6 @@ impl Message {
             Message::NextSlice { .. } => "next-slice",
             Message::Slice { .. } => "slice",
             Message::Echo { .. } => "echo",
-            Message::Trace { .. } => "trace",
-            Message::Traced { .. } => "traced",
         }
     }
 }

@@ -128,8 +128,6 @@ pub const CLOCK_AHEAD_MS_MAX: u64 = 500;
 pub const AWAITED_DOTS_MAX: usize = 2 * BATCH_OPS_MAX;
 /// Writes whose arrival a daemon records for `GET /v1/trace`: about a megabyte.
 pub const TRACED_WRITES_MAX: usize = 4_096;
-/// Concurrent traces; each waits up to two seconds for the members' answers.
-pub const TRACES_OPEN_MAX: usize = 16;
 /// Longest wait of a request for a member that is connecting or suspect, if other members can answer.
 /// It covers a dial across the internet and a change of the Wi-Fi access point.
 pub const MEMBER_WAIT_MS: u64 = 3_000;

@@ -3,8 +3,8 @@
 use crate::events::{LogEvent, Names, Reporter};
 use chinwag_api::{Failure, Kind};
 use chinwag_base::DiskError;
-use chinwag_base::{Digest, Generation, Key, Moment, RequestId};
-use chinwag_node::queries::KeyAnswer;
+use chinwag_base::{Digest, Generation, Moment, RequestId};
+use chinwag_node::queries::{KeyQuestion, KeyReport};
 use chinwag_node::{Input, Node, Reply};
 use chinwag_store::{Compacted, Snapshot};
 use std::any::Any;
@@ -47,7 +47,7 @@ pub(crate) type Query = Box<dyn FnOnce(&Node, &Reporter, Moment) -> QueryAnswer 
 pub(crate) type QueryAnswer = Box<dyn Any + Send>;
 
 /// Answers a peer's query for a key. The rules for reads are in a higher layer, which passes this function.
-pub(crate) type KeyReader = fn(&Node, &Names, &Key) -> KeyAnswer;
+pub(crate) type KeyReader = fn(&Node, &Names, &KeyQuestion) -> KeyReport;
 
 /// The kind of a requested shutdown. In each case the daemon notifies its peers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]

@@ -574,9 +574,9 @@ impl Driver {
             }
             Output::MeasureBlob { load, id } => self.disks.submit(Request::MeasureBlob { load, id }),
             Output::LoadBlob { load, id } => self.disks.submit(Request::LoadBlob { load, id }),
-            Output::ReadKey { peer, number, key } => {
-                let answer = (self.key_reader)(&self.node, self.reporter.names(), &key);
-                return Some(Input::KeyRead { peer, number, answer });
+            Output::ReadKey { peer, number, question } => {
+                let report = (self.key_reader)(&self.node, self.reporter.names(), &question);
+                return Some(Input::KeyRead { peer, number, report });
             }
             Output::ReadLog { peer, number, start } => {
                 return Some(Input::LogRead { peer, number, page: self.events.page(start) });

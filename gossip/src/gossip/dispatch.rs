@@ -88,10 +88,6 @@ impl Gossip {
 
             // Agreement.
             Message::Echo { summary, bitmap } => self.on_echo(from, summary, bitmap),
-
-            // Diagnosis.
-            Message::Trace { number, dot } => cx.send(from, self.traces.answer(state, number, dot)),
-            Message::Traced { number, holds, arrival } => self.traces.on_traced(from, number, holds, arrival),
         }
     }
 

@@ -8,8 +8,8 @@ use super::Gossip;
 use crate::agreement::Convergence;
 use crate::anti_entropy::transfer::TransferProgress;
 use crate::diagnosis::diff;
-use crate::{Diff, PeerView};
-use chinwag_base::{Moment, NodeId, WallTime};
+use crate::{Delivery, Diff, PeerView, TracedWrite};
+use chinwag_base::{Key, Moment, NodeId, WallTime};
 use chinwag_crdt::{Clock, Dot, Replica};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -64,6 +64,21 @@ impl Gossip {
     /// have the write `dot`.
     pub fn holders(&self, dot: Dot, first: NodeId) -> impl Iterator<Item = (NodeId, bool)> + '_ {
         self.state.members().others_from(first).map(move |id| (id, self.state.holds(id, dot)))
+    }
+
+    /// Whether a member, online or not, has made or acknowledged the write `dot`.
+    pub fn is_held_by(&self, member: NodeId, dot: Dot) -> bool {
+        self.state.holds(member, dot)
+    }
+
+    /// The last write to a key or to any field of it, if it is among the latest writes since the start.
+    pub fn latest_write_to(&self, key: &Key) -> Option<TracedWrite> {
+        self.traces.latest_write_to(key)
+    }
+
+    /// Whether, how and when the write `dot` has reached this node.
+    pub fn delivery(&self, dot: Dot) -> Delivery {
+        self.traces.delivery(dot, self.replica().clock())
     }
 
     /// Number of writes that no other member has made or acknowledged, now or on an earlier connection.

@@ -3,7 +3,7 @@
 
 use super::hostile::deletion;
 use super::world::*;
-use crate::{Convergence, Event, Input, Path, RequestId, TraceStatus, Wait};
+use crate::{Convergence, Event, Input, Path, RequestId, Wait};
 use chinwag_base::MemberState;
 use std::time::Duration;
 
@@ -307,16 +307,15 @@ fn an_offline_member_receives_entries_from_the_log_when_it_returns() {
 }
 
 #[test]
-fn a_trace_lists_offline_members() {
+fn an_offline_member_holds_the_writes_that_it_has_acknowledged() {
     let mut world = converged_world(3, 15);
     world.crash(2);
     world.write(0, vec![set("k", "v")]);
     world.run(S);
     world.crash(1);
-    world.handle(0, Input::Trace { request: RequestId(1_000), key: "k".parse().unwrap() });
-    let members = &world.traces[&RequestId(1_000)].as_ref().unwrap().members;
-    assert_eq!(members[&id(1)], TraceStatus::Offline { holds: true });
-    assert_eq!(members[&id(2)], TraceStatus::Offline { holds: false });
+    let write = world.gossip(0).latest_write_to(&"k".parse().unwrap()).unwrap();
+    assert!(world.gossip(0).is_held_by(id(1), write.dot));
+    assert!(!world.gossip(0).is_held_by(id(2), write.dot));
 }
 
 fn stuck_peers(world: &World, node: usize) -> Vec<chinwag_base::NodeId> {

@@ -2,7 +2,7 @@
 //! and of a wall clock that is an hour ahead.
 
 use super::world::*;
-use crate::{Arrival, Diff, Event, Input, Path, RequestId, Trace, TraceError, TraceStatus, Wait};
+use crate::{Arrival, Delivery, Diff, Event, Input, Path, TracedWrite, Wait};
 use chinwag_base::limits::TRACED_WRITES_MAX;
 use chinwag_crdt::{KeyContent, Row};
 use std::collections::BTreeSet;
@@ -10,21 +10,13 @@ use std::time::Duration;
 
 const MS: Duration = Duration::from_millis(1);
 
-fn request_trace(world: &mut World, node: usize, key: &str) -> RequestId {
-    let request = RequestId(1_000_000 + world.traces.len() as u64);
-    world.handle(node, Input::Trace { request, key: key.parse().unwrap() });
-    request
+fn latest_write(world: &World, node: usize, key: &str) -> Option<TracedWrite> {
+    world.gossip(node).latest_write_to(&key.parse().unwrap())
 }
 
-fn trace(world: &mut World, node: usize, key: &str) -> Result<Trace, TraceError> {
-    let request = request_trace(world, node, key);
-    world.run_until(3_000 * MS, "an answer", |w| w.traces.contains_key(&request));
-    world.traces[&request].clone()
-}
-
-fn arrival(trace: &Trace, node: usize) -> Arrival {
-    match trace.members[&id(node)] {
-        TraceStatus::Arrived(arrival) => arrival,
+fn arrival(world: &World, write: &TracedWrite, node: usize) -> Arrival {
+    match world.gossip(node).delivery(write.dot) {
+        Delivery::Arrived(arrival) => arrival,
         other => panic!("{other:?}"),
     }
 }
@@ -45,11 +37,11 @@ fn a_trace_shows_how_and_when_a_write_arrived() {
     world.connect(1, 2);
     world.run(100 * MS);
 
-    let trace = trace(&mut world, 1, "k").unwrap();
-    assert_eq!((trace.dot, trace.hlc.millis()), (dot(0, 1, 2), written.unix_ms()));
-    let own = arrival(&trace, 0);
-    let relayed = arrival(&trace, 1);
-    let synced = arrival(&trace, 2);
+    let write = latest_write(&world, 1, "k").unwrap();
+    assert_eq!((write.dot, write.hlc.millis()), (dot(0, 1, 2), written.unix_ms()));
+    let own = arrival(&world, &write, 0);
+    let relayed = arrival(&world, &write, 1);
+    let synced = arrival(&world, &write, 2);
     assert_eq!((own.path, own.arrived), (Path::Local, written));
     assert_eq!(relayed.path, Path::Relayed { by: id(0) });
     assert_eq!(synced.path, Path::Synced { from: id(1) });
@@ -69,40 +61,28 @@ fn a_trace_reports_arrival_times_by_each_members_own_wall_clock() {
     world.run(500 * MS);
     world.write(0, vec![set("k", "v")]);
     world.run(500 * MS);
-    let trace = trace(&mut world, 0, "k").unwrap();
-    let apart = arrival(&trace, 1).arrived.unix_ms() - arrival(&trace, 0).arrived.unix_ms();
+    let write = latest_write(&world, 0, "k").unwrap();
+    let apart = arrival(&world, &write, 1).arrived.unix_ms() - arrival(&world, &write, 0).arrived.unix_ms();
     assert!((3_600_000..3_600_020).contains(&apart), "{apart}");
 }
 
 #[test]
-fn a_trace_lists_members_without_an_answer() {
-    let mut world = World::new(4, 63);
+fn a_member_without_a_record_has_forgotten_the_write_or_lacks_it() {
+    let mut world = World::new(3, 63);
     world.run(500 * MS);
-    assert_eq!(trace(&mut world, 0, "k"), Err(TraceError::Unknown));
+    assert_eq!(latest_write(&world, 0, "k"), None);
 
+    world.cut(0, 2);
+    world.cut(1, 2);
     world.write(0, vec![set("k", "v")]);
     world.run(500 * MS);
-
-    // Node 1 restarts, node 2 doesn't answer, and node 3 isn't connected to node 0, which runs the trace.
     world.crash(1);
     world.start(1);
-    world.connect_all();
     world.run(500 * MS);
-    world.cut(0, 3);
-    world.stop(2);
 
-    let request = request_trace(&mut world, 0, "k");
-    world.run(1_000 * MS);
-    assert!(!world.traces.contains_key(&request), "it waits for the one that does not answer");
-    world.run(1_500 * MS);
-
-    let trace = world.traces[&request].clone().unwrap();
-    let of = |node: usize| trace.members[&id(node)];
-    assert_eq!(
-        (of(1), of(2), of(3)),
-        (TraceStatus::Forgotten, TraceStatus::Silent, TraceStatus::Unconnected)
-    );
-    assert!(matches!(of(0), TraceStatus::Arrived(_)));
+    let write = latest_write(&world, 0, "k").unwrap();
+    assert_eq!(world.gossip(1).delivery(write.dot), Delivery::Forgotten);
+    assert_eq!(world.gossip(2).delivery(write.dot), Delivery::Lacks);
 }
 
 /// Only the latest writes are recorded; a delete is a write too.
@@ -114,32 +94,13 @@ fn only_the_latest_writes_can_be_traced() {
         world.write(0, (0..64).map(|n| set(&format!("k{}", batch * 64 + n), "v")).collect());
         world.run(10 * MS);
     }
-    assert_eq!(trace(&mut world, 0, "first"), Err(TraceError::Unknown));
-    assert!(trace(&mut world, 0, "k0").is_ok());
+    assert_eq!(latest_write(&world, 0, "first"), None);
+    assert!(latest_write(&world, 0, "k0").is_some());
     let key = "k0".parse().unwrap();
     world.write(0, vec![chinwag_crdt::Op::Delete { key, kind: None }]);
     world.run(100 * MS);
-    let gone = trace(&mut world, 0, "k0").unwrap();
+    let gone = latest_write(&world, 0, "k0").unwrap();
     assert_eq!(gone.dot, dot(0, 1, TRACED_WRITES_MAX as u64 + 2));
-}
-
-/// Unsolicited and repeated answers change nothing.
-#[test]
-fn a_trace_accepts_one_answer_per_asked_member() {
-    let mut world = World::new(2, 65);
-    world.run(500 * MS);
-    world.write(0, vec![set("k", "v")]);
-    world.run(500 * MS);
-    world.stop(1);
-    let request = request_trace(&mut world, 0, "k");
-    let lie = |number, holds| crate::Message::Traced { number, holds, arrival: None };
-    for (from, message) in [(id(1), lie(77, true)), (id(7), lie(1, true)), (id(1), lie(1, false))] {
-        world.handle(0, Input::Message { from, message });
-    }
-    let trace = world.traces[&request].clone().unwrap();
-    assert_eq!(trace.members[&id(1)], TraceStatus::Lacks, "its own first word");
-    world.handle(0, Input::Message { from: id(1), message: lie(1, true) });
-    assert_eq!(world.traces.len(), 1);
 }
 
 #[test]

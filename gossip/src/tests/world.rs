@@ -5,8 +5,8 @@
 
 use super::downlink::{Delivery, Downlink};
 use crate::{
-    BatchId, Config, Event, Gossip, Input, Member, MemoryStore, Message, Output, RequestId, Summary, Trace,
-    TraceError, Wait, WriteError, Written,
+    BatchId, Config, Event, Gossip, Input, Member, MemoryStore, Message, Output, RequestId, Summary, Wait,
+    WriteError, Written,
 };
 use chinwag_base::codec;
 use chinwag_base::limits::{BULK_FRAME_BYTES_MAX, ENTRY_BYTES_MAX, GOSSIP_QUEUE_FRAMES_MAX, PUSH_PEERS_MAX};
@@ -155,7 +155,6 @@ pub(super) struct World {
     pub(super) traffic: Traffic,
     pub(super) events: Vec<(Moment, usize, Event)>,
     pub(super) replies: BTreeMap<RequestId, (Moment, Result<Written, WriteError>)>,
-    pub(super) traces: BTreeMap<RequestId, Result<Trace, TraceError>>,
     /// The connections that the cores have asked for, from and to a node. A test opens them, or doesn't.
     pub(super) requested_connections: BTreeSet<(usize, usize)>,
     asked: BTreeMap<RequestId, (usize, u64)>,
@@ -220,7 +219,6 @@ impl World {
             traffic: Traffic::default(),
             events: Vec::new(),
             replies: BTreeMap::new(),
-            traces: BTreeMap::new(),
             requested_connections: BTreeSet::new(),
             asked: BTreeMap::new(),
             admin: None,
@@ -583,7 +581,6 @@ impl World {
             Message::Open { .. } | Message::Context { .. } | Message::Cells { .. } => {}
             Message::MoreSymbols { .. } | Message::Symbols { .. } => {}
             Message::NextSlice { .. } | Message::Slice { .. } => {}
-            Message::Trace { .. } | Message::Traced { .. } => {}
         }
     }
 
@@ -701,10 +698,6 @@ impl chinwag_world::World for World {
                 let asked = self.asked.remove(&request);
                 assert_eq!(asked, Some((node, self.nodes[node].generation)), "one answer for each request");
                 self.replies.insert(request, (now, reply));
-            }
-            Output::Reply { request, reply: crate::Reply::Traced(trace) } => {
-                let again = self.traces.insert(request, trace);
-                assert_eq!(again, None, "one answer for each request");
             }
             Output::Connect { peer } => {
                 let peer = self.hosts.host_of(&peer).expect("cores connect to members only");

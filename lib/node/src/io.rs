@@ -7,8 +7,8 @@
 
 use crate::event::Event;
 use crate::leave::{LeaveError, Left};
-use crate::queries::{EventPage, KeyAnswer, PageStart, TooManyQueries};
-use chinwag_base::{Address, Grant, Key, Lane, Moment, NodeId, RequestId, WallTime};
+use crate::queries::{EventPage, KeyQuestion, KeyReport, PageStart, TooManyQueries};
+use chinwag_base::{Address, Grant, Lane, Moment, NodeId, RequestId, WallTime};
 use chinwag_crdt::{Checkpoint, Dot, Replaced, Row, Verifier};
 use chinwag_gossip::BatchId;
 use chinwag_membership::{DisconnectCause, StoredMembers};
@@ -122,9 +122,9 @@ pub enum Input {
     /// The answer to [`Output::ReadLog`].
     LogRead { peer: NodeId, number: u64, page: EventPage },
     /// Like [`Input::QueryLog`], for the member's value of a key. Answered by [`Reply::Key`].
-    QueryKey { request: RequestId, member: NodeId, key: Key },
+    QueryKey { request: RequestId, member: NodeId, question: KeyQuestion },
     /// The answer to [`Output::ReadKey`].
-    KeyRead { peer: NodeId, number: u64, answer: KeyAnswer },
+    KeyRead { peer: NodeId, number: u64, report: KeyReport },
     /// Cancels the request of a client that disconnected, in whichever core has the request.
     Cancel { request: RequestId },
     /// An operator accepts that this node has lost keys or its list of members,
@@ -214,7 +214,7 @@ pub enum Output {
     /// Read a page of this member's log for a peer's query, then answer with [`Input::LogRead`].
     ReadLog { peer: NodeId, number: u64, start: PageStart },
     /// Read a key for a peer's query as for a client, then answer with [`Input::KeyRead`].
-    ReadKey { peer: NodeId, number: u64, key: Key },
+    ReadKey { peer: NodeId, number: u64, question: KeyQuestion },
     /// Atomically replace the stored snapshot of members and access list, then answer the membership with
     /// `Stored`. An older snapshot that still waits for the disk may be skipped.
     Store { serial: u64, members: Arc<StoredMembers> },
@@ -238,7 +238,7 @@ pub enum Reply {
     /// A page of another member's log.
     Log(Result<EventPage, TooManyQueries>),
     /// Another member's value of a key.
-    Key(Result<KeyAnswer, TooManyQueries>),
+    Key(Result<KeyReport, TooManyQueries>),
     Membership(chinwag_membership::Reply),
     Gossip(chinwag_gossip::Reply),
     Dht(chinwag_dht::Reply),

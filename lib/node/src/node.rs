@@ -238,11 +238,11 @@ impl Core for Node {
             Input::QueryLog { request, member, start } => {
                 self.ask_member(now, request, member, Question::Log(start))
             }
-            Input::QueryKey { request, member, key } => {
-                self.ask_member(now, request, member, Question::Key(key))
+            Input::QueryKey { request, member, question } => {
+                self.ask_member(now, request, member, Question::Key(question))
             }
-            Input::KeyRead { peer, number, answer } => {
-                self.send([peer], Lane::Bulk, &Frame::Query(queries::Message::KeyAnswer { number, answer }));
+            Input::KeyRead { peer, number, report } => {
+                self.send([peer], Lane::Bulk, &Frame::Query(queries::Message::KeyAnswer { number, report }));
             }
             Input::LogRead { peer, number, page } => {
                 self.send([peer], Lane::Bulk, &Frame::Query(queries::Message::Page { number, page }));
@@ -437,12 +437,12 @@ impl Node {
             queries::Message::LogQuery { number, start } => {
                 self.queries.on_query(ReceivedQuery { peer: from, number, question: Question::Log(start) })
             }
-            queries::Message::KeyQuery { number, key } => {
-                self.queries.on_query(ReceivedQuery { peer: from, number, question: Question::Key(key) })
+            queries::Message::KeyQuery { number, question } => {
+                self.queries.on_query(ReceivedQuery { peer: from, number, question: Question::Key(question) })
             }
-            queries::Message::KeyAnswer { number, answer } => {
-                if let Some(request) = self.queries.on_key_answer(from, number, &answer) {
-                    self.outputs.push_back(Output::Reply { request, reply: Reply::Key(Ok(answer)) });
+            queries::Message::KeyAnswer { number, report } => {
+                if let Some(request) = self.queries.on_key_answer(from, number, &report.answer) {
+                    self.outputs.push_back(Output::Reply { request, reply: Reply::Key(Ok(report)) });
                 }
             }
             queries::Message::Page { number, page } => {
@@ -458,7 +458,7 @@ impl Node {
         if let Some(ReceivedQuery { peer, number, question }) = self.queries.take_due_query(now) {
             self.outputs.push_back(match question {
                 Question::Log(start) => Output::ReadLog { peer, number, start },
-                Question::Key(key) => Output::ReadKey { peer, number, key },
+                Question::Key(question) => Output::ReadKey { peer, number, question },
             });
         }
     }
@@ -468,7 +468,7 @@ impl Node {
         if self.admitted.version(&member).is_some() {
             let message = match question {
                 Question::Log(start) => queries::Message::LogQuery { number: request.0, start },
-                Question::Key(key) => queries::Message::KeyQuery { number: request.0, key },
+                Question::Key(question) => queries::Message::KeyQuery { number: request.0, question },
             };
             self.send([member], Lane::Bulk, &Frame::Query(message));
         }

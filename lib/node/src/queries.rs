@@ -4,7 +4,8 @@
 //! answers with one [`EventPage`]. The page ends with a [`Cursor`], from which the client's next request
 //! continues. So bob keeps no state for ada between two pages, and nothing is sent while no client asks.
 //!
-//! A [`Message::KeyQuery`] takes the same way, and bob answers it with a [`KeyAnswer`].
+//! A [`Message::KeyQuery`] takes the same way, and bob answers it with a [`KeyReport`]: his value, and how the
+//! write that ada names has reached him. `GET /v1/trace` uses only the latter.
 //!
 //! The node answers neither. It queues the queries of its peers, and lets its driver (see the
 //! [terms](crate#terms)) answer at most one in [`PEER_QUERY_SPACING_MS`].
@@ -14,6 +15,8 @@ use chinwag_base::limits::{
     QUERIES_PER_PEER_MAX,
 };
 use chinwag_base::{Digest, Key, Moment, NodeId, RequestId, WallTime};
+use chinwag_crdt::Dot;
+use chinwag_gossip::Delivery;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -31,12 +34,26 @@ pub enum Message {
     },
     KeyQuery {
         number: u64,
-        key: Key,
+        question: KeyQuestion,
     },
     KeyAnswer {
         number: u64,
-        answer: KeyAnswer,
+        report: KeyReport,
     },
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct KeyQuestion {
+    pub key: Key,
+    /// The last write to the key, if the asking member still knows it.
+    pub write: Option<Dot>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct KeyReport {
+    pub answer: KeyAnswer,
+    /// `None` if the question names no write, or if the member is still loading its keys.
+    pub delivery: Option<Delivery>,
 }
 
 /// What a read of a key returns on a member. The texts are untrusted, and have at most
@@ -59,7 +76,7 @@ pub enum KeyAnswer {
 #[derive(Debug, Clone)]
 pub(crate) enum Question {
     Log(PageStart),
-    Key(Key),
+    Key(KeyQuestion),
 }
 
 /// The first event of a page. Times are ages, because the two clocks may differ.

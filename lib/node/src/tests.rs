@@ -333,8 +333,11 @@ impl chinwag_world::World for World {
             Output::LoadBlob { load, id: record } => {
                 self.input(id, Dht::Loaded { load, blob: Ok(self.blobs.get(&record).cloned()) });
             }
-            Output::ReadKey { peer, number, .. } => {
-                self.input(id, Input::KeyRead { peer, number, answer: crate::queries::KeyAnswer::NoSuchKey });
+            Output::ReadKey { peer, number, question } => {
+                let delivery = question.write.map(|dot| self.node(id).gossip().delivery(dot));
+                let report =
+                    crate::queries::KeyReport { answer: crate::queries::KeyAnswer::NoSuchKey, delivery };
+                self.input(id, Input::KeyRead { peer, number, report });
             }
             Output::ReadLog { peer, number, .. } => {
                 self.log_reads.push(self.now());

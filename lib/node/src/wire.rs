@@ -47,7 +47,7 @@ pub(crate) const DHT_SLOT: u8 = 1;
 pub(crate) const QUERY_SLOT: u8 = u8::MAX;
 
 /// For each protocol version, oldest first, how many messages membership, gossip, the DHT and queries have.
-pub const MESSAGE_COUNTS: &[(u16, [u8; 4])] = &[(PROTOCOL_0_3, [19, 25, 18, 4])];
+pub const MESSAGE_COUNTS: &[(u16, [u8; 4])] = &[(PROTOCOL_0_3, [19, 23, 18, 4])];
 
 const VERSION: u8 = PROTOCOL_VERSION as u8;
 

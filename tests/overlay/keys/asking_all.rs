@@ -1,5 +1,6 @@
-//! `chinwag get --all`.
+//! `chinwag get --all`, and `GET /v1/trace`, which sends the same query.
 
+use chinwag_api::{Trace, TracePath};
 use chinwag_harness::disk::Tmpfs;
 use chinwag_harness::transcript::assert_transcript;
 use chinwag_harness::{TestEnv, set, wait_converged};
@@ -64,4 +65,26 @@ async fn a_key_that_only_a_peer_has_is_shown_as_a_difference() {
         "#,
     )
     .await;
+}
+
+#[tokio::test]
+async fn a_trace_names_the_members_that_have_restarted_or_do_not_answer() {
+    let env = TestEnv::new();
+    // With this profile, cleo is not declared down while the test waits for her.
+    let flags = ["--listen", "127.0.0.1:0", "--profile", "wan"];
+    let [ada, mut bob, cleo] = env.overlay_with(["ada", "bob", "cleo"], &flags).await;
+    ada.write_everywhere(vec![set("k", "v")]).await;
+    bob.shut_down().await;
+    bob.restart().await;
+    wait_converged(&[&ada, &bob, &cleo]).await;
+    let path_to = |trace: &Trace, name: &str| trace.members.iter().find(|it| it.name == name).unwrap().path;
+
+    let trace = ada.client.trace("k", &[]).await.unwrap();
+    assert_eq!(path_to(&trace, "ada"), TracePath::Local);
+    assert_eq!(path_to(&trace, "bob"), TracePath::Forgotten);
+
+    cleo.pause();
+    let trace = ada.client.trace("k", &[]).await.unwrap();
+    assert_eq!(path_to(&trace, "cleo"), TracePath::Silent);
+    cleo.resume();
 }

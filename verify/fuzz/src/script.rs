@@ -464,7 +464,9 @@ impl World {
                 )
             }
             Output::ReadKey { peer, number, .. } => {
-                Some(Input::KeyRead { peer, number, answer: chinwag_node::queries::KeyAnswer::NoSuchKey })
+                let answer = chinwag_node::queries::KeyAnswer::NoSuchKey;
+                let report = chinwag_node::queries::KeyReport { answer, delivery: None };
+                Some(Input::KeyRead { peer, number, report })
             }
             Output::ReadLog { peer, number, .. } => {
                 Some(Input::LogRead { peer, number, page: Default::default() })

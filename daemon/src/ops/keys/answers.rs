@@ -9,18 +9,35 @@ use crate::engine::{Engine, State};
 use crate::events::Names;
 use crate::ops::members;
 use chinwag_api::{Answer, Answers, Failure, Kind, Member, MemberAnswer, MembersQuery, ValueComparison};
-use chinwag_base::Key;
 use chinwag_base::key::printable;
 use chinwag_base::limits::{ANSWER_TEXT_BYTES_MAX, CONNECTIONS_ON_DEMAND_MAX, MEMBER_WAIT_MS};
-use chinwag_node::queries::{KeyAnswer, TooManyQueries};
+use chinwag_gossip::Delivery;
+use chinwag_node::queries::{KeyAnswer, KeyQuestion, KeyReport, TooManyQueries};
 use chinwag_node::{Input, Node, Reply};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use std::time::Duration;
 
 /// The members that one request asks at a time. That leaves room for the queries of other clients.
 const OPEN_QUERIES_MAX: usize = CONNECTIONS_ON_DEMAND_MAX / 2;
+/// The wait for a connected member. It is short, because members answer from memory.
+const CONNECTED_TIMEOUT: Duration = Duration::from_secs(2);
 /// A character has up to four bytes, and one is needed for the ellipsis.
 const REASON_CHARS_MAX: usize = ANSWER_TEXT_BYTES_MAX / 4 - 1;
+
+/// The members that a request waits for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Audience {
+    /// All online members. Those without a connection are dialled.
+    Online,
+    /// Only the connected members, so that a client that polls doesn't connect a whole large overlay.
+    Connected,
+}
+
+/// A member's answer, and how the write that the question names has reached it.
+pub(super) struct Response {
+    pub(super) member: MemberAnswer,
+    pub(super) delivery: Option<Delivery>,
+}
 
 /// Returns each member's answer, including this member's own.
 pub(crate) async fn ask_all(state: &State, root: &str, field: &[String]) -> Result<Answers, Failure> {
@@ -28,11 +45,16 @@ pub(crate) async fn ask_all(state: &State, root: &str, field: &[String]) -> Resu
     let key = parse_field(root, field)?;
     members::wait_for_first_dials(&engine).await?;
     let knows_all = engine.query(|node, _, _| node.membership().knows_all_members()).await?;
-    let listed = members::list(state, MembersQuery::default()).await?.members;
 
-    let rows = stream::iter(listed).map(|member| row(&engine, member, &key)).buffered(OPEN_QUERIES_MAX);
-    let (members, trace) = tokio::join!(rows.try_collect::<Vec<_>>(), trace::trace(state, root, field));
-    let members = members?;
+    // Only recent writes have a trace, and the answers don't depend on it.
+    let write = trace::latest_write(&engine, key.clone()).await.ok();
+    let question = KeyQuestion { key: key.clone(), write: write.as_ref().map(|write| write.dot) };
+    let responses = ask_members(state, &engine, question, Audience::Online).await?;
+    let members = Vec::from_iter(responses.iter().map(|response| response.member.clone()));
+    let trace = match write {
+        Some(write) => Some(trace::assemble(&engine, write, responses).await?),
+        None => None,
+    };
 
     let digests = Vec::from_iter(members.iter().filter_map(|member| member.answer.digest()));
     let result = if digests.windows(2).any(|pair| pair[0] != pair[1]) {
@@ -42,32 +64,54 @@ pub(crate) async fn ask_all(state: &State, root: &str, field: &[String]) -> Resu
     } else {
         ValueComparison::Inconclusive
     };
-    // Only recent writes have a trace, and the answers don't depend on it.
-    Ok(Answers { key: key.to_string(), result, members, trace: trace.ok() })
+    Ok(Answers { key: key.to_string(), result, members, trace })
 }
 
-async fn row(engine: &Engine, member: Member, key: &Key) -> Result<MemberAnswer, Failure> {
-    let answer = ask(engine, &member, key.clone()).await?;
-    Ok(MemberAnswer { name: member.name, id: member.id, state: member.state, answer })
+/// Returns a response for each member, also for those that weren't asked or haven't answered.
+pub(super) async fn ask_members(
+    state: &State,
+    engine: &Engine,
+    question: KeyQuestion,
+    audience: Audience,
+) -> Result<Vec<Response>, Failure> {
+    let listed = members::list(state, MembersQuery::default()).await?.members;
+    let responses = stream::iter(listed).map(async |member| {
+        let (answer, delivery) = ask(engine, &member, question.clone(), audience).await?;
+        let member = MemberAnswer { name: member.name, id: member.id, state: member.state, answer };
+        Ok(Response { member, delivery })
+    });
+    responses.buffered(OPEN_QUERIES_MAX).try_collect().await
 }
 
-async fn ask(engine: &Engine, member: &Member, key: Key) -> Result<Answer, Failure> {
+async fn ask(
+    engine: &Engine,
+    member: &Member,
+    question: KeyQuestion,
+    audience: Audience,
+) -> Result<(Answer, Option<Delivery>), Failure> {
     if member.is_self {
-        return Ok(convert(engine.query(move |node, names, _| read(node, names, &key)).await?));
+        let report = engine.query(move |node, names, _| read(node, names, &question)).await?;
+        return Ok((convert(report.answer), report.delivery));
     }
     if !member.state.is_online() {
-        return Ok(Answer::Offline { last_seen_unix_ms: member.last_seen_unix_ms });
+        return Ok((Answer::Offline { last_seen_unix_ms: member.last_seen_unix_ms }, None));
     }
 
     let id = member.id;
-    let asked = engine.call(move |request| Input::QueryKey { request, member: id, key });
-    let Ok(reply) = tokio::time::timeout(Duration::from_millis(MEMBER_WAIT_MS), asked).await else {
-        let is_connected =
-            engine.query(move |node, _, _| node.membership().connected().any(|peer| peer == id));
-        return Ok(if is_connected.await? { Answer::Timeout } else { Answer::NotConnected });
+    let is_connected =
+        || engine.query(move |node, _, _| node.membership().connected().any(|peer| peer == id));
+    let timeout = match audience {
+        Audience::Online => Duration::from_millis(MEMBER_WAIT_MS),
+        Audience::Connected if is_connected().await? => CONNECTED_TIMEOUT,
+        Audience::Connected => return Ok((Answer::NotConnected, None)),
+    };
+    let asked = engine.call(move |request| Input::QueryKey { request, member: id, question });
+    let Ok(reply) = tokio::time::timeout(timeout, asked).await else {
+        let answer = if is_connected().await? { Answer::Timeout } else { Answer::NotConnected };
+        return Ok((answer, None));
     };
     match reply? {
-        Reply::Key(Ok(answer)) => Ok(convert(answer)),
+        Reply::Key(Ok(report)) => Ok((convert(report.answer), report.delivery)),
         Reply::Key(Err(TooManyQueries)) => {
             Err(Failure::new(Kind::Busy, "too many members are being asked").hint("try again in a moment"))
         }
@@ -86,17 +130,20 @@ fn convert(answer: KeyAnswer) -> Answer {
     }
 }
 
-/// This member's answer: what a read of the key returns to its own clients.
-pub(crate) fn read(node: &Node, names: &Names, key: &Key) -> KeyAnswer {
+/// This member's report. Its answer is what a read of the key returns to its own clients.
+pub(crate) fn read(node: &Node, names: &Names, question: &KeyQuestion) -> KeyReport {
     // Peers can connect before the keys are loaded, whereas clients can't.
     if !node.is_recovered() {
-        return KeyAnswer::NotReady { why: "this member is still loading its keys".to_owned() };
+        let why = "this member is still loading its keys".to_owned();
+        return KeyReport { answer: KeyAnswer::NotReady { why }, delivery: None };
     }
-    match reader::read(node, names, Scope::Key(key)).map(|replica| replica.get(key)) {
+    let key = &question.key;
+    let answer = match reader::read(node, names, Scope::Key(key)).map(|replica| replica.get(key)) {
         Ok(Some(content)) => {
             KeyAnswer::Value { digest: summary::digest(&content), preview: summary::preview(&content) }
         }
         Ok(None) => KeyAnswer::NoSuchKey,
         Err(refusal) => KeyAnswer::NotReady { why: summary::cut(refusal.message, REASON_CHARS_MAX) },
-    }
+    };
+    KeyReport { answer, delivery: question.write.map(|dot| node.gossip().delivery(dot)) }
 }

@@ -1,72 +1,83 @@
 //! Traces the path that a write took to each member.
 
+use super::answers::{self, Audience, Response};
 use super::key::parse_field;
 use super::reader::{self, Scope};
-use crate::engine::State;
+use crate::engine::{Engine, State};
 use crate::events::Names;
-
 use crate::events::reporter::arrival_path;
 use chinwag_api::convert::dot_text;
-use chinwag_api::{Failure, Kind, Trace, TraceMember, TracePath};
-use chinwag_base::NodeId;
-use chinwag_gossip::{TraceError, TraceStatus};
-use chinwag_node::{Node, Reply};
+use chinwag_api::{Answer, Failure, Kind, Pattern, Trace, TraceMember, TracePath};
+use chinwag_base::Key;
+use chinwag_base::limits::TRACED_WRITES_MAX;
+use chinwag_gossip::{Delivery, TracedWrite};
+use chinwag_node::Node;
+use chinwag_node::queries::KeyQuestion;
+use chinwag_os::hints::quote;
 
 /// Asks all connected members how the latest write to a key or field reached them.
 pub(crate) async fn trace(state: &State, key: &str, field: &[String]) -> Result<Trace, Failure> {
     let engine = state.read_engine().await?;
-    let key = parse_field(key, field)?;
-    let wanted = key.clone();
-    engine.query(move |node, names, _| reader::read(node, names, Scope::Key(&wanted)).map(drop)).await??;
+    let write = latest_write(&engine, parse_field(key, field)?).await?;
+    let question = KeyQuestion { key: write.key.clone(), write: Some(write.dot) };
+    let responses = answers::ask_members(state, &engine, question, Audience::Connected).await?;
+    assemble(&engine, write, responses).await
+}
 
-    let wanted = key.clone();
-    let input = |request| chinwag_gossip::Input::Trace { request, key: wanted };
-    let Reply::Gossip(chinwag_gossip::Reply::Traced(traced)) = engine.call(input).await? else {
-        unreachable!("`Trace` is answered by `Traced`")
+pub(super) async fn latest_write(engine: &Engine, key: Key) -> Result<TracedWrite, Failure> {
+    let find = move |node: &Node, names: &Names, _| {
+        reader::read(node, names, Scope::Key(&key))?;
+        node.gossip().latest_write_to(&key).ok_or_else(|| {
+            Failure::new(Kind::NoSuchKey, format!("there is no trace of {key}"))
+                .because(format!("a daemon traces only the last {TRACED_WRITES_MAX} writes since its start"))
+                .hint(format!("chinwag logs --all --key {}", quote(Pattern::escape(key.root_str()))))
+        })
     };
-    let traced = traced.map_err(|why| match why {
-        TraceError::Busy => Failure::new(Kind::Busy, why.to_string()).hint("try again in a moment"),
-        TraceError::Unknown => Failure::new(Kind::NoSuchKey, format!("there is no trace of {key}"))
-            .because(why.to_string())
-            .hint(format!(
-                "chinwag logs --all --key {}",
-                chinwag_os::hints::quote(chinwag_api::Pattern::escape(key.root_str()))
-            )),
-    })?;
+    engine.query(find).await?
+}
 
-    let with_names = move |_: &Node, names: &Names, _| {
-        let writer = traced.dot.replica.node;
-        let mut members: Vec<TraceMember> =
-            traced.members.iter().map(|(id, report)| trace_member(names, *id, *report)).collect();
+/// Builds the trace of `write` from the members' responses to a question that has named it.
+pub(super) async fn assemble(
+    engine: &Engine,
+    write: TracedWrite,
+    responses: Vec<Response>,
+) -> Result<Trace, Failure> {
+    let with_names = move |node: &Node, names: &Names, _| {
+        let writer = write.dot.replica.node;
+        let member = |response: Response| {
+            let is_holder = node.gossip().is_held_by(response.member.id, write.dot);
+            trace_member(names, response, is_holder)
+        };
+        let mut members = Vec::from_iter(responses.into_iter().map(member));
         members.sort_by_key(|m| (m.id != writer, m.durable_unix_ms.is_none(), m.durable_unix_ms, m.id));
         Trace {
-            key: traced.key.to_string(),
-            dot: dot_text(&traced.dot),
+            key: write.key.to_string(),
+            dot: dot_text(&write.dot),
             writer: names.label(&writer),
             writer_id: writer,
-            written_unix_ms: traced.hlc.millis(),
+            written_unix_ms: write.hlc.millis(),
             members,
         }
     };
     Ok(engine.query(with_names).await?)
 }
 
-fn trace_member(names: &Names, id: NodeId, report: TraceStatus) -> TraceMember {
-    let (path, from, arrived) = match report {
-        TraceStatus::Arrived(arrived) => {
-            let (path, from) = arrival_path(arrived.path);
-            (path, from, Some(arrived))
-        }
-        TraceStatus::Forgotten => (TracePath::Forgotten, None, None),
-        TraceStatus::Lacks => (TracePath::Lacks, None, None),
-        TraceStatus::Silent => (TracePath::Silent, None, None),
-        TraceStatus::Unconnected => (TracePath::Unconnected, None, None),
-        TraceStatus::Offline { holds: true } => (TracePath::OfflineHolds, None, None),
-        TraceStatus::Offline { holds: false } => (TracePath::Offline, None, None),
+/// `is_holder` says whether the member is known to have made or acknowledged the write.
+fn trace_member(names: &Names, response: Response, is_holder: bool) -> TraceMember {
+    let Response { member, delivery } = response;
+    let (path, from) = match (delivery, member.answer) {
+        (Some(Delivery::Arrived(arrived)), _) => arrival_path(arrived.path),
+        (Some(Delivery::Forgotten), _) => (TracePath::Forgotten, None),
+        (Some(Delivery::Lacks), _) => (TracePath::Lacks, None),
+        (None, Answer::Offline { .. }) if is_holder => (TracePath::OfflineHolds, None),
+        (None, Answer::Offline { .. }) => (TracePath::Offline, None),
+        (None, Answer::NotConnected) => (TracePath::Unconnected, None),
+        (None, _) => (TracePath::Silent, None),
     };
+    let arrived = if let Some(Delivery::Arrived(arrived)) = delivery { Some(arrived) } else { None };
     TraceMember {
-        name: names.label(&id),
-        id,
+        name: member.name,
+        id: member.id,
         path,
         from: from.map(|id| names.label(&id)),
         from_id: from,

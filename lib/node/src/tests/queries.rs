@@ -1,7 +1,7 @@
 //! Queries for the log or a key of another member.
 
 use super::*;
-use crate::queries::{Cursor, EventPage, KeyAnswer, Message, PageStart};
+use crate::queries::{Cursor, EventPage, KeyAnswer, KeyQuestion, KeyReport, Message, PageStart};
 use chinwag_base::limits::{
     ANSWER_TEXT_BYTES_MAX, LOG_PAGE_BYTES_MAX, PEER_QUERY_SPACING_MS, QUERIES_PER_PEER_MAX,
 };
@@ -91,13 +91,21 @@ fn a_removed_member_gets_no_page() {
     assert_eq!(world.log_reads, []);
 }
 
+fn key_question() -> KeyQuestion {
+    KeyQuestion { key: "k".parse().unwrap(), write: None }
+}
+
+fn report(answer: KeyAnswer) -> KeyReport {
+    KeyReport { answer, delivery: None }
+}
+
 #[test]
 fn a_query_for_a_key_waits_for_a_connection() {
     let (mut world, a, b) = pair();
     world.disconnect(a, b);
-    world.input(a, Input::QueryKey { request: RequestId(1), member: b, key: "k".parse().unwrap() });
+    world.input(a, Input::QueryKey { request: RequestId(1), member: b, question: key_question() });
     world.run(5 * SECOND);
-    assert_eq!(world.replies[&(a, RequestId(1))], Reply::Key(Ok(KeyAnswer::NoSuchKey)));
+    assert_eq!(world.replies[&(a, RequestId(1))], Reply::Key(Ok(report(KeyAnswer::NoSuchKey))));
 }
 
 #[test]
@@ -106,9 +114,11 @@ fn an_answer_must_be_short_and_fit_its_question() {
     let asked = keypair(7).id();
     world.admit(a, asked, Role::Member);
     ask(&mut world, a, asked);
-    world.input(a, Input::QueryKey { request: RequestId(2), member: asked, key: "k".parse().unwrap() });
-    let answer =
-        |number, bytes| Message::KeyAnswer { number, answer: KeyAnswer::NotReady { why: "x".repeat(bytes) } };
+    world.input(a, Input::QueryKey { request: RequestId(2), member: asked, question: key_question() });
+    let answer = |number, bytes| Message::KeyAnswer {
+        number,
+        report: report(KeyAnswer::NotReady { why: "x".repeat(bytes) }),
+    };
 
     deliver(&mut world, a, asked, answer(1, 1));
     deliver(&mut world, a, asked, Message::Page { number: 2, page: EventPage::default() });

@@ -1,9 +1,9 @@
 //! A new connection takes over from a silent one, in which frames are stuck.
 
 use super::*;
-use crate::queries::{Cursor, PageStart};
+use crate::queries::{Cursor, KeyQuestion, PageStart};
 use chinwag_dht::{Edit, Quorum, RecordOp};
-use chinwag_gossip::{Event as GossipEvent, TraceStatus};
+use chinwag_gossip::{Delivery, Event as GossipEvent};
 
 const REQUEST: RequestId = RequestId(1);
 const SILENCE: Duration = Duration::from_millis(100);
@@ -110,18 +110,19 @@ fn a_query_for_the_log_is_answered() {
 }
 
 #[test]
-fn a_trace_has_the_answer_of_the_peer() {
+fn a_query_for_a_key_is_answered() {
     for switch in switches(2) {
         let (mut world, a, b) = pair();
         world.write(a, 2, set("k", "v"), Wait::Local);
         world.run(SOON);
-        let trace = Gossip::Trace { request: REQUEST, key: "k".parse().unwrap() };
-        world.interrupt([a, b], switch, |world| world.input(a, trace));
-        let Some(Reply::Gossip(chinwag_gossip::Reply::Traced(Ok(trace)))) = world.replies.get(&(a, REQUEST))
-        else {
-            panic!("no trace after {switch:?}");
+        let write = world.node(a).gossip().latest_write_to(&"k".parse().unwrap()).unwrap();
+        let question = KeyQuestion { key: write.key, write: Some(write.dot) };
+        let query = Input::QueryKey { request: REQUEST, member: b, question };
+        world.interrupt([a, b], switch, |world| world.input(a, query));
+        let Some(Reply::Key(Ok(report))) = world.replies.get(&(a, REQUEST)) else {
+            panic!("no answer after {switch:?}");
         };
-        assert!(matches!(trace.members[&b], TraceStatus::Arrived(_)), "{switch:?}: {trace:?}");
+        assert!(matches!(report.delivery, Some(Delivery::Arrived(_))), "{switch:?}: {report:?}");
     }
 }
 
