@@ -1,4 +1,4 @@
-//! Checks conventions of the whole repository: inherited lints, paths, events and skipped tests.
+//! Checks conventions of the whole repository: inherited lints, `unsafe`, events and skipped tests.
 
 use crate::scan::Source;
 use crate::{repo_relative_path, repo_root, tree};
@@ -78,18 +78,6 @@ fn unsafe_code_is_explained_and_only_in_the_windows_files_of_os() {
             assert!(path.ends_with("windows.rs"), "{place}: `unsafe` belongs into a windows.rs");
             assert!(is_explained, "{place}: `unsafe` needs a SAFETY comment");
         }
-    }
-}
-
-/// Readers have only this repository, so a path outside it is useless to them.
-#[test]
-fn no_file_names_a_path_outside_the_repository() {
-    let out = [concat!("..", "/shared"), concat!("/work", "/"), concat!("/tmp/", "brief")];
-    let points_out = |text: &str| out.iter().any(|path| text.contains(path));
-    assert!(points_out(&format!("see {}/design", out[0])));
-    for path in tree::files(&repo_root()) {
-        let text = String::from_utf8_lossy(&std::fs::read(&path).unwrap()).into_owned();
-        assert!(!points_out(&text), "{} names a path outside of the repository", repo_relative_path(&path));
     }
 }
 

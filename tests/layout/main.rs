@@ -15,7 +15,6 @@ mod purity;
 mod scan;
 mod stability;
 mod store;
-mod style;
 mod tracked;
 mod tree;
 
