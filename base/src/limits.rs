@@ -1,7 +1,8 @@
-//! All limits of chinwag, with their reasons.
+//! The main limits of chinwag, with their reasons.
 //!
-//! Everything that a peer can grow (a queue, map, frame or retry) has its limit here, so that the cost of a
-//! malicious peer can be added up. The *driver* is the daemon's task that runs the protocol state machines.
+//! Everything that a peer can grow (a queue, map, frame or retry) has a limit. Many are not here, but are
+//! local constants beside the code that they bound.
+//! The *driver* is the daemon's task that runs the protocol state machines.
 
 #![warn(missing_docs)]
 
