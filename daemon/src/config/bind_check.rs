@@ -3,8 +3,8 @@
 use super::{Config, Listen};
 use chinwag_api::runtime::Runtime;
 use chinwag_api::{Failure, Kind, Settings};
-use chinwag_base::Address;
 use chinwag_base::address::Transport;
+use chinwag_base::{Address, ErrorSource, copy_io_error};
 use chinwag_os::net::{check_tcp_port_free, is_port_taken};
 use chinwag_os::process::is_running;
 use std::io;
@@ -55,7 +55,9 @@ impl Config {
         } else {
             format!("another address: --{setting} IP:PORT, or CHINWAG_{}", setting.to_uppercase())
         };
-        Failure::new(Kind::Taken, format!("cannot listen on {socket} (`{setting}`): {why}")).hint(hint)
+        Failure::new(Kind::Taken, format!("cannot listen on {socket} (`{setting}`): {why}"))
+            .hint(hint)
+            .with_source(ErrorSource::new(copy_io_error(error)))
     }
 
     /// Describes the running daemon that listens on the port of `address`.

@@ -3,6 +3,7 @@
 use super::change::{Action, Change};
 use super::{document, file, setting_names};
 use chinwag_api::{Failure, Kind};
+use chinwag_base::copy_io_error;
 use chinwag_os::fs::OpenDir;
 use std::fs::File;
 use std::io;
@@ -99,7 +100,7 @@ fn write_failure(path: &Path, error: &io::Error) -> Failure {
         io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => (Kind::Storage, "free some disk space"),
         _ => (Kind::Permission, "check the permissions of the file and of its directory"),
     };
-    Failure::new(kind, format!("cannot write {}", path.display())).because(error.to_string()).hint(hint)
+    Failure::new(kind, format!("cannot write {}", path.display())).caused_by(copy_io_error(error)).hint(hint)
 }
 
 #[cfg(test)]

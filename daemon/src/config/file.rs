@@ -4,6 +4,7 @@
 use super::{Config, setting_names};
 use crate::data_dir;
 use chinwag_api::{Failure, Kind, text_file};
+use chinwag_base::copy_io_error;
 use chinwag_base::key::printable;
 use chinwag_os::fs::Replacement;
 use std::path::Path;
@@ -54,7 +55,7 @@ fn describe_read(path: &Path, read: std::io::Result<String>) -> Result<Option<St
 }
 
 fn read_failure(path: &Path, error: &std::io::Error) -> Failure {
-    Failure::new(Kind::BadRequest, format!("cannot read {}", path.display())).because(error.to_string())
+    Failure::new(Kind::BadRequest, format!("cannot read {}", path.display())).caused_by(copy_io_error(error))
 }
 
 /// Parses the text of the file, with defaults for the settings that it omits. `path` is for error messages.

@@ -61,7 +61,7 @@ impl Launch {
         // The command has this path without its links, so the next process can't check those.
         data_dir::check_writers(&data)?;
         let failure = Failure::new(Kind::Permission, "cannot find this program or the working directory");
-        Launch::resolve(flags, &data, args).map_err(|error| failure.because(error.to_string()))
+        Launch::resolve(flags, &data, args).map_err(|error| failure.caused_by(error))
     }
 
     fn resolve(flags: &DaemonArgs, data: &Path, args: Vec<OsString>) -> io::Result<Self> {
@@ -106,7 +106,7 @@ impl Launch {
                 let said = String::from_utf8_lossy(&output.stderr).lines().next().map(str::to_owned);
                 failure.because(said.unwrap_or_else(|| output.status.to_string()))
             })),
-            Err(error) => Err(failure.because(error.to_string())),
+            Err(error) => Err(failure.caused_by(error)),
         }
     }
 

@@ -24,5 +24,5 @@ pub(crate) fn hint(kind: DiskErrorKind) -> String {
 /// The failure of a request that the disk has refused.
 pub(crate) fn failure(message: impl Into<String>, error: impl Into<DiskError>) -> Failure {
     let error = error.into();
-    Failure::new(Kind::Storage, message).because(error.to_string()).hint(hint(error.kind()))
+    Failure::new(Kind::Storage, message).hint(hint(error.kind())).caused_by(error)
 }

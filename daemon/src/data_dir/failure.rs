@@ -18,7 +18,7 @@ const UNSUPPORTED_FORMAT_HINT: &str = "`chinwag data export` and `chinwag file g
     then `chinwag data import` in a new overlay";
 
 pub(crate) fn store_failure(error: StoreError) -> Failure {
-    let mut failure = Failure::new(kind(&error.kind), error.message);
+    let mut failure = Failure::new(kind(&error.kind), error.message).with_source(error.source);
     failure.because = error.because;
     with_hints(failure, error.kind)
 }

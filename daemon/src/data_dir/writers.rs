@@ -39,7 +39,7 @@ pub fn create_checked(dir: &Path) -> Result<(), Failure> {
         Ok(None) => Ok(()),
         Ok(Some(other)) => Err(directory_refusal(dir, other)),
         Err(error) => Err(Failure::new(Kind::Permission, format!("cannot create {}", dir.display()))
-            .because(error.to_string())
+            .caused_by(error)
             .hint("use another directory")),
     }
 }

@@ -135,8 +135,7 @@ pub(super) async fn start_transport(
             {
                 // The fault was that of the candidate that is given up now.
                 udp_fault = None;
-                failure =
-                    Some(Failure::new(Kind::Taken, "no free port was found").because(source.to_string()));
+                failure = Some(Failure::new(Kind::Taken, "no free port was found").caused_by(source));
             }
             Err(NetworkError::Listen { address, source }) => {
                 return Err(config.bind_failure("listen", address, &source));
@@ -190,8 +189,9 @@ fn stored_lab_cut(state: &State) -> Result<LabCut, Failure> {
     match std::fs::read(&path) {
         Ok(bytes) => chinwag_api::json::parse(&bytes),
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(LabCut::default()),
-        Err(error) => Err(Failure::new(Kind::Permission, format!("cannot read {}", path.display()))
-            .because(error.to_string())),
+        Err(error) => {
+            Err(Failure::new(Kind::Permission, format!("cannot read {}", path.display())).caused_by(error))
+        }
     }
 }
 

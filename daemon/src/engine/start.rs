@@ -89,7 +89,7 @@ impl Engine {
             loaded.map(|(state, writer)| (state, writer, damage))
         };
         let panicked = |error: tokio::task::JoinError| {
-            Failure::new(Kind::Internal, "the recovery of the state panicked").because(error.to_string())
+            Failure::new(Kind::Internal, "the recovery of the state panicked").caused_by(error)
         };
 
         // The writer thread inherits the span.

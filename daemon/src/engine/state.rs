@@ -331,7 +331,7 @@ impl State {
         let replace = self.clone().replace_engine(seed, change).instrument(self.events.span().clone());
         tokio::spawn(replace).await.unwrap_or_else(|panic| {
             self.stop(StopReason::Failed(panic.to_string()));
-            Err(Failure::new(Kind::Internal, "the restart of the node panicked").because(panic.to_string()))
+            Err(Failure::new(Kind::Internal, "the restart of the node panicked").caused_by(panic))
         })
     }
 
@@ -347,10 +347,7 @@ impl State {
     ) -> Result<T, Failure> {
         let state = self.clone();
         spawn_blocking(move || state.events.span().in_scope(|| work(&state.data_dir))).await.map_err(
-            |panic| {
-                Failure::new(Kind::Internal, "a change of the data directory panicked")
-                    .because(panic.to_string())
-            },
+            |panic| Failure::new(Kind::Internal, "a change of the data directory panicked").caused_by(panic),
         )?
     }
 

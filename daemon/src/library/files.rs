@@ -54,7 +54,7 @@ impl<'a> Files<'a> {
         let mut put = Put::begin(self.state, name, self.options).await?;
         let mut buffer = vec![0; CHUNK_BYTES];
         loop {
-            match reader.read(&mut buffer).await.map_err(|e| io_error("the file cannot be read", &e))? {
+            match reader.read(&mut buffer).await.map_err(|e| io_error("the file cannot be read", e))? {
                 0 => return put.finish().await.map(FileStored::new),
                 count => put.write(&buffer[..count]).await?,
             }
@@ -70,7 +70,7 @@ impl<'a> Files<'a> {
     pub async fn get(self, name_or_hash: &str, mut writer: impl AsyncWrite + Unpin) -> Result<u64> {
         let query = FileGetQuery { offset: None, timeout_ms: self.options.timeout_ms };
         let mut download = files::get(self.state, name_or_hash, query).await?;
-        let failed = |error: std::io::Error| io_error("the output cannot be written", &error);
+        let failed = |error: std::io::Error| io_error("the output cannot be written", error);
         while let Some(bytes) = download.next().await? {
             writer.write_all(&bytes).await.map_err(failed)?;
         }
@@ -182,6 +182,6 @@ impl FileStored {
     }
 }
 
-pub(super) fn io_error(message: &str, error: &std::io::Error) -> Error {
-    Error::new(ErrorKind::Permission, message).because(error.to_string())
+pub(super) fn io_error(message: &str, error: std::io::Error) -> Error {
+    Error::new(ErrorKind::Permission, message).caused_by(error)
 }

@@ -116,7 +116,7 @@ impl<'a> IntoFuture for Import<'a> {
 /// Reads the next bytes, and returns them with the reader; `None` at the end.
 async fn read_piece<R: AsyncRead + Unpin>(mut reader: R) -> Result<Option<(bytes::Bytes, R)>> {
     let mut piece = Vec::with_capacity(PIECE_BYTES);
-    let count = reader.read_buf(&mut piece).await.map_err(|e| io_error("the file cannot be read", &e))?;
+    let count = reader.read_buf(&mut piece).await.map_err(|e| io_error("the file cannot be read", e))?;
     Ok((count > 0).then(|| (piece.into(), reader)))
 }
 

@@ -74,9 +74,9 @@ async fn read_again(active: &Config) -> Result<Config, Failure> {
         return Err(Failure::new(Kind::Refused, "this daemon has no configuration file")
             .because("the program that embeds it chooses its settings"));
     };
-    spawn_blocking(move || origin.read_again()).await.map_err(|panic| {
-        Failure::new(Kind::Internal, "reading the settings panicked").because(panic.to_string())
-    })?
+    spawn_blocking(move || origin.read_again())
+        .await
+        .map_err(|panic| Failure::new(Kind::Internal, "reading the settings panicked").caused_by(panic))?
 }
 
 /// Lists the `active` settings, each with its value in `next` if that differs,

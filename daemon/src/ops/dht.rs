@@ -242,7 +242,6 @@ fn expiry_after(ttl_ms: Option<u64>) -> Result<Option<WallTime>, Failure> {
 }
 
 pub(crate) fn parse_hash(text: &str) -> Result<BlobHash, Failure> {
-    text.parse().map_err(|e: HexError| {
-        Failure::new(Kind::BadRequest, "the hash of a blob is not valid").because(e.to_string())
-    })
+    text.parse()
+        .map_err(|e: HexError| Failure::new(Kind::BadRequest, "the hash of a blob is not valid").caused_by(e))
 }

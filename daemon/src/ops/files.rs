@@ -203,9 +203,9 @@ fn explain_reclaimed(failure: Failure) -> Failure {
 }
 
 fn parse_name(text: &str) -> Result<FileName, Failure> {
-    normalize_name(text).parse::<FileName>().map_err(|why| {
-        Failure::new(Kind::BadRequest, format!("invalid file name: {text}")).because(why.to_string())
-    })
+    normalize_name(text)
+        .parse::<FileName>()
+        .map_err(|why| Failure::new(Kind::BadRequest, format!("invalid file name: {text}")).caused_by(why))
 }
 
 /// The error for a name without a file. It says whether the file was removed,

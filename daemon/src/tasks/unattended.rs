@@ -108,7 +108,7 @@ fn is_member_of(data_dir: &DataDir, name: &OverlayName) -> Result<bool, Failure>
 pub(crate) fn clear_invite_file(path: &Path) -> Result<(), Failure> {
     check_invite_path(path)?;
     match fs::remove_file(path) {
-        Err(e) if e.kind() != ErrorKind::NotFound => Err(invite_file_failure(path).because(e.to_string())),
+        Err(e) if e.kind() != ErrorKind::NotFound => Err(invite_file_failure(path).caused_by(e)),
         _ => Ok(()),
     }
 }
@@ -171,9 +171,9 @@ async fn renew(state: &Arc<State>, path: &Path) -> Result<(), Failure> {
     let file = path.to_owned();
     let written =
         spawn_blocking(move || replace_in_shared_dir(&file, format!("{invite}\n").as_bytes())).await;
-    written.unwrap_or_else(|panic| Err(panic.into())).map_err(|e| {
-        Failure::new(Kind::Storage, format!("cannot write {}", path.display())).because(e.to_string())
-    })
+    written
+        .unwrap_or_else(|panic| Err(panic.into()))
+        .map_err(|e| Failure::new(Kind::Storage, format!("cannot write {}", path.display())).caused_by(e))
 }
 
 /// Keeps dialling the inviter of `--join`, and follows changes of the invite's file. Never returns.

@@ -1,5 +1,6 @@
 //! Errors, in one shape everywhere: what failed, why, and what to try.
 
+use chinwag_base::ErrorSource;
 use chinwag_base::key::printable;
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -196,6 +197,10 @@ impl Kind {
 
 /// An error: what failed, why, and what to try.
 /// The daemon's error replies, the client and the CLI all use this type.
+///
+/// If a lower error has caused it, such as an [`io::Error`](std::io::Error), then
+/// [`source`](std::error::Error::source) returns that. The error's own text includes it too, so that one line
+/// of a log is complete. An error that was read from JSON has no source.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Failure {
@@ -214,6 +219,8 @@ pub struct Failure {
     pub op: Option<usize>,
     /// The exit code for `kind`. The daemon sends the code too, for older clients that don't know the kind.
     exit: u8,
+    #[serde(skip)]
+    source: ErrorSource,
 }
 
 /// A hint whose `command` must run on another machine. The backticks keep the CLI from adding the flags that
@@ -226,7 +233,15 @@ impl Failure {
     /// A failure of this kind.
     pub fn new(kind: Kind, message: impl Into<String>) -> Self {
         let exit = kind.exit().code();
-        Failure { kind, message: message.into(), because: Vec::new(), tries: Vec::new(), op: None, exit }
+        Failure {
+            kind,
+            message: message.into(),
+            because: Vec::new(),
+            tries: Vec::new(),
+            op: None,
+            exit,
+            source: ErrorSource::default(),
+        }
     }
 
     /// Builds the failure for a DHT lookup that didn't find `what`, but couldn't ask the members in
@@ -273,6 +288,20 @@ impl Failure {
         self
     }
 
+    /// Adds `error` as a cause, and keeps it as the source.
+    #[must_use]
+    pub fn caused_by(self, error: impl std::error::Error + Send + Sync + 'static) -> Self {
+        self.because(error.to_string()).with_source(ErrorSource::new(error))
+    }
+
+    /// Sets the source, for a failure whose text includes it already.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_source(mut self, source: ErrorSource) -> Self {
+        self.source = source;
+        self
+    }
+
     /// Adds a hint.
     #[must_use]
     pub fn hint(mut self, what: impl Into<String>) -> Self {
@@ -312,7 +341,11 @@ impl fmt::Display for Failure {
     }
 }
 
-impl std::error::Error for Failure {}
+impl std::error::Error for Failure {
+    fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
+        self.source.get()
+    }
+}
 
 #[cfg(test)]
 mod tests {
@@ -326,6 +359,18 @@ mod tests {
         assert_eq!((parse(5).kind, parse(5).exit()), (Kind::Unknown, Exit::Timeout));
         assert_eq!(parse(0).exit(), Exit::Refused);
         assert_eq!(parse(99).exit(), Exit::Refused);
+    }
+
+    #[test]
+    fn json_has_the_text_of_a_source_and_gives_an_equal_failure() {
+        use std::error::Error as _;
+        let failure = Failure::new(Kind::Storage, "cannot write").caused_by(std::io::Error::other("no disk"));
+        assert_eq!(failure.source().unwrap().to_string(), "no disk");
+
+        let read: Failure = serde_json::from_str(&serde_json::to_string(&failure).unwrap()).unwrap();
+        assert_eq!(read.because, ["no disk"]);
+        assert!(read.source().is_none());
+        assert_eq!(read, failure);
     }
 
     #[test]

@@ -104,7 +104,7 @@ impl DataDir {
                 return disk_full(dir, &error);
             }
             StoreError::new(ErrorKind::DirectoryUnusable, format!("cannot {what} {}", dir.display()))
-                .because(error.to_string())
+                .caused_by(error)
         };
 
         format::check_supported(dir)?;
@@ -164,8 +164,7 @@ impl DataDir {
     fn remove(&self, file: &str) -> Result<(), StoreError> {
         let path = self.dir.join(file);
         fs::remove_file(&path).and_then(|()| sync_dir(&self.dir)).map_err(|e| {
-            StoreError::new(ErrorKind::Other, format!("cannot remove {}", path.display()))
-                .because(e.to_string())
+            StoreError::new(ErrorKind::Other, format!("cannot remove {}", path.display())).caused_by(e)
         })
     }
 

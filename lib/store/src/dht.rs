@@ -45,7 +45,7 @@ use crate::layout::is_missing_or_empty;
 use crate::rows::Checksummed as _;
 use crate::{disk, repair};
 use blob_files::BlobFiles;
-use chinwag_base::DiskError;
+use chinwag_base::{DiskError, copy_io_error};
 use chinwag_dht::{Blob, Id, IndexEntry};
 use redb::{Database, ReadableTable, ReadableTableMetadata, Table};
 use shared::{Opener, SharedDatabase};
@@ -132,7 +132,7 @@ fn unusable_dir(files: &BlobFiles, error: &std::io::Error) -> StoreError {
         ErrorKind::BlobsUnusable,
         format!("the directory {} cannot be used", files.dir().display()),
     )
-    .because(error.to_string())
+    .caused_by(copy_io_error(error))
 }
 
 /// Replaces the damaged database at `path` by one with its intact rows, and returns the new path of the

@@ -4,7 +4,7 @@
 //! that depends on the program. The daemon chooses one by the [`ErrorKind`].
 
 use crate::layout::{DataFile, FIRST_FORMAT, dir_of};
-use chinwag_base::{DiskError, DiskErrorKind};
+use chinwag_base::{DiskError, DiskErrorKind, ErrorSource, copy_io_error};
 use chinwag_os::fs::Access;
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -15,6 +15,7 @@ pub struct StoreError {
     pub message: String,
     /// The causes, and what became of the file.
     pub because: Vec<String>,
+    pub source: ErrorSource,
 }
 
 /// The cases that need different remedies.
@@ -80,17 +81,25 @@ pub enum ErrorKind {
 
 impl StoreError {
     pub(crate) fn new(kind: ErrorKind, message: impl Into<String>) -> Self {
-        StoreError { kind, message: message.into(), because: Vec::new() }
+        StoreError { kind, message: message.into(), because: Vec::new(), source: ErrorSource::default() }
     }
 
     pub(crate) fn disk(message: impl Into<String>, error: impl Into<DiskError>) -> Self {
         let error = error.into();
-        StoreError::new(ErrorKind::Disk(error.kind()), message).because(error.to_string())
+        StoreError::new(ErrorKind::Disk(error.kind()), message).caused_by(error)
     }
 
     #[must_use]
     pub(crate) fn because(mut self, why: impl Into<String>) -> Self {
         self.because.push(why.into());
+        self
+    }
+
+    /// Adds `error` as a cause, and keeps it as the source.
+    #[must_use]
+    pub(crate) fn caused_by(mut self, error: impl std::error::Error + Send + Sync + 'static) -> Self {
+        self.because.push(error.to_string());
+        self.source = ErrorSource::new(error);
         self
     }
 
@@ -110,7 +119,11 @@ impl fmt::Display for StoreError {
     }
 }
 
-impl std::error::Error for StoreError {}
+impl std::error::Error for StoreError {
+    fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
+        self.source.get()
+    }
+}
 
 pub(crate) fn is_disk_full(error: &std::io::Error) -> bool {
     matches!(error.kind(), std::io::ErrorKind::StorageFull | std::io::ErrorKind::QuotaExceeded)
@@ -118,14 +131,15 @@ pub(crate) fn is_disk_full(error: &std::io::Error) -> bool {
 
 pub(crate) fn disk_full(dir: &Path, error: &std::io::Error) -> StoreError {
     StoreError::new(ErrorKind::DiskFull, format!("the disk of {} is full", dir.display()))
-        .because(error.to_string())
+        .caused_by(copy_io_error(error))
 }
 
 pub(crate) fn write_failed(path: &Path, error: &std::io::Error) -> StoreError {
     if is_disk_full(error) {
         return disk_full(dir_of(path), error);
     }
-    StoreError::new(ErrorKind::Other, format!("cannot write {}", path.display())).because(error.to_string())
+    StoreError::new(ErrorKind::Other, format!("cannot write {}", path.display()))
+        .caused_by(copy_io_error(error))
 }
 
 /// The error for a file whose format is `found`, where this build needs `ours`.

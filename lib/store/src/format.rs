@@ -226,7 +226,7 @@ fn conversion_failed(path: &Path) -> impl Fn(io::Error) -> StoreError {
             ErrorKind::ConversionFailed,
             format!("cannot convert {} to a newer format", path.display()),
         )
-        .because(error.to_string())
+        .caused_by(error)
     }
 }
 

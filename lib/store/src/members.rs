@@ -42,7 +42,7 @@ pub(crate) fn read(path: &Path, overlay: OverlayId) -> Result<Option<StoredMembe
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
         Err(error) => {
             let message = format!("cannot read {}", path.display());
-            return Err(StoreError::new(ErrorKind::Other, message).because(error.to_string()));
+            return Err(StoreError::new(ErrorKind::Other, message).caused_by(error));
         }
     };
     let (stored_overlay, members) = decode(&bytes).map_err(|why| {

@@ -92,7 +92,7 @@ fn write(path: &Path, cells: &[Cell]) -> Result<(), StoreError> {
     };
     written.map_err(|error| {
         StoreError::new(ErrorKind::Other, format!("cannot save this machine's keys to {}", path.display()))
-            .because(error.to_string())
+            .caused_by(error)
     })
 }
 

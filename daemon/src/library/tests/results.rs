@@ -79,3 +79,32 @@ async fn an_import_counts_its_keys_and_names_the_skipped_ones() {
     assert_eq!(done.skipped, BTreeMap::from([(SkipReason::Ephemeral, vec!["here".to_owned()])]));
     node.stop().await;
 }
+
+fn io_kind_of(error: &Error) -> Option<std::io::ErrorKind> {
+    std::error::Error::source(error)?.downcast_ref::<std::io::Error>().map(std::io::Error::kind)
+}
+
+#[tokio::test]
+async fn an_error_of_the_system_is_the_source_of_a_failed_start() {
+    let dir = tempfile::tempdir().unwrap();
+    let taken = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = taken.local_addr().unwrap().to_string();
+    let error = builder(&dir, "ada").listen(address).create("home").start().await.unwrap_err();
+    assert_eq!(io_kind_of(&error), Some(std::io::ErrorKind::AddrInUse), "{error:?}");
+
+    std::fs::write(dir.path().join("bob"), "a file in place of the data directory").unwrap();
+    let error = builder(&dir, "bob").start().await.unwrap_err();
+    assert!(io_kind_of(&error).is_some(), "{error:?}");
+}
+
+#[tokio::test]
+async fn an_error_of_the_programs_writer_is_the_source_of_a_failed_get() {
+    let dir = tempfile::tempdir().unwrap();
+    let node = builder(&dir, "ada").create("home").start().await.unwrap();
+    node.files().put("note", &b"hello"[..]).await.unwrap();
+
+    let (closed, _) = tokio::io::duplex(1);
+    let error = node.files().get("note", closed).await.unwrap_err();
+    assert_eq!(io_kind_of(&error), Some(std::io::ErrorKind::BrokenPipe), "{error:?}");
+    node.stop().await;
+}

@@ -124,7 +124,7 @@ pub fn list(data: &Path) -> io::Result<Vec<Snapshot>> {
 pub(super) fn open(data: &Path, name: &str) -> Result<(File, String), Failure> {
     let failed = |error: io::Error| {
         Failure::new(Kind::Storage, format!("cannot read the snapshots in {}", data.display()))
-            .because(error.to_string())
+            .caused_by(error)
     };
     let snapshots = list(data).map_err(failed)?;
     if snapshots.is_empty() {
@@ -175,8 +175,7 @@ fn timestamp(at: WallTime) -> Timestamp {
 pub(crate) async fn take(state: &Arc<State>) -> Result<SnapshotTaken, Failure> {
     state.check_readable(&*state.engine().await?).await?;
     let task = tokio::spawn(take_exclusive(state.clone()));
-    task.await
-        .map_err(|e| Failure::new(Kind::Internal, "the snapshot task panicked").because(e.to_string()))?
+    task.await.map_err(|e| Failure::new(Kind::Internal, "the snapshot task panicked").caused_by(e))?
 }
 
 async fn take_exclusive(state: Arc<State>) -> Result<SnapshotTaken, Failure> {
@@ -253,7 +252,7 @@ async fn on_disk<T: Send + 'static>(
     work: impl FnOnce() -> io::Result<T> + Send + 'static,
 ) -> Result<T, Failure> {
     let result = spawn_blocking(work).await.unwrap_or_else(|panic| Err(panic.into()));
-    result.map_err(|why| Failure::new(Kind::Storage, "cannot take a snapshot").because(why.to_string()))
+    result.map_err(|why| Failure::new(Kind::Storage, "cannot take a snapshot").caused_by(why))
 }
 
 fn create(dir: &Path, temp: &Path) -> io::Result<ExportFile> {

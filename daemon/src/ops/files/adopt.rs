@@ -126,7 +126,7 @@ async fn adopt_blob(engine: &Engine, hash: BlobHash, file: &FileVersion) -> Resu
         unreachable!("the DHT has one reply")
     };
     let failure = Failure::new(Kind::Storage, format!("cannot store {}", file.name));
-    reply.result.map(|_| 1).map_err(|why| failure.because(why.to_string()))
+    reply.result.map(|_| 1).map_err(|why| failure.caused_by(why))
 }
 
 /// The size of the blobs that belong to no known file.

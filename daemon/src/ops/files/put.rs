@@ -303,7 +303,7 @@ impl Put {
 }
 
 fn invalid_tree(why: ManifestError) -> Failure {
-    Failure::new(Kind::TooLarge, "the file's chunks don't fit a manifest").because(why.to_string())
+    Failure::new(Kind::TooLarge, "the file's chunks don't fit a manifest").caused_by(why)
 }
 
 fn explain_ended_upload(failure: Failure) -> Failure {

@@ -179,7 +179,7 @@ pub(super) fn not_admin_failure(engine: &Engine, overlay: &Credentials, why: Gra
     let role = engine.authorizer().grant().role();
     let failure = Failure::new(Kind::NotAdmin, format!("this member's role in {} is {role}", overlay.name));
     match why {
-        GrantError::TooDeep => failure.because(why.to_string()),
+        GrantError::TooDeep => failure.caused_by(why),
         _ => failure.because("only an admin can do that"),
     }
 }

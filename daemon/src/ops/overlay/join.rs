@@ -305,8 +305,9 @@ async fn wait_for_invite(path: &Path, events: &EventSink) -> Result<Invite, Fail
             Ok(_) => {}
             Err(e) if e.kind() == std::io::ErrorKind::NotFound => {}
             Err(e) => {
-                return Err(Failure::new(Kind::Permission, format!("cannot read {}", path.display()))
-                    .because(e.to_string()));
+                return Err(
+                    Failure::new(Kind::Permission, format!("cannot read {}", path.display())).caused_by(e)
+                );
             }
         }
         sleep(INVITE_FILE_POLL_INTERVAL).await;

@@ -219,8 +219,7 @@ impl DataDir {
     pub fn archive(&self, id: NodeId) -> Result<(), StoreError> {
         let unfinished = self.archive_path(id).with_extension(UNFINISHED);
         let created = create_private_dir(&unfinished).and_then(|()| sync_dir(self.path())).map_err(|e| {
-            StoreError::new(ErrorKind::Other, format!("cannot create {}", unfinished.display()))
-                .because(e.to_string())
+            StoreError::new(ErrorKind::Other, format!("cannot create {}", unfinished.display())).caused_by(e)
         });
         created.and(self.fill_archive(&unfinished))
     }
@@ -306,7 +305,7 @@ impl DataDir {
         let mut dirs = to.parent().filter(|dir| *dir != self.path()).into_iter().chain([self.path()]);
         chinwag_os::fs::rename(from, to).and_then(|()| dirs.try_for_each(sync_dir)).map_err(|e| {
             StoreError::new(ErrorKind::Other, format!("cannot rename {} to {}", from.display(), to.display()))
-                .because(e.to_string())
+                .caused_by(e)
         })
     }
 }

@@ -242,7 +242,7 @@ impl Loader {
 }
 
 fn thread_not_started(error: std::io::Error) -> StoreError {
-    StoreError::new(ErrorKind::Other, "cannot start the storage thread").because(error.to_string())
+    StoreError::new(ErrorKind::Other, "cannot start the storage thread").caused_by(error)
 }
 
 #[cfg(test)]

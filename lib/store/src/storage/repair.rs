@@ -47,7 +47,7 @@ pub(super) async fn salvage_store(dir: &DataDir) -> Result<(PathBuf, Vec<Key>), 
     let grant = dir.credentials()?.map(|credentials| credentials.grant);
     let salvage = spawn_blocking(move || state::repair::salvage_store(&path, grant.as_ref()));
     salvage.await.map_err(|panic| {
-        StoreError::new(ErrorKind::Internal, "the repair of the store panicked").because(panic.to_string())
+        StoreError::new(ErrorKind::Internal, "the repair of the store panicked").caused_by(panic)
     })?
 }
 

@@ -41,7 +41,7 @@ pub(super) async fn receive(
 ) -> Result<File, Failure> {
     let failed = |error: io::Error| {
         Failure::new(Kind::Storage, format!("cannot keep a copy of the input in {}", dir.display()))
-            .because(error.to_string())
+            .caused_by(error)
             .because("nothing was written")
     };
 
