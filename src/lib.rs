@@ -40,7 +40,8 @@
 //! `chinwag::membership`, `chinwag::gossip`, `chinwag::dht`, `chinwag::net`, `chinwag::store` and
 //! `chinwag::daemon`. Install your subscriber before you start a node.
 //!
-//! Every failure is an [`Error`]; match on its `kind`.
+//! Every failure is an [`Error`]; match on its `kind`, an [`ErrorKind`]. If a lower error has caused it, such
+//! as an [`io::Error`](std::io::Error), that is its [`source`](std::error::Error::source).
 //! The repository's `examples/` has six complete programs.
 //!
 //! **The Rust API may change before 1.0**, in any release. The book's page *What stays stable* lists what

@@ -57,7 +57,7 @@ impl Builder {
     /// Joins an overlay with an invite, unless the data directory already belongs to that overlay.
     ///
     /// The start returns when this node has the overlay's keys, or when none has arrived for ten seconds. In
-    /// that case reads fail with `inconclusive` until they have.
+    /// that case reads fail with [`ErrorKind::Inconclusive`] until they have.
     pub fn join(mut self, invite: impl Into<String>) -> Self {
         self.invite = Some(invite.into());
         self
@@ -101,13 +101,13 @@ impl Builder {
     /// of the runtime's blocking threads while it runs, and needs further ones for short tasks.
     ///
     /// Without [`create`](Self::create) and [`join`](Self::join), the node stays a member of the data
-    /// directory's overlay. If there is none, reads and writes fail with `no_overlay` until [`Node::join`]
-    /// has succeeded, and a watch waits.
+    /// directory's overlay. If there is none, reads and writes fail with [`ErrorKind::NoOverlay`] until
+    /// [`Node::join`] has succeeded, and a watch waits.
     ///
     /// # Errors
-    /// `bad_request` for an invalid setting, `taken` if another node uses the data directory or the port,
-    /// `has_overlay` if the data directory belongs to another overlay, or the reason why the invite failed.
-    /// Nothing is left running.
+    /// [`ErrorKind::BadRequest`] for an invalid setting, [`ErrorKind::Taken`] if another node uses the data
+    /// directory or the port, [`ErrorKind::HasOverlay`] if the data directory belongs to another overlay, or
+    /// the reason why the invite failed. Nothing is left running.
     pub async fn start(self) -> Result<Node> {
         let mut config = self.config()?;
 

@@ -14,8 +14,9 @@ use std::time::Duration;
 /// A write returns when a majority of the owners has stored it durably, and a read asks a majority.
 ///
 /// # Errors
-/// Every method fails with `timeout` if too few owners answer; some may have stored a write then. A method
-/// that doesn't find its record fails with `inconclusive` if a member that may have the record is offline.
+/// Every method fails with [`ErrorKind::Timeout`] if too few owners answer; some may have stored a write
+/// then. A method that doesn't find its record fails with [`ErrorKind::Inconclusive`] if a member that may
+/// have the record is offline.
 #[derive(Clone, Copy)]
 #[must_use]
 pub struct Dht<'a> {
@@ -36,7 +37,7 @@ impl<'a> Dht<'a> {
 
     /// Lets a write wait for these owners instead of a majority of the online ones.
     ///
-    /// If too few are online, a record is written nevertheless and the error is `wait_not_met`.
+    /// If too few are online, a record is written nevertheless and the error is [`ErrorKind::WaitNotMet`].
     pub fn wait(mut self, owners: Wait) -> Self {
         self.options.wait = Some(owners);
         self

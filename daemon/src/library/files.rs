@@ -48,8 +48,9 @@ impl<'a> Files<'a> {
     /// name. A put that is cancelled keeps nothing.
     ///
     /// # Errors
-    /// `storage` if the file doesn't fit; `refused` if too few members are online for a [`wait`](Self::wait)
-    /// without a timeout; `no_overlay`; `bad_request` if `name` is a path or looks like a hash.
+    /// [`ErrorKind::Storage`] if the file doesn't fit; [`ErrorKind::Refused`] if too few members are online
+    /// for a [`wait`](Self::wait) without a timeout; [`ErrorKind::NoOverlay`]; [`ErrorKind::BadRequest`] if
+    /// `name` is a path or looks like a hash.
     pub async fn put(self, name: &str, mut reader: impl AsyncRead + Unpin) -> Result<FileStored> {
         let mut put = Put::begin(self.state, name, self.options).await?;
         let mut buffer = vec![0; CHUNK_BYTES];
@@ -65,8 +66,8 @@ impl<'a> Files<'a> {
     /// Every byte is verified first.
     ///
     /// # Errors
-    /// `no_such_key` if the file or a part of it doesn't exist; `inconclusive` if only offline members may
-    /// have it. After an error, the written bytes are the start of the file.
+    /// [`ErrorKind::NoSuchKey`] if the file or a part of it doesn't exist; [`ErrorKind::Inconclusive`] if
+    /// only offline members may have it. After an error, the written bytes are the start of the file.
     pub async fn get(self, name_or_hash: &str, mut writer: impl AsyncWrite + Unpin) -> Result<u64> {
         let query = FileGetQuery { offset: None, timeout_ms: self.options.timeout_ms };
         let mut download = files::get(self.state, name_or_hash, query).await?;
@@ -82,7 +83,7 @@ impl<'a> Files<'a> {
     /// After concurrent puts a name occurs several times.
     ///
     /// # Errors
-    /// `bad_request` if the pattern is too long.
+    /// [`ErrorKind::BadRequest`] if the pattern is too long.
     pub async fn list(self, pattern: &str) -> Result<Vec<FileInfo>> {
         let query = FilesQuery { pattern: Some(pattern.to_owned()), removed: false, copies: true };
         Ok(files::list(self.state, query).await?.files.into_iter().map(FileInfo::new).collect())
@@ -91,7 +92,7 @@ impl<'a> Files<'a> {
     /// Removes a file. It can be [restored](Self::restore) for a week, unless its space is needed.
     ///
     /// # Errors
-    /// `no_such_key`.
+    /// [`ErrorKind::NoSuchKey`].
     pub async fn remove(self, name: &str) -> Result<()> {
         files::remove(self.state, name, FileRemoveQuery { purge: false }).await.map(drop)
     }
@@ -99,7 +100,7 @@ impl<'a> Files<'a> {
     /// Removes a file, and the removed files of its name, for good. Their space returns at once.
     ///
     /// # Errors
-    /// `no_such_key`.
+    /// [`ErrorKind::NoSuchKey`].
     pub async fn purge(self, name: &str) -> Result<()> {
         files::remove(self.state, name, FileRemoveQuery { purge: true }).await.map(drop)
     }

@@ -1,5 +1,7 @@
 //! An import or a restore, and its options.
 
+#[allow(unused_imports, reason = "the docs link to it")]
+use super::ErrorKind;
 use super::files::io_error;
 use super::time::to_ms;
 use super::write::wait_not_met;
@@ -22,9 +24,9 @@ const PIECE_BYTES: usize = 256 * 1024;
 /// [`Node::restore`](super::Node::restore).
 ///
 /// # Errors
-/// After `check_failed` (the file is damaged) and `no_such_key` (it has no matching key), nothing is written.
-/// After `wait_not_met` the import has finished. Any other error of a [`Write`](super::Write) names its line,
-/// and earlier batches stay written.
+/// After [`ErrorKind::CheckFailed`] (the file is damaged) and [`ErrorKind::NoSuchKey`] (it has no matching
+/// key), nothing is written. After [`ErrorKind::WaitNotMet`] the import has finished. Any other error of a
+/// [`Write`](super::Write) names its line, and earlier batches stay written.
 #[must_use = "an import does nothing until it is awaited"]
 pub struct Import<'a> {
     state: &'a Arc<State>,

@@ -1,5 +1,7 @@
 //! An invite and its options.
 
+#[allow(unused_imports, reason = "the docs link to it")]
+use super::ErrorKind;
 use super::{BoxFuture, Result, Role};
 use crate::engine::State;
 use crate::ops;
@@ -10,7 +12,8 @@ use std::time::Duration;
 /// The result is its text, a secret until the invite is used up or has expired.
 ///
 /// # Errors
-/// `no_overlay`, `not_admin`, or `bad_request` for an option beyond its limit.
+/// [`ErrorKind::NoOverlay`], [`ErrorKind::NotAdmin`], or [`ErrorKind::BadRequest`] for an option beyond its
+/// limit.
 #[must_use = "an invite is not created until it is awaited"]
 pub struct InviteBuilder<'a> {
     state: &'a State,

@@ -60,9 +60,9 @@ impl Member {
 
 /// A [`Stream`] of the members' changes; see [`Node::member_events`](super::Node::member_events).
 ///
-/// A reader that falls more than 2,048 events behind gets the error `busy`, and the stream continues with the
-/// oldest remaining event. Call [`Node::members`](super::Node::members) then. The stream ends when the node
-/// stops.
+/// A reader that falls more than 2,048 events behind gets the error [`ErrorKind::Busy`], and the stream
+/// continues with the oldest remaining event. Call [`Node::members`](super::Node::members) then. The stream
+/// ends when the node stops.
 pub struct MemberEvents {
     events: Pin<Box<dyn Stream<Item = Result<MemberEvent>> + Send + Sync>>,
 }

@@ -20,8 +20,9 @@ use tokio::io::AsyncRead;
 /// Reads return this node's copy of the keys, without asking other members. A *pattern* matches whole keys:
 /// `*` is any text, `?` is any character, and a final slash selects all keys below it.
 ///
-/// Besides the errors that it lists, a method fails with `not_member` after this node was evicted, and with
-/// `leaving` after it has stopped. Dropping a node stops it like [`stop`](Self::stop), but without waiting.
+/// Besides the errors that it lists, a method fails with [`ErrorKind::NotMember`] after this node was
+/// evicted, and with [`ErrorKind::Leaving`] after it has stopped. Dropping a node stops it like
+/// [`stop`](Self::stop), but without waiting.
 pub struct Node {
     handle: Handle,
 }
@@ -153,7 +154,8 @@ impl Node {
     /// [`Content::elements`] unwrap the result.
     ///
     /// # Errors
-    /// `bad_request` or `too_large` if `key` is not a valid key; `no_overlay`.
+    /// [`ErrorKind::BadRequest`] or [`ErrorKind::TooLarge`] if `key` is not a valid key;
+    /// [`ErrorKind::NoOverlay`].
     pub async fn get(&self, key: &str) -> Result<Option<Content>> {
         Ok(self.cell(key).await?.map(|cell| cell.content))
     }
@@ -170,7 +172,7 @@ impl Node {
     /// newest first. `field` is the path to a field of a map, and empty for the key itself.
     ///
     /// # Errors
-    /// `no_such_key` or `wrong_kind` if there is no such value.
+    /// [`ErrorKind::NoSuchKey`] or [`ErrorKind::WrongKind`] if there is no such value.
     pub async fn past(&self, key: &str, field: &[String]) -> Result<Vec<PastWrite>> {
         let past = ops::keys::past::list(self.state(), key, field).await?;
         Ok(past.writes.into_iter().map(PastWrite::new).collect())
@@ -179,7 +181,7 @@ impl Node {
     /// Erases this node's earlier values of `key` and of its fields, and returns their number.
     ///
     /// # Errors
-    /// `storage` if they may still be on the disk.
+    /// [`ErrorKind::Storage`] if they may still be on the disk.
     pub async fn clear_past(&self, key: &str) -> Result<u64> {
         Ok(ops::keys::past::clear(self.state(), key, &[]).await?.values)
     }
@@ -187,7 +189,7 @@ impl Node {
     /// Lists the keys that match `pattern`, sorted.
     ///
     /// # Errors
-    /// `bad_request` if the pattern is too long; `no_overlay`.
+    /// [`ErrorKind::BadRequest`] if the pattern is too long; [`ErrorKind::NoOverlay`].
     pub async fn keys(&self, pattern: &str) -> Result<Vec<String>> {
         let mut query = KeysQuery { pattern: Some(pattern.to_owned()), ..KeysQuery::default() };
         let mut keys = Vec::new();
@@ -227,7 +229,7 @@ impl Node {
     /// Waits until a write of any member is visible on this node. `token` is from the write's reply.
     ///
     /// # Errors
-    /// `timeout` if the write doesn't arrive in time.
+    /// [`ErrorKind::Timeout`] if the write doesn't arrive in time.
     pub async fn wait_for_write(&self, token: &Token, timeout: Duration) -> Result<()> {
         let engine = self.state().read_engine().await?;
         ops::keys::token::wait_until_visible(&engine, Some(token), Some(to_ms(timeout))).await
@@ -255,7 +257,7 @@ impl Node {
     /// The node's id, which is its public key.
     ///
     /// # Errors
-    /// `leaving` if the node has stopped.
+    /// [`ErrorKind::Leaving`] if the node has stopped.
     pub async fn id(&self) -> Result<NodeId> {
         Ok(self.state().engine().await?.id())
     }
@@ -268,7 +270,7 @@ impl Node {
     /// Lists all members, online or not: this node first, then the others by name.
     ///
     /// # Errors
-    /// `busy` if the node is overloaded.
+    /// [`ErrorKind::Busy`] if the node is overloaded.
     pub async fn members(&self) -> Result<Vec<Member>> {
         let list = ops::members::list(self.state(), MembersQuery::default()).await?;
         Ok(list.members.into_iter().map(Member::new).collect())
@@ -277,7 +279,7 @@ impl Node {
     /// Replaces this member's tags until it stops.
     ///
     /// # Errors
-    /// `bad_request` if the tags are invalid or too many.
+    /// [`ErrorKind::BadRequest`] if the tags are invalid or too many.
     pub async fn set_tags(&self, tags: Tags) -> Result<()> {
         chinwag_base::tag::check(&tags).map_err(|why| Error::new(ErrorKind::BadRequest, why.to_string()))?;
         self.state().set_tags(tags).await
@@ -301,7 +303,8 @@ impl Node {
     /// overlay lacks are saved to `unsent-*.jsonl` in the data directory.
     ///
     /// # Errors
-    /// `has_overlay` if the node is a member of another overlay, or the reason why the invite failed.
+    /// [`ErrorKind::HasOverlay`] if the node is a member of another overlay, or the reason why the invite
+    /// failed.
     pub async fn join(&self, invite: impl Into<String>) -> Result<()> {
         let request = JoinRequest { token: invite.into(), timeout_ms: None };
         ops::overlay::join::join(self.state(), request).await?;
@@ -319,7 +322,7 @@ impl Node {
     /// The reply names the full members and the unavailable files.
     ///
     /// # Errors
-    /// `timeout`, with the names of the members that are not in sync; `no_overlay`.
+    /// [`ErrorKind::Timeout`], with the names of the members that are not in sync; [`ErrorKind::NoOverlay`].
     pub async fn wait_until_in_sync(&self, timeout: Duration) -> Result<Convergence> {
         let query = ConvergenceQuery { timeout_ms: Some(to_ms(timeout)), ..ConvergenceQuery::default() };
         let reply = ops::monitoring::convergence::wait(self.state(), query).await?;

@@ -3,6 +3,8 @@
 //! [`Watch`] implements [`Stream`]. It also has a method `next` of its own, which does the same as that of
 //! `StreamExt`, so that a loop such as `while let Some(item) = watch.next().await` needs no further crate.
 
+#[allow(unused_imports, reason = "the docs link to it")]
+use super::ErrorKind;
 use super::{BoxFuture, Cell, Change, Result};
 use crate::engine::State;
 use crate::events::bus::TypedChanges;
@@ -18,7 +20,7 @@ use tokio::sync::mpsc;
 /// A watch that starts when it is awaited; see [`Node::watch`](super::Node::watch).
 ///
 /// # Errors
-/// `bad_request` if the pattern is too long.
+/// [`ErrorKind::BadRequest`] if the pattern is too long.
 #[must_use = "a watch doesn't start until it is awaited"]
 pub struct WatchBuilder<'a> {
     state: &'a Arc<State>,
@@ -67,8 +69,8 @@ impl<'a> IntoFuture for WatchBuilder<'a> {
 /// A watch that falls more than 4,096 changes behind returns [`WatchItem::Reset`], then the current values,
 /// then [`WatchItem::Ready`]. It never slows the node down.
 ///
-/// The stream ends after its first error, such as `leaving` when the node stops, or `not_member` when it is
-/// evicted.
+/// The stream ends after its first error, such as [`ErrorKind::Leaving`] when the node stops, or
+/// [`ErrorKind::NotMember`] when it is evicted.
 #[derive(Debug)]
 pub struct Watch {
     items: mpsc::Receiver<Result<WatchItem>>,

@@ -13,12 +13,13 @@ use std::time::Duration;
 /// members by itself.
 ///
 /// # Errors
-/// After `wait_not_met` the write **is applied**, but fewer members have confirmed it than
-/// [`wait`](Self::wait) requires. It keeps spreading, so don't repeat it. After `gone`, the node has
-/// stopped during the write, which may be applied.
+/// After [`ErrorKind::WaitNotMet`] the write **is applied**, but fewer members have confirmed it than
+/// [`wait`](Self::wait) requires. It keeps spreading, so don't repeat it. After [`ErrorKind::Gone`], the node
+/// has stopped during the write, which may be applied.
 ///
-/// After any other error nothing is written: `wrong_kind` if the key has another type, `condition_failed`,
-/// `not_member`, `too_large`, or `storage`.
+/// After any other error nothing is written: [`ErrorKind::WrongKind`] if the key has another type,
+/// [`ErrorKind::ConditionFailed`], [`ErrorKind::NotMember`], [`ErrorKind::TooLarge`], or
+/// [`ErrorKind::Storage`].
 #[must_use = "a write does nothing until it is awaited"]
 pub struct Write<'a> {
     state: &'a State,
@@ -73,7 +74,7 @@ impl<'a> Write<'a> {
         self.change_ops(|op| op.field.push(name.to_owned()))
     }
 
-    /// Lets a delete remove only this type. That resolves a `conflict`: a key that members wrote concurrently
+    /// Lets a delete remove only this type. That resolves a conflict: a key that members wrote concurrently
     /// with several types.
     pub fn only_kind(self, only: CellKind) -> Self {
         self.change_ops(|operation| {
@@ -91,7 +92,7 @@ impl<'a> Write<'a> {
 
     /// Saves the deleted values first, in a file for [`Node::import`](super::Node::import):
     /// [`WriteReply::undo_file`]. Only a delete, or a batch of deletes, can have an undo.
-    /// It fails with `busy` if other clients keep writing the key.
+    /// It fails with [`ErrorKind::Busy`] if other clients keep writing the key.
     pub fn with_undo(mut self) -> Self {
         self.request.undo = true;
         self
