@@ -36,6 +36,19 @@
 //! Depend on this crate with `default-features = false`. Its default feature `cli` adds nothing to the
 //! library: it builds the program `chinwag`, with its commands and its allocator.
 //!
+//! Each write is signed and hashed, and that is ten to a hundred times slower in an unoptimised build. Cargo
+//! ignores the profiles of a dependency, so add these lines to the `Cargo.toml` of your workspace:
+//!
+//! ```toml
+//! [profile.dev.package]
+//! blake3.opt-level = 3
+//! curve25519-dalek.opt-level = 3
+//! ed25519-dalek.opt-level = 3
+//! sha2.opt-level = 3
+//! # Its assertions make the database many times slower.
+//! redb.debug-assertions = false
+//! ```
+//!
 //! A node logs through the crate `tracing`, in a span `node` with its name. The targets are
 //! `chinwag::membership`, `chinwag::gossip`, `chinwag::dht`, `chinwag::net`, `chinwag::store` and
 //! `chinwag::daemon`. Install your subscriber before you start a node.
