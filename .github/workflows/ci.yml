@@ -35,6 +35,15 @@ jobs:
       - uses: actions/checkout@v4
       - run: .ci/container
 
+  packages:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@v4
+      - run: rustup toolchain install "$RUST_VERSION" --profile minimal --no-self-update
+      - run: rustup default "$RUST_VERSION"
+      - run: .ci/packages
+
   systems:
     strategy:
       fail-fast: false
