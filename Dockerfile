@@ -12,6 +12,10 @@ COPY . .
 ARG CHINWAG_COMMIT
 RUN cargo build --release --locked --bin chinwag
 
+# A release replaces this stage with its unpacked archive, and so builds nothing: docker build --build-context program=DIR .
+FROM scratch AS program
+COPY --from=build /src/target/release/chinwag /
+
 FROM debian:bookworm-slim
 LABEL org.opencontainers.image.title="chinwag" \
       org.opencontainers.image.description="A gossip-based peer-to-peer overlay daemon" \
@@ -20,7 +24,7 @@ LABEL org.opencontainers.image.title="chinwag" \
 # them itself, inside sticky ones that all users may write. A new volume takes the mode of the directory that it covers.
 RUN useradd --uid 10001 --no-create-home --home-dir /var/lib/chinwag chinwag \
     && install -d -m 1777 /var/lib/chinwag /invite /token
-COPY --from=build /src/target/release/chinwag /usr/local/bin/
+COPY --from=program /chinwag /usr/local/bin/
 # A number, because Kubernetes can't check `runAsNonRoot` for a name.
 USER 10001
 ENV CHINWAG_DATA=/var/lib/chinwag/data CHINWAG_RUNTIME_DIR=/tmp/chinwag
