@@ -1,9 +1,9 @@
 //! The timeline: each member's state by second for the last 15 minutes, and by minute for the last day.
 //!
-//! The timeline is recorded whether or not a client reads it, so a page that is opened after an incident shows
-//! the incident. All members are sampled once a second, and the node's events mark faults that end between
-//! two samples. While the process is stalled, the timeline for that time stays empty, except that a sleep is
-//! marked in this daemon's own row afterwards. The file in the data directory is named `history`.
+//! The timeline is recorded whether or not a client reads it, so a page that is opened after an incident
+//! shows the incident. All members are sampled once a second, and the node's events mark faults that end
+//! between two samples. While the process is stalled, the timeline for that time stays empty, except that a
+//! sleep is marked in this daemon's own row afterwards. The file in the data directory is named `history`.
 
 mod file;
 mod phi;

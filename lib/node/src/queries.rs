@@ -4,8 +4,8 @@
 //! answers with one [`EventPage`]. The page ends with a [`Cursor`], from which the client's next request
 //! continues. So bob keeps no state for ada between two pages, and nothing is sent while no client asks.
 //!
-//! A [`Message::KeyQuery`] takes the same way, and bob answers it with a [`KeyReport`]: his value, and how the
-//! write that ada names has reached him. `GET /v1/trace` uses only the latter.
+//! A [`Message::KeyQuery`] takes the same way, and bob answers it with a [`KeyReport`]: his value, and how
+//! the write that ada names has reached him. `GET /v1/trace` uses only the latter.
 //!
 //! The node answers neither. It queues the queries of its peers, and lets its driver (see the
 //! [terms](crate#terms)) answer at most one in [`PEER_QUERY_SPACING_MS`].
