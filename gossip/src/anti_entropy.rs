@@ -520,6 +520,10 @@ impl AntiEntropy {
         }
     }
 
+    pub(crate) fn plan_exchange(&mut self, cx: &Context, peer: NodeId) {
+        self.exchanges.plan(peer, cx.now());
+    }
+
     /// Plans an exchange with a member that seems to be in sync, if its summary may be older than an outage.
     /// The member may have made writes while it was unreachable.
     pub(crate) fn plan_confirmation(&mut self, cx: &Context, state: &State, member: NodeId) {

@@ -558,11 +558,15 @@ impl Gossip {
 
         let Gossip { cx, state, .. } = self;
         acknowledge_bundles(cx, state, &batch.bundles, &batch.paths);
-        let has_changed_nothing = batch.bundles.is_empty();
+        let has_empty_write = batch.writes.iter().any(|(_, (dots, _))| dots.is_empty());
         self.commits.answer_clients(cx, state, batch);
         state.replica_mut().cut_log_to(cx.config().log_bytes_max);
-        if has_changed_nothing {
-            // No acknowledgement follows, so a client that waits needs the peers' summaries.
+        if has_empty_write {
+            // No acknowledgement follows a write that has changed nothing. The peers' summaries end its wait
+            // at once, unless other members keep writing. Then it needs their clocks.
+            for peer in self.commits.awaited_members(state) {
+                self.anti_entropy.plan_exchange(cx, peer);
+            }
             self.verify_bits();
         }
     }

@@ -593,8 +593,27 @@ impl State {
     }
 
     /// The last acknowledged clock of each other member.
-    pub(crate) fn acknowledged_clocks(&self) -> impl Iterator<Item = (NodeId, Clock)> {
+    fn acknowledged_clocks(&self) -> impl Iterator<Item = (NodeId, Clock)> {
         self.members.others().map(|member| (member.node, self.acknowledged_clock(member.node)))
+    }
+
+    /// Like [`State::acknowledged_clocks`], with the writes of other members that each is reported to have.
+    /// Without these, the next process would show that they were missed. They are on their writer's machine
+    /// too, so a false bit hides no sole copy.
+    pub(crate) fn clocks_to_store(&self) -> impl Iterator<Item = (NodeId, Clock)> {
+        self.acknowledged_clocks().map(|(member, mut clock)| {
+            if let Some(shared) = self.second_hand.shared_state(member)
+                && self.synced_members().contains(&member)
+            {
+                let writers = shared.clock.replicas().filter(|writer| self.is_other_member(writer.node));
+                clock.merge(&shared.clock.only(writers));
+            }
+            (member, clock)
+        })
+    }
+
+    fn is_other_member(&self, node: NodeId) -> bool {
+        node != self.replica.me().node && self.members.get(node).is_some()
     }
 
     /// See [`Gossip::confirmed`](crate::Gossip::confirmed).
@@ -639,9 +658,7 @@ impl State {
         }
         let mut count: u64 = 0;
         for (writer, counters) in self.replica.clock().minus(&elsewhere) {
-            let is_other_member =
-                writer.node != self.replica.me().node && self.members.get(writer.node).is_some();
-            if !is_other_member {
+            if !self.is_other_member(writer.node) {
                 count = count.saturating_add(counters.end() - counters.start() + 1);
             }
         }

@@ -102,7 +102,7 @@ impl Gossip {
     /// Each other member's last acknowledged clock. The driver stores these clocks periodically, for
     /// [`Recovered::acknowledged`](crate::Recovered::acknowledged).
     pub fn acknowledged(&self) -> BTreeMap<NodeId, Clock> {
-        self.state.acknowledged_clocks().collect()
+        self.state.clocks_to_store().collect()
     }
 
     /// The members that have been in sync with this process, or have acknowledged writes to an earlier one.

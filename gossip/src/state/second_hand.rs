@@ -5,10 +5,10 @@
 //! and the line `converged`, and to shorten his log. If the bit is false, cleo later needs a state transfer,
 //! but loses nothing.
 //!
-//! A bit never enters cleo's known or acknowledged clock. A decision that could lose data, such as the end of
-//! a client's wait or of a leave, needs her own word, and bob asks her for it (`gossip/echo`).
-//! A partial mesh is the exception: a member that bob isn't connected to counts by its bit when he ends a
-//! loss, and in `chinwag wait` among hundreds of members.
+//! A bit never enters cleo's known clock, and never counts as a copy of bob's own writes. A decision that
+//! could lose data, such as the end of a client's wait or of a leave, needs her own word, and bob asks her
+//! for it (`gossip/echo`). A partial mesh is the exception: a member that bob isn't connected to counts by
+//! its bit when he ends a loss, and in `chinwag wait` among hundreds of members.
 
 use chinwag_base::{Digest, NodeId};
 use chinwag_crdt::{Clock, Replica};

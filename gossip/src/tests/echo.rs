@@ -302,3 +302,32 @@ fn the_bit_of_an_unconnected_member_counts_only_in_a_partial_mesh() {
     world.handle(BOB, Input::PartialMesh(true));
     assert!(world.gossip(BOB).is_converged());
 }
+
+#[test]
+fn a_restart_does_not_turn_the_writes_that_a_bit_has_shown_into_missed_ones() {
+    let mut world = after_a_write_of_ada();
+    world.crash(CLEO);
+    world.restart_cleanly(BOB);
+    assert_eq!(world.gossip(BOB).unconfirmed_by(id(CLEO)), Some(0));
+
+    world.events.clear();
+    world.start(CLEO);
+    world.connect_all();
+    world.run(SECOND);
+    assert_eq!(world.count(|event| matches!(event, Event::CaughtUp { sent: 1.., .. })), 0);
+}
+
+#[test]
+fn a_write_that_changes_nothing_is_confirmed_soon_while_another_member_keeps_writing() {
+    let mut world = after_a_write_of_ada();
+    let mut request = None;
+    for n in 0..20 {
+        world.write(ADA, vec![increment("beats", 1)]);
+        world.run(10 * MS);
+        if n == 5 {
+            let op = Op::IfPresent { op: Box::new(delete("absent")) };
+            request = Some(world.write_and_wait(BOB, vec![op], Wait::All, None));
+        }
+    }
+    assert!(world.written(request.unwrap()).met);
+}
