@@ -14,6 +14,7 @@
 //!   dialler. Frames have a length prefix, so a probe takes one round trip and never waits behind data.
 //! - **Sending** puts a frame into a queue, from which the connection's task writes it.
 //!   The queues are bounded; the lane determines what happens when one is full.
+//!   The bulk lane also has a send `window`, so that a slow link's queue stays short.
 //! - **Receiving** goes through [`Inbox`], which delivers connections first, then probes, then the frames of
 //!   the peer that has cost least time. While a lane's queue is full the lane is not read, and the
 //!   transport's flow control slows the sender down.
@@ -52,6 +53,7 @@ mod source;
 mod task;
 #[cfg(test)]
 mod tests;
+mod window;
 
 pub use clocks::{ClockOffset, PeerClocks};
 pub use event::{DialFailure, DisconnectReason, NetEvent, Path};

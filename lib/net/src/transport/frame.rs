@@ -24,16 +24,22 @@ pub(super) struct Reader {
     body: Vec<u8>,
     /// The bytes of the current frame that have been read, counting both head and body.
     read: usize,
+    /// The bytes of all frames that have been read.
+    total_bytes: u64,
 }
 
 impl Reader {
     pub(super) fn new(lane: Lane) -> Self {
-        Reader { lane, head: [0; LENGTH_PREFIX_BYTES], body: Vec::new(), read: 0 }
+        Reader { lane, head: [0; LENGTH_PREFIX_BYTES], body: Vec::new(), read: 0, total_bytes: 0 }
     }
 
     /// The bytes of the next frame that have arrived.
     pub(super) fn partial_bytes(&self) -> usize {
         self.read
+    }
+
+    pub(super) fn total_bytes(&self) -> u64 {
+        self.total_bytes
     }
 
     /// The next frame, or `None` for a goodbye. The error is the reason to close the connection.
@@ -48,7 +54,10 @@ impl Reader {
                 at => &mut self.body[at - LENGTH_PREFIX_BYTES..],
             };
             match ready!(Pin::new(&mut *stream).poll_read(cx, into)) {
-                Ok(n @ 1..) => self.read += n,
+                Ok(n @ 1..) => {
+                    self.read += n;
+                    self.total_bytes += n as u64;
+                }
                 Err(error) if is_timeout(&error) => return Poll::Ready(Err(DisconnectReason::TimedOut)),
                 Ok(_) | Err(_) if self.read == 0 => return Poll::Ready(Err(DisconnectReason::Reset)),
                 Ok(_) | Err(_) => return Poll::Ready(Err(DisconnectReason::Misbehaved(TRUNCATED))),
@@ -111,6 +120,11 @@ impl Writer {
     /// Sends a goodbye after all queued frames.
     pub(super) fn queue_goodbye(&mut self) {
         self.goodbyes += 1;
+    }
+
+    /// Whether some bytes of the frames that were taken from the queue are still to be written.
+    pub(super) fn is_writing(&self) -> bool {
+        self.written < self.batch.len() || self.large_frame.is_some()
     }
 
     /// Writes the frames that `next` returns.

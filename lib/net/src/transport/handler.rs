@@ -6,6 +6,7 @@ use super::frame::{Reader, Writer, is_timeout};
 use super::inbox::{FrameSender, PendingFrame};
 use super::relay::Relay;
 use super::relay_stream::{RelayStream, RelayStreamKind};
+use super::window::{Confirmations, SendWindow, Signal};
 use super::{
     CLOSE_MS_MAX, DRAIN_MS_MAX, DisconnectReason, NetEvent, OPEN_LANES_MS_MAX, Path, RETIRE_DELAY_MS,
 };
@@ -110,12 +111,14 @@ struct OpenLane {
 
 impl OpenLane {
     /// Reads frames while there are any and the inbox has capacity, at most [`FRAMES_PER_POLL_MAX`].
+    /// Passes the signals of the probe lane to `on_signal` instead.
     fn read_frames(
         &mut self,
         cx: &mut Context<'_>,
         inbox: &FrameSender,
         peer: &Peer,
         lane: Lane,
+        mut on_signal: impl FnMut(Signal),
     ) -> Result<(), DisconnectReason> {
         let mut budget = FRAMES_PER_POLL_MAX;
         while !self.ended {
@@ -140,7 +143,10 @@ impl OpenLane {
                     break;
                 }
                 Poll::Ready(None) => self.ended = true,
-                Poll::Ready(Some(bytes)) => self.received = Some(inbox.prepare(peer.id(), lane, bytes)),
+                Poll::Ready(Some(bytes)) => match Signal::decode(&bytes) {
+                    Some(signal) if lane == Lane::Probe => on_signal(signal),
+                    _ => self.received = Some(inbox.prepare(peer.id(), lane, bytes)),
+                },
             }
 
             budget -= 1;
@@ -171,8 +177,8 @@ enum Stage {
     /// Another connection replaces this one. This connection takes no more frames, and waits until the peer
     /// has retired it too and its circuits have ended.
     Retiring(Pin<Box<Sleep>>),
-    /// The connection is retired (replaced) and a goodbye frame is sent. It closes when both ends have read
-    /// all frames, or when the timer ends.
+    /// The connection is retired (replaced), and a goodbye frame is sent once no bulk frame is on its way. It
+    /// closes when both ends have read all frames, or when the timer ends.
     Draining(Pin<Box<Sleep>>),
     /// A goodbye is sent. The connection closes when the peer does or when the timer ends.
     Closing(Pin<Box<Sleep>>),
@@ -192,6 +198,9 @@ pub(super) struct Handler {
     /// Lanes that the dialler has not opened yet.
     to_open: std::slice::Iter<'static, Lane>,
     stage: Stage,
+    window: SendWindow,
+    confirmations: Confirmations,
+    has_said_goodbye: bool,
     /// Whether this node has sent the second goodbye, which confirms that it has read all frames of a retired
     /// connection.
     has_confirmed: bool,
@@ -229,6 +238,9 @@ impl Handler {
             lanes: [None, None, None],
             to_open: to_open.iter(),
             stage: Stage::Opening(timer(OPEN_LANES_MS_MAX)),
+            window: SendWindow::new(Instant::now()),
+            confirmations: Confirmations::new(),
+            has_said_goodbye: false,
             has_confirmed: false,
             peer,
             relay,
@@ -317,7 +329,7 @@ impl Handler {
                 self.poll_stage(cx)
             }
             Stage::Draining(_) if close_mode == CloseMode::Now => {
-                self.stage = Stage::Closing(timer(CLOSE_MS_MAX));
+                self.start_closing();
                 self.poll_stage(cx)
             }
             Stage::Draining(until) | Stage::Closing(until) => {
@@ -333,16 +345,59 @@ impl Handler {
             CloseMode::Retired => Stage::Draining(timer(DRAIN_MS_MAX)),
             CloseMode::Now | CloseMode::Open => Stage::Closing(timer(CLOSE_MS_MAX)),
         };
+        self.say_goodbye_if_due();
+    }
+
+    /// Queues the goodbyes of a connection that is closing or draining. Returns whether it did.
+    ///
+    /// A goodbye ends the signals of the send window too. So a draining connection first finishes the bulk
+    /// frames that have begun, whose rest would otherwise flood a slow link.
+    fn say_goodbye_if_due(&mut self) -> bool {
+        let is_due = match self.stage {
+            Stage::Closing(_) => true,
+            Stage::Draining(_) => self.has_peer_said_goodbye() || !self.is_bulk_frame_on_its_way(),
+            Stage::Opening(_) | Stage::Open | Stage::Retiring(_) | Stage::Done => false,
+        };
+        if !is_due || self.has_said_goodbye {
+            return false;
+        }
+        self.has_said_goodbye = true;
         self.lanes.iter_mut().flatten().for_each(|lane| lane.writer.queue_goodbye());
+        true
+    }
+
+    fn has_peer_said_goodbye(&self) -> bool {
+        self.lanes[Lane::Probe as usize].as_ref().is_some_and(|probe| probe.ended)
+    }
+
+    fn is_bulk_frame_on_its_way(&self) -> bool {
+        let Some(bulk) = &self.lanes[Lane::Bulk as usize] else { return false };
+        bulk.writer.is_writing() || bulk.reader.partial_bytes() > 0
     }
 
     /// Writes queued frames until the streams are full. The error is the reason to close the connection.
     fn poll_write(&mut self, cx: &mut Context<'_>) -> Result<(), DisconnectReason> {
+        if self.has_said_goodbye || self.has_peer_said_goodbye() {
+            self.window.lift();
+        }
+        self.window.restart_if_idle(Instant::now());
+        let bulk_bytes_read =
+            self.lanes[Lane::Bulk as usize].as_ref().map_or(0, |it| it.reader.total_bytes());
+
         for (lane, open) in Lane::ALL.into_iter().zip(&mut self.lanes) {
-            let Some(open) = open else { continue };
+            let Some(OpenLane { stream, writer, .. }) = open else { continue };
             // After the goodbye no further frames are taken from the queue.
-            let next = || self.connection.pop(lane);
-            if let Poll::Ready(Err(error)) = open.writer.poll(&mut open.stream, cx, next) {
+            let next_frame = || self.connection.pop(lane);
+            let written = match lane {
+                Lane::Probe => writer.poll(stream, cx, || {
+                    let signal = self.window.next_signal();
+                    let signal = signal.or_else(|| self.confirmations.next_signal(bulk_bytes_read));
+                    signal.map(Signal::encode).or_else(next_frame)
+                }),
+                Lane::Gossip => writer.poll(stream, cx, next_frame),
+                Lane::Bulk => writer.poll(&mut self.window.limit(stream), cx, next_frame),
+            };
+            if let Poll::Ready(Err(error)) = written {
                 let timed_out = is_timeout(&error);
                 return Err(if timed_out { DisconnectReason::TimedOut } else { DisconnectReason::Reset });
             }
@@ -354,7 +409,10 @@ impl Handler {
     fn poll_read(&mut self, cx: &mut Context<'_>, peer: &Arc<Peer>) -> Result<(), DisconnectReason> {
         for (lane, open) in Lane::ALL.into_iter().zip(&mut self.lanes) {
             let Some(open) = open else { continue };
-            open.read_frames(cx, &self.inbox, peer, lane)?;
+            open.read_frames(cx, &self.inbox, peer, lane, |signal| match signal {
+                Signal::ConfirmEach(bytes) => self.confirmations.set_piece_bytes(bytes.get()),
+                Signal::Read(bytes) => self.window.on_read(Instant::now(), bytes.get()),
+            })?;
         }
 
         if self.lanes.iter().flatten().all(|lane| lane.ended) {
@@ -369,6 +427,7 @@ impl Handler {
         if matches!(self.stage, Stage::Retiring(_)) {
             self.start_closing();
         }
+        self.say_goodbye_if_due();
         let (Stage::Draining(_), Some(probe)) = (&self.stage, &mut self.lanes[Lane::Probe as usize]) else {
             return Err(DisconnectReason::ClosedByPeer);
         };
@@ -445,13 +504,15 @@ impl ConnectionHandler for Handler {
         if matches!(self.stage, Stage::Opening(_)) || self.connection.is_cut() {
             return Poll::Pending;
         }
-        if let Err(reason) = self.poll_write(cx) {
+        // Reading comes first, because it may open the window or make a confirmation due.
+        let peer = self.connection.active_peer().cloned();
+        let read = peer.map_or(Ok(()), |peer| self.poll_read(cx, &peer));
+        let written = self.poll_write(cx);
+        if let Err(reason) = read.and(written) {
             return Poll::Ready(self.finish_with_reason(reason));
         }
-        if let Some(peer) = self.connection.active_peer().cloned()
-            && let Err(reason) = self.poll_read(cx, &peer)
-        {
-            return Poll::Ready(self.finish_with_reason(reason));
+        if self.say_goodbye_if_due() {
+            cx.waker().wake_by_ref();
         }
         Poll::Pending
     }

@@ -12,3 +12,4 @@ mod lookups;
 mod relays;
 mod slow_links;
 mod unauthenticated;
+mod windows;
