@@ -65,8 +65,6 @@ const AWAITED_PROBE_DELAY: Duration = Duration::from_millis(500);
 /// After such a pause of this process, the waiting frames count as old. A shorter one is like a delay of the
 /// network, and on a busy machine it would keep postponing the report of convergence.
 const OUTDATING_PAUSE_MS_MIN: u64 = 1_000;
-/// The silence within a large frame after which a connection with a metered end may be replaced.
-const METERED_TRANSFER_PAUSE_MAX: Duration = Duration::from_secs(10);
 /// Mixed into gossip's random seed, so that gossip and membership don't draw the same jitter.
 const GOSSIP_SEED_MASK: u64 = 0x9e37_79b9_7f4a_7c15;
 
@@ -738,15 +736,6 @@ impl Node {
         }
     }
 
-    /// Whether a large frame is crossing a link with a metered end. Its connection is then not replaced,
-    /// because a new one would send the frame again from its start. On a slow link that would often happen:
-    /// the frame is silent for seconds, and its queue makes a near peer seem far.
-    pub fn is_in_metered_transfer(&self, now: Moment, peer: NodeId) -> bool {
-        let last_activity = self.dht.last_bulk_activity_with(&peer);
-        last_activity.is_some_and(|at| now.since(at) < METERED_TRANSFER_PAUSE_MAX)
-            && self.membership.quiet_peers().any(|quiet| quiet == peer)
-    }
-
     fn membership_output(&mut self, now: Moment, output: chinwag_membership::Output) {
         use chinwag_membership::Output as From;
         let output = match output {
@@ -755,7 +744,6 @@ impl Node {
             From::DialDiscovered { peer, addresses, timeout } => {
                 Output::DialDiscovered { peer, addresses, timeout }
             }
-            From::Redial { peer, .. } if self.is_in_metered_transfer(now, peer) => return,
             From::Redial { peer, addresses } => Output::Redial { peer, addresses },
             From::DialThrough { peer, relays } => Output::DialThrough { peer, relays },
             From::Close { peer } => Output::Close { peer },

@@ -68,8 +68,6 @@ struct World {
     fails_dials: bool,
     /// The target of each such dial.
     failed_dials: Vec<NodeId>,
-    /// The target of each dial that should replace a silent connection.
-    redials: Vec<NodeId>,
     /// When any node has read a page of its log.
     log_reads: Vec<Moment>,
 }
@@ -93,7 +91,6 @@ impl World {
             blobs: BTreeMap::new(),
             fails_dials: false,
             failed_dials: Vec::new(),
-            redials: Vec::new(),
             log_reads: Vec::new(),
         }
     }
@@ -356,7 +353,6 @@ impl chinwag_world::World for World {
             Output::Reply { request, reply } => {
                 assert!(self.replies.insert((id, request), reply).is_none(), "one reply a request");
             }
-            Output::Redial { peer, .. } => self.redials.push(peer),
             Output::Event(event) => self.events.push((id, event)),
             Output::Close { peer } => {
                 self.closed.push((id, peer));

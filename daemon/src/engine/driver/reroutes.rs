@@ -19,6 +19,8 @@ use std::time::Duration;
 const DELAYS_S: [u64; 5] = [5, 15, 30, 120, 600];
 /// Further pings before a path counts as far. The first one of a connection is often slow on a LAN too.
 const PINGS: u8 = 3;
+/// A connection is busy for this long after a part of a large frame has crossed it.
+const BUSY_TIME: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Default)]
 pub(super) struct Reroutes(BTreeMap<NodeId, PathSearch>);
@@ -32,6 +34,7 @@ struct PathSearch {
     due: Moment,
     is_tcp: bool,
     is_crowded: bool,
+    is_busy: bool,
     /// Whether any direct connection would replace this one, because it is relayed or silent.
     is_provisional: bool,
     /// The pings that were sent on this path.
@@ -75,11 +78,10 @@ impl Reroutes {
     pub(super) fn poll(&mut self, now: Moment, node: &Node, network: &Network) -> Vec<(NodeId, RerouteStep)> {
         let membership = node.membership();
         let steps = self.0.iter_mut().filter_map(|(peer, search)| {
-            if node.is_in_metered_transfer(now, *peer) {
-                return None;
-            }
             let addresses = &membership.record_of(peer)?.statement().addresses;
             search.set_crowded(search.is_tcp && network.is_crowded(peer));
+            let last_activity = node.dht().last_bulk_activity_with(peer);
+            search.is_busy = last_activity.is_some_and(|at| now.since(at) < BUSY_TIME);
             Some((*peer, search.poll(now, addresses, membership.shortest_round_trip(peer))?))
         });
         steps.take(DIALS_MAX).collect()
@@ -120,7 +122,10 @@ impl PathSearch {
         }
         self.due = now + Duration::from_secs(DELAYS_S[self.attempts]);
         self.attempts = (self.attempts + 1).min(DELAYS_S.len() - 1);
-        Some(RerouteStep::Dial { addresses: addresses.to_vec(), prefers_quic: is_far || self.is_crowded })
+        // A new connection repeats the running chunks. That is worth it for another path, but not for QUIC on
+        // the same one.
+        let prefers_quic = (is_far && !self.is_busy) || self.is_crowded;
+        Some(RerouteStep::Dial { addresses: addresses.to_vec(), prefers_quic })
     }
 }
 
@@ -149,6 +154,20 @@ mod tests {
         assert_eq!(far, [vec![0, 1, 2], vec![3, 8, 23, 53, 173, 773, 1_373]]);
         let near = run(&mut search, "/ip4/192.168.1.1/tcp/7", 2);
         assert_eq!(near, [vec![], vec![0, 5, 20, 50, 170, 770, 1_370]]);
+    }
+
+    #[test]
+    fn a_far_connection_moves_to_quic_only_between_transfers() {
+        let addresses = vec!["/ip4/10.8.0.1/udp/7/quic-v1".parse().unwrap()];
+        for is_busy in [false, true] {
+            let mut search = PathSearch { is_tcp: true, pings: PINGS, is_busy, ..PathSearch::default() };
+            search.addresses.clone_from(&addresses);
+            let step = search.poll(Moment::ZERO, &addresses, Some(Duration::from_millis(80)));
+            assert_eq!(
+                step,
+                Some(RerouteStep::Dial { addresses: addresses.clone(), prefers_quic: !is_busy })
+            );
+        }
     }
 
     #[test]

@@ -179,22 +179,3 @@ fn a_replacement_without_lost_frames_is_no_divergence_even_at_one_end_only() {
         assert_eq!(world.events.iter().find(is_news), None);
     }
 }
-
-/// b falls silent, and a pings it just then.
-#[test]
-fn a_metered_connection_is_not_replaced_in_the_middle_of_a_large_frame() {
-    for (is_metered, is_in_frame) in [(true, true), (true, false), (false, true)] {
-        let (mut world, a, b) = pair();
-        let tags = is_metered.then(|| (chinwag_base::tag::METERED.into(), "on".into()));
-        world.input(a, chinwag_membership::Input::Tags(tags.into_iter().collect()));
-        world.run(Duration::from_secs(2));
-
-        world.stuck_frames = Some(Vec::new());
-        if is_in_frame {
-            world.input(a, Input::PartialFrame { from: b, lane: Lane::Bulk, bytes: 16_000 });
-        }
-        world.input(a, chinwag_membership::Input::Measure { peer: b });
-        world.run(Duration::from_secs(8));
-        assert_eq!(world.redials.contains(&b), !(is_metered && is_in_frame), "{is_metered}, {is_in_frame}");
-    }
-}
