@@ -67,11 +67,6 @@ const BLOB_REPAIR_TIMEOUT: Duration = Duration::from_secs(30);
 const TRANSFER_PAUSE_MAX: Duration = Duration::from_secs(4);
 /// The same for a near peer, which is soon replaced if it hangs.
 const NEAR_TRANSFER_PAUSE_MAX: Duration = Duration::from_secs(1);
-/// A transfer that has run for longer is on a slow link: a chunk needs this time at 2 Mbit/s.
-const LONG_TRANSFER_TIME: Duration = Duration::from_secs(2);
-/// The longest gap in such a transfer. At 64 kbit/s a round trip may take two seconds, and a packet may be
-/// lost several times in a row. A member that hangs is declared down sooner.
-const LONG_TRANSFER_PAUSE_MAX: Duration = Duration::from_secs(20);
 /// Interval at which a request that waits for a transfer checks whether its member has become suspect.
 const TRANSFER_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -296,10 +291,6 @@ impl Coordinator {
             let rtt = cx.now().since(attempts.sent_at(attempt.index));
             let is_put = matches!(answer, Answer::Put(_));
             self.latencies.sample(from, is_put, rtt);
-            // A member that was late has probably hung, which says nothing about the link.
-            if operation.round_kind().key().kind() == RecordKind::Blob && !attempts.is_late(attempt.index) {
-                self.latencies.on_blob_moved(from, cx.now(), rtt);
-            }
         }
         self.forget_rpc(rpc);
         self.on_answer(cx, attempt, answer);
@@ -518,8 +509,7 @@ impl Coordinator {
         let index = operation.add_attempt(cx, members, node, late_at, is_reachable);
         let attempt = AttemptId { operation: number, index };
         let request = operation.round_kind().request(rpc, is_pin);
-        let may_hang = members.has_state(&node, MemberState::Suspect)
-            && !follows_slow_blob(cx, members, &self.latencies, &node, operation);
+        let may_hang = members.has_state(&node, MemberState::Suspect);
 
         if is_local {
             self.ask_locally(cx, attempt, request);
@@ -757,31 +747,6 @@ fn get_chunk(key: RecordKey) -> RecordOp {
     }
 }
 
-/// Whether the operation moves a blob, and another one has just crossed a very slow link that `node` may be
-/// behind too. All connections over that link have then lost packets, so a silent or suspected member is
-/// probably only recovering from that.
-fn follows_slow_blob(
-    cx: &Context,
-    members: &Members,
-    latencies: &Latencies,
-    node: &NodeId,
-    operation: &Operation,
-) -> bool {
-    let Some((slow_peer, arrived_at)) = latencies.last_slow_blob() else { return false };
-    let moves_blob = operation.round_kind().is_blob_get() || operation.round_kind().put_blob_len().is_some();
-    // The slow link of a far laptop says nothing about the members at home.
-    let is_before_link = members.is_near(node) && !members.is_near(&slow_peer);
-    moves_blob && !is_before_link && cx.now() < arrived_at + LONG_TRANSFER_PAUSE_MAX
-}
-
-/// Whether the operation fetches a blob over a metered link, where a wait is cheaper than a second copy.
-///
-/// A throttled link hides behind a short round trip, and TCP shows no byte before a whole record of 16 KiB
-/// has been decrypted, which takes two seconds at 64 kbit/s. So a short silence proves nothing there.
-fn saves_bytes(cx: &Context, members: &Members, operation: &Operation) -> bool {
-    members.is_metered(&cx.me()) && operation.round_kind().is_blob_get()
-}
-
 /// The time after which `node` is late; `None` if it isn't connected.
 fn request_timeout(
     cx: &Context,
@@ -790,9 +755,6 @@ fn request_timeout(
     node: &NodeId,
     operation: &Operation,
 ) -> Option<Duration> {
-    if follows_slow_blob(cx, members, latencies, node, operation) || saves_bytes(cx, members, operation) {
-        return members.is_connected(node).then_some(LONG_TRANSFER_PAUSE_MAX);
-    }
     // While this machine's link is busy, the first bytes of a blob wait in its queue behind other transfers.
     let is_link_busy = || {
         members.is_far(node) && cx.activity().latest().is_some_and(|at| cx.now() < at + TRANSFER_PAUSE_MAX)
@@ -805,23 +767,12 @@ fn request_timeout(
 }
 
 /// The time until which traffic on the link to `node` excuses the missing answer to a request from `sent_at`.
-///
-/// Another member would begin with the first byte, and share the link with this one. So a long transfer
-/// may pause for twice as long as it has run. That holds for a suspect too, because a slow link loses pings
-/// together with the bytes.
+/// A suspect has no such excuse.
 fn transfer_deadline(cx: &Context, members: &Members, node: &NodeId, sent_at: Moment) -> Moment {
-    let moved_for = cx.activity().last(node).map_or(Duration::ZERO, |last| last.since(sent_at));
-    let pause_max = if members.is_metered(&cx.me()) {
-        LONG_TRANSFER_PAUSE_MAX
-    } else if moved_for > LONG_TRANSFER_TIME {
-        LONG_TRANSFER_PAUSE_MAX.min(2 * moved_for)
-    } else if members.has_state(node, MemberState::Suspect) {
-        Duration::ZERO
-    } else if members.is_near(node) {
-        NEAR_TRANSFER_PAUSE_MAX
-    } else {
-        TRANSFER_PAUSE_MAX
-    };
+    if members.has_state(node, MemberState::Suspect) {
+        return Moment::ZERO;
+    }
+    let pause_max = if members.is_near(node) { NEAR_TRANSFER_PAUSE_MAX } else { TRANSFER_PAUSE_MAX };
     let busy_until = cx.activity().busy_until(node, sent_at, pause_max);
     busy_until.min(cx.now() + TRANSFER_CHECK_INTERVAL)
 }

@@ -194,10 +194,6 @@ impl Attempts {
         self.entries[index].trace.is_pin
     }
 
-    pub(super) fn is_late(&self, index: usize) -> bool {
-        self.entries[index].trace.status == AttemptStatus::Late
-    }
-
     /// Whether a member may still ask for the bytes of a blob.
     pub(super) fn has_unanswered_pin(&self) -> bool {
         self.entries.iter().any(|entry| entry.trace.is_pin && entry.rpc.is_some())

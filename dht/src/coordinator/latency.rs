@@ -9,7 +9,7 @@
 
 use super::work::RoundKind;
 use chinwag_base::limits::BLOB_BYTES_MAX;
-use chinwag_base::{Moment, NodeId, RttEstimator};
+use chinwag_base::{NodeId, RttEstimator};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -30,8 +30,6 @@ const BLOB_BYTES_PER_MS: usize = 256;
 /// Added to the timeout of a blob's get, for the owner's disk. The samples may be of small records,
 /// and a wrong guess would fetch a whole blob twice.
 const BLOB_READ_TIME: Duration = Duration::from_millis(140);
-/// A blob that takes longer has crossed a link of less than about 200 kbit/s.
-const SLOW_BLOB_TIME: Duration = Duration::from_secs(20);
 
 /// Round-trip estimates of one peer. Puts are measured separately from gets, because they include a write to
 /// the peer's disk.
@@ -45,7 +43,6 @@ struct PeerLatency {
 #[derive(Debug, Default)]
 pub(super) struct Latencies {
     peers: BTreeMap<NodeId, PeerLatency>,
-    last_slow_blob: Option<(NodeId, Moment)>,
 }
 
 impl Latencies {
@@ -75,18 +72,6 @@ impl Latencies {
         if let Some(PeerLatency { puts, gets }) = self.peers.get_mut(&peer) {
             if is_put { puts.sample(rtt) } else { gets.sample(rtt) }
         }
-    }
-
-    /// Records that a blob has crossed the link to `peer`, and the time that it took.
-    pub(super) fn on_blob_moved(&mut self, peer: NodeId, now: Moment, took: Duration) {
-        if took > SLOW_BLOB_TIME {
-            self.last_slow_blob = Some((peer, now));
-        }
-    }
-
-    /// The peer and the arrival of the last blob that took longer than [`SLOW_BLOB_TIME`].
-    pub(super) fn last_slow_blob(&self) -> Option<(NodeId, Moment)> {
-        self.last_slow_blob
     }
 
     /// The time without an answer after which the peer is late; `None` if it isn't connected.

@@ -140,8 +140,9 @@ fn a_handoff_sends_once_a_chunk_that_takes_five_minutes() {
 
 #[test]
 fn an_owner_that_hangs_delays_a_get_by_a_fraction_of_a_second() {
-    for round_trip in [NEAR, FAR] {
+    for (round_trip, is_metered) in [(NEAR, false), (FAR, false), (NEAR, true)] {
         let (mut world, [first, _]) = overlay_with_chunk(round_trip);
+        world.set_metered(LAPTOP, is_metered);
         world.hang(first);
         let (reply, took) = world.execute_op(LAPTOP, get_chunk());
         assert!(is_found(&reply) && took <= ms(341), "{took:?}: {reply:?}");
@@ -149,88 +150,22 @@ fn an_owner_that_hangs_delays_a_get_by_a_fraction_of_a_second() {
 }
 
 #[test]
-fn a_metered_member_waits_longer_before_it_pays_for_a_second_copy() {
-    let (mut world, [first, _]) = overlay_with_chunk(NEAR);
-    world.set_metered(LAPTOP, true);
-    world.hang(first);
-    let request = world.submit_for(LAPTOP, get_chunk(), TIMEOUT);
-    for _ in 0..5 {
-        world.run(ms(3_000));
-        repeat_for(&mut world, LAPTOP, &[bytes_from(first)], STEP);
-    }
-    assert_eq!(world.sent["get"], 1);
-
-    let (reply, took) = repeat_until_reply(&mut world, request, &[]);
-    assert!(is_found(&reply) && took <= ms(20_000), "{took:?}: {reply:?}");
-}
-
-#[test]
-fn an_owner_that_hangs_within_a_quick_chunk_is_replaced_after_a_short_pause() {
-    for (round_trip, is_suspect, pause_max) in [(NEAR, false, 1_000), (FAR, false, 4_000), (FAR, true, 500)] {
-        let (mut world, [first, _]) = overlay_with_chunk(round_trip);
-        world.hang(first);
-        let request = world.submit_for(LAPTOP, get_chunk(), TIMEOUT);
-        repeat_for(&mut world, LAPTOP, &[bytes_from(first)], ms(2_000));
-        if is_suspect {
-            world.set_state(LAPTOP, first, MemberState::Suspect, false);
+fn an_owner_that_hangs_within_a_chunk_is_replaced_after_a_short_pause() {
+    for moved_for in [ms(2_000), TIMEOUT] {
+        for (round_trip, is_suspect, pause_max) in
+            [(NEAR, false, 1_000), (FAR, false, 4_000), (FAR, true, 500)]
+        {
+            let (mut world, [first, _]) = overlay_with_chunk(round_trip);
+            world.hang(first);
+            let request = world.submit_for(LAPTOP, get_chunk(), TIMEOUT);
+            repeat_for(&mut world, LAPTOP, &[bytes_from(first)], moved_for);
+            if is_suspect {
+                world.set_state(LAPTOP, first, MemberState::Suspect, false);
+            }
+            let (reply, took) = repeat_until_reply(&mut world, request, &[]);
+            assert!(is_found(&reply) && took <= ms(pause_max), "{took:?}: {reply:?}");
         }
-        let (reply, took) = repeat_until_reply(&mut world, request, &[]);
-        assert!(is_found(&reply) && took <= ms(pause_max), "{took:?}: {reply:?}");
     }
-}
-
-#[test]
-fn a_slow_chunk_may_pause_while_its_owner_is_suspected() {
-    for round_trip in [NEAR, FAR] {
-        let (mut world, [first, _]) = overlay_with_chunk(round_trip);
-        world.hang(first);
-        let request = world.submit_for(LAPTOP, get_chunk(), TIMEOUT);
-        repeat_for(&mut world, LAPTOP, &[bytes_from(first)], ms(5_000));
-        world.set_state(LAPTOP, first, MemberState::Suspect, true);
-        world.run(ms(8_000));
-        assert_eq!(world.sent["get"], 1);
-
-        // The verdict closes the connection, which ends the wait.
-        world.link(LAPTOP, first, false);
-        let (reply, took) = repeat_until_reply(&mut world, request, &[]);
-        assert!(is_found(&reply) && took == STEP, "{took:?}: {reply:?}");
-    }
-}
-
-#[test]
-fn the_first_bytes_may_take_longer_only_just_after_a_slow_chunk() {
-    for (idle_time, requests) in [(ms(0), 1), (TIMEOUT, 2)] {
-        let (mut world, [first, second]) = overlay_with_chunk(FAR);
-        world.hang(first);
-        let request = world.submit_for(LAPTOP, get_chunk(), TIMEOUT);
-        repeat_for(&mut world, LAPTOP, &[bytes_from(first)], TIMEOUT);
-        world.resume(first);
-        repeat_until_reply(&mut world, request, &[]);
-        world.run(idle_time);
-
-        // The second owner seems faster now, so it is asked next.
-        world.hang(second);
-        world.set_state(LAPTOP, second, MemberState::Suspect, false);
-        world.sent.clear();
-        world.submit_for(LAPTOP, get_chunk(), TIMEOUT);
-        world.run(ms(5_000));
-        assert_eq!(world.sent["get"], requests);
-    }
-}
-
-#[test]
-fn a_slow_chunk_from_a_far_member_does_not_excuse_a_near_one() {
-    let (mut world, [first, second]) = overlay_with_chunk(FAR);
-    world.hang(first);
-    let request = world.submit_for(LAPTOP, get_chunk(), TIMEOUT);
-    repeat_for(&mut world, LAPTOP, &[bytes_from(first)], TIMEOUT);
-    world.resume(first);
-    repeat_until_reply(&mut world, request, &[]);
-
-    world.set_round_trip(second, LAPTOP, NEAR);
-    world.hang(second);
-    let (reply, took) = world.execute_op(LAPTOP, get_chunk());
-    assert!(is_found(&reply) && took <= ms(341), "{took:?}: {reply:?}");
 }
 
 #[test]

@@ -250,7 +250,8 @@ fn an_owner_is_not_late_while_its_bytes_arrive_in_either_direction() {
             world.disk(2).full = false;
             world.hang(1);
             let is_put = matches!(op, RecordOp::PutChunk { .. });
-            let request = world.submit(2, op);
+            // The request ends before the silence after its last bytes has made the owner late.
+            let request = world.submit_for(2, op, ms(3_000));
             for _ in 0..if has_progress { 50 } else { 0 } {
                 let progress = Input::Message { from: node(1), message: Message::Progress };
                 world.handle(1, if is_put { progress } else { Input::PartialFrame { from: node(1) } });

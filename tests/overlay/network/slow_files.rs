@@ -162,9 +162,7 @@ async fn a_get_whose_bytes_stop_names_the_timeout_and_the_silent_owner() {
 }
 
 /// A throttle adds no delay to an idle link, so the peers count as near, and are reached by TCP.
-#[tokio::test]
-#[ignore = "slow"]
-async fn a_get_succeeds_behind_a_throttle_of_64_kbit() {
+async fn assert_throttled_get(kbit: u64, laptop_flags: &[&str]) {
     let Some(lan) = Lan::new(3) else { return };
     for machine in 0..3 {
         lan.address(machine, &format!("192.168.77.{}/24", machine + 1));
@@ -172,18 +170,32 @@ async fn a_get_succeeds_behind_a_throttle_of_64_kbit() {
     let env = TestEnv::new();
     let home = env.start_on(lan.command_prefix(1), "home", None, &[]).await;
     let _nas = env.start_on(lan.command_prefix(2), "nas", Some(&home), &[]).await;
-    let laptop = env.start_on(lan.command_prefix(LAPTOP), "laptop", Some(&home), &["--metered", "on"]).await;
+    let laptop = env.start_on(lan.command_prefix(LAPTOP), "laptop", Some(&home), laptop_flags).await;
     env.run("-n home wait").await.exits(0);
-    fs::write(env.path().join("photo"), random_bytes(600_000, 1)).unwrap();
+    fs::write(env.path().join("photo"), random_bytes(FILE_BYTES, 1)).unwrap();
     env.run("-n home file put photo").await.exits(0);
     env.run("-n home wait").await.exits(0);
 
-    lan.limit_downlink(LAPTOP, 64);
+    lan.limit_downlink(LAPTOP, kbit);
     let (received_before, _) = laptop.received_and_sent("eth0");
     run_on_laptop(&env, "file get photo -o copy").await.exits(0);
     assert_same_bytes(&env, "photo", "copy");
-    let copies = (laptop.received_and_sent("eth0").0 - received_before) as f64 / 600_000.0;
-    eprintln!("{copies:.2} times the bytes");
-    // Most runs take 1.1, and one in four took 1.4. With two owners that both send, they took 2.3 to 3.
-    assert!(copies <= 2.0, "{copies:.2} times the bytes");
+    let copies = (laptop.received_and_sent("eth0").0 - received_before) as f64 / FILE_BYTES as f64;
+    eprintln!("{kbit} kbit/s, {laptop_flags:?}: {copies:.2} times the bytes");
+    // Runs take 1.1 to 1.2. A second copy of one chunk adds 0.5.
+    assert!(copies <= 1.5, "{copies:.2} times the bytes\n{}", laptop.log());
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn a_metered_get_crosses_a_throttle_once() {
+    assert_throttled_get(64, &["--metered", "on"]).await;
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn an_unmetered_get_crosses_a_throttle_once() {
+    // Without room for files, the laptop is sent no chunk before its get.
+    let flags = ["--storage-max", "0"];
+    tokio::join!(assert_throttled_get(64, &flags), assert_throttled_get(128, &flags));
 }
