@@ -560,6 +560,11 @@ impl Coordinator {
 
     /// Repeats the request to a member that was unreachable, if it is connected now.
     fn retry(&mut self, cx: &mut Context, members: &Members, attempt: AttemptId) {
+        let Some(operation) = self.open.get(&attempt.operation) else { return };
+        // Another owner may be sending the blob. The timer of that request leads here again.
+        if operation.round_kind().is_blob_get() && operation.attempts().is_waiting() {
+            return;
+        }
         self.resend(cx, members, attempt, true);
     }
 

@@ -524,10 +524,10 @@ impl Operation {
         if self.next_member().is_some() {
             return NextAction::AskAnother;
         }
-        // Such a member may have the blob, and will soon be either connected or down.
-        if self.has_unreached(members, MemberState::Connecting)
-            || self.has_unreached(members, MemberState::Suspect)
-        {
+        // Such a member may have the blob, and will soon be either connected or down. A member that is
+        // alive has no connection after this machine's sleep, for example.
+        let online_states = [MemberState::Connecting, MemberState::Alive, MemberState::Suspect];
+        if online_states.into_iter().any(|state| self.has_unreached(members, state)) {
             return NextAction::Wait;
         }
 

@@ -168,6 +168,39 @@ fn an_owner_that_hangs_within_a_chunk_is_replaced_after_a_short_pause() {
     }
 }
 
+/// The laptop has slept, so its peers have closed their connections. They are still alive.
+fn get_without_connections() -> (World, [u8; 2], RequestId) {
+    let (mut world, owners) = overlay_with_chunk(NEAR);
+    // As an owner, the laptop has an answer at once: its own, without the chunk.
+    world.measure_disk(LAPTOP, 1 << 30);
+    owners.into_iter().for_each(|owner| world.link(LAPTOP, owner, false));
+    let request = world.submit_for(LAPTOP, get_chunk(), TIMEOUT);
+    world.run(ms(1_000));
+    (world, owners, request)
+}
+
+#[test]
+fn a_get_waits_for_the_connection_to_an_owner_that_is_alive() {
+    let (mut world, [first, _], request) = get_without_connections();
+    world.link(LAPTOP, first, true);
+    let (reply, _) = repeat_until_reply(&mut world, request, &[]);
+    assert!(is_found(&reply), "{reply:?}");
+}
+
+#[test]
+fn an_owner_that_connects_is_asked_only_when_the_bytes_of_the_other_stop() {
+    let (mut world, [first, second], request) = get_without_connections();
+    world.link(LAPTOP, first, true);
+    world.hang(first);
+    repeat_for(&mut world, LAPTOP, &[bytes_from(first)], STEP);
+    world.link(LAPTOP, second, true);
+    repeat_for(&mut world, LAPTOP, &[bytes_from(first)], TIMEOUT);
+    assert!(world.take_reply(request).is_none());
+
+    let (reply, took) = repeat_until_reply(&mut world, request, &[]);
+    assert!(is_found(&reply) && took <= ms(4_000), "{took:?}: {reply:?}");
+}
+
 #[test]
 fn owners_that_hang_cost_one_timeout_whatever_other_members_send() {
     for op in [get_chunk(), put_chunk(Some(Quorum::ALL))] {
