@@ -1,6 +1,7 @@
 //! Frames on a lane: four bytes of length, big-endian, and that many bytes. A length of zero is a goodbye: no
 //! frame follows on this lane. On a retired (replaced) connection a second goodbye confirms that all frames
-//! of the other end have arrived.
+//! of the other end have arrived. A frame of the probe lane that begins with a zero is a signal of the send
+//! window (`window.rs`).
 
 use super::DisconnectReason;
 use super::base::innermost_io_error;

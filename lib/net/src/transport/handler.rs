@@ -410,7 +410,7 @@ impl Handler {
         for (lane, open) in Lane::ALL.into_iter().zip(&mut self.lanes) {
             let Some(open) = open else { continue };
             open.read_frames(cx, &self.inbox, peer, lane, |signal| match signal {
-                Signal::ConfirmEach(bytes) => self.confirmations.set_piece_bytes(bytes.get()),
+                Signal::ConfirmEach(bytes) => self.confirmations.set_block_bytes(bytes.get()),
                 Signal::Read(bytes) => self.window.on_read(Instant::now(), bytes.get()),
             })?;
         }

@@ -2,8 +2,8 @@
 //!
 //! TCP and QUIC find a link's speed by overfilling its queue. For example, bob sends ada a chunk, and her
 //! throttled link of 64 kbit/s has a queue of 18 kB. TCP sends 64 kB at once, of which 46 kB are lost. For
-//! many seconds ada then sees neither the chunk's bytes nor the pings of any peer. So she asks a second owner,
-//! and replaces connections, which fills the link further.
+//! many seconds ada then sees neither the chunk's bytes nor the pings of any peer. So she asks a second
+//! owner, and replaces connections, which fills the link further.
 //!
 //! Therefore ada confirms the bytes that she reads, and bob writes only a *window* ahead of that:
 //!
@@ -30,17 +30,17 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// The smallest *piece*, which is the unit of writing and of confirming. It fills one packet. Noise and Yamux
-/// deliver only whole writes, so with larger pieces a slow link would seem silent.
-const PIECE_BYTES_MIN: u64 = 1_100;
-/// One piece crosses the link while the other is confirmed.
-const WINDOW_BYTES_MIN: u64 = 2 * PIECE_BYTES_MIN;
+/// The smallest *block*, which is the unit of writing and of confirming. It fills one packet. Noise and Yamux
+/// deliver only whole writes, so with larger blocks a slow link would seem silent.
+const BLOCK_BYTES_MIN: u64 = 1_100;
+/// One block crosses the link while the other is confirmed.
+const WINDOW_BYTES_MIN: u64 = 2 * BLOCK_BYTES_MIN;
 /// The window of a new connection, as in RFC 3390.
-const WINDOW_BYTES_INITIAL: u64 = 4 * PIECE_BYTES_MIN;
-/// A larger window has at least this many pieces.
-const PIECES_PER_WINDOW: u64 = 3;
-/// The writes of one piece whose time is kept. That bounds the memory of many small writes.
-const TIMED_WRITES_PER_PIECE: u64 = 8;
+const WINDOW_BYTES_INITIAL: u64 = 4 * BLOCK_BYTES_MIN;
+/// A larger window has at least this many blocks.
+const BLOCKS_PER_WINDOW: u64 = 3;
+/// The writes of one block whose time is kept. That bounds the memory of many small writes.
+const TIMED_WRITES_PER_BLOCK: u64 = 8;
 /// The time for which a window may fill the link's queue. It is well below the silence that makes a member
 /// suspect.
 const QUEUE_TIME: Duration = Duration::from_millis(200);
@@ -48,7 +48,7 @@ const QUEUE_TIME: Duration = Duration::from_millis(200);
 /// With a shorter time, a transfer would leave most of the link to any other program that fills its queue.
 const FAST_QUEUE_TIME: Duration = Duration::from_millis(600);
 const FAST_BYTES_PER_SECOND: f64 = 64_000.0;
-/// The round trips that a window covers besides. With one, a long link would idle until a piece is confirmed.
+/// The round trips that a window covers besides. With one, a long link would idle until a block is confirmed.
 const ROUND_TRIPS_PER_WINDOW: f64 = 1.5;
 /// The window of an idle lane starts again, because the link may have changed. That costs up to ten round
 /// trips, so it is done only after this many, and after [`IDLE_TIME_MIN`].
@@ -92,8 +92,8 @@ pub(super) struct SendWindow {
     writes: VecDeque<TimedWrite>,
     /// The shortest time from a write to its confirmation, since the last restart.
     shortest_round_trip: Option<Duration>,
-    /// The size of a piece by which the peer confirms.
-    announced_piece_bytes: u64,
+    /// The size of a block by which the peer confirms.
+    announced_block_bytes: u64,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -113,7 +113,7 @@ impl SendWindow {
             confirmed_at: now,
             writes: VecDeque::new(),
             shortest_round_trip: None,
-            announced_piece_bytes: PIECE_BYTES_MIN,
+            announced_block_bytes: BLOCK_BYTES_MIN,
         }
     }
 
@@ -154,13 +154,13 @@ impl SendWindow {
     /// Restarts the window of an idle lane. Call this before writing.
     pub(super) fn restart_if_idle(&mut self, now: Instant) {
         let round_trips = self.shortest_round_trip.unwrap_or_default() * IDLE_ROUND_TRIPS;
-        let awaits_confirmation = self.written - self.confirmed >= self.piece_bytes();
+        let awaits_confirmation = self.written - self.confirmed >= self.block_bytes();
         if awaits_confirmation || now.duration_since(self.confirmed_at) < round_trips.max(IDLE_TIME_MIN) {
             return;
         }
         self.bytes = WINDOW_BYTES_MIN;
         self.shortest_round_trip = None;
-        // The rest of the last piece may be large, so its confirmation would look like a fast link.
+        // The rest of the last block may be large, so its confirmation would look like a fast link.
         self.confirmed = self.written;
         self.confirmed_at = now;
         self.writes.clear();
@@ -171,13 +171,13 @@ impl SendWindow {
         self.is_lifted = true;
     }
 
-    /// The signal that the peer needs, if the size of a piece has changed.
+    /// The signal that the peer needs, if the size of a block has changed.
     pub(super) fn next_signal(&mut self) -> Option<Signal> {
-        if self.announced_piece_bytes == self.piece_bytes() {
+        if self.announced_block_bytes == self.block_bytes() {
             return None;
         }
-        self.announced_piece_bytes = self.piece_bytes();
-        NonZeroU64::new(self.announced_piece_bytes).map(Signal::ConfirmEach)
+        self.announced_block_bytes = self.block_bytes();
+        NonZeroU64::new(self.announced_block_bytes).map(Signal::ConfirmEach)
     }
 
     /// How many of `wanted` bytes the next write may have.
@@ -185,14 +185,15 @@ impl SendWindow {
         if self.is_lifted {
             return wanted;
         }
-        let piece = self.piece_bytes().min(wanted as u64);
-        let has_room = self.written - self.confirmed + piece <= self.bytes;
-        if has_room { piece as usize } else { 0 }
+        let block = self.block_bytes().min(wanted as u64);
+        let has_room = self.written - self.confirmed + block <= self.bytes;
+        if has_room { block as usize } else { 0 }
     }
 
     fn on_written(&mut self, now: Instant, bytes: usize) {
-        let distance = self.piece_bytes() / TIMED_WRITES_PER_PIECE;
-        if self.writes.back().is_none_or(|last| self.written >= last.offset + distance) {
+        let distance = self.block_bytes() / TIMED_WRITES_PER_BLOCK;
+        let is_due = self.writes.back().is_none_or(|last| self.written >= last.offset + distance);
+        if is_due && !self.is_lifted {
             self.writes.push_back(TimedWrite { offset: self.written, at: now });
         }
         self.written += bytes as u64;
@@ -207,9 +208,9 @@ impl SendWindow {
     }
 
     /// The size changes only by doubling and halving, because each change needs a signal.
-    fn piece_bytes(&self) -> u64 {
-        let multiple = self.bytes / PIECES_PER_WINDOW / PIECE_BYTES_MIN;
-        PIECE_BYTES_MIN << multiple.max(1).ilog2()
+    fn block_bytes(&self) -> u64 {
+        let multiple = self.bytes / BLOCKS_PER_WINDOW / BLOCK_BYTES_MIN;
+        BLOCK_BYTES_MIN << multiple.max(1).ilog2()
     }
 }
 
@@ -242,23 +243,23 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Limited<'_, S> {
 /// The receiver's side.
 #[derive(Debug)]
 pub(super) struct Confirmations {
-    piece_bytes: u64,
+    block_bytes: u64,
     confirmed: u64,
 }
 
 impl Confirmations {
     pub(super) fn new() -> Self {
-        Confirmations { piece_bytes: PIECE_BYTES_MIN, confirmed: 0 }
+        Confirmations { block_bytes: BLOCK_BYTES_MIN, confirmed: 0 }
     }
 
     /// Handles [`Signal::ConfirmEach`].
-    pub(super) fn set_piece_bytes(&mut self, bytes: u64) {
-        self.piece_bytes = bytes.max(PIECE_BYTES_MIN);
+    pub(super) fn set_block_bytes(&mut self, bytes: u64) {
+        self.block_bytes = bytes.max(BLOCK_BYTES_MIN);
     }
 
     /// The confirmation that is due after this many bytes of the lane have been read.
     pub(super) fn next_signal(&mut self, read: u64) -> Option<Signal> {
-        if read - self.confirmed < self.piece_bytes {
+        if read - self.confirmed < self.block_bytes {
             return None;
         }
         self.confirmed = read;

@@ -104,7 +104,7 @@ impl Link {
         match arrival {
             Arrival::Bytes(bytes) => self.read += bytes,
             Arrival::AtReceiver(Signal::ConfirmEach(bytes)) => {
-                self.confirmations.set_piece_bytes(bytes.get())
+                self.confirmations.set_block_bytes(bytes.get())
             }
             Arrival::AtSender(Signal::Read(bytes)) => self.window.on_read(at, bytes.get()),
             Arrival::AtReceiver(Signal::Read(_)) | Arrival::AtSender(Signal::ConfirmEach(_)) => {
@@ -216,7 +216,7 @@ fn many_small_writes_take_little_memory() {
     while window.allowed_bytes(5) > 0 {
         window.on_written(now, 5);
     }
-    assert!(window.writes.len() as u64 <= 2 * PIECES_PER_WINDOW * TIMED_WRITES_PER_PIECE);
+    assert!(window.writes.len() as u64 <= 2 * BLOCKS_PER_WINDOW * TIMED_WRITES_PER_BLOCK);
 }
 
 /// These bytes are part of the protocol.
