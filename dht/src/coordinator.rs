@@ -65,8 +65,8 @@ const BLOB_REPAIR_TIMEOUT: Duration = Duration::from_secs(30);
 /// The longest gap in a running transfer: a lost packet costs two round trips, and a slow link's queue may
 /// hold two seconds.
 const TRANSFER_PAUSE_MAX: Duration = Duration::from_secs(4);
-/// The same for a near peer, which is soon replaced if it hangs.
-const NEAR_TRANSFER_PAUSE_MAX: Duration = Duration::from_secs(1);
+/// The same for a near peer or a suspect, which is soon replaced if it hangs.
+const SHORT_TRANSFER_PAUSE_MAX: Duration = Duration::from_secs(1);
 /// Interval at which a request that waits for a transfer checks whether its member has become suspect.
 const TRANSFER_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -772,12 +772,10 @@ fn request_timeout(
 }
 
 /// The time until which traffic on the link to `node` excuses the missing answer to a request from `sent_at`.
-/// A suspect has no such excuse.
 fn transfer_deadline(cx: &Context, members: &Members, node: &NodeId, sent_at: Moment) -> Moment {
-    if members.has_state(node, MemberState::Suspect) {
-        return Moment::ZERO;
-    }
-    let pause_max = if members.is_near(node) { NEAR_TRANSFER_PAUSE_MAX } else { TRANSFER_PAUSE_MAX };
+    // A suspect's pings may only be late, so it is replaced only if its bytes have stopped too.
+    let is_soon_replaced = members.is_near(node) || members.has_state(node, MemberState::Suspect);
+    let pause_max = if is_soon_replaced { SHORT_TRANSFER_PAUSE_MAX } else { TRANSFER_PAUSE_MAX };
     let busy_until = cx.activity().busy_until(node, sent_at, pause_max);
     busy_until.min(cx.now() + TRANSFER_CHECK_INTERVAL)
 }

@@ -160,12 +160,25 @@ fn an_owner_that_hangs_within_a_chunk_is_replaced_after_a_short_pause() {
             let request = world.submit_for(LAPTOP, get_chunk(), TIMEOUT);
             repeat_for(&mut world, LAPTOP, &[bytes_from(first)], moved_for);
             if is_suspect {
+                // Membership suspects a member after a second of silence at the earliest.
+                world.run(STEP);
                 world.set_state(LAPTOP, first, MemberState::Suspect, false);
             }
             let (reply, took) = repeat_until_reply(&mut world, request, &[]);
             assert!(is_found(&reply) && took <= ms(pause_max), "{took:?}: {reply:?}");
         }
     }
+}
+
+#[test]
+fn a_suspect_whose_chunk_is_arriving_is_not_replaced() {
+    let (mut world, [first, _]) = overlay_with_chunk(FAR);
+    world.hang(first);
+    let request = world.submit_for(LAPTOP, get_chunk(), TIMEOUT);
+    repeat_for(&mut world, LAPTOP, &[bytes_from(first)], ms(2_000));
+    world.set_state(LAPTOP, first, MemberState::Suspect, false);
+    repeat_for(&mut world, LAPTOP, &[bytes_from(first)], ms(10_000));
+    assert!(world.take_reply(request).is_none(), "the second owner would have answered");
 }
 
 /// The laptop has slept, so its peers have closed their connections. They are still alive.
