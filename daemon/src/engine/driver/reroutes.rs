@@ -35,6 +35,8 @@ struct PathSearch {
     is_tcp: bool,
     is_crowded: bool,
     is_busy: bool,
+    /// Whether a move to QUIC was left out because the connection was busy.
+    is_move_postponed: bool,
     /// Whether any direct connection would replace this one, because it is relayed or silent.
     is_provisional: bool,
     /// The pings that were sent on this path.
@@ -117,7 +119,8 @@ impl PathSearch {
             self.pings += 1;
             return Some(RerouteStep::Ping);
         }
-        if now < self.due {
+        let can_move_now = self.is_move_postponed && !self.is_busy;
+        if now < self.due && !can_move_now {
             return None;
         }
         self.due = now + Duration::from_secs(DELAYS_S[self.attempts]);
@@ -125,6 +128,7 @@ impl PathSearch {
         // A new connection repeats the running chunks. That is worth it for another path, but not for QUIC on
         // the same one.
         let prefers_quic = (is_far && !self.is_busy) || self.is_crowded;
+        self.is_move_postponed = self.is_tcp && is_far && !prefers_quic;
         Some(RerouteStep::Dial { addresses: addresses.to_vec(), prefers_quic })
     }
 }
@@ -167,6 +171,12 @@ mod tests {
                 step,
                 Some(RerouteStep::Dial { addresses: addresses.clone(), prefers_quic: !is_busy })
             );
+
+            // The move follows the end of the transfer, and not only the next regular attempt.
+            search.is_busy = false;
+            let next = search.poll(Moment::from_millis(1_000), &addresses, Some(Duration::from_millis(80)));
+            let dial = RerouteStep::Dial { addresses: addresses.clone(), prefers_quic: true };
+            assert_eq!(next, is_busy.then_some(dial));
         }
     }
 
