@@ -104,7 +104,7 @@ impl Pacing {
             self.on_congestion(now);
         }
 
-        // One answer may double the size several times, so the small start costs a fast link one round trip.
+        // One answer may double the size several times, so the small start costs a fast link one request.
         let mut bytes_max = self.bytes_max(peer);
         let mut expected = took;
         while is_full && expected < QUICK_ANSWER && bytes_max < CHUNK_BYTES_MAX {

@@ -146,7 +146,10 @@ impl SendWindow {
         let lost_share = link_time.div_duration_f64(window_time).min(0.5);
         let kept = (self.bytes as f64 * (1.0 - lost_share)) as u64;
 
-        self.bytes = (kept + new_bytes).max(WINDOW_BYTES_MIN);
+        // A window that is mostly unused shows nothing about the link, so it doesn't grow (RFC 7661).
+        let is_used = self.written - self.confirmed >= self.bytes / 2;
+        let bytes_max = if is_used { u64::MAX } else { self.bytes };
+        self.bytes = (kept + new_bytes).clamp(WINDOW_BYTES_MIN, bytes_max);
         self.confirmed = read;
         self.confirmed_at = now;
     }

@@ -170,6 +170,17 @@ fn the_window_follows_a_link_that_becomes_slow_during_a_transfer() {
 }
 
 #[test]
+fn many_small_frames_do_not_let_the_next_chunk_flood_a_slow_link() {
+    let mut link = Link::new(64, ms(80));
+    for _ in 0..100 {
+        link.transfer(1_200);
+        link.idle_for(ms(3_000));
+    }
+    let transfer = link.transfer(CHUNK);
+    assert!(transfer.longest_queue < QUEUE_MAX, "{transfer:?}");
+}
+
+#[test]
 fn a_far_peer_keeps_its_window_between_two_requests() {
     let mut link = Link::new(100_000, ms(80));
     link.transfer(10 * CHUNK);
@@ -203,9 +214,9 @@ fn a_peer_that_confirms_unwritten_bytes_gains_nothing() {
     let mut window = SendWindow::new(now);
     window.on_read(now, u64::MAX);
     assert_eq!(window.bytes, WINDOW_BYTES_INITIAL);
-    window.on_written(now, 100);
+    window.on_written(now, 3_000);
     window.on_read(now, u64::MAX);
-    assert_eq!(window.bytes, WINDOW_BYTES_INITIAL + 100);
+    assert_eq!(window.bytes, WINDOW_BYTES_INITIAL + 3_000);
 }
 
 #[test]
