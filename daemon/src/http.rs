@@ -50,6 +50,8 @@ struct ApiInner {
     requests: ByteBudget,
     /// Bounds the responses that clients haven't read yet.
     responses: ByteBudget,
+    /// Held by the first of the watches that wait for a part of `responses`.
+    waiting_watches: Slots<1>,
     /// Held while an answer that needs no token is built: its cost grows with the overlay.
     rendering: Slots<1>,
     /// Held while Consul's API changes a service, so that the CLI waits for at most one such change.
@@ -63,6 +65,7 @@ impl Api {
             state,
             requests: ByteBudget::new(API_REQUESTS_BYTES_MAX),
             responses: ByteBudget::new(API_ANSWERS_BYTES_MAX),
+            waiting_watches: Slots::default(),
             rendering: Slots::default(),
             registering: Slots::default(),
             refusals: consul::RefusalLog::default(),

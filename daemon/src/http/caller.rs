@@ -11,7 +11,7 @@
 use super::budget::{self, Body, ByteBudget};
 use super::pass::Pass;
 use super::share;
-use crate::engine::State;
+use crate::engine::{Slots, State};
 use crate::ops;
 use crate::ops::keys::write::Batch;
 use axum::extract::FromRequestParts;
@@ -19,6 +19,7 @@ use axum::http::Extensions;
 use axum::http::request::Parts;
 use chinwag_api::{Failure, Kind, Token, WriteReply};
 use chinwag_base::ReservedPrefix;
+use chinwag_base::limits::HTTP_READS_MAX;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use std::convert::Infallible;
@@ -93,7 +94,13 @@ impl Caller {
                 .await?;
             pass.check().await?;
         }
-        Ok(Some(pass.share().turn_to_read().await))
+        Ok(Some(pass.share().reads().take().await))
+    }
+
+    /// The turns of [`Caller::turn_to_read`], for a watch, which takes one for each page.
+    pub(super) fn read_turns(&self) -> Option<Slots<HTTP_READS_MAX>> {
+        let Caller::Port(pass) = self else { return None };
+        Some(pass.share().reads().clone())
     }
 
     pub(super) async fn write(&self, state: &State, batch: Batch) -> Result<WriteReply, Failure> {

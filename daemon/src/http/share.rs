@@ -35,9 +35,9 @@ impl Share {
         Share { pending: ByteBudget::new(HTTP_PENDING_BYTES_MAX), reads: Slots::default() }
     }
 
-    /// Waits until few enough reads run. The read runs until the permit is dropped.
-    pub(super) async fn turn_to_read(&self) -> Permit {
-        self.reads.take().await
+    /// Each read of keys holds one of these slots, and so does each page of a watch's current values.
+    pub(super) fn reads(&self) -> &Slots<HTTP_READS_MAX> {
+        &self.reads
     }
 
     /// Runs `request`, which stays in the node until it is answered, and has `bytes` bytes there.

@@ -7,9 +7,9 @@ use super::Api;
 use super::budget::with_permit;
 use super::caller::Caller;
 use super::extract::{Daemon, Query};
-use super::response::ApiResult;
+use super::response::{ApiResult, offload};
 use crate::events::bus::encode;
-use crate::ops::keys::watch::{IDLE_INTERVAL, Watcher, WatcherOutput};
+use crate::ops::keys::watch::{IDLE_INTERVAL, WatchLimits, Watcher, WatcherOutput};
 use axum::body::{Body, Bytes};
 use axum::extract::State;
 use axum::http::{HeaderMap, header};
@@ -33,6 +33,7 @@ pub(super) async fn watch(
     Query(mut query): Query<WatchQuery>,
 ) -> ApiResult {
     caller.check_pattern(query.pattern.as_deref())?;
+    let reads = caller.read_turns();
     let access_ends = caller.access_ends().await?;
 
     // A reconnecting client sends the last watch position that it has read: in the query, or as a browser in
@@ -42,10 +43,14 @@ pub(super) async fn watch(
     let budget = api.responses.clone();
     // JSON at most doubles the size, except for control characters.
     let reserve = move |bytes: usize| budget.try_reserve(2 * bytes);
-    let watcher = Watcher::open(&api.state, query, Some(Arc::new(reserve))).await?;
+    let limits = WatchLimits { reserve: Arc::new(reserve), waiting: api.waiting_watches.clone(), reads };
+    let watcher = Watcher::open(&api.state, query, Some(limits)).await?;
     // An error ends the stream. The client then reconnects, and gets the error as the reply.
     let frames = stream::unfold(watcher, |mut watcher| async {
-        Some((watch_frame(watcher.next().await.ok()?), watcher))
+        let item = watcher.next().await.ok()?;
+        let is_large = matches!(item, WatcherOutput::Cell(_, Some(_)));
+        let frame = offload(is_large, || watch_frame(item)).await.ok()?;
+        Some((frame, watcher))
     });
     Ok(sse_response(frames.take_until(access_ends)))
 }

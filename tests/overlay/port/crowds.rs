@@ -3,11 +3,12 @@
 use super::contract::{FLAGS, UNKNOWN_WRITE};
 use chinwag_api::Kind;
 use chinwag_base::limits::{API_CONNECTIONS_MAX, API_REQUESTS_BYTES_MAX, WAITS_MAX};
-use chinwag_harness::http::{HttpClient, get, token};
-use chinwag_harness::{Daemon, TIMEOUT, TestEnv, ensure, eventually, set};
+use chinwag_harness::http::{HttpClient, get, read_until, token};
+use chinwag_harness::{Daemon, TIMEOUT, TestEnv, add, ensure, eventually, set};
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::SocketAddr;
 use std::os::unix::net::UnixStream;
+use std::time::Duration;
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::TcpStream;
 
@@ -77,6 +78,49 @@ async fn the_socket_answers_while_1000_idle_or_slow_clients_are_on_the_port() {
         ensure(response.starts_with("HTTP/1.0 200"), || response)
     })
     .await;
+}
+
+/// The processor time that the daemon has used, in hundredths of a second.
+fn processor_ticks(daemon: &Daemon) -> u64 {
+    let stat = std::fs::read_to_string(format!("/proc/{}/stat", daemon.pid())).unwrap();
+    let (_name, fields) = stat.rsplit_once(") ").unwrap();
+    // These fields are `utime` and `stime`.
+    fields.split(' ').skip(11).take(2).map(|ticks| ticks.parse::<u64>().unwrap()).sum()
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn watches_that_wait_for_memory_leave_the_daemon_idle() {
+    let env = TestEnv::new();
+    let [alpha] = env.overlay_with(["alpha"], &FLAGS).await;
+    let reader = HttpClient::without_token(&alpha).await.with_bearer(&token(&env, &alpha, "").await);
+    // The set has 8 MB, which is more than the kernel buffers for a connection. So eight watches that don't
+    // read use up the budget.
+    for write in 0..20 {
+        let elements: Vec<String> = (0..100).map(|n| format!("{write:02}{n:04000}")).collect();
+        let elements: Vec<&str> = elements.iter().map(String::as_str).collect();
+        alpha.write(vec![add("large", &elements)]).await.unwrap();
+    }
+
+    let mut crowd = Vec::new();
+    for _ in 0..200 {
+        let mut watch = reader.start("GET /v1/watch?current", "").await;
+        read_until(&mut watch, "200 OK").await;
+        crowd.push(watch);
+    }
+    let mut last = reader.start("GET /v1/watch?current", "").await;
+    eventually("the daemon is idle", async || {
+        let before = processor_ticks(&alpha);
+        tokio::time::sleep(Duration::from_secs(2)).await;
+        let ticks = processor_ticks(&alpha) - before;
+        eprintln!("the daemon has used {ticks} ticks in 2 s");
+        ensure(ticks <= 10, || format!("it has used {ticks} ticks"))
+    })
+    .await;
+    assert_socket_works(&env, &alpha).await;
+
+    drop(crowd);
+    read_until(&mut last, "event: cell").await;
 }
 
 /// A request that waits stays in the node for up to a second after its client has disconnected. So without a

@@ -7,12 +7,12 @@
 use super::key::{is_listed, parse_pattern};
 use super::read::to_cell;
 use super::reader::{self, Scope};
-use crate::engine::{State, stopping};
+use crate::engine::{Slots, State, stopping};
 use crate::events::Names;
 use crate::events::bus::{BufferedEvent, Subscription};
 use chinwag_api::cell::CELLS_PAGE_MAX;
 use chinwag_api::{Cell, Failure, Kind, Pattern, Ready, WatchQuery};
-use chinwag_base::limits::{API_SMALL_ANSWER_BYTES, QUERY_STEP_VALUES_MAX};
+use chinwag_base::limits::{API_SMALL_ANSWER_BYTES, HTTP_READS_MAX, QUERY_STEP_VALUES_MAX};
 use chinwag_crdt::Replica;
 use std::collections::VecDeque;
 use std::sync::{Arc, Weak};
@@ -23,13 +23,36 @@ use tokio::time::{Instant, sleep, timeout_at};
 /// The interval at which a watch without changes checks that this node is still a member, and returns
 /// [`WatcherOutput::Idle`].
 pub(crate) const IDLE_INTERVAL: Duration = Duration::from_secs(5);
-/// Delay before a cell for which no memory could be reserved is read again.
+/// The interval at which a watch that lacks the memory for a cell tries to reserve it.
 const RESERVE_RETRY_DELAY: Duration = Duration::from_millis(100);
 /// The interval at which a watch looks for the keys of an overlay that this daemon has yet to create or join.
 const OVERLAY_POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Reserves memory for a large cell of this many bytes; `None` if too much is reserved already.
 pub(crate) type Reserve = Arc<dyn Fn(usize) -> Option<Permit> + Send + Sync>;
+
+/// The bounds that the watches of one server share while they read current values.
+pub(crate) struct WatchLimits {
+    pub(crate) reserve: Reserve,
+    /// Held while a watch waits for memory, so that only one of them polls.
+    pub(crate) waiting: Slots<1>,
+    /// One is held while the driver reads a page, so that other requests wait behind only a few pages.
+    pub(crate) reads: Option<Slots<HTTP_READS_MAX>>,
+}
+
+impl WatchLimits {
+    /// Waits until `bytes` are reserved. It polls, because a waiter of the budget's semaphore would collect
+    /// all free bytes, and smaller answers would then fail with `busy`.
+    async fn wait_for_memory(&self, bytes: usize) -> Permit {
+        let _first = self.waiting.take().await;
+        loop {
+            if let Some(permit) = (self.reserve)(bytes) {
+                return permit;
+            }
+            sleep(RESERVE_RETRY_DELAY).await;
+        }
+    }
+}
 
 pub(crate) enum WatcherOutput {
     /// All earlier changes or current values were returned.
@@ -50,7 +73,7 @@ pub(crate) struct Watcher {
     /// Weak, so that a forgotten watch doesn't keep a dropped daemon running.
     state: Weak<State>,
     pattern: Pattern,
-    reserve: Option<Reserve>,
+    limits: Option<WatchLimits>,
     changes: Subscription,
     phase: Phase,
     idle_at: Instant,
@@ -75,15 +98,17 @@ struct ScannedCells {
     /// The last key that was scanned.
     cursor: Option<String>,
     is_last: bool,
+    /// The size of the next cell, if the page has ended because no memory could be reserved for it.
+    lacking_bytes: Option<usize>,
 }
 
 impl Watcher {
     /// Subscribes to the changes that `query` selects.
-    /// Without `reserve`, the memory of large cells is not limited.
+    /// Without `limits`, the memory of large cells is not limited.
     pub(crate) async fn open(
         state: &Arc<State>,
         query: WatchQuery,
-        reserve: Option<Reserve>,
+        limits: Option<WatchLimits>,
     ) -> Result<Self, Failure> {
         state.member_engine().await?;
         let pattern = parse_pattern(query.pattern.as_deref())?;
@@ -112,7 +137,7 @@ impl Watcher {
         }
 
         let idle_at = Instant::now() + IDLE_INTERVAL;
-        Ok(Watcher { state: Arc::downgrade(state), pattern, reserve, changes, phase, idle_at })
+        Ok(Watcher { state: Arc::downgrade(state), pattern, limits, changes, phase, idle_at })
     }
 
     /// Waits for the next item. Cancel safe.
@@ -168,7 +193,8 @@ impl Watcher {
                         Phase::Changes { ready_at: Some(self.changes.offset()) }
                     } else {
                         let cursor = page.cursor.clone();
-                        self.read_page(cursor).await?
+                        let lacking_bytes = page.lacking_bytes;
+                        self.read_page(cursor, lacking_bytes).await?
                     };
                     return Ok(None);
                 }
@@ -215,22 +241,34 @@ impl Watcher {
     }
 
     /// Reads the next cells after the key `cursor`, up to the memory limit of one client.
-    async fn read_page(&self, cursor: Option<String>) -> Result<Phase, Failure> {
+    async fn read_page(
+        &self,
+        cursor: Option<String>,
+        lacking_bytes: Option<usize>,
+    ) -> Result<Phase, Failure> {
+        let mut reserved = None;
+        let mut turn = None;
+        if let Some(limits) = &self.limits {
+            // The driver builds a cell to learn its size, so it must not try again before the cell fits.
+            if let Some(bytes) = lacking_bytes {
+                reserved = Some(limits.wait_for_memory(bytes).await);
+            }
+            if let Some(reads) = &limits.reads {
+                turn = Some(reads.take().await);
+            }
+        }
+
         let state = self.state()?;
         let engine = state.engine().await?;
         let pattern = self.pattern.clone();
-        let reserve = self.reserve.clone();
-        let after = cursor.clone();
+        let reserve = self.limits.as_ref().map(|limits| limits.reserve.clone());
         let page = engine.query(move |node, names, _| {
+            // The query keeps the turn, because it still runs if its client has disconnected.
+            let _turn = turn;
             let replica = reader::read(node, names, Scope::Keys(&pattern))?;
-            Ok::<_, Failure>(scan_page(replica, names, &pattern, after, reserve.as_ref()))
+            Ok::<_, Failure>(scan_page(replica, names, &pattern, cursor, reserve.as_ref(), reserved))
         });
         let page = page.await??;
-
-        // A page makes no progress only if no memory could be reserved for its first cell.
-        if !page.is_last && page.cursor == cursor {
-            sleep(RESERVE_RETRY_DELAY).await;
-        }
         Ok(Phase::Cells { page, changes_to: state.bus().changes().offset() })
     }
 }
@@ -242,12 +280,14 @@ async fn check_cells(state: &State, pattern: Pattern) -> Result<(), Failure> {
 }
 
 /// Collects the matching cells behind the key `after`, until the page is full or a reservation fails.
+/// `reserved` keeps the memory for the first large cell free.
 fn scan_page(
     replica: &Replica,
     names: &Names,
     pattern: &Pattern,
     after: Option<String>,
     reserve: Option<&Reserve>,
+    mut reserved: Option<Permit>,
 ) -> ScannedCells {
     let mut page = ScannedCells { cursor: after.clone(), ..ScannedCells::default() };
     let mut bytes = 0;
@@ -268,8 +308,11 @@ fn scan_page(
             let cell_bytes = cell.content.bytes();
             let mut permit = None;
             if let Some(reserve) = reserve.filter(|_| cell_bytes > API_SMALL_ANSWER_BYTES) {
+                // The cell's size may have changed since that reservation, so a new one replaces it.
+                drop(reserved.take());
                 permit = reserve(cell_bytes);
                 if permit.is_none() {
+                    page.lacking_bytes = Some(cell_bytes);
                     return page;
                 }
             }
