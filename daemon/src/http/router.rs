@@ -120,15 +120,15 @@ async fn index() -> Json<Index> {
     Json(Index::all())
 }
 
-pub(super) async fn health(daemon: Daemon) -> Response {
+async fn health(daemon: Daemon) -> Response {
     health_response(status::health(&daemon).await)
 }
 
-pub(super) async fn readiness(daemon: Daemon) -> Response {
+async fn readiness(daemon: Daemon) -> Response {
     health_response(status::readiness(&daemon).await)
 }
 
-fn health_response(health: chinwag_api::Health) -> Response {
+pub(super) fn health_response(health: chinwag_api::Health) -> Response {
     (if health.ok { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE }, Json(health)).into_response()
 }
 

@@ -12,13 +12,14 @@ use super::response::ApiError;
 use super::{Api, access, connections, metrics, port, router};
 use crate::engine::{Slots, State, Supervisor};
 use crate::events::{EventSink, LogEvent};
+use crate::ops::monitoring::status;
 use axum::Router;
 use axum::extract::{self, Request};
 use axum::http::{HeaderValue, StatusCode, Uri, header};
 use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
-use chinwag_api::{Catalog, Failure, Kind, paths};
+use chinwag_api::{Catalog, Failure, Health, Kind, paths};
 use futures::TryFutureExt as _;
 use serde_json::json;
 use std::net::SocketAddr;
@@ -82,7 +83,7 @@ fn routes(state: &Arc<State>) -> Router {
     let gate = Arc::new(Gate::new(state.clone()));
     Router::new()
         .route(paths::ROOT, get(async || "chinwag\n"))
-        .route(paths::HEALTHZ, get(router::health))
+        .route(paths::HEALTHZ, get(health))
         .route(paths::READYZ, get(readiness))
         .route(paths::METRICS, get(metrics::metrics))
         .route("/sd/prometheus", get(prometheus_targets))
@@ -116,7 +117,7 @@ async fn finish_response(daemon: Daemon, request: Request, next: Next) -> Respon
         return response;
     }
 
-    // The faults of the disk, in errors and in the problems of `/healthz`, name files of the data directory.
+    // Errors about the disk name files of the data directory.
     let (mut head, body) = response.into_parts();
     let body = axum::body::to_bytes(body, usize::MAX).await.unwrap_or_default();
     let text = hide_directory(&String::from_utf8_lossy(&body), daemon.data_dir().path());
@@ -132,10 +133,24 @@ fn hide_directory(text: &str, dir: &Path) -> String {
     text.replace(escaped, "DATA").replace(&plain, "DATA")
 }
 
+async fn health(daemon: Daemon) -> Response {
+    router::health_response(without_details(status::health(&daemon).await))
+}
+
+/// Keeps only the kind of each problem. Its text may quote any local path or setting, such as the file of an
+/// invite, and on loopback the client needs no token.
+fn without_details(mut health: Health) -> Health {
+    for problem in &mut health.problems {
+        problem.message = "this port shows only the kind of a problem".into();
+        problem.hint = Some("chinwag status".into());
+    }
+    health
+}
+
 /// Like the socket's `/readyz`, but also fails while this daemon has no catalog.
 async fn readiness(daemon: Daemon) -> Result<Response, ConsulError> {
     consul::current_catalog(&daemon).await?;
-    Ok(router::readiness(daemon).await)
+    Ok(router::health_response(without_details(status::readiness(&daemon).await)))
 }
 
 /// Lists the instances that have a port, in the format of Prometheus's `http_sd`.

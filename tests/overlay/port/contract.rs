@@ -265,11 +265,11 @@ impl Port {
             let response = self.stranger.get("/healthz").await;
             ensure(response.status == 503, || response.body.clone()).map(|()| response)
         });
-        let body = unhealthy.await.body;
-        assert!(
-            body.contains("DATA/overlay.toml") && !body.contains(self.env.path().to_str().unwrap()),
-            "{body}"
-        );
+        // A problem may also name a path outside the data directory, so the port shows none of its text.
+        for body in [unhealthy.await.body, self.stranger.get("/readyz").await.body] {
+            assert!(body.contains(r#""kind":"deleted""#) && !body.contains("overlay.toml"), "{body}");
+            assert!(!body.contains(self.env.path().to_str().unwrap()), "{body}");
+        }
     }
 }
 
