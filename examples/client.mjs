@@ -51,6 +51,7 @@ export class Client {
   #url;
   #token;
   #tokenFile;
+  #hasSucceeded = false;
 
   constructor(url, { token, tokenFile } = {}) {
     if (!token && !tokenFile) {
@@ -140,7 +141,8 @@ export class Client {
         console.warn("the daemon has ended the watch; reconnecting");
       } catch (error) {
         // A wrong token or pattern would stay wrong.
-        if (error instanceof ChinwagError && error.status < 500) {
+        const isRefused = error instanceof ChinwagError && error.status < 500;
+        if (isRefused && !this.#awaitsNewToken(error)) {
           throw error;
         }
         console.warn(`cannot watch: ${error.message}; reconnecting`);
@@ -185,6 +187,11 @@ export class Client {
     }
   }
 
+  /** After a renewal, the file has the old token until it is written again. */
+  #awaitsNewToken(error) {
+    return error.status === 401 && !this.#token && this.#hasSucceeded;
+  }
+
   async #request(method, path, body) {
     // The file is read each time, so that a new token needs no restart.
     const token = this.#token || (await readFile(this.#tokenFile, "utf8"));
@@ -205,6 +212,7 @@ export class Client {
     if (response.statusCode >= 300) {
       throw errorOf(response, await text(response));
     }
+    this.#hasSucceeded = true;
     return response;
   }
 }

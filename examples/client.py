@@ -63,6 +63,7 @@ class Client:
         self._address = parts.netloc
         self._token = token
         self._token_file = token_file
+        self._has_succeeded = False
 
     @classmethod
     def from_environment(cls):
@@ -132,7 +133,7 @@ class Client:
                 log.warning("cannot watch: %s; reconnecting", error)
             except ChinwagError as error:
                 # A wrong token or pattern would stay wrong.
-                if error.status < 500:
+                if error.status < 500 and not self._awaits_new_token(error):
                     raise
                 log.warning("cannot watch: %s; reconnecting", error)
             time.sleep(RECONNECT_SECONDS)
@@ -165,6 +166,10 @@ class Client:
             if is_ready:
                 yield values
 
+    def _awaits_new_token(self, error):
+        """After a renewal, the file has the old token until it is written again."""
+        return error.status == 401 and not self._token and self._has_succeeded
+
     @contextmanager
     def _request(self, method, path, body=None):
         # The file is read each time, so that a new token needs no restart.
@@ -176,6 +181,7 @@ class Client:
             with connection.getresponse() as response:
                 if response.status >= 300:
                     raise _error_of(response)
+                self._has_succeeded = True
                 yield response
         finally:
             connection.close()

@@ -55,11 +55,13 @@ impl Machine {
         command
     }
 
-    /// Starts a program of the other user, with its standard output in the file `output`.
+    /// Starts a program of the other user, with its standard output in the file `output`, and its standard
+    /// error in `output.err`.
     fn spawn(&self, words: &[&str], output: &str) -> Child {
         let mut command = tokio::process::Command::from(self.as_other_user(words));
         command
             .stdout(File::create(self.env.path().join(output)).unwrap())
+            .stderr(File::create(self.env.path().join(format!("{output}.err"))).unwrap())
             .kill_on_drop(true)
             .spawn()
             .unwrap()
@@ -269,6 +271,26 @@ async fn the_clients_mirror_1000_random_writes_of_all_types() {
 }
 
 #[tokio::test]
+async fn the_mirrors_continue_once_their_file_has_the_renewed_token() {
+    let Some(machine) = Machine::new() else { return };
+    let alpha = machine.start_founder().await;
+    let mirrors = Mirrors::start(&machine);
+    mirrors.wait_until_equal(&alpha).await;
+
+    let renewed = token(&machine.env, &alpha, "--renew").await;
+    for [program, _] in CLIENTS {
+        eventually("the client is refused", async || {
+            let errors = fs::read_to_string(machine.env.path().join(format!("{program}.err"))).unwrap();
+            ensure(errors.contains("not the daemon's read token"), || errors)
+        })
+        .await;
+    }
+    alpha.write(vec![set("after", "the renewal")]).await.unwrap();
+    fs::write(machine.token_file(), renewed).unwrap();
+    mirrors.wait_until_equal(&alpha).await;
+}
+
+#[tokio::test]
 async fn the_clients_read_and_write_and_stop_at_a_wrong_token() {
     let Some(machine) = Machine::new() else { return };
     let _alpha = machine.start_founder().await;
@@ -286,6 +308,12 @@ async fn the_clients_read_and_write_and_stop_at_a_wrong_token() {
         let mut guess = command(&["watch", "*"]);
         guess.env("CHINWAG_TOKEN", "guess");
         run_to_exit(guess).await.exits(1).assert_stderr("this is not the daemon's read token");
+
+        // The client doesn't wait for a file whose token has never worked.
+        let mut wrong_file = command(&["watch", "*"]);
+        fs::write(machine.env.path().join("token/guess"), "guess").unwrap();
+        wrong_file.env("CHINWAG_TOKEN_FILE", "token/guess");
+        run_to_exit(wrong_file).await.exits(1).assert_stderr("this is not the daemon's read token");
     }
 }
 
