@@ -10,7 +10,7 @@
 //! website can't read the answers, because there are no CORS headers. DNS rebinding would get around that,
 //! but leaves the website's name in `Host`.
 
-use super::consul::KV_PATH;
+use super::consul::{ConsulError, KV_PATH};
 use super::extract::parse_query;
 use super::pass::{Gate, bearer_token};
 use crate::data_dir::TokenScope;
@@ -18,7 +18,7 @@ use axum::extract::{Request, State};
 use axum::http::{HeaderMap, Method, StatusCode, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
-use chinwag_api::Failure;
+use chinwag_api::{Failure, Kind};
 use chinwag_base::limits::HTTP_PARAMETERS_MAX;
 use std::net::{Ipv4Addr, Ipv6Addr};
 use std::sync::Arc;
@@ -45,13 +45,13 @@ pub(super) async fn guard(State(gate): State<Arc<Gate>>, mut request: Request, n
     let Some(needed) = needed else { return next.run(request).await };
     let pass = match gate.admit(token.as_deref(), needed).await {
         Ok(pass) => pass,
-        Err(failure) => return forbidden(&failure),
+        Err(failure) => return refuse(failure),
     };
     request.extensions_mut().insert(pass.clone());
     let response = next.run(request).await;
     // The tokens may have been renewed while a blocking query waited.
     if may_block && let Err(failure) = pass.check_token().await {
-        return forbidden(&failure);
+        return refuse(failure);
     }
     response
 }
@@ -82,8 +82,12 @@ fn token_in(headers: &HeaderMap) -> Option<&str> {
     consul_token.filter(|token| !token.is_empty()).or_else(|| bearer_token(headers))
 }
 
-/// Consul's clients recognise the words "Permission denied".
-fn forbidden(why: &Failure) -> Response {
+/// The response to a failed check of a pass.
+fn refuse(why: Failure) -> Response {
+    if !matches!(why.kind, Kind::Unauthorized | Kind::Permission) {
+        return ConsulError::from(why).into_response();
+    }
+    // Consul's clients recognise the words "Permission denied".
     (StatusCode::FORBIDDEN, format!("Permission denied: {why}")).into_response()
 }
 

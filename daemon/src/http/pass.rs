@@ -34,7 +34,8 @@ impl Gate {
     /// Returns a pass if `token` allows `needed`.
     ///
     /// # Errors
-    /// `unauthorized` for a missing or invalid token, and `permission` for a change with the read token.
+    /// `unauthorized` for a missing or invalid token, `permission` for a change with the read token, and
+    /// `busy` if the daemon can't read its tokens.
     pub(super) async fn admit(
         self: &Arc<Self>,
         token: Option<&str>,
@@ -74,7 +75,8 @@ impl Pass {
         let read = async { Ok(move || HttpTokens::read(&dir)) };
         // The error has a path, and the client may be a stranger, so only the command shows it.
         let Ok(Ok(tokens)) = self.gate.reading_tokens.run(read).await else {
-            return Err(refusal(Kind::Unauthorized, "the daemon's tokens are unusable".into(), self.needed));
+            // The token may be valid, and a client would give up after `unauthorized`.
+            return Err(refusal(Kind::Busy, "the daemon cannot read its tokens".into(), self.needed));
         };
 
         let kind = match tokens.and_then(|tokens| tokens.scope_of(&self.token)) {

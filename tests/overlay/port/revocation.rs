@@ -127,3 +127,21 @@ async fn tokens_of_an_evicted_machine_are_refused_after_it_joins_or_founds_an_ov
         assert!(read_until(&mut resumed, "event: ready").await.contains("event: reset"));
     }
 }
+
+#[tokio::test]
+async fn a_secret_that_cannot_be_read_is_no_revocation() {
+    let env = TestEnv::new();
+    let [alpha] = env.overlay_with(["alpha"], &FLAGS).await;
+    let reader = client(&env, &alpha, "").await;
+    let secret = alpha.data.join("http.key");
+    let aside = env.path().join("http.key");
+    std::fs::rename(&secret, &aside).unwrap();
+    std::fs::create_dir(&secret).unwrap();
+
+    assert_eq!(reader.get("/v1/keys").await.error(), (503, Kind::Busy));
+    assert_eq!(reader.status("/v1/kv/?keys").await, 503);
+
+    std::fs::remove_dir(&secret).unwrap();
+    std::fs::rename(&aside, &secret).unwrap();
+    assert_eq!(reader.status("/v1/keys").await, 200);
+}
