@@ -48,9 +48,18 @@ pub(super) async fn guard(State(gate): State<Arc<Gate>>, mut request: Request, n
         Err(failure) => return refuse(failure),
     };
     request.extensions_mut().insert(pass.clone());
-    let response = next.run(request).await;
-    // The tokens may have been renewed while a blocking query waited.
-    if may_block && let Err(failure) = pass.check_token().await {
+    if !may_block {
+        return next.run(request).await;
+    }
+
+    // A blocking query would otherwise keep its connection for minutes after a renewal.
+    let response = tokio::select! {
+        biased;
+        response = next.run(request) => response,
+        failure = pass.revoked() => return refuse(failure),
+    };
+    // The tokens may have been renewed since the last periodic check.
+    if let Err(failure) = pass.check_token().await {
         return refuse(failure);
     }
     response

@@ -13,6 +13,9 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::sleep;
 
+// The book promises a check every five seconds, and the check itself may take one.
+const _: () = assert!(HTTP_TOKEN_CHECK_INTERVAL_MS <= 4_000);
+
 /// The state that all clients of `--http` with a token share.
 pub(super) struct Gate {
     state: Arc<State>,

@@ -31,6 +31,7 @@ async fn a_renewal_ends_watches_waiting_reads_and_slow_writes() {
     let old = client(&env, &alpha, "--write").await;
     let watch = open_watch(&old).await;
     let waiting = old.start(&format!("GET /v1/keys?token={UNKNOWN_WRITE}&timeout_ms=600000"), "").await;
+    let blocking = old.watch("/v1/kv/quiet?raw", old.get("/v1/kv/quiet?raw").await.index()).await;
     let mut slow_writes = Vec::new();
     for line in ["PUT /v1/keys/late", "PUT /v1/kv/late"] {
         let mut write = old.with_header("Expect: 100-continue").start_partly(line, "", 1).await;
@@ -60,6 +61,7 @@ async fn a_renewal_ends_watches_waiting_reads_and_slow_writes() {
         () = keep_writing => {}
     }
     assert_eq!(Response::read(waiting).await.error(), (401, Kind::Unauthorized));
+    assert_eq!(Response::read(blocking).await.status, 403);
 }
 
 #[tokio::test]
