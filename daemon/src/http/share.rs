@@ -4,6 +4,9 @@
 //! each of waiting writes and waiting reads. For example, eight writes of 1,024 operations fill that queue,
 //! and `chinwag set` would then fail with `busy`. So each write and each waiting read of the port first
 //! reserves a part of [`HTTP_PENDING_BYTES_MAX`].
+//!
+//! A write keeps its whole part while it waits for other members, although it has left the queue by then. The
+//! node answers a write only once, so the daemon doesn't learn when the wait begins.
 
 use super::budget::ByteBudget;
 use crate::engine::Slots;
