@@ -150,6 +150,8 @@ struct Ring {
 struct Buffer {
     /// The number of items ever pushed, which is the offset of the next one.
     count: u64,
+    /// The items before this offset belong to an earlier membership.
+    discarded_to: u64,
     items: VecDeque<BufferedEvent>,
     bytes: usize,
     items_max: usize,
@@ -170,9 +172,13 @@ pub(crate) struct Subscription {
 #[error("this client reads too slowly, and has missed {0} events")]
 pub(crate) struct Missed(pub(crate) u64);
 
+/// The reason why a watch starts over after [`EventBus::discard_changes`].
+pub(crate) const MEMBERSHIP_ENDED: &str = "this daemon's membership has ended, and its keys are replaced";
+
 impl Ring {
     fn new(items_max: usize, bytes_max: usize) -> Self {
-        let buffer = Buffer { count: 0, items: VecDeque::new(), bytes: 0, items_max, bytes_max };
+        let buffer =
+            Buffer { count: 0, discarded_to: 0, items: VecDeque::new(), bytes: 0, items_max, bytes_max };
         Ring { buffer: Arc::new(Mutex::new(buffer)), wakeup: watch::Sender::new(()) }
     }
 
@@ -206,15 +212,14 @@ impl Ring {
     fn has_subscribers(&self) -> bool {
         self.wakeup.receiver_count() > 0
     }
-
-    fn clear(&self) {
-        let mut buffer = lock(&self.buffer);
-        buffer.items = VecDeque::new();
-        buffer.bytes = 0;
-    }
 }
 
 impl Buffer {
+    fn clear(&mut self) {
+        self.items = VecDeque::new();
+        self.bytes = 0;
+    }
+
     fn oldest_offset(&self) -> u64 {
         self.count - self.items.len() as u64
     }
@@ -256,6 +261,11 @@ impl Subscription {
         let item = buffer.items.get(usize::try_from(self.next - oldest).ok()?)?.clone();
         self.next += 1;
         Some(Ok(item))
+    }
+
+    /// Whether [`EventBus::discard_changes`] has dropped any of the items that were just `missed`.
+    pub(crate) fn was_discarded(&self, missed: Missed) -> bool {
+        self.next - missed.0 < lock(&self.buffer).discarded_to
     }
 
     /// The offset of the next item.
@@ -304,7 +314,7 @@ impl EventBus {
             if ring.has_subscribers() {
                 ring.push(|_| BufferedEvent::Encoded(event.clone()));
             } else {
-                ring.clear();
+                lock(&ring.buffer).clear();
             }
         }
     }
@@ -328,9 +338,13 @@ impl EventBus {
 
     /// Drops the kept changes, and makes each watch and each earlier position start over.
     pub(crate) fn discard_changes(&self) {
+        let mut buffer = lock(&self.changes.buffer);
         // The extra offset makes even a client that has read all changes miss one.
-        lock(&self.changes.buffer).count += 1;
-        self.changes.clear();
+        buffer.count += 1;
+        buffer.discarded_to = buffer.count;
+        buffer.clear();
+        drop(buffer);
+        let _unsubscribed = self.changes.wakeup.send(());
     }
 
     pub(crate) fn has_event_subscribers(&self, level: Level) -> bool {
@@ -375,9 +389,12 @@ impl EventBus {
         let buffer = lock(&self.changes.buffer);
         let now = buffer.count;
         let oldest = buffer.oldest_offset();
+        let discarded_to = buffer.discarded_to;
         drop(buffer);
         Ok(if run_id != self.run_id || count > now {
             Err("the daemon has restarted, or the position is from another daemon".into())
+        } else if count < discarded_to {
+            Err(MEMBERSHIP_ENDED.into())
         } else if count < oldest {
             Err(format!("there have been {} changes since, and only {} are kept", now - count, now - oldest))
         } else {
@@ -542,6 +559,25 @@ mod tests {
         bus.publish(Level::Info, &EncodedEvent::from_event(&event()));
         drop(bus);
         assert_eq!(waiting.await.unwrap(), (true, None), "and end with the daemon");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_end_of_a_membership_wakes_subscribers_and_is_not_taken_for_slow_reading() {
+        let bus = EventBus::new(7);
+        let mut changes = bus.changes();
+        let waiting = tokio::spawn(async move { (changes.next().await, changes) });
+        tokio::task::yield_now().await;
+        bus.discard_changes();
+        let woken = tokio::time::timeout(std::time::Duration::from_secs(1), waiting).await;
+        let (next, mut changes) = woken.unwrap().unwrap();
+        assert!(changes.was_discarded(next.unwrap().unwrap_err()));
+        assert_eq!(values_after(&bus, &bus.position(0)).unwrap_err(), MEMBERSHIP_ENDED);
+
+        for _ in 0..=WATCH_KEPT_MAX {
+            publish_set(&bus, "v");
+        }
+        let missed = changes.try_next().unwrap().unwrap_err();
+        assert!(!changes.was_discarded(missed));
     }
 
     #[test]

@@ -9,7 +9,7 @@ use super::read::to_cell;
 use super::reader::{self, Scope};
 use crate::engine::{Slots, State, stopping};
 use crate::events::Names;
-use crate::events::bus::{BufferedEvent, Subscription};
+use crate::events::bus::{BufferedEvent, MEMBERSHIP_ENDED, Subscription};
 use chinwag_api::cell::CELLS_PAGE_MAX;
 use chinwag_api::{Cell, Failure, Kind, Pattern, Ready, WatchQuery};
 use chinwag_base::limits::{API_SMALL_ANSWER_BYTES, HTTP_READS_MAX, QUERY_STEP_VALUES_MAX};
@@ -204,6 +204,10 @@ impl Watcher {
         Ok(match next {
             Ok(event) => is_listed(&self.pattern, event.subject())
                 .then_some(WatcherOutput::Change { event, is_resumable }),
+            Err(missed) if self.changes.was_discarded(missed) => {
+                self.phase = Phase::NoOverlay { reset: Some(MEMBERSHIP_ENDED.into()) };
+                None
+            }
             Err(missed) => {
                 self.phase = Phase::Reset(missed.to_string());
                 None
