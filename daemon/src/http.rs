@@ -44,7 +44,14 @@ use std::sync::Arc;
 #[derive(Clone)]
 struct Api(Arc<ApiInner>);
 
+#[derive(Clone, Copy)]
+enum Server {
+    Socket,
+    Port,
+}
+
 struct ApiInner {
+    server: Server,
     state: Arc<State>,
     /// Bounds the bodies of requests in progress.
     requests: ByteBudget,
@@ -60,8 +67,9 @@ struct ApiInner {
 }
 
 impl Api {
-    fn new(state: Arc<State>) -> Self {
+    fn new(server: Server, state: Arc<State>) -> Self {
         Api(Arc::new(ApiInner {
+            server,
             state,
             requests: ByteBudget::new(API_REQUESTS_BYTES_MAX),
             responses: ByteBudget::new(API_ANSWERS_BYTES_MAX),
@@ -95,7 +103,7 @@ pub(crate) async fn serve(state: Arc<State>, listener: Option<LocalListener>) {
         Some(listener) => listener,
         None => socket::claim_again(&state).await,
     };
-    let router = router::router(Api::new(state.clone()));
+    let router = router::router(Api::new(Server::Socket, state.clone()));
     loop {
         tokio::select! {
             () = connections::serve(listener, router.clone(), state.events().clone()) => return,

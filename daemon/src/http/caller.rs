@@ -10,7 +10,8 @@
 
 use super::budget::{self, Body, ByteBudget};
 use super::pass::Pass;
-use super::share;
+use super::response::ApiError;
+use super::{Api, Server, share};
 use crate::engine::{Slots, State};
 use crate::ops;
 use crate::ops::keys::write::Batch;
@@ -22,29 +23,33 @@ use chinwag_base::ReservedPrefix;
 use chinwag_base::limits::HTTP_READS_MAX;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
-use std::convert::Infallible;
 use tokio::sync::OwnedSemaphorePermit as Permit;
 use tokio::task::JoinSet;
 
 /// The sender of a request.
+#[derive(Clone)]
 pub(super) enum Caller {
     Socket,
     Port(Pass),
 }
 
-impl<S: Sync> FromRequestParts<S> for Caller {
-    type Rejection = Infallible;
+impl FromRequestParts<Api> for Caller {
+    type Rejection = ApiError;
 
-    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Infallible> {
-        Ok(Caller::of(&parts.extensions))
+    async fn from_request_parts(parts: &mut Parts, api: &Api) -> Result<Self, ApiError> {
+        Ok(Caller::of(api.server, &parts.extensions)?)
     }
 }
 
 impl Caller {
     /// The sender of the request with these extensions. The port's guards add the pass to each request that
-    /// reads or writes keys.
-    pub(super) fn of(extensions: &Extensions) -> Self {
-        extensions.get::<Pass>().cloned().map_or(Caller::Socket, Caller::Port)
+    /// reads or writes keys, so a route that lacks a guard refuses all clients.
+    pub(super) fn of(server: Server, extensions: &Extensions) -> Result<Self, Failure> {
+        match (server, extensions.get::<Pass>()) {
+            (Server::Socket, _) => Ok(Caller::Socket),
+            (Server::Port, Some(pass)) => Ok(Caller::Port(pass.clone())),
+            (Server::Port, None) => Err(Failure::new(Kind::Internal, "this route has checked no token")),
+        }
     }
 
     /// Reads a request's body. A client of the port could send it slowly, until after its token's revocation.
@@ -146,4 +151,15 @@ fn check_not_reserved(key: &str) -> Result<(), Failure> {
     let Some(prefix) = ReservedPrefix::of(key) else { return Ok(()) };
     Err(Failure::new(Kind::Refused, format!("this port serves no key that begins with {}", prefix.as_str()))
         .because(format!("those keys are reserved for `{}`", prefix.command())))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_request_without_a_pass_has_rights_only_on_the_socket() {
+        assert!(matches!(Caller::of(Server::Socket, &Extensions::new()), Ok(Caller::Socket)));
+        assert!(Caller::of(Server::Port, &Extensions::new()).is_err());
+    }
 }

@@ -45,11 +45,12 @@ pub(super) async fn handle(
 async fn execute(api: &Api, request: Request) -> Result<Response, ConsulError> {
     let state = &*api.state;
     let (head, body) = request.into_parts();
-    let caller = Caller::of(&head.extensions);
+    // Some reads need no token, so only a step that needs the caller fails without one.
+    let caller = Caller::of(api.server, &head.extensions);
     // Only the write token gets this far with another method, so a stranger can't use up the budget.
     let body = match head.method {
         Method::GET | Method::HEAD => budget::Body::default(),
-        _ => caller.receive(body, &api.requests).await?,
+        _ => caller.clone()?.receive(body, &api.requests).await?,
     };
 
     let ConsulRequest { call, datacenter, block } = ConsulRequest::parse(&head.method, &head.uri, &body)?;
@@ -60,7 +61,7 @@ async fn execute(api: &Api, request: Request) -> Result<Response, ConsulError> {
     }
 
     // The next step would wait for the join of an evicted machine, which revokes the token.
-    if let Caller::Port(pass) = &caller {
+    if let Ok(Caller::Port(pass)) = &caller {
         pass.check_member()?;
     }
     let current = current_catalog(state).await?;
@@ -74,9 +75,9 @@ async fn execute(api: &Api, request: Request) -> Result<Response, ConsulError> {
     let _turn = if is_kv_or_read { None } else { Some(api.registering.take().await) };
     match call {
         Call::Read(read) => return blocking::read(api, &read, block).await,
-        Call::PutKey(key) => return kv::put(state, &caller, key, &body).await,
-        Call::DeleteKey(key) => return kv::delete(state, &caller, &[key]).await,
-        Call::DeletePrefix(prefix) => return kv::delete_prefix(state, &caller, &prefix).await,
+        Call::PutKey(key) => return kv::put(state, &caller?, key, &body).await,
+        Call::DeleteKey(key) => return kv::delete(state, &caller?, &[key]).await,
+        Call::DeletePrefix(prefix) => return kv::delete_prefix(state, &caller?, &prefix).await,
         Call::Register { id, registration } => services::register(state, id, *registration).await?,
         Call::Deregister(id) => services::deregister(state, &id).await?,
         Call::Maintenance { id, reason } => services::set_maintenance(state, &id, reason).await?,

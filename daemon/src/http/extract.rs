@@ -125,7 +125,7 @@ impl FromRequest<Api> for Body {
     type Rejection = ApiError;
 
     async fn from_request(request: Request, api: &Api) -> Result<Self, ApiError> {
-        let caller = Caller::of(request.extensions());
+        let caller = Caller::of(api.server, request.extensions())?;
         Ok(caller.receive(request.into_body(), &api.requests).await?)
     }
 }

@@ -9,7 +9,7 @@ use super::consul::{self, ConsulError};
 use super::extract::Daemon;
 use super::pass::Gate;
 use super::response::ApiError;
-use super::{Api, access, connections, metrics, port, router};
+use super::{Api, Server, access, connections, metrics, port, router};
 use crate::engine::{Slots, State, Supervisor};
 use crate::events::{EventSink, LogEvent};
 use crate::ops::monitoring::status;
@@ -79,7 +79,7 @@ async fn reply_starting(uri: Uri) -> impl IntoResponse {
 }
 
 fn routes(state: &Arc<State>) -> Router {
-    let api = Api::new(state.clone());
+    let api = Api::new(Server::Port, state.clone());
     let gate = Arc::new(Gate::new(state.clone()));
     Router::new()
         .route(paths::ROOT, get(async || "chinwag\n"))
