@@ -8,7 +8,7 @@ use super::{
 };
 use chinwag_api::{FilePutQuery, MemberState};
 use chinwag_harness::random::random_bytes;
-use chinwag_harness::{ensure, eventually_with_timeout};
+use chinwag_harness::{ensure, eventually, eventually_with_timeout};
 use std::io::Cursor;
 use std::time::{Duration, Instant};
 use tokio::time::sleep;
@@ -189,8 +189,11 @@ async fn doctor_reports_a_missing_relay() {
     let bob = net.join("bob", 1, &ada, &["--port-mapping=off"]).await;
     let cyn = net.join("cyn", 2, &ada, &[]).await;
     wait_for_reach_status(&cyn, "the router maps no port · no connection to bob").await;
-    let doctor = bob.run("doctor").await.out;
-    assert!(doctor.contains("a hard one · no connection to cyn: it is alive, but neither"), "{doctor}");
+    eventually("bob's doctor names the missing connection", async || {
+        let doctor = bob.run("doctor").await.out;
+        ensure(doctor.contains("a hard one · no connection to cyn: it is alive, but neither"), || doctor)
+    })
+    .await;
     // State still replicates through ada.
     under_load(&[&bob, &cyn], 10, async {}).await;
 }
