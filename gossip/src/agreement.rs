@@ -32,9 +32,6 @@ use std::time::Duration;
 /// otherwise emit the event.
 const PARTIAL_EVENT_SPACING: Duration = Duration::from_secs(1);
 
-/// The time within which the echo of a write ends in a full mesh, unless its links are slow.
-const ECHO_TIME: Duration = Duration::from_millis(200);
-
 /// Which members are currently known to have the same state as this node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Convergence {
@@ -134,8 +131,8 @@ impl Agreement {
 
     /// Whether the members have differed for less than an echo usually takes, so that nothing seems to be
     /// lost.
-    pub(crate) fn has_just_diverged(&self, now: Moment) -> bool {
-        matches!(self.status, Status::Differing { since } if now < since + ECHO_TIME)
+    pub(crate) fn has_just_diverged(&self, state: &State, now: Moment) -> bool {
+        matches!(self.status, Status::Differing { since } if now < since + echo::usual_time(state))
     }
 
     pub(crate) fn convergence(&self, state: &State) -> Convergence {

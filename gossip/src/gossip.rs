@@ -441,7 +441,8 @@ impl Gossip {
             self.anti_entropy.request_past_of_held(cx, state, commits.backlog(), peer);
         }
 
-        let tick = self.anti_entropy.on_tick(cx, state, self.agreement.has_just_diverged(cx.now()));
+        let have_just_diverged = self.agreement.has_just_diverged(state, cx.now());
+        let tick = self.anti_entropy.on_tick(cx, state, have_just_diverged);
         self.advance_echo(tick);
         if tick.is_round {
             self.on_round();

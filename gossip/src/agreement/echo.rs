@@ -36,8 +36,12 @@ use chinwag_crdt::Hlc;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// The time after which a bitmap is late. It suffices for the way up and down among hundreds of members.
-const LATE_AFTER: Duration = Duration::from_millis(400);
+/// The time within which an echo ends, unless the links are slow. A bitmap is late after twice that time.
+const FULL_MESH_TIME: Duration = Duration::from_millis(200);
+/// The same for the way up and down a tree of hundreds of members.
+const PARTIAL_MESH_TIME: Duration = Duration::from_millis(600);
+/// The time for which a write stays the newest, although older ones arrive.
+const NEWEST_WRITE_TIME: Duration = Duration::from_millis(400);
 /// The times that a late bitmap is sent in quick succession: as many as a large mesh has hops.
 const QUICK_STEPS: u32 = 4;
 /// Further steps only add the members that are slow, so the time between them doubles, this many times.
@@ -86,12 +90,17 @@ struct Wave {
 /// A bitmap to send, and its receivers.
 pub(crate) type Step = (AgreementBitmap, Vec<NodeId>);
 
+/// The time within which an echo usually ends.
+pub(crate) fn usual_time(state: &State) -> Duration {
+    if state.members().has_partial_mesh() { PARTIAL_MESH_TIME } else { FULL_MESH_TIME }
+}
+
 /// Changes of the local state and of the members.
 impl Echo {
     pub(crate) fn new(now: Moment) -> Self {
         Echo {
             newest: None,
-            wave: Some(Wave::new(now)),
+            wave: Some(Wave::new(now, FULL_MESH_TIME)),
             partners: BTreeMap::new(),
             early: BTreeMap::new(),
             delayed_until: now,
@@ -108,7 +117,7 @@ impl Echo {
     ) {
         // A write from a clock that is ahead would otherwise stay the newest, even after its writer is gone.
         let is_superseded =
-            |newest: NewestWrite| newest.order <= order || newest.applied_at + LATE_AFTER <= now;
+            |newest: NewestWrite| newest.order <= order || newest.applied_at + NEWEST_WRITE_TIME <= now;
         if self.newest.is_none_or(is_superseded) {
             self.newest = Some(NewestWrite { order, parent: from, applied_at: now });
         }
@@ -120,8 +129,8 @@ impl Echo {
     }
 
     /// Begins the echo, because the local state has stopped changing.
-    pub(crate) fn begin(&mut self, now: Moment) {
-        self.wave = Some(Wave::new(now));
+    pub(crate) fn begin(&mut self, state: &State, now: Moment) {
+        self.wave = Some(Wave::new(now, usual_time(state)));
     }
 
     /// Delays the bitmaps of a partial mesh, because a member has joined or the mesh has just become partial.
@@ -285,8 +294,8 @@ impl Echo {
 }
 
 impl Wave {
-    fn new(now: Moment) -> Self {
-        Wave { late_from: now + LATE_AFTER, due: Some(now), late_steps: 0, completed: None }
+    fn new(now: Moment, usual_time: Duration) -> Self {
+        Wave { late_from: now + 2 * usual_time, due: Some(now), late_steps: 0, completed: None }
     }
 
     /// Plans the next step. Late steps become rarer, because each may go to many peers.

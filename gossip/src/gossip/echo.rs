@@ -22,7 +22,7 @@ impl Gossip {
     /// Sends the bitmaps that are due.
     pub(super) fn advance_echo(&mut self, tick: Tick) {
         if tick.have_changes_ended {
-            self.echo.begin(self.cx.now());
+            self.echo.begin(&self.state, self.cx.now());
         }
 
         if let Some(step) = self.echo.take_step(&self.cx, &mut self.state) {

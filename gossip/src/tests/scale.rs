@@ -134,6 +134,16 @@ fn a_write_is_cheap_among_300_members() {
     check_costs(300, &bounds);
 }
 
+/// The echo takes half a second there. If that counted as late, each member would send its bitmap many times.
+#[test]
+#[ignore = "slow"]
+fn a_lone_write_among_100_members_costs_no_more_on_links_of_10_to_50_ms() {
+    let mut world = World::wide_area(100, 1);
+    world.conditions.link_us = 10_000..=50_000;
+    let (bytes, _) = write_alone(&mut world);
+    assert!(bytes <= 900, "{bytes}");
+}
+
 #[test]
 #[ignore = "slow"]
 fn a_loss_of_2_percent_delays_72_members_by_a_few_rounds_at_most() {
