@@ -50,6 +50,9 @@ const FAST_QUEUE_TIME: Duration = Duration::from_millis(600);
 const FAST_BYTES_PER_SECOND: f64 = 64_000.0;
 /// The round trips that a window covers besides. With one, a long link would idle until a block is confirmed.
 const ROUND_TRIPS_PER_WINDOW: f64 = 1.5;
+/// A window grows only while half of it is used, or this many bytes. Otherwise many small frames would raise
+/// it.
+const USED_BYTES_MIN: u64 = 7 * BLOCK_BYTES_MIN;
 /// The window of an idle lane starts again, because the link may have changed. That costs up to ten round
 /// trips, so it is done only after this many, and after [`IDLE_TIME_MIN`].
 const IDLE_ROUND_TRIPS: u32 = 1_000;
@@ -146,9 +149,9 @@ impl SendWindow {
         let lost_share = link_time.div_duration_f64(window_time).min(0.5);
         let kept = (self.bytes as f64 * (1.0 - lost_share)) as u64;
 
-        // A window that is mostly unused shows nothing about the link, so it doesn't grow (RFC 7661).
-        let is_used = self.written - self.confirmed >= self.bytes / 2;
-        let bytes_max = if is_used { u64::MAX } else { self.bytes };
+        // A small window that is mostly unused shows nothing about the link, so it doesn't grow (RFC 7661).
+        let may_grow = self.written - self.confirmed >= (self.bytes / 2).min(USED_BYTES_MIN);
+        let bytes_max = if may_grow { u64::MAX } else { self.bytes };
         self.bytes = (kept + new_bytes).clamp(WINDOW_BYTES_MIN, bytes_max);
         self.confirmed = read;
         self.confirmed_at = now;
