@@ -130,7 +130,7 @@ impl Silences {
             }
         }
 
-        if let Some(suspected) = self.own_dropout_since(cx, links, from, &undecided) {
+        if let Some(suspected) = self.own_dropout_since(cx, view, links, from, &undecided) {
             self.open.retain(|id, _| !undecided.contains_key(id));
             self.on_own_dropout(cx, suspected);
         }
@@ -141,6 +141,7 @@ impl Silences {
     fn own_dropout_since(
         &self,
         cx: &Context,
+        view: &View,
         links: &Links,
         from: NodeId,
         undecided: &BTreeMap<NodeId, Moment>,
@@ -148,15 +149,21 @@ impl Silences {
         let first_suspected = *undecided.values().min()?;
         let is_during_silence = |at: Moment| at + overlap(cx) > first_suspected;
 
-        // Two or more paths must have been silent, and the sender's must be one of them.
-        let mut silent_paths: BTreeSet<NodeId> = undecided.keys().map(|id| path_to(cx, id)).collect();
+        let mut silent: BTreeSet<NodeId> = undecided.keys().copied().collect();
         for (id, timed_out) in links.overdue_peers() {
             // A member with a silence that is decided already has a reason of its own.
             if is_during_silence(timed_out) && !self.open.contains_key(&id) {
-                silent_paths.insert(path_to(cx, &id));
+                silent.insert(id);
             }
         }
+
+        // Two or more paths must have been silent, and the sender's must be one of them.
+        let silent_paths: BTreeSet<NodeId> = silent.iter().map(|id| path_to(cx, id)).collect();
         if silent_paths.len() < 2 || !silent_paths.contains(&path_to(cx, &from)) {
+            return None;
+        }
+        // A quiet relay says nothing for seconds anyway, so the silence of a member behind it isn't its own.
+        if quiet::is_quiet(cx, view, &from) && !silent.contains(&from) {
             return None;
         }
         Some(first_suspected)

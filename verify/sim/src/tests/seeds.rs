@@ -83,12 +83,13 @@ const LAPTOP_REGRESSIONS: [(u64, &str); 20] = [
 ];
 
 /// Seeds of households that have failed in the past, each with the cause.
-const HOUSEHOLD_REGRESSIONS: [(u64, &str); 5] = [
+const HOUSEHOLD_REGRESSIONS: [(u64, &str); 6] = [
     (80000295, "a rebooted relay counted as a witness against a laptop that found it a second later"),
     (80000311, "the dials of an investigation behind a portal used up the back-off"),
     (80002131, "a dropout ended before the first suspicion, and the slowest path owned the silence"),
     (80500302, "a peer that had found a new relay counted as a witness on the path of the old one"),
     (80501334, "a path whose ping had not timed out yet counted as a witness after a dropout of ours"),
+    (1799130000379, "a metered host took a silence behind its quiet relay for a dropout of its own"),
 ];
 
 #[test]
