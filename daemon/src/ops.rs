@@ -5,7 +5,7 @@
 //! | [`keys`] | reads, writes and watches of the replicated keys |
 //! | [`files`], [`dht`] | files, and the records and chunks of the DHT |
 //! | [`services`] | this member's services, and the catalog of all |
-//! | [`overlay`] | who is a member: creating, inviting, joining, leaving and evicting |
+//! | [`overlay`] | the set of members: creating, inviting, joining, leaving and evicting |
 //! | [`members`] | the members' states, and the reasons for them |
 //! | [`monitoring`] | status, logs and convergence |
 //! | [`data`] | imports, snapshots, compaction and lost data |

@@ -48,7 +48,7 @@
 //! - **Summaries.** Shortly after a write or a fetch, a node sends its peers the digests of its clock and its
 //!   state. A peer whose clock differs for longer than entries need to arrive gets an additional exchange. A
 //!   difference that makes no progress is reported ([`Event::Stuck`]).
-//! - **The echo.** The receivers of a push tell only its sender, who tells them in turn once all have
+//! - **The echo.** The receivers of a push tell only its sender, which answers them once all have
 //!   answered (`agreement/echo`). So each node knows which members hold the same state: all
 //!   ([`Event::Converged`]), or all that are online ([`Event::Partial`]). A client's wait needs each member's
 //!   own acknowledgement, so in a partial mesh it asks for the connections that it lacks

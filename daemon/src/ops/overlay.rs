@@ -1,4 +1,4 @@
-//! Creates an overlay, and stops the daemon. The submodules change who is a member:
+//! Creates an overlay, and stops the daemon. The submodules change the set of members:
 //!
 //! - [`invite`] and [`join`] add a member, and [`leave`] and [`evict`] remove one.
 //! - [`grants`] lists and raises the members' roles, and [`admins`] names the admins for an error's hint.
