@@ -98,7 +98,14 @@ impl CatchUp {
         if state.begins_outage(member) {
             self.interrupted.insert(member.node);
         }
-        if member.state.is_online() {
+        if !member.state.is_online() || state.is_alive(member.node) {
+            return;
+        }
+        if self.interrupted.contains(&member.node) {
+            // Its old connection may stay silent for seconds, while a third member passes on the writes and
+            // a bit shows that it agrees. So its missed writes are counted now.
+            self.add_interrupted(cx, state, member.node);
+        } else {
             self.expect_return(cx, state, member.node);
         }
     }
@@ -106,6 +113,13 @@ impl CatchUp {
     pub(crate) fn on_peer_connected(&mut self, cx: &mut Context, state: &State, id: NodeId) {
         self.interrupted.remove(&id);
         self.add_returning(cx, state, id, state.last_clock(id).as_deref(), cx.now());
+    }
+
+    /// Makes the catch-up wait for the peer `id`, which has kept its connection in an outage.
+    fn add_interrupted(&mut self, cx: &mut Context, state: &State, id: NodeId) {
+        let acknowledged = state.acknowledged_clock(id);
+        let last = state.with_second_hand(id, &acknowledged);
+        self.add_returning(cx, state, id, Some(&last), cx.now() + RETURNING_PEERS_WINDOW);
     }
 
     /// Makes the catch-up wait for the peer `id`. `last` is its acknowledged clock from before its absence.
@@ -154,9 +168,7 @@ impl CatchUp {
     pub(crate) fn on_message(&mut self, cx: &mut Context, state: &State, id: NodeId) {
         let has_returned = self.interrupted.remove(&id);
         if has_returned {
-            let acknowledged = state.acknowledged_clock(id);
-            let last = state.with_second_hand(id, &acknowledged);
-            self.add_returning(cx, state, id, Some(&last), cx.now() + RETURNING_PEERS_WINDOW);
+            self.add_interrupted(cx, state, id);
         }
         self.indirect.remove(&id);
     }

@@ -161,6 +161,30 @@ fn a_catch_up_over_old_and_new_connections_ends_before_the_convergence() {
     }
 }
 
+/// After a cut, TCP may wait for seconds before it sends again over an old connection.
+#[test]
+fn a_catch_up_names_a_member_that_has_returned_while_its_old_connection_is_still_silent() {
+    for seed in 0..20 {
+        let mut world = World::new(3, seed);
+        world.run(5 * SECOND);
+        world.conditions.detours.extend([((0, 1), 3 * SECOND), ((1, 0), 3 * SECOND)]);
+        world.cut(0, 2);
+        world.run(SECOND / 10);
+        set_states(&mut world, [MemberState::Down; 2]);
+        for (n, node) in [0, 0, 0, 1, 2].into_iter().enumerate() {
+            world.write(node, vec![set(&format!("k{n}"), "v")]);
+        }
+        world.run(SECOND / 2);
+
+        // Node 1 learns only from node 2 that node 0 is back, and has the same state.
+        world.events.clear();
+        set_states(&mut world, [MemberState::Alive; 2]);
+        world.connect(0, 2);
+        world.run(10 * SECOND);
+        assert_eq!(catch_ups(&world, 1), [(1, 3, 2)], "seed {seed}");
+    }
+}
+
 #[test]
 fn a_write_just_before_an_outage_does_not_delay_the_convergence() {
     let mut world = World::new(8, 1);
