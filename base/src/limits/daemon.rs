@@ -81,8 +81,9 @@ pub const LOG_PAGE_BYTES_MAX: usize = 32 * 1024;
 pub const ANSWER_TEXT_BYTES_MAX: usize = 512;
 /// Time between two such pages or answers, for all peers together. A page takes about a millisecond.
 pub const PEER_QUERY_SPACING_MS: u64 = 20;
-/// Queries that wait for one peer: one for each of its clients. Further ones are dropped.
-pub const QUERIES_PER_PEER_MAX: usize = 8;
+/// Open queries from one member to another: one for each client. The asking member refuses further ones, and
+/// the asked member drops them.
+pub const QUERIES_PER_PEER_MAX: usize = 16;
 /// Earlier values that a daemon keeps of one key, for `chinwag history`: the edits of a few days.
 pub const PAST_VALUES_MAX: usize = 10;
 /// How long an earlier value is kept after it was replaced or deleted: longer than a holiday.

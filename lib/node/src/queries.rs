@@ -136,7 +136,9 @@ pub(crate) struct Queries {
 impl Queries {
     /// Returns false if too many requests are open.
     pub(crate) fn add_request(&mut self, request: RequestId, member: NodeId, question: Question) -> bool {
-        if self.requests.len() >= CONNECTIONS_ON_DEMAND_MAX {
+        // The member would drop a further query, and so seem not to answer.
+        let to_member = self.requests.values().filter(|(asked, _)| *asked == member).count();
+        if to_member >= QUERIES_PER_PEER_MAX || self.requests.len() >= CONNECTIONS_ON_DEMAND_MAX {
             return false;
         }
         self.requests.insert(request, (member, question));

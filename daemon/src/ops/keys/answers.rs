@@ -113,7 +113,8 @@ async fn ask(
     match reply? {
         Reply::Key(Ok(report)) => Ok((convert(report.answer), report.delivery)),
         Reply::Key(Err(TooManyQueries)) => {
-            Err(Failure::new(Kind::Busy, "too many members are being asked").hint("try again in a moment"))
+            Err(Failure::new(Kind::Busy, "too many queries to other members are open")
+                .hint("try again in a moment"))
         }
         _ => unreachable!("`QueryKey` is answered by `Key`"),
     }

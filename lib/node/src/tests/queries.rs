@@ -109,6 +109,18 @@ fn a_query_for_a_key_waits_for_a_connection() {
 }
 
 #[test]
+fn each_query_of_a_burst_is_answered_or_refused() {
+    const BURST: usize = 2 * QUERIES_PER_PEER_MAX;
+    let (mut world, a, b) = pair();
+    for request in (0..BURST as u64).map(RequestId) {
+        world.input(a, Input::QueryKey { request, member: b, question: key_question() });
+    }
+    world.run(SECOND);
+    let answered = world.replies.values().filter(|reply| matches!(reply, Reply::Key(Ok(_)))).count();
+    assert_eq!((answered, world.replies.len()), (QUERIES_PER_PEER_MAX, BURST));
+}
+
+#[test]
 fn an_answer_must_be_short_and_fit_its_question() {
     let (mut world, a, b) = pair();
     let asked = keypair(7).id();
