@@ -43,7 +43,7 @@ pub struct ImportQuery {
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum Existing {
-    /// End with the error `condition_failed`.
+    /// End with an error of the kind [`ConditionFailed`](crate::Kind::ConditionFailed).
     #[default]
     Fail,
     /// Leave the key as it is.
