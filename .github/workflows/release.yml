@@ -189,4 +189,6 @@ jobs:
           # A version such as 0.4.0-rc.1 is not the latest.
           [[ $version == *-* ]] || tags+=(--tag "$image:latest")
           docker buildx imagetools create "${tags[@]}" "$image:$version"-{amd64,arm64}
-      - run: gh release create "$GITHUB_REF_NAME" chinwag[-_]* --verify-tag --title "chinwag ${GITHUB_REF_NAME#v}" --notes-file notes.md
+      - run: >-
+          gh release create "$GITHUB_REF_NAME" chinwag[-_]* --verify-tag --title "chinwag ${GITHUB_REF_NAME#v}" --notes-file notes.md
+          --prerelease=${{ contains(github.ref_name, '-') }}
