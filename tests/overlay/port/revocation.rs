@@ -25,6 +25,16 @@ async fn rest_of(mut watch: TcpStream) -> String {
 }
 
 #[tokio::test]
+async fn a_renewal_in_a_directory_without_a_daemon_reports_no_success() {
+    let env = TestEnv::new();
+    env.run("config token --renew --data typo").await.exits(2).assert_stderr("typo has no tokens to replace");
+    assert!(!env.path().join("typo").exists());
+
+    env.run("config token --data new").await.exits(0).assert_stderr("new, which has no overlay yet");
+    env.run("config token --renew --data new").await.exits(0).assert_stderr("were replaced");
+}
+
+#[tokio::test]
 async fn a_renewal_ends_watches_waiting_reads_and_slow_writes() {
     let env = TestEnv::new();
     let [alpha] = env.overlay_with(["alpha"], &FLAGS).await;
