@@ -3,7 +3,7 @@
 use super::check::plural;
 use super::databases;
 use crate::config::{Config, DaemonArgs};
-use crate::data_dir::{UNREADABLE_HINT, check_not_superseded, check_writers, store_failure};
+use crate::data_dir::{HttpTokens, UNREADABLE_HINT, check_not_superseded, check_writers, store_failure};
 use crate::engine::services::Services;
 use crate::events::log::stored_events;
 use chinwag_api::event::EventKind;
@@ -83,6 +83,9 @@ pub fn examine_data_dir(dir: &Path) -> Vec<Finding> {
     let id = examine_identity(&data_dir, &mut findings);
     if let Err(failure) = data_dir.read_key(DataFile::GatewayKey).map_err(store_failure) {
         findings.push(failure_finding("gateway", &failure));
+    }
+    if let Err(failure) = HttpTokens::read(dir) {
+        findings.push(failure_finding("tokens", &failure));
     }
     if let Err(failure) = Services::open(dir) {
         findings.push(failure_finding("services", &failure));
@@ -370,6 +373,16 @@ mod tests {
         let (_dir, at) = data_dir_with_overlay();
         let _in_use = DataDir::open(&at).unwrap();
         assert_eq!(find(&examine_data_dir(&at), "key").status, CheckStatus::Good);
+    }
+
+    #[test]
+    fn unusable_tokens_are_reported() {
+        let (_dir, at) = data_dir_with_overlay();
+        HttpTokens::read_or_create(&at, false).unwrap();
+        assert!(examine_data_dir(&at).iter().all(|finding| finding.check != "tokens"));
+
+        fs::write(at.join("http.key"), "damaged").unwrap();
+        assert_eq!(find(&examine_data_dir(&at), "tokens").tries, ["chinwag config token --renew"]);
     }
 
     #[test]
