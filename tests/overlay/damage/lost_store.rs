@@ -3,7 +3,9 @@
 use chinwag_api::{Content, Count, Kind};
 use chinwag_harness::files::copy_dir;
 use chinwag_harness::settings::can_run;
-use chinwag_harness::{CmdOutput, TestEnv, add, ensure, eventually, incr, register, rm, set, wait_converged};
+use chinwag_harness::{
+    CmdOutput, TestEnv, add, ensure, eventually, incr, register, repository, rm, set, wait_converged,
+};
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -230,6 +232,31 @@ async fn lost_store_is_refilled_from_peers() {
     beta.restart().await;
     wait_converged(&[&alpha, &beta]).await;
     assert_eq!(beta.status().await.keys, 200);
+}
+
+#[tokio::test]
+async fn a_member_that_is_restored_from_the_books_backup_denies_no_key() {
+    let book = fs::read_to_string(repository().join("docs/src/operating/running.md")).unwrap();
+    let (_, command) = book.split_once("for file in ").unwrap();
+    let (backup, _) = command.split_once(';').unwrap();
+
+    let env = TestEnv::new();
+    let [mut alpha, mut beta] = env.overlay(["alpha", "beta"]).await;
+    alpha.write_everywhere(vec![set("k", "v")]).await;
+    alpha.shut_down().await;
+    beta.shut_down().await;
+    let old = env.path().join("old");
+    fs::rename(&beta.data, &old).unwrap();
+    fs::create_dir(&beta.data).unwrap();
+    for file in backup.split(' ') {
+        fs::copy(old.join(file), beta.data.join(file)).unwrap();
+    }
+
+    beta.restart().await;
+    env.run("-n beta get k").await.exits(7).assert_stderr("may have lost k");
+    alpha.restart().await;
+    wait_converged(&[&alpha, &beta]).await;
+    assert_eq!(env.run("-n beta get k").await.exits(0).out.trim(), "v");
 }
 
 #[tokio::test]
