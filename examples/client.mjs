@@ -87,29 +87,34 @@ export class Client {
 
   /** Sets a register to a string or a Buffer. */
   async set(key, value) {
-    await text(await this.#request("PUT", keyPath(key), value));
+    await text(await this.#request("PUT", keyPath(key), Buffer.from(value)));
   }
 
   async delete(key) {
     await this.write({ op: "del", key });
   }
 
-  /** Adds a Number to a counter, and returns its new sum. */
+  /**
+   * Adds a Number or a BigInt to a counter, and returns its new sum.
+   *
+   * Returns undefined if the daemon has stored the write, but doesn't know the
+   * sum, because other members have yet to send it earlier writes.
+   */
   async incr(key, by = 1) {
-    const [result] = await this.write({ op: "incr", key, by });
-    return BigInt(result.count);
+    const reply = await this.write({ op: "incr", key, by: BigInt(by) });
+    return reply.inconclusive ? undefined : BigInt(reply.results[0].count);
   }
 
   /**
-   * Applies all operations of `POST /v1/write` or none. Returns their results.
+   * Applies all operations of `POST /v1/write` or none. Returns the reply.
    *
    * After a broken connection the write may be stored, and a repeated `incr`
    * would count twice. So this method never repeats a request.
    */
   async write(...ops) {
-    const body = JSON.stringify({ ops });
+    const body = toJson({ ops });
     const response = await this.#request("POST", "/v1/write", body);
-    return parseJson(await text(response)).results;
+    return parseJson(await text(response));
   }
 
   /**
@@ -118,7 +123,7 @@ export class Client {
    * After "reset", discard all keys. A "cell" follows for each key that exists,
    * and then "ready". A "change" may come at any time.
    */
-  async *watch(pattern) {
+  async *watch(pattern = "*") {
     let position;
     while (true) {
       const query = new URLSearchParams({ pattern, current: true });
@@ -359,7 +364,7 @@ function mapValues(entries, convert) {
   return new Map([...entries].map(([name, value]) => [name, convert(value)]));
 }
 
-/** Like JSON.stringify, which knows none of these classes. */
+/** Like JSON.stringify, which knows no Map, Set, Buffer or BigInt. */
 function toJson(value) {
   if (value instanceof Map) {
     const fields = [...value].map(([k, v]) => `${toJson(k)}: ${toJson(v)}`);
@@ -370,6 +375,13 @@ function toJson(value) {
   }
   if (value instanceof Buffer) {
     return `{"base64": "${value.toString("base64")}"}`;
+  }
+  if (Array.isArray(value)) {
+    return `[${value.map(toJson).join(", ")}]`;
+  }
+  if (value?.constructor === Object) {
+    const fields = Object.entries(value).filter(([, v]) => v !== undefined);
+    return toJson(new Map(fields));
   }
   return typeof value === "bigint" ? `${value}` : JSON.stringify(value ?? null);
 }

@@ -93,19 +93,25 @@ class Client:
         self.write({"op": "del", "key": key})
 
     def incr(self, key, by=1):
-        """Adds to a counter, and returns its new sum."""
-        [result] = self.write({"op": "incr", "key": key, "by": by})
-        return int(result["count"])
+        """Adds to a counter, and returns its new sum.
+
+        Returns None if the daemon has stored the write, but doesn't know the sum,
+        because other members have yet to send it earlier writes.
+        """
+        reply = self.write({"op": "incr", "key": key, "by": by})
+        if reply.get("inconclusive"):
+            return None
+        return int(reply["results"][0]["count"])
 
     def write(self, *ops):
-        """Applies all operations of `POST /v1/write` or none. Returns their results.
+        """Applies all operations of `POST /v1/write` or none. Returns the reply.
 
         After a broken connection the write may be stored, and a repeated `incr` would
         count twice. So this method never repeats a request.
         """
-        body = json.dumps({"ops": ops}).encode()
+        body = json.dumps({"ops": ops}, default=_to_json).encode()
         with self._request("POST", "/v1/write", body) as response:
-            return json.load(response)["results"]
+            return json.load(response)
 
     def watch(self, pattern):
         """Yields each event of `GET /v1/watch` as (name, data), and reconnects.
@@ -173,11 +179,12 @@ class Client:
     @contextmanager
     def _request(self, method, path, body=None):
         # The file is read each time, so that a new token needs no restart.
-        token = self._token or Path(self._token_file).read_text().strip()
+        token = self._token or Path(self._token_file).read_text()
+        headers = {"Authorization": f"Bearer {token.strip()}"}
         # Unlike urllib, http.client sends the token to no proxy.
         connection = HTTPConnection(self._address, timeout=TIMEOUT_SECONDS)
         try:
-            connection.request(method, path, body, {"Authorization": f"Bearer {token}"})
+            connection.request(method, path, body, headers)
             with connection.getresponse() as response:
                 if response.status >= 300:
                     raise _error_of(response)
@@ -302,7 +309,9 @@ def _to_json(value):
     """Converts the values that JSON lacks."""
     if isinstance(value, bytes):
         return {"base64": base64.b64encode(value).decode()}
-    return sorted(value, key=repr)
+    if isinstance(value, set):
+        return sorted(value, key=repr)
+    raise TypeError(f"JSON has no {type(value).__name__}")
 
 
 def main(arguments):
@@ -316,7 +325,7 @@ def main(arguments):
     elif command == "set":
         client.set(*rest)
     elif command == "incr":
-        print(client.incr(*rest))
+        print(json.dumps(client.incr(*rest)))
     else:
         for keys in client.mirror(*rest):
             print(json.dumps(keys, default=_to_json), flush=True)

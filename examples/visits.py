@@ -28,10 +28,14 @@ class Handler(BaseHTTPRequestHandler):
             self.send_error(HTTPStatus.SERVICE_UNAVAILABLE)
             return
 
+        if visits is None:
+            page = "Your visit is counted, but its number is not known yet.\n"
+        else:
+            page = f"This is visit {visits}.\n"
         self.send_response(HTTPStatus.OK)
         self.send_header("Content-Type", "text/plain; charset=utf-8")
         self.end_headers()
-        self.wfile.write(f"This is visit {visits}.\n".encode())
+        self.wfile.write(page.encode())
 
 
 if __name__ == "__main__":

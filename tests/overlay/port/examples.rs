@@ -6,7 +6,7 @@ use chinwag_harness::http::{HttpClient, token};
 use chinwag_harness::random::Rng;
 use chinwag_harness::settings::{can_run, has_programs};
 use chinwag_harness::{
-    Daemon, TestEnv, del, ensure, eventually, repository, run_to_exit, set, wait_converged,
+    Daemon, TestEnv, del, ensure, eventually, incr, repository, run_to_exit, set, wait_converged,
 };
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
@@ -314,6 +314,55 @@ async fn the_clients_read_and_write_and_stop_at_a_wrong_token() {
         fs::write(machine.env.path().join("token/guess"), "guess").unwrap();
         wrong_file.env("CHINWAG_TOKEN_FILE", "token/guess");
         run_to_exit(wrong_file).await.exits(1).assert_stderr("this is not the daemon's read token");
+    }
+}
+
+#[tokio::test]
+async fn the_clients_return_no_sum_that_the_daemon_does_not_know() {
+    let Some(machine) = Machine::new() else { return };
+    let mut alpha = machine.start_founder().await;
+    alpha.write(vec![incr("visits", 100)]).await.unwrap();
+    alpha.shut_down().await;
+    for file in ["store.redb", "store.journal"] {
+        fs::remove_file(alpha.data.join(file)).unwrap();
+    }
+    alpha.restart().await;
+
+    for [program, file] in CLIENTS {
+        let output = run_to_exit(machine.as_other_user(&[program, file, "incr", "visits"])).await;
+        assert_eq!(output.exits(0).out, "null\n");
+    }
+}
+
+#[tokio::test]
+async fn the_clients_can_write_the_values_that_they_read() {
+    const PYTHON: &str = r#"
+from client import Client
+client = Client.from_environment()
+client.write({"op": "srem", "key": "python/set", "elements": client.get("python/set")})
+client.incr("python/sum", -client.get("python/sum"))
+"#;
+    const NODE: &str = r#"
+import { Client } from "./client.mjs";
+const client = Client.fromEnvironment();
+await client.write({ op: "srem", key: "node/set", elements: await client.get("node/set") });
+await client.incr("node/sum", -(await client.get("node/sum")));
+"#;
+    let Some(machine) = Machine::new() else { return };
+    let alpha = machine.start_founder().await;
+
+    for (name, words) in [
+        ("python", &["python3", "-c", PYTHON][..]),
+        ("node", &["node", "--input-type=module", "-e", NODE][..]),
+    ] {
+        let request = json!({ "ops": [
+            { "op": "sadd", "key": format!("{name}/set"), "elements": ["text", { "base64": "/wA=" }] },
+            { "op": "incr", "key": format!("{name}/sum"), "by": (1_i64 << 60) + 1 },
+        ] });
+        alpha.client.write(&WriteRequest::from_json(request.to_string().as_bytes()).unwrap()).await.unwrap();
+        run_to_exit(machine.as_other_user(words)).await.exits(0);
+        machine.env.run(&format!("-n alpha get {name}/set")).await.exits(1);
+        assert_eq!(machine.env.run(&format!("-n alpha get {name}/sum")).await.exits(0).out, "0\n");
     }
 }
 
