@@ -1,6 +1,6 @@
 # Three daemons that form one overlay by themselves:
 #
-#   docker compose up -d --build
+#   docker compose up -d --build --wait
 #   docker compose exec ada chinwag members
 #   docker compose exec bob chinwag set greeting hello --wait all
 #   docker compose exec eve chinwag get greeting

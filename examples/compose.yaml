@@ -1,6 +1,6 @@
 # A small application that counts its visits through the daemon beside it. In this directory:
 #
-#   docker compose up -d --build
+#   docker compose up -d --build --wait
 #   curl localhost:8000
 #   docker compose exec chinwag chinwag get visits
 #
@@ -52,6 +52,12 @@ services:
     volumes: [".:/app:ro", "token:/token:ro"]
     depends_on:
       chinwag: { condition: service_healthy }
+    # It only connects, because a request would count as a visit.
+    healthcheck:
+      test: [CMD, bash, -c, ": </dev/tcp/127.0.0.1/8000"]
+      interval: 2s
+      timeout: 5s
+      start_period: 10s
 
 volumes:
   data:
