@@ -61,12 +61,14 @@ impl Btrfs {
     /// Changes each copy of `text` beneath the file system.
     pub fn damage(&self, text: &str) {
         let dir = self.0.display();
+        // Unmounting would not always empty the cache, because each mount namespace that another test has
+        // created meanwhile keeps the file system mounted.
         let script = format!(
-            "umount {dir}
+            "sync -f {dir}
             for at in $(LC_ALL=C grep -abo {text} {dir}.image | cut -d: -f1); do
                 printf X | dd of={dir}.image bs=1 seek=$at conv=notrunc status=none
             done
-            mount -o loop {dir}.image {dir}"
+            find {dir} -type f -exec dd if={{}} iflag=nocache count=0 status=none ';'"
         );
         assert!(process::command("sh").args(["-ec", &script]).status().unwrap().success());
     }
