@@ -237,3 +237,12 @@ fn a_relayed_link_that_stops_being_quiet_soon_becomes_direct() {
     let outcome = run(&draw(110000175, &Overrides::default()));
     assert!(outcome.failed.is_empty(), "{:#?}", outcome.failed);
 }
+
+/// One of 80 hosts closes an unused connection during a cut, so the other end doesn't learn of it.
+#[test]
+#[ignore = "slow"]
+fn the_final_reach_call_waits_for_the_end_of_half_open_connections() {
+    let outcome = run(&draw(1799119919122, &Overrides::default()));
+    assert!(outcome.failed.is_empty(), "{:#?}", outcome.failed);
+    assert_eq!(outcome.checked["reach calls"], 1);
+}

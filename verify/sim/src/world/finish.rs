@@ -114,6 +114,7 @@ impl World {
         };
         let is_settled = self.progress.agreed_since.is_some_and(|since| elapsed >= since + settle)
             && elapsed >= self.plan.heal() + settle
+            && self.do_all_connections_work()
             && self.is_handed_over()
             && !self.may_expect_return()
             && self.are_files_settled(self.progress.is_a_year_later);
@@ -176,6 +177,19 @@ impl World {
             }
         }
         true
+    }
+
+    /// Whether each connection between running hosts is open at both ends, and not stalled. In a partial
+    /// mesh, a host may close an unused connection during a cut. The other end keeps it until its idle
+    /// timeout, and a `reach` call would rightly report it as silent.
+    fn do_all_connections_work(&self) -> bool {
+        self.running_hosts().into_iter().all(|host| {
+            self.machines[host.index()].links.iter().all(|(peer, link)| {
+                let peer = &self.machines[peer.index()];
+                let is_open = peer.links.get(&host).is_some_and(|back| back.connection == link.connection);
+                !peer.is_running() || is_open && !self.network.is_stalled(link.connection)
+            })
+        })
     }
 
     /// Emits an observation for each host whose digests changed.
