@@ -233,8 +233,9 @@ impl Coordinator {
     }
 
     /// See [`Dht::awaited_members`](crate::Dht::awaited_members).
-    pub(crate) fn awaited_members(&self, members: &Members) -> BTreeSet<NodeId> {
+    pub(crate) fn awaited_members(&self, members: &Members, includes_chunks: bool) -> BTreeSet<NodeId> {
         let operations = self.requests.values().filter_map(|number| self.open.get(number));
+        let operations = operations.filter(|operation| includes_chunks || !operation.is_for_chunk());
         let awaited = operations.flat_map(|operation| operation.awaited_members(members));
         awaited.filter(|node| *node != members.me()).collect()
     }

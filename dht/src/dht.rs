@@ -152,7 +152,12 @@ impl Dht {
     /// The members that keep a client's request waiting: those that were asked and haven't answered, and the
     /// offline ones if a [`Quorum`](crate::Quorum) can't be met without their return.
     pub fn awaited_members(&self) -> impl Iterator<Item = NodeId> + use<> {
-        self.coordinator.awaited_members(&self.members).into_iter()
+        self.coordinator.awaited_members(&self.members, true).into_iter()
+    }
+
+    /// Like [`Dht::awaited_members`], but without the requests for chunks, whose answers may take minutes.
+    pub fn awaited_members_except_for_chunks(&self) -> impl Iterator<Item = NodeId> + use<> {
+        self.coordinator.awaited_members(&self.members, false).into_iter()
     }
 
     /// Number of unfinished digest comparisons and handoffs, and of records that wait for their owners.

@@ -34,6 +34,10 @@ impl Deadline {
         self.at
     }
 
+    pub(super) fn is_for_chunk(&self) -> bool {
+        self.is_for_chunk
+    }
+
     /// Records progress. It counts only up to a limit, because a peer may send a byte now and then for ever.
     pub(super) fn on_progress(&mut self, at: Moment) {
         if self.is_for_chunk {

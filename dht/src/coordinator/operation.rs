@@ -181,6 +181,11 @@ impl Operation {
         self.deadline.at()
     }
 
+    /// Whether this is the put or the get of a file's chunk.
+    pub(super) fn is_for_chunk(&self) -> bool {
+        self.deadline.is_for_chunk()
+    }
+
     /// Lets the traffic of the awaited members restart the timeout. Returns the deadline if it has moved.
     pub(super) fn extend_deadline(&mut self, cx: &Context) -> Option<Moment> {
         if self.is_answered() {

@@ -66,6 +66,24 @@ fn awaited(world: &World) -> Vec<chinwag_base::NodeId> {
 }
 
 #[test]
+fn members_that_only_a_chunk_awaits_can_be_left_out() {
+    let mut world = pair();
+    world.hang(2);
+    let except_for_chunks = |world: &World| Vec::from_iter(world.dht(1).awaited_members_except_for_chunks());
+
+    let pin = Dot { replica: ReplicaId { node: node(1), generation: Generation::new(1) }, counter: 1 };
+    let put_chunk =
+        RecordOp::PutChunk { bytes: b"chunk"[..].into(), pin, may_be_stored: false, quorum: None };
+    world.submit_for(1, put_chunk, TIMEOUT);
+    world.run(ms(500));
+    assert_eq!((awaited(&world), except_for_chunks(&world)), (vec![node(2)], vec![]));
+
+    world.submit_for(1, put_blob(Quorum::ALL), TIMEOUT);
+    world.run(ms(500));
+    assert_eq!(except_for_chunks(&world), [node(2)]);
+}
+
+#[test]
 fn a_chosen_quorum_outlasts_a_dropout() {
     for quorum in FIXED.into_iter().flat_map(|quorum| [quorum, quorum.awaiting_offline(true)]) {
         let mut world = pair();

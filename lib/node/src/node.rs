@@ -401,12 +401,15 @@ impl Node {
         }
         self.awaited_since = None;
         let writers = self.pending_reads.awaited_writers(self.gossip.replica());
-        let awaited: BTreeSet<NodeId> = self.gossip.awaited_members().chain(writers).collect();
+        // Across a quiet link, a request for a record would time out before the next regular ping.
+        let is_quiet = |owner: &NodeId| self.membership.quiet_peers().any(|peer| peer == *owner);
+        let quiet_owners = self.dht.awaited_members_except_for_chunks().filter(is_quiet);
+        let awaited = BTreeSet::from_iter(self.gossip.awaited_members().chain(writers).chain(quiet_owners));
         for peer in awaited {
             self.membership.handle(now, chinwag_membership::Input::Awaited { peer, since });
             self.awaited_since = Some(now);
         }
-        // A connected owner may take long for a chunk, so the DHT's members are only dialled, and not probed.
+        // A connected owner may take long for a chunk, so the other owners are only dialled, and not probed.
         let owners = Vec::from_iter(self.dht.awaited_members());
         if !owners.is_empty() {
             self.membership.handle(now, chinwag_membership::Input::Wanted(owners));

@@ -246,3 +246,11 @@ fn the_final_reach_call_waits_for_the_end_of_half_open_connections() {
     assert!(outcome.failed.is_empty(), "{:#?}", outcome.failed);
     assert_eq!(outcome.checked["reach calls"], 1);
 }
+
+/// Two metered hosts. One sleeps, and a put of the other timed out before its next regular ping.
+#[test]
+#[ignore = "slow"]
+fn a_waiting_put_probes_its_owner_across_a_quiet_link() {
+    let outcome = run(&draw(1799138000023, &Overrides::default()));
+    assert!(outcome.failed.is_empty(), "{:#?}", outcome.failed);
+}

@@ -80,6 +80,23 @@ fn two_members_sleep_and_wake_for_ten_minutes() {
     assert_passes(lan_plan(1, 2, sleeping_overlay(1, 2, (10_000, 10 * MINUTE_MS), 3 * MINUTE_MS)));
 }
 
+/// No write waits beside the put, and the next regular ping comes only after the put's timeout.
+#[test]
+fn a_put_goes_on_without_an_owner_that_vanishes_across_a_quiet_link() {
+    let (client, sleeper) = (Host(0), Host(1));
+    for seed in [0, 1] {
+        for metered in [client, sleeper] {
+            let steps = [
+                (5_000, Action::Meter { host: metered, is_metered: true }),
+                (42_000, Action::Pause { host: sleeper }),
+                (43_000, Action::Put { host: client, record: 0 }),
+                (90_000, Action::Resume { host: sleeper }),
+            ];
+            assert_passes(lan_plan(seed, 2, steps.map(|(at_ms, action)| Step { at_ms, action }).into()));
+        }
+    }
+}
+
 #[test]
 #[ignore = "slow"]
 fn small_overlays_sleep_and_wake_for_a_day() {
