@@ -83,7 +83,8 @@ fn two_members_sleep_and_wake_for_ten_minutes() {
 /// No write waits beside the put, and the next regular ping comes only after the put's timeout.
 #[test]
 fn a_put_goes_on_without_an_owner_that_vanishes_across_a_quiet_link() {
-    let (client, sleeper) = (Host(0), Host(1));
+    let client = Host(0);
+    let sleeper = Host(1);
     for seed in [0, 1] {
         for metered in [client, sleeper] {
             let steps = [
