@@ -70,22 +70,55 @@ fn a_cut_log_is_read_once_another_peer_has_sent_the_write_that_it_lacks() {
     assert_eq!(sent(&world, "open"), 0);
 }
 
-/// Three peers have writes of their own that are in no log, so each must serve a transfer.
-#[test]
-fn one_silent_peer_delays_only_the_first_of_several_transfers() {
-    const SILENT: usize = 4;
-    let mut world = with_short_log(5, 1, 4_000);
-    (0..5).for_each(|node| world.partition(&[node]));
+/// Unconnected nodes. The nodes 1 to 3 have writes of their own that are in no log, so each must serve a
+/// transfer to node 0.
+fn world_with_scattered_writes(nodes: usize) -> World {
+    let mut world = with_short_log(nodes, 1, 4_000);
+    (0..nodes).for_each(|node| world.partition(&[node]));
     for node in 1..=3 {
         for n in 0..12 {
             write_for(&mut world, node, node, set(&format!("k{node}/{n}"), "v"));
         }
     }
+    world
+}
 
+fn collect_scattered_writes(world: &mut World) -> Duration {
+    world.run_until(60 * SECOND, "it has all", |w| w.gossip(0).replica().len() == 36)
+}
+
+#[test]
+fn one_silent_peer_delays_only_the_first_of_several_transfers() {
+    const SILENT: usize = 4;
+    let mut world = world_with_scattered_writes(5);
     world.stop(SILENT);
     (1..=SILENT).for_each(|peer| world.connect(peer, 0));
-    let took = world.run_until(60 * SECOND, "it has all", |w| w.gossip(0).replica().len() == 36);
+    let took = collect_scattered_writes(&mut world);
     assert!(took < 5 * SECOND, "{took:?}");
+}
+
+#[test]
+fn an_online_member_that_never_connects_delays_only_the_first_of_several_transfers() {
+    let mut world = world_with_scattered_writes(5);
+    // An empty replica would not wait for that member at all.
+    write_for(&mut world, 0, 0, set("k1/0", "v"));
+    (1..=3).for_each(|peer| world.connect(peer, 0));
+    let took = collect_scattered_writes(&mut world);
+    assert!((3 * SECOND..5 * SECOND).contains(&took), "{took:?}");
+}
+
+/// The logs are read one after the other, so 40 answers of 100 ms last longer than a transfer waits. The
+/// simulator's seed 1799139000594 has this scene among 80 hosts, and takes minutes.
+#[test]
+fn many_far_peers_delay_only_the_first_of_several_transfers() {
+    const PEERS: usize = 40;
+    let mut world = world_with_scattered_writes(1 + PEERS);
+    for peer in 1..=PEERS {
+        world.conditions.detours.insert((peer, 0), 100 * MS);
+        world.connect(peer, 0);
+    }
+    let took = collect_scattered_writes(&mut world);
+    assert!(took < 6 * SECOND, "{took:?}");
 }
 
 /// Six peers have cut the missed writes from their logs, and six others lack those writes too.

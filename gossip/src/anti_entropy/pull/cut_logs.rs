@@ -7,7 +7,8 @@
 //! 1. **The other logs**, because a log shows each missed write, in order. cleo asks all online peers, and
 //!    each one that connects meanwhile ([`Pull::on_cut`]).
 //! 2. **A state transfer**, which shows only the result of the writes. It waits three seconds at most for the
-//!    other logs, or thirty for a long fetch that is making progress ([`Pull::transfer_source`]).
+//!    other logs, or thirty for a long fetch that is making progress ([`Pull::transfer_source`]). If cleo
+//!    needs several transfers in a row, the later ones wait only for such a long fetch.
 //! 3. **The remainder of the cut log**, if no peer serves a transfer. cleo then applies 6 to 9 without the
 //!    writes before them ([`Pull::accept_cut_log`]).
 
@@ -15,7 +16,7 @@ use super::{Pull, Source};
 use crate::commit::backlog::Backlog;
 use crate::context::Context;
 use crate::state::State;
-use chinwag_base::{Moment, NodeId};
+use chinwag_base::NodeId;
 use chinwag_crdt::Dot;
 use std::time::Duration;
 
@@ -80,9 +81,13 @@ impl Pull {
             return None;
         }
 
+        // The first transfer of a repair has given the other logs their time. A silent peer, an unreachable
+        // member or the mere number of peers would otherwise delay each further transfer again.
+        let is_first = self.transferred_at.is_none_or(|at| cx.now().since(at) >= CONSECUTIVE_TRANSFER_TIME);
+        let is_reading_logs = self.turn.is_some() || self.has_open_requests();
         let timeout = if self.is_catching_up() {
             LONG_FETCH_TIMEOUT
-        } else if self.awaits_a_recent_request() || expects_other_logs(state) {
+        } else if is_first && (is_reading_logs || expects_other_logs(state)) {
             other_logs_timeout(cx)
         } else {
             Duration::ZERO
@@ -102,19 +107,10 @@ impl Pull {
             return None;
         }
 
-        let is_first = self.transferred_at.is_none_or(|at| cx.now().since(at) >= CONSECUTIVE_TRANSFER_TIME);
         if is_first {
             return useful.first().copied();
         }
         Some(useful[cx.random(useful.len())])
-    }
-
-    /// Whether a turn or a request is open that began after the last state transfer. That transfer has
-    /// already waited for the older ones, and one silent peer must not delay each transfer of a repair anew.
-    fn awaits_a_recent_request(&self) -> bool {
-        let is_recent = |began: Moment| self.transferred_at.is_none_or(|at| began >= at);
-        self.turn.is_some_and(|turn| is_recent(turn.began))
-            || self.requests.values().any(|request| is_recent(request.sent_at()))
     }
 
     /// Records that `peer` can't serve a state transfer, or that this node refuses its cells.
