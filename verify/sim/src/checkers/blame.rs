@@ -29,7 +29,8 @@ pub(super) struct Blame {
     silence_max: Duration,
     paths: Paths,
     quiet_links: QuietLinks,
-    evicted: BTreeSet<Host>,
+    /// For each evicted member, the hosts that have learned of its eviction.
+    evicted: BTreeMap<Host, BTreeSet<Host>>,
     /// The last time at which each host had a fault, as of `counted_until`.
     last_faults: BTreeMap<Host, Moment>,
     counted_until: Moment,
@@ -42,7 +43,7 @@ impl Blame {
             silence_max,
             paths: Paths::default(),
             quiet_links: QuietLinks::default(),
-            evicted: BTreeSet::new(),
+            evicted: BTreeMap::new(),
             last_faults: BTreeMap::new(),
             counted_until: Moment::ZERO,
             applied: 0,
@@ -65,8 +66,14 @@ impl Blame {
             let is_quiet = self.quiet_links.was_quiet(host, it, at);
             now.since(at) <= if is_quiet { within + QUIET_VERDICT_DELAY } else { within }
         };
-        let mut peers = self.paths.hosts().filter(|it| *it != host && !self.paths.are_kept_apart(host, *it));
-        had_fault(host) || self.evicted.contains(&host) || peers.all(had_fault)
+        let mut peers = self.paths.hosts().filter(|it| self.is_direct_peer(host, *it));
+        had_fault(host) || self.evicted.contains_key(&host) || peers.all(had_fault)
+    }
+
+    /// Whether `host` would hear directly from `other` if neither had a fault.
+    fn is_direct_peer(&self, host: Host, other: Host) -> bool {
+        let is_shut_out = self.evicted.get(&other).is_some_and(|informed| informed.contains(&host));
+        other != host && !is_shut_out && !self.paths.are_kept_apart(host, other)
     }
 }
 
@@ -84,7 +91,7 @@ impl Checker for Blame {
         self.quiet_links.observe(observation);
         match observation.fact {
             Fact::Moved { host } | Fact::Disturbed { host } => _ = self.last_faults.insert(host, now),
-            Fact::Evicted { about, .. } => _ = self.evicted.insert(about),
+            Fact::Evicted { host, about } => _ = self.evicted.entry(about).or_default().insert(host),
             Fact::SilenceBlamed { host } if !self.is_justified(host, now, self.silence_max) => {
                 violations
                     .push(format!("{host} blamed itself for a silence, but its link and process worked"));
@@ -154,6 +161,13 @@ mod tests {
     fn an_evicted_member_may_be_blamed() {
         let history = [(1_000, Fact::Evicted { host: Host(0), about: Host(1) })];
         assert_eq!([0, 1].map(|host| violations(&history, 9_000, blames(host))), [1, 0]);
+    }
+
+    #[test]
+    fn an_evicted_member_is_no_direct_peer_of_a_host_that_has_shut_it_out() {
+        let evicted_by = |host| vec![(500, Fact::Evicted { host: Host(host), about: Host(2) })];
+        assert_eq!(violations(&[evicted_by(1), dropout()].concat(), 2_500, blames(1)), 0);
+        assert_eq!(violations(&[evicted_by(0), dropout()].concat(), 2_500, blames(1)), 1);
     }
 
     #[test]

@@ -254,3 +254,12 @@ fn a_waiting_put_probes_its_owner_across_a_quiet_link() {
     let outcome = run(&draw(1799138000023, &Overrides::default()));
     assert!(outcome.failed.is_empty(), "{:#?}", outcome.failed);
 }
+
+/// Of a host's three peers, one is evicted, one is paused, and one drops out. So it can't tell whose link failed.
+#[test]
+#[ignore = "slow"]
+fn a_host_may_blame_itself_if_only_an_evicted_member_had_no_fault() {
+    let outcome = run(&draw(1799147291353, &Overrides::default()));
+    assert!(outcome.failed.is_empty(), "{:#?}", outcome.failed);
+    assert_eq!(outcome.checked["silences for which a node blamed itself"], 1);
+}
