@@ -1,8 +1,9 @@
 //! The echo: what its bits are trusted for, and how members find their parent.
 
-use super::order::sent;
+use super::damage::damage_row;
+use super::order::{sent, write_for};
 use super::world::*;
-use crate::{AgreementBitmap, Convergence, Event, Input, Member, Message, Summary, Wait};
+use crate::{AgreementBitmap, Config, Convergence, Event, Input, Member, Message, Summary, Wait};
 use chinwag_base::MemberState;
 use chinwag_crdt::Op;
 use std::time::Duration;
@@ -15,7 +16,7 @@ const CLEO: usize = 2;
 
 /// A full mesh with round trips of 20 ms, and without rounds in which the members would meet by chance.
 fn overlay_without_rounds(nodes: usize) -> World {
-    let mut world = World::with(nodes, 1, crate::Config { round: 600 * SECOND, ..Default::default() });
+    let mut world = World::with(nodes, 1, Config { round: 600 * SECOND, ..Default::default() });
     world.conditions.latency_us = 10_000..=10_000;
     world.connect_all();
     world.run(2 * SECOND);
@@ -216,6 +217,50 @@ fn a_member_that_needs_the_word_of_each_peer_asks_for_it_at_once() {
     world.write(ADA, vec![set("k", "next")]);
     world.run(100 * MS);
     assert_eq!(world.gossip(BOB).convergence_since(since), Convergence::All);
+}
+
+/// dan may have passed a write that bob has lost to cleo. So after dan's eviction, bob needs her word again.
+#[test]
+fn a_member_that_has_lost_writes_asks_a_peer_of_which_it_has_only_a_bit() {
+    const DAN: usize = 3;
+    let mut world = overlay_without_rounds(4);
+    for key in ["a", "b", "c"] {
+        world.write(BOB, vec![set(key, "v")]);
+        world.run(SECOND);
+    }
+    world.crash(DAN);
+    world.crash(BOB);
+    damage_row(&mut world, BOB, 1);
+    world.start(BOB);
+    world.connect_all();
+    world.run(5 * SECOND);
+    world.write(ADA, vec![set("k", "v")]);
+    world.run(SECOND);
+
+    world.evict(DAN);
+    assert!(world.gossip(BOB).replica().integrity().awaits(id(CLEO)));
+    world.write(ADA, vec![set("k", "next")]);
+    world.run(200 * MS);
+    assert!(world.gossip(BOB).has_acknowledged_all(id(CLEO)));
+}
+
+/// Each member has taken a state transfer, so none can settle another, and bob needs the word of all.
+#[test]
+fn an_unsettled_member_asks_a_peer_of_which_it_has_only_a_bit() {
+    let config = Config { round: 600 * SECOND, log_bytes_max: 1_000, ..Default::default() };
+    let mut world = World::with(3, 1, config);
+    for node in [ADA, BOB, CLEO] {
+        for n in 0..12 {
+            write_for(&mut world, node, node, set(&format!("k{node}/{n}"), "v"));
+        }
+    }
+    world.connect_all();
+    world.run(10 * SECOND);
+
+    world.write(ADA, vec![set("k", "v")]);
+    world.run(200 * MS);
+    assert!(!world.gossip(BOB).replica().integrity().may_complete_peer());
+    assert!(world.gossip(BOB).has_acknowledged_all(id(CLEO)));
 }
 
 /// bob is not the root of the echo, so cleo's bit reaches him although her acknowledgement doesn't.
