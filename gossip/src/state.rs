@@ -298,6 +298,13 @@ impl State {
         self.backoffs.remove(&id);
         self.rings.remove(id);
         self.updated.insert(id);
+
+        // In a partial mesh an unconnected member counts by its bit. So a bit that the peer's own summary has
+        // refuted would count again.
+        if self.peers.contains_key(&id) && !self.agrees(id) {
+            self.second_hand.remove_bit(id);
+        }
+
         let Some(peer) = self.peers.remove(&id) else { return false };
         if self.members.get(id).is_some() {
             self.acknowledged.store(id, &peer, self.replica.clock());

@@ -4,7 +4,7 @@ use super::damage::damage_row;
 use super::order::{sent, write_for};
 use super::world::*;
 use crate::{AgreementBitmap, Config, Convergence, Event, Input, Member, Message, Summary, Wait};
-use chinwag_base::MemberState;
+use chinwag_base::{Digest, MemberState};
 use chinwag_crdt::Op;
 use std::time::Duration;
 
@@ -346,6 +346,41 @@ fn the_bit_of_an_unconnected_member_counts_only_in_a_partial_mesh() {
 
     world.handle(BOB, Input::PartialMesh(true));
     assert!(world.gossip(BOB).is_converged());
+}
+
+/// bob has seen that cleo has a newer write, but their connection closes before he has fetched it.
+#[test]
+fn in_a_partial_mesh_a_refuted_bit_does_not_count_again_when_the_connection_closes() {
+    let mut world = after_a_write_of_ada();
+    world.handle(BOB, Input::PartialMesh(true));
+    world.conditions.lossy.extend([(CLEO, ADA), (CLEO, BOB)]);
+    world.write(CLEO, vec![set("newer", "v")]);
+    world.run(5 * MS);
+    world.conditions.lossy.remove(&(CLEO, BOB));
+    world.run_until(SECOND, "bob has her summary", |w| !w.gossip(BOB).is_converged());
+
+    world.events.clear();
+    world.cut(BOB, CLEO);
+    world.run(100 * MS);
+    assert!(world.read(BOB, "newer").is_none());
+    assert_eq!(count_converged(&world, BOB), 0);
+}
+
+/// cleo has the write, but bob loses the connection to her before she has been in sync on it.
+#[test]
+fn in_a_partial_mesh_a_bit_that_was_dropped_with_a_connection_is_learned_again() {
+    let mut world = World::new(3, 1);
+    world.cut(BOB, CLEO);
+    world.handle(BOB, Input::PartialMesh(true));
+    world.write(ADA, vec![set("k", "v")]);
+    world.run(5 * SECOND);
+
+    let summary = Summary { clock: Digest::default(), ..summary_of(&world, CLEO, 1_000) };
+    world.connect(BOB, CLEO);
+    world.handle(BOB, Input::Message { from: id(CLEO), message: Message::Summary { summary, ask: false } });
+    world.cut(BOB, CLEO);
+    assert!(!world.gossip(BOB).is_converged());
+    world.run_until(3 * SECOND, "bob has her bit again", |w| w.gossip(BOB).is_converged());
 }
 
 #[test]
