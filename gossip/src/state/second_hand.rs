@@ -8,7 +8,8 @@
 //! A bit never enters cleo's known clock, and never counts as a copy of bob's own writes. A decision that
 //! could lose data, such as the end of a client's wait or of a leave, needs her own word, and bob asks her
 //! for it (`gossip/echo`). A partial mesh is the exception: a member that bob isn't connected to counts by
-//! its bit when he ends a loss, and in `chinwag wait` among hundreds of members.
+//! its bit when he ends a loss, settles after a transfer or gives up a missing manifest, and in
+//! `chinwag wait` among hundreds of members.
 
 use chinwag_base::{Digest, NodeId};
 use chinwag_crdt::{Clock, Replica};
