@@ -82,3 +82,13 @@ fn eighty_members_with_short_logs_converge_after_a_partition() {
     let outcome = run(&draw(1799139000594, &Overrides::default()));
     assert!(outcome.failed.is_empty(), "{:#?}", outcome.failed);
 }
+
+/// One of 80 hosts closed an unused connection just before the final reach call. The other end needed it, and
+/// loss delayed its dial beyond the time for which it listens.
+#[test]
+#[ignore = "slow"]
+fn a_reach_call_may_meet_a_dial_that_loss_has_delayed() {
+    let outcome = run(&draw(1799148130194, &Overrides::default()));
+    assert!(outcome.failed.is_empty(), "{:#?}", outcome.failed);
+    assert_eq!(outcome.checked["reach calls"], 1);
+}

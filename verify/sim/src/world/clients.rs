@@ -224,9 +224,15 @@ impl World {
             |id: &NodeId| self.host_of(id).is_some_and(|host| self.machines[host.index()].is_running());
         let answered = reached.reports.len();
         let unheard = reached.reports.iter().flat_map(|(report, _)| &report.unreachable);
-        // With datagram loss, all pings to a peer may be lost.
-        let counts = |unheard: &&UnreachablePeer| {
-            unheard.why != UnreachableReason::Silent || self.plan.network.loss == 0.0
+        // With random loss, all pings to a peer may be lost. So may the handshake of a dial, which a partial
+        // mesh needs without any fault if the other end has just closed their connection as unused.
+        let is_lossy = self.plan.network.loss > 0.0;
+        let is_partial_mesh =
+            self.serving_node(host).is_some_and(|node| node.membership().has_partial_mesh());
+        let counts = |unheard: &&UnreachablePeer| match unheard.why {
+            UnreachableReason::Silent => !is_lossy,
+            UnreachableReason::Unconnected => !(is_lossy && is_partial_mesh),
+            UnreachableReason::Down => true,
         };
         let unheard = unheard.filter(|unheard| is_running(&unheard.id)).filter(counts).count();
         self.observe(Fact::ReachChecked { host, running, answered, unheard });
