@@ -226,7 +226,7 @@ impl Reporter {
         (path, age_ms): (Path, u64),
         replica: &Replica,
     ) {
-        self.writes.on_news();
+        self.writes.on_write();
         if self.join_time.is_after(change, path) {
             return;
         }

@@ -803,6 +803,49 @@ fn no_member_is_logged_as_missing_after_its_return() {
     assert!(!after_return.any(|line| line.contains("missing=cleo")), "{lines:#?}");
 }
 
+/// cleo's missed writes use up the rate limit, so even the agreement that ends her absence is deferred.
+#[test]
+fn a_deferred_agreement_after_an_absence_is_dropped_at_the_next_write() {
+    let mut world = World::new();
+    world.is_cut = true;
+    for n in 0..12 {
+        world.set(0, &format!("k{n}"), "v");
+    }
+    world.run(30 * SECOND);
+    let since = world.wall();
+    world.is_cut = false;
+    let is_converged = |world: &World| world.hosts.core(CLEO).unwrap().gossip().is_converged();
+    world.run_until(60 * SECOND, "cleo has caught up", is_converged);
+
+    world.is_cut = true;
+    world.set(CLEO, "later", "v");
+    world.run(3 * SECOND);
+    world.assert_logs(CLEO, since, &["sync.done", "write.local key=later"]);
+    let lines = world.lines(CLEO, since);
+    assert!(!lines.iter().any(|line| line.starts_with("converged")), "{lines:#?}");
+}
+
+/// While a member is offline, no `Diverged` follows a write. And a service has no line of a key.
+#[test]
+fn a_deferred_agreement_of_the_online_members_is_dropped_at_a_write_to_a_service() {
+    let mut world = World::new();
+    world.is_cut = true;
+    world.run(30 * SECOND);
+    let since = world.wall();
+    for n in 0..50 {
+        world.set(0, &format!("k{n}"), "v");
+    }
+    world.run(SECOND / 2);
+
+    // bob doesn't get the write, so no new agreement replaces the deferred one.
+    world.links.remove(&(0, 1));
+    world.set(0, "_services/ada/web", "{}");
+    world.run(SECOND * 3 / 4);
+    world.assert_logs(0, since, &["writes"]);
+    let lines = world.lines(0, since);
+    assert!(!lines.iter().any(|line| line.starts_with("converged")), "{lines:#?}");
+}
+
 #[test]
 fn a_brief_stall_is_not_in_the_default_log() {
     let mut world = World::new();

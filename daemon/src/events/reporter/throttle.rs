@@ -9,6 +9,7 @@
 use super::{LogEvent, LogLine};
 use crate::events::log_line::Subjects;
 use crate::events::names::Names;
+use chinwag_api::event::EventKind;
 use chinwag_base::limits::LOG_LINES_PER_SECOND_MAX;
 use chinwag_base::{Moment, NodeId};
 use std::collections::{BTreeSet, VecDeque};
@@ -25,8 +26,6 @@ pub(super) enum Priority {
     /// A line about the end of a partition, which is deferred only once `LOG_LINES_PER_SECOND_MAX` is
     /// reached.
     Urgent,
-    /// A line about convergence. Only the latest such line is kept, and it is dropped when the state changes.
-    Convergence,
     Normal,
 }
 
@@ -54,6 +53,7 @@ struct DeferredLines {
     /// The first deferred line of each event name, other than writes and convergence,
     /// with the subjects of the rest.
     others: Vec<LogLine>,
+    /// The latest line about convergence, urgent or not. It is dropped when it no longer holds.
     convergence: Option<LogLine>,
 }
 
@@ -82,7 +82,6 @@ impl Throttle {
         line: impl FnOnce() -> LogLine,
     ) -> Option<LogLine> {
         let Some(deferred) = self.defer(now, Priority::Normal) else { return Some(line()) };
-        deferred.convergence = None;
         let writes = &mut deferred.writes;
         match source {
             WriteSource::Local => writes.local += 1,
@@ -101,7 +100,7 @@ impl Throttle {
     /// Returns `line` if it may be logged now, and otherwise defers it.
     pub(super) fn line(&mut self, now: Moment, priority: Priority, line: LogLine) -> Option<LogLine> {
         let Some(deferred) = self.defer(now, priority) else { return Some(line) };
-        if priority == Priority::Convergence {
+        if matches!(line.kind(), EventKind::Converged | EventKind::ConvergedOnline) {
             deferred.convergence = Some(line);
         } else if let Some(first) = deferred.others.iter_mut().find(|first| first.kind() == line.kind()) {
             first.absorb(line);
@@ -123,9 +122,7 @@ impl Throttle {
     fn defer(&mut self, now: Moment, priority: Priority) -> Option<&mut DeferredLines> {
         let has_capacity = match priority {
             Priority::Urgent => self.lines_in_last_second(now) < LOG_LINES_PER_SECOND_MAX,
-            Priority::Convergence | Priority::Normal => {
-                self.deferred.is_none() && self.lines_in_last_second(now) < BURST_LINES_MAX
-            }
+            Priority::Normal => self.deferred.is_none() && self.lines_in_last_second(now) < BURST_LINES_MAX,
         };
         if has_capacity {
             self.recent.push_back(now);
@@ -219,7 +216,7 @@ impl Writes {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use chinwag_api::event::{EventKind, LoggedOp};
+    use chinwag_api::event::LoggedOp;
     use chinwag_base::WallTime;
     use chinwag_base::limits::LOG_NAMES_MAX;
     use proptest::prelude::*;
@@ -227,6 +224,12 @@ mod tests {
     fn write(key: &str) -> LogLine {
         LogEvent::WriteLocal { key: key.into(), field: Vec::new(), op: Some(LoggedOp::Set), unchanged: false }
             .into()
+    }
+
+    fn converged() -> LogLine {
+        let zero = Duration::ZERO;
+        let digest = Default::default();
+        LogEvent::Converged { members: 2, of: 2, keys: 0, digest, after_ms: zero, took_ms: zero }.into()
     }
 
     /// One of more kinds of lines than a second has room for.
@@ -289,7 +292,7 @@ mod tests {
                 offered += u64::from(which != 12);
                 let line = match which {
                     0..12 => throttle.line(now, Priority::Normal, of_kind(which)),
-                    12 => throttle.line(now, Priority::Convergence, LogEvent::SyncBegan.into()),
+                    12 => throttle.line(now, Priority::Normal, converged()),
                     13 => {
                         throttle.expire_now(now);
                         logged.extend(throttle.flush(now, &names).into_iter().map(|line| (now, line)));
@@ -308,7 +311,7 @@ mod tests {
                 prop_assert!(lines[0].0 + SECOND <= lines[LOG_LINES_PER_SECOND_MAX].0, "{lines:?}");
             }
             let stands_for = |(_, line): (Moment, LogLine)| match line.kind() {
-                EventKind::SyncBegan => 0,
+                EventKind::Converged => 0,
                 EventKind::Writes => line.into_event(WallTime::default()).fields["local"].as_u64().unwrap(),
                 _ => line.occurrences(),
             };

@@ -17,8 +17,7 @@ use chinwag_gossip::{Event, Path};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// A divergence that lasts this long is not just a write in flight, so the convergence that ends it is logged
-/// even under load.
+/// A divergence that lasts this long is not just a write in flight, so the convergence that ends it is urgent.
 const LONG_DIVERGENCE: Duration = Duration::from_secs(1);
 
 /// The current monotonic time and wall time.
@@ -63,15 +62,17 @@ impl WriteLog {
         }
     }
 
-    /// Records a write or a member's return, after which a reader waits for the members to agree.
-    pub(super) fn on_news(&mut self) {
+    /// Records a write, after which a reader waits for the members to agree. A deferred line about an
+    /// agreement is out of date now.
+    pub(super) fn on_write(&mut self) {
         self.since_agreement = SinceAgreement::News;
+        self.throttle.drop_convergence_line();
     }
 
     /// Records a member's return. A deferred `converged.online` that names it as missing must not follow its
     /// `member.alive`.
     pub(super) fn on_member_alive(&mut self, member: &NodeId) {
-        self.on_news();
+        self.since_agreement = SinceAgreement::News;
         if self.missing.contains(member) {
             self.throttle.drop_convergence_line();
         }
@@ -126,7 +127,6 @@ impl WriteLog {
         let line = || write_line(change, (path, age_ms), replica, names).into();
         if kind == EventKind::WriteReceived && survives(change, replica) {
             // This line is the only trace of a delete that has lost, so it isn't summed with other writes.
-            self.throttle.drop_convergence_line();
             return self.log((now, at), line());
         }
         self.events.count(kind);
@@ -147,7 +147,6 @@ impl WriteLog {
         let priority = match event {
             Event::CaughtUp { .. } => Priority::Urgent,
             Event::Converged { after, .. } if *after >= LONG_DIVERGENCE => Priority::Urgent,
-            Event::Converged { .. } | Event::Partial { .. } => Priority::Convergence,
             _ => Priority::Normal,
         };
 
