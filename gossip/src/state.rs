@@ -606,7 +606,7 @@ impl State {
 
     /// Like [`State::acknowledged_clocks`], with the writes of other members that each is reported to have.
     /// Without these, the next process would show that they were missed. They are on their writer's machine
-    /// too, so a false bit hides no sole copy while that writer is a member. A leave never relies on them.
+    /// too, so a false bit hides no sole copy while that writer is a member.
     pub(crate) fn clocks_to_store(&self) -> impl Iterator<Item = (NodeId, Clock)> {
         self.acknowledged_clocks().map(|(member, mut clock)| {
             if let Some(shared) = self.second_hand.shared_state(member)

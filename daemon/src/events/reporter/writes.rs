@@ -17,7 +17,7 @@ use chinwag_gossip::{Event, Path};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// A divergence that lasts this long is not just a write in flight, so the convergence that ends it is urgent.
+/// A divergence that lasts this long is not just a write in flight, so the line about its end is urgent.
 const LONG_DIVERGENCE: Duration = Duration::from_secs(1);
 
 /// The current monotonic time and wall time.

@@ -74,7 +74,7 @@ fn members_meet_soon_while_most_are_off_and_one_is_evicted() {
     assert_eq!(answers, [(8, 3, true), (11, HOSTS as usize - 1, true)], "the second, the holders, and `met`");
 }
 
-/// After a partition, each of 80 hosts with short logs needs several state transfers, and each transfer waited
+/// After a partition, each of 80 hosts with short logs needs several state transfers, and each one waited
 /// three seconds for the other logs. This seed takes minutes, so it isn't among those that the gate runs.
 #[test]
 #[ignore = "slow"]

@@ -255,7 +255,8 @@ fn a_waiting_put_probes_its_owner_across_a_quiet_link() {
     assert!(outcome.failed.is_empty(), "{:#?}", outcome.failed);
 }
 
-/// Of a host's three peers, one is evicted, one is paused, and one drops out. So it can't tell whose link failed.
+/// Of a host's three peers, one is evicted, one is paused, and one drops out. So it can't tell whose link
+/// has failed.
 #[test]
 #[ignore = "slow"]
 fn a_host_may_blame_itself_if_only_an_evicted_member_had_no_fault() {
