@@ -778,9 +778,9 @@ fn each_absence_has_one_line_however_many_verdicts_arrive() {
     }
 }
 
-/// The rate limit defers the agreement after many writes, and cleo returns meanwhile.
-#[test]
-fn no_member_is_logged_as_missing_after_its_return() {
+/// cleo is offline, and ada has made so many writes that the rate limit defers her `converged.online`.
+/// Also returns the time of the first write.
+fn agreement_deferred_without_cleo() -> (World, WallTime) {
     let mut world = World::new();
     world.is_cut = true;
     world.run(30 * SECOND);
@@ -789,6 +789,13 @@ fn no_member_is_logged_as_missing_after_its_return() {
         world.set(0, &format!("k{n}"), "v");
     }
     world.run(SECOND / 2);
+
+    (world, since)
+}
+
+#[test]
+fn no_member_is_logged_as_missing_after_its_return() {
+    let (mut world, since) = agreement_deferred_without_cleo();
 
     world.is_cut = false;
     world.connect(0, CLEO);
@@ -828,14 +835,7 @@ fn a_deferred_agreement_after_an_absence_is_dropped_at_the_next_write() {
 /// While a member is offline, no `Diverged` follows a write. And a service has no line of a key.
 #[test]
 fn a_deferred_agreement_of_the_online_members_is_dropped_at_a_write_to_a_service() {
-    let mut world = World::new();
-    world.is_cut = true;
-    world.run(30 * SECOND);
-    let since = world.wall();
-    for n in 0..50 {
-        world.set(0, &format!("k{n}"), "v");
-    }
-    world.run(SECOND / 2);
+    let (mut world, since) = agreement_deferred_without_cleo();
 
     // bob doesn't get the write, so no new agreement replaces the deferred one.
     world.links.remove(&(0, 1));
