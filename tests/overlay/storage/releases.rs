@@ -8,6 +8,17 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
+/// The oldest format that each release opens.
+const FIRST_FORMAT: u64 = 11;
+
+/// The format in which the program writes a new data directory.
+async fn present_format() -> u64 {
+    let env = TestEnv::new();
+    let _daemon = env.start_founder("new").await;
+    let credentials = fs::read_to_string(env.data_dir("new").join("overlay.toml")).unwrap();
+    credentials.lines().find_map(|line| line.strip_prefix("format = ")).unwrap().parse().unwrap()
+}
+
 /// An environment with the contents of a version's archive.
 fn unpack(version: &str) -> TestEnv {
     let env = TestEnv::new();
@@ -44,7 +55,10 @@ async fn the_data_directory_of_each_release_opens_with_all_that_it_had() {
     let files = fs::read_dir(repository().join("tests/releases")).unwrap();
     let names: Vec<_> = files.map(|entry| entry.unwrap().file_name().into_string().unwrap()).collect();
     let releases: Vec<_> = names.iter().filter_map(|name| name.strip_suffix(".tar.gz")).collect();
-    assert!(releases.contains(&"0.3.0"), "tests/releases/make makes the archive of the first release");
+    assert!(releases.contains(&"0.3.0"), "a sample is never deleted");
+    for format in FIRST_FORMAT..=present_format().await {
+        assert!(releases.contains(&&*format!("format-{format}")), "tests/releases/make makes its sample");
+    }
     for release in releases {
         let env = unpack(release);
         fs::rename(env.path().join("data"), env.data_dir("a")).unwrap();
