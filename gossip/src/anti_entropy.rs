@@ -17,7 +17,7 @@
 //!
 //! For example, if bob has missed one push, the digests differ, the clocks show which write he lacks, and he
 //! fetches it. He needs step 3 only if he was away for so long that his peers have dropped that write from
-//! their logs. The crate's documentation explains the [terms](crate#terms).
+//! their logs, or if he has just joined. The crate's documentation explains the [terms](crate#terms).
 //!
 //! [`summaries`] sends the digests after a change, so that a peer notices a difference before the next round.
 //! [`pacing`] fits the size of each chunk and slice to the speed of the link.
@@ -231,7 +231,7 @@ impl AntiEntropy {
             return;
         }
 
-        self.pull.on_clock_report(from);
+        self.pull.on_clock_report(state, from);
         self.compare_summary(cx, state, from, report.summary);
         if report.ask {
             self.send_clock_report(cx, state, from, false);

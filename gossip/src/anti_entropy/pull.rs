@@ -26,6 +26,7 @@
 //! 3. **A peer is skipped if its answer would be useless.** That is so if
 //!    - it is in back-off, for example because it didn't deliver the writes that it had claimed;
 //!    - its log is *cut*: the peer has dropped a write that this node still lacks;
+//!    - this node has just joined, and that log may have values that were deleted before (`joining`);
 //!    - it has no missing write, apart from those that the replica has refused recently (`backoff`);
 //!    - the missing write is probably on its way as a push (`suppression`).
 //! 4. **A peer keeps the turn for `turn_timeout`.** So a quick peer sends many chunks in its turn, and a slow
@@ -43,6 +44,7 @@
 
 mod backoff;
 mod cut_logs;
+mod joining;
 mod requests;
 mod server;
 mod suppression;
@@ -72,6 +74,8 @@ const URGENT_ANSWER_TIME: Duration = Duration::from_millis(150);
 pub(crate) struct Pull {
     /// The peers that may have missing writes. Sending a request takes its peer out of this map.
     sources: BTreeMap<NodeId, Source>,
+    /// While this node is a newcomer, the first whole clock that each connected peer has reported.
+    first_clocks: BTreeMap<NodeId, Clock>,
     turn: Option<Turn>,
     /// At most one request is open to each peer.
     requests: BTreeMap<NodeId, Request>,
@@ -140,6 +144,7 @@ impl Pull {
     pub(crate) fn new() -> Self {
         Pull {
             sources: BTreeMap::new(),
+            first_clocks: BTreeMap::new(),
             turn: None,
             requests: BTreeMap::new(),
             next_number: 1,
@@ -293,7 +298,10 @@ impl Pull {
 
     /// The part of rule 3 that holds for an urgent request too.
     fn may_ask(&self, id: NodeId, state: &State, backlog: Backlog<'_>) -> bool {
-        if self.requests.contains_key(&id) || state.is_backed_off(id) {
+        if self.requests.contains_key(&id)
+            || state.is_backed_off(id)
+            || self.may_predate_join(id, state, backlog)
+        {
             return false;
         }
         match self.sources.get(&id) {
@@ -423,7 +431,8 @@ impl Pull {
 /// Notifications about peers and the disk.
 impl Pull {
     /// Marks `peer` as a possible source of missing entries, after it has reported its clock.
-    pub(crate) fn on_clock_report(&mut self, peer: NodeId) {
+    pub(crate) fn on_clock_report(&mut self, state: &State, peer: NodeId) {
+        self.note_first_clock(state, peer);
         self.sources.entry(peer).or_insert(Source::Reported);
         self.is_due = true;
     }
@@ -491,6 +500,7 @@ impl Pull {
     pub(crate) fn on_peer_disconnected(&mut self, peer: NodeId) -> bool {
         let had_request = self.abandon(peer);
         self.abandoned.remove(&peer);
+        self.first_clocks.remove(&peer);
         had_request
     }
 

@@ -113,3 +113,31 @@ fn a_member_that_is_behind_does_not_end_the_fetch_from_another() {
     world.run_until(20_000 * MS, "cleo is complete", |w| is_complete(w, cleo));
     assert_eq!(world.gossip(cleo).replica().cells(), KEYS);
 }
+
+/// The founder's log keeps a deleted value for a laptop that is off, or that has just returned.
+#[test]
+fn a_newcomer_gets_no_value_that_was_deleted_before_its_join() {
+    let laptop = 1;
+    for meets_laptop_first in [false, true] {
+        let mut world = World::new(2, 1);
+        world.write(FOUNDER, vec![set("old", "v")]);
+        world.run(3_000 * MS);
+        world.cut(FOUNDER, laptop);
+        for op in [set("pin", "secret"), delete("pin"), set("last", "v")] {
+            world.write(FOUNDER, vec![op]);
+            world.run(100 * MS);
+        }
+
+        let guest = add_newcomer(&mut world);
+        world.conditions.latency_us = 40_000..=40_000;
+        if meets_laptop_first {
+            world.connect(laptop, guest);
+            world.run(50 * MS);
+        }
+        world.connect(FOUNDER, guest);
+        world.run_until(5_000 * MS, "the guest has the keys", |w| w.read(guest, "last").is_some());
+        world.run(5_000 * MS);
+        assert!(is_complete(&world, guest));
+        assert_eq!(world.nodes[guest].logged(), []);
+    }
+}

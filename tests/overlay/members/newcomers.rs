@@ -109,3 +109,24 @@ async fn a_member_without_the_whole_list_does_not_take_itself_for_the_first() {
     bob.restart().await;
     env.run("-n bob members --first").await.exits(7);
 }
+
+#[tokio::test]
+async fn a_value_that_was_deleted_before_a_join_does_not_reach_the_newcomers_disk() {
+    const SECRET: &str = "the-deleted-secret";
+    let env = TestEnv::new();
+    // ada's log keeps each write for bob.
+    let [ada, mut bob] = env.overlay(["ada", "bob"]).await;
+    bob.shut_down().await;
+    env.run_all("ada", &[&format!("set pin {SECRET}"), "del pin", "set last yes"]).await;
+
+    let mut guest = env.start_with("guest", &[], &["--join", &ada.invite().await]).await;
+    guest.wait_joined().await;
+    assert_eq!(guest.get("last").await, Ok(register("yes")));
+    guest.kill_9();
+
+    let has_secret = |name| {
+        let mut grep = env.command("grep");
+        grep.args(["-rqa", SECRET]).arg(env.data_dir(name)).status().unwrap().success()
+    };
+    assert_eq!([has_secret("ada"), has_secret("guest")], [true, false]);
+}

@@ -77,6 +77,9 @@ impl Pull {
         state: &State,
         backlog: Backlog<'_>,
     ) -> Option<NodeId> {
+        if let Some(peer) = self.transfer_source_for_join(state, backlog) {
+            return Some(peer);
+        }
         if !self.has_cut_source() {
             return None;
         }
