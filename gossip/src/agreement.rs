@@ -16,6 +16,7 @@
 //! bob and cleo get no summary from each other. They learn of their agreement from ada ([`echo`],
 //! [`bitmap`]). [`completion`] decides when a new or damaged replica has caught up with the other members.
 
+pub(crate) mod barrier;
 pub(crate) mod bitmap;
 pub(crate) mod completion;
 pub(crate) mod echo;

@@ -433,6 +433,10 @@ impl AntiEntropy {
             // same missing entries.
             exchanges.postpone(cx);
         }
+        if state.replica().session().is_some() {
+            // An exchange ends without the writes that the transfer brings, and those may never arrive.
+            exchanges.outdate_all();
+        }
         exchanges.finish_completed(cx, |peer| pull.awaits_writes_of(peer, state, backlog));
 
         // The planning may have ended a catch-up.
@@ -667,6 +671,29 @@ impl AntiEntropy {
             self.pull.mark_planning_due();
         } else {
             self.pull.request_urgently(cx, state, backlog, from);
+        }
+    }
+
+    /// Whether this node has fetched the writes of `peer` since it could last miss any.
+    pub(crate) fn is_current(&self, peer: NodeId) -> bool {
+        self.exchanges.is_current(peer)
+    }
+
+    /// Records that pushes of `peer` may be lost or late.
+    pub(crate) fn outdate(&mut self, peer: NodeId) {
+        self.exchanges.outdate(peer);
+    }
+
+    pub(crate) fn outdate_all(&mut self) {
+        self.exchanges.outdate_all();
+    }
+
+    /// Plans the exchanges that make `peers` current. During a state transfer none would.
+    pub(crate) fn refresh(&mut self, cx: &Context, state: &State, peers: &[NodeId]) {
+        for &peer in peers {
+            if !self.exchanges.is_open(peer) && state.replica().session().is_none() {
+                self.exchanges.plan(peer, cx.now());
+            }
         }
     }
 

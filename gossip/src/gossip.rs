@@ -15,6 +15,7 @@ mod queries;
 mod receive;
 
 use crate::agreement::Agreement;
+use crate::agreement::barrier::Barriers;
 use crate::agreement::completion::Completion;
 use crate::agreement::echo::Echo;
 use crate::anti_entropy::AntiEntropy;
@@ -60,6 +61,7 @@ pub struct Gossip {
     agreement: Agreement,
     echo: Echo,
     completion: Completion,
+    barriers: Barriers,
     differences: StuckSyncDetector,
     catch_up: CatchUp,
     traces: Traces,
@@ -109,6 +111,7 @@ impl Gossip {
             agreement,
             echo: Echo::new(now),
             completion: Completion::default(),
+            barriers: Barriers::default(),
             differences: StuckSyncDetector::new(now),
             catch_up: CatchUp::default(),
             traces: Traces::default(),
@@ -151,6 +154,7 @@ impl Core for Gossip {
             self.commits.next_deadline(),
             self.held.next_deadline(),
             self.echo.next_deadline(),
+            self.barriers.next_deadline(),
             self.state.next_backoff_end(),
             expiry::next_deadline(&self.cx, &self.state),
         ];
@@ -187,7 +191,11 @@ impl Gossip {
             Input::Tick => self.on_tick(),
             // `pass_time` has taken the reading.
             Input::Wall(_) => {}
-            Input::Resumed => self.agreement.on_resumed(cx.now()),
+            Input::Resumed => {
+                self.agreement.on_resumed(cx.now());
+                self.barriers.on_resumed(cx.now());
+                self.anti_entropy.outdate_all();
+            }
 
             // Connections.
             Input::Message { from, message } => self.on_message(from, message),
@@ -237,6 +245,7 @@ impl Gossip {
                     cx.reply_to_write(request, Err(error));
                 }
             }
+            Input::Barrier { request, until } => self.barriers.add(cx, request, until),
             Input::CompareAll { since } => {
                 self.anti_entropy.compare_all(cx, state, since);
                 self.verify_all_bits();
@@ -244,7 +253,10 @@ impl Gossip {
             Input::VerifyAgreement => self.verify_all_bits(),
             Input::AcceptLoss => self.end_loss(true),
             Input::ForgetLoss => state.integrity_mut().forget_loss(),
-            Input::Cancel { request } => self.commits.cancel(request),
+            Input::Cancel { request } => {
+                self.commits.cancel(request);
+                self.barriers.cancel(request);
+            }
 
             // The disk.
             Input::Written { batch } => {
@@ -292,6 +304,9 @@ impl Gossip {
         self.update_agreement(has_changed);
 
         let Gossip { cx, state, .. } = self;
+        self.barriers.update(cx, state, |peer| self.anti_entropy.is_current(peer));
+        self.anti_entropy.refresh(cx, state, self.barriers.awaited());
+
         self.checkpoints.write_due(cx, state.replica_mut(), self.anti_entropy.is_fetching_log());
 
         let by_leases = state.replica_mut().take_keys_hidden_or_shown_by_leases();
@@ -482,6 +497,11 @@ impl Gossip {
             self.state.set_member(member);
             if before.is_none() {
                 self.echo.on_overlay_grown(&self.cx, &self.state);
+            }
+
+            let is_in_doubt = matches!(after, MemberState::Suspect | MemberState::Down);
+            if is_in_doubt && before != Some(after) {
+                self.anti_entropy.outdate(node);
             }
 
             let may_have_returned =

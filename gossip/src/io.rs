@@ -82,6 +82,13 @@ pub enum Input {
         /// [`WAIT_DEFAULT_MS`](chinwag_base::limits::WAIT_DEFAULT_MS) at the latest.
         wait_until: Option<Moment>,
     },
+    /// A client that will decide by the local state waits until this node has the writes that it has missed,
+    /// as far as reachable members have them. Answered by [`Reply::Barrier`], usually at once.
+    Barrier {
+        request: RequestId,
+        /// Latest time of the reply.
+        until: Moment,
+    },
     /// Starts an exchange with each peer that has had no exchange after `since`, for
     /// [`Gossip::convergence_since`](crate::Gossip::convergence_since). Repeat this input while waiting,
     /// because an exchange may fail.
@@ -218,6 +225,17 @@ pub enum Output {
 #[derive(Debug, Clone, PartialEq)]
 pub enum Reply {
     Written(Result<Written, WriteError>),
+    Barrier(Result<(), BarrierError>),
+}
+
+/// Why a client hasn't passed an [`Input::Barrier`].
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum BarrierError {
+    /// These members may still have writes that this node lacks.
+    TimedOut {
+        awaited: Vec<NodeId>,
+    },
+    TooManyWaits,
 }
 
 /// A write that is durable on this node and possibly on other members.

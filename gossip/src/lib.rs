@@ -164,6 +164,7 @@
 //! | `Agreement` | which members are in sync, and since when one lacks a write | `State`: records the clock of a peer in sync | `agreement.rs` |
 //! | `Echo` | the parent, and the peers' bitmaps of members in sync | `State`: records their bits | `agreement/echo.rs` |
 //! | `Completion` | how far an incomplete replica has caught up | | `agreement/completion.rs` |
+//! | `Barriers` | the clients that wait for missed writes before they decide | | `agreement/barrier.rs` |
 //!
 //! **Diagnosis** (`diagnosis/`): reports for people, on which replication doesn't depend.
 //!
@@ -198,7 +199,7 @@ pub use diagnosis::diff::Diff;
 pub use diagnosis::trace::{Arrival, Delivery, TracedWrite};
 pub use event::{AbandonReason, Event, Path, Refusal};
 pub use gossip::Gossip;
-pub use io::{BatchId, Input, Member, Output, Reply, RequestId, Wait, WriteError, Written};
+pub use io::{BarrierError, BatchId, Input, Member, Output, Reply, RequestId, Wait, WriteError, Written};
 pub use message::{LogAnswer, Message, Report, Summary, Want};
 pub use state::peer::PeerView;
 pub use store::MemoryStore;

@@ -1,5 +1,6 @@
 //! Scenarios: several replicas in virtual time.
 
+mod barrier;
 mod catch_up;
 mod cost;
 mod cut_logs;

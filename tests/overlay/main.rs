@@ -59,6 +59,7 @@ mod files {
 mod keys {
     mod asking_all;
     mod causal_order;
+    mod decisions;
     mod deleting;
     mod equal_values;
     mod fanout;

@@ -43,7 +43,8 @@ pub(crate) struct IfArgs {
     /// Write only if the key is `absent`, has `value=TEXT`, or has `version=VERSION`
     ///
     /// Otherwise exit with 6. `get --json` shows the version. Only this daemon checks the condition, so
-    /// concurrent writes on two members can both succeed: this is not a lock.
+    /// concurrent writes on two members can both succeed: this is not a lock. Just after a start or a waking,
+    /// it first waits for the writes that it has missed, and exits with 7 if they take more than 10s.
     #[arg(long = "if", value_name = "CONDITION")]
     condition: Option<Condition>,
 }

@@ -23,6 +23,7 @@ pub(super) use request::KV_PATH;
 
 use super::caller::Caller;
 use super::{Api, budget};
+use crate::ops::keys::barrier;
 use crate::ops::services;
 use axum::extract::Request;
 use axum::http::{Method, Uri};
@@ -53,7 +54,8 @@ async fn execute(api: &Api, request: Request) -> Result<Response, ConsulError> {
         _ => caller.clone()?.receive(body, &api.requests).await?,
     };
 
-    let ConsulRequest { call, datacenter, block } = ConsulRequest::parse(&head.method, &head.uri, &body)?;
+    let ConsulRequest { call, datacenter, block, is_consistent } =
+        ConsulRequest::parse(&head.method, &head.uri, &body)?;
     if let Some(header) =
         precondition::refused_header(head.method.as_str(), |name| head.headers.contains_key(name))
     {
@@ -69,6 +71,9 @@ async fn execute(api: &Api, request: Request) -> Result<Response, ConsulError> {
         return Err(ConsulError::refused(error::ONE_DATACENTER, &format!("dc={other}")));
     }
     drop(current);
+    if is_consistent {
+        barrier::pass(state, None).await?;
+    }
 
     let is_kv_or_read =
         matches!(call, Call::Read(_) | Call::PutKey(_) | Call::DeleteKey(_) | Call::DeletePrefix(_));

@@ -86,6 +86,9 @@ impl<'a> Write<'a> {
 
     /// Writes only if `condition` holds on this node.
     /// Two nodes can both succeed at the same time, so this is no lock.
+    ///
+    /// Just after a start or a waking, the write first waits for the writes that this node has missed. It
+    /// fails if they haven't arrived after ten seconds, or after the [`timeout`](Self::timeout).
     pub fn only_if(self, condition: Condition) -> Self {
         self.change_ops(|op| op.condition = Some(condition.clone()))
     }

@@ -43,6 +43,8 @@ struct Exchange {
     answered: Moment,
     /// Whether the peer has sent its clock.
     has_reported: bool,
+    /// Whether this node may have missed writes of the peer since the exchange began.
+    is_outdated: bool,
     /// Numbers of entries received from the peer and sent to the peer.
     received: usize,
     sent: usize,
@@ -67,6 +69,18 @@ struct ExchangeHistory {
     empty_in_a_row: u32,
     /// Whether first contact is over: an exchange has completed, or a summary has made it unnecessary.
     has_compared: bool,
+    freshness: Freshness,
+}
+
+/// Whether this node has the writes of a peer, apart from those that are on their way as pushes.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+enum Freshness {
+    /// The connection is new. An exchange or an equal summary makes it current.
+    #[default]
+    Unknown,
+    Current,
+    /// Only a new exchange makes it current, because a summary may have waited in the connection.
+    Outdated,
 }
 
 /// All exchanges with connected peers.
@@ -214,6 +228,9 @@ impl Exchanges {
         self.planned.remove(&with);
         if let Some(history) = self.history.get_mut(&with) {
             history.has_compared = true;
+            if history.freshness == Freshness::Unknown {
+                history.freshness = Freshness::Current;
+            }
         }
     }
 
@@ -242,6 +259,30 @@ impl Exchanges {
         self.history.get(&peer).is_some_and(|history| history.began > Some(since))
     }
 
+    pub(crate) fn is_open(&self, peer: NodeId) -> bool {
+        self.open.contains_key(&peer)
+    }
+
+    pub(crate) fn is_current(&self, peer: NodeId) -> bool {
+        self.history.get(&peer).is_some_and(|history| history.freshness == Freshness::Current)
+    }
+
+    /// Makes `peer` count as current only after an exchange that begins from now on.
+    pub(crate) fn outdate(&mut self, peer: NodeId) {
+        if let Some(history) = self.history.get_mut(&peer) {
+            history.freshness = Freshness::Outdated;
+        }
+        if let Some(exchange) = self.open.get_mut(&peer) {
+            exchange.is_outdated = true;
+        }
+    }
+
+    pub(crate) fn outdate_all(&mut self) {
+        for peer in Vec::from_iter(self.history.keys().copied()) {
+            self.outdate(peer);
+        }
+    }
+
     /// When the last exchange with a peer was completed.
     pub(crate) fn last_exchange(&self, peer: NodeId) -> Option<Moment> {
         self.history.get(&peer)?.last_exchange
@@ -259,6 +300,7 @@ impl Exchanges {
             began: now,
             answered: now,
             has_reported: false,
+            is_outdated: false,
             received: 0,
             sent: 0,
         };
@@ -324,6 +366,9 @@ impl Exchanges {
         history.last_exchange = Some(cx.now());
         history.began = Some(exchange.began);
         history.has_compared = true;
+        if !exchange.is_outdated {
+            history.freshness = Freshness::Current;
+        }
         let is_worth_it = equal || exchange.received > 0;
         history.empty_in_a_row = if is_worth_it { 0 } else { history.empty_in_a_row.saturating_add(1) };
         let Exchange { sent, received, began, .. } = exchange;

@@ -133,9 +133,9 @@ impl Gossip {
         diff::diff(&self.state, peer)
     }
 
-    /// The members that keep a write waiting, with offline ones if the online ones are too few.
+    /// The members that keep a barrier or a write waiting, with offline ones if the online ones are too few.
     pub fn awaited_members(&self) -> impl Iterator<Item = NodeId> + use<> {
-        self.commits.awaited_members(&self.state).into_iter()
+        self.commits.awaited_members(&self.state).into_iter().chain(self.barriers.awaited().to_vec())
     }
 
     /// Entries waiting for the disk, including the batch being written.

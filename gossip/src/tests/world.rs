@@ -155,6 +155,7 @@ pub(super) struct World {
     pub(super) traffic: Traffic,
     pub(super) events: Vec<(Moment, usize, Event)>,
     pub(super) replies: BTreeMap<RequestId, (Moment, Result<Written, WriteError>)>,
+    pub(super) barriers: BTreeMap<RequestId, Result<(), crate::BarrierError>>,
     /// The connections that the cores have asked for, from and to a node. A test opens them, or doesn't.
     pub(super) requested_connections: BTreeSet<(usize, usize)>,
     asked: BTreeMap<RequestId, (usize, u64)>,
@@ -219,6 +220,7 @@ impl World {
             traffic: Traffic::default(),
             events: Vec::new(),
             replies: BTreeMap::new(),
+            barriers: BTreeMap::new(),
             requested_connections: BTreeSet::new(),
             asked: BTreeMap::new(),
             admin: None,
@@ -612,6 +614,13 @@ impl World {
         request
     }
 
+    pub(super) fn barrier(&mut self, node: usize, timeout: Duration) -> RequestId {
+        self.number += 1;
+        let request = RequestId(self.number);
+        self.handle(node, Input::Barrier { request, until: self.hosts.now() + timeout });
+        request
+    }
+
     pub(super) fn cancel(&mut self, node: usize, request: RequestId) {
         self.asked.remove(&request);
         self.handle(node, Input::Cancel { request });
@@ -698,6 +707,9 @@ impl chinwag_world::World for World {
                 let asked = self.asked.remove(&request);
                 assert_eq!(asked, Some((node, self.nodes[node].generation)), "one answer for each request");
                 self.replies.insert(request, (now, reply));
+            }
+            Output::Reply { request, reply: crate::Reply::Barrier(reply) } => {
+                assert!(self.barriers.insert(request, reply).is_none(), "one answer for each request");
             }
             Output::Connect { peer } => {
                 let peer = self.hosts.host_of(&peer).expect("cores connect to members only");

@@ -193,7 +193,11 @@ impl Client {
     /// # Errors
     /// After an error reply, nothing is written. After a transport error, the write may have been applied.
     pub async fn write(&self, request: &WriteRequest) -> Result<WriteReply, Failure> {
-        let wait_ms = request.timeout_ms.or(request.wait.map(|_| chinwag_base::limits::WAIT_DEFAULT_MS));
+        // The daemon may wait twice: for missed writes before a condition, and then for the confirmations.
+        let has_condition = request.ops.iter().any(|operation| operation.condition.is_some());
+        let waits = u64::from(has_condition) + u64::from(request.wait.is_some());
+        let default_ms = (waits > 0).then_some(waits * chinwag_base::limits::WAIT_DEFAULT_MS);
+        let wait_ms = request.timeout_ms.or(default_ms);
         self.post_write(paths::WRITE, request, self.timeout_for(wait_ms)).await
     }
 

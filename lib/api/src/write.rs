@@ -22,6 +22,7 @@ pub struct WriteRequest {
     pub wait: Option<Wait>,
     /// The timeout for `wait`, during which offline members are awaited too. If absent, the wait ends as soon
     /// as the online members can't satisfy it, and after ten seconds at the latest.
+    /// It includes the time that a condition waits for missed writes, which is ten seconds at most if absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub timeout_ms: Option<u64>,
     /// Save the deleted values first, in [`WriteReply::undo_file`]. All operations must be deletes.

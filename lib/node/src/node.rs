@@ -255,9 +255,11 @@ impl Core for Node {
             }
             Input::Membership(input) => self.membership.handle(now, input),
             Input::Gossip(input) => {
-                // A member that has just failed, or whose path is cut, would keep this write waiting. So the
-                // members that are slow to confirm get an early probe.
-                if matches!(input, chinwag_gossip::Input::Write { wait, .. } if wait != Wait::Local) {
+                // A member that has just failed, or whose path is cut, would keep this request waiting. So
+                // the members that are slow to answer get an early probe.
+                let is_wait =
+                    matches!(input, chinwag_gossip::Input::Write { wait, .. } if wait != Wait::Local);
+                if is_wait || matches!(input, chinwag_gossip::Input::Barrier { .. }) {
                     self.awaited_since.get_or_insert(now);
                 }
                 self.gossip.handle(now, input);

@@ -24,6 +24,8 @@ pub(super) struct ConsulRequest {
     pub(super) datacenter: Option<String>,
     /// Present for a blocking query.
     pub(super) block: Option<Block>,
+    /// Whether this is a read of keys with the parameter `consistent`.
+    pub(super) is_consistent: bool,
 }
 
 /// An endpoint, with its arguments.
@@ -106,15 +108,16 @@ impl ConsulRequest {
         let block = Block::parse(parameters.take("index").as_deref(), parameters.take("wait").as_deref())?;
         let block = block.filter(|_| matches!(section, "kv" | "catalog" | "health"));
 
-        // Traefik reads keys with `consistent`, has no option to omit it,
-        // and routes nothing if it is refused.
+        // Traefik reads keys with `consistent`, has no option to omit it, and routes nothing if it is refused.
+        // So it gets what a replica can offer: the writes that are one round trip away.
+        let mut is_consistent = false;
         if !matches!(section, "catalog" | "health") {
-            parameters.take("consistent");
+            is_consistent = parameters.take_flag("consistent")? && matches!(call, Call::Read(Read::Kv(_)));
         }
 
         let datacenter = parameters.take("dc");
         parameters.finish()?;
-        Ok(ConsulRequest { call, datacenter, block })
+        Ok(ConsulRequest { call, datacenter, block, is_consistent })
     }
 }
 

@@ -18,7 +18,7 @@ use super::{loss, snapshots};
 use crate::engine::{State, awaited};
 use crate::ops::keys::key::{parse_field, parse_pattern};
 use crate::ops::keys::write::{self, Batch};
-use crate::ops::keys::{read, reader};
+use crate::ops::keys::{barrier, read, reader};
 use bytes::Bytes;
 use chinwag_api::lines::at_line;
 use chinwag_api::{
@@ -37,6 +37,7 @@ use std::fs::File;
 use std::io;
 use std::pin::pin;
 use std::sync::Arc;
+use std::time::Duration;
 
 /// Imports `body`, or the snapshot that `query` names. Skipped values and an unmet wait are not errors: see
 /// [`Imported::is_complete`].
@@ -62,6 +63,7 @@ pub(crate) async fn import(
             failure
         })?;
     }
+    barrier::pass(state, query.timeout_ms.map(Duration::from_millis)).await?;
 
     let Some(_slot) = state.locks().imports.try_take() else {
         return Err(Failure::new(Kind::Busy, format!("{IMPORTS_MAX} imports are already running")));

@@ -7,7 +7,7 @@ mod undo;
 pub(crate) use batch::Batch;
 
 use super::reader::{self, Scope};
-use super::token;
+use super::{barrier, token};
 use crate::engine::{Engine, State};
 use crate::events::Names;
 use crate::ops::members::summarize;
@@ -22,12 +22,13 @@ use failure::write_failure;
 use std::time::Duration;
 
 /// Writes `batch` atomically and durably, then waits until the members in its `wait` have it too.
+/// A batch with a condition passes the [`barrier`] first.
 ///
 /// # Errors
 /// If the write is refused; nothing is written then. A wait that times out is not an error: see
 /// [`WriteReply::met`]. After `gone`, the write may be stored.
 pub(crate) async fn write(state: &State, batch: Batch) -> Result<WriteReply, Failure> {
-    let Batch { ops, wait, timeout, has_undo, undo_file, requested } = batch;
+    let Batch { ops, wait, mut timeout, has_undo, undo_file, requested } = batch;
     let with_requested_index = |mut failure: Failure| {
         failure.op = failure.op.and_then(|op| requested.index_of(op));
         failure
@@ -38,6 +39,12 @@ pub(crate) async fn write(state: &State, batch: Batch) -> Result<WriteReply, Fai
     crate::ops::secrets::check_values(state, &values).await?;
     let inconclusive =
         check_reads(&*state.overlay_engine().await?, &ops).await.map_err(with_requested_index)?;
+
+    if ops.iter().any(Op::has_condition) {
+        let began = clock::now();
+        barrier::pass(state, timeout).await?;
+        timeout = timeout.map(|timeout| timeout.saturating_sub(clock::now().since(began)));
+    }
 
     let written = match has_undo {
         true => undo::commit(state, ops, wait, timeout, undo_file).await,
