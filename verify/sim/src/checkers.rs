@@ -28,6 +28,7 @@ pub mod convergence;
 pub mod counters;
 pub mod counts;
 pub mod crash_known;
+pub mod decisions;
 pub mod denial;
 pub mod endless_work;
 pub mod erasure;
@@ -182,6 +183,9 @@ impl Checkers {
             let checks_writes = !has_bad_disks && plan.hostile.is_empty();
             self.all.push(Box::new(reunion::Reunion::new(plan.hosts, checks_writes)));
             self.all.push(Box::new(blame::Blame::new(verdict_time_max)));
+            if checks_writes {
+                self.all.push(Box::new(decisions::Decisions::default()));
+            }
         }
         self
     }

@@ -244,6 +244,12 @@ pub enum Action {
         #[serde(default)]
         wait: WaitFor,
     },
+    /// A client passes a barrier, and then writes the key of a [`PlannedOp::Choice`] if it is absent.
+    SetDefault {
+        /// The host that receives the request.
+        host: Host,
+        choice: u32,
+    },
     /// A client puts a new value into a DHT record.
     Put {
         /// The host that receives the request.
@@ -437,6 +443,8 @@ pub enum PlannedOp {
     Ttl(u64),
     /// Write a new key under `large/`, with a value of this many bytes.
     Large(usize),
+    /// Write a new value to `choice/KEY`.
+    Choice(u32),
 }
 
 impl Plan {
@@ -538,6 +546,7 @@ impl Action {
     pub fn hosts(&self) -> Vec<Host> {
         match self {
             Action::Write { host, .. }
+            | Action::SetDefault { host, .. }
             | Action::Put { host, .. }
             | Action::File { host, .. }
             | Action::Import { host }
@@ -580,6 +589,7 @@ impl Action {
         matches!(
             self,
             Action::Write { .. }
+                | Action::SetDefault { .. }
                 | Action::Put { .. }
                 | Action::DeleteRecord { .. }
                 | Action::File { .. }

@@ -6,6 +6,7 @@
 //! and the properties of network and clients.
 
 mod catch_up;
+pub(crate) mod decisions;
 mod files;
 mod households;
 mod lan;
@@ -85,6 +86,9 @@ pub fn draw(seed: u64, overrides: &Overrides) -> Plan {
     let mut plan = draw_unmetered(seed, overrides);
     if *overrides == Overrides::default() || overrides.households {
         metered::draw(&mut plan);
+        if seed >= decisions::FIRST_SEED {
+            decisions::draw(&mut plan);
+        }
     }
     plan
 }

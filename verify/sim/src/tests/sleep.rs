@@ -6,10 +6,12 @@ use crate::interceptor::Interceptor;
 use crate::observation::Host;
 use crate::plan::{Action, NetworkPlan, Plan, PlannedOp, Step, Transport, WaitFor};
 use crate::run::run_observed;
+use crate::swarm::decisions;
 use crate::world::World;
+use chinwag_base::Moment;
 use chinwag_gossip::Wait;
 use chinwag_membership::{Input as Membership, Profile};
-use chinwag_node::Input;
+use chinwag_node::{Input, Output, Reply};
 use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
@@ -154,4 +156,41 @@ fn a_late_verdict_and_a_long_wait_are_detected() {
     let plans = [lan_plan(1, 2, absence(Host(1), Host(0), (70_000, 100_000), false))];
     assert_mutant_detected("sleep", &plans, || ImaginesStalls);
     assert_mutant_detected("sleep", &plans, || WaitsForTheVerdict);
+}
+
+/// A mutant whose barriers let each client pass at once.
+struct DecidesAtOnce;
+
+impl Interceptor for DecidesAtOnce {
+    fn input(&mut self, _: Host, mut input: Input) -> Option<Input> {
+        if let Input::Gossip(chinwag_gossip::Input::Barrier { until, .. }) = &mut input {
+            *until = Moment::ZERO;
+        }
+        Some(input)
+    }
+
+    fn output(&mut self, _: Host, mut output: Output) -> Vec<Output> {
+        if let Output::Reply { reply: Reply::Gossip(chinwag_gossip::Reply::Barrier(result)), .. } =
+            &mut output
+        {
+            *result = Ok(());
+        }
+        vec![output]
+    }
+}
+
+#[test]
+fn a_condition_just_after_a_stall_a_sleep_or_a_start_sees_the_missed_choice() {
+    for (seed, lasts_ms, is_off) in
+        [(0, 25_000, false), (1, 25_000, false), (2, 40_000, false), (3, 8_000, true)]
+    {
+        let mut plan = lan_plan(seed, 2, absence(Host(1), Host(0), (10_000, 10_000 + lasts_ms), is_off));
+        decisions::draw(&mut plan);
+        for step in &mut plan.steps {
+            if matches!(step.action, Action::SetDefault { .. }) {
+                step.at_ms = 10_000 + lasts_ms;
+            }
+        }
+        assert_mutant_detected("decisions", &[plan], || DecidesAtOnce);
+    }
 }

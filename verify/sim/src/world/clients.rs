@@ -3,13 +3,13 @@
 use super::World;
 use super::open_request::OpenRequest;
 use super::record_values::siblings;
-use crate::checkers::ttl;
+use crate::checkers::{decisions, ttl};
 use crate::observation::{Answer, Fact, Host, Request};
 use crate::plan::{PlannedOp, WaitFor};
 use chinwag_base::{Key, Moment, NodeId, RequestId, Value};
-use chinwag_crdt::{Dot, KeyContent, Kind, LeaseDuration, Op};
+use chinwag_crdt::{Condition, Dot, KeyContent, Kind, LeaseDuration, Op};
 use chinwag_dht::{Content, DhtError, Edit, Outcome, RecordKey, RecordOp};
-use chinwag_gossip::Reply::Written;
+use chinwag_gossip::Reply::{Barrier, Written};
 use chinwag_gossip::Wait;
 use chinwag_membership::Reply::Reach;
 use chinwag_membership::{UnreachablePeer, UnreachableReason};
@@ -64,6 +64,19 @@ impl World {
         }
     }
 
+    /// Lets a client set the key of a choice if it is absent, in the two steps that the daemon takes.
+    pub(crate) fn set_default(&mut self, host: Host, choice: u32) {
+        if self.serving_node(host).is_none() {
+            return self.count("clients_without_a_daemon");
+        }
+        let number = self.next_request();
+        let set = Op::Set { key: key(decisions::NAMESPACE, choice), value: value(&number.to_string()) };
+        let op = Op::If { condition: Condition::Absent, op: Box::new(set) };
+        self.machines[host.index()].open.insert(number, OpenRequest::Barrier(op));
+        let until = self.moment_of(host) + WAIT_TIMEOUT;
+        self.feed(host, chinwag_gossip::Input::Barrier { request: RequestId(number), until });
+    }
+
     fn submit_write(&mut self, host: Host, number: u64, ops: Vec<Op>, wait: WaitFor) {
         let request = Request(number);
         self.keys.extend(ops.iter().map(|op| op.key().clone()));
@@ -104,6 +117,11 @@ impl World {
                 self.count("writes_refused");
                 self.observe(Fact::WriteAnswered { request, answer: Answer::Refused });
             }
+            (OpenRequest::Barrier(op), Reply::Gossip(Barrier(Ok(())))) => {
+                self.count("barriers_passed");
+                self.submit_write(host, request.0, vec![op], WaitFor::Local);
+            }
+            (OpenRequest::Barrier(_), _) => self.count("barriers_timed_out"),
             (OpenRequest::File(transfer), reply) => self.on_transfer_reply(host, request.0, transfer, reply),
             (OpenRequest::Leave(leaving), Reply::Left(result)) => {
                 self.on_leave_answered(host, leaving, result)
@@ -300,6 +318,7 @@ fn resolve_op(node: &Node, planned: PlannedOp, name: &str, draw: u64) -> Option<
             }
         }
         PlannedOp::Set(k) => Op::Set { key: key_or_map_field("reg", k), value: value(name) },
+        PlannedOp::Choice(k) => Op::Set { key: key(decisions::NAMESPACE, k), value: value(name) },
         PlannedOp::Large(bytes) => {
             let key = format!("large/{name}").parse().expect("a key, because it is short");
             let padded = name.to_owned() + &".".repeat(bytes.saturating_sub(name.len()));

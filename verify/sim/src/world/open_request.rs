@@ -5,7 +5,7 @@
 
 use crate::observation::{Request, WaitFor};
 use chinwag_base::{Blob, FileName, Key};
-use chinwag_crdt::Dot;
+use chinwag_crdt::{Dot, Op};
 use chinwag_node::files::Upload;
 use std::time::Duration;
 
@@ -13,6 +13,8 @@ use std::time::Duration;
 #[derive(Debug, Clone)]
 pub(crate) enum OpenRequest {
     Write(Request, WaitFor),
+    /// The barrier before this conditional write.
+    Barrier(Op),
     Await {
         request: Request,
         token: Vec<Dot>,
