@@ -39,13 +39,7 @@ jobs:
     timeout-minutes: 60
     steps:
       - uses: actions/checkout@v4
-        # With all tags, because the script builds the previous release.
+        # With the whole history, because the script builds an earlier commit.
         with: { fetch-depth: 0 }
       - run: rustup toolchain install stable --profile minimal --no-self-update
-      # The script builds a pretended release offline.
-      - run: cargo fetch --locked
-      - name: Upgrade from the previous release, or to a pretended next one while there is none
-        run: |
-          previous=$(git for-each-ref --merged HEAD --no-contains HEAD --sort=-version:refname --count=1 \
-            --format='%(refname:short)' 'refs/tags/v[0-9]*')
-          .ci/upgrade ${previous:+"$previous"}
+      - run: .ci/upgrade

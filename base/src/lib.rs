@@ -56,7 +56,7 @@ pub use reserved::ReservedPrefix;
 pub use rtt::RttEstimator;
 pub use tag::{Tag, TagError, Tags};
 pub use time::{Moment, Uptime, UptimeClock, WallTime};
-pub use version::{PROTOCOL_0_3, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN, Release};
+pub use version::{PROTOCOL_VERSION, Release};
 
 /// The priority class of a frame. Each lane is one long-lived substream per connection, so a probe takes one
 /// round trip and never waits behind data or a protocol negotiation.

@@ -2,15 +2,12 @@
 
 use serde::{Deserialize, Serialize};
 
-/// The protocol version of release 0.3.0, the first one.
-pub const PROTOCOL_0_3: u16 = 14;
-/// The newest protocol version that this build supports.
-pub const PROTOCOL_VERSION: u16 = PROTOCOL_0_3;
-/// The oldest protocol version that this build supports: that of the previous release, or an older one.
-pub const PROTOCOL_VERSION_MIN: u16 = PROTOCOL_0_3;
+/// The version of the wire protocol. All members of an overlay speak the same one, and two that differ refuse
+/// each other.
+pub const PROTOCOL_VERSION: u16 = 14;
 
-/// A release's major, minor and patch number. It is only shown to people: the protocol versions decide what
-/// two members can do.
+/// A release's major, minor and patch number. It is only shown to people: the protocol version decides
+/// whether two members can connect.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, derive_more::Display)]
 #[display("{}.{}.{}", _0[0], _0[1], _0[2])]
 pub struct Release([u16; 3]);

@@ -41,8 +41,6 @@ pub struct Checkpoint<Cells = Vec<(Key, Vec<Part>)>> {
     pub session: Option<Session>,
     /// Whether cells may contain more than the clock covers.
     pub unsettled: bool,
-    /// See [`Replica::protocol_min`](crate::Replica::protocol_min).
-    pub protocol_min: u16,
     /// The digest of all cells and of the pending removals; `None` before the first checkpoint.
     pub digest: Option<Digest>,
     /// Dots that were removed before they arrived, with their keys.
@@ -55,18 +53,8 @@ pub struct Checkpoint<Cells = Vec<(Key, Vec<Part>)>> {
 impl<Cells> Checkpoint<Cells> {
     /// Replaces the cells of the checkpoint.
     pub fn with<Others>(self, cells: Others) -> Checkpoint<Others> {
-        let Checkpoint { position, clock, session, unsettled, protocol_min, digest, .. } = self;
+        let Checkpoint { position, clock, session, unsettled, digest, .. } = self;
         let Checkpoint { pending_removals, loss, .. } = self;
-        Checkpoint {
-            position,
-            clock,
-            session,
-            unsettled,
-            protocol_min,
-            digest,
-            pending_removals,
-            loss,
-            cells,
-        }
+        Checkpoint { position, clock, session, unsettled, digest, pending_removals, loss, cells }
     }
 }

@@ -10,7 +10,7 @@ use crate::{Dot, Dots, Hlc, Kind, Lease, LeasedContent};
 use chinwag_base::limits::{
     CLOCK_GAPS_MAX, ELEMENT_BYTES_MAX, ENTRY_BYTES_MAX, GENERATIONS_MAX, REMOVED_DOTS_MAX,
 };
-use chinwag_base::{Key, PROTOCOL_0_3, ReplicaId, Value};
+use chinwag_base::{Key, ReplicaId, Value};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -77,15 +77,6 @@ pub struct IncrementRun {
 }
 
 impl Effect {
-    /// The protocol version that brought this kind of entry.
-    pub(crate) fn protocol(&self) -> u16 {
-        match self {
-            Effect::Delete | Effect::Set { .. } | Effect::Add { .. } | Effect::Remove => PROTOCOL_0_3,
-            Effect::Count { .. } | Effect::Reset { .. } | Effect::Enable => PROTOCOL_0_3,
-            Effect::Leased { content, .. } => content.effect().protocol(),
-        }
-    }
-
     /// The kind of value that this effect writes; `None` for a delete, which applies to any kind.
     pub(crate) fn kind(&self) -> Option<Kind> {
         match self {

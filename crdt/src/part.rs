@@ -6,7 +6,7 @@
 
 use crate::{Dot, Hlc, IncrementRun, Lease, Refusal, Sibling};
 use chinwag_base::limits::ELEMENT_BYTES_MAX;
-use chinwag_base::{PROTOCOL_0_3, ReplicaId, Value};
+use chinwag_base::{ReplicaId, Value};
 use serde::{Deserialize, Serialize};
 
 /// One live item in a cell.
@@ -68,14 +68,6 @@ impl Part {
             Part::Share { replica, .. } => PartId::Share(*replica),
             Part::Flag { dot } => PartId::Flag(*dot),
             Part::Lease { dot, .. } => PartId::Lease(*dot),
-        }
-    }
-
-    /// The protocol version that brought this kind of part.
-    pub(crate) fn protocol(&self) -> u16 {
-        match self {
-            Part::Sibling { .. } | Part::Element { .. } | Part::Share { .. } => PROTOCOL_0_3,
-            Part::Flag { .. } | Part::Lease { .. } => PROTOCOL_0_3,
         }
     }
 

@@ -52,7 +52,7 @@ use crate::{
 use chinwag_base::limits::{
     BATCH_OPS_MAX, ENTRY_BYTES_MAX, STAGED_BYTES_MAX, STAGED_ENTRIES_MAX, STATE_BYTES_MAX,
 };
-use chinwag_base::{Digest, Key, PROTOCOL_VERSION, ReplicaId, WallTime};
+use chinwag_base::{Digest, Key, ReplicaId, WallTime};
 use log::Log;
 use std::sync::{Arc, OnceLock};
 
@@ -87,10 +87,6 @@ pub struct Replica {
     /// Memory limit for local writes; received entries and local removals are accepted up to twice the limit.
     /// Beyond that nothing is accepted, and this replica falls behind until values are deleted.
     bytes_max: usize,
-    /// See [`Replica::protocol_min`].
-    protocol_min: u16,
-    /// The newest protocol version that all members have announced.
-    common_protocol: u16,
 }
 
 /// The result of staging a received bundle.
@@ -125,26 +121,12 @@ impl Replica {
             recovered: 0,
             integrity: Integrity::default(),
             bytes_max: STATE_BYTES_MAX,
-            protocol_min: 0,
-            common_protocol: PROTOCOL_VERSION,
         }
     }
 
     /// The id under which this replica writes.
     pub fn me(&self) -> ReplicaId {
         self.me
-    }
-
-    /// The protocol version of the newest kind of entry that this replica has ever stored.
-    /// A program without that version couldn't read the replica's log and cells.
-    pub fn protocol_min(&self) -> u16 {
-        self.protocol_min
-    }
-
-    /// Sets the newest protocol version that all members have announced. Newer kinds of entry aren't written,
-    /// because signed data can't be translated for an older member.
-    pub fn set_common_protocol(&mut self, version: u16) {
-        self.common_protocol = version;
     }
 
     /// Applies a durable bundle at start-up, in any order. Duplicates are ignored, and so is a
@@ -238,10 +220,6 @@ impl Replica {
         bytes_before: usize,
         wall: WallTime,
     ) -> Result<Dot, OpError> {
-        if effect.protocol() > self.common_protocol.max(self.protocol_min) {
-            return Err(OpError::NeedsUpgrade);
-        }
-
         let dot = Dot::new(self.me, self.next);
         let mut entry = Entry { dot, hlc: Hlc::ZERO, key, effect, removed };
         self.check_room_for_own(&entry, bytes_before)?;
@@ -395,7 +373,6 @@ impl Replica {
 
         let Some(is_first) = self.clock.cover(entry.dot) else { return change };
         self.generations += usize::from(is_first);
-        self.protocol_min = self.protocol_min.max(entry.effect.protocol());
         if entry.dot.replica == self.me {
             self.next = self.next.max(entry.dot.counter.saturating_add(1));
         }

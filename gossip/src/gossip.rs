@@ -236,7 +236,6 @@ impl Gossip {
                 self.echo.on_overlay_grown(cx, state);
                 self.echo.on_news(cx, state);
             }
-            Input::CommonProtocol(version) => state.replica_mut().set_common_protocol(version),
 
             // Clients.
             Input::Write { request, ops, wait, wait_until: until } => {

@@ -103,8 +103,6 @@ pub enum Input {
     /// Whether this node is connected to only some of the online members by design;
     /// assumed not until this input says so.
     PartialMesh(bool),
-    /// The newest protocol version that all members have announced, offline ones too.
-    CommonProtocol(u16),
     /// An operator accepts the replica's loss, which ends the incomplete state.
     AcceptLoss,
     /// See [`Integrity::forget_loss`](chinwag_crdt::Integrity::forget_loss).

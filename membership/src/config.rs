@@ -8,10 +8,7 @@
 use crate::detector::phi::PhiCurve;
 use crate::view::pool::RecordPool;
 use crate::view::rings::RINGS;
-use chinwag_base::{
-    Address, Generation, Grant, HostAddress, Keypair, Name, OverlayId, PROTOCOL_VERSION,
-    PROTOCOL_VERSION_MIN, Tags,
-};
+use chinwag_base::{Address, Generation, Grant, HostAddress, Keypair, Name, OverlayId, Tags};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
@@ -90,8 +87,6 @@ pub struct Config {
     /// For tests of Kademlia lookups: ignore what peers send about unknown members, so that the view has only
     /// the members that this node has been connected to.
     pub ignores_unknown_members: bool,
-    /// The oldest and the newest wire protocol that this node advertises.
-    pub protocols: (u16, u16),
     /// Verified records, shared by all nodes of this process. Useful only with several nodes in one process.
     pub pool: RecordPool,
 }
@@ -109,7 +104,6 @@ impl Config {
             mesh_max: 64,
             rings: RINGS,
             ignores_unknown_members: false,
-            protocols: (PROTOCOL_VERSION_MIN, PROTOCOL_VERSION),
             pool: RecordPool::default(),
         }
     }

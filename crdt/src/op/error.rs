@@ -112,9 +112,6 @@ pub enum OpError {
     /// Too many staged entries: nothing is accepted until the next commit.
     #[error("too many writes are waiting for the disk; try again")]
     Busy,
-    /// The operation needs a kind of entry that some member hasn't announced.
-    #[error("not all members can read this kind of write yet")]
-    NeedsUpgrade,
     /// One of several operations was refused.
     #[error("{error}")]
     InBatch {

@@ -79,10 +79,6 @@ impl Replica {
     pub fn join(&mut self, slice: &Slice) -> Vec<Change> {
         self.log.advance();
         let Some(session) = &mut self.session else { return Vec::new() };
-        let parts = slice.cells.iter().flat_map(|(_, parts)| parts);
-        for part in parts {
-            self.protocol_min = self.protocol_min.max(part.protocol());
-        }
         let changes = self.cells.join(slice, &self.clock, &session.clock);
         for hlc in changes.iter().filter_map(|change| change.hlc) {
             self.hlc.recover(hlc);

@@ -34,7 +34,6 @@ impl Replica {
             clock: self.clock.clone(),
             session: self.session.clone(),
             unsettled: !self.integrity.is_settled(),
-            protocol_min: self.protocol_min,
             digest: Some(self.digest()),
             pending_removals: self.cells.pending_removals().to_vec(),
             loss: self.loss().clone(),
@@ -70,7 +69,6 @@ impl Replica {
         self.clock = checkpoint.clock;
         self.clock_digest = OnceLock::new();
         self.session = checkpoint.session;
-        self.protocol_min = checkpoint.protocol_min;
         let newest = self.cells.load(checkpoint.cells.into(), &checkpoint.pending_removals);
         self.hlc.recover(newest);
     }

@@ -1,7 +1,6 @@
 //! Replicas that are inconsistent or full.
 
 use super::*;
-use crate::Checkpoint;
 use crate::tests::world::*;
 use crate::{Dots, Fault};
 use chinwag_base::Generation;
@@ -148,28 +147,4 @@ fn a_replica_at_its_memory_limit_still_accepts_deletes() {
         }
     }
     assert!(replica.state_bytes() <= 4_000 + 600);
-}
-
-#[test]
-fn a_kind_is_written_once_all_members_know_it_or_this_replica_has_stored_it() {
-    use chinwag_base::PROTOCOL_0_3;
-    let mut world = World::new(4);
-    world.replicas.iter_mut().for_each(|replica| replica.set_common_protocol(PROTOCOL_0_3 - 1));
-    assert_eq!(world.write(0, set("k", "v")), Err(OpError::NeedsUpgrade));
-    world.replicas[0].set_common_protocol(PROTOCOL_0_3);
-    let entry = world.write(0, set("k", "v")).unwrap();
-
-    // The kind arrives as an entry, in a state transfer, and from the disk.
-    let [writer, pushed, transferred, restarted] = &mut world.replicas[..] else { unreachable!() };
-    pushed.stage_remote((*entry).clone(), NOON);
-    assert_eq!(pushed.protocol_min(), 0, "it isn't stored yet");
-    pushed.commit();
-    transferred.begin_transfer(writer.transfer_context());
-    transferred.join(&writer.slice_after(None, usize::MAX));
-    transferred.complete_transfer();
-    restarted.recover_checkpoint(Checkpoint { cells: Vec::new(), ..writer.checkpoint() });
-    for at in 0..4 {
-        assert_eq!(world.replicas[at].protocol_min(), PROTOCOL_0_3);
-        world.write(at, set("next", "v")).unwrap();
-    }
 }

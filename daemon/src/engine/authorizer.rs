@@ -4,8 +4,7 @@ use crate::events::EventSink;
 use crate::events::LogEvent;
 use chinwag_api::{Failure, Kind, human};
 use chinwag_base::{
-    AccessChange, AccessList, Digest, Grant, GrantError, Keypair, NodeId, OverlayId, PROTOCOL_VERSION_MIN,
-    Removal, Role, WallTime,
+    AccessChange, AccessList, Digest, Grant, GrantError, Keypair, NodeId, OverlayId, Removal, Role, WallTime,
 };
 use chinwag_net::transport::admission::{Admission, AdmissionProof, Admitted, Issued, RefusalReason};
 use chinwag_os::clock;
@@ -25,7 +24,6 @@ pub(crate) struct Authorizer {
     /// This node's grant as it was issued. The start has verified it.
     grant: Grant,
     access_list: Arc<Mutex<AccessList>>,
-    protocol_min: Arc<Mutex<u16>>,
     storage: Storage,
     events: EventSink,
 }
@@ -39,12 +37,10 @@ impl Authorizer {
         events: EventSink,
     ) -> Self {
         let access_list = Arc::new(Mutex::new(AccessList::recovered(grant.overlay(), access_changes)));
-        let protocol_min = Arc::new(Mutex::new(PROTOCOL_VERSION_MIN));
-        Authorizer { keypair, grant, access_list, protocol_min, storage, events }
+        Authorizer { keypair, grant, access_list, storage, events }
     }
 
-    pub(crate) fn update(&self, access_list: AccessList, protocol_min: u16) {
-        *lock(&self.protocol_min) = protocol_min;
+    pub(crate) fn update(&self, access_list: AccessList) {
         *lock(&self.access_list) = access_list;
     }
 
@@ -126,10 +122,6 @@ impl Admission for Authorizer {
 
     fn grant(&self) -> Grant {
         lock(&self.access_list).grant(&self.grant).unwrap_or(&self.grant).clone()
-    }
-
-    fn protocol_min(&self) -> u16 {
-        *lock(&self.protocol_min)
     }
 
     fn now(&self) -> WallTime {

@@ -590,7 +590,7 @@ impl Driver {
 
     fn on_access_changed(&mut self) {
         let evictions = self.authorizer.evictions();
-        self.authorizer.update(self.node.membership().access_list().clone(), self.node.protocol_min());
+        self.authorizer.update(self.node.membership().access_list().clone());
         // The services' task reads its right to write from the authorizer, and may have run in between.
         self.catalog.on_output(&Output::AccessChanged);
 

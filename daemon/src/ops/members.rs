@@ -130,24 +130,21 @@ pub(crate) fn isolation_problem(
     Some(Problem { kind: SILENT_PROBLEM.into(), message, hint })
 }
 
-/// Returns a problem if a member has no protocol version in common with this node, by its last greeting or
+/// Returns a problem if a member has another protocol version than this node, by its last greeting or
 /// else by its record.
 pub(crate) fn version_problem(node: &Node, names: &Names, gauges: &Gauges, id: &NodeId) -> Option<Problem> {
     let announced = node.membership().record_of(id)?.statement().protocols;
     let (min, max) = gauges.refused_versions.get(id).copied().unwrap_or(announced);
-    let own_min = node.protocol_min();
-    let own_max = PROTOCOL_VERSION;
-    if min <= own_max && own_min <= max {
+    if (min..=max).contains(&PROTOCOL_VERSION) {
         return None;
     }
     let name = names.label(id);
-    let older = if min > own_max { "this machine" } else { &name };
+    let older = if min > PROTOCOL_VERSION { "this machine" } else { &name };
     // A member that has not connected may have been upgraded since its record.
     let observed =
         if gauges.refused_versions.contains_key(id) { "is refused: it has" } else { "last ran with" };
-    let message = format!(
-        "{name} {observed} protocol versions {min} to {max}, and this machine has {own_min} to {own_max}"
-    );
+    let message =
+        format!("{name} {observed} protocol version {max}, and this machine has {PROTOCOL_VERSION}");
     Some(Problem { kind: "version".into(), message, hint: Some(format!("upgrade chinwag on {older}")) })
 }
 

@@ -15,7 +15,7 @@ pub struct Version {
     pub release: String,
     /// The wire protocol that the daemon speaks.
     pub protocol: u16,
-    /// The oldest wire protocol that the daemon still speaks.
+    /// The same as `protocol`, because a daemon speaks only one version.
     pub protocol_min: u16,
 }
 

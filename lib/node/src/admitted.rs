@@ -1,9 +1,9 @@
-//! The grants and protocol versions of the connected peers, and whether these still admit them.
+//! The grants of the connected peers, and whether these still admit them.
 //!
 //! A *grant* is the certificate that makes a node a member, and the transport checks it when a connection
 //! opens. Suppose that an admin evicts bob while he is connected. The member list may not show that, because
 //! bob can withhold the record that would put him on it. So the node keeps the grant of each connection, and
-//! checks all of them again whenever a member's rights or the oldest allowed protocol version change.
+//! checks all of them again whenever a member's rights change.
 
 use chinwag_base::{Grant, NodeId};
 use std::collections::BTreeMap;
@@ -15,19 +15,13 @@ pub(crate) struct AdmittedPeers(BTreeMap<NodeId, AdmittedPeer>);
 #[derive(Debug)]
 struct AdmittedPeer {
     grant: Box<Grant>,
-    version: u16,
-    /// False once the peer is no longer a member, or too old. The peer's connection is then being closed.
+    /// False once the peer is no longer a member. The peer's connection is then being closed.
     is_admitted: bool,
 }
 
 impl AdmittedPeers {
-    pub(crate) fn insert(&mut self, peer: NodeId, grant: Box<Grant>, version: u16, is_admitted: bool) {
-        self.0.insert(peer, AdmittedPeer { grant, version, is_admitted });
-    }
-
-    /// The protocol version of the connection to `peer`.
-    pub(crate) fn version(&self, peer: &NodeId) -> Option<u16> {
-        self.0.get(peer).map(|peer| peer.version)
+    pub(crate) fn insert(&mut self, peer: NodeId, grant: Box<Grant>, is_admitted: bool) {
+        self.0.insert(peer, AdmittedPeer { grant, is_admitted });
     }
 
     pub(crate) fn remove(&mut self, peer: &NodeId) {
@@ -41,10 +35,10 @@ impl AdmittedPeers {
 
     /// Checks all grants again, and returns the peers that are no longer admitted.
     /// Such a peer stays excluded until it reconnects.
-    pub(crate) fn review(&mut self, admits: impl Fn(&Grant, u16) -> bool) -> Vec<NodeId> {
+    pub(crate) fn review(&mut self, admits: impl Fn(&Grant) -> bool) -> Vec<NodeId> {
         let mut excluded = Vec::new();
         for (id, peer) in &mut self.0 {
-            if peer.is_admitted && !admits(&peer.grant, peer.version) {
+            if peer.is_admitted && !admits(&peer.grant) {
                 peer.is_admitted = false;
                 excluded.push(*id);
             }

@@ -76,8 +76,6 @@ pub enum Input {
         /// The peer's grant, verified by admission. The node derives the peer's role from this grant for as
         /// long as the peer is connected.
         grant: Box<Grant>,
-        /// The protocol version that admission has agreed on.
-        version: u16,
     },
     /// A new connection to a connected peer has replaced the one in use. The frames that were in flight may
     /// be lost, or arrive seconds later, so the node repeats them as after a reconnection.

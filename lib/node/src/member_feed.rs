@@ -4,11 +4,10 @@
 //! DHT must choose another member for his records. So the node calls [`MemberFeed::pass_changes`] after each
 //! input.
 //!
-//! Three facts about the whole list are passed on too: whether it is complete, which it isn't just after a
-//! join; whether the overlay is so large that this node connects to only some members (a *partial mesh*); and
-//! the newest protocol version that all members speak.
+//! Two facts about the whole list are passed on too: whether it is complete, which it isn't just after a
+//! join, and whether the overlay is so large that this node connects to only some members (a *partial mesh*).
 
-use chinwag_base::{Core, Moment, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN};
+use chinwag_base::{Core, Moment};
 use chinwag_dht::Dht;
 use chinwag_gossip::Gossip;
 use chinwag_membership::{Member, Membership};
@@ -19,13 +18,11 @@ pub(crate) struct MemberFeed {
     knows_all_members: bool,
     /// Whether the mesh was partial when that was last passed on.
     has_partial_mesh: bool,
-    /// Whether the member list was current when the common protocol version was last passed on.
-    has_exchanged_views: bool,
 }
 
 impl MemberFeed {
     pub(crate) fn new() -> Self {
-        MemberFeed { knows_all_members: true, has_partial_mesh: false, has_exchanged_views: false }
+        MemberFeed { knows_all_members: true, has_partial_mesh: false }
     }
 
     /// Passes the whole membership to gossip and DHT.
@@ -54,8 +51,6 @@ impl MemberFeed {
         dht.handle(now, chinwag_dht::Input::MembersKnown(false));
         dht.handle(now, chinwag_dht::Input::Members { members: owners });
         dht.handle(now, chinwag_dht::Input::MembersKnown(self.knows_all_members));
-
-        pass_common_protocol(now, membership, gossip);
     }
 
     /// Passes the membership changes since the last call to gossip and the DHT.
@@ -70,10 +65,6 @@ impl MemberFeed {
         if self.has_partial_mesh != membership.has_partial_mesh() {
             self.has_partial_mesh = membership.has_partial_mesh();
             gossip.handle(now, chinwag_gossip::Input::PartialMesh(self.has_partial_mesh));
-        }
-        if self.has_exchanged_views != membership.has_exchanged_views() {
-            self.has_exchanged_views = membership.has_exchanged_views();
-            pass_common_protocol(now, membership, gossip);
         }
         if self.knows_all_members != membership.knows_all_members() {
             self.pass_all(now, membership, gossip, dht);
@@ -109,7 +100,6 @@ impl MemberFeed {
 
         gossip.handle(now, chinwag_gossip::Input::MembersChanged { members, gone: gone.clone() });
         dht.handle(now, chinwag_dht::Input::MembersChanged { members: owners, removed: gone });
-        pass_common_protocol(now, membership, gossip);
     }
 }
 
@@ -121,24 +111,4 @@ fn convert(membership: &Membership, member: Member) -> (chinwag_gossip::Member, 
         chinwag_gossip::Member { node, state, is_silent, is_metered, generation, role },
         chinwag_dht::Member { node, state, is_silent, role, rtt, is_metered },
     )
-}
-
-/// Passes on the newest protocol version that all members have announced, which decides the kinds of entry
-/// that may be written. That is unnecessary once the replica uses the newest version of this program.
-fn pass_common_protocol(now: Moment, membership: &Membership, gossip: &mut Gossip) {
-    let in_use = gossip.replica().protocol_min().max(PROTOCOL_VERSION_MIN);
-    if in_use < PROTOCOL_VERSION {
-        gossip.handle(now, chinwag_gossip::Input::CommonProtocol(common_protocol(membership).max(in_use)));
-    }
-}
-
-/// The newest protocol version that all members have announced; 0 while there may be unknown members.
-pub(crate) fn common_protocol(membership: &Membership) -> u16 {
-    // A list from the disk lacks the members that have joined since, and these may be older.
-    let is_alone = membership.knows_all_members() && membership.records().count() == 1;
-    if !is_alone && !membership.has_exchanged_views() {
-        return 0;
-    }
-    let ranges = membership.records().map(|record| record.statement().protocols);
-    ranges.map(|(_oldest, newest)| newest).min().unwrap_or(0)
 }

@@ -20,8 +20,7 @@ use crate::queries::{self, Queries, Question, ReceivedQuery, TooManyQueries};
 use crate::wire::{self, DHT_SLOT, Frame, QUERY_SLOT};
 use chinwag_base::limits::BAD_FRAMES_MAX;
 use chinwag_base::{
-    AccessChange, Core, Grant, Lane, Moment, NodeId, OverlayId, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN,
-    ReplicaId, RequestId, Tags, WallTime, tag,
+    AccessChange, Core, Grant, Lane, Moment, NodeId, OverlayId, ReplicaId, RequestId, Tags, WallTime, tag,
 };
 use chinwag_crdt::{Signer, Verifier};
 use chinwag_dht::Dht;
@@ -38,7 +37,6 @@ pub struct Node {
     dht: Dht,
     outputs: VecDeque<Output>,
     admitted: AdmittedPeers,
-    protocol_min: u16,
     pending_reads: PendingReads,
     queries: Queries,
     feed: MemberFeed,
@@ -93,7 +91,6 @@ impl Node {
                 .with_ages(recovered.ages.records),
             outputs: VecDeque::new(),
             admitted: AdmittedPeers::default(),
-            protocol_min: PROTOCOL_VERSION_MIN,
             pending_reads: PendingReads::default(),
             queries: Queries::default(),
             feed: MemberFeed::new(),
@@ -187,7 +184,7 @@ impl Core for Node {
             }
             Input::DecodedFrame { from, lane, frame } => self.on_frame(now, from, lane, Ok(*frame)),
             Input::PartialFrame { from, lane, bytes } => self.on_partial_frame(now, from, lane, bytes),
-            Input::Connected { peer, grant, version } => self.on_connected(now, peer, grant, version),
+            Input::Connected { peer, grant } => self.on_connected(now, peer, grant),
             Input::ConnectionReplaced { peer } => {
                 if self.admitted.contains(&peer) {
                     self.repeat_requests(now, peer);
@@ -308,12 +305,6 @@ impl Node {
 
     pub fn dht(&self) -> &Dht {
         &self.dht
-    }
-
-    /// The oldest protocol version that a peer may have. It rises for good when this node stores a newer kind
-    /// of entry, and [`Output::AccessChanged`] reports that.
-    pub fn protocol_min(&self) -> u16 {
-        self.protocol_min
     }
 
     /// Counts the data that no other member is known to have.
@@ -468,7 +459,7 @@ impl Node {
 
     /// Does nothing until the member is connected.
     fn send_query(&mut self, request: RequestId, member: NodeId, question: Question) {
-        if self.admitted.version(&member).is_some() {
+        if self.admitted.contains(&member) {
             let message = match question {
                 Question::Log(start) => queries::Message::LogQuery { number: request.0, start },
                 Question::Key(question) => queries::Message::KeyQuery { number: request.0, question },
@@ -557,16 +548,16 @@ impl Node {
 
 /// Connections, and the frames that arrive on them.
 impl Node {
-    fn on_connected(&mut self, now: Moment, peer: NodeId, grant: Box<Grant>, version: u16) {
+    fn on_connected(&mut self, now: Moment, peer: NodeId, grant: Box<Grant>) {
         self.bad_frames.remove(&peer);
         // Membership learns of every connection. Gossip and the DHT get only peers that have a role.
-        let is_admitted = self.membership.role(&grant).is_some() && version >= self.protocol_min;
-        self.admitted.insert(peer, grant, version, is_admitted);
+        let is_admitted = self.membership.role(&grant).is_some();
+        self.admitted.insert(peer, grant, is_admitted);
         self.membership.handle(now, chinwag_membership::Input::Connected { peer });
         if is_admitted {
             self.peer_up(now, peer);
         } else {
-            // The peer was removed, or has become too old, after its admission.
+            // The peer was removed after its admission.
             self.outputs.push_back(Output::Close { peer });
         }
     }
@@ -610,10 +601,9 @@ impl Node {
         self.queries.on_peer_down(peer);
     }
 
-    /// Applies a change of the access list, or of the oldest protocol version, to the open connections.
+    /// Applies a change of the access list to the open connections.
     fn review_peers(&mut self, now: Moment) {
-        let admits =
-            |grant: &Grant, version| self.membership.role(grant).is_some() && version >= self.protocol_min;
+        let admits = |grant: &Grant| self.membership.role(grant).is_some();
         for peer in self.admitted.review(admits) {
             self.peer_down(now, peer);
             self.outputs.push_back(Output::Close { peer });
@@ -714,12 +704,6 @@ impl Node {
                 if has_access_changed {
                     self.review_peers(now);
                 }
-            }
-
-            if self.protocol_min < self.gossip.replica().protocol_min() {
-                self.protocol_min = self.gossip.replica().protocol_min();
-                self.outputs.push_back(Output::AccessChanged);
-                self.review_peers(now);
             }
 
             // Changes of the members are passed first, because they may cause outputs of the other cores.
@@ -826,15 +810,11 @@ impl Node {
         self.outputs.push_back(output);
     }
 
-    /// Sends a frame to those of the peers whose protocol version has its message.
     fn send(&mut self, peers: impl AsRef<[NodeId]>, lane: Lane, frame: &Frame) {
         // `repeat_n` gives the last peer the original, so a large frame for one peer is never copied.
         let copies = std::iter::repeat_n(wire::encode(frame), peers.as_ref().len());
         for (&to, bytes) in peers.as_ref().iter().zip(copies) {
-            let version = self.admitted.version(&to).unwrap_or(PROTOCOL_VERSION);
-            if let Some(bytes) = wire::for_version(bytes, version) {
-                self.outputs.push_back(Output::Send { to, lane, slot: frame.slot(), bytes });
-            }
+            self.outputs.push_back(Output::Send { to, lane, slot: frame.slot(), bytes });
         }
     }
 

@@ -153,22 +153,8 @@ impl World {
 
     fn connect(&mut self, a: NodeId, b: NodeId) {
         if self.links.insert((a, b)) && self.links.insert((b, a)) {
-            self.input(
-                a,
-                Input::Connected {
-                    peer: b,
-                    grant: Box::new(self.grants[&b].clone()),
-                    version: chinwag_base::PROTOCOL_VERSION,
-                },
-            );
-            self.input(
-                b,
-                Input::Connected {
-                    peer: a,
-                    grant: Box::new(self.grants[&a].clone()),
-                    version: chinwag_base::PROTOCOL_VERSION,
-                },
-            );
+            self.input(a, Input::Connected { peer: b, grant: Box::new(self.grants[&b].clone()) });
+            self.input(b, Input::Connected { peer: a, grant: Box::new(self.grants[&a].clone()) });
         }
     }
 
@@ -193,14 +179,7 @@ impl World {
     /// Connects the node `at` to a fake peer that never sends its member record.
     /// The test forges the peer's frames.
     fn admit(&mut self, at: NodeId, peer: NodeId, role: Role) {
-        self.input(
-            at,
-            Input::Connected {
-                peer,
-                grant: Box::new(Grant::by_root(&self.root, peer, role)),
-                version: chinwag_base::PROTOCOL_VERSION,
-            },
-        );
+        self.input(at, Input::Connected { peer, grant: Box::new(Grant::by_root(&self.root, peer, role)) });
     }
 
     fn disconnect(&mut self, a: NodeId, b: NodeId) {

@@ -4,14 +4,14 @@
 //! between bytes and typed frames ([`chinwag_base::codec`]). It is pure, so the simulator's frames pass
 //! through the same code.
 //!
-//! bincode writes a variant's position and no names. So a message never changes once it is released: a new
-//! one is appended to its enum, and [`MESSAGE_COUNTS`] keeps it from peers that don't know it.
+//! bincode writes a variant's position and no names. So each change of a message needs a new
+//! [`PROTOCOL_VERSION`].
 //!
 //! For example, a pushed write begins with the bytes `[version, 1, 0]`, because `Gossip` is variant 1 of
 //! [`Frame`], and `Push` is variant 0 of gossip's messages. [`crate::lanes`] explains lanes and slots.
 
 use chinwag_base::codec::{self, DecodeError};
-use chinwag_base::{Blob, Lane, OverlayId, PROTOCOL_0_3, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN};
+use chinwag_base::{Blob, Lane, OverlayId, PROTOCOL_VERSION};
 use chinwag_crdt::Verifier;
 use serde::{Deserialize, Serialize};
 
@@ -31,7 +31,7 @@ pub enum Frame {
 pub enum WireError {
     #[error("an empty frame")]
     Empty,
-    /// This build doesn't support the protocol version in the first byte.
+    /// The first byte has another protocol version.
     #[error("version {0} of the protocol")]
     Version(u8),
     /// The body can't be decoded.
@@ -46,13 +46,9 @@ pub(crate) const DHT_SLOT: u8 = 1;
 /// The send-queue slot number that marks a frame as a query for a log or a key, or as its answer.
 pub(crate) const QUERY_SLOT: u8 = u8::MAX;
 
-/// For each protocol version, oldest first, how many messages membership, gossip, the DHT and queries have.
-pub const MESSAGE_COUNTS: &[(u16, [u8; 4])] = &[(PROTOCOL_0_3, [19, 23, 18, 4])];
-
 const VERSION: u8 = PROTOCOL_VERSION as u8;
 
-/// Encodes a frame for the newest protocol version.
-/// The cores keep frames within the size limit of their lane.
+/// Encodes a frame. The cores keep frames within the size limit of their lane.
 pub fn encode(frame: &Frame) -> Vec<u8> {
     /// Room for the fields around a blob, so that its bytes are copied once.
     const BLOB_MARGIN_BYTES: usize = 512;
@@ -60,23 +56,6 @@ pub fn encode(frame: &Frame) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(blob.len() + BLOB_MARGIN_BYTES);
     codec::encode_into(&(VERSION, frame), &mut bytes);
     bytes
-}
-
-/// Converts an encoded frame for a connection with this protocol version;
-/// `None` if the version lacks its message.
-pub(crate) fn for_version(bytes: Vec<u8>, version: u16) -> Option<Vec<u8>> {
-    for_version_by(bytes, version, MESSAGE_COUNTS)
-}
-
-fn for_version_by(mut bytes: Vec<u8>, version: u16, message_counts: &[(u16, [u8; 4])]) -> Option<Vec<u8>> {
-    let (_, counts) = message_counts.iter().rfind(|(since, _)| *since <= version)?;
-    let [version_byte, core_tag, message_tag, ..] = bytes.as_mut_slice() else { return None };
-    let known_messages = *counts.get(usize::from(*core_tag))?;
-    if *message_tag >= known_messages {
-        return None;
-    }
-    *version_byte = version as u8;
-    Some(bytes)
 }
 
 /// Whether an encoded frame is of a kind that carries authors' signatures.
@@ -98,7 +77,7 @@ pub fn may_be_signed(bytes: &[u8]) -> bool {
 pub fn decode(lane: Lane, bytes: &[u8]) -> Result<Frame, WireError> {
     use chinwag_base::limits::{BULK_FRAME_BYTES_MAX, GOSSIP_FRAME_BYTES_MAX, PROBE_FRAME_BYTES_MAX};
     let (&version, body) = bytes.split_first().ok_or(WireError::Empty)?;
-    if !(PROTOCOL_VERSION_MIN..=PROTOCOL_VERSION).contains(&version.into()) {
+    if version != VERSION {
         return Err(WireError::Version(version));
     }
     let frame = match lane {
@@ -146,26 +125,6 @@ impl Frame {
             Frame::Membership(_) => lane != Lane::Probe,
             Frame::Gossip(message) => lane == message.lane(),
             Frame::Dht(_) | Frame::Query(_) => lane == Lane::Bulk,
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_message_of_the_next_version_is_kept_from_a_peer_with_this_one() {
-        let next = PROTOCOL_VERSION + 1;
-        // The pretended next version has a third message of the DHT, and the first one of the log.
-        let counts = [(PROTOCOL_VERSION, [1, 1, 2, 0]), (next, [1, 1, 3, 1])];
-        let convert = |[core, message]: [u8; 2], version| {
-            for_version_by(vec![next as u8, core, message, 99], version, &counts)
-        };
-        assert_eq!(convert([2, 1], PROTOCOL_VERSION), Some(vec![VERSION, 2, 1, 99]));
-        for [core, message] in [[2, 2], [3, 0]] {
-            assert_eq!(convert([core, message], PROTOCOL_VERSION), None);
-            assert_eq!(convert([core, message], next), Some(vec![next as u8, core, message, 99]));
         }
     }
 }

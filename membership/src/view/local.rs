@@ -22,7 +22,8 @@ use crate::view::version::{State, Version};
 use crate::view::{View, merge};
 use chinwag_base::limits::ADDRESSES_MAX;
 use chinwag_base::{
-    AccessChange, Address, Grant, Incarnation, Lane, Moment, NodeId, Release, Removal, Tags, WallTime, tag,
+    AccessChange, Address, Grant, Incarnation, Lane, Moment, NodeId, PROTOCOL_VERSION, Release, Removal,
+    Tags, WallTime, tag,
 };
 use std::sync::Arc;
 use std::time::Duration;
@@ -360,7 +361,7 @@ pub(crate) fn sign_record(
         host: me.host.clone(),
         tags: me.tags.clone(),
         stall_mean_ms: pauses.encode(),
-        protocols: config.protocols,
+        protocols: (PROTOCOL_VERSION, PROTOCOL_VERSION),
         release: Release::current(),
     };
     Record::sign_statement(&me.keypair, me.grant.clone(), statement)

@@ -51,7 +51,7 @@ pub struct Statement {
     /// Mean length of the subject's stalls in milliseconds; observers allow that much more time.
     /// An odd value stands for dropouts of its link, and the highest bit for a sleep that has just ended.
     pub stall_mean_ms: u32,
-    /// The oldest and the newest wire protocol that the subject supports.
+    /// The subject's wire protocol, as a range of one version.
     pub protocols: (u16, u16),
     pub release: Release,
 }

@@ -2,7 +2,7 @@
 
 use chinwag_api::Status;
 use chinwag_base::address::Transport;
-use chinwag_base::{Grant, Keypair, NodeId, OverlayId, PROTOCOL_VERSION_MIN, Removal, Role, WallTime};
+use chinwag_base::{Grant, Keypair, NodeId, OverlayId, Removal, Role, WallTime};
 use chinwag_crdt::Verifier;
 use chinwag_harness::random::{invalid_quic_initial, random_bytes};
 use chinwag_harness::{Daemon, TIMEOUT, TestEnv, ensure, eventually, register, set, wait_converged};
@@ -164,10 +164,6 @@ impl Admission for Impostor {
 
     fn grant(&self) -> Grant {
         self.grant.clone()
-    }
-
-    fn protocol_min(&self) -> u16 {
-        PROTOCOL_VERSION_MIN
     }
 
     fn now(&self) -> WallTime {

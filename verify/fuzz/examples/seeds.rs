@@ -169,22 +169,8 @@ impl Scenario {
 
     fn connect(&mut self, a: NodeId, b: NodeId) {
         self.links.extend([(a, b), (b, a)]);
-        self.handle(
-            a,
-            Input::Connected {
-                peer: b,
-                grant: samples::grant_of(b),
-                version: chinwag_base::PROTOCOL_VERSION,
-            },
-        );
-        self.handle(
-            b,
-            Input::Connected {
-                peer: a,
-                grant: samples::grant_of(a),
-                version: chinwag_base::PROTOCOL_VERSION,
-            },
-        );
+        self.handle(a, Input::Connected { peer: b, grant: samples::grant_of(b) });
+        self.handle(b, Input::Connected { peer: a, grant: samples::grant_of(a) });
     }
 
     /// A step of the first node. The scenario simulates its effect on the other nodes.
@@ -606,7 +592,7 @@ fn write_json_seeds() {
 #[cfg(feature = "daemon")]
 mod daemon {
     use super::*;
-    use chinwag_base::{PROTOCOL_VERSION, PROTOCOL_VERSION_MIN, WallTime};
+    use chinwag_base::{PROTOCOL_VERSION, WallTime};
     use chinwag_daemon::fuzzing;
     use chinwag_membership::{AnnouncedState, StoredMember, StoredMembers};
     use serde::Serialize;
@@ -622,7 +608,7 @@ mod daemon {
     pub(super) fn seeds() {
         let grant = samples::grant(2);
         // The daemon's `Hello` and `Answer` are private, so these tuples repeat their fields.
-        let min = PROTOCOL_VERSION_MIN;
+        let min = PROTOCOL_VERSION;
         let max = PROTOCOL_VERSION;
         let overlay = samples::overlay();
         let proof = samples::invite().secret.key().joiner_proof(&samples::id(2), &samples::id(ME));

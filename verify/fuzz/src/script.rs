@@ -307,11 +307,7 @@ impl World {
 
     fn connect(&mut self, peer: NodeId) {
         if self.links.insert(peer) {
-            self.handle(Input::Connected {
-                peer,
-                grant: samples::grant_of(peer),
-                version: chinwag_base::PROTOCOL_VERSION,
-            });
+            self.handle(Input::Connected { peer, grant: samples::grant_of(peer) });
         }
     }
 

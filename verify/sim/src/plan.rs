@@ -39,9 +39,6 @@ pub struct Plan {
     /// Sizes of each replica's log and state transfers.
     #[serde(default)]
     pub state: StatePlan,
-    /// Hosts that advertise a newer protocol version in addition to the current version.
-    #[serde(default)]
-    pub newer_protocol: Vec<Host>,
     /// Hosts that aren't restarted when the faults end.
     #[serde(default)]
     pub never_restarted: Vec<Host>,

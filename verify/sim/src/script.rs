@@ -209,7 +209,6 @@ impl Player {
             network: NetworkPlan { latency_us: (9_000, 11_000), ..NetworkPlan::default() },
             disk: crate::plan::DiskPlan { fsync_us: (1_000, 2_000) },
             state: crate::plan::StatePlan::default(),
-            newer_protocol: Vec::new(),
             never_restarted: Vec::new(),
             hostile: Vec::new(),
             laptops: LaptopPlan::default(),

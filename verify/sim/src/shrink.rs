@@ -56,7 +56,6 @@ fn remove_hosts(best: &mut Plan, fails: &mut dyn FnMut(&Plan) -> bool) {
         let mut candidate = best.clone();
         candidate.hosts -= 1;
         let last = candidate.hosts;
-        candidate.newer_protocol.retain(|host| host.0 < last);
         candidate.never_restarted.retain(|host| host.0 < last);
         candidate.hostile.retain(|hostile| hostile.host.0 < last);
         candidate.laptops.retain_hosts_below(last);
@@ -70,10 +69,9 @@ fn remove_hosts(best: &mut Plan, fails: &mut dyn FnMut(&Plan) -> bool) {
 }
 
 fn restore_defaults(best: &mut Plan, fails: &mut dyn FnMut(&Plan) -> bool) {
-    let ordinary: [fn(&mut Plan); 5] = [
+    let ordinary: [fn(&mut Plan); 4] = [
         |plan| plan.network = NetworkPlan { transport: plan.network.transport, ..NetworkPlan::default() },
         |plan| plan.disk = DiskPlan::default(),
-        |plan| plan.newer_protocol.clear(),
         |plan| plan.never_restarted.clear(),
         |plan| plan.laptops.read_ms = 0,
     ];

@@ -138,11 +138,6 @@ fn draw_unmetered(seed: u64, overrides: &Overrides) -> Plan {
         network,
         disk: DiskPlan { fsync_us: if rng.random_bool(0.8) { (300, 3_000) } else { (5_000, 40_000) } },
         state: draw_state(seed),
-        newer_protocol: if rng.random_bool(0.2) {
-            (0..hosts).step_by(2).map(Host).collect()
-        } else {
-            Vec::new()
-        },
         never_restarted: Vec::new(),
         hostile: Vec::new(),
         laptops: LaptopPlan::default(),
@@ -151,6 +146,8 @@ fn draw_unmetered(seed: u64, overrides: &Overrides) -> Plan {
         steps: Vec::new(),
     };
 
+    // The steps of the regression seeds begin one draw further in this stream.
+    let _ = rng.random_bool(0.2);
     let mut builder = PlanBuilder { rng: &mut rng, plan: &mut plan, begin_ms: BEGIN_MS };
     for kind in &kinds {
         builder.draw(*kind);

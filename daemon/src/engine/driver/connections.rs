@@ -113,7 +113,7 @@ impl Connections {
             NetEvent::PartialFrame { peer, lane, bytes } => {
                 return vec![Input::PartialFrame { from: peer, lane, bytes }];
             }
-            NetEvent::Connected { peer, path, grant, version } => {
+            NetEvent::Connected { peer, path, grant } => {
                 let (address, relay) = address_and_relay(path, reporter);
                 reporter.emit(LogEvent::ConnectionOpened {
                     peer: reporter.name(&peer),
@@ -122,7 +122,7 @@ impl Connections {
                     dialled: path.dialled,
                 });
                 // The order matters: membership takes a route only for a connected peer.
-                return vec![Input::Connected { peer, grant, version }, self.on_path(peer, path)];
+                return vec![Input::Connected { peer, grant }, self.on_path(peer, path)];
             }
             NetEvent::Rerouted { peer, path } => {
                 let (address, relay) = address_and_relay(path, reporter);

@@ -140,14 +140,7 @@ impl World {
             }
             for (host, peer) in [(one, other), (other, one)] {
                 let grant = Box::new(self.hosts.core(peer).unwrap().membership().record().grant().clone());
-                self.handle(
-                    host,
-                    Input::Connected {
-                        peer: self.hosts.id(peer),
-                        grant,
-                        version: chinwag_base::PROTOCOL_VERSION,
-                    },
-                );
+                self.handle(host, Input::Connected { peer: self.hosts.id(peer), grant });
             }
         }
     }

@@ -13,7 +13,7 @@ use crate::events::Names;
 use crate::ops::members::summarize;
 use chinwag_api::{Failure, Kind, ReachMember, WriteReply};
 use chinwag_base::limits::{BATCH_OPS_MAX, TTL_MS_MAX};
-use chinwag_base::{Moment, NodeId, PROTOCOL_VERSION, ReservedPrefix};
+use chinwag_base::{NodeId, ReservedPrefix};
 use chinwag_crdt::{LeaseDuration, Op};
 use chinwag_gossip::{self as gossip, Wait, Written};
 use chinwag_node::{Node, Reply};
@@ -82,12 +82,7 @@ pub(crate) async fn commit(
     let Reply::Gossip(gossip::Reply::Written(result)) = engine.call_write(input).await? else {
         unreachable!("`Write` is answered by `Written`")
     };
-    match result.map_err(write_failure) {
-        Err(failure) if failure.kind == Kind::Incompatible => {
-            Err(engine.query(name_older_members(failure)).await?)
-        }
-        result => result,
-    }
+    result.map_err(write_failure)
 }
 
 /// An operation that changes nothing, because its key can't exist. Its wait is for all writes that this
@@ -95,23 +90,6 @@ pub(crate) async fn commit(
 pub(crate) fn no_change() -> Op {
     let key = ReservedPrefix::Services.as_str().parse().expect("a key, because it is a prefix of keys");
     Op::IfPresent { op: Box::new(Op::Delete { key, kind: None }) }
-}
-
-/// Adds the members to upgrade to the failure of a write that needs a newer protocol.
-fn name_older_members(failure: Failure) -> impl FnOnce(&Node, &Names, Moment) -> Failure {
-    |node, names, _| {
-        let older =
-            node.membership().records().filter(|record| record.statement().protocols.1 < PROTOCOL_VERSION);
-        let older: Vec<String> = older.map(|record| names.label(&record.id())).collect();
-        match older.is_empty() {
-            true => failure
-                .because("no member has confirmed the list of members since this daemon started")
-                .hint("start another member"),
-            false => {
-                failure.hint(format!("upgrade chinwag on {}, and let it connect once", older.join(", ")))
-            }
-        }
-    }
 }
 
 /// Refuses a condition or a removal on a key that this member may lack: it would act on a fragment.

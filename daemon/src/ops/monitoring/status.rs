@@ -14,7 +14,7 @@ use chinwag_api::{
     Status, SyncCount, Version,
 };
 use chinwag_base::limits::STAGED_ENTRIES_MAX;
-use chinwag_base::{Digest, MemberState, Moment, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN};
+use chinwag_base::{Digest, MemberState, Moment, PROTOCOL_VERSION};
 use chinwag_dht::Reception;
 use chinwag_net::nat::NatReport;
 use chinwag_net::transport::admission::Admission;
@@ -27,7 +27,7 @@ pub(crate) fn version() -> Version {
     Version {
         release: env!("CARGO_PKG_VERSION").to_owned(),
         protocol: PROTOCOL_VERSION,
-        protocol_min: PROTOCOL_VERSION_MIN,
+        protocol_min: PROTOCOL_VERSION,
     }
 }
 

@@ -115,8 +115,6 @@ pub trait Admission: Send + Sync + 'static {
     fn overlay(&self) -> OverlayId;
     /// This node's grant.
     fn grant(&self) -> Grant;
-    /// The oldest protocol version that a peer may have.
-    fn protocol_min(&self) -> u16;
     fn now(&self) -> WallTime;
     /// The signed eviction that invalidates the grant `shown`, which is sent to the refused peer as proof.
     fn eviction(&self, shown: &Grant) -> Option<Box<Removal>>;

@@ -109,8 +109,6 @@ pub enum NetEvent {
         path: Path,
         /// The grant that the peer has shown.
         grant: Box<Grant>,
-        /// The protocol version of the connection.
-        version: u16,
     },
     /// Another connection to an already connected peer now carries the frames.
     Rerouted {

@@ -11,7 +11,7 @@ use super::admission::{Admission, AdmissionProof, Admitted, Issued, RefusalReaso
 use super::clocks::ClockReading;
 use chinwag_base::codec;
 use chinwag_base::limits::ADMISSION_BYTES_MAX;
-use chinwag_base::{Grant, NodeId, OverlayId, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN, Removal, WallTime};
+use chinwag_base::{Grant, NodeId, OverlayId, PROTOCOL_VERSION, Removal, WallTime};
 use futures::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use libp2p::core::muxing::{StreamMuxerBox, StreamMuxerExt, SubstreamBox};
 use serde::de::DeserializeOwned;
@@ -40,9 +40,14 @@ pub(super) struct Hello {
 
 impl Hello {
     pub(super) fn new(overlay: OverlayId, instance: u64, proof: AdmissionProof) -> Self {
-        let version_min = PROTOCOL_VERSION_MIN;
-        let version_max = PROTOCOL_VERSION;
-        Hello { version_min, version_max, overlay, instance, proof, wall: None }
+        Hello {
+            version_min: PROTOCOL_VERSION,
+            version_max: PROTOCOL_VERSION,
+            overlay,
+            instance,
+            proof,
+            wall: None,
+        }
     }
 }
 
@@ -68,8 +73,6 @@ pub(super) struct Welcome {
 #[derive(Debug, Clone)]
 pub(super) struct Handshake {
     pub(super) grant: Box<Grant>,
-    /// The protocol version of the connection.
-    pub(super) version: u16,
     pub(super) instance: u64,
     /// The instance number that this node has sent to the peer.
     pub(super) own_instance: u64,
@@ -87,12 +90,6 @@ pub(super) enum Outcome {
     Refused(RefusalReason),
     /// The peer sent no valid message and got no answer.
     InvalidHello(RefusalReason),
-}
-
-/// The highest protocol version that both a peer with these versions and this node support.
-fn common_version((min, max): (u16, u16), (own_min, own_max): (u16, u16)) -> Option<u16> {
-    let version = max.min(own_max);
-    (version >= min.max(own_min)).then_some(version)
 }
 
 fn encode<T: Serialize>(message: &T) -> io::Result<Vec<u8>> {
@@ -202,11 +199,7 @@ pub(super) async fn send_hello(muxer: &mut StreamMuxerBox, hello: &Hello) -> Res
     })
     .await?;
     match answer {
-        Some(Answer::Welcome(welcome))
-            if (hello.version_min..=hello.version_max).contains(&welcome.version) =>
-        {
-            Ok(welcome)
-        }
+        Some(Answer::Welcome(welcome)) if welcome.version == PROTOCOL_VERSION => Ok(welcome),
         Some(Answer::Refused(why)) => Err(DialFailure::Denied(why)),
         Some(Answer::Evicted(eviction)) => Err(DialFailure::Evicted(eviction)),
         Some(Answer::Welcome(_)) | None => Err(DialFailure::Denied(RefusalReason::Malformed)),
@@ -222,14 +215,13 @@ pub(super) async fn dial(
 ) -> Result<Handshake, DialFailure> {
     let mut hello = Hello::new(admission.overlay(), instance, AdmissionProof::Grant(admission.grant()));
     let sent = admission.now();
-    hello.version_min = admission.protocol_min();
     hello.wall = Some(sent);
     let own_instance = instance;
-    let Welcome { version, instance, grant, wall, .. } = send_hello(muxer, &hello).await?;
+    let Welcome { instance, grant, wall, .. } = send_hello(muxer, &hello).await?;
     let clock = Some(ClockReading::round_trip(sent, wall, admission.now()));
     let admit = admission.admit(peer, AdmissionProof::Grant(*grant));
     match run_with_muxer(muxer, async { Ok(admit.await) }).await?.map_err(DialFailure::Denied)? {
-        Admitted::Member(grant) => Ok(Handshake { grant, version, instance, own_instance, clock }),
+        Admitted::Member(grant) => Ok(Handshake { grant, instance, own_instance, clock }),
         Admitted::Joiner(_) => Err(DialFailure::Denied(RefusalReason::Malformed)),
     }
 }
@@ -262,16 +254,16 @@ async fn answer_hello(
     let Some((min, max)) = versions_in_hello(&bytes) else {
         return Ok(Outcome::InvalidHello(RefusalReason::Malformed));
     };
-    let own_min = admission.protocol_min();
-    let Some(version) = common_version((min, max), (own_min, PROTOCOL_VERSION)) else {
-        let ours = RefusalReason::Version { min: own_min, max: PROTOCOL_VERSION };
+    let version = PROTOCOL_VERSION;
+    if !(min..=max).contains(&version) {
+        let ours = RefusalReason::Version { min: version, max: version };
         return refuse(stream, ours, RefusalReason::Version { min, max }).await;
-    };
+    }
 
     let Some(hello) = decode::<Hello>(&bytes) else {
         return Ok(Outcome::InvalidHello(RefusalReason::Malformed));
     };
-    match decide_admission(&hello, peer, admission, (version, instance), full).await {
+    match decide_admission(&hello, peer, admission, instance, full).await {
         Err(why) => {
             let eviction = match &hello.proof {
                 AdmissionProof::Grant(shown) if why == RefusalReason::Revoked => admission.eviction(shown),
@@ -306,7 +298,7 @@ async fn decide_admission(
     hello: &Hello,
     peer: NodeId,
     admission: &dyn Admission,
-    (version, own_instance): (u16, u64),
+    own_instance: u64,
     full: bool,
 ) -> Result<(Outcome, Option<Box<Issued>>), RefusalReason> {
     // A joiner cannot name the overlay yet.
@@ -318,10 +310,9 @@ async fn decide_admission(
     }
     let clock = hello.wall.map(|wall| ClockReading::one_way(wall, admission.now()));
     Ok(match admission.admit(peer, hello.proof.clone()).await? {
-        Admitted::Member(grant) => (
-            Outcome::Admitted(Handshake { grant, version, instance: hello.instance, own_instance, clock }),
-            None,
-        ),
+        Admitted::Member(grant) => {
+            (Outcome::Admitted(Handshake { grant, instance: hello.instance, own_instance, clock }), None)
+        }
         Admitted::Joiner(issued) => (Outcome::Issued, Some(issued)),
     })
 }
@@ -381,19 +372,6 @@ mod tests {
         let answers = examples::read::<Answer>(include_str!("tests/answers.txt"));
         answers.iter().for_each(|(_, answer)| _ = variants.add(answer));
         assert_eq!(variants.missing(), [""; 0]);
-    }
-
-    #[test]
-    fn the_highest_common_protocol_version_is_chosen() {
-        let first = PROTOCOL_VERSION;
-        let next = first + 1;
-        assert_eq!(common_version((first, next), (first, first)), Some(first));
-        assert_eq!(common_version((first, first), (first, next)), Some(first));
-        assert_eq!(common_version((first, next), (first, next)), Some(next));
-        assert_eq!(common_version((1, 99), (first, next)), Some(next));
-        assert_eq!(common_version((next, 99), (first, first)), None);
-        assert_eq!(common_version((1, first - 1), (first, next)), None);
-        assert_eq!(common_version((1, first), (next, next)), None, "this node has stored a newer kind");
     }
 
     #[test]

@@ -391,7 +391,6 @@ mod tests {
                     dialled: true,
                 },
                 grant: grant(),
-                version: chinwag_base::PROTOCOL_VERSION,
             };
             assert!(events.try_send((event, Some(Arc::clone(peer)))).is_ok());
             assert!(matches!(inbox.try_next(), Some(NetEvent::Connected { .. })));

@@ -146,8 +146,8 @@ impl Links {
         let is_first = self.reported.is_none();
         let (shared, _) = self.reported.get_or_insert_with(|| (Peer::new(peer, is_cut), link.path));
         link.connection.attach(shared.clone());
-        let Handshake { grant, version, .. } = link.handshake.clone();
-        is_first.then(|| (NetEvent::Connected { peer, path: link.path, grant, version }, shared.clone()))
+        let grant = link.handshake.grant.clone();
+        is_first.then(|| (NetEvent::Connected { peer, path: link.path, grant }, shared.clone()))
     }
 
     /// Removes a connection. Returns `Disconnected` if it was the last open one.

@@ -2,10 +2,10 @@
 //! See [`chinwag_world::examples`].
 //!
 //! A failure here means that members of two releases would misunderstand each other, or that a release would
-//! misread the data of an earlier one. Don't change an example;
+//! misread the data of an earlier one. Don't change the example of a stored row;
 //! `docs/src/releases.md` has the steps for changing a format.
 
-use crate::wire::{self, Frame, MESSAGE_COUNTS};
+use crate::wire::{self, Frame};
 use chinwag_base::{AccessList, Digest, Key, Keypair, Lane, OverlayId, PROTOCOL_VERSION, ReplicaId};
 use chinwag_base::{Generation, Grant, Moment, Role, Tags};
 use chinwag_crdt::{Part, Replica, Row, Verifier};
@@ -14,7 +14,6 @@ use chinwag_membership::{Config, Identity, Message as Membership, StoredMembers,
 use chinwag_world::examples::{self, Variants};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use std::collections::BTreeSet;
 use std::fmt::Debug;
 
 /// The overlay for which the examples are signed.
@@ -111,38 +110,11 @@ fn a_frame_from_before_the_first_release_is_refused() {
 }
 
 #[test]
-fn a_message_is_sent_from_the_version_that_brought_it() {
-    let frames = frames();
-    assert_eq!(MESSAGE_COUNTS.last().unwrap().0, PROTOCOL_VERSION);
-    for &(version, counts) in MESSAGE_COUNTS {
-        let known = frames.iter().filter(|(since, _)| *since <= version);
-        let messages: BTreeSet<Vec<u8>> =
-            known.map(|(_, frame)| wire::encode(frame)[1..3].to_vec()).collect();
-        assert_eq!(
-            counts,
-            [0, 1, 2, 3].map(|core| messages.iter().filter(|tags| tags[0] == core).count() as u8)
-        );
+fn the_examples_of_frames_are_those_of_this_protocol_version() {
+    for (version, frame) in frames() {
+        assert_eq!(version, PROTOCOL_VERSION, "{frame:?}");
+        assert_eq!(wire::decode(Lane::Bulk, &wire::encode(&frame)), Ok(frame));
     }
-    for (since, frame) in frames {
-        let bytes = wire::for_version(wire::encode(&frame), since.max(chinwag_base::PROTOCOL_VERSION_MIN));
-        assert_eq!(wire::decode(Lane::Bulk, &bytes.unwrap()).as_ref(), Ok(&frame));
-        // A new variant within an old message must be a kind of entry,
-        // which is written only when all members know it.
-        let is_new_message = wire::for_version(wire::encode(&frame), since - 1).is_none();
-        assert!(is_new_message || protocol_of_kinds(&frame) == since, "an older member would get {frame:?}");
-    }
-}
-
-/// The protocol version that a replica demands once it has stored the entries or cells of a frame.
-fn protocol_of_kinds(frame: &Frame) -> u16 {
-    let Frame::Gossip(message) = frame else { return 0 };
-    let mut replica = Replica::new(ReplicaId::ZERO);
-    message.bundles().iter().for_each(|bundle| _ = replica.recover(bundle.clone()));
-    if let chinwag_gossip::Message::Slice { slice, .. } = message {
-        replica.begin_transfer(replica.transfer_context());
-        replica.join(slice);
-    }
-    replica.protocol_min()
 }
 
 /// Members compare these digests, so two releases must compute them alike.

@@ -202,8 +202,7 @@ fn a_grant_signed_by_an_evicted_admin_gives_no_right_to_write() {
 
     // The transport has admitted the thief just before the eviction.
     let void = Grant::by_admin(&stolen, &of_stolen, thief, Role::Member).unwrap();
-    let version = chinwag_base::PROTOCOL_VERSION;
-    world.input(a, Input::Connected { peer: thief, grant: Box::new(void.clone()), version });
+    world.input(a, Input::Connected { peer: thief, grant: Box::new(void.clone()) });
     let mut statement = world.record_of(b).statement().clone();
     statement.id = thief;
     statement.name = "thief".parse().unwrap();

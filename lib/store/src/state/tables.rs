@@ -22,6 +22,7 @@ struct Head {
     /// The state transfer in progress, without its clock, which is stored separately under `TRANSFER_CLOCK`.
     session: Option<Session>,
     unsettled: bool,
+    /// Written for the layout of the row, and never read.
     protocol_min: u16,
 }
 
@@ -85,8 +86,8 @@ fn encode_metadata(checkpoint: &Checkpoint) -> Vec<(&'static str, Vec<Vec<u8>>)>
     let Checkpoint { position, clock, session, digest, pending_removals, .. } = checkpoint;
     let without_clock =
         session.as_ref().map(|session| Session { clock: Clock::new(), done: session.done.clone() });
-    let Checkpoint { unsettled, protocol_min, .. } = *checkpoint;
-    let head = Head { position: *position, session: without_clock, unsettled, protocol_min };
+    let unsettled = checkpoint.unsettled;
+    let head = Head { position: *position, session: without_clock, unsettled, protocol_min: 0 };
     let mut lists: Vec<(&str, Vec<Vec<u8>>)> = vec![(HEAD, vec![to_row(&head)])];
     lists.push((CLOCK, clock.pieces().map(|piece| to_row(&piece)).collect()));
     let transfer_clock = session.iter().flat_map(|session| session.clock.pieces());
@@ -192,7 +193,6 @@ pub(super) fn read_copy(table: &impl MultiRowTable, copy: &str) -> Result<Checkp
         clock: read_clock(table, copy, CLOCK)?,
         session: head.session.map(|session| Session { clock: transfer_clock, ..session }),
         unsettled: head.unsettled,
-        protocol_min: head.protocol_min,
         digest: read_metadata_rows::<Digest>(table, copy, DIGEST)?.pop(),
         pending_removals: read_metadata_rows::<Vec<(Dot, Key)>>(table, copy, PENDING_REMOVALS)?.concat(),
         loss: read_loss(table, copy)?,

@@ -48,7 +48,6 @@ pub(super) fn draw(seed: u64) -> Plan {
         network,
         disk: DiskPlan::default(),
         state: StatePlan::default(),
-        newer_protocol: Vec::new(),
         never_restarted: Vec::new(),
         hostile: Vec::new(),
         laptops: LaptopPlan::default(),

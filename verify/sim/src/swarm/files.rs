@@ -36,7 +36,6 @@ pub(super) fn draw(seed: u64, overrides: &Overrides) -> Plan {
         network: draw_network(&mut rng, overrides),
         disk: DiskPlan::default(),
         state: draw_state(seed),
-        newer_protocol: Vec::new(),
         never_restarted: Vec::new(),
         hostile: Vec::new(),
         laptops: LaptopPlan::default(),

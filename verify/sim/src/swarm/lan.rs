@@ -46,7 +46,6 @@ pub(super) fn draw(seed: u64, fault: LanFault) -> Plan {
         network: NetworkPlan { transport, latency_us: (200, 5_000), ..NetworkPlan::default() },
         disk: DiskPlan::default(),
         state: StatePlan::default(),
-        newer_protocol: Vec::new(),
         never_restarted: Vec::new(),
         hostile: Vec::new(),
         laptops: LaptopPlan::default(),

@@ -60,7 +60,6 @@ fn busy_plan(seed: u64) -> Plan {
         network: NetworkPlan { latency_us: (1_000, 20_000), ..NetworkPlan::default() },
         disk: DiskPlan::default(),
         state: StatePlan::default(),
-        newer_protocol: Vec::new(),
         never_restarted: Vec::new(),
         hostile: Vec::new(),
         laptops: LaptopPlan::default(),

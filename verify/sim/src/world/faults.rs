@@ -7,7 +7,7 @@ use super::time::Pause;
 use super::{World, clients};
 use crate::observation::{Damage, Fact, Host, LostWrite, Stop};
 use crate::plan::{Action, FilePlan, StatePlan, Transport};
-use chinwag_base::{Generation, Key, Moment, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN, Value, tag};
+use chinwag_base::{Generation, Key, Moment, Value, tag};
 use chinwag_crdt::{Effect, Entry};
 use chinwag_dht::{BlobDisk, IndexEntry, RecordKey};
 use chinwag_membership::DisconnectCause;
@@ -126,7 +126,7 @@ impl World {
         };
         super::disk::assert_complete(&recovered.state);
 
-        let mut config = self.config(host);
+        let mut config = self.config();
         if let Some(interceptor) = &mut self.interceptor {
             interceptor.start(host, &mut config, &mut generation, &mut recovered);
         }
@@ -196,12 +196,10 @@ impl World {
         self.queue.put(self.now + phase, SimEvent::Wall(host, process));
     }
 
-    fn config(&self, host: Host) -> Config {
+    fn config(&self) -> Config {
         let mut membership = chinwag_membership::Config::new(overlay());
         membership.profile = self.plan.profile;
         membership.pool = self.pool.clone();
-        let is_newer = self.plan.newer_protocol.contains(&host);
-        membership.protocols = (PROTOCOL_VERSION_MIN, PROTOCOL_VERSION + u16::from(is_newer));
 
         let StatePlan { log_bytes, slice_bytes, checkpoint_rows, push_peers } = self.plan.state;
         let gossip = chinwag_gossip::Config {

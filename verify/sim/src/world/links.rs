@@ -202,7 +202,7 @@ impl World {
                 inputs.push((host, Input::Disconnected { peer, reason: DisconnectCause::Local }));
                 self.forget_connection(before.connection);
             }
-            inputs.push((host, Input::Connected { peer, grant, version: chinwag_base::PROTOCOL_VERSION }));
+            inputs.push((host, Input::Connected { peer, grant }));
             inputs.push((host, chinwag_membership::Input::Route { peer, route }.into()));
         }
 

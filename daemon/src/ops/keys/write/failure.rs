@@ -64,7 +64,6 @@ fn failure_kind(error: &WriteError) -> Kind {
                 Kind::Internal
             }
             OpError::Overflow { .. } => Kind::Overflow,
-            OpError::NeedsUpgrade => Kind::Incompatible,
             OpError::Unmet { .. } => Kind::ConditionFailed,
             _ => Kind::TooLarge,
         },

@@ -77,10 +77,6 @@ impl Admission for FakeAdmission {
         self.grant.clone()
     }
 
-    fn protocol_min(&self) -> u16 {
-        chinwag_base::PROTOCOL_VERSION_MIN
-    }
-
     fn now(&self) -> WallTime {
         NOW
     }

@@ -108,10 +108,8 @@ async fn a_version_mismatch_is_reported_on_both_sides() {
     hello.version_min = 40;
     hello.version_max = 42;
     let reported = exchange::send_hello(&mut raw.muxer, &hello).await;
-    let ours = RefusalReason::Version {
-        min: chinwag_base::PROTOCOL_VERSION_MIN,
-        max: chinwag_base::PROTOCOL_VERSION,
-    };
+    let ours =
+        RefusalReason::Version { min: chinwag_base::PROTOCOL_VERSION, max: chinwag_base::PROTOCOL_VERSION };
     assert_eq!(reported.err(), Some(DialFailure::Denied(ours)));
     assert_eq!(node.wait_for_event(refusal).await, RefusalReason::Version { min: 40, max: 42 });
 }
