@@ -233,7 +233,6 @@ pub(crate) fn describe_evidence(what: &EvidenceKind) -> String {
         }
         EvidenceKind::ReportedAlive => "other members report it alive".into(),
         EvidenceKind::Stopped => "stopped".into(),
-        _ => "unknown evidence; is this program older than the daemon?".into(),
     }
 }
 

@@ -126,7 +126,7 @@ fn find_running(runtime: &Runtime, data: &Path) -> Result<Option<Entry>, Failure
         check_utf8(data)?;
         create_checked(data)?;
         // `open` waits a moment for the lock, so the loop doesn't spin.
-        match DataDir::open_unconverted(data).map_err(store_failure) {
+        match DataDir::open(data).map_err(store_failure) {
             Ok(_) => return Ok(None),
             Err(failure) if failure.kind == Kind::Taken && Instant::now() < deadline => {}
             Err(failure) => {

@@ -27,7 +27,6 @@ pub enum ValueComparison {
     /// At least two answers differ.
     Differ,
     /// No answers differ, but a member has not read the key, or the member list is incomplete.
-    #[serde(other)]
     Inconclusive,
 }
 
@@ -71,7 +70,6 @@ pub enum Answer {
         last_seen_unix_ms: Option<u64>,
     },
     /// The member has not answered in time.
-    #[serde(other)]
     Timeout,
 }
 

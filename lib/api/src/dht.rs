@@ -241,9 +241,6 @@ pub enum DhtResponse {
     Absent,
     /// The member refused the request.
     Refused,
-    /// A response that this build does not know.
-    #[serde(other)]
-    Unknown,
 }
 
 impl DhtResponse {
@@ -372,9 +369,6 @@ pub enum DhtKind {
     Register,
     /// A deleted cell, kept until no old copy can return.
     Tombstone,
-    /// A kind that this build does not know.
-    #[serde(other)]
-    Unknown,
 }
 
 impl fmt::Display for DhtKind {
@@ -383,7 +377,6 @@ impl fmt::Display for DhtKind {
             DhtKind::Blob => "blob",
             DhtKind::Register => "register",
             DhtKind::Tombstone => "deleted",
-            DhtKind::Unknown => "unknown",
         })
     }
 }

@@ -100,7 +100,6 @@ pub struct EvidenceEntry {
 /// The kinds of evidence.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", tag = "what")]
-#[non_exhaustive]
 pub enum EvidenceKind {
     /// The member didn't answer this daemon's ping in time.
     Unanswered {
@@ -165,7 +164,4 @@ pub enum EvidenceKind {
     ReportedAlive,
     /// The member's daemon was shut down. The node is still a member.
     Stopped,
-    /// Evidence that this build does not know.
-    #[serde(other)]
-    Unknown,
 }

@@ -114,13 +114,6 @@ fn an_applied_op_is_displayed_as_its_json_tag() {
 }
 
 #[test]
-fn variants_of_a_later_version_parse_as_unknown() {
-    assert_eq!(serde_json::from_str::<ReachFailure>(r#""tired""#).unwrap(), ReachFailure::Unknown);
-    let later = r#"{"first_ms":1,"last_ms":1,"times":1,"what":"dreamt","of":2}"#;
-    assert_eq!(serde_json::from_str::<EvidenceEntry>(later).unwrap().what, EvidenceKind::Unknown);
-}
-
-#[test]
 fn requests_round_trip_and_reject_unknown_fields() {
     let text = r#"{"ops":[{"op":"set","key":"a","value":"1"},{"op":"set","key":"a","value_base64":"/w=="},{"op":"del","key":"a"},{"op":"del","key":"a","kind":"counter"},{"op":"incr","key":"n","by":-2},{"op":"sadd","key":"s","elements":["x"]},{"op":"srem","key":"s","elements":[{"base64":"/w=="}]},{"op":"enable","key":"f"},{"op":"disable","key":"f"}],"wait":2,"timeout_ms":500}"#;
     assert_eq!(serde_json::to_string(&WriteRequest::from_json(text.as_bytes()).unwrap()).unwrap(), text);

@@ -91,9 +91,6 @@ pub enum LookupCause {
     IncompleteList,
     /// The record wasn't found, and not all members are connected.
     Miss,
-    /// A cause that this build does not know.
-    #[serde(other)]
-    Unknown,
 }
 
 impl LookupCause {

@@ -67,7 +67,6 @@ pub struct UnreachableMember {
 /// The reason why one member can't reach another.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-#[non_exhaustive]
 pub enum ReachFailure {
     /// The two members are connected, but no message of the unreachable member arrived during the test.
     Silent,
@@ -75,7 +74,4 @@ pub enum ReachFailure {
     Unconnected,
     /// The reporting member has declared the unreachable member down.
     Down,
-    /// A reason that this build does not know.
-    #[serde(other)]
-    Unknown,
 }

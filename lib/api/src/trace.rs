@@ -66,7 +66,4 @@ pub enum TracePath {
     Offline,
     /// The member is down or stopped, and made or confirmed the write before it went offline.
     OfflineHolds,
-    /// A route that this build does not know.
-    #[serde(other)]
-    Unknown,
 }

@@ -89,16 +89,6 @@ impl DataDir {
     /// If another process holds the lock (the message contains its pid), the directory can't be created or
     /// written, or one of its files is newer, too old, or can't be converted.
     pub fn open(dir: &Path) -> Result<Self, StoreError> {
-        DataDir::open_after(dir, format::migrate)
-    }
-
-    /// As [`open`](Self::open), but converts no file: the daemon that starts next may be an older program,
-    /// from an autostart entry.
-    pub fn open_unconverted(dir: &Path) -> Result<Self, StoreError> {
-        DataDir::open_after(dir, format::recover)
-    }
-
-    fn open_after(dir: &Path, prepare: fn(&Path) -> Result<(), StoreError>) -> Result<Self, StoreError> {
         let failed = |what: &str, error: std::io::Error| {
             if is_disk_full(&error) {
                 return disk_full(dir, &error);
@@ -121,7 +111,7 @@ impl DataDir {
 
         let data_dir = DataDir { dir, lock: Mutex::new(Some(lock)) };
         repair::finish(data_dir.path())?;
-        prepare(data_dir.path())?;
+        format::migrate(data_dir.path())?;
         data_dir.finish_archive()?;
         Ok(data_dir)
     }

@@ -60,12 +60,6 @@ pub fn check_supported(dir: &Path) -> Result<(), StoreError> {
     Ok(())
 }
 
-/// As [`check`], after it has ended an interrupted migration of `dir`, which this process has locked.
-pub(super) fn recover(dir: &Path) -> Result<(), StoreError> {
-    finish(dir).map_err(conversion_failed(dir))?;
-    check(dir).map(drop)
-}
-
 /// Converts the data directory `dir`, which this process has locked, to [`FORMAT`].
 ///
 /// # Errors

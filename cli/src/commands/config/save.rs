@@ -72,15 +72,6 @@ impl SavedFlags {
     }
 }
 
-/// Explains a daemon that doesn't know a setting which this program has accepted.
-fn hint_restart(failure: Failure, changes: &[Change]) -> Failure {
-    let is_unknown = |change: &Change| failure.message.contains(&format!("no setting `{}`", change.name()));
-    match changes.iter().any(is_unknown) {
-        true => failure.hint("chinwag restart    the daemon is older than this program"),
-        false => failure,
-    }
-}
-
 /// Changes that are in the file.
 pub(super) struct SavedChanges {
     names: Vec<String>,
@@ -95,7 +86,7 @@ impl SavedChanges {
     pub(super) async fn new(changes: &[Change], target: Target<'_>) -> Result<Self, Failure> {
         let edit = config::edit(&target.path().await?, changes)?;
         let settings = match target.daemon {
-            Some(daemon) => daemon.reload_config().await.map_err(|failure| hint_restart(failure, changes)),
+            Some(daemon) => daemon.reload_config().await,
             None => target.settings().await,
         };
         let mut names: Vec<String> = changes.iter().map(|change| change.name().to_owned()).collect();

@@ -106,9 +106,6 @@ fn unreachable_pair_rows(reach: &Reach) -> Vec<Vec<String>> {
                     vec![by.clone(), of, "no connection opened during the test".to_owned()]
                 }
                 ReachFailure::Down => vec![of.clone(), by.clone(), format!("{by} has declared {of} down")],
-                _ => {
-                    vec![of, by.clone(), "unknown reason; is this program older than the daemon?".to_owned()]
-                }
             });
         }
 

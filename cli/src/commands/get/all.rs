@@ -69,7 +69,7 @@ fn describe_arrival(member: &MemberAnswer, trace: &Trace) -> String {
         TracePath::Forgotten | TracePath::OfflineHolds => return "has it".to_owned(),
         TracePath::Lacks => return "does not have it".to_owned(),
         TracePath::Offline => return "has not confirmed it".to_owned(),
-        TracePath::Silent | TracePath::Unconnected | TracePath::Unknown => return UNKNOWN.to_owned(),
+        TracePath::Silent | TracePath::Unconnected => return UNKNOWN.to_owned(),
     };
     // A peer may store a write sooner than its writer, so the times of storing would look out of order.
     match arrival.durable_unix_ms.and(arrival.arrived_unix_ms) {

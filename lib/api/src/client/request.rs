@@ -207,22 +207,11 @@ async fn error_reply(response: Response<Incoming>) -> Failure {
     let status = response.status();
     match read_body(response.into_body(), REPLY_BYTES_MAX).await {
         Err(failure) => failure,
-        Ok(body) => parse::<Failure>(&body).map(with_restart_hint).unwrap_or_else(|_| {
+        Ok(body) => parse::<Failure>(&body).unwrap_or_else(|_| {
             Failure::new(Kind::Incompatible, "the reply does not come from a chinwag daemon")
                 .because(format!("HTTP status {status}"))
         }),
     }
-}
-
-/// Explains a path or a parameter that the daemon doesn't know. This client uses only those of its own
-/// version, and an upgrade replaces the program before the daemon restarts.
-fn with_restart_hint(mut failure: Failure) -> Failure {
-    let is_unknown = failure.message.starts_with("the API has no path")
-        || failure.because.iter().any(|why| why.starts_with("there is no parameter"));
-    if is_unknown {
-        failure.tries = vec!["chinwag restart    if the daemon is older than this program".to_owned()];
-    }
-    failure
 }
 
 pub(super) async fn read_body(body: Incoming, bytes_max: usize) -> Result<Bytes, Failure> {

@@ -164,11 +164,9 @@ fn a_directory_that_is_too_old_to_convert_is_refused_before_any_write() {
         fs::create_dir(dir.path().join(UNCOMMITTED_DIR)).unwrap();
         fs::write(dir.path().join("store.redb"), "no database").unwrap();
         let before = contents(dir.path());
-        for open in [DataDir::open, DataDir::open_unconverted] {
-            let failure = open(dir.path()).unwrap_err();
-            assert!(failure.message.contains(&format!("{name} was written by an older")), "{failure}");
-            assert_eq!(failure.kind, ErrorKind::UnsupportedFormat);
-        }
+        let failure = DataDir::open(dir.path()).unwrap_err();
+        assert!(failure.message.contains(&format!("{name} was written by an older")), "{failure}");
+        assert_eq!(failure.kind, ErrorKind::UnsupportedFormat);
         assert!(contents(dir.path()) == before, "{name}");
     }
 }
