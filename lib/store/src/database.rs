@@ -12,6 +12,7 @@ pub(crate) mod blocks;
 mod copy_on_write;
 #[cfg(test)]
 pub(crate) mod faulty;
+mod file_version;
 mod handle;
 pub(crate) mod scan;
 pub(crate) mod schema;
@@ -74,7 +75,8 @@ pub(crate) fn reopen_database(path: &Path, cache_bytes: usize) -> Result<Databas
 /// # Errors
 /// As [`open_database`], or if a daemon has the file open.
 pub(crate) fn open_view(path: &Path, format: u64) -> Result<Database, StoreError> {
-    let view = read_guarded(path, || verify_pages(path))?;
+    let view = read_guarded(path, || verify_pages(path))
+        .map_err(|error| file_version::mismatch(path).unwrap_or(error))?;
     // The rows of another format may have another shape.
     if let Some(found) = read_guarded(path, || read_format(&view.begin_read()?))?
         && found != format
