@@ -22,7 +22,11 @@ impl Lan {
             action => !action.is_client_op(),
         });
         (plan.is_plain_lan() && plan.hosts <= super::FULL_MESH_HOSTS_MAX && !has_other_faults)
-            .then(|| Lan { hosts: plan.hosts, ..Lan::default() })
+            .then(|| Lan::with_hosts(plan.hosts))
+    }
+
+    pub(super) fn with_hosts(hosts: u32) -> Self {
+        Lan { hosts, ..Lan::default() }
     }
 
     pub(super) fn observe(&mut self, observation: &Observation) {

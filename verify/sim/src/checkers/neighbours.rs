@@ -21,6 +21,8 @@ pub(super) struct Neighbours {
     quiet_links: QuietLinks,
     /// The time from which writes are checked; `None` once a link has returned, whose dials may back off.
     settled: Option<Moment>,
+    /// When the link between a lower and a higher host was first cut.
+    cut_at: BTreeMap<(Host, Host), Moment>,
     /// The open writes that need a relay, and must succeed.
     requests: BTreeMap<Request, Host>,
     checked: u64,
@@ -32,16 +34,21 @@ impl Neighbours {
             lan,
             quiet_links: QuietLinks::default(),
             settled: Some(Moment::ZERO),
+            cut_at: BTreeMap::new(),
             requests: BTreeMap::new(),
             checked: 0,
         }
     }
 
     fn has_settled(&self, host: Host, now: Moment) -> bool {
-        let is_quiet_cut =
-            |peer| !self.lan.are_linked(host, peer) && self.quiet_links.was_quiet(host, peer, Moment::ZERO);
+        let Some(settled) = self.settled else { return false };
+        // A cut has the longer time only if its link was quiet when the cut began, or later.
+        let is_quiet_cut = |peer| {
+            let cut_at = self.cut_at.get(&(host.min(peer), host.max(peer)));
+            cut_at.is_some_and(|at| self.quiet_links.was_quiet(host, peer, *at))
+        };
         let delay = if self.lan.hosts().any(is_quiet_cut) { QUIET_VERDICT_DELAY } else { Duration::ZERO };
-        self.settled.is_some_and(|at| at + delay <= now)
+        settled + delay <= now
     }
 
     fn reaches_all_with_relays(&self, host: Host) -> bool {
@@ -61,6 +68,9 @@ impl Checker for Neighbours {
         let now = observation.at;
         self.lan.observe(observation);
         self.quiet_links.observe(observation);
+        if let Fact::Cut { from, to } = observation.fact {
+            self.cut_at.entry((from.min(to), from.max(to))).or_insert(now);
+        }
         match observation.fact {
             Fact::Started { .. } | Fact::Stopped { .. } | Fact::Cut { .. } => {
                 self.settled = self.settled.and(Some(now + SETTLE_TIME));
@@ -85,5 +95,30 @@ impl Checker for Neighbours {
 
     fn coverage(&self) -> Vec<(&'static str, u64)> {
         vec![("writes that needed a relay", self.checked)]
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::history::*;
+    use super::*;
+
+    /// Host 1 is metered until `metered_until_ms`, and cut off from host 0 at 20 s. A write fails at 36 s.
+    fn violations(metered_until_ms: u64) -> usize {
+        let mut history = Vec::from_iter([0, 1, 2].map(|host| (0, host_started(host))));
+        history.extend([
+            (1, host_metered(1, true)),
+            (metered_until_ms, host_metered(1, false)),
+            (20_000, cut(0, 1)),
+            (36_000, Fact::FullWaitBegan { request: Request(1), host: Host(0) }),
+            (46_000, write_refused(1)),
+        ]);
+        history.sort_by_key(|(at_ms, _)| *at_ms);
+        run_checker(&mut Neighbours::new(Lan::with_hosts(3)), history).len()
+    }
+
+    #[test]
+    fn a_writer_gets_more_time_only_if_its_link_was_quiet_during_the_cut() {
+        assert_eq!([violations(19_000), violations(21_000)], [1, 0]);
     }
 }
