@@ -41,10 +41,9 @@ mod session;
 mod strays;
 mod sums;
 
-pub use pause::PausedPeers;
-
 use crate::context::Context;
 use crate::distance::Id;
+use crate::io::PausedPeers;
 use crate::members::Members;
 use crate::message::{GetResult, HandoffProgress, Message, PutResult, Refusal, RpcId};
 use crate::owner::{DigestChange, Store};

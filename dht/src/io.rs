@@ -12,7 +12,6 @@
 use crate::cell::{CellError, Edit};
 use crate::distance::Id;
 use crate::event::Event;
-use crate::handoff::PausedPeers;
 use crate::index_entry::IndexEntry;
 use crate::message::{Message, Refusal};
 use crate::pins::{CollectionMode, PinStates};
@@ -22,7 +21,7 @@ use crate::record::{Record, RecordError, RecordKey};
 use chinwag_base::limits::CHUNK_REQUEST_MS_MAX;
 use chinwag_base::{Blob, BlobHash, DiskError, Key, MemberState, Moment, NodeId, Role, WallTime};
 use chinwag_crdt::Dot;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -388,4 +387,26 @@ pub enum DhtError {
     /// The cell refuses the edit, for the reason in the `CellError`. Nothing was done.
     #[error(transparent)]
     Cell(#[from] CellError),
+}
+
+/// The peers with which this node exchanges no blobs for now.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum PausedPeers {
+    Only(BTreeSet<NodeId>),
+    All,
+}
+
+impl Default for PausedPeers {
+    fn default() -> Self {
+        PausedPeers::Only(BTreeSet::new())
+    }
+}
+
+impl PausedPeers {
+    pub(crate) fn contains(&self, peer: &NodeId) -> bool {
+        match self {
+            PausedPeers::Only(peers) => peers.contains(peer),
+            PausedPeers::All => true,
+        }
+    }
 }

@@ -126,11 +126,10 @@ pub use config::{Config, StoreLimits};
 pub use dht::Dht;
 pub use distance::Id;
 pub use event::Event;
-pub use handoff::PausedPeers;
 pub use index_entry::{IndexEntry, IndexedContent, Retention};
 pub use io::{
-    Attempt, AttemptStatus, BatchId, Change, DhtError, Input, LoadId, Member, Outcome, Output, RecordOp,
-    Reply, RequestId,
+    Attempt, AttemptStatus, BatchId, Change, DhtError, Input, LoadId, Member, Outcome, Output, PausedPeers,
+    RecordOp, Reply, RequestId,
 };
 pub use message::{
     GetResult, HandoffProgress, HandoffQuery, HandoffReport, Message, OfferedRecords, PutResult, Refusal,

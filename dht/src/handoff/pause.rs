@@ -10,10 +10,10 @@
 //! handoff for good. A leaving node never pauses, because its client waits.
 
 use crate::context::Context;
+use crate::io::PausedPeers;
 use crate::message::Message;
 use chinwag_base::limits::SLOW_REQUEST_MS_MAX;
 use chinwag_base::{Moment, NodeId};
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// Interval of [`Message::PauseHandoff`].
@@ -21,28 +21,6 @@ const REPEAT_INTERVAL: Duration = Duration::from_secs(3);
 /// The time after which a request that wasn't repeated is void. It restarts while a long frame is on the
 /// link, because the repetition waits behind that, but for a minute at most.
 const REQUEST_TTL: Duration = Duration::from_secs(10);
-
-/// The peers with which this node exchanges no blobs for now.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum PausedPeers {
-    Only(BTreeSet<NodeId>),
-    All,
-}
-
-impl Default for PausedPeers {
-    fn default() -> Self {
-        PausedPeers::Only(BTreeSet::new())
-    }
-}
-
-impl PausedPeers {
-    pub(super) fn contains(&self, peer: &NodeId) -> bool {
-        match self {
-            PausedPeers::Only(peers) => peers.contains(peer),
-            PausedPeers::All => true,
-        }
-    }
-}
 
 /// The requests to pause that this node and one connected peer have sent each other.
 #[derive(Debug, Default, PartialEq, Eq)]

@@ -17,11 +17,12 @@
 //! It is then `Queued` when that state ends, and otherwise `Idle`. A paused session is `Running`, and keeps
 //! its place, because other sessions may wait for it.
 
-use super::pause::{PauseRequests, PausedPeers};
+use super::pause::PauseRequests;
 use super::session::{FinishedSession, Session};
 use crate::context::Context;
 use crate::distance::Id;
 use crate::event::Event;
+use crate::io::PausedPeers;
 use crate::members::Members;
 use crate::owner::Store;
 use chinwag_base::limits::OFFER_RECORDS_MAX;
