@@ -12,8 +12,8 @@ use std::path::Path;
 
 pub use crate::dns::sample::{catalog as dns_catalog, query as dns_query};
 pub use crate::doctor::quic::is_version_negotiation as quic_answer;
-pub use chinwag_net::transport::exchange::reread as admission;
-pub use chinwag_net::transport::frame::frames as lane;
+pub use chinwag_net::transport::admission::exchange::reread as admission;
+pub use chinwag_net::transport::lanes::frame::frames as lane;
 pub use chinwag_store::Credentials;
 
 /// The DNS server's reply to a datagram; `None` if it sends none.

@@ -23,61 +23,40 @@
 
 mod address;
 pub mod admission;
-mod admission_queue;
-mod auth;
-mod backpressure;
 mod base;
-mod budget;
-mod clocks;
-mod close_timeout;
-mod connection;
-mod connection_manager;
 mod dialling;
 mod event;
-pub mod exchange;
-mod first_answer;
-pub mod frame;
-mod handler;
-mod host;
-mod inbox;
-mod links;
+pub mod lanes;
 mod listening;
-mod multiplexer;
 mod quic;
-mod redeem;
 mod relay;
-mod relay_stream;
-mod reroute;
-mod segments;
-mod source;
 mod task;
 #[cfg(test)]
 mod tests;
-mod window;
 
-pub use clocks::{ClockOffset, PeerClocks};
+pub use admission::clocks::{ClockOffset, PeerClocks};
+pub use admission::redeem::{RedeemError, Redeemed, identify, redeem};
 pub use event::{DialFailure, DisconnectReason, NetEvent, Path};
-pub use inbox::Inbox;
+pub use lanes::inbox::Inbox;
 pub use quic::wait_until_released;
-pub use redeem::{RedeemError, Redeemed, identify, redeem};
 
 pub use address::source_for;
 pub(crate) use address::{from_multiaddr, to_multiaddr, to_node, to_peer};
+pub(crate) use admission::source::ConnectionSource;
 pub(crate) use base::{gateway_transport, libp2p_keypair};
-pub use host::Host;
+pub use dialling::host::Host;
 pub(crate) use listening::Listening;
-pub(crate) use source::ConnectionSource;
 
 use crate::kad::{Contacts, KBucket, KadStats, Lookup, LookupRequest};
 use admission::Admission;
-use auth::Shared;
+use admission::auth::Shared;
 use chinwag_base::limits::{CONNECTIONS_INBOUND_MAX, KAD_LOOKUPS_MAX};
 use chinwag_base::{Address, Keypair, Lane, NodeId};
 use chinwag_crdt::Verifier;
 use chinwag_os::Progress;
 use chinwag_os::lock;
 use chinwag_os::task::spawn_detached;
-use connection::Peer;
+use lanes::connection::Peer;
 use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroUsize;
 use std::sync::{Arc, Mutex};
@@ -331,7 +310,7 @@ impl Network {
 /// # Errors
 /// See [`NetworkError`]. No task or listener is left running.
 pub async fn start(config: NetworkConfig) -> Result<(Network, Inbox), NetworkError> {
-    let (events, frames, inbox) = inbox::inbox(config.verifier.clone(), config.admission.overlay());
+    let (events, frames, inbox) = lanes::inbox::inbox(config.verifier.clone(), config.admission.overlay());
     let connected_peers = ConnectedPeers::default();
     let shared = Shared::new(config.admission.clone(), rand::random(), &events);
     let kad_stats = Arc::<Mutex<KadStats>>::default();

@@ -14,6 +14,18 @@
 //! The transport has proved both keys, so a stolen grant is useless. A joiner has no grant yet, and knows
 //! neither the overlay's id nor the inviter's key. Both sides prove that they know the invite's secret
 //! instead ([`chinwag_base::auth::invite`]).
+//!
+//! `auth` adds admission to a base transport, and [`exchange`] has its messages. Until then `queue` and `budget`
+//! limit a connection by its `source`. `redeem` is the joiner's side, and `clocks` keeps the time that a peer
+//! has stated.
+
+pub(super) mod auth;
+pub(super) mod budget;
+pub(super) mod clocks;
+pub mod exchange;
+pub(super) mod queue;
+pub(super) mod redeem;
+pub(super) mod source;
 
 use chinwag_base::{Grant, GrantError, InviteProof, NodeId, OverlayId, PROTOCOL_VERSION, Removal, WallTime};
 use futures::future::BoxFuture;

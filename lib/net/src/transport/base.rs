@@ -1,25 +1,31 @@
 //! The base transports: TCP, QUIC and relay circuits, encrypted and multiplexed, but without admission.
 
-use super::backpressure::limit_unsent_bytes;
-use super::budget::Unadmitted;
+pub(super) mod backpressure;
+pub(super) mod close_timeout;
+pub(super) mod first_answer;
+pub(super) mod multiplexer;
+pub(super) mod segments;
+
+use super::admission::budget::Unadmitted;
 use super::dialling::on_tcp_accepted;
-use super::first_answer::FirstAnswer;
-use super::multiplexer::Multiplexer;
 use super::quic::{Quic, QuietPeers};
 use super::relay::Circuits;
-use super::segments::SmallSegmentTcp;
 use super::{ANSWER_MS_MAX, NetworkError, STREAMS_MAX};
+use backpressure::limit_unsent_bytes;
 use chinwag_base::Keypair;
 use chinwag_base::limits::{
     CIRCUITS_PER_QUIC_MAX, CIRCUITS_PER_TCP_MAX, GATEWAY_RECEIVED_BYTES_MAX, GATEWAY_RETRY_THRESHOLD,
     GATEWAY_STREAMS_MAX, QUIC_RETRY_THRESHOLD, QUIC_UNADMITTED_STREAMS_MAX, UNADMITTED_BYTES_MAX,
 };
+use first_answer::FirstAnswer;
 use futures::io::BufReader;
 use futures::{AsyncRead, AsyncWrite};
 use libp2p::core::muxing::StreamMuxerBox;
 use libp2p::core::transport::Boxed;
 use libp2p::core::upgrade::Version;
 use libp2p::{PeerId, Transport, identity, noise};
+use multiplexer::Multiplexer;
+use segments::SmallSegmentTcp;
 use std::error::Error;
 use std::io;
 use std::time::Duration;
@@ -34,7 +40,7 @@ pub(super) type Secured = (PeerId, Unadmitted);
 /// What the peers of one transport may use.
 #[derive(Clone, Copy)]
 pub(super) struct Limits {
-    /// The [budget](super::budget) of each connection.
+    /// The [budget](super::admission::budget) of each connection.
     pub(super) budget_bytes: u64,
     /// The substreams of a TCP connection. Yamux counts those of both ends together.
     pub(super) tcp_streams: usize,

@@ -14,6 +14,14 @@
 //! ([`remote_quic`]).
 //! That dial repeats its packets for seconds, so it also reaches a daemon that restarts in that time. If it
 //! succeeds, TCP is therefore tried once more ([`near_tcp`]), or QUIC would hide that daemon's next crash.
+//!
+//! `connection_manager` runs these dials. `links` chooses among several connections to one peer, `reroute`
+//! finds better addresses for one, and `host` knows this machine's own.
+
+pub(super) mod connection_manager;
+pub(super) mod host;
+pub(super) mod links;
+pub(super) mod reroute;
 
 use super::address::{from_multiaddr, to_multiaddr, to_node, without_peer};
 use super::event::AuthTransportError;

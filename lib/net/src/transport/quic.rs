@@ -10,8 +10,8 @@
 //! | the socket receives it | it drops a datagram of more than 1,472 bytes | `socket.rs` |
 //! | quinn queues the packet | beyond `QUIC_INCOMING_MAX`, it drops the packet | `config.rs` |
 //! | the listener screens it | when busy, it demands a Retry; at `QUIC_UNADMITTED_MAX`, it refuses | `listener.rs` |
-//! | the swarm's transport needs a slot | the [admission queue](super::admission_queue) may refuse | `../auth.rs` |
-//! | the handshake, and then admission | the connection has a [budget](super::budget) | `budget.rs` |
+//! | the swarm's transport needs a slot | the [admission queue](super::admission::queue) may refuse | `../auth.rs` |
+//! | the handshake, and then admission | the connection has a [budget](super::admission::budget) | `budget.rs` |
 //! | the peer is silent | the connection is closed after 8 s | `keep_alive.rs` |
 //! | the connection is dropped | its memory is freed after 100 ms | `budget.rs` |
 //!

@@ -12,8 +12,9 @@
 //! as a TCP connection, so the relay can neither read nor change what it copies. Only members have
 //! connections to a relay, so it needs no reservations. It refuses a circuit by closing the substream.
 
+pub(super) mod stream;
+
 use super::address::{circuit_multiaddr, peer_of, relay_of, to_node};
-use super::relay_stream::{RelayStream, RelayStreamKind};
 use super::{ANSWER_MS_MAX, ConnectedPeers};
 use chinwag_base::NodeId;
 use chinwag_base::limits::{ADMISSIONS_MAX, CIRCUITS_MAX};
@@ -27,6 +28,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
+use stream::{RelayStream, RelayStreamKind};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::time::timeout;
 

@@ -1,11 +1,11 @@
 //! The task that owns the swarm.
 
 use super::address::{from_multiaddr, to_node};
-use super::auth::{AuthTransport, Shared};
+use super::admission::auth::{AuthTransport, Shared};
 use super::base::{libp2p_keypair, transport_with_circuits};
-use super::connection_manager::ConnectionManager;
-use super::host::{Host, default_sources};
-use super::inbox::{EventSender, FrameSender};
+use super::dialling::connection_manager::ConnectionManager;
+use super::dialling::host::{Host, default_sources};
+use super::lanes::inbox::{EventSender, FrameSender};
 use super::listening::Listening;
 use super::{AGENT, CLOSE_MS_MAX, ConnectedPeers, NetEvent, NetworkConfig, NetworkError, STREAMS_MAX, relay};
 use crate::kad;

@@ -1,4 +1,4 @@
-//! The [budget](super::super::budget) of a QUIC connection, which its task enforces.
+//! The [budget](super::super::admission::budget) of a QUIC connection, which its task enforces.
 //!
 //! quinn runs one task for each connection. After a close, that task keeps the connection's memory for three
 //! probe timeouts (RFC 9000, section 10.2). These include the `max_ack_delay` that the peer has declared, so
@@ -13,8 +13,8 @@
 //! This assumes that quinn spawns the task inside `accept` and `connect`, and that its endpoint forgets a
 //! connection whose task is dropped. The tests in `quic/tests.rs` fail if an update of quinn changes either.
 
+use super::super::admission::budget::Budget;
 use super::super::base::Limits;
-use super::super::budget::Budget;
 use super::connection::close;
 use chinwag_os::task::spawn_detached;
 use futures::future::BoxFuture;

@@ -4,7 +4,7 @@ use super::budget::CLOSE_TIMEOUT;
 use super::*;
 use crate::transport::DialFailure;
 use crate::transport::address::to_multiaddr;
-use crate::transport::exchange;
+use crate::transport::admission::exchange;
 use futures::{AsyncReadExt, AsyncWriteExt, StreamExt};
 use libp2p::core::muxing::{StreamMuxerBox, StreamMuxerExt};
 use libp2p::{PeerId, tls};

@@ -3,9 +3,9 @@
 use super::harness::*;
 use crate::transport::address::{circuit_multiaddr, from_multiaddr, to_multiaddr, to_peer};
 use crate::transport::admission::RefusalReason;
+use crate::transport::admission::budget::OverBudget;
+use crate::transport::admission::exchange;
 use crate::transport::base::{Secured, base_transport, transport_with_circuits};
-use crate::transport::budget::OverBudget;
-use crate::transport::exchange;
 use crate::transport::{DialFailure, NetEvent, relay};
 use chinwag_base::Lane;
 use chinwag_base::limits::UNADMITTED_BYTES_MAX;

@@ -147,13 +147,14 @@ async fn assert_disconnected_for_violation(listen: &str, bytes: &[u8], close: bo
         if close {
             use futures::AsyncWriteExt;
             let stream = &mut lanes[lane as usize];
-            let _closed =
-                crate::transport::exchange::run_with_muxer(&mut raw.muxer, async { stream.close().await })
-                    .await;
+            let _closed = crate::transport::admission::exchange::run_with_muxer(&mut raw.muxer, async {
+                stream.close().await
+            })
+            .await;
         }
         let reason = tokio::select! {
             reason = node.wait_for_event(disconnect_reason) => reason,
-            () = async { crate::transport::exchange::linger(&mut raw.muxer).await; std::future::pending().await } => unreachable!(),
+            () = async { crate::transport::admission::exchange::linger(&mut raw.muxer).await; std::future::pending().await } => unreachable!(),
         };
         assert_eq!(reason, DisconnectReason::Misbehaved(expected), "{lane:?} over {listen}");
         // The node still accepts other peers.

@@ -2,10 +2,10 @@
 
 use crate::kad;
 use crate::transport::address::to_multiaddr;
+use crate::transport::admission::exchange::{self, Hello};
 use crate::transport::admission::{Admission, AdmissionProof, Admitted, Issued, RefusalReason};
 use crate::transport::base::{Secured, base_transport};
-use crate::transport::exchange::{self, Hello};
-use crate::transport::handler::Substream;
+use crate::transport::lanes::handler::Substream;
 use crate::transport::{Inbox, NetEvent, Network, NetworkConfig, start};
 use chinwag_base::auth::invite::Secret;
 use chinwag_base::{Address, Grant, Keypair, Lane, NodeId, OverlayId, Removal, Role, WallTime};

@@ -2,7 +2,7 @@
 
 use super::harness::*;
 use crate::transport::NetEvent;
-use crate::transport::exchange::run_with_muxer;
+use crate::transport::admission::exchange::run_with_muxer;
 use chinwag_base::Lane;
 use futures::future::try_join;
 use futures::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};

@@ -1,7 +1,8 @@
 //! Connections through a relay, and direct connections that replace them.
 
 use super::harness::*;
-use crate::transport::{NetEvent, NetworkConfig, SendError, exchange};
+use crate::transport::admission::exchange;
+use crate::transport::{NetEvent, NetworkConfig, SendError};
 use chinwag_base::Lane;
 use chinwag_base::limits::CIRCUITS_PER_TCP_MAX;
 use chinwag_membership::Route;

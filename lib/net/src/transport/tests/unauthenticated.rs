@@ -2,9 +2,9 @@
 
 use super::harness::*;
 use crate::transport::address::to_multiaddr;
+use crate::transport::admission::exchange::{self, Hello};
 use crate::transport::admission::{AdmissionProof, RefusalReason};
 use crate::transport::base::libp2p_keypair;
-use crate::transport::exchange::{self, Hello};
 use crate::transport::{DialFailure, NetEvent};
 use chinwag_base::Address;
 use chinwag_base::address::Transport as Kind;

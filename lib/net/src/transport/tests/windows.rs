@@ -1,8 +1,9 @@
 //! The send window on a real connection. `window/tests.rs` has its sizes in virtual time.
 
 use super::harness::*;
-use crate::transport::window::Signal;
-use crate::transport::{NetEvent, RETIRE_DELAY_MS, exchange};
+use crate::transport::admission::exchange;
+use crate::transport::lanes::window::Signal;
+use crate::transport::{NetEvent, RETIRE_DELAY_MS};
 use chinwag_base::Lane;
 use futures::AsyncReadExt;
 use libp2p::core::muxing::SubstreamBox;

@@ -8,24 +8,24 @@
 //! - QUIC instead of TCP on a long path, where a lost packet of a chunk would stall pings and writes too.
 //!   Likewise between a relay and a member with many circuits, of which TCP allows only a few.
 
-use super::Path;
-use super::dialling::dial_order;
+use super::dial_order;
 use super::host::Host;
+use crate::transport::Path;
 use chinwag_base::address::{self, Address, Transport};
 use std::net::IpAddr;
 
 /// The path in use, and what this machine knows about it.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct CurrentPath {
-    pub(super) path: Path,
+pub(in crate::transport) struct CurrentPath {
+    pub(in crate::transport) path: Path,
     /// Whether the system would now reach the peer from another local address.
-    pub(super) has_new_route: bool,
-    pub(super) prefers_quic: bool,
+    pub(in crate::transport) has_new_route: bool,
+    pub(in crate::transport) prefers_quic: bool,
 }
 
 /// Those of a peer's `announced` addresses that are better than the `current` path, in the order in which to
 /// dial them. `own` are this node's listening addresses.
-pub(super) fn better_addresses(
+pub(in crate::transport) fn better_addresses(
     current: CurrentPath,
     announced: &[Address],
     own: &[Address],

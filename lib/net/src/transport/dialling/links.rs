@@ -4,12 +4,12 @@
 //! at the same time, the one that the smaller id dialled is better; otherwise the newer one.
 //! The others *retire*: they deliver the frames that they have begun to write, and close.
 
-use super::address::source_for;
-use super::connection::{CloseMode, Connection, Peer};
-use super::exchange::Handshake;
-use super::frame::{TRUNCATED, is_timeout};
-use super::inbox::QueuedEvent;
-use super::{ANSWER_MS_MAX, DisconnectReason, NetEvent, Path, SIMULTANEOUS_DIAL_WINDOW_MS};
+use crate::transport::address::source_for;
+use crate::transport::admission::exchange::Handshake;
+use crate::transport::lanes::connection::{CloseMode, Connection, Peer};
+use crate::transport::lanes::frame::{TRUNCATED, is_timeout};
+use crate::transport::lanes::inbox::QueuedEvent;
+use crate::transport::{ANSWER_MS_MAX, DisconnectReason, NetEvent, Path, SIMULTANEOUS_DIAL_WINDOW_MS};
 use chinwag_base::NodeId;
 use chinwag_base::limits::CONNECTIONS_PER_PEER_MAX;
 use libp2p::swarm::{ConnectionError, ConnectionId};
@@ -17,7 +17,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-pub(super) struct Link {
+pub(in crate::transport) struct Link {
     id: ConnectionId,
     connection: Arc<Connection>,
     path: Path,
@@ -30,7 +30,7 @@ pub(super) struct Link {
 }
 
 impl Link {
-    pub(super) fn new(
+    pub(in crate::transport) fn new(
         id: ConnectionId,
         connection: Arc<Connection>,
         path: Path,
@@ -40,32 +40,32 @@ impl Link {
         Link { id, connection, path, source, handshake, established: Instant::now(), ready: false }
     }
 
-    pub(super) fn id(&self) -> ConnectionId {
+    pub(in crate::transport) fn id(&self) -> ConnectionId {
         self.id
     }
 
-    pub(super) fn path(&self) -> Path {
+    pub(in crate::transport) fn path(&self) -> Path {
         self.path
     }
 
-    pub(super) fn source(&self) -> Option<IpAddr> {
+    pub(in crate::transport) fn source(&self) -> Option<IpAddr> {
         self.source
     }
 
     /// Whether both ends would prefer a connection that this node dials now. Within the window of
     /// simultaneous dials, the peer's may win. The margin is for the time that a dial usually takes.
-    pub(super) fn can_be_replaced(&self) -> bool {
+    pub(in crate::transport) fn can_be_replaced(&self) -> bool {
         let window = Duration::from_millis(SIMULTANEOUS_DIAL_WINDOW_MS + ANSWER_MS_MAX);
         self.path.dialled || !self.path.is_direct() || self.established.elapsed() > window
     }
 
     /// The instance number that the peer sent during admission.
-    pub(super) fn instance(&self) -> u64 {
+    pub(in crate::transport) fn instance(&self) -> u64 {
         self.handshake.instance
     }
 
     /// The reason for the disconnect, from the task's close reason and the transport's error.
-    pub(super) fn reason(&self, cause: Option<&ConnectionError>) -> DisconnectReason {
+    pub(in crate::transport) fn reason(&self, cause: Option<&ConnectionError>) -> DisconnectReason {
         let by_transport = match cause {
             Some(ConnectionError::KeepAliveTimeout) => Some(DisconnectReason::TimedOut),
             Some(ConnectionError::IO(error)) if is_timeout(error) => Some(DisconnectReason::TimedOut),
@@ -87,31 +87,31 @@ impl Link {
 
 /// All connections to one peer.
 #[derive(Default)]
-pub(super) struct Links {
+pub(in crate::transport) struct Links {
     all: Vec<Link>,
     /// The peer and its path as last reported to the driver; `None` until a connection's lanes are open.
     reported: Option<(Arc<Peer>, Path)>,
 }
 
 impl Links {
-    pub(super) fn all(&self) -> &[Link] {
+    pub(in crate::transport) fn all(&self) -> &[Link] {
         &self.all
     }
 
     /// The path of the connection in use.
-    pub(super) fn path(&self) -> Option<Path> {
+    pub(in crate::transport) fn path(&self) -> Option<Path> {
         self.reported.as_ref().map(|(_, path)| *path)
     }
 
     /// The connection in use, unless another one is opening.
-    pub(super) fn only(&self) -> Option<&Link> {
+    pub(in crate::transport) fn only(&self) -> Option<&Link> {
         let mut staying = self.all.iter().filter(|link| link.connection.close_mode() != CloseMode::Retired);
         staying.next().filter(|link| link.ready && staying.next().is_none())
     }
 
     /// Adds a connection whose lanes are not open yet, or returns the reason for refusing it.
     /// A *reroute* was dialled to replace an open connection.
-    pub(super) fn add(&mut self, link: Link, is_reroute: bool) -> Result<(), &'static str> {
+    pub(in crate::transport) fn add(&mut self, link: Link, is_reroute: bool) -> Result<(), &'static str> {
         if self.all.len() >= CONNECTIONS_PER_PEER_MAX {
             return Err("too many connections to this peer");
         }
@@ -135,7 +135,7 @@ impl Links {
 
     /// Records that the lanes of a connection are open.
     /// Returns `Connected` if this is the peer's first open connection.
-    pub(super) fn open(
+    pub(in crate::transport) fn open(
         &mut self,
         id: ConnectionId,
         peer: NodeId,
@@ -151,7 +151,11 @@ impl Links {
     }
 
     /// Removes a connection. Returns `Disconnected` if it was the last open one.
-    pub(super) fn remove(&mut self, id: ConnectionId, reason: DisconnectReason) -> Option<QueuedEvent> {
+    pub(in crate::transport) fn remove(
+        &mut self,
+        id: ConnectionId,
+        reason: DisconnectReason,
+    ) -> Option<QueuedEvent> {
         self.all.retain(|link| link.id != id);
         let ready: Vec<&Link> = self.all.iter().filter(|link| link.ready).collect();
         if ready.iter().all(|link| link.connection.close_mode() == CloseMode::Retired) {
@@ -171,7 +175,7 @@ impl Links {
     }
 
     /// Selects the connection to use and retires the others. Returns `Rerouted` if the choice has changed.
-    pub(super) fn choose(&mut self, me: NodeId) -> Option<NetEvent> {
+    pub(in crate::transport) fn choose(&mut self, me: NodeId) -> Option<NetEvent> {
         let (peer, path) = self.reported.as_mut()?;
         let by_smaller = |link: &Link| link.path.dialled == (me < peer.id());
         let better = |a: &&Link, b: &&Link| {

@@ -9,7 +9,7 @@
 //! The dialler sets the size. It travels in the SYN, so it bounds both directions,
 //! also towards peers that do not set it.
 
-use super::address::from_multiaddr;
+use crate::transport::address::from_multiaddr;
 use chinwag_base::address::Transport as Kind;
 use futures::FutureExt;
 use futures::future::BoxFuture;
@@ -32,13 +32,13 @@ const SEGMENT_BYTES_MAX: u32 = 1_188;
 const SYN_INTERVAL: Duration = Duration::from_millis(500);
 
 /// libp2p's TCP transport with a small maximum segment size on dials.
-pub(super) struct SmallSegmentTcp {
+pub(in crate::transport) struct SmallSegmentTcp {
     tcp: Tcp,
     connect_timeout: Duration,
 }
 
 impl SmallSegmentTcp {
-    pub(super) fn new(connect_timeout: Duration) -> Self {
+    pub(in crate::transport) fn new(connect_timeout: Duration) -> Self {
         SmallSegmentTcp { tcp: Tcp::new(libp2p::tcp::Config::new().nodelay(true)), connect_timeout }
     }
 }

@@ -4,10 +4,10 @@
 use super::connection::{CloseMode, Connection, Peer};
 use super::frame::{Reader, Writer, is_timeout};
 use super::inbox::{FrameSender, PendingFrame};
-use super::relay::Relay;
-use super::relay_stream::{RelayStream, RelayStreamKind};
 use super::window::{Confirmations, SendWindow, Signal};
-use super::{
+use crate::transport::relay::Relay;
+use crate::transport::relay::stream::{RelayStream, RelayStreamKind};
+use crate::transport::{
     CLOSE_MS_MAX, DRAIN_MS_MAX, DisconnectReason, NetEvent, OPEN_LANES_MS_MAX, Path, RETIRE_DELAY_MS,
 };
 use chinwag_base::address::Transport;
@@ -31,7 +31,7 @@ use tokio::time::{Instant, Sleep, sleep};
 const FRAMES_PER_POLL_MAX: usize = 64;
 
 #[derive(Debug, Clone, Copy)]
-pub(super) enum Substream {
+pub(in crate::transport) enum Substream {
     Lane(Lane),
     RelayStream(RelayStreamKind),
 }
@@ -59,7 +59,7 @@ const SUBSTREAMS: [Substream; 5] = [
 ];
 
 /// The inbound upgrade, which accepts any of the listed protocols.
-pub(super) struct AcceptUpgrade(&'static [Substream]);
+pub(in crate::transport) struct AcceptUpgrade(&'static [Substream]);
 
 impl UpgradeInfo for AcceptUpgrade {
     type Info = &'static Substream;
@@ -80,7 +80,7 @@ impl InboundUpgrade<Stream> for AcceptUpgrade {
     }
 }
 
-pub(super) enum OpeningSubstream {
+pub(in crate::transport) enum OpeningSubstream {
     Lane(Lane),
     RelayStream(oneshot::Sender<RelayStream>, OwnedSemaphorePermit),
 }
@@ -90,7 +90,7 @@ type OpenUpgrade = ReadyUpgrade<Substream>;
 
 /// A message from a connection's handler to the swarm behaviour.
 #[derive(Debug)]
-pub(super) enum HandlerEvent {
+pub(in crate::transport) enum HandlerEvent {
     /// All lanes are open.
     Ready,
     /// The connection is to be closed. [`Connection::close_reason`] has the reason.
@@ -190,7 +190,7 @@ fn timer(ms: u64) -> Pin<Box<Sleep>> {
     Box::pin(sleep(Duration::from_millis(ms)))
 }
 
-pub(super) struct Handler {
+pub(in crate::transport) struct Handler {
     connection: Arc<Connection>,
     inbox: FrameSender,
     dialled: bool,
@@ -215,7 +215,7 @@ pub(super) struct Handler {
 type Event = ConnectionHandlerEvent<OpenUpgrade, OpeningSubstream, HandlerEvent>;
 
 impl Handler {
-    pub(super) fn new(
+    pub(in crate::transport) fn new(
         connection: Arc<Connection>,
         inbox: FrameSender,
         relay: Relay,

@@ -15,7 +15,7 @@ use std::task::{Context, Poll, ready};
 /// and a quarter of a second at 2 Mbit/s.
 const UNSENT_BYTES_MAX: u32 = 64 * 1024;
 
-pub(super) fn limit_unsent_bytes(stream: &TcpStream) {
+pub(in crate::transport) fn limit_unsent_bytes(stream: &TcpStream) {
     // Loopback has no slow link. And without the limit a connection still works.
     if stream.0.peer_addr().is_ok_and(|peer| !peer.ip().is_loopback()) {
         let _unsupported = chinwag_os::net::limit_unsent_bytes(SockRef::from(&stream.0), UNSENT_BYTES_MAX);
@@ -23,13 +23,13 @@ pub(super) fn limit_unsent_bytes(stream: &TcpStream) {
 }
 
 /// A stream that accepts no bytes while a flush is unfinished. Yamux flushes after each frame.
-pub(super) struct Throttled<S> {
+pub(in crate::transport) struct Throttled<S> {
     stream: S,
     is_flushing: bool,
 }
 
 impl<S> Throttled<S> {
-    pub(super) fn new(stream: S) -> Self {
+    pub(in crate::transport) fn new(stream: S) -> Self {
         Throttled { stream, is_flushing: false }
     }
 }

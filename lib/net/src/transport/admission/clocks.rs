@@ -18,25 +18,25 @@ use std::time::Duration;
 
 /// One reading of another member's clock.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct ClockReading {
+pub(in crate::transport) struct ClockReading {
     /// How far the peer's clock is ahead of this node's, in milliseconds.
-    pub(super) ahead_ms: i64,
+    pub(in crate::transport) ahead_ms: i64,
     /// The largest possible error in milliseconds; `None` if the message's travel time is unknown.
-    pub(super) error_ms: Option<u64>,
+    pub(in crate::transport) error_ms: Option<u64>,
     /// The time of the reading, by our clock.
-    pub(super) at: WallTime,
+    pub(in crate::transport) at: WallTime,
 }
 
 impl ClockReading {
     /// A reading of the peer's time `theirs`, taken between our times `sent` and `received`.
-    pub(super) fn round_trip(sent: WallTime, theirs: WallTime, received: WallTime) -> Self {
+    pub(in crate::transport) fn round_trip(sent: WallTime, theirs: WallTime, received: WallTime) -> Self {
         let took = received.unix_ms().saturating_sub(sent.unix_ms());
         let middle = sent.plus_ms(took / 2);
         ClockReading { ahead_ms: ms_ahead(theirs, middle), error_ms: Some(took.div_ceil(2)), at: received }
     }
 
     /// A reading from one message, which carried the peer's time `theirs` and arrived at `now`.
-    pub(super) fn one_way(theirs: WallTime, now: WallTime) -> Self {
+    pub(in crate::transport) fn one_way(theirs: WallTime, now: WallTime) -> Self {
         ClockReading { ahead_ms: ms_ahead(theirs, now), error_ms: None, at: now }
     }
 }
@@ -63,7 +63,7 @@ pub struct PeerClocks(Arc<Mutex<BTreeMap<NodeId, (ClockReading, Moment)>>>);
 
 impl PeerClocks {
     /// Stores a reading of `peer`'s clock that was taken at `taken_at`.
-    pub(super) fn insert(&self, peer: NodeId, reading: ClockReading, taken_at: Moment) {
+    pub(in crate::transport) fn insert(&self, peer: NodeId, reading: ClockReading, taken_at: Moment) {
         let mut all = lock(&self.0);
         if all.len() >= CONNECTIONS_MAX && !all.contains_key(&peer) {
             let oldest = all.iter().min_by_key(|(_, (_, taken_at))| *taken_at).map(|(peer, _)| *peer);

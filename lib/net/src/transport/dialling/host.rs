@@ -3,7 +3,7 @@
 //! The form of an address doesn't show whether other machines reach it: 10.89.1.1 may be an office's server
 //! or a bridge to containers. So the addresses of the default routes come first, and those of bridges last.
 
-use super::address::source_for;
+use crate::transport::address::source_for;
 use chinwag_base::Address;
 use chinwag_base::address::{self, Network};
 use chinwag_os::net::{InterfaceAddress, interface_addresses};
@@ -41,7 +41,7 @@ impl Host {
 
     /// Reads the default routes again, and the interfaces only if one of `listening` is unknown. At start-up
     /// the listeners report each address of each interface separately, and a host of containers has hundreds.
-    pub(super) fn refresh(&mut self, listening: &[Address]) {
+    pub(in crate::transport) fn refresh(&mut self, listening: &[Address]) {
         self.defaults = default_sources();
         let is_unknown =
             |at: &Address| at.is_usable() && !at.is_loopback() && self.find(at.socket.ip()).is_none();
@@ -51,7 +51,7 @@ impl Host {
     }
 
     /// The addresses of all interfaces.
-    pub(super) fn ips(&self) -> Vec<IpAddr> {
+    pub(in crate::transport) fn ips(&self) -> Vec<IpAddr> {
         self.interfaces.iter().map(|address| address.ip).collect()
     }
 
@@ -70,7 +70,7 @@ impl Host {
     }
 
     /// Whether this machine's address `ip` is on its LAN: the network of a default route that is no VPN.
-    pub(super) fn is_lan(&self, ip: IpAddr) -> bool {
+    pub(in crate::transport) fn is_lan(&self, ip: IpAddr) -> bool {
         let is_tunnel = self.find(ip).is_some_and(|address| address.is_tunnel);
         self.is_default(ip) && !is_tunnel && Network::of(ip) != Network::Shared
     }
@@ -107,7 +107,7 @@ impl Host {
 }
 
 /// The source addresses of the default routes. Unlike a list of the interfaces, this costs next to nothing.
-pub(super) fn default_sources() -> Vec<IpAddr> {
+pub(in crate::transport) fn default_sources() -> Vec<IpAddr> {
     PROBE_TARGETS.into_iter().filter_map(source_for).collect()
 }
 

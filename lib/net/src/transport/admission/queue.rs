@@ -7,8 +7,8 @@
 //! For example, a stranger holds all slots with idle connections. A member's connection then takes the
 //! stranger's oldest slot at once. The stranger's next connections can only replace its own.
 
-use super::ADMISSION_GRACE_MS;
 use super::source::ConnectionSource;
+use crate::transport::ADMISSION_GRACE_MS;
 use chinwag_base::limits::ADMISSIONS_MAX;
 use chinwag_os::lock;
 use std::sync::Mutex;
@@ -18,7 +18,7 @@ use tokio::time::Instant;
 
 /// The occupied slots, oldest first.
 #[derive(Default)]
-pub(super) struct AdmissionQueue(Mutex<Vec<Slot>>);
+pub(in crate::transport) struct AdmissionQueue(Mutex<Vec<Slot>>);
 
 struct Slot {
     source: ConnectionSource,
@@ -30,7 +30,7 @@ struct Slot {
 impl AdmissionQueue {
     /// Takes a slot; `None` if the queue is full and no connection may be evicted. The returned receiver
     /// resolves when the connection is evicted, and dropping the receiver frees the slot.
-    pub(super) fn enter(&self, source: ConnectionSource) -> Option<oneshot::Receiver<()>> {
+    pub(in crate::transport) fn enter(&self, source: ConnectionSource) -> Option<oneshot::Receiver<()>> {
         let mut slots = lock(&self.0);
         slots.retain(|slot| !slot.handle.is_closed());
         if slots.len() >= ADMISSIONS_MAX {

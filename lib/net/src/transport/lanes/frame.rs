@@ -3,8 +3,8 @@
 //! of the other end have arrived. A frame of the probe lane that begins with a zero is a signal of the send
 //! window (`window.rs`).
 
-use super::DisconnectReason;
-use super::base::innermost_io_error;
+use crate::transport::DisconnectReason;
+use crate::transport::base::innermost_io_error;
 use chinwag_base::Lane;
 use futures::{AsyncRead, AsyncWrite, TryStreamExt, stream};
 use std::io;
@@ -16,10 +16,10 @@ const LENGTH_PREFIX_BYTES: usize = 4;
 const BATCH_BYTES: usize = 16 * 1024;
 
 /// Texts for [`DisconnectReason::Misbehaved`].
-pub(super) const TRUNCATED: &str = "a frame was cut short";
+pub(in crate::transport) const TRUNCATED: &str = "a frame was cut short";
 const TOO_LONG: &str = "it announced a frame above its lane's limit";
 
-pub(super) struct Reader {
+pub(in crate::transport) struct Reader {
     lane: Lane,
     head: [u8; LENGTH_PREFIX_BYTES],
     body: Vec<u8>,
@@ -30,21 +30,21 @@ pub(super) struct Reader {
 }
 
 impl Reader {
-    pub(super) fn new(lane: Lane) -> Self {
+    pub(in crate::transport) fn new(lane: Lane) -> Self {
         Reader { lane, head: [0; LENGTH_PREFIX_BYTES], body: Vec::new(), read: 0, total_bytes: 0 }
     }
 
     /// The bytes of the next frame that have arrived.
-    pub(super) fn partial_bytes(&self) -> usize {
+    pub(in crate::transport) fn partial_bytes(&self) -> usize {
         self.read
     }
 
-    pub(super) fn total_bytes(&self) -> u64 {
+    pub(in crate::transport) fn total_bytes(&self) -> u64 {
         self.total_bytes
     }
 
     /// The next frame, or `None` for a goodbye. The error is the reason to close the connection.
-    pub(super) fn poll(
+    pub(in crate::transport) fn poll(
         &mut self,
         stream: &mut (impl AsyncRead + Unpin),
         cx: &mut Context<'_>,
@@ -99,13 +99,13 @@ pub fn frames(lane: Lane, bytes: &[u8], step: usize) -> (Vec<Vec<u8>>, bool) {
 }
 
 /// Whether the transport timed out. On QUIC a timeout is the only sign of a dead process.
-pub(super) fn is_timeout(error: &io::Error) -> bool {
+pub(in crate::transport) fn is_timeout(error: &io::Error) -> bool {
     innermost_io_error(error).is_some_and(|error| error.kind() == io::ErrorKind::TimedOut)
 }
 
 /// Writes one lane's frames in batches.
 #[derive(Default)]
-pub(super) struct Writer {
+pub(in crate::transport) struct Writer {
     batch: Vec<u8>,
     /// A large frame whose length ends the batch. It becomes the next batch without a copy.
     large_frame: Option<Vec<u8>>,
@@ -119,18 +119,18 @@ pub(super) struct Writer {
 
 impl Writer {
     /// Sends a goodbye after all queued frames.
-    pub(super) fn queue_goodbye(&mut self) {
+    pub(in crate::transport) fn queue_goodbye(&mut self) {
         self.goodbyes += 1;
     }
 
     /// Whether some bytes of the frames that were taken from the queue are still to be written.
-    pub(super) fn is_writing(&self) -> bool {
+    pub(in crate::transport) fn is_writing(&self) -> bool {
         self.written < self.batch.len() || self.large_frame.is_some()
     }
 
     /// Writes the frames that `next` returns.
     /// `Ready` when there are no more, `Pending` when the stream is full.
-    pub(super) fn poll(
+    pub(in crate::transport) fn poll(
         &mut self,
         stream: &mut (impl AsyncWrite + Unpin),
         cx: &mut Context<'_>,

@@ -1,9 +1,9 @@
-//! State shared by a connection's task, the [`Network`](super::Network) handle and the behaviour: the queues
+//! State shared by a connection's task, the [`Network`](crate::transport::Network) handle and the behaviour: the queues
 //! of outgoing frames and a few flags. Through this state the driver hands frames to the connection's task
 //! directly, without the swarm.
 
-use super::relay_stream::{RelayStream, RelayStreamKind};
-use super::{DisconnectReason, SendError};
+use crate::transport::relay::stream::{RelayStream, RelayStreamKind};
+use crate::transport::{DisconnectReason, SendError};
 use chinwag_base::{Lane, NodeId};
 use chinwag_node::lanes::{BulkFull, LaneQueues};
 use chinwag_os::lock;
@@ -14,7 +14,7 @@ use tokio::sync::oneshot;
 
 /// Whether and how a connection closes.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum CloseMode {
+pub(in crate::transport) enum CloseMode {
     #[default]
     Open,
     /// Another connection to the same peer replaces this one, which closes once both ends have had time to
@@ -25,14 +25,14 @@ pub(super) enum CloseMode {
 }
 
 /// A request to open a relay stream: the stream's kind, and the channel that receives the opened stream.
-pub(super) type RelayStreamRequest = (RelayStreamKind, oneshot::Sender<RelayStream>);
+pub(in crate::transport) type RelayStreamRequest = (RelayStreamKind, oneshot::Sender<RelayStream>);
 
 /// The state of one connection that its task shares with the `Network` handle and the behaviour.
 #[derive(Default)]
-pub(super) struct Connection {
+pub(in crate::transport) struct Connection {
     /// Pending requests to open relay streams, at most one for each circuit that is being dialled or relayed.
     relay_streams: Mutex<Vec<RelayStreamRequest>>,
-    /// See [`Network::is_crowded`](super::Network::is_crowded).
+    /// See [`Network::is_crowded`](crate::transport::Network::is_crowded).
     is_crowded: AtomicBool,
     close_mode: Mutex<CloseMode>,
     /// Set once all lanes are open.
@@ -44,7 +44,7 @@ pub(super) struct Connection {
 
 impl Connection {
     /// The next frame to write. A retired (replaced) connection leaves the frames to its replacement.
-    pub(super) fn pop(&self, lane: Lane) -> Option<Vec<u8>> {
+    pub(in crate::transport) fn pop(&self, lane: Lane) -> Option<Vec<u8>> {
         let peer = self.peer.get()?;
         let is_used = lock(&peer.connections).first().is_some_and(|used| std::ptr::eq(&**used, self));
         if !is_used {
@@ -54,56 +54,56 @@ impl Connection {
     }
 
     /// The next relay stream to open.
-    pub(super) fn pop_relay_request(&self) -> Option<RelayStreamRequest> {
+    pub(in crate::transport) fn pop_relay_request(&self) -> Option<RelayStreamRequest> {
         lock(&self.relay_streams).pop()
     }
 
-    pub(super) fn set_crowded(&self) {
+    pub(in crate::transport) fn set_crowded(&self) {
         self.is_crowded.store(true, Ordering::Relaxed);
     }
 
-    pub(super) fn close(&self, how: CloseMode) {
+    pub(in crate::transport) fn close(&self, how: CloseMode) {
         let mut close_mode = lock(&self.close_mode);
         *close_mode = how.max(*close_mode);
         drop(close_mode);
         self.task.wake();
     }
 
-    pub(super) fn close_now(&self, reason: DisconnectReason) {
+    pub(in crate::transport) fn close_now(&self, reason: DisconnectReason) {
         self.set_close_reason(reason);
         self.close(CloseMode::Now);
     }
 
-    pub(super) fn close_mode(&self) -> CloseMode {
+    pub(in crate::transport) fn close_mode(&self) -> CloseMode {
         *lock(&self.close_mode)
     }
 
     /// Sets the close reason, unless one is already set.
-    pub(super) fn set_close_reason(&self, reason: DisconnectReason) {
+    pub(in crate::transport) fn set_close_reason(&self, reason: DisconnectReason) {
         lock(&self.close_reason).get_or_insert(reason);
     }
 
-    pub(super) fn close_reason(&self) -> Option<DisconnectReason> {
+    pub(in crate::transport) fn close_reason(&self) -> Option<DisconnectReason> {
         lock(&self.close_reason).clone()
     }
 
-    pub(super) fn attach(&self, peer: Arc<Peer>) {
+    pub(in crate::transport) fn attach(&self, peer: Arc<Peer>) {
         let _already = self.peer.set(peer);
         self.task.wake();
     }
 
     /// The peer, once the driver has received the peer's `Connected` event and so expects frames.
-    pub(super) fn active_peer(&self) -> Option<&Arc<Peer>> {
+    pub(in crate::transport) fn active_peer(&self) -> Option<&Arc<Peer>> {
         self.peer.get().filter(|peer| peer.active.load(Ordering::Acquire))
     }
 
     /// Whether `chinwag lab` has partitioned this node from the peer,
     /// so that no frame may be written or read.
-    pub(super) fn is_cut(&self) -> bool {
+    pub(in crate::transport) fn is_cut(&self) -> bool {
         self.peer.get().is_some_and(|peer| peer.cut.load(Ordering::Acquire))
     }
 
-    pub(super) fn register(&self, waker: &std::task::Waker) {
+    pub(in crate::transport) fn register(&self, waker: &std::task::Waker) {
         self.task.register(waker);
     }
 }
@@ -115,7 +115,7 @@ impl std::fmt::Debug for Peer {
 }
 
 /// The state of a connected peer, which lives from its `Connected` event to its `Disconnected` event.
-pub(super) struct Peer {
+pub(in crate::transport) struct Peer {
     id: NodeId,
     /// Whether the driver has received `Connected`.
     active: AtomicBool,
@@ -128,7 +128,7 @@ pub(super) struct Peer {
 }
 
 impl Peer {
-    pub(super) fn new(id: NodeId, is_cut: bool) -> Arc<Self> {
+    pub(in crate::transport) fn new(id: NodeId, is_cut: bool) -> Arc<Self> {
         Arc::new(Peer {
             id,
             active: AtomicBool::new(false),
@@ -138,34 +138,34 @@ impl Peer {
         })
     }
 
-    pub(super) fn id(&self) -> NodeId {
+    pub(in crate::transport) fn id(&self) -> NodeId {
         self.id
     }
 
-    pub(super) fn activate(&self) {
+    pub(in crate::transport) fn activate(&self) {
         self.active.store(true, Ordering::Release);
         self.wake();
     }
 
     /// Wakes the tasks of all connections to this peer.
-    pub(super) fn wake(&self) {
+    pub(in crate::transport) fn wake(&self) {
         lock(&self.connections).iter().for_each(|connection| connection.task.wake());
     }
 
-    pub(super) fn set_cut(&self, is_cut: bool) {
+    pub(in crate::transport) fn set_cut(&self, is_cut: bool) {
         self.cut.store(is_cut, Ordering::Release);
         self.wake();
     }
 
     /// Returns whether the first of `connections` takes over from another one.
-    pub(super) fn set_connections(&self, connections: Vec<Arc<Connection>>) -> bool {
+    pub(in crate::transport) fn set_connections(&self, connections: Vec<Arc<Connection>>) -> bool {
         let used = connections.first().cloned();
         let before = std::mem::replace(&mut *lock(&self.connections), connections);
         self.wake();
         before.first().zip(used).is_some_and(|(before, used)| !Arc::ptr_eq(before, &used))
     }
 
-    pub(super) fn push(&self, lane: Lane, slot: u8, frame: Vec<u8>) -> Result<(), SendError> {
+    pub(in crate::transport) fn push(&self, lane: Lane, slot: u8, frame: Vec<u8>) -> Result<(), SendError> {
         self.active_connection().ok_or(SendError::NotConnected)?;
         lock(&self.queues).push(lane, slot, frame).map_err(|BulkFull| SendError::BulkFull)?;
         self.wake();
@@ -174,7 +174,10 @@ impl Peer {
 
     /// Opens a relay stream on the active connection. The receiver fails if that connection is itself
     /// relayed, or has reached its limit of relay streams.
-    pub(super) fn open_relay_stream(&self, kind: RelayStreamKind) -> Option<oneshot::Receiver<RelayStream>> {
+    pub(in crate::transport) fn open_relay_stream(
+        &self,
+        kind: RelayStreamKind,
+    ) -> Option<oneshot::Receiver<RelayStream>> {
         let connection = self.active_connection()?;
         let (sender, stream) = oneshot::channel();
         lock(&connection.relay_streams).push((kind, sender));
@@ -182,7 +185,7 @@ impl Peer {
         Some(stream)
     }
 
-    pub(super) fn is_crowded(&self) -> bool {
+    pub(in crate::transport) fn is_crowded(&self) -> bool {
         self.active_connection().is_some_and(|used| used.is_crowded.load(Ordering::Relaxed))
     }
 
@@ -190,7 +193,7 @@ impl Peer {
         lock(&self.connections).first().filter(|used| used.close_mode() != CloseMode::Now).cloned()
     }
 
-    pub(super) fn close(&self) {
+    pub(in crate::transport) fn close(&self) {
         lock(&self.connections).iter().for_each(|open| open.close_now(DisconnectReason::ClosedByUs));
     }
 }

@@ -3,21 +3,21 @@
 //! The swarm only receives connections to members. All failed dials are [`DialFailure`]s, so the layers above
 //! don't have to search nested transport errors.
 
-use super::CONNECTIONS_INBOUND_MAX;
-use super::address::{from_multiaddr, peer_of, relay_of, to_node, without_peer};
-use super::admission::{Admission, RefusalReason};
-use super::admission_queue::AdmissionQueue;
-use super::base::{Secured, innermost_io_error};
 use super::budget::{OverBudget, Unadmitted};
 use super::clocks::PeerClocks;
-use super::close_timeout::CloseTimeout;
-use super::dialling::{DialPlans, DialSlot};
-use super::event::AuthTransportError;
 use super::exchange::{self, Handshake, Outcome};
-use super::inbox::{EventSender, QueuedEvent};
-use super::quic::QuietPeers;
+use super::queue::AdmissionQueue;
 use super::source::ConnectionSource;
-use super::{ANSWER_MS_MAX, DialFailure, HANDSHAKE_MS_MAX, NetEvent, OPEN_LANES_MS_MAX};
+use super::{Admission, RefusalReason};
+use crate::transport::CONNECTIONS_INBOUND_MAX;
+use crate::transport::address::{from_multiaddr, peer_of, relay_of, to_node, without_peer};
+use crate::transport::base::close_timeout::CloseTimeout;
+use crate::transport::base::{Secured, innermost_io_error};
+use crate::transport::dialling::{DialPlans, DialSlot};
+use crate::transport::event::AuthTransportError;
+use crate::transport::lanes::inbox::{EventSender, QueuedEvent};
+use crate::transport::quic::QuietPeers;
+use crate::transport::{ANSWER_MS_MAX, DialFailure, HANDSHAKE_MS_MAX, NetEvent, OPEN_LANES_MS_MAX};
 use chinwag_base::NodeId;
 use chinwag_base::limits::{
     ADMISSION_LINGER_MS, ADMISSION_MS_MAX, CONNECTIONS_MAX, DIAL_MS_MAX, MEMBERS_MAX,
@@ -60,7 +60,7 @@ impl From<io::Error> for DialFailure {
 }
 
 /// State that the transport shares with the swarm behaviour and the `Network` handle.
-pub(super) struct Shared {
+pub(in crate::transport) struct Shared {
     admission: Arc<dyn Admission>,
     /// The random instance number that this process sends to a new peer, see
     /// [`Hello`](super::exchange::Hello).
@@ -73,7 +73,7 @@ pub(super) struct Shared {
     /// Completed handshakes that the swarm has not reported yet, by peer, direction and address.
     handshakes: Mutex<VecDeque<(HandshakeKey, Handshake)>>,
     clocks: PeerClocks,
-    /// Peers from which `chinwag lab` has partitioned this node, see [`Network::cut`](super::Network::cut).
+    /// Peers from which `chinwag lab` has partitioned this node, see [`Network::cut`](crate::transport::Network::cut).
     cut: watch::Sender<BTreeSet<NodeId>>,
     quiet_peers: QuietPeers,
     queue: AdmissionQueue,
@@ -87,7 +87,11 @@ pub(super) struct Shared {
 type HandshakeKey = (PeerId, bool, Multiaddr);
 
 impl Shared {
-    pub(super) fn new(admission: Arc<dyn Admission>, instance: u64, events: &EventSender) -> Arc<Self> {
+    pub(in crate::transport) fn new(
+        admission: Arc<dyn Admission>,
+        instance: u64,
+        events: &EventSender,
+    ) -> Arc<Self> {
         Arc::new(Shared {
             admission,
             instance,
@@ -104,7 +108,7 @@ impl Shared {
         })
     }
 
-    pub(super) fn quiet_peers(&self) -> &QuietPeers {
+    pub(in crate::transport) fn quiet_peers(&self) -> &QuietPeers {
         &self.quiet_peers
     }
 
@@ -113,7 +117,7 @@ impl Shared {
     }
 
     /// Sets the instance number that this node sends on further connections to `peer`.
-    pub(super) fn set_instance(&self, peer: NodeId, instance: u64) {
+    pub(in crate::transport) fn set_instance(&self, peer: NodeId, instance: u64) {
         let mut instances = lock(&self.instances);
         if instances.len() > MEMBERS_MAX {
             instances.pop_first();
@@ -122,31 +126,31 @@ impl Shared {
     }
 
     /// The number of established connections.
-    pub(super) fn connections(&self) -> usize {
+    pub(in crate::transport) fn connections(&self) -> usize {
         self.connections.load(Ordering::Relaxed)
     }
 
-    pub(super) fn on_connection_opened(&self) {
+    pub(in crate::transport) fn on_connection_opened(&self) {
         self.connections.fetch_add(1, Ordering::Relaxed);
     }
 
-    pub(super) fn on_connection_closed(&self) {
+    pub(in crate::transport) fn on_connection_closed(&self) {
         self.connections.fetch_sub(1, Ordering::Relaxed);
     }
 
-    pub(super) fn dial_plans(&self) -> &DialPlans {
+    pub(in crate::transport) fn dial_plans(&self) -> &DialPlans {
         &self.dial_plans
     }
 
-    pub(super) fn clocks(&self) -> &PeerClocks {
+    pub(in crate::transport) fn clocks(&self) -> &PeerClocks {
         &self.clocks
     }
 
-    pub(super) fn set_cut(&self, peers: BTreeSet<NodeId>) {
+    pub(in crate::transport) fn set_cut(&self, peers: BTreeSet<NodeId>) {
         self.cut.send_replace(peers);
     }
 
-    pub(super) fn is_cut(&self, peer: &NodeId) -> bool {
+    pub(in crate::transport) fn is_cut(&self, peer: &NodeId) -> bool {
         self.cut.borrow().contains(peer)
     }
 
@@ -170,7 +174,7 @@ impl Shared {
     }
 
     /// Removes and returns the result of the admission exchange with a peer.
-    pub(super) fn take_handshake(
+    pub(in crate::transport) fn take_handshake(
         &self,
         peer: PeerId,
         dialled: bool,
@@ -183,7 +187,12 @@ impl Shared {
     }
 
     /// Reports a refused connection to the driver, unless the inbox is half full.
-    pub(super) fn report_refusal(&self, address: &Multiaddr, peer: Option<NodeId>, why: RefusalReason) {
+    pub(in crate::transport) fn report_refusal(
+        &self,
+        address: &Multiaddr,
+        peer: Option<NodeId>,
+        why: RefusalReason,
+    ) {
         let event = NetEvent::Refused { address: from_multiaddr(address), peer, why };
         // Half of the inbox is reserved for members' events.
         if let Some(events) =
@@ -319,7 +328,7 @@ fn handshake_timeout(from: &Multiaddr) -> Duration {
 }
 
 /// Starts a dial of `to` on the base transport, without admission.
-pub(super) fn connect(
+pub(in crate::transport) fn connect(
     transport: &Weak<Mutex<Boxed<Secured>>>,
     to: Multiaddr,
     opts: DialOpts,
@@ -333,7 +342,7 @@ pub(super) fn connect(
 }
 
 /// The transport that the swarm uses.
-pub(super) struct AuthTransport {
+pub(in crate::transport) struct AuthTransport {
     /// Shared with pending dials, which call the transport only after their stagger delay.
     /// Most dials are cancelled before that, and a QUIC dial may bind a socket at once.
     base: Arc<Mutex<Boxed<Secured>>>,
@@ -341,7 +350,7 @@ pub(super) struct AuthTransport {
 }
 
 impl AuthTransport {
-    pub(super) fn new(base: Boxed<Secured>, shared: Arc<Shared>) -> Self {
+    pub(in crate::transport) fn new(base: Boxed<Secured>, shared: Arc<Shared>) -> Self {
         AuthTransport { base: Arc::new(Mutex::new(base)), shared }
     }
 }

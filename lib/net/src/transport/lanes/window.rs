@@ -63,7 +63,7 @@ const SIGNAL_BYTES_MAX: usize = 16;
 
 /// A frame of the probe lane that is about the bulk lane of its connection. The node never sees it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) enum Signal {
+pub(in crate::transport) enum Signal {
     /// Asks for a [`Signal::Read`] whenever this many further bytes have been read.
     ConfirmEach(NonZeroU64),
     /// The bytes that have been read since the lane was opened.
@@ -71,19 +71,19 @@ pub(super) enum Signal {
 }
 
 impl Signal {
-    pub(super) fn encode(self) -> Vec<u8> {
+    pub(in crate::transport) fn encode(self) -> Vec<u8> {
         codec::encode(&(SIGNAL_TAG, self))
     }
 
     /// `None` for any other frame.
-    pub(super) fn decode(frame: &[u8]) -> Option<Self> {
+    pub(in crate::transport) fn decode(frame: &[u8]) -> Option<Self> {
         codec::decode::<SIGNAL_BYTES_MAX, _>(frame.strip_prefix(&[SIGNAL_TAG])?).ok()
     }
 }
 
 /// The sender's side.
 #[derive(Debug)]
-pub(super) struct SendWindow {
+pub(in crate::transport) struct SendWindow {
     /// The most bytes that may be written and not confirmed.
     bytes: u64,
     is_lifted: bool,
@@ -107,7 +107,7 @@ struct TimedWrite {
 }
 
 impl SendWindow {
-    pub(super) fn new(now: Instant) -> Self {
+    pub(in crate::transport) fn new(now: Instant) -> Self {
         SendWindow {
             bytes: WINDOW_BYTES_INITIAL,
             is_lifted: false,
@@ -122,13 +122,13 @@ impl SendWindow {
 
     /// Makes `stream` accept only the bytes that the window allows. A write that waits for a confirmation
     /// registers no waker, so the caller must write again after [`Self::on_read`].
-    pub(super) fn limit<'a, S>(&'a mut self, stream: &'a mut S) -> Limited<'a, S> {
+    pub(in crate::transport) fn limit<'a, S>(&'a mut self, stream: &'a mut S) -> Limited<'a, S> {
         Limited { window: self, stream }
     }
 
     /// Handles [`Signal::Read`]. The window grows by the confirmed bytes, and shrinks with the time that the
     /// link has needed for them. So it settles at the bytes that the link carries in a window's time.
-    pub(super) fn on_read(&mut self, now: Instant, read: u64) {
+    pub(in crate::transport) fn on_read(&mut self, now: Instant, read: u64) {
         let read = read.min(self.written);
         if read <= self.confirmed {
             return;
@@ -158,7 +158,7 @@ impl SendWindow {
     }
 
     /// Restarts the window of an idle lane. Call this before writing.
-    pub(super) fn restart_if_idle(&mut self, now: Instant) {
+    pub(in crate::transport) fn restart_if_idle(&mut self, now: Instant) {
         let round_trips = self.shortest_round_trip.unwrap_or_default() * IDLE_ROUND_TRIPS;
         let awaits_confirmation = self.written - self.confirmed >= self.block_bytes();
         if awaits_confirmation || now.duration_since(self.confirmed_at) < round_trips.max(IDLE_TIME_MIN) {
@@ -173,12 +173,12 @@ impl SendWindow {
     }
 
     /// Ends the limit, because no more confirmations can arrive.
-    pub(super) fn lift(&mut self) {
+    pub(in crate::transport) fn lift(&mut self) {
         self.is_lifted = true;
     }
 
     /// The signal that the peer needs, if the size of a block has changed.
-    pub(super) fn next_signal(&mut self) -> Option<Signal> {
+    pub(in crate::transport) fn next_signal(&mut self) -> Option<Signal> {
         if self.announced_block_bytes == self.block_bytes() {
             return None;
         }
@@ -221,7 +221,7 @@ impl SendWindow {
 }
 
 /// See [`SendWindow::limit`].
-pub(super) struct Limited<'a, S> {
+pub(in crate::transport) struct Limited<'a, S> {
     window: &'a mut SendWindow,
     stream: &'a mut S,
 }
@@ -248,23 +248,23 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Limited<'_, S> {
 
 /// The receiver's side.
 #[derive(Debug)]
-pub(super) struct Confirmations {
+pub(in crate::transport) struct Confirmations {
     block_bytes: u64,
     confirmed: u64,
 }
 
 impl Confirmations {
-    pub(super) fn new() -> Self {
+    pub(in crate::transport) fn new() -> Self {
         Confirmations { block_bytes: BLOCK_BYTES_MIN, confirmed: 0 }
     }
 
     /// Handles [`Signal::ConfirmEach`].
-    pub(super) fn set_block_bytes(&mut self, bytes: u64) {
+    pub(in crate::transport) fn set_block_bytes(&mut self, bytes: u64) {
         self.block_bytes = bytes.max(BLOCK_BYTES_MIN);
     }
 
     /// The confirmation that is due after this many bytes of the lane have been read.
-    pub(super) fn next_signal(&mut self, read: u64) -> Option<Signal> {
+    pub(in crate::transport) fn next_signal(&mut self, read: u64) -> Option<Signal> {
         if read - self.confirmed < self.block_bytes {
             return None;
         }

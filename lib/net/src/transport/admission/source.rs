@@ -1,6 +1,6 @@
 //! The source of an incoming connection, for the limits that apply before a peer has proved anything.
 
-use super::address::{from_multiaddr, relay_of};
+use crate::transport::address::{from_multiaddr, relay_of};
 use chinwag_base::NodeId;
 use libp2p::Multiaddr;
 use std::net::{IpAddr, Ipv4Addr};

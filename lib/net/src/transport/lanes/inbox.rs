@@ -4,8 +4,8 @@
 //! driver least time is next, so a member that floods others delays mostly itself.
 //! A lane whose queue is full isn't read: its frames wait at the peer, and none is dropped.
 
-use super::NetEvent;
 use super::connection::Peer;
+use crate::transport::NetEvent;
 use chinwag_base::limits::{INBOX_BYTES_MAX, INBOX_FRAMES_MAX, INBOX_PEER_BYTES_MAX};
 use chinwag_base::{Lane, Moment, NodeId, OverlayId};
 use chinwag_crdt::{Bundle, Verifier};
@@ -37,13 +37,13 @@ const SHARED_SIGNATURES_MIN: usize = 64;
 
 /// An event from the swarm's task, with the peer that it connects or disconnects. The peer's frames are read
 /// once the driver has received its `Connected`, and delivered before its `Disconnected`.
-pub(super) type QueuedEvent = (NetEvent, Option<Arc<Peer>>);
+pub(in crate::transport) type QueuedEvent = (NetEvent, Option<Arc<Peer>>);
 
 /// The result of [`FrameSender::prepare`].
-pub(super) type PendingFrame = BoxFuture<'static, Option<NetEvent>>;
+pub(in crate::transport) type PendingFrame = BoxFuture<'static, Option<NetEvent>>;
 
 /// The sending end for the swarm's events.
-pub(super) type EventSender = tokio::sync::mpsc::Sender<QueuedEvent>;
+pub(in crate::transport) type EventSender = tokio::sync::mpsc::Sender<QueuedEvent>;
 
 /// The frames of one peer.
 struct Queue {
@@ -102,15 +102,15 @@ struct Shared {
 
 /// The sending end, for the connections' tasks.
 #[derive(Clone)]
-pub(super) struct FrameSender(Arc<Shared>);
+pub(in crate::transport) struct FrameSender(Arc<Shared>);
 
 /// The error that the inbox has been dropped.
-pub(super) struct Closed;
+pub(in crate::transport) struct Closed;
 
 impl FrameSender {
     /// Ready if the peer's lane may queue a frame. Otherwise the peer's connections are woken when the queue
     /// has capacity again.
-    pub(super) fn poll_ready(&self, peer: &Peer, lane: Lane) -> Poll<Result<(), Closed>> {
+    pub(in crate::transport) fn poll_ready(&self, peer: &Peer, lane: Lane) -> Poll<Result<(), Closed>> {
         let queues = &mut *lock(&self.0.queues);
         if queues.is_closed {
             return Poll::Ready(Err(Closed));
@@ -127,7 +127,7 @@ impl FrameSender {
 
     /// Makes the event for a frame. The signatures of a large frame are checked, and its blob is hashed, on
     /// another thread first. `None` if that thread has failed.
-    pub(super) fn prepare(&self, peer: NodeId, lane: Lane, bytes: Vec<u8>) -> PendingFrame {
+    pub(in crate::transport) fn prepare(&self, peer: NodeId, lane: Lane, bytes: Vec<u8>) -> PendingFrame {
         if bytes.len() <= SMALL_FRAME_BYTES || !wire::may_be_signed(&bytes) {
             return std::future::ready(Some(NetEvent::Frame { peer, lane, bytes })).boxed();
         }
@@ -142,7 +142,7 @@ impl FrameSender {
     }
 
     /// Queues a frame. [`Self::poll_ready`] must have returned `Ready` before.
-    pub(super) fn put(&self, event: NetEvent) {
+    pub(in crate::transport) fn put(&self, event: NetEvent) {
         let Some((peer, lane, len)) = event.frame_header() else { return };
         let queues = &mut *lock(&self.0.queues);
         let Some(queue) = queues.peers.get_mut(&peer) else { return };
@@ -260,7 +260,10 @@ pub struct Inbox {
     probes_in_a_row: u32,
 }
 
-pub(super) fn inbox(verifier: Verifier, overlay: OverlayId) -> (EventSender, FrameSender, Inbox) {
+pub(in crate::transport) fn inbox(
+    verifier: Verifier,
+    overlay: OverlayId,
+) -> (EventSender, FrameSender, Inbox) {
     let (sender, events) = tokio::sync::mpsc::channel(INBOX_EVENTS_MAX);
     let verifying = Arc::new(Semaphore::new(VERIFYING_THREADS_MAX));
     let frames = Arc::new(Shared {
@@ -494,7 +497,7 @@ mod tests {
         put(&frames, &other, Lane::Gossip, vec![1]);
         put(&frames, &one, Lane::Bulk, vec![1]);
         inbox.charge(&one.id(), Moment::from_millis(1), Duration::from_secs(1));
-        let reason = super::super::DisconnectReason::Reset;
+        let reason = crate::transport::DisconnectReason::Reset;
         assert!(
             events.try_send((NetEvent::Disconnected { peer: one.id(), reason }, Some(one.clone()))).is_ok()
         );

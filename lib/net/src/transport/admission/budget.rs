@@ -7,8 +7,8 @@
 //!
 //! | connection | what is counted | where |
 //! |---|---|---|
-//! | TCP, and a circuit | the decrypted bytes that Yamux reads | [`multiplexer`](super::multiplexer) |
-//! | QUIC | the bytes of its datagrams | [`quic`](super::quic) |
+//! | TCP, and a circuit | the decrypted bytes that Yamux reads | [`multiplexer`](crate::transport::base::multiplexer) |
+//! | QUIC | the bytes of its datagrams | [`quic`](crate::transport::quic) |
 
 use libp2p::core::muxing::{StreamMuxer, StreamMuxerBox, StreamMuxerEvent, StreamMuxerExt, SubstreamBox};
 use std::io;
@@ -17,10 +17,10 @@ use std::task::{Context, Poll};
 
 #[derive(Debug, thiserror::Error)]
 #[error("it has sent too much without being admitted")]
-pub(super) struct OverBudget;
+pub(in crate::transport) struct OverBudget;
 
 /// The handle to one connection's budget, which its transport enforces.
-pub(super) trait Budget: Send {
+pub(in crate::transport) trait Budget: Send {
     /// Whether the connection has failed because of its budget.
     fn is_exceeded(&self) -> bool;
     /// Gives the connection the limits of a member.
@@ -35,21 +35,21 @@ pub(crate) struct Unadmitted {
 }
 
 impl Unadmitted {
-    pub(super) fn new(muxer: StreamMuxerBox, budget: impl Budget + 'static) -> Self {
+    pub(in crate::transport) fn new(muxer: StreamMuxerBox, budget: impl Budget + 'static) -> Self {
         Unadmitted { muxer, budget: Box::new(budget) }
     }
 
     /// The connection, for the admission exchange.
-    pub(super) fn muxer(&mut self) -> &mut StreamMuxerBox {
+    pub(in crate::transport) fn muxer(&mut self) -> &mut StreamMuxerBox {
         &mut self.muxer
     }
 
-    pub(super) fn has_exceeded_budget(&self) -> bool {
+    pub(in crate::transport) fn has_exceeded_budget(&self) -> bool {
         self.budget.is_exceeded()
     }
 
     /// Lifts the budget. Call this only for a peer that has proved that it is a member.
-    pub(super) fn admit(self) -> StreamMuxerBox {
+    pub(in crate::transport) fn admit(self) -> StreamMuxerBox {
         self.budget.lift();
         self.muxer
     }

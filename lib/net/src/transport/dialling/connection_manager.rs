@@ -4,21 +4,21 @@
 //! last such connection is gone. A peer that has restarted or moved sends another `instance` number during
 //! admission, and is reported as disconnected and connected again.
 
-use super::address::{
+use super::host::Host;
+use super::links::{Link, Links};
+use super::reroute::{CurrentPath, better_addresses};
+use super::{DialHandle, DialLimit, dial_order, failure_of, near_tcp, refused_addresses, remote_quic};
+use crate::transport::address::{
     circuit_multiaddr, from_multiaddr, relay_of, source_for, to_multiaddr, to_node, to_peer,
 };
-use super::auth::Shared;
-use super::connection::Connection;
-use super::dialling::{
-    DialHandle, DialLimit, dial_order, failure_of, near_tcp, refused_addresses, remote_quic,
+use crate::transport::admission::auth::Shared;
+use crate::transport::lanes::connection::Connection;
+use crate::transport::lanes::handler::{Handler, HandlerEvent};
+use crate::transport::lanes::inbox::{FrameSender, QueuedEvent};
+use crate::transport::relay::Relay;
+use crate::transport::{
+    CONNECTIONS_INBOUND_MAX, ConnectedPeers, DialFailure, DisconnectReason, NetEvent, Path,
 };
-use super::handler::{Handler, HandlerEvent};
-use super::host::Host;
-use super::inbox::{FrameSender, QueuedEvent};
-use super::links::{Link, Links};
-use super::relay::Relay;
-use super::reroute::{CurrentPath, better_addresses};
-use super::{CONNECTIONS_INBOUND_MAX, ConnectedPeers, DialFailure, DisconnectReason, NetEvent, Path};
 use chinwag_base::limits::{CONNECTIONS_MAX, DIALS_MAX, MEMBERS_MAX};
 use chinwag_base::{Address, NodeId, address};
 use chinwag_membership::Route;
@@ -66,7 +66,7 @@ struct DiscoveredDial {
 
 /// The swarm behaviour that tracks the dials and connections of all peers, and reports connects and
 /// disconnects to the driver.
-pub(super) struct ConnectionManager {
+pub(in crate::transport) struct ConnectionManager {
     me: NodeId,
     shared: Arc<Shared>,
     connected_peers: ConnectedPeers,
@@ -89,7 +89,7 @@ pub(super) struct ConnectionManager {
 }
 
 impl ConnectionManager {
-    pub(super) fn new(
+    pub(in crate::transport) fn new(
         me: NodeId,
         shared: Arc<Shared>,
         connected_peers: ConnectedPeers,
@@ -114,8 +114,8 @@ impl ConnectionManager {
         }
     }
 
-    /// See [`Network::dial`](super::Network::dial).
-    pub(super) fn dial(&mut self, peer: NodeId, addresses: &[Address]) {
+    /// See [`Network::dial`](crate::transport::Network::dial).
+    pub(in crate::transport) fn dial(&mut self, peer: NodeId, addresses: &[Address]) {
         let mut order = dial_order(addresses, &self.own);
         address::cut(&mut order, |ip| self.last_ips.get(&peer) == Some(&ip));
         if self.is_direct(&peer)
@@ -131,8 +131,13 @@ impl ConnectionManager {
         self.dials.insert(peer, Dial::Running(id, order, handle));
     }
 
-    /// See [`Network::dial_discovered`](super::Network::dial_discovered).
-    pub(super) fn dial_discovered(&mut self, peer: NodeId, addresses: &[Address], timeout: Duration) {
+    /// See [`Network::dial_discovered`](crate::transport::Network::dial_discovered).
+    pub(in crate::transport) fn dial_discovered(
+        &mut self,
+        peer: NodeId,
+        addresses: &[Address],
+        timeout: Duration,
+    ) {
         let order = dial_order(addresses, &self.own);
         let is_running = self.discovered_dials.values().any(|dial| dial.peer == peer && dial.order == order);
         if is_running || order.is_empty() || self.peers.contains_key(&peer) {
@@ -145,8 +150,8 @@ impl ConnectionManager {
         self.discovered_dials.insert(id, DiscoveredDial { peer, order, _handle: handle });
     }
 
-    /// See [`Network::reroute`](super::Network::reroute).
-    pub(super) fn reroute(
+    /// See [`Network::reroute`](crate::transport::Network::reroute).
+    pub(in crate::transport) fn reroute(
         &mut self,
         peer: NodeId,
         addresses: &[Address],
@@ -166,8 +171,8 @@ impl ConnectionManager {
         self.start_extra_dial(peer, &better, ExtraDial { is_reroute: path.is_direct(), refused: Vec::new() });
     }
 
-    /// See [`Network::redial`](super::Network::redial).
-    pub(super) fn redial(&mut self, peer: NodeId, addresses: &[Address]) {
+    /// See [`Network::redial`](crate::transport::Network::redial).
+    pub(in crate::transport) fn redial(&mut self, peer: NodeId, addresses: &[Address]) {
         let Some(link) = self.peers.get(&peer).and_then(Links::only) else { return };
         // QUIC sends each new ping at once and recovers with its ack. Loopback loses no packets.
         let backs_off = |at: &Address| at.transport == address::Transport::Tcp && !at.is_loopback();
@@ -216,8 +221,8 @@ impl ConnectionManager {
         self.discovered_dials.retain(|_, dial| dial.peer != *peer);
     }
 
-    /// See [`Network::dial_through`](super::Network::dial_through).
-    pub(super) fn dial_through(&mut self, peer: NodeId, relays: &[NodeId]) {
+    /// See [`Network::dial_through`](crate::transport::Network::dial_through).
+    pub(in crate::transport) fn dial_through(&mut self, peer: NodeId, relays: &[NodeId]) {
         if let Some(route @ Route::Relay(relay)) = self.path(&peer).map(|path| path.route)
             && !relays.contains(&relay)
         {
@@ -245,7 +250,7 @@ impl ConnectionManager {
 
     /// Sets our listening addresses, and returns the previous ones. A change ends the dials of discovered
     /// addresses, because they would show a stranger where this machine is now.
-    pub(super) fn replace_own_addresses(&mut self, own: Vec<Address>) -> Vec<Address> {
+    pub(in crate::transport) fn replace_own_addresses(&mut self, own: Vec<Address>) -> Vec<Address> {
         if own != self.own {
             self.discovered_dials.clear();
         }
@@ -254,20 +259,20 @@ impl ConnectionManager {
 
     /// Ends the connections from an address that this machine has lost. The transports would take seconds or
     /// minutes to notice.
-    pub(super) fn on_address_lost(&mut self, ip: IpAddr) {
+    pub(in crate::transport) fn on_address_lost(&mut self, ip: IpAddr) {
         self.abandon_connections_to_all_peers(DisconnectReason::Moved, |link| link.source() == Some(ip));
     }
 
     /// Reports that this machine's addresses have changed.
     /// Pending dials are forgotten, because the driver dials again.
-    pub(super) fn report_move(&mut self) {
+    pub(in crate::transport) fn report_move(&mut self) {
         self.dials.clear();
         self.extra_dials.clear();
         self.relay_dials.clear();
         self.emit((NetEvent::Moved, None));
     }
 
-    pub(super) fn link(&self, peer: &NodeId, id: ConnectionId) -> Option<&Link> {
+    pub(in crate::transport) fn link(&self, peer: &NodeId, id: ConnectionId) -> Option<&Link> {
         self.peers.get(peer)?.all().iter().find(|link| link.id() == id)
     }
 
@@ -286,7 +291,7 @@ impl ConnectionManager {
         }
     }
 
-    pub(super) fn emit(&mut self, queued: QueuedEvent) {
+    pub(in crate::transport) fn emit(&mut self, queued: QueuedEvent) {
         self.queue_action(ToSwarm::GenerateEvent(queued));
     }
 

@@ -3,7 +3,7 @@
 //! Yamux writes all pending data before it closes. On a TCP connection whose other end is gone, this blocks
 //! until the kernel gives up, minutes later. The driver must learn of the disconnect much sooner.
 
-use super::CLOSE_MS_MAX;
+use crate::transport::CLOSE_MS_MAX;
 use libp2p::core::muxing::{StreamMuxer, StreamMuxerBox, StreamMuxerEvent, StreamMuxerExt, SubstreamBox};
 use std::future::Future;
 use std::io;
@@ -13,13 +13,13 @@ use std::time::Duration;
 use tokio::time::{Sleep, sleep};
 
 /// Wraps a connection so that closing it takes at most `CLOSE_MS_MAX`.
-pub(super) struct CloseTimeout {
+pub(in crate::transport) struct CloseTimeout {
     inner: StreamMuxerBox,
     closing: Option<Pin<Box<Sleep>>>,
 }
 
 impl CloseTimeout {
-    pub(super) fn wrap(inner: StreamMuxerBox) -> StreamMuxerBox {
+    pub(in crate::transport) fn wrap(inner: StreamMuxerBox) -> StreamMuxerBox {
         StreamMuxerBox::new(CloseTimeout { inner, closing: None })
     }
 }

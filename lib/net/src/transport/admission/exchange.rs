@@ -1,4 +1,4 @@
-//! The admission exchange on the wire, see [`admission`](super::admission).
+//! The admission exchange on the wire, see [`admission`](super).
 //!
 //! Each message is a length (four bytes, big-endian, checked before anything is allocated), eight bytes of
 //! magic, and the message in bincode, which must fill the rest. Other libp2p programs open their first
@@ -6,9 +6,9 @@
 //!
 //! These messages never change, so that any two releases can tell each other their versions.
 
-use super::DialFailure;
-use super::admission::{Admission, AdmissionProof, Admitted, Issued, RefusalReason};
 use super::clocks::ClockReading;
+use super::{Admission, AdmissionProof, Admitted, Issued, RefusalReason};
+use crate::transport::DialFailure;
 use chinwag_base::codec;
 use chinwag_base::limits::ADMISSION_BYTES_MAX;
 use chinwag_base::{Grant, NodeId, OverlayId, PROTOCOL_VERSION, Removal, WallTime};
@@ -25,21 +25,21 @@ const MAGIC: &[u8; 8] = b"chinwag\x01";
 
 /// The dialler's message in the admission exchange.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub(super) struct Hello {
-    pub(super) version_min: u16,
-    pub(super) version_max: u16,
-    pub(super) overlay: OverlayId,
+pub(in crate::transport) struct Hello {
+    pub(in crate::transport) version_min: u16,
+    pub(in crate::transport) version_max: u16,
+    pub(in crate::transport) overlay: OverlayId,
     /// A random number that changes when the sender has lost all connections to the receiver, for example by
     /// a restart or a move. The receiver then closes the connections with the old number,
     /// which may be half-open.
-    pub(super) instance: u64,
-    pub(super) proof: AdmissionProof,
+    pub(in crate::transport) instance: u64,
+    pub(in crate::transport) proof: AdmissionProof,
     /// The dialler's clock, which `chinwag doctor` compares on the listener's side; `None` from a joiner.
-    pub(super) wall: Option<WallTime>,
+    pub(in crate::transport) wall: Option<WallTime>,
 }
 
 impl Hello {
-    pub(super) fn new(overlay: OverlayId, instance: u64, proof: AdmissionProof) -> Self {
+    pub(in crate::transport) fn new(overlay: OverlayId, instance: u64, proof: AdmissionProof) -> Self {
         Hello {
             version_min: PROTOCOL_VERSION,
             version_max: PROTOCOL_VERSION,
@@ -53,7 +53,7 @@ impl Hello {
 
 /// The listener's answer in the admission exchange.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub(super) enum Answer {
+pub(in crate::transport) enum Answer {
     Welcome(Welcome),
     Refused(RefusalReason),
     Evicted(Box<Removal>),
@@ -61,27 +61,27 @@ pub(super) enum Answer {
 
 /// The listener's answer to a dialler that it admits.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub(super) struct Welcome {
+pub(in crate::transport) struct Welcome {
     version: u16,
     instance: u64,
-    pub(super) grant: Box<Grant>,
-    pub(super) issued: Option<Box<Issued>>,
+    pub(in crate::transport) grant: Box<Grant>,
+    pub(in crate::transport) issued: Option<Box<Issued>>,
     wall: WallTime,
 }
 
 /// The result of a successful exchange with a member.
 #[derive(Debug, Clone)]
-pub(super) struct Handshake {
-    pub(super) grant: Box<Grant>,
-    pub(super) instance: u64,
+pub(in crate::transport) struct Handshake {
+    pub(in crate::transport) grant: Box<Grant>,
+    pub(in crate::transport) instance: u64,
     /// The instance number that this node has sent to the peer.
-    pub(super) own_instance: u64,
+    pub(in crate::transport) own_instance: u64,
     /// The reading of the peer's clock, if it sent its time.
-    pub(super) clock: Option<ClockReading>,
+    pub(in crate::transport) clock: Option<ClockReading>,
 }
 
 /// The result of the listener's side of an exchange.
-pub(super) enum Outcome {
+pub(in crate::transport) enum Outcome {
     /// The peer is admitted, and the connection is handed to the swarm.
     Admitted(Handshake),
     /// A joiner received its grant. The connection is not needed any more.
@@ -146,7 +146,7 @@ pub fn reread(bytes: &[u8]) -> [Option<Vec<u8>>; 2] {
 
 /// Runs `future`, which uses a substream of `muxer`, and polls the muxer,
 /// without which no substream makes progress.
-pub(super) async fn run_with_muxer<T>(
+pub(in crate::transport) async fn run_with_muxer<T>(
     muxer: &mut StreamMuxerBox,
     future: impl Future<Output = io::Result<T>>,
 ) -> io::Result<T> {
@@ -170,7 +170,7 @@ pub(super) async fn run_with_muxer<T>(
     .await
 }
 
-pub(super) async fn open(muxer: &mut StreamMuxerBox) -> io::Result<SubstreamBox> {
+pub(in crate::transport) async fn open(muxer: &mut StreamMuxerBox) -> io::Result<SubstreamBox> {
     stream(muxer, |muxer, cx| muxer.poll_outbound_unpin(cx)).await
 }
 
@@ -191,7 +191,10 @@ async fn stream(
 
 /// Sends `hello` and returns the listener's answer.
 /// Only the protocol version in the answer is checked, not the grant.
-pub(super) async fn send_hello(muxer: &mut StreamMuxerBox, hello: &Hello) -> Result<Welcome, DialFailure> {
+pub(in crate::transport) async fn send_hello(
+    muxer: &mut StreamMuxerBox,
+    hello: &Hello,
+) -> Result<Welcome, DialFailure> {
     let mut stream = open(muxer).await?;
     let answer = run_with_muxer(muxer, async {
         write(&mut stream, hello).await?;
@@ -207,7 +210,7 @@ pub(super) async fn send_hello(muxer: &mut StreamMuxerBox, hello: &Hello) -> Res
 }
 
 /// The dialler's side: sends this node's grant and checks the listener's.
-pub(super) async fn dial(
+pub(in crate::transport) async fn dial(
     muxer: &mut StreamMuxerBox,
     peer: NodeId,
     admission: &dyn Admission,
@@ -228,7 +231,7 @@ pub(super) async fn dial(
 
 /// The listener's side: reads and checks the peer's credential, and answers.
 /// If `full` (no more connections fit), every peer is refused.
-pub(super) async fn listen(
+pub(in crate::transport) async fn listen(
     muxer: &mut StreamMuxerBox,
     peer: NodeId,
     admission: &dyn Admission,
@@ -319,7 +322,7 @@ async fn decide_admission(
 
 /// Polls the connection until the peer closes it, so that the last message arrives.
 /// The caller limits the time.
-pub(super) async fn linger(muxer: &mut StreamMuxerBox) {
+pub(in crate::transport) async fn linger(muxer: &mut StreamMuxerBox) {
     poll_fn(|cx| {
         while let Poll::Ready(event) = muxer.poll_unpin(cx) {
             if event.is_err() {
@@ -365,11 +368,11 @@ mod tests {
     #[test]
     fn the_greeting_is_that_of_the_first_release() {
         let mut variants = Variants::default();
-        for (_, hello) in examples::read::<Hello>(include_str!("tests/hellos.txt")) {
+        for (_, hello) in examples::read::<Hello>(include_str!("../tests/hellos.txt")) {
             variants.add(&hello);
             assert_eq!(encode(&hello).unwrap()[4..], [b"chinwag\x01", &codec::encode(&hello)[..]].concat());
         }
-        let answers = examples::read::<Answer>(include_str!("tests/answers.txt"));
+        let answers = examples::read::<Answer>(include_str!("../tests/answers.txt"));
         answers.iter().for_each(|(_, answer)| _ = variants.add(answer));
         assert_eq!(variants.missing(), [""; 0]);
     }

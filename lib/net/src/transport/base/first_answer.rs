@@ -11,14 +11,14 @@ use std::time::Duration;
 use tokio::time::{Sleep, sleep};
 
 /// Wraps a stream so that reading fails with `TimedOut` unless the first bytes arrive in time.
-pub(super) struct FirstAnswer<S> {
+pub(in crate::transport) struct FirstAnswer<S> {
     stream: S,
     /// `None` once bytes have arrived.
     deadline: Option<Pin<Box<Sleep>>>,
 }
 
 impl<S> FirstAnswer<S> {
-    pub(super) fn within(limit: Duration, stream: S) -> Self {
+    pub(in crate::transport) fn within(limit: Duration, stream: S) -> Self {
         FirstAnswer { stream, deadline: Some(Box::pin(sleep(limit))) }
     }
 }

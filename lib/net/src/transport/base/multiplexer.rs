@@ -5,10 +5,10 @@
 //! ```
 //!
 //! Yamux reads all frames of all streams into memory, whether or not a task reads those streams. Its limits
-//! are fixed for a connection's life, so the [budget](super::budget) is enforced on the bytes below it.
+//! are fixed for a connection's life, so the [budget](crate::transport::admission::budget) is enforced on the bytes below it.
 
 use super::backpressure::Throttled;
-use super::budget::{Budget, OverBudget, Unadmitted};
+use crate::transport::admission::budget::{Budget, OverBudget, Unadmitted};
 use futures::future::BoxFuture;
 use futures::{AsyncRead, AsyncWrite, FutureExt};
 use libp2p::core::UpgradeInfo;
@@ -23,14 +23,14 @@ use std::task::{Context, Poll, ready};
 
 /// The upgrade from an encrypted stream to an [`Unadmitted`] connection.
 #[derive(Clone)]
-pub(super) struct Multiplexer {
+pub(in crate::transport) struct Multiplexer {
     yamux: yamux::Config,
     budget_bytes: u64,
 }
 
 impl Multiplexer {
     /// `streams_max` counts the substreams of both ends together.
-    pub(super) fn new(streams_max: usize, budget_bytes: u64) -> Self {
+    pub(in crate::transport) fn new(streams_max: usize, budget_bytes: u64) -> Self {
         let mut yamux = yamux::Config::default();
         yamux.set_max_num_streams(streams_max);
         Multiplexer { yamux, budget_bytes }

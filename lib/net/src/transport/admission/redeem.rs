@@ -2,16 +2,16 @@
 //!
 //! Redeeming needs only one connection of the base transport and one admission exchange, and no swarm.
 
-use super::address::{to_multiaddr, to_node};
-use super::admission::{AdmissionProof, Issued, RefusalReason};
 use super::auth::connect;
-use super::base::base_transport;
 use super::budget::Unadmitted;
-use super::dialling::{DialSlot, dial_order, most_informative_failure, remote_quic};
 use super::exchange::{self, Hello};
-use super::{DialFailure, NetworkError};
+use super::{AdmissionProof, Issued, RefusalReason};
 use crate::backoff::Backoff;
 use crate::dns::{self, LOOKUP_TIMEOUT};
+use crate::transport::address::{to_multiaddr, to_node};
+use crate::transport::base::base_transport;
+use crate::transport::dialling::{DialSlot, dial_order, most_informative_failure, remote_quic};
+use crate::transport::{DialFailure, NetworkError};
 use chinwag_base::limits::ADMISSION_LINGER_MS;
 use chinwag_base::{Address, Grant, GrantError, HostAddress, HostName, Invite, Keypair, NodeId, OverlayId};
 use futures::FutureExt;

@@ -1,4 +1,4 @@
-//! Relay streams: the two substreams that form a circuit, see [`relay`](super::relay).
+//! Relay streams: the two substreams that form a circuit, see [`relay`](super).
 
 use futures::{AsyncRead, AsyncWrite};
 use libp2p::Stream;
@@ -9,7 +9,7 @@ use tokio::sync::OwnedSemaphorePermit;
 
 /// The half of a circuit that a relay stream forms.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum RelayStreamKind {
+pub(in crate::transport) enum RelayStreamKind {
     /// From the dialler to the relay.
     ToRelay,
     /// From the relay to the target.
@@ -17,13 +17,13 @@ pub(super) enum RelayStreamKind {
 }
 
 /// A substream that counts towards its connection's limit of circuits until it is dropped.
-pub(super) struct RelayStream {
+pub(in crate::transport) struct RelayStream {
     stream: Stream,
     _permit: OwnedSemaphorePermit,
 }
 
 impl RelayStream {
-    pub(super) fn new(stream: Stream, permit: OwnedSemaphorePermit) -> Self {
+    pub(in crate::transport) fn new(stream: Stream, permit: OwnedSemaphorePermit) -> Self {
         RelayStream { stream, _permit: permit }
     }
 }
