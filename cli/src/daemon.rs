@@ -10,7 +10,7 @@ pub(crate) use chinwag_daemon::data_dir::{
     overlay_of, socket_not_found_failure,
 };
 pub(crate) use chinwag_daemon::doctor::check_data_dir;
-pub(crate) use chinwag_daemon::log::{Layout, Reporters, SUBJECTS, Style, line_parts, stored_events, width};
+pub(crate) use chinwag_daemon::log::stored_events;
 pub(crate) use chinwag_daemon::{
     Background, DaemonArgs, check_supported, failure_in_log, last_failure, log_file, program, run,
 };

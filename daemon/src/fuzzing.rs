@@ -72,7 +72,7 @@ pub fn record_row(id: &[u8], row: &[u8]) -> Option<Vec<u8>> {
 
 /// The lines that `chinwag logs --all` prints for the events in a member's page.
 pub fn log_page(events: &str, ahead_ms: i64) -> Vec<String> {
-    use crate::events::log::{Layout, Reporters, Style};
+    use chinwag_api::log::{Layout, Reporters, Style};
     let page = chinwag_node::queries::EventPage { events: events.to_owned(), ..Default::default() };
     let page =
         crate::ops::monitoring::logs::shift(page, ahead_ms, chinwag_base::WallTime::from_unix_ms(1 << 40));

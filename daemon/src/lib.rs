@@ -33,7 +33,7 @@
 //! | files | `ops::files`, `chinwag_store::dht::blob_files` |
 //! | services and the catalog | `tasks::services`, `ops::services` |
 //! | health | `engine::health`, `tasks::health`, `doctor` |
-//! | a line of the log | `events::reporter::describe`, under load `events::reporter::throttle`, as a sentence `events::log::sentence`, as fields `events::log::line` |
+//! | a line of the log | `events::reporter::describe`, under load `events::reporter::throttle`, as a sentence `chinwag_api::log::sentence`, as fields `chinwag_api::log::line` |
 //! | `tracing` | `events::trace`, `events::log` (the subscriber), `config::log_filter` |
 //! | a metric | `events::sink` counts events by name, and `http::metrics` reads the cores' getters |
 

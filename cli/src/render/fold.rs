@@ -5,9 +5,9 @@
 //! members report them. So each member of a line has reported all of it, and the two sides of a cut stay
 //! apart. A member's events about one subject keep their order, and so do the writes that it reports.
 
-use crate::daemon::SUBJECTS;
 use chinwag_api::NodeEvent;
 use chinwag_api::event::{EventKind, EventRule, Field, FieldRole, LoggedOp};
+use chinwag_api::log::SUBJECTS;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::time::Duration;

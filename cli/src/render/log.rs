@@ -1,9 +1,9 @@
 //! The lines of a log, for `logs` and `lab`.
 
 use super::fold::Folded;
-use crate::daemon::{Layout, Reporters, Style, line_parts, width};
 use chinwag_api::NodeEvent;
 use chinwag_api::event::{EventRule, Field, FieldRole};
+use chinwag_api::log::{Layout, Reporters, Style, line_parts, width};
 use chinwag_base::key::printable;
 
 /// The width that a folded line of fields should keep to, unless the terminal is wider.

@@ -9,18 +9,10 @@
 //! of the table whole, through `Log::write`, because the fields of `tracing` can't hold their lists. All
 //! other events, such as those of libp2p, arrive through `tracing`, and are named after their target.
 
-mod layout;
-mod line;
-mod sentence;
-mod value;
-
-pub use layout::{Layout, width};
-pub use line::{Style, line, line_parts};
-pub use sentence::{Reporters, SUBJECTS};
-
 use crate::config::{Config, LogFormat};
 use crate::events::backlog;
 use chinwag_api::event::Level;
+use chinwag_api::log::{Layout, Reporters, Style, line};
 use chinwag_api::{Failure, Kind, NodeEvent};
 use chinwag_os::clock;
 use chinwag_os::fs::private_options;

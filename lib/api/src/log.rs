@@ -1,4 +1,16 @@
-//! The log of any member, in pages.
+//! The log of any member: its pages, and the text of its events.
+//!
+//! In a file, an event is a [`line()`] of fields. People get a sentence for each everyday event, and a
+//! [`Layout`] fits it to their terminal.
+
+mod layout;
+mod line;
+mod sentence;
+mod value;
+
+pub use layout::{Layout, width};
+pub use line::{Style, line, line_parts};
+pub use sentence::{Reporters, SUBJECTS};
 
 use crate::event::NodeEvent;
 use serde::{Deserialize, Serialize};

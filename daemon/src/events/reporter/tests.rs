@@ -1,10 +1,10 @@
 //! Tests of what complete nodes log at the default level, in virtual time.
 
 use super::*;
-use crate::events::log::{Style, line};
 use crate::events::open_warnings::Warning;
 use chinwag_api::NodeEvent;
 use chinwag_api::event::FieldRole;
+use chinwag_api::log::{Style, line};
 use chinwag_base::{Generation, Grant, Keypair, Lane, OverlayId, RequestId, Role};
 use chinwag_crdt::Op;
 use chinwag_gossip::{BatchId, Wait};

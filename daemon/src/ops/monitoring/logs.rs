@@ -102,7 +102,7 @@ pub(crate) fn shift(page: EventPage, ahead_ms: i64, now: WallTime) -> LogPage {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::events::log::{Style, line};
+    use chinwag_api::log::{Style, line};
     use chinwag_base::key::is_unprintable;
     use proptest::prelude::*;
 

@@ -4,9 +4,9 @@
 //! is one plain word, and texts and lists are cut where no honest one would go on. A field of the wrong type
 //! counts as missing.
 
-use crate::events::log::value::{is_blank, quoted};
-use chinwag_api::event::{EventKind, Field, FieldRole, LoggedOp};
-use chinwag_api::{NodeEvent, human};
+use crate::event::{EventKind, Field, FieldRole, LoggedOp};
+use crate::log::value::{is_blank, quoted};
+use crate::{NodeEvent, human};
 use chinwag_base::limits::{KEY_BYTES_MAX, LOG_NAMES_MAX, MAP_DEPTH_MAX, NAME_BYTES_MAX};
 use serde::Deserialize as _;
 use serde_json::Value;

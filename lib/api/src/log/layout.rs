@@ -2,8 +2,8 @@
 
 use super::line::{Style, head, line_parts};
 use super::sentence::{self, Reporters};
-use chinwag_api::NodeEvent;
-use chinwag_api::event::{Field, FieldRole};
+use crate::NodeEvent;
+use crate::event::{Field, FieldRole};
 use chinwag_base::limits::LOG_NAMES_MAX;
 use serde_json::Value;
 use unicode_width::UnicodeWidthStr as _;
@@ -18,6 +18,7 @@ const SENTENCE_ROWS_MAX: usize = 2;
 /// How to lay out the lines of a log.
 #[derive(Debug, Clone, Copy)]
 pub struct Layout {
+    /// The style of each line.
     pub style: Style,
     /// The terminal's width; `None` for a file or pipe.
     pub columns: Option<usize>,
@@ -113,7 +114,7 @@ pub fn width(text: &str) -> usize {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use chinwag_api::event::Level;
+    use crate::event::Level;
     use serde_json::json;
 
     #[test]

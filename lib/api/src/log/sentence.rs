@@ -15,8 +15,8 @@ mod fact;
 
 pub use fact::{Reporters, SUBJECTS};
 
-use chinwag_api::NodeEvent;
-use chinwag_api::event::{EventKind, Field, LoggedOp};
+use crate::NodeEvent;
+use crate::event::{EventKind, Field, LoggedOp};
 use fact::{Fact, Names, clause, counted, join, split_words, unbroken};
 
 /// The words of an event's sentence; `None` if the event has none. With `upper_bounds`, each duration is the

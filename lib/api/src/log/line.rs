@@ -15,8 +15,8 @@
 //! A terminal also gets words for the fields that are about the log itself, such as `and 94 more`.
 
 use super::value::format_value;
-use chinwag_api::event::{EventKind, Level};
-use chinwag_api::{NodeEvent, human};
+use crate::event::{EventKind, Level};
+use crate::{NodeEvent, human};
 use chinwag_base::key::printable;
 use jiff::{Timestamp, ZonedDateTime};
 use serde_json::Value;

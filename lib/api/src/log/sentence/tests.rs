@@ -1,7 +1,7 @@
 use super::*;
-use crate::events::log::value::is_blank;
-use crate::events::log::{Layout, Style, width};
-use chinwag_api::event::{FieldRole, Level};
+use crate::event::{FieldRole, Level};
+use crate::log::value::is_blank;
+use crate::log::{Layout, Style, width};
 use chinwag_base::key::is_unprintable;
 use serde_json::{Map, Value, json};
 
