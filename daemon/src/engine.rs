@@ -32,7 +32,8 @@ pub(crate) use supervisor::Supervisor;
 
 use crate::config::Listen;
 use crate::data_dir::disk;
-use crate::events::{EventSink, LastSeen, Names, Reporter};
+use crate::events::{EventSink, Reporter};
+use crate::roster::{LastSeen, Names};
 use authorizer::Authorizer;
 use chinwag_api::{Failure, Kind, Writes};
 use chinwag_base::DiskError;

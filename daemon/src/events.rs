@@ -13,25 +13,19 @@
 
 mod backlog;
 pub(crate) mod bus;
-pub(crate) mod join_time;
-pub(crate) mod last_seen;
 pub mod log;
 mod log_line;
 pub(crate) mod members;
-pub(crate) mod names;
 mod notifications;
 pub(crate) mod open_warnings;
 mod rate_limit;
 pub(crate) mod reporter;
 pub(crate) mod shared;
 mod sink;
-pub(crate) mod timeline;
 mod trace;
 
 pub(crate) use chinwag_api::event::LogEvent;
-pub(crate) use last_seen::LastSeen;
 pub(crate) use log_line::LogLine;
-pub(crate) use names::Names;
 pub(crate) use notifications::notifier;
 pub(crate) use reporter::Reporter;
 pub(crate) use sink::EventSink;

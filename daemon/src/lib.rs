@@ -12,7 +12,8 @@
 //! |---|---|
 //! | `data_dir` | the default data directory, and the hints for the errors of `chinwag-store` |
 //! | `config` | settings from flags, environment variables and `config.toml` |
-//! | `events` | the path of every event to the log and to subscribers; the members' timeline |
+//! | `roster` | what is remembered about members: names, last sightings, the timeline |
+//! | `events` | the path of every event to the log and to subscribers |
 //! | `engine` | the driver task that owns the node, and the `State` that outlives it |
 //! | `ops` | the operations, with their rules: membership, role and limits |
 //! | `doctor` | the checks of `chinwag doctor` and `chinwag doctor --store` |
@@ -50,6 +51,7 @@ mod http;
 pub mod library;
 mod ops;
 mod process;
+mod roster;
 mod tasks;
 
 // For the commands of `chinwag` that start a daemon or read its data directory.

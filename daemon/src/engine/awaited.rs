@@ -1,6 +1,6 @@
 //! The members whose keys a new or a damaged member awaits, and the step that ends the wait for them.
 
-use crate::events::Names;
+use crate::roster::Names;
 use chinwag_api::status::{AWAITED_PROBLEM, JOINING_PROBLEM};
 use chinwag_api::{Problem, on_member};
 use chinwag_base::{Moment, NodeId};

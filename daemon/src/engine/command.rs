@@ -1,6 +1,7 @@
 //! Commands to the driver, and their results.
 
-use crate::events::{LogEvent, Names, Reporter};
+use crate::events::{LogEvent, Reporter};
+use crate::roster::Names;
 use chinwag_api::{Failure, Kind};
 use chinwag_base::DiskError;
 use chinwag_base::{Digest, Generation, Moment, RequestId};

@@ -10,9 +10,10 @@ use super::{
 };
 use crate::config::Config;
 use crate::data_dir::store_failure;
-use crate::events::join_time::JoinTime;
-use crate::events::timeline::Recorder;
-use crate::events::{LastSeen, LogEvent, Reporter};
+use crate::events::{LogEvent, Reporter};
+use crate::roster::LastSeen;
+use crate::roster::join_time::JoinTime;
+use crate::roster::timeline::Recorder;
 use chinwag_api::{Failure, Kind};
 use chinwag_base::limits::API_QUEUE_MAX;
 use chinwag_base::{Address, DiskError, Generation, Grant, Keypair};

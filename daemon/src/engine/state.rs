@@ -10,8 +10,8 @@ use super::{
 use crate::config::Config;
 use crate::data_dir::store_failure;
 use crate::events::bus::EventBus;
-use crate::events::timeline::Timeline;
 use crate::events::{EventSink, LogEvent};
+use crate::roster::timeline::Timeline;
 use chinwag_api::runtime::{Claim, Entry};
 use chinwag_api::{Failure, Kind};
 use chinwag_base::limits::{FILE_CHUNKS_MAX, FILE_TRANSFERS_MAX, IMPORTS_MAX, QUICK_PUT_CHUNKS_MAX};
@@ -104,9 +104,12 @@ impl State {
         key_reader: KeyReader,
     ) -> Result<Arc<Self>, Failure> {
         let me = data_dir.keypair(DataFile::IdentityKey, clock::entropy).map_err(store_failure)?.id();
+        let sink = events.clone();
         let mut state = State {
             name: claim.as_ref().map_or(&config.name, Claim::name).clone(),
-            timeline: Timeline::open(data_dir.file(DataFile::History), me, clock::wall(), events.clone()),
+            timeline: Timeline::open(data_dir.file(DataFile::History), me, clock::wall(), move |event| {
+                sink.emit(event)
+            }),
             services: Arc::new(Services::open(data_dir.path())?),
             tags: Mutex::new(config.tags.clone()),
             health_tag: Mutex::default(),

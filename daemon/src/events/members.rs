@@ -6,7 +6,7 @@
 #![warn(missing_docs)]
 
 use crate::events::LogEvent;
-use crate::events::names::Names;
+use crate::roster::Names;
 use chinwag_base::limits::EVENTS_KEPT_MAX;
 use chinwag_base::{NodeId, Role, Tags};
 use chinwag_membership::Event;

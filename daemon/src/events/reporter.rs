@@ -15,11 +15,11 @@ mod writes;
 
 pub(crate) use describe::arrival_path;
 
-use crate::events::join_time::JoinTime;
-use crate::events::last_seen::LastSeen;
 use crate::events::members::MemberEvent;
-use crate::events::names::Names;
 use crate::events::{EventSink, LogEvent, LogLine};
+use crate::roster::LastSeen;
+use crate::roster::Names;
+use crate::roster::join_time::JoinTime;
 use absences::{Absences, EARLIER};
 use changes::ChangeFeed;
 use chinwag_api::Writes;

@@ -22,10 +22,10 @@ pub(crate) use put::Put;
 pub(crate) use reception::count_owned_chunks;
 
 use crate::engine::{Engine, State};
-use crate::events::Names;
 use crate::ops::keys::key::parse_pattern;
 use crate::ops::keys::reader::{self, Scope};
 use crate::ops::keys::write::commit;
+use crate::roster::Names;
 use blobs::FileLabel;
 use chinwag_api::file::normalize_name;
 use chinwag_api::{

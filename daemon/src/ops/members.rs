@@ -11,8 +11,8 @@ pub(crate) mod reach;
 
 use crate::engine::gauges::Gauges;
 use crate::engine::{Engine, State};
-use crate::events::{LastSeen, Names};
 use crate::ops::keys::reader;
+use crate::roster::{LastSeen, Names};
 use chinwag_api::human;
 use chinwag_api::{
     Failure, FormerMember, Member, Members, MembersQuery, Problem, ReachMember, RemovalReason, Via,

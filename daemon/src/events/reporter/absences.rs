@@ -1,8 +1,8 @@
 //! Adds context to membership events: whether a member is new, and for how long it was missing.
 
-use crate::events::last_seen::LastSeen;
-use crate::events::names::Names;
 use crate::events::{LogEvent, LogLine};
+use crate::roster::LastSeen;
+use crate::roster::Names;
 use chinwag_api::event::Level;
 use chinwag_base::{MemberState, Moment, NodeId};
 use chinwag_membership::{Event, Membership};

@@ -1,7 +1,7 @@
 //! Converts changes of the replica into the changes that `GET /v1/watch` sends.
 
 use super::hidden::HiddenCells;
-use crate::events::names::Names;
+use crate::roster::Names;
 use chinwag_api::convert::cell_kind;
 use chinwag_api::{AppliedOp, Bytes, CellKind, Change, Count};
 use chinwag_base::limits::CHANGE_OLD_VALUES_BYTES_MAX;

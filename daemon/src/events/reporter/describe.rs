@@ -1,8 +1,8 @@
 //! The log event for each event of the node.
 
 use super::effect::{effect, op};
-use crate::events::names::Names;
 use crate::events::{LogEvent, LogLine};
+use crate::roster::Names;
 use chinwag_api::TracePath;
 use chinwag_api::convert::dot_text;
 use chinwag_api::event::Level;

@@ -4,7 +4,7 @@
 //! for each ping would cost every idle daemon and every simulation.
 
 use crate::events::LogEvent;
-use crate::events::names::Names;
+use crate::roster::Names;
 use chinwag_base::{Lane, NodeId};
 use chinwag_membership::{Message, ProbeResult};
 use chinwag_node::wire::{self, Frame};

@@ -5,7 +5,7 @@
 
 use super::writes::{Attribution, authors, key_fields, siblings_command};
 use crate::events::LogEvent;
-use crate::events::names::Names;
+use crate::roster::Names;
 use chinwag_base::limits::LOG_PENDING_MAX;
 use chinwag_base::{FileName, Key, Moment, ReplicaId, WallTime};
 use chinwag_crdt::{Change, ChangeKind, KeyContent, Replica, Sibling};

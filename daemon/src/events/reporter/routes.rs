@@ -5,7 +5,7 @@
 //! morning is logged once.
 
 use crate::events::LogEvent;
-use crate::events::names::Names;
+use crate::roster::Names;
 use chinwag_base::NodeId;
 use chinwag_membership::{Membership, Route};
 use std::collections::BTreeMap;

@@ -8,7 +8,7 @@
 
 use super::{LogEvent, LogLine};
 use crate::events::log_line::Subjects;
-use crate::events::names::Names;
+use crate::roster::Names;
 use chinwag_api::event::EventKind;
 use chinwag_base::limits::LOG_LINES_PER_SECOND_MAX;
 use chinwag_base::{Moment, NodeId};

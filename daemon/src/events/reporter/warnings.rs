@@ -3,8 +3,8 @@
 use super::records::{conflicting_versions, is_record_resolved};
 use super::writes::key_fields;
 use crate::events::LogEvent;
-use crate::events::names::Names;
 use crate::events::open_warnings::Warning;
+use crate::roster::Names;
 use chinwag_base::limits::CLOCK_AHEAD_MS_MAX;
 use chinwag_base::{NodeId, WallTime};
 use chinwag_gossip::{Event as Gossip, Path};

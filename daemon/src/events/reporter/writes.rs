@@ -6,8 +6,8 @@
 use super::throttle::{Priority, Throttle, WriteSource};
 use super::{LogEvent, LogLine};
 use crate::events::EventSink;
-use crate::events::names::{Names, key_as_arguments};
 use crate::events::reporter::effect::{op, survives};
+use crate::roster::names::{Names, key_as_arguments};
 use chinwag_api::event::{EventKind, Level, MemberNames};
 use chinwag_api::{HealthStatus, Service};
 use chinwag_base::limits::LOG_PENDING_MAX;

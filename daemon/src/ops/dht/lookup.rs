@@ -12,7 +12,8 @@
 //! reach one, the quorum still counts that owner.
 
 use crate::engine::{Engine, State, stopping};
-use crate::events::{LogEvent, LogLine, Names};
+use crate::events::{LogEvent, LogLine};
+use crate::roster::Names;
 use chinwag_api::event::Level;
 use chinwag_api::{
     DhtBucket, DhtBucketMember, DhtBuckets, DhtLookup, DhtLookupStep, DhtPosition, DhtPositions, Failure,

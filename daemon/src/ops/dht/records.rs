@@ -2,8 +2,8 @@
 
 use super::request::{record_name, unasked_names};
 use crate::engine::State;
-use crate::events::Names;
 use crate::ops::keys::key::parse_pattern;
+use crate::roster::Names;
 use chinwag_api::dht::DHT_PAGE_MAX;
 use chinwag_api::{BlobHash, DhtKind, DhtRecords, DhtRecordsQuery, DhtRow, Failure, Kind, Pattern};
 use chinwag_base::WallTime;

@@ -2,7 +2,7 @@
 
 use super::lookup::Routing;
 use crate::engine::{Command, Engine};
-use crate::events::Names;
+use crate::roster::Names;
 use chinwag_api::{DhtLookup, DhtResponse, DhtTraceEntry, Failure, Kind};
 use chinwag_base::{MemberState, Moment, NodeId};
 use chinwag_dht::{

@@ -1,6 +1,6 @@
 //! Derives why members take no chunks, from their announced space and their tags.
 
-use crate::events::Names;
+use crate::roster::Names;
 use chinwag_api::{Failure, NoRoom, Room};
 use chinwag_base::{Moment, NodeId, tag};
 use chinwag_dht::BlobDisk;

@@ -5,9 +5,9 @@
 
 use crate::data_dir::disk;
 use crate::engine::{Engine, State};
-use crate::events::Names;
 use crate::ops::dht::room::{no_room, with_reasons};
 use crate::ops::keys::reader;
+use crate::roster::Names;
 use chinwag_api::file::CHUNK_BYTES;
 use chinwag_api::{Failure, Kind, NoRoom, Room, human};
 use chinwag_base::DiskErrorKind;

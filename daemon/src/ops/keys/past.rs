@@ -3,8 +3,8 @@
 use super::key::parse_field;
 use super::reader::{self, Scope};
 use crate::engine::State;
-use crate::events::Names;
-use crate::events::names::key_as_arguments;
+use crate::roster::Names;
+use crate::roster::names::key_as_arguments;
 use chinwag_api::{AppliedOp, Failure, Kind, Past, PastCleared, PastWrite};
 use chinwag_base::Key;
 use chinwag_crdt::{KeyContent, Sibling};

@@ -4,7 +4,7 @@ use super::key::{is_listed, most_similar, neighbours, parse_field, parse_key, pa
 use super::reader::{self, Scope};
 use super::token::wait_until_visible;
 use crate::engine::{Engine, State};
-use crate::events::Names;
+use crate::roster::Names;
 use chinwag_api::cell::{CELLS_PAGE_BYTES_MAX, CELLS_PAGE_MAX, KEYS_PAGE_MAX};
 use chinwag_api::convert::{cell_kind, content, to_api_cell};
 use chinwag_api::file::normalize_name;

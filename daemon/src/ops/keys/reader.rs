@@ -2,7 +2,7 @@
 //! this member may have lost that, or has just joined and may not have it yet ([`chinwag_crdt::loss`]).
 
 use crate::engine::{Engine, awaited};
-use crate::events::Names;
+use crate::roster::Names;
 use chinwag_api::{Failure, Kind, Pattern};
 use chinwag_base::{FileName, Key};
 use chinwag_crdt::Replica;

@@ -3,7 +3,7 @@
 use super::member_name::resolve;
 use super::{describe, former_members, isolation_problem, peer_views, version_problem};
 use crate::engine::{Command, Engine, State};
-use crate::events::{LastSeen, Names};
+use crate::roster::{LastSeen, Names};
 use chinwag_api::{
     EvidenceEntry, EvidenceKind, ExplainQuery, Explanation, FailedDial, Failure, Kind, Member, PhiSample,
     Silences,

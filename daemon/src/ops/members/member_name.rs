@@ -2,8 +2,8 @@
 
 use super::summarize;
 use crate::engine::Engine;
-use crate::events::Names;
-use crate::events::names::find_member;
+use crate::roster::Names;
+use crate::roster::names::find_member;
 use chinwag_api::{Failure, Kind, ReachMember};
 use chinwag_base::{Moment, NodeId};
 use chinwag_node::Node;

@@ -3,8 +3,8 @@
 //! A reinstalled machine joins with a new key, usually under its old name. Its old identity stays a member,
 //! and fails each `--wait all`. Two machines may also just share a host name, so only a person can decide.
 
-use crate::events::{LastSeen, Names};
 use crate::ops::overlay::admins::{AdminTask, Admins};
+use crate::roster::{LastSeen, Names};
 use chinwag_api::status::NAMESAKE_PROBLEM;
 use chinwag_api::{Problem, on_member};
 use chinwag_base::{MemberState, Moment, NodeId};

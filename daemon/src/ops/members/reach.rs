@@ -2,7 +2,7 @@
 
 use super::summarize;
 use crate::engine::{EngineError, State};
-use crate::events::Names;
+use crate::roster::Names;
 use chinwag_api::{Failure, Reach, ReachAnswer, ReachFailure, UnreachableMember};
 use chinwag_base::{MemberState, Moment, NodeId};
 use chinwag_membership::{self as membership, ReachReport, ReachResult};

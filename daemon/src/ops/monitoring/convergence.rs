@@ -1,10 +1,10 @@
 //! Waits until the members have the same keys, and the owners have their records and files.
 
 use crate::engine::{Command, State};
-use crate::events::Names;
 use crate::ops::dht::room::rooms_of;
 use crate::ops::files;
 use crate::ops::keys::reader;
+use crate::roster::Names;
 use chinwag_api::convergence::CONVERGENCE_WAIT_MS;
 use chinwag_api::{Convergence, ConvergenceQuery, Failure, FilesQuery, Room};
 use chinwag_base::{Moment, NodeId};

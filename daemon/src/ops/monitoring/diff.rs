@@ -1,9 +1,9 @@
 //! Compares this node's vector clock with a member's, and lists the writes that each side lacks.
 
 use crate::engine::State;
-use crate::events::Names;
 use crate::ops::keys::reader;
 use crate::ops::members::member_name::resolve;
+use crate::roster::Names;
 use chinwag_api::{Diff, DiffKey, DiffWriter, Failure, Kind, ReachMember};
 use chinwag_base::Moment;
 use chinwag_node::Node;

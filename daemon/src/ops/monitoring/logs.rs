@@ -1,9 +1,10 @@
 //! Reads a page of any member's log.
 
 use crate::engine::{Engine, State};
-use crate::events::{Names, shared};
+use crate::events::shared;
 use crate::ops::members::member_name::resolve;
 use crate::ops::members::summarize;
+use crate::roster::Names;
 use chinwag_api::{Failure, Kind, LogPage, LogQuery, NodeEvent, ReachMember};
 use chinwag_base::limits::WAIT_DEFAULT_MS;
 use chinwag_base::{NodeId, WallTime};

@@ -3,11 +3,11 @@
 use crate::engine::authorizer::format_eviction;
 use crate::engine::problem::ProblemKind;
 use crate::engine::{Engine, State, awaited};
-use crate::events::{LastSeen, Names};
 use crate::ops::keys::reader;
 use crate::ops::members::{isolation_problem, namesakes};
 use crate::ops::overlay;
 use crate::ops::overlay::grants::eviction_problems;
+use crate::roster::{LastSeen, Names};
 use chinwag_api::status::CONFLICTS_COUNTED_MAX;
 use chinwag_api::{
     Counts, DhtStatus, Failure, Gossip, Health, OfflineMember, Phi, Problem, Receiving, StateTransfer,

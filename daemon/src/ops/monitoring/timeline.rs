@@ -1,7 +1,7 @@
 //! The members' states over time, and the latest writes.
 
 use crate::engine::State;
-use crate::events::Names;
+use crate::roster::Names;
 use chinwag_api::{Failure, History, HistoryMember, HistoryQuery, WholeHistory, Writes, WritesQuery};
 use chinwag_base::limits::LATEST_WRITES_MAX;
 use chinwag_base::{Moment, NodeId};

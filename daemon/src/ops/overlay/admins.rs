@@ -1,8 +1,8 @@
 //! Names the admins that can do what this member can't, or else the root code.
 
 use crate::engine::Engine;
-use crate::events::Names;
 use crate::ops::members::wait_for_first_dials;
+use crate::roster::Names;
 use chinwag_api::{Failure, Kind, on_member};
 use chinwag_base::limits::RANK_MAX;
 use chinwag_base::{MemberState, Moment, NodeId, Role};

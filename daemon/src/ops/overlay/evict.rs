@@ -7,8 +7,8 @@
 use super::admins::{AdminTask, with_admins};
 use super::grants::{announced_grants, not_admin_failure};
 use crate::engine::{Command, Engine, State};
-use crate::events::Names;
 use crate::ops::members::member_name::{NamedNode, resolve_with_former};
+use crate::roster::Names;
 use chinwag_api::{EvictRequest, Evicted, Failure, Kind, Renewed};
 use chinwag_base::{
     AccessChange, AccessList, Grant, MemberState, Moment, Name, NodeId, OverlayId, Removal, Role, RootCode,

@@ -2,8 +2,8 @@
 
 use super::admins::{AdminTask, with_admins};
 use crate::engine::{Command, Engine, State};
-use crate::events::Names;
 use crate::ops::members::member_name::{NamedNode, resolve_with_former};
+use crate::roster::Names;
 use chinwag_api::{Failure, GrantRequest, GrantRow, Grants, Kind, Problem};
 use chinwag_base::{AccessChange, AccessList, Grant, GrantError, Moment, Name, NodeId, Role};
 use chinwag_membership::Input;

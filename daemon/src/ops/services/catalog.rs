@@ -7,8 +7,8 @@ mod address;
 
 use super::keys;
 use crate::engine::{Gauges, State};
-use crate::events::Names;
 use crate::ops::keys::reader::{self, Scope};
+use crate::roster::Names;
 use address::MemberAddress;
 use chinwag_api::{
     Catalog, CatalogMember, CheckKind, Failure, HealthCheck, HealthStatus, Instance, Kind, MemberState,

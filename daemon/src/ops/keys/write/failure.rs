@@ -1,7 +1,7 @@
 //! Converts the gossip protocol's write errors to the API's.
 
 use crate::data_dir::disk;
-use crate::events::names::{key_as_arguments, key_as_pattern_arguments};
+use crate::roster::names::{key_as_arguments, key_as_pattern_arguments};
 use chinwag_api::{Failure, Kind};
 use chinwag_crdt::OpError;
 use chinwag_gossip::WriteError;

@@ -10,8 +10,7 @@ mod phi;
 mod ring;
 mod schedule;
 
-use crate::events::EventSink;
-use crate::events::LogEvent;
+use chinwag_api::event::LogEvent;
 use chinwag_base::{MemberHealth, MemberState, Moment, NodeId, WallTime};
 use chinwag_crdt::{ChangeKind, Clock};
 use chinwag_gossip::Event as Gossip;
@@ -53,7 +52,7 @@ pub(crate) struct Timeline {
 struct SharedTimeline {
     me: NodeId,
     path: PathBuf,
-    events: EventSink,
+    log: Box<dyn Fn(LogEvent) + Send + Sync>,
     ring: Mutex<Ring>,
     phi: Mutex<PhiSamples>,
     /// `None` if the file must be rewritten.
@@ -62,9 +61,14 @@ struct SharedTimeline {
 
 impl Timeline {
     /// Loads the timeline of the daemon `me` from `path`. An unusable file is logged and replaced.
-    pub(crate) fn open(path: PathBuf, me: NodeId, now: WallTime, events: EventSink) -> Self {
+    pub(crate) fn open(
+        path: PathBuf,
+        me: NodeId,
+        now: WallTime,
+        log: impl Fn(LogEvent) + Send + Sync + 'static,
+    ) -> Self {
         let unreadable = |why: String| {
-            events.emit(LogEvent::HistoryUnreadable { path: path.to_owned(), why });
+            log(LogEvent::HistoryUnreadable { path: path.to_owned(), why });
         };
         let mut ring = Ring::new(me, now.unix_ms(), now);
         match file::read(&path, me) {
@@ -80,7 +84,7 @@ impl Timeline {
         let inner = SharedTimeline {
             me,
             path,
-            events,
+            log: Box::new(log),
             ring: Mutex::new(ring),
             phi: Mutex::default(),
             written: Mutex::default(),
@@ -112,7 +116,7 @@ impl Timeline {
         *written = match update.map_or(Ok(()), |update| update.write(&self.inner.path)) {
             Ok(()) => Some(after),
             Err(error) => {
-                self.inner.events.emit(LogEvent::HistoryWriteFailed { why: error.to_string() });
+                (self.inner.log)(LogEvent::HistoryWriteFailed { why: error.to_string() });
                 None
             }
         };
