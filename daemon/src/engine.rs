@@ -237,7 +237,7 @@ impl Engine {
 
     /// The `limit` writes that the node has applied most recently.
     pub(crate) async fn latest_writes(&self, limit: usize) -> Result<Writes, EngineError> {
-        self.query_reporter(move |node, reporter, _| reporter.latest(limit, node)).await
+        self.request(|client| Command::LatestWrites(limit, client)).await
     }
 
     async fn query_reporter<T: Send + 'static>(

@@ -5,7 +5,9 @@
 //!             │           ▲            ├────────► `tracing`: the log on standard error
 //!             │  tasks, net, http      ├────────► backlog: `chinwag logs`, other members
 //!             │                        ▼
-//!             └─Change, MemberEvent─► EventBus ─► GET /v1/events, GET /v1/watch, --on-member, the library
+//!             └──── MemberEvent ────► EventBus ─► GET /v1/events, GET /v1/watch, --on-member, the library
+//!                                      ▲
+//! Node ──► WatchFeed ───── Change ─────┘
 //! ```
 //!
 //! A daemon has one [`EventSink`], which outlives its engines.

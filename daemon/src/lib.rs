@@ -13,6 +13,7 @@
 //! | `data_dir` | the default data directory, and the hints for the errors of `chinwag-store` |
 //! | `config` | settings from flags, environment variables and `config.toml` |
 //! | `roster` | what is remembered about members: names, last sightings, the timeline |
+//! | `watch` | the changes that watching clients receive, and the latest writes |
 //! | `events` | the path of every event to the log and to subscribers |
 //! | `engine` | the driver task that owns the node, and the `State` that outlives it |
 //! | `ops` | the operations, with their rules: membership, role and limits |
@@ -53,6 +54,7 @@ mod ops;
 mod process;
 mod roster;
 mod tasks;
+mod watch;
 
 // For the commands of `chinwag` that start a daemon or read its data directory.
 pub use config::{Config, DaemonArgs};

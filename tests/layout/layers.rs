@@ -31,8 +31,8 @@ const LAYERS: [(&str, &[&str]); 3] = [
     (
         "daemon",
         &[
-            "data_dir", "config", "roster", "events", "engine", "ops", "doctor", "tasks", "dns", "http",
-            "handle", "library", "process", "fuzzing",
+            "data_dir", "config", "roster", "watch", "events", "engine", "ops", "doctor", "tasks", "dns",
+            "http", "handle", "library", "process", "fuzzing",
         ],
     ),
     (

@@ -2,7 +2,7 @@
 
 use crate::events::{LogEvent, Reporter};
 use crate::roster::Names;
-use chinwag_api::{Failure, Kind};
+use chinwag_api::{Failure, Kind, Writes};
 use chinwag_base::DiskError;
 use chinwag_base::{Digest, Generation, Moment, RequestId};
 use chinwag_node::queries::{KeyQuestion, KeyReport};
@@ -25,6 +25,8 @@ pub(crate) enum Command {
     Snapshot(oneshot::Sender<Result<(Snapshot, ReplicaSummary), DiskError>>),
     /// Write a checkpoint, and compact the store's file.
     Compact(oneshot::Sender<Result<Compacted, DiskError>>),
+    /// Return at most this many of the latest writes.
+    LatestWrites(usize, oneshot::Sender<Writes>),
     /// Announce the shutdown to the peers, and stop.
     Stop(StopMode),
 }

@@ -19,6 +19,7 @@ use super::services::Services;
 use super::{Command, KeyReader, StopMode, StopReason, awaited, health};
 use crate::events::{EventSink, Reporter};
 use crate::roster::timeline::Recorder;
+use crate::watch::WatchFeed;
 use catalog::CatalogNotifier;
 use chinwag_base::DiskError;
 use chinwag_base::limits::TASK_STUCK_MS;
@@ -84,6 +85,7 @@ pub(super) async fn run(parts: DriverResources) -> (StopReason, Option<Node>) {
         authorizer: parts.authorizer,
         commands: parts.commands,
         reporter: parts.reporter,
+        watch: WatchFeed::default(),
         recorder: parts.recorder,
         past: parts.past,
         key_reader: parts.key_reader,
@@ -107,6 +109,7 @@ struct Driver {
     authorizer: Authorizer,
     commands: mpsc::Receiver<Command>,
     reporter: Reporter,
+    watch: WatchFeed,
     recorder: Recorder,
     past: Past,
     key_reader: KeyReader,
@@ -233,7 +236,8 @@ impl Driver {
     fn finish_turn(&mut self, now: Moment) {
         self.connections.update_routing(self.node.membership());
         self.update_catalog();
-        self.reporter.track_replication(clock::wall, self.node.gossip());
+        self.watch.track_replication(clock::wall, self.node.gossip());
+        self.reporter.track_syncs(self.node.gossip());
         self.reporter.flush(now, clock::wall, &self.node);
 
         // All members refuse a node that has left, so it stops without being asked.
@@ -485,6 +489,9 @@ impl Driver {
             Command::Query(query, client) => {
                 let _ = client.send(query(&self.node, &self.reporter, now));
             }
+            Command::LatestWrites(limit, client) => {
+                let _ = client.send(self.watch.latest(limit, self.node.gossip(), self.reporter.names()));
+            }
             Command::Stop(mode) => self.begin_stop(mode),
         }
     }
@@ -625,7 +632,12 @@ impl Driver {
 
         let now = clock::now();
         self.recorder.on_event(now, wall, event, &self.node);
-        self.reporter.on_event(now, wall, event, &self.node);
+
+        let replica = self.node.gossip().replica();
+        let seen =
+            self.watch.on_event(wall, event, replica, self.reporter.names(), self.reporter.join_time());
+        self.reporter.on_event(now, wall, event, &seen, &self.node);
+        self.events.bus().publish_changes(seen);
     }
 
     fn update_gauges_for(&self, event: &Event) {

@@ -1,11 +1,8 @@
-//! Reports the node's events: as log events to the [`EventSink`], and as changes to watching clients.
+//! Reports the node's events: as log events to the [`EventSink`].
 
 mod absences;
-mod changes;
 mod describe;
 mod effect;
-mod hidden;
-mod latest;
 mod probes;
 mod records;
 mod routes;
@@ -21,8 +18,6 @@ use crate::roster::LastSeen;
 use crate::roster::Names;
 use crate::roster::join_time::JoinTime;
 use absences::{Absences, EARLIER};
-use changes::ChangeFeed;
-use chinwag_api::Writes;
 use chinwag_api::event::{EventKind, Level};
 use chinwag_base::limits::LOG_LINES_PER_SECOND_MAX;
 use chinwag_base::{Address, Digest, Lane, Moment, Name, NodeId, ReservedPrefix, WallTime};
@@ -33,23 +28,20 @@ use chinwag_net::transport::admission::RefusalReason;
 use chinwag_node::{Event, Node};
 use chinwag_os::clock;
 use describe::Describer;
-use latest::LatestWrites;
 use records::RecordLog;
 use routes::RouteLog;
 use std::time::Duration;
 use warnings::WarningResolver;
 use writes::{WriteLog, attribution, service_line};
 
-/// Converts the node's events to log events and changes, and publishes them.
-/// Also stores the members' display names, and tracks the latest writes.
+/// Converts the node's events to log events, and publishes them. It keeps the members' display names and
+/// last sightings up to date, because its lines need them first.
 #[derive(Debug)]
 pub(crate) struct Reporter {
     names: Names,
     /// The digest of the member list from which `names` was last read.
     names_digest: Option<Digest>,
     events: EventSink,
-    latest: LatestWrites,
-    changes: ChangeFeed,
     absences: Absences,
     warnings: WarningResolver,
     last_seen: LastSeen,
@@ -71,8 +63,6 @@ impl Reporter {
             names,
             names_digest: None,
             events,
-            latest: LatestWrites::default(),
-            changes: ChangeFeed::default(),
             absences: Absences::default(),
             warnings: WarningResolver::default(),
             last_seen: LastSeen::default(),
@@ -132,8 +122,15 @@ impl Reporter {
         &self.names
     }
 
-    /// Logs and publishes an event of the node.
-    pub(crate) fn on_event(&mut self, now: Moment, at: WallTime, event: &Event, node: &Node) {
+    /// Logs and publishes an event of the node. `seen` has the changes that it causes for readers.
+    pub(crate) fn on_event(
+        &mut self,
+        now: Moment,
+        at: WallTime,
+        event: &Event,
+        seen: &[chinwag_api::Change],
+        node: &Node,
+    ) {
         // Any line may name a member that the same input has added or renamed. Writes skip the check, because
         // they are frequent, and a new member has had an event before them.
         let is_write = matches!(event, Event::Gossip(Gossip::Applied { .. }));
@@ -146,7 +143,6 @@ impl Reporter {
         match event {
             Event::Gossip(Gossip::Applied { change, path, age_ms }) => {
                 self.last_seen.on_write();
-                let is_seen = self.publish_write(at, change, *path, *age_ms, replica);
 
                 // Without debug logging the event is only counted, because building it takes longer than
                 // applying the write.
@@ -156,15 +152,13 @@ impl Reporter {
                     self.events.count(EventKind::WriteApplied);
                 }
 
-                if is_expiry(change, is_seen) {
+                if is_expiry(change, seen) {
                     self.writes.on_expiry();
                 } else {
                     self.log_write((now, at), change, (*path, *age_ms), replica);
                 }
             }
-            Event::Gossip(Gossip::VisibilityChanged { key, stored }) => {
-                let changes = self.changes.on_visibility_changed(at, key, stored, replica, &self.names);
-                self.events.bus().publish_changes(changes);
+            Event::Gossip(Gossip::VisibilityChanged { .. }) => {
                 self.events.emit_at(at, self.describe(at, event, node));
             }
             Event::Gossip(gossip) => {
@@ -189,33 +183,6 @@ impl Reporter {
         if let Event::Gossip(Gossip::Converged { .. } | Gossip::Partial { .. }) = event {
             self.absences.on_members_known(node.membership());
         }
-    }
-
-    /// Sends an applied write to the watching clients, and adds it to the latest writes. Returns whether a
-    /// reader sees a change.
-    fn publish_write(
-        &mut self,
-        at: WallTime,
-        change: &Change,
-        path: Path,
-        age_ms: u64,
-        replica: &Replica,
-    ) -> bool {
-        let changes = self.changes.on_applied(at, change, path, age_ms, replica, &self.names);
-        let is_seen = !changes.is_empty();
-
-        // The latest writes are those of users, so the daemon's own keys are left out.
-        if let Some(dot) = change.dot
-            && ReservedPrefix::of(change.key.as_str()).is_none()
-            && !self.join_time.is_after(change, path)
-        {
-            // A change without a writer is not this write's own effect.
-            let written = changes.iter().filter(|seen| !seen.origin.is_empty());
-            written.for_each(|seen| self.latest.push(dot, seen, &change.what, age_ms));
-        }
-
-        self.events.bus().publish_changes(changes);
-        is_seen
     }
 
     /// Logs a write at the level `info`, unless it was made before this node joined.
@@ -341,15 +308,9 @@ impl Reporter {
         self.writes.close((now, at), node.gossip().replica(), &self.names);
     }
 
-    /// Records which of the latest changes have reached all members.
-    pub(crate) fn track_replication(&mut self, now: impl Fn() -> WallTime, gossip: &Replication) {
-        self.latest.track_replication(now, gossip);
+    /// Records with which members a newcomer has been in sync.
+    pub(crate) fn track_syncs(&mut self, gossip: &Replication) {
         self.join_time.track_syncs(gossip);
-    }
-
-    /// The latest changes, and which members have them.
-    pub(crate) fn latest(&self, limit: usize, node: &Node) -> Writes {
-        self.latest.list(limit, node.gossip(), self)
     }
 
     /// Emits an event from outside the node, such as one of the network.
@@ -381,11 +342,11 @@ impl Reporter {
     }
 }
 
-/// Whether a change only removes expired values. `is_seen` is whether a reader sees the change.
-fn is_expiry(change: &Change, is_seen: bool) -> bool {
+/// Whether a change only removes expired values. `seen` is what readers see of it.
+fn is_expiry(change: &Change, seen: &[chinwag_api::Change]) -> bool {
     // A state transfer has no entries, so an expiry shows only as a removal that no reader sees.
     let is_removal = matches!(change.what, ChangeKind::Deleted { .. } | ChangeKind::Removed { .. });
-    change.is_expiry || change.dot.is_none() && is_removal && !is_seen
+    change.is_expiry || change.dot.is_none() && is_removal && seen.is_empty()
 }
 
 pub(crate) fn is_or_was_member(node: &Node, id: &NodeId) -> bool {

@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::events::open_warnings::Warning;
+use crate::watch::WatchFeed;
 use chinwag_api::NodeEvent;
 use chinwag_api::event::FieldRole;
 use chinwag_api::log::{Style, line};
@@ -32,6 +33,7 @@ enum ScheduledEvent {
 struct World {
     hosts: Hosts<Node, ScheduledEvent>,
     reporters: Vec<Reporter>,
+    feeds: [WatchFeed; 3],
     flushes: [Option<Moment>; 3],
     links: BTreeSet<(usize, usize)>,
     /// Whether cleo is partitioned from ada and bob.
@@ -72,6 +74,7 @@ impl World {
         let mut world = World {
             hosts: Hosts::new(1, 0..0),
             reporters: Vec::new(),
+            feeds: Default::default(),
             flushes: [None; 3],
             links: BTreeSet::new(),
             is_cut: false,
@@ -237,7 +240,12 @@ impl chinwag_world::World for World {
                 }
             }
             Output::Event(event) => {
-                self.reporters[host].on_event(now, wall, &event, self.hosts.core(host).unwrap())
+                let node = self.hosts.core(host).unwrap();
+                let reporter = &mut self.reporters[host];
+                let replica = node.gossip().replica();
+                let seen =
+                    self.feeds[host].on_event(wall, &event, replica, reporter.names(), reporter.join_time());
+                reporter.on_event(now, wall, &event, &seen, node);
             }
             _ => {}
         }
@@ -367,7 +375,8 @@ fn each_member_logs_a_partition_its_sync_and_its_conflict() {
 fn the_latest_writes_show_each_concurrent_value_with_its_own_writer() {
     let (world, _) = partition(20 * SECOND);
     for host in 0..3 {
-        let writes = world.reporters[host].latest(usize::MAX, world.hosts.core(host).unwrap()).writes;
+        let gossip = world.hosts.core(host).unwrap().gossip();
+        let writes = world.feeds[host].latest(usize::MAX, gossip, world.reporters[host].names()).writes;
         assert_eq!(writes.iter().filter(|write| write.key == "note").count(), 2);
         for write in writes {
             assert_eq!(write.what.value().unwrap().as_text(), Some(write.origin.as_str()), "{write:?}");

@@ -1,6 +1,6 @@
 //! The latest writes, each with the members that are known to have received it.
 
-use crate::events::Reporter;
+use crate::roster::Names;
 use chinwag_api::{AppliedOp, Change, LatestWrite, Writes};
 use chinwag_base::limits::{LATEST_VALUE_BYTES_MAX, LATEST_WRITES_MAX};
 use chinwag_base::{NodeId, WallTime};
@@ -92,7 +92,7 @@ impl LatestWrites {
     }
 
     /// The newest changes, at most `limit`.
-    pub(crate) fn list(&self, limit: usize, gossip: &Gossip, reporter: &Reporter) -> Writes {
+    pub(crate) fn list(&self, limit: usize, gossip: &Gossip, names: &Names) -> Writes {
         let shown = self.changes.iter().rev().take(limit).map(|change| {
             let (with, without): (Vec<_>, Vec<_>) =
                 gossip.holders(change.dot, FIRST_ID).partition(|(_, has)| *has);
@@ -107,7 +107,7 @@ impl LatestWrites {
                 lacked_by: without
                     .iter()
                     .take(LACKING_MEMBERS_LISTED_MAX)
-                    .map(|(id, _)| reporter.name(id))
+                    .map(|(id, _)| names.label(id))
                     .collect(),
                 ..change.shown.clone()
             }
