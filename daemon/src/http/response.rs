@@ -1,5 +1,6 @@
 //! Encodes replies and errors as JSON.
 
+use axum::Extension;
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use chinwag_api::schema::{Schema, to_json};
@@ -26,6 +27,13 @@ pub(super) fn with_content_type(content_type: &'static str, body: Vec<u8>) -> Re
     response
 }
 
+/// The extension of an error response: the kind of its failure, in the API whose format it has.
+#[derive(Clone, Copy)]
+pub(super) enum ErrorReply {
+    Api(Kind),
+    Consul(Kind),
+}
+
 /// An error response. The failure's kind determines the status code.
 pub(super) struct ApiError(Failure);
 
@@ -42,7 +50,7 @@ impl IntoResponse for ApiError {
         // HTTP requires this header with the status 401.
         let challenge =
             (status == StatusCode::UNAUTHORIZED).then_some([(header::WWW_AUTHENTICATE, "Bearer")]);
-        (status, challenge, Json(self.0)).into_response()
+        (status, challenge, Extension(ErrorReply::Api(self.0.kind)), Json(self.0)).into_response()
     }
 }
 

@@ -16,7 +16,7 @@ use crate::events::{EventSink, LogEvent};
 use axum::Router;
 use axum::extract;
 use axum::http::{StatusCode, Uri, header};
-use axum::middleware::{Next, from_fn_with_state};
+use axum::middleware::{Next, from_fn, from_fn_with_state};
 use axum::response::IntoResponse;
 use axum::routing::get;
 use chinwag_api::{Failure, Kind, paths};
@@ -88,7 +88,7 @@ fn routes(state: &Arc<State>) -> Router {
         .layer(from_fn_with_state(gate.clone(), access::guard))
         // A layer wraps only the routes before it. These have a guard of their own.
         .merge(port::router(gate))
-        .layer(from_fn_with_state(state.clone(), middleware::finish_response))
+        .layer(from_fn(middleware::finish_response))
         .layer(from_fn_with_state(api.clone(), |extract::State(api), request, next: Next| {
             router::budget_and_log(api, request, |request| next.run(request))
         }))

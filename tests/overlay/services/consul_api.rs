@@ -391,7 +391,9 @@ async fn a_change_of_a_service_succeeds_only_once_it_is_stored() {
     ] {
         let response = client.send(&format!("PUT /v1/agent/{target}"), body).await;
         assert!(
-            response.status >= 500 && response.body.contains("DATA/services.json"),
+            response.status >= 500
+                && response.body.contains("disk has refused")
+                && !response.body.contains("services.json"),
             "{target}: {response:?}"
         );
     }

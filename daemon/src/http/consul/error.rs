@@ -1,6 +1,8 @@
 //! Error responses: one line of plain text, which Consul's clients print.
 
 use crate::events::{EventSink, LogEvent};
+use crate::http::response::ErrorReply;
+use axum::Extension;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use chinwag_api::event::EventKind;
@@ -67,8 +69,12 @@ impl IntoResponse for ConsulError {
             ConsulError::Failed(failure) if failure.kind == Kind::WaitNotMet => 503,
             ConsulError::Failed(failure) => failure.kind.http_status(),
         };
-        (StatusCode::from_u16(status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR), self.to_string())
-            .into_response()
+        let status = StatusCode::from_u16(status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
+        let reply = match &self {
+            ConsulError::Refused { .. } => None,
+            ConsulError::Failed(failure) => Some(Extension(ErrorReply::Consul(failure.kind))),
+        };
+        (status, reply, self.to_string()).into_response()
     }
 }
 

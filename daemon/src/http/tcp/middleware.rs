@@ -1,13 +1,13 @@
 //! The steps around each request to the port, whose client may be another user or a browser.
 
 use crate::engine::Slots;
-use crate::http::extract::Daemon;
+use crate::http::consul::ConsulError;
+use crate::http::response::{ApiError, ErrorReply};
 use axum::extract::{self, Request};
 use axum::http::{HeaderValue, header};
 use axum::middleware::Next;
-use axum::response::Response;
-use serde_json::json;
-use std::path::Path;
+use axum::response::{IntoResponse as _, Response};
+use chinwag_api::{Failure, Kind};
 
 /// Middleware that starts one request at a time, each after tokio's other ready tasks.
 /// Otherwise the driver and the socket's clients would queue behind hundreds of connections.
@@ -23,39 +23,29 @@ pub(super) async fn admit(
 }
 
 /// Middleware that prepares each response for a client that may be another user, or a browser.
-pub(super) async fn finish_response(daemon: Daemon, request: Request, next: Next) -> Response {
+pub(super) async fn finish_response(request: Request, next: Next) -> Response {
     let mut response = next.run(request).await;
+    let without_paths = match response.extensions().get() {
+        Some(&ErrorReply::Api(kind)) => local_failure(kind).map(|it| ApiError::from(it).into_response()),
+        Some(&ErrorReply::Consul(kind)) => {
+            local_failure(kind).map(|it| ConsulError::from(it).into_response())
+        }
+        None => None,
+    };
+    response = without_paths.unwrap_or(response);
+
     // A browser must not run a stored value as a script or show it as a page.
     response.headers_mut().insert(header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
-    if !response.status().is_server_error() {
-        return response;
-    }
-
-    // Errors about the disk name files of the data directory.
-    let (mut head, body) = response.into_parts();
-    let body = axum::body::to_bytes(body, usize::MAX).await.unwrap_or_default();
-    let text = hide_directory(&String::from_utf8_lossy(&body), daemon.data_dir().path());
-    head.headers.remove(header::CONTENT_LENGTH);
-    Response::from_parts(head, text.into())
+    response
 }
 
-/// Replaces the path `dir` in plain text or in JSON by `DATA`.
-fn hide_directory(text: &str, dir: &Path) -> String {
-    let plain = dir.display().to_string();
-    let quoted = json!(plain).to_string();
-    let escaped = &quoted[1..quoted.len() - 1];
-    text.replace(escaped, "DATA").replace(&plain, "DATA")
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_data_directory_is_hidden_in_text_and_in_json() {
-        let dir = Path::new(r"C:\Users\ada");
-        let message = r"cannot write C:\Users\ada\members";
-        assert_eq!(hide_directory(message, dir), r"cannot write DATA\members");
-        assert_eq!(hide_directory(&json!(message).to_string(), dir), r#""cannot write DATA\\members""#);
-    }
+/// The error that the port shows for a fault of this machine, whose own text may name local files.
+fn local_failure(kind: Kind) -> Option<Failure> {
+    let message = match kind {
+        Kind::Storage => "the daemon's disk has refused the request",
+        Kind::Damaged => "the daemon's store is damaged",
+        Kind::Internal => "the daemon has failed",
+        _ => return None,
+    };
+    Some(Failure::new(kind, message).hint("chinwag doctor    on the daemon's machine"))
 }
