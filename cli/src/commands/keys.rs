@@ -5,6 +5,7 @@ use crate::exit::Abort;
 use crate::render::text::UNKNOWN;
 use crate::render::time::day_and_time;
 use crate::render::value::{fit_row, summary};
+use chinwag_api::columns;
 use chinwag_api::{Cell, Cells, CellsQuery, Content, Exit, Failure, KeyRow, Keys, KeysQuery, Sibling};
 use chinwag_base::key::printable;
 
@@ -99,13 +100,14 @@ impl KeysArgs {
 
 /// One line for each cell: its type, key, writer, time and value.
 fn long_lines(cells: &[Cell], row_width: Option<usize>) -> Vec<String> {
-    let width = cells.iter().map(|cell| cell.key.chars().count()).max().unwrap_or(0).min(KEY_WIDTH_MAX);
+    let width =
+        cells.iter().map(|cell| columns::width(&printable(&cell.key))).max().unwrap_or(0).min(KEY_WIDTH_MAX);
     let writes = Vec::from_iter(cells.iter().map(|cell| last_write(&cell.content)));
     let writers = column(&writes, |write| printable(&write.origin).into_owned());
     let times = column(&writes, |write| day_and_time(write.at_unix_ms));
     let line = |((cell, writer), time): ((&Cell, _), _)| {
-        let key = printable(&cell.key);
-        let start = format!("{:<8}  {key:<width$}  {writer}  {time}  ", cell.content.kind());
+        let key = columns::pad(&printable(&cell.key), width);
+        let start = format!("{:<8}  {key}  {writer}  {time}  ", cell.content.kind());
         fit_row(&start, &whole_value(&cell.content), &conflict_note(&cell.content), row_width)
     };
     cells.iter().zip(writers).zip(times).map(line).collect()
@@ -141,6 +143,6 @@ fn last_write(content: &Content) -> Option<&Sibling> {
 /// A text for each write, padded to the longest.
 fn column(writes: &[Option<&Sibling>], format: fn(&Sibling) -> String) -> Vec<String> {
     let texts = Vec::from_iter(writes.iter().map(|write| write.map_or(UNKNOWN.to_owned(), format)));
-    let width = texts.iter().map(|text| text.chars().count()).max().unwrap_or(0);
-    texts.iter().map(|text| format!("{text:<width$}")).collect()
+    let width = texts.iter().map(|text| columns::width(text)).max().unwrap_or(0);
+    texts.iter().map(|text| columns::pad(text, width)).collect()
 }

@@ -12,6 +12,7 @@ use crate::render::output::Tone;
 use crate::render::text::UNKNOWN;
 use crate::render::time::timestamp_ms;
 use crate::render::value::{change_value, key_path, quoted_value, summary};
+use chinwag_api::columns;
 use chinwag_api::{AppliedOp, Change, Exit, Failure, Kind, Position, WatchItem, WatchQuery};
 use chinwag_base::key::printable;
 use effect::EffectArgs;
@@ -189,17 +190,16 @@ impl ColumnWidths {
         let value = change_value(&change.what);
         let origin = printable(if change.origin.is_empty() { UNKNOWN } else { &change.origin });
 
-        let grow = |width: &mut usize, text: &str| *width = (*width).max(text.chars().count()).min(Self::MAX);
+        let grow = |width: &mut usize, text: &str| *width = (*width).max(columns::width(text)).min(Self::MAX);
         grow(&mut self.key, &key);
         grow(&mut self.value, &value);
         grow(&mut self.origin, &origin);
 
-        let k = self.key;
-        let v = self.value;
-        let o = self.origin;
+        let key = columns::pad(&key, self.key);
+        let value = columns::pad(&value, self.value);
+        let origin = columns::pad(&origin, self.origin);
         let name = change.what.name();
-        let mut line =
-            format!("{at}  {name:<5}  {key:<k$}  {value:<v$}  {origin:<o$}  +{} ms", change.age_ms);
+        let mut line = format!("{at}  {name:<5}  {key}  {value}  {origin}  +{} ms", change.age_ms);
 
         let is_merge = matches!(change.what, AppliedOp::Merge { .. });
         // A merge shows the winning value, which may differ from the value that has just arrived. Its list

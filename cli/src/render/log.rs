@@ -2,8 +2,9 @@
 
 use super::fold::Folded;
 use chinwag_api::NodeEvent;
+use chinwag_api::columns::width;
 use chinwag_api::event::{EventRule, Field, FieldRole};
-use chinwag_api::log::{Layout, Reporters, Style, line_parts, width};
+use chinwag_api::log::{Layout, Reporters, Style, line_parts};
 use chinwag_base::key::printable;
 
 /// The width that a folded line of fields should keep to, unless the terminal is wider.

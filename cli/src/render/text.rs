@@ -1,9 +1,11 @@
 //! Numbers, lists and tables as text.
 
 use chinwag_api::Bytes;
+use chinwag_api::columns;
 use chinwag_base::Address;
 use chinwag_base::key::printable;
-use ratatui::text::Span;
+
+pub(crate) use chinwag_api::columns::width;
 
 /// The placeholder for an unknown value in a table.
 pub(crate) const UNKNOWN: &str = "–";
@@ -89,9 +91,9 @@ pub(crate) fn cut(text: &str, width: usize) -> String {
     // The number of characters is limited too: combining marks have no width,
     // and a letter can have thousands of them.
     for (n, letter) in text.chars().enumerate() {
-        used += Span::raw(letter.encode_utf8(&mut [0; 4]) as &str).width();
+        used += columns::width(letter.encode_utf8(&mut [0; 4]));
         if used > width || n > 4 * width {
-            while Span::raw(kept.as_str()).width() + 1 > width && kept.pop().is_some() {}
+            while columns::width(&kept) + 1 > width && kept.pop().is_some() {}
             return if width == 0 { String::new() } else { kept + "…" };
         }
         kept.push(letter);
@@ -106,11 +108,6 @@ pub(crate) fn cut_label(label: &str, columns: usize) -> String {
         Some(room) => cut(name, room) + suffix,
         None => cut(label, columns),
     }
-}
-
-/// The number of columns that `text` takes on a terminal.
-pub(crate) fn width(text: &str) -> usize {
-    Span::raw(text).width()
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -130,7 +127,7 @@ pub(crate) fn table(columns: &[(&str, Align)], rows: &[Vec<String>]) -> Vec<Stri
     let mut widths = vec![0; columns.len()];
     for row in &all_rows {
         for (cell, width) in row.iter().zip(&mut widths) {
-            *width = cell.chars().count().max(*width);
+            *width = columns::width(cell).max(*width);
         }
     }
 
@@ -141,8 +138,8 @@ pub(crate) fn table(columns: &[(&str, Align)], rows: &[Vec<String>]) -> Vec<Stri
             let (_, align) = &columns[column];
             let width = widths[column];
             cells.push(match align {
-                Align::Left => format!("{cell:<width$}"),
-                Align::Right => format!("{cell:>width$}"),
+                Align::Left => columns::pad(cell, width),
+                Align::Right => columns::pad_left(cell, width),
             });
         }
         lines.push(cells.join("  ").trim_end().to_owned());
@@ -152,15 +149,7 @@ pub(crate) fn table(columns: &[(&str, Align)], rows: &[Vec<String>]) -> Vec<Stri
 
 /// Breaks a line between words, and indents the further rows. It keeps runs of spaces, as in a table.
 pub(crate) fn wrap(line: &str, columns: usize) -> String {
-    let mut rows: Vec<String> = Vec::new();
-    for word in line.split(' ') {
-        match rows.last_mut() {
-            Some(row) if row.chars().count() + word.chars().count() < columns => *row += &format!(" {word}"),
-            Some(_) => rows.push(format!("  {word}")),
-            None => rows.push(word.to_owned()),
-        }
-    }
-    rows.join("\n")
+    columns::wrap(&Vec::from_iter(line.split(' ')), columns, 2).join("\n  ")
 }
 
 /// A problem's message and its hint, on one line.
@@ -200,6 +189,13 @@ mod tests {
             vec![vec!["größe".into(), "–".into(), "x".into()], vec!["b".into(), "12".into(), String::new()]];
         let text = table(&[("NAME", Align::Left), ("φ", Align::Right), ("ADDRESS", Align::Left)], &rows);
         assert_eq!(text, ["NAME    φ  ADDRESS", "größe   –  x", "b      12"]);
+    }
+
+    #[test]
+    fn a_table_counts_columns_and_not_characters() {
+        let rows = [["設定", "1"], ["theme", "2"]].map(|row| row.map(String::from).to_vec());
+        let text = table(&[("KEY", Align::Left), ("N", Align::Right)], &rows);
+        assert_eq!(text, ["KEY    N", "設定   1", "theme  2"]);
     }
 
     #[test]

@@ -84,6 +84,7 @@ pub mod cell;
 pub mod check;
 #[cfg(feature = "client")]
 pub mod client;
+pub mod columns;
 pub mod compact;
 pub mod config;
 pub mod convergence;

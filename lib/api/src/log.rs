@@ -8,7 +8,7 @@ mod line;
 mod sentence;
 mod value;
 
-pub use layout::{Layout, width};
+pub use layout::Layout;
 pub use line::{Style, line, line_parts};
 pub use sentence::{Reporters, SUBJECTS};
 

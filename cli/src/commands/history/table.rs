@@ -4,6 +4,7 @@ use crate::render::output::{Output, Tone};
 use crate::render::text::{self, Align, UNKNOWN};
 use crate::render::time::{day_and_time, timestamp};
 use crate::render::value::{fit_row, key_path};
+use chinwag_api::columns;
 use chinwag_api::{FileChange, KeyChange, KeyChanges, PastWrite, human};
 use chinwag_base::key::printable;
 use std::io;
@@ -41,12 +42,12 @@ pub(super) fn print_changes(out: &mut Output, found: &KeyChanges) -> io::Result<
 /// Prints `columns`, and then the values in the rest of the terminal's width.
 fn print(out: &mut Output, columns: &[(&str, Align)], rows: &[Row]) -> io::Result<()> {
     let starts = text::table(columns, &Vec::from_iter(rows.iter().map(|row| row.cells.clone())));
-    let width = starts.iter().map(|start| start.chars().count()).max().unwrap_or(0);
-    out.line(&out.paint(Tone::Heading, &format!("{:<width$}  VALUE", starts[0])))?;
+    let width = starts.iter().map(|start| columns::width(start)).max().unwrap_or(0);
+    out.line(&out.paint(Tone::Heading, &format!("{}  VALUE", columns::pad(&starts[0], width))))?;
     let row_width = out.row_width();
     for (start, row) in starts[1..].iter().zip(rows) {
         let note = if row.value.is_empty() { row.note.trim_start() } else { &row.note };
-        out.line(fit_row(&format!("{start:<width$}  "), &row.value, note, row_width).trim_end())?;
+        out.line(fit_row(&columns::pad(start, width + 2), &row.value, note, row_width).trim_end())?;
     }
     Ok(())
 }

@@ -12,6 +12,7 @@ use crate::render::fold::{Burst, Folded};
 use crate::render::output::{Output, Tone};
 use crate::render::time::{now_unix_ms, timestamp};
 use crate::select::Selection;
+use chinwag_api::columns;
 use chinwag_api::event::Level;
 use chinwag_api::{Exit, Failure, Kind, LogQuery, NodeEvent, Schema, to_printable_json};
 use chinwag_base::NodeId;
@@ -260,8 +261,8 @@ impl<'a> MergedLog<'a> {
         let line = if out.is_json() {
             to_printable_json(&MemberLine { member: log.name(), member_id: log.id(), content: &event })
         } else if self.args.unfold || !self.selected.is_empty() {
-            let width = self.logs.iter().map(|log| log.name().chars().count()).max().unwrap_or(0);
-            let name = out.paint(Tone::Source(at), &format!("{:<width$}  ", printable(log.name())));
+            let width = self.logs.iter().map(|log| columns::width(log.name())).max().unwrap_or(0);
+            let name = out.paint(Tone::Source(at), &(columns::pad(&printable(log.name()), width) + "  "));
             self.args.format(out).shared_event(&name, log.name(), event)
         } else {
             let ended = self.burst.push(at, log.name(), event);

@@ -149,18 +149,8 @@ impl<'a> Canvas<'a> {
 
 /// Text in lines of at most `width` columns, broken between words.
 pub(crate) fn wrap(text: &str, width: usize) -> Vec<String> {
-    let mut lines: Vec<String> = Vec::new();
-    for word in text.split_whitespace() {
-        let word = cut(word, width);
-        match lines.last_mut() {
-            Some(line) if Span::raw(format!("{line} {word}")).width() <= width => {
-                line.push(' ');
-                line.push_str(&word);
-            }
-            _ => lines.push(word),
-        }
-    }
-    lines
+    let words = Vec::from_iter(text.split_whitespace().map(|word| cut(word, width)));
+    if words.is_empty() { Vec::new() } else { chinwag_api::columns::wrap(&words, width, 0) }
 }
 
 /// The most lines for a wrapped heading, and also for the details below it.

@@ -122,7 +122,10 @@ pub(super) fn draw(canvas: &mut Canvas<'_>, model: &Model, first: usize, last: u
     let available = if has_heading { left - 3 } else { left };
     let y = if has_heading { y + 1 } else { y };
 
-    let width = rows.iter().map(|row| row.name.chars().count() + 2 * usize::from(row.member.is_self)).max();
+    let width = rows
+        .iter()
+        .map(|row| chinwag_api::columns::width(&row.name) + 2 * usize::from(row.member.is_self))
+        .max();
     let columns = Columns::new(canvas.width(), width.unwrap_or_default());
     let long = TimeScale::new(SPAN_S, columns.long, model.end());
     let minute = TimeScale::new(60, columns.short, model.end());

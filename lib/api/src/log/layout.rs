@@ -3,10 +3,10 @@
 use super::line::{Style, head, line_parts};
 use super::sentence::{self, Reporters};
 use crate::NodeEvent;
+use crate::columns::{self, width};
 use crate::event::{Field, FieldRole};
 use chinwag_base::limits::LOG_NAMES_MAX;
 use serde_json::Value;
-use unicode_width::UnicodeWidthStr as _;
 
 /// The indent of a line's further rows, unless they begin below the start of its sentence.
 const INDENT: usize = 4;
@@ -87,28 +87,14 @@ impl Layout {
 
 /// Joins the parts of a line, and breaks it between them where a row would exceed `columns`.
 fn wrap(parts: &[String], columns: Option<usize>, indent: usize) -> String {
-    let mut rows: Vec<String> = Vec::new();
-    for part in parts {
-        match rows.last_mut() {
-            None => rows.push(part.clone()),
-            Some(row) if columns.is_none_or(|max| width(row) + width(part) < max) => {
-                *row += &format!(" {part}")
-            }
-            Some(_) => {
-                // The terminal would break a long key or command that begins further right.
-                let fits = columns.is_none_or(|max| indent + width(part) <= max);
-                rows.push(" ".repeat(if fits { indent } else { INDENT }) + part.trim_start());
-            }
-        }
+    let columns = columns.unwrap_or(usize::MAX);
+    let mut rows = columns::wrap(parts, columns, indent);
+    for row in rows.iter_mut().skip(1) {
+        // The terminal would break a long key or command that begins further right.
+        let fits = indent + width(row.trim_start()) <= columns;
+        *row = " ".repeat(if fits { indent } else { INDENT }) + row.trim_start();
     }
-    rows.join("\n").trim_end().to_owned()
-}
-
-/// The columns of a text on a terminal, without its colour codes.
-pub fn width(text: &str) -> usize {
-    let mut pieces = text.split('\x1b');
-    let first = pieces.next().unwrap_or_default().width();
-    first + pieces.map(|piece| piece.split_once('m').map_or(0, |(_, shown)| shown.width())).sum::<usize>()
+    rows.join("\n")
 }
 
 #[cfg(test)]

@@ -1,7 +1,8 @@
 use super::*;
+use crate::columns::width;
 use crate::event::{FieldRole, Level};
 use crate::log::value::is_blank;
-use crate::log::{Layout, Style, width};
+use crate::log::{Layout, Style};
 use chinwag_base::key::is_unprintable;
 use serde_json::{Map, Value, json};
 
