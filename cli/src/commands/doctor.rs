@@ -7,6 +7,7 @@ use crate::render::output::Tone;
 use crate::render::text::{UNKNOWN, argument, count, list};
 use crate::select::Found;
 use crate::{daemon, stopped};
+use chinwag_api::english::by_number;
 use chinwag_api::runtime::{Listing, Runtime};
 use chinwag_api::{CheckStatus, Client, Doctor, Exit, Failure, Finding, Kind, human};
 use chinwag_base::key::printable;
@@ -199,8 +200,7 @@ fn print_findings(context: &mut Context, findings: &[Finding], all: bool) -> std
     context.out.note(&match problems {
         0 if is_cut_off => "This machine reaches no other member.".to_owned(),
         0 => "No problems found.".to_owned(),
-        1 => "1 problem needs attention.".to_owned(),
-        n => format!("{} need attention.", count(n, "problem")),
+        n => format!("{} {} attention.", count(n, "problem"), by_number(n, "needs", "need")),
     })
 }
 

@@ -147,10 +147,7 @@ fn state_lines(status: &Status, out: &Output) -> Vec<String> {
 }
 
 fn dht_line(dht: &DhtStatus) -> String {
-    let owners = match dht.owners {
-        1 => "1 member can own records".to_owned(),
-        n => format!("{} members can own records", text::thousands(n)),
-    };
+    let owners = format!("{} can own records", text::count(dht.owners, "member"));
     let size = human::size(dht.bytes);
     let mut line = format!("dht      {owners} · {} here · {size}", text::count(dht.records, "record"));
     if dht.pending_handoffs > 0 {

@@ -8,6 +8,7 @@ use crate::render::output::{Output, Tone};
 use crate::render::text;
 use crate::render::time::now_unix_ms;
 use crate::render::value::{key_path, quoted_value};
+use chinwag_api::english::{self, by_number};
 use chinwag_api::{
     Client, Condition, Exit, Failure, Kind, Member, MemberState, Members, Operation, Outcome, ReachMember,
     TracePath, Wait, WriteOp, WriteReply, WriteRequest, human,
@@ -257,7 +258,7 @@ pub(crate) fn with_key_hint(failure: Failure, hint: &str) -> Failure {
     }
 }
 
-/// Builds the error for an unmet `--wait`: `saved here, but on 1 of 3 members (bob, cleo stopped)`.
+/// Builds the error for an unmet `--wait`: `saved here, but on 1 of 3 members (bob and cleo stopped)`.
 fn wait_not_met_failure(wait: Wait, reply: &WriteReply) -> Failure {
     let message = match &reply.lacking[..] {
         [] => "saved here, but this daemon has not received the list of members yet".to_owned(),
@@ -276,7 +277,7 @@ fn wait_not_met_failure(wait: Wait, reply: &WriteReply) -> Failure {
     failure.hint("chinwag members")
 }
 
-/// Formats the members that lack a write, grouped by state: `bob, cleo stopped; dan did not confirm`.
+/// Formats the members that lack a write, grouped by state: `bob and cleo stopped; dan did not confirm`.
 fn format_members_by_state(lacking: &[ReachMember]) -> String {
     const MEMBERS_NAMED_MAX: usize = 8;
     let mut groups: BTreeMap<MemberState, Vec<String>> = BTreeMap::new();
@@ -284,10 +285,8 @@ fn format_members_by_state(lacking: &[ReachMember]) -> String {
         groups.entry(member.state).or_default().push(printable(&member.name).into_owned());
     }
     let group = |(state, names): (MemberState, Vec<String>)| {
-        let (named, more) = names.split_at(names.len().min(MEMBERS_NAMED_MAX));
-        let more = if more.is_empty() { String::new() } else { format!(" and {} more", more.len()) };
         let state = if state == MemberState::Alive { "did not confirm".into() } else { state.to_string() };
-        format!("{}{more} {state}", named.join(", "))
+        format!("{} {state}", english::list_first(&names, MEMBERS_NAMED_MAX))
     };
     groups.into_iter().rev().map(group).collect::<Vec<_>>().join("; ")
 }
@@ -301,11 +300,14 @@ fn format_recipients(online: &[String], offline: &[String]) -> String {
         count => text::count(count as u64, "member"),
     };
     let now = if online.is_empty() { String::new() } else { format!(", sending to {}", names(online)) };
-    match offline.len() {
-        0 => now,
-        1 => format!("{now}; {} is offline and will get it later", names(offline)),
-        _ => format!("{now}; {} are offline and will get it later", names(offline)),
+    if offline.is_empty() {
+        return now;
     }
+    format!(
+        "{now}; {} {} offline and will get it later",
+        names(offline),
+        by_number(offline.len(), "is", "are")
+    )
 }
 
 /// The outcome of an operation, on one line.

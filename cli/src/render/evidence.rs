@@ -1,6 +1,7 @@
 //! Explains a member's state from the failure detector's evidence, for `chinwag explain` and `chinwag top`.
 
 use super::{text, time};
+use chinwag_api::english::by_number;
 use chinwag_api::{EvidenceEntry, EvidenceKind, Explanation, Member, MemberState, Silences, human};
 use chinwag_base::key::printable;
 
@@ -198,7 +199,7 @@ pub(crate) fn describe_evidence(what: &EvidenceKind) -> String {
         },
         EvidenceKind::ProbeRequested { members } => {
             let names: Vec<String> = members.iter().map(|name| printable(name).into_owned()).collect();
-            let were = if names.len() == 1 { "was" } else { "were" };
+            let were = by_number(names.len(), "was", "were");
             format!("{} {were} asked to ping it", text::list(&names))
         }
         EvidenceKind::ProbeResult { by, found } => {

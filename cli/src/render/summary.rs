@@ -7,6 +7,7 @@
 mod attention;
 
 use super::text::{count, format_unreplicated_writes, list, thousands};
+use chinwag_api::english::by_number;
 use chinwag_api::{NoRoom, Problem, Receiving, human};
 use chinwag_base::{HealthKind, MemberHealth};
 use serde::Deserialize;
@@ -297,7 +298,7 @@ impl<'a> MembersByHealth<'a> {
         let mut line = Vec::new();
         // Say that other members reach the silent members only if another member responds.
         if self.agreed + self.behind.len() > 1 {
-            let they = if silent.len() == 1 { "it" } else { "they" };
+            let they = by_number(silent.len(), "it", "they");
             let can = self.tense("can", "could");
             line.push(format!("Other members {can}, so {they} {} not down.", self.verb_to_be(silent)));
         }

@@ -2,35 +2,18 @@
 
 use chinwag_api::Bytes;
 use chinwag_api::columns;
+use chinwag_api::english;
 use chinwag_base::Address;
 use chinwag_base::key::printable;
 
 pub(crate) use chinwag_api::columns::width;
+pub(crate) use chinwag_api::english::{count, list, thousands};
 
 /// The placeholder for an unknown value in a table.
 pub(crate) const UNKNOWN: &str = "–";
 
 /// Follows a count of copies that is below its total only because the command hasn't waited for the rest.
 pub(crate) const MORE_COPIES: &str = " · more copies follow";
-
-/// Formats a number with thousands separators: `1,204`.
-pub(crate) fn thousands(n: u64) -> String {
-    indicatif::HumanCount(n).to_string()
-}
-
-/// Formats a number with its noun in singular or plural: `1 key`, `14 keys`.
-pub(crate) fn count(n: u64, noun: &str) -> String {
-    format!("{} {noun}{}", thousands(n), if n == 1 { "" } else { "s" })
-}
-
-/// Joins words into an English list: `beta`, `beta and alpha`, `beta, alpha and gamma`.
-pub(crate) fn list(words: &[String]) -> String {
-    match words {
-        [] => String::new(),
-        [one] => one.clone(),
-        [rest @ .., last] => format!("{} and {last}", rest.join(", ")),
-    }
-}
 
 /// Formats the count of unreplicated writes: `2 writes may be only on this machine`. `None` for zero.
 ///
@@ -54,12 +37,8 @@ pub(crate) const NAMED_MAX: usize = 8;
 
 /// Like [`names`], for the first of `count` names.
 pub(crate) fn first_names(names: &[String], count: u64) -> String {
-    let mut shown: Vec<String> =
-        names.iter().take(NAMED_MAX).map(|name| printable(name).into_owned()).collect();
-    if count > shown.len() as u64 {
-        shown.push(format!("{} more", count - shown.len() as u64));
-    }
-    list(&shown)
+    let shown = Vec::from_iter(names.iter().take(NAMED_MAX).map(|name| printable(name).into_owned()));
+    english::list_of_total(&shown, count)
 }
 
 /// Formats a path, key or pattern as one argument of a suggested command.
@@ -161,19 +140,6 @@ pub(crate) fn problem(problem: &chinwag_api::Problem) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn numbers_get_separators_and_nouns_get_plurals() {
-        assert_eq!(thousands(1_204), "1,204");
-        assert_eq!(thousands(999), "999");
-        assert_eq!(thousands(12_345_678), "12,345,678");
-        assert_eq!((count(1, "key"), count(0, "key")), ("1 key".into(), "0 keys".into()));
-        let words = |s: &str| list(&s.split_whitespace().map(String::from).collect::<Vec<_>>());
-        assert_eq!(
-            (words("a"), words("a b"), words("a b c")),
-            ("a".into(), "a and b".into(), "a, b and c".into())
-        );
-    }
 
     #[test]
     fn a_cut_label_keeps_the_end_of_its_id() {

@@ -69,7 +69,7 @@ async fn import_sends_its_flags_and_prints_the_counts() {
     let done =
         Imported { overwritten: 2, unchanged: 3, kept: key_list(2_000, &["b", "c"]), ..imported(4, true) };
     let (result, request) = import(&["--existing", "add-type", "--partial", "--wait", "2"], Ok(done)).await;
-    let line = "4 keys imported (2 overwritten) · 3 unchanged · 2,000 kept (b, c and 1998 more) · on 2 of 3 members after 94 ms · more copies follow\n";
+    let line = "4 keys imported (2 overwritten) · 3 unchanged · 2,000 kept (b, c and 1,998 more) · on 2 of 3 members after 94 ms · more copies follow\n";
     assert_eq!(result, output(0, line, ""));
     assert_eq!(request.path, "/v1/import?existing=add_type&partial&undo&wait=2");
 }

@@ -4,6 +4,7 @@ use crate::data_dir::{check_utf8, store_failure};
 use crate::engine::{Command, ReplicaSummary, State};
 use crate::ops;
 use crate::ops::data::snapshots;
+use chinwag_api::english;
 use chinwag_api::{BlobHash, Check, CheckQuery, CheckedRecords, CheckedStore, Failure, Finding, Kind};
 use chinwag_base::{DiskError, DiskErrorKind};
 use chinwag_os::task::spawn_blocking;
@@ -89,7 +90,7 @@ async fn check_and_repair(state: &Arc<State>, query: CheckQuery) -> Result<Check
         if !repaired.is_empty() {
             repairs.push(format!(
                 "{} fetched again from other members",
-                plural(repaired.len() as u64, "damaged blob")
+                english::count(repaired.len() as u64, "damaged blob")
             ));
         }
     }
@@ -159,7 +160,7 @@ fn records_finding(dht: &RecordsResult) -> Finding {
         Ok(examined) if !examined.bad.is_empty() => {
             let message = format!(
                 "{} of the DHT damaged: {}",
-                plural(examined.counts.damaged, "record"),
+                english::count(examined.counts.damaged, "record"),
                 list_first(&examined.bad, 0)
             );
             Finding::bad("records", message, REFETCH_HINT)
@@ -172,7 +173,11 @@ fn records_finding(dht: &RecordsResult) -> Finding {
             };
             Finding::good(
                 "records",
-                format!("{} of the DHT, including {}{read}", plural(*rows, "record"), plural(*blobs, "blob")),
+                format!(
+                    "{} of the DHT, including {}{read}",
+                    english::count(*rows, "record"),
+                    english::count(*blobs, "blob")
+                ),
             )
         }
     }
@@ -192,7 +197,7 @@ fn damaged_snapshots(dir: &Path) -> Option<Finding> {
     (!damaged.is_empty()).then(|| {
         let message = format!(
             "{} can't be restored: {}",
-            plural(damaged.len() as u64, "snapshot"),
+            english::count(damaged.len() as u64, "snapshot"),
             list_first(&damaged, 0)
         );
         Finding::bad(
@@ -217,10 +222,13 @@ fn rows_finding(examined: &ExaminedStore) -> Finding {
     let rows = &examined.counts;
     let all = rows.log_rows + rows.cell_rows + rows.checkpoint_rows + rows.invite_rows;
     if examined.bad.is_empty() {
-        return Finding::good("rows", format!("{} readable, with the right checksums", plural(all, "row")));
+        return Finding::good(
+            "rows",
+            format!("{} readable, with the right checksums", english::count(all, "row")),
+        );
     }
     // `all` is no total for these: it lacks the damaged rows of the log, and rows that are lost.
-    let damaged = plural(examined.bad.len() as u64, "damaged row");
+    let damaged = english::count(examined.bad.len() as u64, "damaged row");
     let message = format!("{damaged}: {}", list_first(&examined.bad, 0));
     Finding::bad("rows", message, RESTART_HINT)
 }
@@ -252,12 +260,8 @@ fn cells_finding(examined: &ExaminedStore) -> Finding {
         return Finding::bad("keys", message, RESYNC_HINT).hint(REPORT_HINT);
     }
     let CheckedStore { keys, notes, .. } = examined.counts;
-    let counts = format!("{} and {}", plural(keys, "key"), plural(notes, "pending removal"));
+    let counts = format!("{} and {}", english::count(keys, "key"), english::count(notes, "pending removal"));
     Finding::good("keys", format!("{counts} match the clock, the log and the digests"))
-}
-
-pub(super) fn plural(n: u64, noun: &str) -> String {
-    format!("{n} {noun}{}", if n == 1 { "" } else { "s" })
 }
 
 /// Compares the store with the replica in memory, at the same commit.
@@ -272,8 +276,8 @@ fn compare_with_replica(examined: &ExaminedStore, live: ReplicaSummary) -> Findi
     let message = format!(
         "the daemon and its disk differ: position {} and {position}, {} and {}, digest {live_digest:#} and {digest:#}, clock {live_clock:#} and {clock_digest:#}",
         live.position,
-        plural(live_keys, "key"),
-        plural(keys, "key"),
+        english::count(live_keys, "key"),
+        english::count(keys, "key"),
     );
     Finding::bad("live", message, "save the data: chinwag data export > FILE, and then chinwag restart")
         .hint(REPORT_HINT)

@@ -1,11 +1,11 @@
 //! Checks a data directory: its disk, keys, credentials and settings.
 
-use super::check::plural;
 use super::databases;
 use crate::config::{Config, DaemonArgs};
 use crate::data_dir::{HttpTokens, UNREADABLE_HINT, check_not_superseded, check_writers, store_failure};
 use crate::engine::services::Services;
 use crate::events::log::stored_events;
+use chinwag_api::english;
 use chinwag_api::event::EventKind;
 use chinwag_api::{Failure, Finding, NodeEvent, Unsent, UnsentOrigin, human};
 use chinwag_base::{NodeId, OverlayId, WallTime};
@@ -149,7 +149,7 @@ fn overlay_findings(data_dir: &DataDir, id: Option<NodeId>) -> Vec<Finding> {
 }
 
 fn unsent_finding(unsent: &Unsent) -> Finding {
-    let keys = plural(unsent.keys, "key");
+    let keys = english::count(unsent.keys, "key");
     let file = &unsent.file;
     let command = unsent.command();
     let (message, hint) = match unsent.origin {

@@ -5,6 +5,7 @@ use crate::ops::data::loss;
 use crate::ops::dht::room::{no_room, room_of};
 use crate::ops::files;
 use crate::ops::monitoring::status::NodeStats;
+use chinwag_api::english;
 use chinwag_api::{Failure, FileInfo, Files, FilesQuery, Finding, Room, human};
 use chinwag_node::files::FileVersion;
 
@@ -65,7 +66,7 @@ async fn unused_chunk_findings(engine: &Engine, listed: &Files) -> Vec<Finding> 
         let message = format!(
             "{} of released chunks are kept, because an unreachable file may have them: {}",
             human::size(bytes),
-            first_names(&names)
+            english::list_first(&names, LISTED_FILES_MAX)
         );
         let hint = "start a member that has the file; until then they are deleted only for room, or by `data compact --chunks`";
         findings.push(Finding::info("chunks", message, hint));
@@ -145,12 +146,5 @@ fn findings(
 fn names(files: &[FileInfo], copies: Option<u64>) -> Option<String> {
     let names: Vec<String> =
         files.iter().filter(|file| file.copies == copies).map(|file| file.name.clone()).collect();
-    (!names.is_empty()).then(|| first_names(&names))
-}
-
-fn first_names(names: &[String]) -> String {
-    match names.len() {
-        0..=LISTED_FILES_MAX => names.join(", "),
-        all => format!("{} and {} more", names[..LISTED_FILES_MAX].join(", "), all - LISTED_FILES_MAX),
-    }
+    (!names.is_empty()).then(|| english::list_first(&names, LISTED_FILES_MAX))
 }

@@ -13,6 +13,7 @@ use crate::ops::members::{OFFLINE_PROBLEM, isolation_problem, version_problem};
 use crate::ops::monitoring::status::NodeStats;
 use crate::ops::overlay::grants::eviction_problems;
 use crate::roster::Names;
+use chinwag_api::english::by_number;
 use chinwag_api::status::CONFLICTS_COUNTED_MAX;
 use chinwag_api::{Failure, Finding};
 use chinwag_base::{Address, MemberState, Moment, NodeId, tag};
@@ -84,9 +85,8 @@ async fn examine_hosts(state: &State) -> Result<Vec<Finding>, Failure> {
 fn conflicts_finding(keys: u64) -> Option<Finding> {
     let keys = match keys {
         0 => return None,
-        1 => "1 key is".to_owned(),
         CONFLICTS_COUNTED_MAX.. => format!("at least {keys} keys are"),
-        _ => format!("{keys} keys are"),
+        _ => format!("{keys} {}", by_number(keys, "key is", "keys are")),
     };
     let message = format!("{keys} in conflict; no value is lost");
     Some(Finding::warning("conflicts", message, "chinwag keys --conflicts"))

@@ -1,5 +1,6 @@
 //! Errors, in one shape everywhere: what failed, why, and what to try.
 
+use crate::english;
 use chinwag_base::ErrorSource;
 use chinwag_base::key::printable;
 use serde::{Deserialize, Serialize};
@@ -248,15 +249,7 @@ impl Failure {
     /// `unasked`, which may have it.
     pub fn inconclusive(what: &str, unasked: &[String]) -> Self {
         const NAMED_MAX: usize = 5;
-        let names = match unasked {
-            [first @ .., last] if (1..NAMED_MAX).contains(&first.len()) => {
-                format!("{} and {last}", first.join(", "))
-            }
-            _ if unasked.len() > NAMED_MAX => {
-                format!("{} and {} more", unasked[..NAMED_MAX].join(", "), unasked.len() - NAMED_MAX)
-            }
-            _ => unasked.concat(),
-        };
+        let names = english::list_first(unasked, NAMED_MAX);
         Failure::new(Kind::Inconclusive, format!("{what}: not found here; {names} could not be asked"))
             .hint("chinwag members")
     }

@@ -92,6 +92,7 @@ pub mod convert;
 pub mod dht;
 pub mod diff;
 pub mod doctor;
+pub mod english;
 pub mod event;
 pub mod explain;
 pub mod export;

@@ -1,5 +1,6 @@
 //! Why members take no chunks.
 
+use crate::english::by_number;
 use crate::on_member;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -50,7 +51,7 @@ impl NoRoom {
         ];
         let explain = |(room, state, command): (Room, &str, &str)| {
             let members = self.names(room);
-            let verb = if members.len() == 1 { "is" } else { "are" };
+            let verb = by_number(members.len(), "is", "are");
             let names = members.join(", ");
             let hint = if names == me { command.to_owned() } else { on_member(&names, command) };
             (!members.is_empty()).then(|| (format!("{names} {verb} {state}"), hint))

@@ -26,7 +26,7 @@ async fn stopped_members_count_in_waits_status_and_metrics() {
             output.json()["after_ms"].as_f64() < Some(10_000.0),
             "it ran into the default timeout: {output:?}"
         );
-        output.assert_stderr("saved here, but on 1 of 3 members (bob, cleo stopped)");
+        output.assert_stderr("saved here, but on 1 of 3 members (bob and cleo stopped)");
     }
     let written = Instant::now();
     eprintln!("both waits ended after {:?}", started.elapsed());

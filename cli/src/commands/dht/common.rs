@@ -7,6 +7,7 @@ use crate::duration;
 use crate::exit::Abort;
 use crate::render::output::{Output, Tone};
 use crate::render::{text, time};
+use chinwag_api::english::by_number;
 use chinwag_api::{DhtWritten, Exit, Failure, Kind, Wait, human};
 use std::time::Duration;
 
@@ -75,8 +76,8 @@ pub(super) fn warn_of_offline_owners(out: &mut Output, offline: &[String]) -> st
         return Ok(());
     }
     let sign = out.paint_message(Tone::Warning, "!");
-    let are = if offline.len() == 1 { "is" } else { "are" };
-    let returns = if offline.len() == 1 { "it returns" } else { "they return" };
+    let are = by_number(offline.len(), "is", "are");
+    let returns = by_number(offline.len(), "it returns", "they return");
     out.note(&format!(
         "{sign} {} {are} offline, so the record has fewer owners than usual until {returns}",
         text::names(offline)

@@ -4,6 +4,7 @@ use crate::context::Context;
 use crate::exit::Abort;
 use crate::render::output::Tone;
 use crate::render::text::{self, Align, count};
+use chinwag_api::english::by_number;
 use chinwag_api::{Client, Exit, MemberState, Reach, ReachFailure, ReachMember, human};
 use chinwag_base::NodeId;
 use chinwag_base::key::printable;
@@ -82,8 +83,7 @@ fn silent_member_rows(reach: &Reach) -> Vec<Vec<String>> {
         let heard = match failing {
             n if n == all => "; no member reaches it".to_owned(),
             0 => "; no other member has failed to reach it".to_owned(),
-            1 => "; 1 member does not reach it".to_owned(),
-            n => format!("; {n} members do not reach it"),
+            n => format!("; {n} {} not reach it", by_number(n, "member does", "members do")),
         };
         vec![printable(&member.name).into_owned(), format!("no answer{state}{heard}")]
     };

@@ -2,6 +2,7 @@
 
 use crate::render::output::Output;
 use crate::render::text::{Align, count, thousands};
+use chinwag_api::english::by_number;
 use chinwag_api::{Client, Diff, DiffKey, Failure, Kind, Member};
 use chinwag_base::ReservedPrefix;
 use chinwag_base::key::printable;
@@ -76,7 +77,7 @@ fn summary(diff: &Diff) -> Vec<String> {
     }
 
     for writer in &diff.we_lack {
-        let is = if writer.writes == 1 { "is" } else { "are" };
+        let is = by_number(writer.writes, "is", "are");
         let writes = count(writer.writes, "write");
         lines.push(format!("{writes} by {} {is} missing here", printable(&writer.name)));
     }

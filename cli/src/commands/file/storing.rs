@@ -6,6 +6,7 @@ use crate::duration;
 use crate::exit::Abort;
 use crate::render::output::Tone;
 use crate::render::{text, time};
+use chinwag_api::english::by_number;
 use chinwag_api::{Exit, FilePutQuery, FileStored, Wait, human};
 use chinwag_base::key::printable;
 use std::time::Duration;
@@ -87,7 +88,7 @@ pub(super) fn print_stored(context: &mut Context, stored: &FileStored) -> Result
 fn reasons_for_few_copies(stored: &FileStored) -> Vec<String> {
     let mut reasons = Vec::new();
     if !stored.offline.is_empty() {
-        let are = if stored.offline.len() == 1 { "is" } else { "are" };
+        let are = by_number(stored.offline.len(), "is", "are");
         reasons.push(format!("{} {are} offline", text::names(&stored.offline)));
     }
     for (reason, _hint) in stored.no_room.explain("") {

@@ -6,6 +6,7 @@ use crate::exit::Abort;
 use crate::lab::RunningLab;
 use crate::render::text;
 use crate::web::{LabAction, LabState};
+use chinwag_api::english::by_number;
 use chinwag_api::{Exit, Failure, Kind};
 use chinwag_base::Name;
 
@@ -38,7 +39,7 @@ impl CutArgs {
         let side = self.side.iter().map(Name::to_string).collect();
         let state = only_lab(&labs, "cut NAME")?.perform(LabAction::Cut(side)).await?;
         if !context.out.json(&state)? {
-            let verb = if state.cut.len() == 1 { "is" } else { "are" };
+            let verb = by_number(state.cut.len(), "is", "are");
             context.out.done(&format!(
                 "{} {verb} cut off from {}",
                 text::names(&state.cut),
@@ -62,7 +63,7 @@ impl HealArgs {
             return Ok(Exit::Yes);
         }
         let before = lab.state();
-        let verb = if before.cut.len() == 1 { "is" } else { "are" };
+        let verb = by_number(before.cut.len(), "is", "are");
         if has_cut(lab) {
             let side = text::names(&before.cut);
             context.out.done(&format!("{side} {verb} no longer cut off from {}", other_side(before)))?;

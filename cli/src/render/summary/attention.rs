@@ -2,6 +2,7 @@
 
 use super::{DISK_PROBLEMS, NAMES_MAX, OFFLINE, Summary, View};
 use crate::render::text::{count, list};
+use chinwag_api::english::by_number;
 use chinwag_api::status::CONFLICTS_COUNTED_MAX;
 use chinwag_api::{Problem, Room};
 
@@ -20,9 +21,8 @@ pub(super) fn add(mut summary: Summary, view: &View) -> Summary {
 fn conflicts(view: &View) -> Option<Summary> {
     let keys = match view.conflicts {
         0 => return None,
-        1 => "1 key is".to_owned(),
         keys @ CONFLICTS_COUNTED_MAX.. => format!("At least {} are", count(keys, "key")),
-        keys => format!("{keys} keys are"),
+        keys => format!("{keys} {}", by_number(keys, "key is", "keys are")),
     };
     Some(Summary::new(format!("{keys} in conflict."), "See `chinwag keys --conflicts`."))
 }

@@ -5,6 +5,7 @@ use crate::render::text::{count, cut, list, thousands};
 use crate::render::value::{change_value, key_path};
 use crate::top::model::{Model, short};
 use crate::top::timeline::{Incident, Length, SPAN_S};
+use chinwag_api::english::by_number;
 use chinwag_api::{AppliedOp, FormerMember, LatestWrite, RemovalReason, human};
 use chinwag_base::HealthKind;
 use ratatui::style::Style;
@@ -190,7 +191,7 @@ fn describe_incident(model: &Model, incident: &Incident) -> String {
         }
         (HealthKind::Stopped, true) => format!("{who} had stopped"),
         (HealthKind::Stopped, false) => {
-            format!("{who} {} stopped", if names.len() == 1 { "has" } else { "have" })
+            format!("{who} {} stopped", by_number(names.len(), "has", "have"))
         }
         (kind, _) => format!("{who} {are} {}", kind.name()),
     }

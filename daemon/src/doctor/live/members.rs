@@ -4,6 +4,8 @@ use super::{LISTED_PEERS_MAX, Peer};
 use crate::engine::gauges::Gauges;
 use crate::ops::members::OFFLINE_PROBLEM;
 use crate::ops::overlay::join::format_sockets;
+use chinwag_api::english;
+use chinwag_api::english::by_number;
 use chinwag_api::{CheckStatus, Finding, Problem, on_member};
 use chinwag_base::address::Transport;
 use chinwag_base::{Address, MemberState, NodeId};
@@ -49,8 +51,8 @@ pub(super) fn online_count_finding(online: Option<u64>, all: u64, unreplicated: 
         Some(online) => format!("{online} of {all} members online"),
         None => "it is not known which members are online".to_owned(),
     };
-    let writes = if unreplicated == 1 { "write" } else { "writes" };
-    let unreplicated_message = format!("{counted}; {unreplicated} {writes} may be only on this machine");
+    let writes = english::count(unreplicated, "write");
+    let unreplicated_message = format!("{counted}; {writes} may be only on this machine");
     Some(match (online, unreplicated) {
         (Some(_), 0) => Finding::good("online", counted),
         (Some(_), _) => {
@@ -66,14 +68,16 @@ pub(super) fn down_members_findings(peers: &[Peer]) -> impl Iterator<Item = Find
     let finding = move |(is_unverified, singular, plural): (bool, &str, &str)| {
         let down = peers.iter().filter(|peer| peer.state == MemberState::Down);
         let down = down.filter(|peer| peer.is_unverified == is_unverified);
-        let names: Vec<&str> = down.map(|peer| peer.name.as_str()).collect();
+        let names = Vec::from_iter(down.map(|peer| peer.name.clone()));
+        if names.is_empty() {
+            return None;
+        }
         let named = &names[..names.len().min(LISTED_PEERS_MAX)];
-        let message = match (named, names.len() - named.len()) {
-            ([], _) => return None,
-            ([one], _) => format!("{one} {singular}"),
-            (_, 0) => format!("{} {plural}", named.join(", ")),
-            (_, more) => format!("{} and {more} more {plural}", named.join(", ")),
-        };
+        let message = format!(
+            "{} {}",
+            english::list_first(&names, LISTED_PEERS_MAX),
+            by_number(names.len(), singular, plural)
+        );
         let finding = Finding::new("down", CheckStatus::Info, message);
         Some(named.iter().fold(finding, |finding, name| finding.hint(format!("chinwag explain {name}"))))
     };

@@ -11,6 +11,7 @@ use super::{barrier, token};
 use crate::engine::{Engine, State};
 use crate::ops::members::summarize;
 use crate::roster::Names;
+use chinwag_api::english;
 use chinwag_api::{Failure, Kind, ReachMember, WriteReply};
 use chinwag_base::limits::{BATCH_OPS_MAX, TTL_MS_MAX};
 use chinwag_base::{NodeId, ReservedPrefix};
@@ -180,7 +181,7 @@ async fn check_enough_members(engine: &Engine, wanted: usize) -> Result<(), Fail
     if wanted <= members || !is_complete {
         return Ok(());
     }
-    let have = if members == 1 { "1 member".into() } else { format!("{members} members") };
+    let have = english::count(members as u64, "member");
     Err(Failure::new(Kind::BadRequest, format!("cannot wait for {wanted} members: the overlay has {have}"))
         .because("nothing was written")
         .hint("--wait all, or --wait majority"))

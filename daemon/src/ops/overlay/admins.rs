@@ -3,6 +3,7 @@
 use crate::engine::Engine;
 use crate::ops::members::wait_for_first_dials;
 use crate::roster::Names;
+use chinwag_api::english;
 use chinwag_api::{Failure, Kind, on_member};
 use chinwag_base::limits::RANK_MAX;
 use chinwag_base::{MemberState, Moment, NodeId, Role};
@@ -61,15 +62,14 @@ impl Admins {
         })
     }
 
-    /// `the admins are ada (alive), pi (down)`.
+    /// `the admins are ada (alive) and pi (down)`.
     fn describe(&self) -> String {
-        let named = self.0.iter().take(NAMED_MAX).map(|admin| format!("{} ({})", admin.name, admin.state));
-        let named = Vec::from_iter(named).join(", ");
+        let named = self.0.iter().map(|admin| format!("{} ({})", admin.name, admin.state));
+        let named = english::list_first(&Vec::from_iter(named), NAMED_MAX);
         match self.0.len() {
             0 => "the overlay has no admin any more".to_owned(),
             1 => format!("the only admin is {named}"),
-            2..=NAMED_MAX => format!("the admins are {named}"),
-            all => format!("the admins are {named} and {} more", all - NAMED_MAX),
+            _ => format!("the admins are {named}"),
         }
     }
 }
@@ -139,7 +139,7 @@ mod tests {
             Admin { id: pi, name: "pi".into(), state: MemberState::Alive, chain: vec![ada, pi] },
             Admin { id: ada, name: "ada".into(), state: MemberState::Down, chain: vec![ada] },
         ]);
-        assert_eq!(admins.describe(), "the admins are pi (alive), ada (down)");
+        assert_eq!(admins.describe(), "the admins are pi (alive) and ada (down)");
         let of = |task| hints(&admins, task, "it", "ada");
         let root = "with the root code that `chinwag init` has shown: it --root";
         assert_eq!(of(AdminTask::Grant(Role::Admin)), ["`it`    on pi"]);

@@ -2,6 +2,7 @@
 
 use crate::engine::{Engine, State};
 use crate::ops::dht::room::{rooms_of, with_reasons};
+use chinwag_api::english::count;
 use chinwag_api::{Failure, Kind, LeaveReply, PendingHandoff, Room};
 use chinwag_base::{OverlayName, Role};
 use chinwag_dht::Refusal;
@@ -89,7 +90,6 @@ pub(crate) async fn pending_handoff(state: &State) -> Result<PendingHandoff, Fai
 
 async fn leave_failure(state: &State, engine: &Engine, error: LeaveError, overlay: &OverlayName) -> Failure {
     let not_left = |kind, why: &str, SoleCopies { writes, records }| {
-        let count = |n: u64, noun: &str| format!("{n} {noun}{}", if n == 1 { "" } else { "s" });
         let lost = match (writes, records) {
             (0, 0) => "the other members would not learn of the leave".to_owned(),
             _ => format!(

@@ -16,8 +16,9 @@ mod fact;
 pub use fact::{Reporters, SUBJECTS};
 
 use crate::NodeEvent;
+use crate::english;
 use crate::event::{EventKind, Field, LoggedOp};
-use fact::{Fact, Names, clause, counted, join, split_words, unbroken};
+use fact::{Fact, Names, clause, counted, split_words, unbroken};
 
 /// The words of an event's sentence; `None` if the event has none. With `upper_bounds`, each duration is the
 /// longest of several.
@@ -279,7 +280,7 @@ fn writes(fact: &Fact) -> String {
     }
     let each = if reporters.is_plural() { " each" } else { "" };
     let authors = clause(", from ", fact.names("from"));
-    format!("{reporters}{each} {}{authors}{}", join(&counts), clause(": ", fact.list("keys")))
+    format!("{reporters}{each} {}{authors}{}", english::list(&counts), clause(": ", fact.list("keys")))
 }
 
 // Records. Each sentence names the DHT, or a record would look like a key that `converged` has missed.
@@ -310,7 +311,7 @@ fn record_lookup(fact: &Fact) -> String {
     let cause = fact.name("cause").filter(|_| !fact.says("cause", "requested"));
     let cause = cause.map(|cause| format!("cause: {cause}"));
     let notes = notes([Some("Kademlia".to_owned()), cause, fact.duration("after_ms")]);
-    format!("{reporters} {}{failure}{notes}", join(&steps))
+    format!("{reporters} {}{failure}{notes}", english::list(&steps))
 }
 
 // Conflicts

@@ -2,6 +2,8 @@
 
 use super::external_addresses::{ExternalAddresses, Mapping};
 use crate::PORT;
+use chinwag_api::english;
+use chinwag_api::english::by_number;
 use chinwag_api::{Finding, ReachKind, Reachability};
 use chinwag_base::{Address, MemberState, Moment, NodeId};
 use chinwag_membership::Route;
@@ -142,7 +144,7 @@ impl NatReport {
 
     /// The warning about live members without a connection. `message` names them.
     fn unconnected_finding(&self, message: &str) -> Finding {
-        let they_are = if self.unconnected.len() == 1 { "it is" } else { "they are" };
+        let they_are = by_number(self.unconnected.len(), "it is", "they are");
         let message = format!("{message}: {they_are} alive, but neither a dial nor a relay has got through");
         let hint = match self.has_remote_unconnected {
             true => SERVER_HINT,
@@ -174,8 +176,7 @@ impl NatReport {
 fn format_names(names: &[String]) -> String {
     let mut names = names.to_vec();
     names.sort();
-    let more = names.split_off(LISTED_NAMES_MAX.min(names.len())).len();
-    if more == 0 { names.join(", ") } else { format!("{} and {more} more", names.join(", ")) }
+    english::list_first(&names, LISTED_NAMES_MAX)
 }
 
 #[cfg(test)]

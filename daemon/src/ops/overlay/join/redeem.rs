@@ -2,6 +2,7 @@
 
 use crate::data_dir::store_failure;
 use crate::ops::overlay::check_no_unloaded_member;
+use chinwag_api::english;
 use chinwag_api::{Failure, Kind};
 use chinwag_base::{Address, HostAddress, Invite, Keypair, NodeId};
 use chinwag_net::transport::admission::RefusalReason;
@@ -132,11 +133,7 @@ fn format_ports(addresses: &[Address], host: Option<&HostAddress>) -> String {
 pub(crate) fn format_sockets(addresses: &[Address]) -> String {
     let mut sockets: Vec<String> = addresses.iter().map(|address| address.socket.to_string()).collect();
     sockets.dedup();
-    match sockets.split_last() {
-        None => "no address".to_owned(),
-        Some((last, [])) => last.clone(),
-        Some((last, rest)) => format!("{} and {last}", rest.join(", ")),
-    }
+    if sockets.is_empty() { "no address".to_owned() } else { english::list(&sockets) }
 }
 
 #[cfg(test)]

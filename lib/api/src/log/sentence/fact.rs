@@ -4,6 +4,7 @@
 //! is one plain word, and texts and lists are cut where no honest one would go on. A field of the wrong type
 //! counts as missing.
 
+use crate::english::{self, by_number};
 use crate::event::{EventKind, Field, FieldRole, LoggedOp};
 use crate::log::value::{is_blank, quoted};
 use crate::{NodeEvent, human};
@@ -60,7 +61,7 @@ impl Names {
 
     fn of(names: &[&str]) -> Self {
         let words = Vec::from_iter(names.iter().map(|name| word(name, NAME_CHARS_MAX)));
-        Names { text: join(&words), is_plural: names.len() > 1 }
+        Names { text: english::list(&words), is_plural: names.len() > 1 }
     }
 
     pub(super) fn is_plural(&self) -> bool {
@@ -294,7 +295,7 @@ impl Fact<'_> {
         let mut words = Vec::from_iter(items.iter().take(LOG_NAMES_MAX).map(|item| word(item, chars_max)));
         let rest = unlisted.saturating_add((items.len() - words.len()) as u64);
         words.extend((rest > 0).then(|| format!("{rest} more")));
-        Some(Names { text: join(&words), is_plural: words.len() > 1 })
+        Some(Names { text: english::list(&words), is_plural: words.len() > 1 })
     }
 
     /// The texts in a list, or the field's one text.
@@ -336,15 +337,7 @@ pub(super) fn clause(before: &str, part: Option<impl fmt::Display>) -> String {
 
 /// `1 key`, `14 keys`.
 pub(super) fn counted(count: u64, noun: &str) -> String {
-    format!("{count}{UNBROKEN_SPACE}{noun}{}", if count == 1 { "" } else { "s" })
-}
-
-/// `a`, `a and b`, `a, b and c`.
-pub(super) fn join(words: &[String]) -> String {
-    match words {
-        [rest @ .., last] if !rest.is_empty() => format!("{} and {last}", rest.join(", ")),
-        _ => words.concat(),
-    }
+    format!("{count}{UNBROKEN_SPACE}{noun}{}", by_number(count, "", "s"))
 }
 
 /// Keeps a text in one row.
