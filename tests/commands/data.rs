@@ -94,6 +94,34 @@ async fn an_export_and_a_snapshot_bring_back_a_deleted_key() {
 }
 
 #[tokio::test]
+async fn an_export_says_how_to_save_the_files_and_records_that_it_lacks() {
+    let env = TestEnv::new();
+    let _ada = env.start_founder("ada").await;
+    fs::write(env.path().join("notes"), "text").unwrap();
+    assert_transcript(
+        &env,
+        r#"
+        $ chinwag file put notes
+        notes  4 B · [..]
+        $ chinwag data export
+        ! 0 keys exported
+        ! the export has no files; to save them: chinwag file get [..]*[..] -o DIR
+        $ chinwag dht put motto hello
+        motto = "hello" · [..]
+        $ chinwag data export
+        ! 0 keys exported
+        ! the export has no files; to save them: [..]
+        ! the export has no DHT records; to list those on this member: chinwag dht ls [..]
+        !   to save one: chinwag dht get KEY > FILE
+        $ chinwag data export cfg/
+        ! 0 keys exported
+        ? 1
+        "#,
+    )
+    .await;
+}
+
+#[tokio::test]
 async fn a_compacted_store_keeps_its_keys_across_a_crash() {
     let env = TestEnv::new();
     let mut ada = env.start_founder("ada").await;

@@ -27,6 +27,10 @@ async fn export_prints_one_line_per_key_across_pages() {
             let two = Content::Register { value: "x".into(), siblings };
             FakeResponse::ok(&Cells { cells: vec![cell("a/2", two)], next: None })
         }
+        "/v1/files?pattern=a%2F" => FakeResponse::ok(&Files { files: vec![], offline: vec![] }),
+        "/v1/dht/records?pattern=a%2F" => {
+            FakeResponse::ok(&DhtRecords { records: vec![], next: None, unasked: vec![] })
+        }
         path => panic!("{path}"),
     });
 

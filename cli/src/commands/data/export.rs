@@ -4,13 +4,15 @@ use crate::context::Context;
 use crate::exit::Abort;
 use crate::render::text;
 use chinwag_api::export::Encoder;
-use chinwag_api::{Cell, Cells, CellsQuery, Client, Exit};
+use chinwag_api::{Cell, Cells, CellsQuery, Client, DhtKind, DhtRecordsQuery, Exit, Failure, FilesQuery};
 
 /// Export keys as JSON lines
 ///
 /// Each line is what `get --json` prints for one key, with a checksum, so that `chinwag data import` can
 /// refuse a damaged or truncated file. Keys are read page by page, so the export is not an atomic snapshot.
 /// Exits with 1 if no key matches.
+///
+/// An export has no files and no DHT records. Save those with `chinwag file get` and `chinwag dht get`.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   chinwag data export > backup.jsonl
@@ -27,7 +29,8 @@ impl ExportArgs {
         let client = context.client()?;
         let (token, timeout_ms) = self.after.query();
         let is_chosen = self.pattern.pattern.as_deref().is_some_and(|pattern| pattern != "*");
-        let query = CellsQuery { pattern: self.pattern.pattern, token, timeout_ms, ..CellsQuery::default() };
+        let pattern = self.pattern.pattern;
+        let query = CellsQuery { pattern: pattern.clone(), token, timeout_ms, ..CellsQuery::default() };
         let mut encoder = Encoder::default();
         let mut count = 0;
         pages(&client, query, |cells| {
@@ -37,8 +40,47 @@ impl ExportArgs {
         .await?;
         context.out.raw(encoder.finish().as_bytes())?;
         context.out.note(&format!("{} exported", text::count(count, "key")))?;
+        note_files_and_records(context, &client, pattern).await?;
         // A script must not mistake an empty export for a backup.
         Ok(if is_chosen && count == 0 { Exit::No } else { Exit::Yes })
+    }
+}
+
+/// Says how to save the files and DHT records that match `pattern`, if there are any.
+async fn note_files_and_records(
+    context: &mut Context,
+    client: &Client,
+    pattern: Option<String>,
+) -> Result<(), Abort> {
+    let out = &mut context.out;
+    let selected = text::argument(pattern.as_deref().unwrap_or("*"));
+    // A former member exports its keys, but refuses these lists, and the commands that the notes name.
+    let files = client.files(&FilesQuery { pattern: pattern.clone(), ..FilesQuery::default() }).await;
+    if files.is_ok_and(|list| !list.files.is_empty()) {
+        let get = out.localize_hint(&format!("chinwag file get {selected} -o DIR"));
+        out.note(&format!("the export has no files; to save them: {get}"))?;
+    }
+    if has_records(client, pattern).await.unwrap_or(false) {
+        let list = out.localize_hint(&format!("chinwag dht ls {selected}"));
+        let get = out.localize_hint("chinwag dht get KEY > FILE");
+        out.note(&format!("the export has no DHT records; to list those on this member: {list}"))?;
+        out.note(&format!("  to save one: {get}"))?;
+    }
+    Ok(())
+}
+
+/// Whether this member stores a DHT record with a value. Blobs don't count, because files consist of them.
+async fn has_records(client: &Client, pattern: Option<String>) -> Result<bool, Failure> {
+    let mut query = DhtRecordsQuery { pattern, limit: None, cursor: None };
+    loop {
+        let page = client.dht_records(&query).await?;
+        if page.records.iter().any(|record| record.kind == DhtKind::Register) {
+            return Ok(true);
+        }
+        if page.next.is_none() || page.next == query.cursor {
+            return Ok(false);
+        }
+        query.cursor = page.next;
     }
 }
 
