@@ -101,6 +101,9 @@ pub const UNDO_BYTES_MAX: u64 = 2 * 1024 * 1024 * 1024;
 /// Undo files of deletes, and as many of restores, so that a script that deletes keys all day doesn't fill
 /// the data directory.
 pub const UNDO_FILES_MAX: usize = 100;
+/// The latest undo files of each kind, which stay even if the history has their values. Their commands may
+/// still be on the screen, and `chinwag data snapshots` lists them.
+pub const UNDO_FILES_RECENT: usize = 10;
 /// Size of an imported file, which the daemon copies to its disk in order to verify it first: that of the
 /// largest snapshot.
 pub const IMPORT_BYTES_MAX: u64 = SNAPSHOTS_BYTES_MAX;

@@ -27,7 +27,8 @@ const LISTED_KEYS_MAX: usize = 20;
 /// Delete keys
 ///
 /// Saves the values first, and prints the command that undoes the delete. They are saved in a file in the
-/// data directory, which keeps the last 100 such files for 30 days, up to 2 GiB in all.
+/// data directory, which keeps 100 such files for 30 days, up to 2 GiB in all. Files whose values
+/// `chinwag history` also has are removed first.
 ///
 /// `chinwag data snapshots` lists recent deletes, each with its undo.
 ///

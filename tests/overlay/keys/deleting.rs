@@ -1,7 +1,7 @@
 //! Patterns in commands, `del` of several keys, and the commands that undo it.
 
 use chinwag_api::{Operation, WriteRequest};
-use chinwag_base::limits::REPLACED_BYTES_MAX;
+use chinwag_base::limits::{REPLACED_BYTES_MAX, UNDO_FILES_MAX};
 use chinwag_harness::disk::Tmpfs;
 use chinwag_harness::transcript::assert_transcript;
 use chinwag_harness::{TestEnv, add, del, incr, register, set, wait_converged};
@@ -124,6 +124,37 @@ async fn an_undo_keeps_and_names_newer_values() {
     alpha.write(vec![set("two words", "v")]).await.unwrap();
     let hint = format!("try: chinwag get {}", chinwag_os::hints::quote("two words"));
     env.cli(["get", "two wordz"]).await.exits(1).assert_stderr(&hint);
+}
+
+#[tokio::test]
+async fn routine_deletes_leave_the_undo_of_values_that_have_no_history() {
+    let env = TestEnv::new();
+    let alpha = env.start_founder("alpha").await;
+    alpha.write(vec![add("guests", &["ann"]), incr("total", 500), set("erased", "v")]).await.unwrap();
+    let mut undos = Vec::new();
+    for line in ["del guests total --json", "del erased --json"] {
+        undos.push(env.run(line).await.exits(0).json()["undo"].as_str().unwrap().to_owned());
+    }
+    env.run("history erased --clear").await.exits(0);
+
+    for n in 0..UNDO_FILES_MAX + 10 {
+        let key = format!("job/{n}");
+        // Each second job is a map, whose fields have a history too.
+        let field = if n % 2 == 0 { Vec::new() } else { vec!["state".to_owned()] };
+        let ops = vec![Operation { field, ..set(&key, "running").into() }];
+        alpha.client.write(&WriteRequest { ops, ..WriteRequest::default() }).await.unwrap();
+        let ops = vec![del(key).into()];
+        alpha.client.write(&WriteRequest { ops, undo: true, ..WriteRequest::default() }).await.unwrap();
+    }
+
+    let listed = env.run("data snapshots --json").await.exits(0).json();
+    let older = listed["older_deletes"].as_u64().unwrap() as usize;
+    assert_eq!(listed["deletes"].as_array().unwrap().len() + older, UNDO_FILES_MAX);
+    for undo in undos {
+        env.cli(&words(&undo)[1..]).await.exits(0);
+    }
+    assert_eq!(env.run("keys").await.exits(0).out, "erased\nguests\ntotal\n");
+    assert_eq!(env.run("get total").await.exits(0).out.trim(), "500");
 }
 
 #[tokio::test]

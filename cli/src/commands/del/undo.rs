@@ -3,6 +3,7 @@
 use crate::daemon::undo;
 use crate::render::output::Output;
 use chinwag_api::{Cell, from_json};
+use chinwag_base::limits::UNDO_FILES_RECENT;
 use chinwag_os::hints::quote;
 use serde::Serialize;
 use std::fs;
@@ -11,7 +12,7 @@ use std::path::Path;
 use std::time::UNIX_EPOCH;
 
 /// The number of deletes that are listed.
-const LISTED_MAX: usize = 10;
+const LISTED_MAX: usize = UNDO_FILES_RECENT;
 /// The number of keys that are named for each listed delete.
 const NAMED_MAX: usize = 3;
 /// How much of each file is read for the list.

@@ -290,7 +290,7 @@ impl<'a> Import<'a> {
                 Some(file) => UndoTarget::Earlier(file.clone()),
                 None => UndoTarget::Restore,
             };
-            let file = undo::save(self.state.data_dir().path(), target, cells).await?;
+            let file = undo::save(self.state, target, cells).await?;
             self.done.undo_file = Some(file.path().to_owned());
         }
 

@@ -2,11 +2,15 @@
 //!
 //! `replaced-by-del-TIME.jsonl` and `replaced-by-restore-TIME.jsonl` age like the other `replaced-*.jsonl`
 //! files, but have limits of their own, so that they never keep a state transfer from saving its values.
-//! The oldest files make room for a new one.
+//! A new file displaces one whose values `chinwag history` also has, so that routine deletes leave the only
+//! copy of a set or a counter alone. If there is no such file, it displaces the oldest.
 
+mod history;
+
+use crate::engine::State;
 use chinwag_api::export::{ExportFile, UNDO_PREFIX};
 use chinwag_api::{Cell, Failure, Kind, human};
-use chinwag_base::limits::{UNDO_BYTES_MAX, UNDO_FILES_MAX};
+use chinwag_base::limits::{UNDO_BYTES_MAX, UNDO_FILES_MAX, UNDO_FILES_RECENT};
 use chinwag_os::fs::{open_private, try_lock};
 use chinwag_os::task::spawn_blocking;
 use std::fs::{self, File};
@@ -60,15 +64,17 @@ pub fn is_one_type(path: &Path) -> bool {
     path.to_string_lossy().ends_with(ONE_TYPE_SUFFIX)
 }
 
-/// Durably appends `cells` to an undo file in `dir`. The result locks the file against other requests, and
+/// Durably appends `cells` to an undo file. The result locks the file against other requests, and
 /// against its removal.
 ///
 /// # Errors
 /// `storage` if the disk or [`UNDO_BYTES_MAX`] has no room; `bad_request` if an earlier file is not an undo
-/// file in `dir`. The file is unchanged then.
-pub(crate) async fn save(dir: &Path, target: UndoTarget, cells: Vec<Cell>) -> Result<ExportFile, Failure> {
-    let dir = dir.to_owned();
-    let saved = spawn_blocking(move || save_within(&dir, target, &cells, UNDO_BYTES_MAX));
+/// file of this daemon. The file is unchanged then.
+pub(crate) async fn save(state: &State, target: UndoTarget, cells: Vec<Cell>) -> Result<ExportFile, Failure> {
+    let dir = state.data_dir().path().to_owned();
+    let past = state.engine().await?.past().clone();
+    let is_in_history = move |file: &UndoFile| history::has_all_values(&past, file);
+    let saved = spawn_blocking(move || save_within(&dir, target, &cells, UNDO_BYTES_MAX, is_in_history));
     saved.await.map_err(|error| Failure::new(Kind::Internal, error.to_string()))?
 }
 
@@ -77,6 +83,7 @@ fn save_within(
     target: UndoTarget,
     cells: &[Cell],
     bytes_max: u64,
+    is_in_history: impl Fn(&UndoFile) -> bool,
 ) -> Result<ExportFile, Failure> {
     let new = |prefix, suffix| {
         dir.join(format!("{prefix}{}{suffix}", jiff::Timestamp::now().strftime("%Y-%m-%d-%H%M%S-%6f")))
@@ -109,29 +116,56 @@ fn save_within(
         return Err(failed(error));
     }
 
-    remove_oldest(dir, &file, bytes_max);
+    limit_count(dir, &file, is_in_history);
+    limit_bytes(dir, &file, bytes_max);
     Ok(file)
 }
 
-/// Keeps `newest`, and the files before it that fit the limits. Deletes and restores are counted apart, so
-/// that a script that deletes keys all day doesn't displace the file of a restore.
-fn remove_oldest(dir: &Path, newest: &ExportFile, bytes_max: u64) {
-    let is_delete =
-        |path: &Path| path.file_name().is_some_and(|name| name.to_string_lossy().starts_with(DELETE_PREFIX));
+/// Removes files of the kind of `newest` until [`UNDO_FILES_MAX`] are left. Deletes and restores are counted
+/// apart, so that a script that deletes keys all day doesn't displace the file of a restore.
+fn limit_count(dir: &Path, newest: &ExportFile, is_in_history: impl Fn(&UndoFile) -> bool) {
+    let name = newest.path().file_name().unwrap_or_default().to_string_lossy();
+    let prefix = if name.starts_with(DELETE_PREFIX) { DELETE_PREFIX } else { RESTORE_PREFIX };
+    let mut others = list(dir, prefix);
+    others.retain(|file| file.path != newest.path());
+    let mut excess = (others.len() + 1).saturating_sub(UNDO_FILES_MAX);
+
+    let oldest_first: Vec<&UndoFile> = others.iter().skip(UNDO_FILES_RECENT - 1).rev().collect();
+    // The history returns one value at a time, so the undo of many keys is worth more than that of one.
+    let mut smallest_first = oldest_first.clone();
+    smallest_first.sort_by_key(|file| file.bytes.checked_ilog2());
+
+    // The filter reads a file only when the next candidate is needed.
+    let mut candidates = smallest_first.into_iter().filter(|file| is_in_history(file)).chain(oldest_first);
+    while excess > 0
+        && let Some(file) = candidates.next()
+    {
+        excess -= usize::from(remove_unless_in_use(file));
+    }
+}
+
+/// Keeps `newest`, and the files before it that fit into `bytes_max`.
+fn limit_bytes(dir: &Path, newest: &ExportFile, bytes_max: u64) {
     let mut bytes = newest.bytes();
-    let mut count = 1;
     for old in list(dir, UNDO_PREFIX).iter().filter(|old| old.path != newest.path()) {
-        let is_counted = is_delete(&old.path) == is_delete(newest.path());
-        if bytes + old.bytes <= bytes_max && !(is_counted && count == UNDO_FILES_MAX) {
+        if bytes + old.bytes <= bytes_max {
             bytes += old.bytes;
-            count += usize::from(is_counted);
-        } else if File::open(&old.path).is_ok_and(|file| try_lock(&file).is_ok()) {
-            // If this fails, the next save tries again.
-            if let Err(error) = fs::remove_file(&old.path) {
-                tracing::debug!(target: "chinwag::daemon", %error, "cannot delete an old undo file");
-            }
+        } else {
+            remove_unless_in_use(old);
         }
     }
+}
+
+/// Returns whether the file was removed. If it wasn't, the next save tries again.
+fn remove_unless_in_use(file: &UndoFile) -> bool {
+    if !File::open(&file.path).is_ok_and(|file| try_lock(&file).is_ok()) {
+        return false;
+    }
+    let removed = fs::remove_file(&file.path);
+    if let Err(error) = &removed {
+        tracing::debug!(target: "chinwag::daemon", %error, "cannot delete an old undo file");
+    }
+    removed.is_ok()
 }
 
 #[cfg(test)]
@@ -155,15 +189,39 @@ mod tests {
         let tomorrow = SystemTime::now() + std::time::Duration::from_secs(24 * 3_600);
         others.iter().for_each(|path| fs::write(path, "").unwrap());
         (0..UNDO_FILES_MAX).for_each(|n| File::create(path(n)).unwrap().set_modified(tomorrow).unwrap());
-        let new = save_within(dir.path(), DELETE, &flags(1), UNDO_BYTES_MAX).unwrap();
+        let new = save_within(dir.path(), DELETE, &flags(1), UNDO_BYTES_MAX, |_| false).unwrap();
         assert_eq!([&path(0), &path(1), new.path()].map(Path::exists), [false, true, true]);
         assert!(others.iter().all(|path| path.exists()));
     }
 
     #[test]
+    fn small_files_that_the_history_has_are_removed_first_but_not_the_latest() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = |n: usize| dir.path().join(format!("{DELETE_PREFIX}{n:03}.jsonl"));
+        for n in 0..UNDO_FILES_MAX {
+            let file = File::create(path(n)).unwrap();
+            file.set_len(if n == 1 { 10_000 } else { 100 }).unwrap();
+            file.set_modified(SystemTime::UNIX_EPOCH).unwrap();
+        }
+        let latest = UNDO_FILES_MAX - 1;
+        let in_history = [1, 2, 3, latest].map(path);
+        let mut removed = Vec::new();
+        for _ in 0..4 {
+            save_within(dir.path(), DELETE, &flags(1), UNDO_BYTES_MAX, |file| {
+                in_history.contains(&file.path)
+            })
+            .unwrap();
+            let gone = (0..UNDO_FILES_MAX).find(|n| !removed.contains(n) && !path(*n).exists());
+            removed.extend(gone);
+            assert_eq!(list(dir.path(), DELETE_PREFIX).len(), UNDO_FILES_MAX);
+        }
+        assert_eq!(removed, [2, 3, 1, 0]);
+    }
+
+    #[test]
     fn old_files_make_room_unless_they_are_in_use_and_one_file_never_exceeds_the_limit() {
         let dir = tempfile::tempdir().unwrap();
-        let save = |target, count| save_within(dir.path(), target, &flags(count), 1_000);
+        let save = |target, count| save_within(dir.path(), target, &flags(count), 1_000, |_| false);
         let in_use = save(UndoTarget::Restore, 8).unwrap();
         let second = save(DELETE, 8).unwrap().path().to_owned();
         assert!(in_use.path().exists());

@@ -49,7 +49,7 @@ pub(super) async fn commit(
                 Some(file) => UndoTarget::Earlier(file.clone()),
                 None => UndoTarget::Delete { is_one_type },
             };
-            let saved = undo::save(state.data_dir().path(), target, saved).await;
+            let saved = undo::save(state, target, saved).await;
             file = Some(saved.map_err(|failure| failure.because("nothing was deleted"))?);
         }
 
