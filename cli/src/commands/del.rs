@@ -32,6 +32,7 @@ const LISTED_KEYS_MAX: usize = 20;
 ///
 /// `chinwag data snapshots` lists recent deletes, each with its undo.
 ///
+/// The name of a key that exists means only that key, even with * or ? in it.
 /// A key that doesn't exist is not an error. Many keys are deleted in several writes; after an error, the
 /// same command continues.
 #[derive(Debug, clap::Args)]
@@ -97,14 +98,24 @@ impl Schema for Deleted<'_> {
 }
 
 impl DelArgs {
-    pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
+    pub(crate) async fn run(mut self, context: &mut Context) -> Result<Exit, Abort> {
+        let client = context.client()?;
+        for key in &mut self.keys {
+            if let Some(name) = selection::as_existing_name(&client, key).await? {
+                context.out.note(&format!(
+                    "{} is the name of a key, so it is not a pattern",
+                    printable(key.as_str())
+                ))?;
+                *key = name;
+            }
+        }
+
         let is_partial = !self.field.field.is_empty() || self.kind.is_some();
         if (is_partial || self.condition.is_set()) && !self.is_one_key() {
             let message = "--field, --kind and --if apply to one key, not to several or to a pattern";
             return Err(Failure::new(Kind::BadRequest, message).into());
         }
 
-        let client = context.client()?;
         let selection = Selection::resolve(&client, &self.keys).await?;
         if self.dry_run {
             return selection.print_existing(context, &client).await;

@@ -158,6 +158,32 @@ async fn routine_deletes_leave_the_undo_of_values_that_have_no_history() {
 }
 
 #[tokio::test]
+async fn the_name_of_a_key_that_exists_means_only_that_key() {
+    let env = TestEnv::new();
+    let alpha = env.start_founder("alpha").await;
+    let keys = ["a*", r"a\*", "ab", "why?", "whys"];
+    alpha.write(keys.map(|key| set(key, "v")).into()).await.unwrap();
+
+    assert_transcript(
+        &env,
+        r"
+        $ chinwag del 'why?' --dry-run
+        why?
+        ! why? is the name of a key, so it is not a pattern
+        ! 1 key would be deleted
+        $ chinwag del 'why?' --if value=v --no-undo
+        why? deleted · on 1 of 1 member after [..]
+        ! why? is the name of a key, so it is not a pattern
+        ",
+    )
+    .await;
+    env.cli(["del", r"a\*"]).await.exits(0);
+    assert_eq!(env.run("keys").await.out, "a*\nab\nwhys\n");
+    env.cli(["del", "a*", "w*"]).await.exits(0);
+    assert_eq!(env.run("keys").await.out, "ab\n");
+}
+
+#[tokio::test]
 async fn a_member_with_large_undo_files_still_receives_a_state_transfer() {
     let env = TestEnv::new();
     let flags = ["--listen", "127.0.0.1:0", "--catch-up-max", "64KiB", "--checkpoint-every", "64"];

@@ -85,6 +85,19 @@ impl Selection {
     }
 }
 
+/// If `arg` contains `*` or `?` and is the name of a key, returns the pattern that matches only that key.
+pub(super) async fn as_existing_name(client: &Client, arg: &Pattern) -> Result<Option<Pattern>, Failure> {
+    let name = arg.as_str();
+    let escaped = Pattern::escape(name);
+    if escaped == name || name.parse::<Key>().is_err() {
+        return Ok(None);
+    }
+    if first_match(client, name).await?.is_none_or(|first| first.key != name) {
+        return Ok(None);
+    }
+    Ok(Some(escaped.parse().expect("a pattern has room for a key with every character escaped")))
+}
+
 async fn list(client: &Client, pattern: &str) -> Result<Vec<KeyRow>, Failure> {
     let mut query = KeysQuery { pattern: Some(pattern.to_owned()), ..KeysQuery::default() };
     let mut rows = Vec::new();
