@@ -110,6 +110,12 @@ pub const IMPORT_BYTES_MAX: u64 = SNAPSHOTS_BYTES_MAX;
 /// JSON values in one line of an imported file, or in a whole export of Consul. The parser takes about 100
 /// bytes for each, however short it is. A map with a hundred full sets fits.
 pub const IMPORT_JSON_VALUES_MAX: usize = 1024 * 1024;
+/// Size of one line of an imported file, or of a whole export of Consul. An import takes about three times
+/// that in memory, so a wrong file doesn't end a small daemon. A map of 1,024 full values fits.
+pub const IMPORT_LINE_BYTES_MAX: usize = 128 * 1024 * 1024;
+/// Size of one JSON string in an imported file, far above that of any value. The parser makes several copies
+/// of a string before its length can be checked.
+pub const IMPORT_STRING_BYTES_MAX: usize = 8 * 1024 * 1024;
 /// Concurrent imports and restores. Each has a thread, its file, and a few pages of keys in memory.
 pub const IMPORTS_MAX: usize = 4;
 /// Keys that the reply to an import names as kept, and for each reason as skipped.

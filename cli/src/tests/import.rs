@@ -89,6 +89,14 @@ async fn an_import_that_skips_values_names_their_keys_and_exits_with_1() {
 }
 
 #[tokio::test]
+async fn the_hint_for_an_existing_key_keeps_the_flag_for_counters() {
+    let exists = Failure::new(Kind::ConditionFailed, "k exists").hint("chinwag data import --existing skip");
+    let (result, request) = import(&["--counters"], Err(exists)).await;
+    assert!(result.err.contains(" --counters --existing skip"), "{result:?}");
+    assert_eq!(request.path, "/v1/import?existing=fail&counters&undo");
+}
+
+#[tokio::test]
 async fn an_import_whose_wait_times_out_reports_the_keys_already_written() {
     let (result, _) = import(&["--wait", "all"], Ok(imported(300, false))).await;
     assert!(result.exit == "1" && result.err.contains("saved here, but on 2 of 3 members"), "{result:?}");

@@ -68,8 +68,16 @@ impl<'a> Import<'a> {
 
     /// Imports the keys of a damaged store, or a snapshot after such damage, although another member may
     /// still have their writes. That can double a counter, and undo later writes.
+    /// It also lifts the limits on the length and the JSON values of a line.
     pub fn force(mut self) -> Self {
         self.query.force = true;
+        self
+    }
+
+    /// Writes counters although not all members are in sync. Otherwise their keys are skipped, as
+    /// [`SkipReason::Counter`]. A counter doubles if another member imports it too while they are apart.
+    pub fn counters(mut self) -> Self {
+        self.query.counters = true;
         self
     }
 
@@ -141,6 +149,8 @@ pub struct Imported {
     /// The first 1,000 keys that were skipped for each reason, entirely or in part.
     /// A field is written as `key[field]`.
     pub skipped: BTreeMap<SkipReason, Vec<String>>,
+    /// The number of lines that were not verified, because they have no checksum or were reformatted.
+    pub unverified: u64,
     /// The export with the overwritten values, if [`Import::with_undo`] was called and there are any.
     pub undo_file: Option<PathBuf>,
 }
@@ -155,6 +165,7 @@ impl Imported {
             kept: done.kept.count,
             expired: done.expired,
             skipped: done.skipped.into_iter().map(|(reason, list)| (reason, list.keys)).collect(),
+            unverified: done.unverified,
             undo_file: done.undo_file,
         }
     }

@@ -15,7 +15,7 @@
 
 mod file;
 
-pub use file::{ExportFile, UNDO_PREFIX};
+pub use file::{ExportFile, UNDO_PREFIX, is_copy_of};
 
 use crate::Cell;
 use crate::schema::to_printable_json;

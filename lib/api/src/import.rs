@@ -23,9 +23,12 @@ pub struct ImportQuery {
     pub partial: bool,
     /// Import a damaged store's keys, or a snapshot after such damage, although another member may still have
     /// their writes. That can double a counter, and undo later writes.
-    /// It also lifts the limit on the JSON values of a line.
+    /// It also lifts the limits on the length and the JSON values of a line.
     #[serde(deserialize_with = "crate::paths::flag", skip_serializing_if = "Not::not")]
     pub force: bool,
+    /// Write counters although not all members are in sync; see [`SkipReason::Counter`].
+    #[serde(deserialize_with = "crate::paths::flag", skip_serializing_if = "Not::not")]
+    pub counters: bool,
     /// Save the overwritten values first, in [`Imported::undo_file`].
     #[serde(deserialize_with = "crate::paths::flag", skip_serializing_if = "Not::not")]
     pub undo: bool,
@@ -77,6 +80,10 @@ pub struct Imported {
     pub incomplete: u64,
     /// The keys that were skipped entirely or in part, by reason.
     pub skipped: BTreeMap<SkipReason, KeyList>,
+    /// Number of lines that were not verified, because they have no checksum or were reformatted.
+    /// An export of Consul never has checksums, and doesn't count.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub unverified: u64,
     /// For a dry run: the keys that would be written, as far as they fit into 32 MiB.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub changes: Vec<PlannedChange>,
@@ -86,6 +93,10 @@ pub struct Imported {
     /// Which members have all keys, as in the reply to a write that changes nothing. `None` for a dry run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replication: Option<WriteReply>,
+}
+
+fn is_zero(count: &u64) -> bool {
+    *count == 0
 }
 
 impl Imported {
@@ -132,6 +143,9 @@ pub enum SkipReason {
     Reserved,
     /// A pair from Consul has flags. Its value is written without them.
     ConsulFlags,
+    /// The key is or contains a counter, and not all members are in sync. A counter is written as an
+    /// increment, so it would double if another member imported it too. The whole key is left as it is.
+    Counter,
 }
 
 /// A key that a dry run would write.

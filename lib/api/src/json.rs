@@ -38,6 +38,25 @@ pub fn count_values(json: &[u8]) -> usize {
     values
 }
 
+/// The size of the longest string in a JSON text, with its escapes. The text is not parsed.
+pub fn longest_string_bytes(json: &[u8]) -> usize {
+    let mut longest = 0;
+    let mut start = None;
+    let mut bytes = json.iter().enumerate();
+    while let Some((at, byte)) = bytes.next() {
+        match (byte, start) {
+            (b'"', None) => start = Some(at + 1),
+            (b'"', Some(from)) => {
+                longest = longest.max(at - from);
+                start = None;
+            }
+            (b'\\', Some(_)) => _ = bytes.next(),
+            _ => {}
+        }
+    }
+    start.map_or(longest, |from| longest.max(json.len() - from))
+}
+
 /// Describes a parse error in JSON's terms.
 pub fn explain(error: &serde_json::Error) -> String {
     let place = format!("line {}, column {}", error.line(), error.column());
@@ -191,6 +210,13 @@ mod tests {
         assert_eq!(count_values(b"7"), 1);
         assert_eq!(count_values(br#"{"a":[1,2],"b":{"c":null}}"#), 6);
         assert_eq!(count_values(br#"["[{,","\",,","\\",0]"#), 5);
+    }
+
+    #[test]
+    fn a_string_is_measured_with_its_escapes_and_even_without_its_end() {
+        assert_eq!(longest_string_bytes(b"[1234]"), 0);
+        assert_eq!(longest_string_bytes(br#"{"a":"b\"c","d":123456}"#), 4);
+        assert_eq!(longest_string_bytes(br#"["a","bcd"#), 3);
     }
 
     #[test]

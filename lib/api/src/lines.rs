@@ -63,13 +63,14 @@ impl<R: BufRead> Lines<R> {
             }
             self.number += 1;
             if bytes.len() > self.line_bytes_max {
-                return Err(at_line(self.number, Failure::new(Kind::TooLarge, "the line is too long"))
-                    .because(format!("a line has at most {} bytes", self.line_bytes_max)));
+                return Err(too_long_failure(self.number, self.line_bytes_max));
             }
-            let text = bytes.trim_ascii();
-            if !text.is_empty() {
-                let is_last = !bytes.ends_with(b"\n");
-                return Ok(Some(Line { number: self.number, bytes: text.to_vec(), is_last }));
+            let is_last = !bytes.ends_with(b"\n");
+            // The line may be large, so it is trimmed without a copy.
+            bytes.truncate(bytes.trim_ascii_end().len());
+            bytes.drain(..bytes.len() - bytes.trim_ascii_start().len());
+            if !bytes.is_empty() {
+                return Ok(Some(Line { number: self.number, bytes, is_last }));
             }
         }
     }
@@ -96,6 +97,12 @@ impl Line {
 /// The error for an input that can't be read.
 pub fn read_failure(name: &str, error: &io::Error) -> Failure {
     Failure::new(Kind::BadRequest, format!("cannot read {name}")).because(error.to_string())
+}
+
+/// The error for the line `number`, which exceeds `bytes_max`.
+pub fn too_long_failure(number: u64, bytes_max: usize) -> Failure {
+    at_line(number, Failure::new(Kind::TooLarge, "the line is too long"))
+        .because(format!("a line has at most {bytes_max} bytes"))
 }
 
 /// Prefixes the message of `failure` with a line number.

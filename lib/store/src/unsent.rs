@@ -13,14 +13,14 @@
 use crate::error::{ErrorKind, StoreError};
 use crate::layout::matching_paths;
 use chinwag_api::convert::exported_cell;
-use chinwag_api::export::encode;
+use chinwag_api::export::{encode, is_copy_of};
 use chinwag_api::{Cell, Unsent, UnsentOrigin};
 use chinwag_base::{Key, ReservedPrefix};
 use chinwag_crdt::{Clock, Replica};
 use chinwag_os::fs::{rename, sync_dir};
 use std::collections::BTreeSet;
 use std::fs::{self, File};
-use std::io::{self, BufRead as _, BufReader, Read as _, Seek as _};
+use std::io::{self, BufRead as _, BufReader};
 use std::path::{Path, PathBuf};
 
 pub(crate) const PREFIX: &str = "unsent-";
@@ -118,14 +118,9 @@ pub fn list(dir: &Path) -> Vec<Unsent> {
 }
 
 /// Renames the file of unsent keys that has the same bytes as `imported`, so that [`list`] omits it.
-/// An import has no path: a client sends the bytes.
-pub fn mark_imported(dir: &Path, mut imported: &File) -> io::Result<()> {
-    let bytes = |file| BufReader::new(file).bytes().map_while(Result::ok);
+pub fn mark_imported(dir: &Path, imported: &File) -> io::Result<()> {
     for path in matching_paths(dir, PREFIX, SUFFIX) {
-        imported.rewind()?;
-        if fs::metadata(&path)?.len() == imported.metadata()?.len()
-            && bytes(File::open(&path)?).eq(bytes(imported.try_clone()?))
-        {
+        if is_copy_of(&path, imported)? {
             rename(&path, path.with_extension(IMPORTED_EXTENSION))?;
             sync_dir(dir)?;
         }

@@ -307,6 +307,7 @@ async fn importing_a_field_keeps_the_other_fields() {
         r#"
         $ chinwag data import map
         1 key imported · on 1 of 1 member after [..]
+        ! 1 line not verified: [..]
         $ chinwag data import value
         ! error: line 1: m[a] already exists
         !   it is a register with one value
@@ -316,16 +317,21 @@ async fn importing_a_field_keeps_the_other_fields() {
         $ chinwag data import value --existing overwrite --dry-run
         m[a]: "1" → "2"
         1 key would be imported (1 overwritten)
+        ! 1 line not verified: [..]
         $ chinwag data import value --existing overwrite
         1 key imported (1 overwritten) · on 1 of 1 member after [..]
         the overwritten values: chinwag data import [..].jsonl --existing overwrite
+        ! 1 line not verified: [..]
         $ chinwag data import map --existing skip
         0 keys imported · 1 unchanged
+        ! 1 line not verified: [..]
         $ chinwag data import other --existing skip
         0 keys imported · 1 kept (m[n])
+        ! 1 line not verified: [..]
         $ chinwag data import other --existing overwrite
         1 key imported (1 overwritten) · on 1 of 1 member after [..]
         the overwritten values: chinwag data import [..].jsonl --existing overwrite
+        ! 1 line not verified: [..]
         $ chinwag get m
         FIELD  TYPE      VALUE
         a      register  "2"
@@ -343,13 +349,17 @@ async fn importing_a_field_keeps_the_other_fields() {
         ? 4
         $ chinwag data import large0
         1 key imported · on 1 of 1 member after [..]
+        ! 1 line not verified: [..]
         $ chinwag data import large1
         1 key imported · on 1 of 1 member after [..]
+        ! 1 line not verified: [..]
         $ chinwag data import large2
         1 key imported · on 1 of 1 member after [..]
+        ! 1 line not verified: [..]
         $ chinwag data import small --existing overwrite
         3 keys imported (3 overwritten) · on 1 of 1 member after [..]
         the overwritten values: chinwag data import [..].jsonl --existing overwrite
+        ! 3 lines not verified: [..]
         $ chinwag get large2
         on
         "#,
@@ -424,7 +434,11 @@ async fn invalid_import_line_is_reported_and_aborts_its_batch() {
         ? 2
         $ chinwag keys
         $ chinwag data import empty
-        0 keys imported
+        ! error: line 1: nothing has no content
+        !   [..]
+        !   nothing was written
+        !   try: [..]
+        ? 2
         $ chinwag data import twice
         ! error: line 3: a already exists
         !   it is a register with one value
@@ -440,6 +454,7 @@ async fn invalid_import_line_is_reported_and_aborts_its_batch() {
         $ chinwag data import set --existing overwrite
         1 key imported (1 overwritten) · on 1 of 1 member after [..]
         the overwritten values: chinwag data import [..].jsonl --existing overwrite
+        ! 1 line not verified: [..]
         $ chinwag data export
         {"schema":"chinwag.cell/1","key":"a","kind":"set","elements":["x"],"version":"[..]","lines":1,"checksum":"[..]"}
         ! 1 key exported

@@ -172,6 +172,7 @@ async fn commands_for_keys_leave_services_alone() {
         ! 0 keys would be deleted
         $ chinwag data import line.jsonl
         0 keys imported[..]
+        ! 1 line not verified: [..]
         ! skipped keys that only the daemon writes: _services/x/web
         ? 1
         ",

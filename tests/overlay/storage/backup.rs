@@ -1,9 +1,15 @@
 //! Recovery from a backup: `export` and `import`, snapshots and `restore`.
 
-use chinwag_api::{Bytes, Cell, CellsQuery, Content, Kind, Operation, WriteOp, WriteRequest};
-use chinwag_base::limits::{MAP_FIELDS_MAX, SET_ELEMENTS_MAX, VALUE_BYTES_MAX};
+use chinwag_api::{
+    Bytes, Cell, CellsQuery, Content, Existing, ImportQuery, Kind, Operation, WriteOp, WriteRequest,
+};
+use chinwag_base::limits::{IMPORT_LINE_BYTES_MAX, MAP_FIELDS_MAX, SET_ELEMENTS_MAX, VALUE_BYTES_MAX};
 use chinwag_harness::random::Rng;
-use chinwag_harness::{Daemon, TestEnv, add, del, ensure, eventually, incr, register, rm, set};
+use chinwag_harness::settings::can_run;
+use chinwag_harness::transcript::assert_transcript;
+use chinwag_harness::{
+    Daemon, TestEnv, add, del, ensure, eventually, incr, register, rm, set, wait_converged,
+};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 const HOUR_MS: u64 = 3_600_000;
@@ -186,4 +192,175 @@ async fn an_export_with_a_newer_kind_is_called_newer_and_not_incomplete() {
     let checksum = chinwag_base::Digest::of("chinwag export", covered.as_bytes());
     std::fs::write(env.path().join("newer"), format!("{covered},\"checksum\":\"{checksum:#}\"}}\n")).unwrap();
     env.run("data import newer").await.exits(2).assert_stderr("written by a newer chinwag");
+}
+
+/// Two members with a snapshot each, after the deletion of the counter `visits` and of the map `user`.
+async fn pair_after_a_mistake(env: &TestEnv) -> [Daemon; 2] {
+    let daemons = env.overlay(["ada", "bob"]).await;
+    env.run_all("ada", &["incr visits 100", "incr user 5 --field logins", "set motto hi --wait all"]).await;
+    for daemon in &daemons {
+        daemon.client.snapshot().await.unwrap();
+    }
+    env.run_all("ada", &["del visits user motto --wait all"]).await;
+    daemons
+}
+
+async fn assert_counters_are_restored(env: &TestEnv) {
+    assert_eq!(env.run("-n ada get visits").await.exits(0).out.trim(), "100");
+    assert_eq!(env.run("-n ada get user --field logins").await.exits(0).out.trim(), "5");
+}
+
+#[tokio::test]
+async fn members_that_restore_while_they_are_apart_double_no_counter() {
+    let env = TestEnv::new();
+    let [mut ada, mut bob] = pair_after_a_mistake(&env).await;
+    bob.shut_down().await;
+    assert_transcript(
+        &env,
+        "
+        $ chinwag -n ada data restore latest '*' --force
+        1 key restored from [..] · 2 keys incomplete
+        ! skipped keys with a counter: user and visits
+        !   not all members are in sync, and a counter doubles if another one writes it too
+        !   try: chinwag -n ada wait && chinwag -n ada data restore 2[..]*[..] --force
+        !    or: chinwag -n ada data restore 2[..]*[..] --force --counters    on one member only
+        ? 1
+        $ chinwag -n ada data restore latest '*' --counters
+        2 keys restored from [..] · 1 unchanged
+        ",
+    )
+    .await;
+    ada.shut_down().await;
+    bob.restart().await;
+    env.run("-n bob data restore latest *").await.exits(1).assert_stderr("user and visits");
+
+    ada.restart().await;
+    wait_converged(&[&ada, &bob]).await;
+    env.run_all("bob", &["data restore latest * --wait all"]).await;
+    assert_counters_are_restored(&env).await;
+}
+
+#[tokio::test]
+async fn members_that_are_in_sync_restore_a_counter_once() {
+    let env = TestEnv::new();
+    let [ada, bob] = pair_after_a_mistake(&env).await;
+    for name in ["ada", "bob"] {
+        env.run_all(name, &["data restore latest *"]).await;
+    }
+    wait_converged(&[&ada, &bob]).await;
+    assert_counters_are_restored(&env).await;
+}
+
+#[tokio::test]
+async fn only_the_member_that_wrote_an_undo_file_imports_its_counters_while_another_is_off() {
+    let env = TestEnv::new();
+    let [mut ada, mut bob] = pair_after_a_mistake(&env).await;
+    let listed = env.run("-n ada data snapshots --json").await.exits(0).json();
+    let (_, undo) = listed["deletes"][0]["undo"].as_str().unwrap().split_once(" data ").unwrap();
+    let undo = format!("data {}", undo.replace(['\'', '"'], ""));
+    bob.shut_down().await;
+    env.run_all("ada", &[&undo]).await;
+    ada.shut_down().await;
+    bob.restart().await;
+    env.run(&format!("-n bob {undo}")).await.exits(1).assert_stderr(" --existing skip --counters");
+
+    ada.restart().await;
+    wait_converged(&[&ada, &bob]).await;
+    assert_counters_are_restored(&env).await;
+}
+
+#[tokio::test]
+async fn an_import_refuses_an_edit_that_it_would_not_carry_out() {
+    let env = TestEnv::new();
+    let _ada = env.start_founder("ada").await;
+    env.run_all("ada", &["set maintenance on --flag", "sadd allowed bob cleo", "set theme dark"]).await;
+    let theme = r#"{"key":"theme","kind":"register","value":"light"}"#;
+    for (name, line) in [
+        ("off", r#"{"key":"maintenance","kind":"flag","on":false}"#),
+        ("emptied", r#"{"key":"allowed","kind":"set","elements":[]}"#),
+        ("ttl", r#"{"key":"door/code","kind":"register","value":"1234","ttl_ms":1000}"#),
+        ("edited", r#"{"key":"allowed","kind":"set","elements":["cleo"]}"#),
+    ] {
+        std::fs::write(env.path().join(name), format!("{theme}\n{line}\n")).unwrap();
+    }
+    assert_transcript(
+        &env,
+        "
+        $ chinwag data import off --existing overwrite
+        ! error: line 2: maintenance has no content
+        !   an empty set or map, or a flag that is off, is a deleted key, and an import deletes no key
+        !   nothing was written
+        !   try: remove the line; chinwag del deletes a key
+        ? 2
+        $ chinwag data import emptied --existing overwrite
+        ! error: line 2: allowed has no content
+        !   [..]
+        !   nothing was written
+        !   try: [..]
+        ? 2
+        $ chinwag data import ttl --existing overwrite
+        ! error: line 2: this is not a line of an export
+        !   there is no field `ttl_ms`; there is [..]`expires_unix_ms`[..]
+        ? 2
+        $ chinwag get theme
+        dark
+        $ chinwag data import edited --existing overwrite
+        2 keys imported (2 overwritten) · on 1 of 1 member after [..]
+        the overwritten values: [..]
+        ! 2 lines not verified: the checksum is missing, or the line was reformatted
+        $ chinwag get allowed
+        cleo
+        ",
+    )
+    .await;
+}
+
+#[tokio::test]
+async fn a_daemon_with_little_memory_survives_the_import_of_a_wrong_file() {
+    if !can_run("prlimit --data=400000000 true") {
+        return;
+    }
+    let env = TestEnv::new();
+    let limit = ["prlimit", "--data=400000000", "--core=0"];
+    let ada = env.start_under(&limit, "ada", &["--listen", "127.0.0.1:0"], &["--init", "home"]).await;
+    let path = env.path().join("wrong");
+    for (start, code, expected) in [
+        ("disk image", 2, "the input is not an export"),
+        (r#"{"data":"#, 4, "repeat the command with --force"),
+        (r#"["data","#, 4, "an export of Consul has at most"),
+    ] {
+        std::fs::write(&path, start).unwrap();
+        let file = std::fs::File::options().write(true).open(&path).unwrap();
+        file.set_len(IMPORT_LINE_BYTES_MAX as u64 + 1).unwrap();
+        env.run("data import wrong").await.exits(code).assert_stderr(expected);
+    }
+    assert!(ada.peak_resident_kib().is_none_or(|kib| kib < IMPORT_LINE_BYTES_MAX as u64 / 1024));
+    ada.write(vec![set("k", "v")]).await.unwrap();
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn a_line_above_the_limit_needs_force_except_in_the_daemons_own_files() {
+    let env = TestEnv::new();
+    let ada = env.start_founder("ada").await;
+    // In JSON, each of these bytes takes six.
+    let value = "\0".repeat(VALUE_BYTES_MAX);
+    for n in 0..=IMPORT_LINE_BYTES_MAX / (6 * VALUE_BYTES_MAX) {
+        write(&ada, vec![map_field_op(&n.to_string(), set("large", &value))]).await;
+    }
+    let name = ada.client.snapshot().await.unwrap().name;
+    std::fs::copy(ada.data.join(format!("snapshots/{name}.jsonl")), env.path().join("keys")).unwrap();
+    let import = |file: std::path::PathBuf, force| {
+        let query = ImportQuery { existing: Existing::Skip, force, ..ImportQuery::default() };
+        let client = &ada.client;
+        async move { client.import(std::fs::File::open(file).unwrap(), &query).await }
+    };
+    assert_eq!(import(env.path().join("keys"), false).await.unwrap_err().kind, Kind::TooLarge);
+    assert_eq!(import(env.path().join("keys"), true).await.unwrap().unchanged, 1);
+
+    let own = ada.data.join("replaced-by-del-1.jsonl");
+    std::fs::rename(env.path().join("keys"), &own).unwrap();
+    assert_eq!(import(own, false).await.unwrap().unchanged, 1);
+    let restore = ImportQuery { snapshot: Some(name), existing: Existing::Skip, ..ImportQuery::default() };
+    assert_eq!(ada.client.import(std::io::empty(), &restore).await.unwrap().unchanged, 1);
 }

@@ -88,7 +88,7 @@ async fn the_data_directory_of_each_release_opens_with_all_that_it_had() {
         assert_eq!(env.run("get register --back 1").await.out, "earlier");
         env.run("config root-code").await.exits(0);
         env.run("data import keys.jsonl --existing overwrite").await.exits(0);
-        env.run("data restore latest *").await.exits(0);
+        env.run("data restore latest * --counters").await.exits(0);
         env.run("doctor --store --blobs").await.exits(0);
         env.run("set new value").await.exits(0);
         for event in ["store.rows_lost", "store.missing", "members.missing"] {

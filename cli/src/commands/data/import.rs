@@ -14,7 +14,8 @@ use std::path::PathBuf;
 /// Import keys from `chinwag data export` or `consul kv export`
 ///
 /// The whole file is verified first. If it is damaged, truncated or empty, nothing is written and the exit
-/// code is 1. Lines without a `checksum`, such as those written by hand, are not verified.
+/// code is 1. Lines without a `checksum`, such as those written by hand, are counted as not verified. An
+/// unknown field is an error, and so is a line without content, such as an empty set.
 ///
 /// Keys are written in batches. A key that already exists is an error, unless --existing says otherwise. The
 /// first error ends the import and names its line, and earlier batches stay written. To continue, run it
@@ -22,6 +23,9 @@ use std::path::PathBuf;
 /// values, which may have been written in part.
 ///
 /// Overwritten values are saved first, in a file that can be imported again.
+///
+/// A key with a counter is written only while all members are in sync, or from this machine's own undo file
+/// or unsent keys. Otherwise it is skipped, because two members that import a counter would double it.
 ///
 /// A value with a --ttl gets the time that it has left, or is omitted if it has expired. Values written with
 /// --ephemeral are skipped, and so are keys that another client writes during the import. A key that was in
@@ -43,9 +47,14 @@ pub(crate) struct ImportArgs {
     /// After damage to this member's disk, don't wait for the members that may have these keys
     ///
     /// If one of them returns, its counters are doubled, and its later writes may be undone.
-    /// This also allows a line with more than a million JSON values, which takes much memory.
+    /// This also allows a line of more than 128 MiB or a million JSON values, which takes much memory.
     #[arg(long)]
     force: bool,
+    /// Write counters although not all members are in sync
+    ///
+    /// Use it on one member only, because a counter doubles if another member writes it too.
+    #[arg(long)]
+    counters: bool,
     /// Show what would be imported, and write nothing
     #[arg(long)]
     dry_run: bool,
@@ -80,6 +89,7 @@ impl ImportArgs {
             partial: self.partial,
             undo: true,
             force: self.force,
+            counters: self.counters,
             dry_run: self.dry_run,
             ..query(&self.wait)
         };
@@ -88,26 +98,35 @@ impl ImportArgs {
         if !query.dry_run {
             context.out.on_stored();
         }
-        report(context, &client, &self.wait, &done).await
+        // The keys that were written exist, so a repetition must accept them.
+        let existing = match self.existing {
+            ExistingArg::Fail | ExistingArg::Skip => "skip",
+            ExistingArg::Overwrite => "overwrite",
+            ExistingArg::AddType => "add-type",
+        };
+        let again = format!("{} --existing {existing}", self.command());
+        report(context, &client, &self.wait, &done, &again).await
+    }
+
+    /// This command with its file and flags, apart from `--existing` and the wait.
+    fn command(&self) -> String {
+        let file = self.file.as_ref().map_or_else(String::new, |file| format!(" {}", text::argument(file)));
+        let partial = if self.partial { " --partial" } else { "" };
+        let force = if self.force { " --force" } else { "" };
+        let counters = if self.counters { " --counters" } else { "" };
+        let dry_run = if self.dry_run { " --dry-run" } else { "" };
+        format!("chinwag data import{file}{partial}{force}{counters}{dry_run}")
     }
 
     /// Adds this command's file and flags to the hints that suggest another import.
     fn with_hints(&self, mut failure: Failure) -> Failure {
-        let file = self.file.as_ref().map_or_else(String::new, |file| format!(" {}", text::argument(file)));
-        let partial = if self.partial { " --partial" } else { "" };
-        let force = if self.force { " --force" } else { "" };
-        let dry_run = if self.dry_run { " --dry-run" } else { "" };
         for hint in &mut failure.tries {
-            *hint = hint.replacen(
-                "chinwag data import",
-                &format!("chinwag data import{file}{partial}{force}{dry_run}"),
-                1,
-            );
+            *hint = hint.replacen("chinwag data import", &self.command(), 1);
         }
         match failure.kind {
-            Kind::CheckFailed => {
-                failure.hint("--partial, to import the lines that are left; remove damaged ones first")
-            }
+            Kind::CheckFailed => failure
+                .hint("--partial, to import the lines that are left; remove damaged ones first")
+                .hint("jq -c 'del(.checksum)' FILE    if you have edited the file on purpose"),
             _ => failure,
         }
     }
@@ -119,11 +138,13 @@ pub(super) fn query(wait: &WaitArgs) -> ImportQuery {
 }
 
 /// Prints the result of an import or a restore. Returns the exit code, which is 1 if any key was skipped.
+/// `again` is the command that writes the keys which are left.
 pub(super) async fn report(
     context: &mut Context,
     client: &Client,
     wait: &WaitArgs,
     done: &Imported,
+    again: &str,
 ) -> Result<Exit, Abort> {
     let out = &mut context.out;
     if !out.json(done)? {
@@ -146,8 +167,18 @@ pub(super) async fn report(
         }
     }
 
+    if done.unverified > 0 {
+        let lines = text::count(done.unverified, "line");
+        out.note(&format!("{lines} not verified: the checksum is missing, or the line was reformatted"))?;
+    }
     for (reason, keys) in &done.skipped {
         out.note(&format!("skipped {}: {}", describe(*reason), names(keys)))?;
+        if *reason == SkipReason::Counter {
+            let again = out.localize_hint(again);
+            out.note("  not all members are in sync, and a counter doubles if another one writes it too")?;
+            out.note(&format!("  try: {} && {again}", out.localize_hint("chinwag wait")))?;
+            out.note(&format!("   or: {again} --counters    on one member only"))?;
+        }
     }
 
     done.replication.iter().try_for_each(|reply| wait.check_met(reply))?;
@@ -202,6 +233,7 @@ fn describe(reason: SkipReason) -> &'static str {
         SkipReason::InvalidKey => "keys that are too long or have control characters",
         SkipReason::Reserved => "keys that only the daemon writes",
         SkipReason::ConsulFlags => "Consul's flags, but not the values",
+        SkipReason::Counter => "keys with a counter",
         _ => "other values",
     }
 }

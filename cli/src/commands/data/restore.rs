@@ -4,6 +4,7 @@ use crate::commands::write::WaitArgs;
 use crate::complete;
 use crate::context::Context;
 use crate::exit::Abort;
+use crate::render::text;
 use chinwag_api::{Existing, Exit, ImportQuery, Pattern};
 
 /// Restore keys from a snapshot
@@ -14,6 +15,9 @@ use chinwag_api::{Existing, Exit, ImportQuery, Pattern};
 ///
 /// The overwritten values are saved first, in a file for `chinwag data import`.
 /// After an error, run the same command again to continue.
+///
+/// A key with a counter is restored only while all members are in sync. Otherwise it is skipped, because two
+/// members that restore a counter would double it.
 ///
 /// A value with a --ttl gets the time that it has left, or is omitted if it has expired. Values written with
 /// --ephemeral are skipped. A key that was in conflict gets all its values again.
@@ -36,6 +40,11 @@ pub(crate) struct RestoreArgs {
     /// If one of them returns, its counters are doubled, and its later writes may be undone.
     #[arg(long)]
     force: bool,
+    /// Write counters although not all members are in sync
+    ///
+    /// Use it on one member only, because a counter doubles if another member writes it too.
+    #[arg(long)]
+    counters: bool,
     /// Show what would be restored, and write nothing
     #[arg(long)]
     dry_run: bool,
@@ -57,7 +66,7 @@ impl RestoreArgs {
     pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
         let client = context.client()?;
         let query = ImportQuery {
-            snapshot: Some(self.snapshot),
+            snapshot: Some(self.snapshot.clone()),
             pattern: Some(self.patterns.iter().map(Pattern::as_str).collect::<Vec<_>>().join("\n")),
             existing: match self.existing {
                 ExistingArg::Skip => Existing::Skip,
@@ -65,6 +74,7 @@ impl RestoreArgs {
             },
             undo: true,
             force: self.force,
+            counters: self.counters,
             dry_run: self.dry_run,
             ..import::query(&self.wait)
         };
@@ -72,6 +82,25 @@ impl RestoreArgs {
         if !query.dry_run {
             context.out.on_stored();
         }
-        import::report(context, &client, &self.wait, &done).await
+        // `latest` may name a newer snapshot by the time that the command is repeated.
+        let again = self.command(done.snapshot.as_deref().unwrap_or(&self.snapshot));
+        import::report(context, &client, &self.wait, &done, &again).await
+    }
+
+    /// This command for the snapshot `name`, without the wait.
+    fn command(&self, name: &str) -> String {
+        let patterns: Vec<String> =
+            self.patterns.iter().map(|pattern| text::argument(pattern.as_str())).collect();
+        let existing = match self.existing {
+            ExistingArg::Skip => " --existing skip",
+            ExistingArg::Overwrite => "",
+        };
+        let force = if self.force { " --force" } else { "" };
+        let dry_run = if self.dry_run { " --dry-run" } else { "" };
+        format!(
+            "chinwag data restore {} {}{existing}{force}{dry_run}",
+            text::argument(name),
+            patterns.join(" ")
+        )
     }
 }

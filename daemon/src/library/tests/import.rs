@@ -9,7 +9,8 @@ use chinwag_api::{
     export, from_json,
 };
 use chinwag_base::limits::{
-    IMPORT_JSON_VALUES_MAX, IMPORT_NAMED_KEYS_MAX, IMPORTS_MAX, MAP_FIELDS_MAX, VALUE_BYTES_MAX,
+    IMPORT_JSON_VALUES_MAX, IMPORT_NAMED_KEYS_MAX, IMPORT_STRING_BYTES_MAX, IMPORTS_MAX, MAP_FIELDS_MAX,
+    VALUE_BYTES_MAX,
 };
 use std::path::Path;
 
@@ -208,6 +209,64 @@ async fn an_unmet_wait_is_reported_also_when_the_import_is_repeated() {
 }
 
 #[tokio::test]
+async fn the_library_and_the_api_skip_a_counter_while_a_member_is_off() {
+    let dir = tempfile::tempdir().unwrap();
+    let (ada, bob) = start_pair(&dir).await;
+    assert!(import(&ada, &[counter("kept", 1)], Existing::Fail).await.unwrap().is_complete());
+    bob.stop().await;
+
+    let types = vec![register("", "v").content, counter("", 1).content];
+    let lines = [
+        Cell::new("conflict", Content::Conflict { contents: types }),
+        counter("kept", 2),
+        map("map", [map("inner", [counter("n", 1)]), register("name", "v")]),
+        register("plain", "v"),
+    ];
+    let file = export::encode(&lines);
+    let overwrite = || ada.import(file.as_bytes()).existing(Existing::Overwrite);
+    for import in [overwrite().dry_run(), overwrite().force()] {
+        let done = import.await.unwrap();
+        assert_eq!(done.imported, 1);
+        assert_eq!(done.skipped[&SkipReason::Counter], ["conflict", "kept", "map"]);
+    }
+    assert_eq!(stored(&ada).await, [counter("kept", 1), register("plain", "v")]);
+    assert_eq!(ada.import(file.as_bytes()).await.unwrap_err().message, "line 2: kept already exists");
+
+    let (status, body) = http(&ada, "POST", "/v1/import?existing=skip", &file).await;
+    assert!(status == 202 && body.contains(r#""counter":{"count":2,"keys":["conflict","map"]}"#), "{body}");
+    assert_eq!(http(&ada, "POST", "/v1/import?existing=skip&counters", &file).await.0, 200);
+    assert_eq!(overwrite().counters().await.unwrap().overwritten, 1);
+    assert_eq!(stored(&ada).await, lines);
+    ada.stop().await;
+}
+
+#[tokio::test]
+async fn a_counter_in_this_members_unsent_keys_is_imported_once_while_a_member_is_off() {
+    let dir = tempfile::tempdir().unwrap();
+    let (ada, bob) = start_pair(&dir).await;
+    bob.stop().await;
+    let file = export::encode(&[counter("n", 7)]);
+    std::fs::write(ada.state().data_dir().path().join("unsent-0a1b2c3d.jsonl"), &file).unwrap();
+    assert_eq!(ada.import(file.as_bytes()).await.unwrap().imported, 1);
+    ada.del("n").await.unwrap();
+    assert_eq!(ada.import(file.as_bytes()).await.unwrap().skipped[&SkipReason::Counter], ["n"]);
+    ada.stop().await;
+}
+
+#[tokio::test]
+async fn reformatted_lines_count_as_unverified_and_an_invalid_last_line_is_no_cut() {
+    let dir = tempfile::tempdir().unwrap();
+    let ada = start(&dir, "ada", None).await;
+    let file = export::encode(&registers(3));
+    let import = async |text: &str| ada.import(text.as_bytes()).existing(Existing::Skip).partial().await;
+    assert_eq!(import(&file).await.unwrap().unverified, 0);
+    assert_eq!(import(&file.replace("\":", "\": ")).await.unwrap().unverified, 3);
+    let added = format!(r#"{file}{{"key":"k","kind":"flag","on":true,"ttl_ms":1}}"#);
+    assert_eq!(import(&added).await.unwrap_err().message, "line 4: this is not a line of an export");
+    ada.stop().await;
+}
+
+#[tokio::test]
 async fn expired_and_ephemeral_values_are_not_imported() {
     let dir = tempfile::tempdir().unwrap();
     let ada = start(&dir, "ada", None).await;
@@ -274,11 +333,24 @@ async fn a_line_with_too_many_values_is_refused_before_it_is_parsed() {
 }
 
 #[tokio::test]
+async fn a_huge_string_is_refused_before_it_is_parsed() {
+    let dir = tempfile::tempdir().unwrap();
+    let ada = start(&dir, "ada", None).await;
+    let huge = "v".repeat(IMPORT_STRING_BYTES_MAX + 1);
+    for file in [format!(r#"{{"key":"k","kind":"register","value":"{huge}"}}"#), format!(r#"["{huge}"]"#)] {
+        let error = ada.import(file.as_bytes()).await.unwrap_err();
+        assert!(error.message.contains("a JSON string has more than"), "{error}");
+    }
+    ada.stop().await;
+}
+
+#[tokio::test]
 async fn a_line_with_too_many_values_is_imported_by_force() {
     let dir = tempfile::tempdir().unwrap();
     let ada = start(&dir, "ada", None).await;
+    // The values are in a field that the import doesn't write, so that the test is quick.
     let zeros = "0,".repeat(IMPORT_JSON_VALUES_MAX);
-    let file = format!(r#"{{"key":"k","kind":"register","value":"v","unknown":[{zeros}0]}}"#);
+    let file = format!(r#"{{"key":"k","kind":"register","value":"v","lines":[{zeros}0]}}"#);
 
     let refusal = import_bytes(&ada, file.as_bytes(), ImportQuery::default()).await.unwrap_err();
     assert_eq!(refusal.kind, ErrorKind::TooLarge);

@@ -3,9 +3,12 @@
 //! For each page of the file ([`source`]), the present keys are read, and the writes that turn them into the
 //! file's keys are planned ([`plan`]) and written in batches. A key is written only if it still has the
 //! version that was read, so an import never overwrites a value that it hasn't seen.
-//! Planning again after an interruption continues the import.
+//! Planning again after an interruption continues the import. Only a counter can't be written twice without
+//! harm, so it has a rule of its own ([`counters`]).
 
 mod consul;
+mod counters;
+mod line;
 mod pending;
 mod plan;
 mod record;
@@ -20,21 +23,23 @@ use crate::ops::keys::key::{parse_field, parse_pattern};
 use crate::ops::keys::write::{self, Batch};
 use crate::ops::keys::{barrier, read, reader};
 use bytes::Bytes;
+use chinwag_api::export::{UNDO_PREFIX, is_copy_of};
 use chinwag_api::lines::at_line;
 use chinwag_api::{
     Cell, Existing, Failure, ImportQuery, Imported, Kind, Operation, Pattern, PlannedChange, SkipReason,
     WriteOp, WriteReply, WriteRequest,
 };
 use chinwag_base::ReservedPrefix;
-use chinwag_base::limits::{IMPORT_CHANGES_BYTES_MAX, IMPORT_JSON_VALUES_MAX, IMPORTS_MAX, KEY_BYTES_MAX};
+use chinwag_base::limits::{IMPORT_CHANGES_BYTES_MAX, IMPORTS_MAX, KEY_BYTES_MAX};
 use chinwag_os::clock;
 use chinwag_os::task::spawn_blocking;
 use chinwag_store::unsent;
+use counters::{Counters, has_counter};
 use futures::{Stream, TryStreamExt as _};
 use plan::{Omitted, Plan};
-use source::ReadOptions;
+use source::{LineLimits, ReadOptions};
 use std::fs::File;
-use std::io;
+use std::path::PathBuf;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -86,10 +91,19 @@ pub(crate) async fn import(
     };
     let file = Arc::new(file);
 
-    if !query.dry_run && !query.force {
-        check_not_awaited(state, query.snapshot.is_some(), file.clone()).await?;
+    let is_snapshot = query.snapshot.is_some();
+    let is_own = !is_snapshot && is_own_file(state, file.clone()).await?;
+    if is_own {
+        import.counters = Counters::Write;
     }
-    import.run(file.clone(), patterns).await.map_err(|failure| import.with_progress(failure))?;
+    // The daemon must restore whatever it has held and saved itself.
+    let limits = if is_snapshot || is_own || query.force { LineLimits::LIFTED } else { LineLimits::DEFAULT };
+    let options = ReadOptions { is_partial: query.partial, limits };
+
+    if !query.dry_run && !query.force {
+        check_not_awaited(state, is_snapshot, file.clone(), options).await?;
+    }
+    import.run(file.clone(), options, patterns).await.map_err(|failure| import.with_progress(failure))?;
 
     let has_all = import.done.kept.count == 0 && !import.done.skipped.contains_key(&SkipReason::Changed);
     if has_all && !query.dry_run && query.pattern.is_none() {
@@ -103,13 +117,32 @@ pub(crate) async fn import(
     Ok(import.done)
 }
 
-/// Refuses old state that this member has lost, and that another one may still have.
-async fn check_not_awaited(state: &State, is_snapshot: bool, file: Arc<File>) -> Result<(), Failure> {
+/// Whether `file` is one of this daemon's undo files, or has its unsent keys.
+async fn is_own_file(state: &State, file: Arc<File>) -> Result<bool, Failure> {
     let dir = state.data_dir().path().to_owned();
-    let is_pending =
-        spawn_blocking(move || pending::is_pending(&dir, &file)).await.map_err(io::Error::from).flatten();
-    let is_pending = is_pending.map_err(|error| Failure::new(Kind::Storage, error.to_string()))?;
-    if !is_pending && !is_snapshot {
+    let find = move || {
+        let undos = undo::list(&dir, UNDO_PREFIX).into_iter().map(|undo| undo.path);
+        let unsent = unsent::list(&dir).into_iter().map(|unsent| PathBuf::from(unsent.file));
+        // A file that can't be read may just have been removed.
+        undos.chain(unsent).any(|path| is_copy_of(&path, &file).unwrap_or(false))
+    };
+    spawn_blocking(find).await.map_err(panicked)
+}
+
+fn panicked(panic: impl std::fmt::Display) -> Failure {
+    Failure::new(Kind::Internal, panic.to_string())
+}
+
+/// Refuses old state that this member has lost, and that another one may still have.
+async fn check_not_awaited(
+    state: &State,
+    is_snapshot: bool,
+    file: Arc<File>,
+    options: ReadOptions,
+) -> Result<(), Failure> {
+    let dir = state.data_dir().path().to_owned();
+    let is_pending = move || pending::is_pending(&dir, &file, options);
+    if !is_snapshot && !spawn_blocking(is_pending).await.map_err(panicked)?? {
         return Ok(());
     }
 
@@ -150,6 +183,7 @@ pub(crate) struct Import<'a> {
     batch: Vec<KeyWrite>,
     /// The size of a dry run's changes as JSON.
     changes_bytes: usize,
+    counters: Counters,
     done: Imported,
 }
 
@@ -166,15 +200,17 @@ struct KeyWrite {
 
 impl<'a> Import<'a> {
     pub(crate) fn new(state: &'a State, query: &'a ImportQuery) -> Self {
-        Import { state, query, batch: Vec::new(), changes_bytes: 0, done: Imported::default() }
+        let counters = if query.counters { Counters::Write } else { Counters::Undecided };
+        Import { state, query, batch: Vec::new(), changes_bytes: 0, counters, done: Imported::default() }
     }
 
-    async fn run(&mut self, file: Arc<File>, patterns: Vec<Pattern>) -> Result<(), Failure> {
+    async fn run(
+        &mut self,
+        file: Arc<File>,
+        options: ReadOptions,
+        patterns: Vec<Pattern>,
+    ) -> Result<(), Failure> {
         let (sender, mut pages) = tokio::sync::mpsc::channel(1);
-        // The daemon has written its snapshots itself, and must restore whatever it could hold.
-        let is_trusted = self.query.snapshot.is_some() || self.query.force;
-        let values_max = if is_trusted { usize::MAX } else { IMPORT_JSON_VALUES_MAX };
-        let options = ReadOptions { is_partial: self.query.partial, values_max };
         let reader = spawn_blocking(move || source::send_pages(&file, options, &patterns, &sender));
         let mut is_empty = true;
         while let Some(page) = pages.recv().await {
@@ -182,7 +218,7 @@ impl<'a> Import<'a> {
             self.plan(page).await?;
             self.flush().await?;
         }
-        reader.await.map_err(|error| Failure::new(Kind::Internal, error.to_string()))??;
+        self.done.unverified = reader.await.map_err(panicked)??;
         if is_empty {
             return Err(self.no_keys_failure());
         }
@@ -194,6 +230,12 @@ impl<'a> Import<'a> {
 
     /// Reads the page's keys, and adds their writes to the batch. A full batch is written.
     pub(crate) async fn plan(&mut self, page: Vec<Record>) -> Result<(), Failure> {
+        // The comparison precedes the read, so that the read shows the counters that others have restored.
+        if self.counters == Counters::Undecided && page.iter().any(|record| has_counter(&record.cell.content))
+        {
+            self.counters = Counters::decide(self.state).await?;
+        }
+
         // An invalid key counts as absent, so that its batch is refused like any other.
         let keys: Vec<_> =
             page.iter().map(|Record { cell, .. }| parse_field(&cell.key, &cell.field).ok()).collect();
@@ -250,25 +292,26 @@ impl<'a> Import<'a> {
 
         let guard = plan::guard(&wanted, expected);
         let write = KeyWrite { line, name, overwritten: compared.cloned(), guard, plan };
-        if !self.query.dry_run {
+        let is_skipped = self.counters != Counters::Write && write.plan.writes_counter();
+        if !self.query.dry_run && !is_skipped {
             return Ok(Some(write));
         }
-        self.record_dry_run(write, present, wanted)?;
+
+        // Nothing is written, so the failure of the write's condition must be predicted.
+        if existing == Existing::Fail && present.is_some() {
+            return Err(write.refusal(Failure::new(Kind::ConditionFailed, "")));
+        }
+        if is_skipped {
+            // The whole key is skipped, because `Existing::Skip` would never add the counter to a map.
+            self.count_omitted(&write.name, Omitted { expired: 0, skipped: [SkipReason::Counter].into() });
+        } else {
+            self.record_dry_run(write, present, wanted);
+        }
         Ok(None)
     }
 
     /// Counts and lists a write that a dry run leaves out.
-    fn record_dry_run(
-        &mut self,
-        write: KeyWrite,
-        present: Option<Cell>,
-        wanted: Cell,
-    ) -> Result<(), Failure> {
-        // A dry run writes nothing, so it must predict the failure of the write's condition.
-        if self.query.existing == Existing::Fail && present.is_some() {
-            return Err(write.refusal(Failure::new(Kind::ConditionFailed, "")));
-        }
-
+    fn record_dry_run(&mut self, write: KeyWrite, present: Option<Cell>, wanted: Cell) {
         let key = write.name.clone();
         let present = present.map(|cell| cell.content);
         let change = PlannedChange { key, present, wanted: wanted.content };
@@ -277,7 +320,6 @@ impl<'a> Import<'a> {
             self.done.changes.push(change);
         }
         self.count_written(write);
-        Ok(())
     }
 
     /// Saves the values that the batch overwrites, and writes it without the keys that other clients have

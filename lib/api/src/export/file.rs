@@ -5,7 +5,7 @@ use super::Encoder;
 use crate::Cell;
 use chinwag_os::fs::{open_private, sync_dir};
 use std::fs::{self, File};
-use std::io::{self, Read as _, Seek as _, SeekFrom, Write as _};
+use std::io::{self, BufRead as _, BufReader, Read as _, Seek as _, SeekFrom, Write as _};
 use std::path::{Path, PathBuf};
 
 /// The start of the name of every undo file: an export of the values that a request deletes or overwrites.
@@ -79,6 +79,29 @@ impl ExportFile {
         if self.start == 0 {
             let _ = fs::remove_file(&self.path);
         }
+    }
+}
+
+/// Whether `imported` has the same bytes as the file at `path`. An import has no path of its own, because a
+/// client sends the bytes.
+pub fn is_copy_of(path: &Path, mut imported: &File) -> io::Result<bool> {
+    if fs::metadata(path)?.len() != imported.metadata()?.len() {
+        return Ok(false);
+    }
+    imported.rewind()?;
+    let mut original = BufReader::new(File::open(path)?);
+    let mut copy = Vec::new();
+    loop {
+        let block = original.fill_buf()?;
+        if block.is_empty() {
+            return Ok(true);
+        }
+        copy.resize(block.len(), 0);
+        imported.read_exact(&mut copy)?;
+        if copy != block {
+            return Ok(false);
+        }
+        original.consume(copy.len());
     }
 }
 

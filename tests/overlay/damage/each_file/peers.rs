@@ -243,7 +243,7 @@ async fn undos_are_safe_while_the_peer_is_off() {
     let (mut victim, Some(mut peer)) = overlay(&env, Peer::Off).await else { unreachable!() };
     victim.restart().await;
     env.run_all("victim", &["incr stock 5"]).await;
-    for line in ["del stock", "del db/host", "data restore latest stock"] {
+    for line in ["del stock", "del db/host", "data restore latest stock --counters"] {
         let output = env.run(&format!("-n victim {line}")).await.exits(0);
         let text = output.out + &output.err;
         let undo = text.lines().find_map(|line| line.split_once(" data import ")).expect(&text).1;

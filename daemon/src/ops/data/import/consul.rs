@@ -1,13 +1,11 @@
 //! Reads the output of `consul kv export`: a JSON array of pairs, each with a key and its value in base64.
 
 use super::Record;
-use chinwag_api::lines::{Line, Lines};
 use chinwag_api::{Base64, Cell, Content, Failure, Kind, SkipReason, json};
 use chinwag_base::Key;
-use chinwag_base::limits::{CELL_JSON_BYTES_MAX, VALUE_BYTES_MAX};
+use chinwag_base::limits::VALUE_BYTES_MAX;
 use serde::Deserialize;
 use serde_json::value::RawValue;
-use std::io::BufRead;
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -26,45 +24,28 @@ struct Pair {
     _partition: String,
 }
 
-/// Reads an export whose `first` line is already read.
-/// Each pair becomes a register, at the line where the pair begins.
+/// Turns each pair of an export into a register, at the line where the pair begins.
 ///
 /// # Errors
-/// `bad_request` if the input can't be read, or is not such an export; `too_large` if it is too long, or has
-/// more than `values_max` JSON values.
-pub(super) fn read(
-    first: Line,
-    mut rest: Lines<impl BufRead>,
-    values_max: usize,
-) -> Result<Vec<Record>, Failure> {
-    // Blank lines are put back, so that line numbers are those of the file.
-    let mut text = Vec::new();
-    let mut number = 1;
-    let mut next = Some(first);
-    while let Some(line) = next {
-        text.extend((number..line.number).map(|_| b'\n'));
-        text.extend(line.bytes);
-        // The array is parsed in memory, so it has the limit of one line.
-        if text.len() > CELL_JSON_BYTES_MAX {
-            let message = format!("an export of Consul has at most {CELL_JSON_BYTES_MAX} bytes");
-            return Err(Failure::new(Kind::TooLarge, message));
-        }
-        number = line.number;
-        next = rest.next_line()?;
-    }
-    if json::count_values(&text) > values_max {
-        let message = format!("an export of Consul has at most {values_max} JSON values");
-        return Err(Failure::new(Kind::TooLarge, message)
-            .because("nothing was written")
-            .hint("export and import one prefix at a time: consul kv export PREFIX"));
+/// `bad_request` if `text` is not such an export; `too_large` if it has more than `values_max` JSON values.
+pub(super) fn read(text: &[u8], values_max: usize) -> Result<Vec<Record>, Failure> {
+    if json::count_values(text) > values_max {
+        return Err(too_large_failure(&format!("{values_max} JSON values")));
     }
 
-    parse(&text).map_err(|error| {
+    parse(text).map_err(|error| {
         Failure::new(Kind::BadRequest, "the input is a JSON array, but not the output of `consul kv export`")
             .because(json::explain(&error))
             .because("nothing was written")
             .hint("jq -c '.[]' FILE    if it is an array of chinwag's own lines")
     })
+}
+
+/// The error for an array that exceeds `limit`.
+pub(super) fn too_large_failure(limit: &str) -> Failure {
+    Failure::new(Kind::TooLarge, format!("an export of Consul has at most {limit}"))
+        .because("nothing was written")
+        .hint("export and import one prefix at a time: consul kv export PREFIX")
 }
 
 fn parse(text: &[u8]) -> serde_json::Result<Vec<Record>> {

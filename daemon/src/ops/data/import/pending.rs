@@ -2,16 +2,20 @@
 //!
 //! Another member may still have these keys. If an import wrote them again, a counter would count twice.
 
-use chinwag_api::{Cell, UnsentOrigin};
+use super::source::{self, ReadOptions};
+use chinwag_api::{Cell, Failure, UnsentOrigin};
 use chinwag_store::unsent;
 use std::collections::BTreeMap;
 use std::fs::File;
-use std::io::{self, BufReader, Seek as _};
+use std::io::{self, BufReader};
 use std::path::Path;
 
 /// Whether `imported` gives a key the content that it has in a pending file of the data directory `dir`, as
 /// each excerpt of that file does.
-pub(super) fn is_pending(dir: &Path, mut imported: &File) -> io::Result<bool> {
+///
+/// # Errors
+/// As [`source::send_pages`].
+pub(super) fn is_pending(dir: &Path, imported: &File, options: ReadOptions) -> Result<bool, Failure> {
     let mut pending = BTreeMap::new();
     for saved in unsent::list(dir) {
         if saved.origin == UnsentOrigin::Salvaged
@@ -20,10 +24,15 @@ pub(super) fn is_pending(dir: &Path, mut imported: &File) -> io::Result<bool> {
             pending.extend(cells_in(file).map(|cell| (cell.key, cell.content)));
         }
     }
-    imported.rewind()?;
-    let is_pending =
-        !pending.is_empty() && cells_in(imported).any(|cell| pending.get(&cell.key) == Some(&cell.content));
-    imported.rewind()?;
+    if pending.is_empty() {
+        return Ok(false);
+    }
+
+    let mut is_pending = false;
+    source::read(imported, options, &mut |record| {
+        is_pending = pending.get(&record.cell.key) == Some(&record.cell.content);
+        !is_pending
+    })?;
     Ok(is_pending)
 }
 

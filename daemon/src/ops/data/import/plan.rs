@@ -92,6 +92,11 @@ impl Plan {
         plan
     }
 
+    /// Whether the plan adds to a counter.
+    pub(super) fn writes_counter(&self) -> bool {
+        self.ops.iter().any(|operation| matches!(operation.op, WriteOp::Incr { .. }))
+    }
+
     /// Appends operations that remove the present values which aren't wanted,
     /// or which conflict with a wanted value.
     fn remove(

@@ -3,17 +3,21 @@
 //! The file is read twice, first to verify it and then in pages. So a damaged file writes nothing, and a
 //! large one takes little memory. For that, a body is copied to the disk.
 
-use super::{Record, consul};
+use super::{Record, consul, line};
 use bytes::Bytes;
 use chinwag_api::export::{Damage, Verifier};
-use chinwag_api::lines::{Lines, at_line};
-use chinwag_api::{Failure, Kind, Pattern, from_json, human, json};
-use chinwag_base::limits::{CELL_JSON_BYTES_MAX, IMPORT_BYTES_MAX};
+use chinwag_api::lines::{Line, Lines, at_line, read_failure, too_long_failure};
+use chinwag_api::{Failure, Kind, Pattern, human, json};
+use chinwag_base::limits::{
+    CELL_JSON_BYTES_MAX, IMPORT_BYTES_MAX, IMPORT_JSON_VALUES_MAX, IMPORT_LINE_BYTES_MAX,
+    IMPORT_STRING_BYTES_MAX,
+};
 use chinwag_os::fs::open_private;
 use chinwag_os::task::spawn_blocking;
 use futures::{Stream, TryStreamExt as _};
+use serde::de::IgnoredAny;
 use std::fs::File;
-use std::io::{self, BufReader, Seek as _};
+use std::io::{self, BufRead, BufReader, Read as _, Seek as _};
 use std::path::Path;
 use std::pin::pin;
 use tokio::io::AsyncWriteExt as _;
@@ -23,14 +27,47 @@ use tokio::sync::mpsc::Sender;
 const PAGE_LINES_MAX: usize = 256;
 /// The size of values from which a page is full.
 const PAGE_BYTES_MAX: usize = 1024 * 1024;
+/// The file's name in errors.
+const INPUT: &str = "the input";
+const FORCE_HINT: &str =
+    "if you trust the file and the machine has that memory, repeat the command with --force";
 
 /// What the reader accepts.
 #[derive(Clone, Copy)]
 pub(super) struct ReadOptions {
     /// Whether lines may be missing.
     pub(super) is_partial: bool,
-    /// The most JSON values that are parsed at once.
-    pub(super) values_max: usize,
+    pub(super) limits: LineLimits,
+}
+
+/// The limits of a text that is parsed at once: a line, or a whole export of Consul.
+#[derive(Clone, Copy)]
+pub(super) struct LineLimits {
+    bytes_max: usize,
+    values_max: usize,
+    string_bytes_max: usize,
+}
+
+impl LineLimits {
+    /// Limits that a small daemon survives.
+    pub(super) const DEFAULT: Self = LineLimits {
+        bytes_max: IMPORT_LINE_BYTES_MAX,
+        values_max: IMPORT_JSON_VALUES_MAX,
+        string_bytes_max: IMPORT_STRING_BYTES_MAX,
+    };
+    /// Limits that admit any key which a daemon can hold.
+    pub(super) const LIFTED: Self =
+        LineLimits { bytes_max: CELL_JSON_BYTES_MAX, values_max: usize::MAX, string_bytes_max: usize::MAX };
+
+    fn check_strings(self, text: &[u8]) -> Result<(), Failure> {
+        if text.len() <= self.string_bytes_max || json::longest_string_bytes(text) <= self.string_bytes_max {
+            return Ok(());
+        }
+        let limit = human::size(self.string_bytes_max as u64);
+        Err(Failure::new(Kind::TooLarge, format!("a JSON string has more than {limit}"))
+            .because("no value is that large, so nothing was written")
+            .hint("chinwag file put PATH"))
+    }
 }
 
 /// Copies `body` to a file in `dir`. The file has no name, so it disappears when it is closed,
@@ -66,7 +103,7 @@ pub(super) async fn receive(
 }
 
 /// Verifies `file`, and then sends the records that match a pattern, until the receiver is dropped.
-/// It blocks.
+/// Returns the number of lines without a verified checksum. It blocks.
 ///
 /// A page has each key once, so that a second line for a key is planned after the first is written.
 ///
@@ -78,8 +115,8 @@ pub(super) fn send_pages(
     options: ReadOptions,
     patterns: &[Pattern],
     pages: &Sender<Vec<Record>>,
-) -> Result<(), Failure> {
-    read(file, options, &mut |_| !pages.is_closed())?;
+) -> Result<u64, Failure> {
+    let unverified = read(file, options, &mut |_| !pages.is_closed())?;
 
     let mut page = Vec::<Record>::new();
     let mut bytes = 0;
@@ -100,29 +137,84 @@ pub(super) fn send_pages(
     if !page.is_empty() {
         let _ = pages.blocking_send(page);
     }
-    Ok(())
+    Ok(unverified)
 }
 
-/// Passes each record to `take`, until that returns false.
-fn read(mut file: &File, options: ReadOptions, take: &mut dyn FnMut(Record) -> bool) -> Result<(), Failure> {
-    let ReadOptions { is_partial, values_max } = options;
-    file.rewind().map_err(|error| Failure::new(Kind::Storage, error.to_string()))?;
-    let mut lines = Lines::new(BufReader::new(file), "the input", CELL_JSON_BYTES_MAX)?;
+/// Passes each record to `take`, until that returns false. Returns the number of lines without a verified
+/// checksum.
+pub(super) fn read(
+    file: &File,
+    options: ReadOptions,
+    take: &mut dyn FnMut(Record) -> bool,
+) -> Result<u64, Failure> {
+    let LineLimits { bytes_max, values_max, .. } = options.limits;
+    let failed = |error| read_failure(INPUT, &error);
 
-    let mut verifier = Verifier::default();
-    let mut is_first = true;
-    let mut has_checksums = false;
-    while let Some(line) = lines.next_line()? {
-        if is_first && line.bytes.starts_with(b"[") {
-            for record in consul::read(line, lines, values_max)? {
+    // A file that was named by mistake may be large, so these checks keep none of it in memory.
+    let mut input = open(file, bytes_max)?.into_input();
+    let start = input.fill_buf().map_err(failed)?;
+    match start.trim_ascii_start().first() {
+        Some(b'{') | None => {}
+        Some(b'[') => {
+            // The array is parsed in memory, so it has the limits of one line.
+            if file.metadata().map_err(failed)?.len() > bytes_max as u64 {
+                return Err(consul::too_large_failure(&format!("{bytes_max} bytes")));
+            }
+            let mut text = Vec::new();
+            input.read_to_end(&mut text).map_err(failed)?;
+            options.limits.check_strings(&text)?;
+            for record in consul::read(&text, values_max)? {
                 if !take(record) {
                     break;
                 }
             }
+            return Ok(0);
+        }
+        Some(_) => {
+            return Err(Failure::new(Kind::BadRequest, "the input is not an export")
+                .because("an export has one JSON object a line, and this file doesn't begin with one"));
+        }
+    }
+    check_line_lengths(input, bytes_max)?;
+
+    read_lines(open(file, bytes_max)?, options, take)
+}
+
+fn open(mut file: &File, line_bytes_max: usize) -> Result<Lines<BufReader<&File>>, Failure> {
+    file.rewind().map_err(|error| Failure::new(Kind::Storage, error.to_string()))?;
+    Lines::new(BufReader::new(file), INPUT, line_bytes_max)
+}
+
+fn check_line_lengths(mut input: impl BufRead, bytes_max: usize) -> Result<(), Failure> {
+    let mut number = 0;
+    loop {
+        number += 1;
+        let bytes = input.skip_until(b'\n').map_err(|error| read_failure(INPUT, &error))?;
+        if bytes == 0 {
             return Ok(());
         }
-        is_first = false;
+        if bytes > bytes_max {
+            let mut failure = too_long_failure(number, bytes_max)
+                .because("it takes about three times its length in memory, so nothing was written");
+            if bytes <= LineLimits::LIFTED.bytes_max {
+                failure = failure.hint(FORCE_HINT);
+            }
+            return Err(failure);
+        }
+    }
+}
 
+/// Like [`read`], for chinwag's own format.
+fn read_lines(
+    mut lines: Lines<impl BufRead>,
+    options: ReadOptions,
+    take: &mut dyn FnMut(Record) -> bool,
+) -> Result<u64, Failure> {
+    let ReadOptions { is_partial, limits } = options;
+    let mut verifier = Verifier::default();
+    let mut has_checksums = false;
+    let mut unverified = 0;
+    while let Some(line) = lines.next_line()? {
         let has_valid_checksum = match verifier.line(&line.bytes) {
             Ok(has_checksum) => has_checksum,
             Err(damage @ Damage::Checksum) => {
@@ -136,34 +228,48 @@ fn read(mut file: &File, options: ReadOptions, take: &mut dyn FnMut(Record) -> b
         };
         has_checksums |= has_valid_checksum;
 
-        if json::count_values(&line.bytes) > values_max {
-            let failure = Failure::new(
-                Kind::TooLarge,
-                format!("a line has at most {values_max} JSON values"),
-            )
-            .because("each takes about 100 bytes of memory, so nothing was written")
-            .hint("if you trust the file and the machine has that memory, repeat the command with --force");
-            return Err(at_line(line.number, failure));
-        }
-
-        let cell = match from_json(&line.bytes) {
+        check_value_count(&line, limits.values_max)?;
+        limits.check_strings(&line.bytes).map_err(|failure| at_line(line.number, failure))?;
+        let cell = match line::parse(&line.bytes) {
             Ok(cell) => cell,
             Err(why) if has_valid_checksum => {
                 return Err(line.parse_failure("this line was written by a newer chinwag", why));
             }
             // A crash during an append leaves such a file.
-            Err(_) if has_checksums && line.is_last => return refuse_unless_partial(Damage::Cut, is_partial),
+            Err(_) if has_checksums && is_cut(&line) => {
+                refuse_unless_partial(Damage::Cut, is_partial)?;
+                return Ok(unverified);
+            }
             Err(why) => return Err(line.parse_failure("this is not a line of an export", why)),
         };
+        if !has_valid_checksum {
+            line::check_edited(&cell).map_err(|failure| at_line(line.number, failure))?;
+            unverified += 1;
+        }
         if !take(Record { line: line.number, cell, skipped: None }) {
-            return Ok(());
+            return Ok(unverified);
         }
     }
 
-    match verifier.finish() {
-        Ok(()) => Ok(()),
-        Err(damage) => refuse_unless_partial(damage, is_partial),
+    if let Err(damage) = verifier.finish() {
+        refuse_unless_partial(damage, is_partial)?;
     }
+    Ok(unverified)
+}
+
+fn check_value_count(line: &Line, values_max: usize) -> Result<(), Failure> {
+    if json::count_values(&line.bytes) <= values_max {
+        return Ok(());
+    }
+    let failure = Failure::new(Kind::TooLarge, format!("a line has at most {values_max} JSON values"))
+        .because("each takes about 100 bytes of memory, so nothing was written")
+        .hint(FORCE_HINT);
+    Err(at_line(line.number, failure))
+}
+
+/// Whether the file ends within this line.
+fn is_cut(line: &Line) -> bool {
+    line.is_last && serde_json::from_slice::<IgnoredAny>(&line.bytes).is_err()
 }
 
 /// An incomplete file is an error, unless the client has asked for a partial import.
