@@ -11,7 +11,7 @@
 
 mod part;
 
-use chinwag_api::{BlobHash, Failure, Kind, Pattern, human};
+use chinwag_api::{BlobHash, Failure, Kind, human};
 use chinwag_base::FileAttributes;
 use chinwag_folder as folder;
 use chinwag_os::fs::{
@@ -208,10 +208,14 @@ impl Destination {
     ///
     /// # Errors
     /// `AlreadyExists` if the name is taken. The archive stays after an error, for the next attempt.
-    pub(crate) async fn finish_folder(&mut self, excluded: &[Pattern], bar: &ProgressBar) -> io::Result<()> {
+    pub(crate) async fn finish_folder(
+        &mut self,
+        filter: &folder::Filter<'_>,
+        bar: &ProgressBar,
+    ) -> io::Result<()> {
         let Some(part) = &self.part else { return Err(ErrorKind::AlreadyExists.into()) };
         let staging = StagingDir::create(part.folder_location(), &self.file)?;
-        folder::unpack(&self.file, staging.folder(), excluded, bar).await?;
+        folder::unpack(&self.file, staging.folder(), filter, bar).await?;
         staging.finish(&self.target)?;
         self.sync_name();
         self.len = 0;

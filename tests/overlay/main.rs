@@ -48,6 +48,7 @@ mod dht {
 
 /// The files and folders of users.
 mod files {
+    mod filters;
     mod folders;
     mod hostile_user;
     mod overwriting;

@@ -1,5 +1,6 @@
 //! Files by name.
 
+mod exclude;
 mod get;
 mod ls;
 mod put;

@@ -27,7 +27,7 @@ mod target;
 mod tree;
 mod unpack;
 
-pub use exclusion::is_own_name;
+pub use exclusion::{Exclusions, Filter, Root, is_own_name};
 pub use pack::pack;
 pub use unpack::unpack;
 

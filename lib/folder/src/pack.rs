@@ -1,8 +1,7 @@
-use super::exclusion::{is_excluded, is_own_name};
+use super::exclusion::{Filter, is_own_name};
 use super::{Content, Entry, UNSUPPORTED_TYPE, check_depth, check_link};
 use crate::source::{self, SourceFile, at};
 use crate::tree::Tree;
-use chinwag_api::Pattern;
 use chinwag_os::fs::{EntryKind, OpenDir};
 use std::io::{self, Cursor, ErrorKind, Read};
 use std::path::{Path, PathBuf};
@@ -14,7 +13,7 @@ pub(super) const BLOCK_BYTES: u64 = chinwag_api::file::cut::BLOCK_BYTES as u64;
 const END_BYTES: u64 = 2 * BLOCK_BYTES;
 
 /// Returns the archive of the folder `root`, in which it is called `name`, and the archive's length if no
-/// file changes. `omitted` receives the path of each entry that is left out without being `excluded`, and the
+/// file changes. `omitted` receives the path of each entry that is left out although `filter` lets it pass, and the
 /// reason; some only while the archive is read.
 ///
 /// # Errors
@@ -22,11 +21,11 @@ const END_BYTES: u64 = 2 * BLOCK_BYTES;
 pub fn pack(
     root: OpenDir,
     name: &str,
-    excluded: &[Pattern],
+    filter: &Filter<'_>,
     omitted: Sender<String>,
 ) -> io::Result<(impl Read + Send + use<>, u64)> {
     let mut tree = Tree::new(root);
-    let entries = scan(&mut tree, excluded, &omitted)?;
+    let entries = scan(&mut tree, filter, &omitted)?;
     let mut len = END_BYTES;
     for entry in &entries {
         len += headers(name, entry)?.len() as u64 + entry.len().next_multiple_of(BLOCK_BYTES);
@@ -37,7 +36,7 @@ pub fn pack(
 }
 
 /// Lists the entries of a folder in the order of its archive.
-fn scan(tree: &mut Tree, excluded: &[Pattern], omitted: &Sender<String>) -> io::Result<Vec<Entry>> {
+fn scan(tree: &mut Tree, filter: &Filter<'_>, omitted: &Sender<String>) -> io::Result<Vec<Entry>> {
     let mut entries = Vec::new();
     let mut waiting = vec![PathBuf::new()];
     while let Some(inner) = waiting.pop() {
@@ -49,18 +48,13 @@ fn scan(tree: &mut Tree, excluded: &[Pattern], omitted: &Sender<String>) -> io::
                 names => names.map_err(at(&tree.path_of(&inner)))?,
             };
             let mut below: Vec<PathBuf> = names.iter().map(|name| inner.join(name)).collect();
-            below.retain(|inner| !is_excluded(excluded, inner, || is_dir(tree, inner)));
+            below.retain(|inner| !filter.excludes(inner, || tree.is_dir(inner)));
             below.sort_by(|a, b| b.cmp(a));
             waiting.extend(below);
         }
         entries.push(entry);
     }
     Ok(entries)
-}
-
-/// As in `.gitignore`, a link to a directory is no directory.
-fn is_dir(tree: &mut Tree, inner: &Path) -> bool {
-    matches!(tree.locate(inner).and_then(|location| location.kind()), Ok(EntryKind::Dir))
 }
 
 /// The tar headers of an entry in the folder `name`.

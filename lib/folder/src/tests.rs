@@ -31,7 +31,14 @@ fn forge(entries: &[Forged]) -> Vec<u8> {
 }
 
 async fn unpack_at(archive: &[u8], root: &Path) -> io::Result<()> {
-    unpack(Cursor::new(archive), &Location::resolve(root)?, &[], &ProgressBar::hidden()).await
+    let exclusions = Exclusions::default();
+    unpack(
+        Cursor::new(archive),
+        &Location::resolve(root)?,
+        &exclusions.filter(Root::default()),
+        &ProgressBar::hidden(),
+    )
+    .await
 }
 
 fn open(root: &Path) -> OpenDir {
@@ -39,7 +46,8 @@ fn open(root: &Path) -> OpenDir {
 }
 
 fn packed(root: &Path) -> Vec<u8> {
-    let (mut reader, len) = pack(open(root), "top", &[], channel().0).unwrap();
+    let (mut reader, len) =
+        pack(open(root), "top", &Exclusions::default().filter(Root::default()), channel().0).unwrap();
     let mut bytes = Vec::new();
     assert_eq!(reader.read_to_end(&mut bytes).unwrap() as u64, len);
     bytes
@@ -149,7 +157,8 @@ fn a_folder_packs_to_the_bytes_of_the_first_release() {
 fn a_file_that_is_rewritten_before_its_turn_is_packed_whole() {
     let dir = tempfile::tempdir().unwrap();
     fs::write(dir.path().join("draft"), "short").unwrap();
-    let (reader, _) = pack(open(dir.path()), "top", &[], channel().0).unwrap();
+    let (reader, _) =
+        pack(open(dir.path()), "top", &Exclusions::default().filter(Root::default()), channel().0).unwrap();
     fs::write(dir.path().join("draft"), "a longer text").unwrap();
     let mut parser = tar::Archive::new(reader);
     let entry = parser.entries().unwrap().nth(1).unwrap().unwrap();
@@ -183,7 +192,8 @@ fn an_entry_that_an_archive_cannot_have_is_left_out_and_named() {
         fs::write(dir.path().join(name), "x").unwrap();
     }
     let (omit, omitted) = channel();
-    let (archive, _) = pack(open(dir.path()), "top", &[], omit).unwrap();
+    let (archive, _) =
+        pack(open(dir.path()), "top", &Exclusions::default().filter(Root::default()), omit).unwrap();
     fs::remove_file(dir.path().join("swap")).unwrap();
     fs::remove_dir_all(dir.path().join("cache")).unwrap();
     assert_eq!(paths_in(archive), ["top/", "top/kept"]);
@@ -194,23 +204,62 @@ fn an_entry_that_an_archive_cannot_have_is_left_out_and_named() {
     assert_eq!(omitted, [link, &socket, "/cache: it has vanished", "/swap: it has vanished"]);
 }
 
+/// The entries that a pattern leaves out of the folder `project`. `DIR` stands for its parent.
+#[cfg(unix)]
+fn excluded_by(pattern: &str) -> String {
+    let dir = tempfile::tempdir().unwrap();
+    let project = dir.path().join("project");
+    fs::create_dir_all(project.join("src/build")).unwrap();
+    for name in [".env", "[id].c", "a.o", "build", "project", "src/.env", "src/build/x", "why?", "whys"] {
+        fs::write(project.join(name), "x").unwrap();
+    }
+    std::os::unix::fs::symlink(".", dir.path().join("link")).unwrap();
+    let exclusions = Exclusions::new(&[pattern.replace("DIR", dir.path().to_str().unwrap())]);
+    let filter = exclusions.filter(Root::read_from(&project));
+    if filter.excludes_root(true) {
+        return "all".to_owned();
+    }
+    filter.survey(open(&project));
+    let has_matched = exclusions.unmatched().is_empty();
+
+    let kept = paths_in(pack(open(&project), "top", &filter, channel().0).unwrap().0);
+    let mut excluded = paths_in(&packed(&project)[..]);
+    excluded.retain(|path| !kept.contains(path));
+    assert_eq!(has_matched, !excluded.is_empty(), "{pattern}");
+    excluded.join(" ").replace("top/", "")
+}
+
 #[cfg(unix)]
 #[test]
-fn a_pattern_excludes_a_name_at_any_depth_or_one_path() {
-    let dir = tempfile::tempdir().unwrap();
-    fs::create_dir_all(dir.path().join("src/build")).unwrap();
-    for name in ["a.tmp", "build", "src/a.tmp", "src/build/x"] {
-        fs::write(dir.path().join(name), "x").unwrap();
+fn a_pattern_has_the_forms_of_tar_and_rsync() {
+    let top = ["project/.env", "./.env", "/.env", "/project/.env", "./project//.env", "DIR/project/.e*"];
+    for pattern in top.into_iter().chain(["DIR/link/project/.env", "DIR/project/src/../.env"]) {
+        assert_eq!(excluded_by(pattern), ".env", "{pattern}");
     }
-    for (pattern, left) in [
-        ("*.tmp", "build src src/build src/build/x"),
-        ("build", "a.tmp src src/a.tmp"),
-        ("build/", "a.tmp build src src/a.tmp"),
-        ("/a.tmp", "build src src/a.tmp src/build src/build/x"),
-        ("src/*.tmp", "a.tmp build src src/build src/build/x"),
+    for (pattern, excluded) in [
+        (".env", ".env src/.env"),
+        ("**/.env", ".env src/.env"),
+        ("project/**/.env", ".env src/.env"),
+        ("src/.env", "src/.env"),
+        ("build", "build src/build src/build/x"),
+        ("build/", "src/build src/build/x"),
+        ("build/x", "src/build/x"),
+        ("src/**", "src/.env src/build src/build/x"),
+        ("/project", "project"),
+        ("project", "all"),
+        ("DIR/project/", "all"),
+        ("*.[ao]", "a.o"),
+        ("**.[^c]", "a.o"),
+        ("[id].c", "[id].c"),
+        ("[i*", "[id].c"),
+        (r"\[id\].c", "[id].c"),
+        ("why?", "why? whys"),
+        (r"why\?", "why?"),
+        ("p*.o", ""),
+        ("other/.env", ""),
+        ("", ""),
     ] {
-        let (archive, _) = pack(open(dir.path()), "top", &[pattern.parse().unwrap()], channel().0).unwrap();
-        assert_eq!(paths_in(archive)[1..].join(" ").replace("top/", ""), left, "{pattern}");
+        assert_eq!(excluded_by(pattern), excluded, "{pattern}");
     }
 }
 
@@ -224,7 +273,9 @@ fn a_directory_that_becomes_a_link_during_the_put_leads_to_no_other_file() {
         fs::write(at(parent).join("file"), text).unwrap();
     }
     for (replaced, target) in [("folder/inner", "other/inner"), ("folder", "other")] {
-        let (mut archive, _) = pack(open(&at("folder")), "top", &[], channel().0).unwrap();
+        let (mut archive, _) =
+            pack(open(&at("folder")), "top", &Exclusions::default().filter(Root::default()), channel().0)
+                .unwrap();
         // The headers of the two directories.
         archive.read_exact(&mut [0; 1_024]).unwrap();
         fs::rename(at(replaced), at("moved")).unwrap();

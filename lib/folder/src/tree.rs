@@ -3,7 +3,7 @@
 //! Another program may put a link anywhere in a folder while it is packed or unpacked. So each path is walked
 //! with directory handles, and no link is followed.
 
-use chinwag_os::fs::{Location, OpenDir};
+use chinwag_os::fs::{EntryKind, Location, OpenDir};
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -32,6 +32,11 @@ impl Tree {
             (Some(parent), Some(name)) => Ok(self.open_dir(parent)?.at(name)),
             _ => Ok(self.root.at(".")),
         }
+    }
+
+    /// As in `.gitignore`, a link to a directory is no directory.
+    pub(super) fn is_dir(&mut self, inner: &Path) -> bool {
+        matches!(self.locate(inner).and_then(|location| location.kind()), Ok(EntryKind::Dir))
     }
 
     pub(super) fn open_dir(&mut self, inner: &Path) -> io::Result<OpenDir> {

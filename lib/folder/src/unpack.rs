@@ -3,10 +3,9 @@
 //! Each entry is created anew, in a directory that an earlier entry has created.
 //! So no entry is written through a link, and two names that the file system takes for one are an error.
 
-use super::exclusion::wanted;
+use super::exclusion::{Filter, wanted};
 use super::target::Target;
 use super::{Content, Entry, UNSUPPORTED_TYPE, check_depth, check_link};
-use chinwag_api::Pattern;
 use chinwag_os::fs::{self as os, Location, entry_name};
 use indicatif::ProgressBar;
 use std::collections::BTreeSet;
@@ -23,11 +22,11 @@ const PATH_BYTES_MAX: u64 = 4_096;
 pub async fn unpack(
     mut archive: impl Read + Seek,
     root: &Location,
-    excluded: &[Pattern],
+    filter: &Filter<'_>,
     bar: &ProgressBar,
 ) -> io::Result<()> {
     let entries = read_entries(&mut archive).await?;
-    let wanted = wanted(&entries, excluded);
+    let wanted = wanted(&entries, filter);
     let (top, below) = wanted.split_first().expect("an entry, because the folder itself is never excluded");
     let mut target = Target::create_top(root, top)?;
     create(bar.wrap_read(archive), below, &mut target).await?;

@@ -10,7 +10,7 @@ use std::os::unix::fs::{MetadataExt as _, symlink};
 
 const PHOTO_BYTES: usize = 300_000;
 
-fn write(env: &TestEnv, path: &str, bytes: impl AsRef<[u8]>) {
+pub(super) fn write(env: &TestEnv, path: &str, bytes: impl AsRef<[u8]>) {
     let path = env.path().join(path);
     fs::create_dir_all(path.parent().unwrap()).unwrap();
     fs::write(path, bytes).unwrap();
@@ -24,7 +24,7 @@ fn write_photos(env: &TestEnv) {
     (10..20).for_each(|n| write(env, &format!("photos/{n}.jpg"), random_bytes(PHOTO_BYTES, n)));
 }
 
-async fn shell(env: &TestEnv, script: &str) -> CmdOutput {
+pub(super) async fn shell(env: &TestEnv, script: &str) -> CmdOutput {
     let mut command = env.command("sh");
     command.args(["-ec", script]);
     chinwag_harness::run_to_exit(command).await

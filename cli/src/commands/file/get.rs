@@ -1,6 +1,6 @@
 mod escaper;
 
-use super::selection;
+use super::{exclude, selection};
 use crate::context::Context;
 use crate::destination::{Destination, Existing, write_failure};
 use crate::duration::{timeout, to_ms};
@@ -11,11 +11,15 @@ use crate::render::text;
 use chinwag_api::{BlobHash, Client, Exit, Failure, FileFetched, FileInfo, FilesQuery, Kind, Pattern, human};
 use chinwag_base::FileAttributes;
 use chinwag_base::key::printable;
+use chinwag_folder::{Exclusions, Filter, Root};
 use escaper::Escaper;
 use indicatif::ProgressBar;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
+
+const EXCLUDE_HELP: &str =
+    "Leave out the files, and the entries of folders, that match; such entries are still transferred";
 
 /// Fetch files and folders by their names or hashes
 ///
@@ -41,9 +45,9 @@ pub(super) struct GetArgs {
     /// With -o -, write the exact bytes on a terminal too
     #[arg(long, requires = "output")]
     raw: bool,
-    /// Leave out the entries of a folder that have this name, or this path in it; they are still transferred
-    #[arg(long, value_name = "PATTERN")]
-    exclude: Vec<Pattern>,
+    #[arg(long, value_name = "PATTERN", help = EXCLUDE_HELP)]
+    #[arg(long_help = format!("{EXCLUDE_HELP}\n\n{}", exclude::FORMS))]
+    exclude: Vec<String>,
     /// Give up when no bytes move for this long, such as 30s or 5m [default: 1m, tried twice]
     #[arg(long, value_name = "TIME", value_parser = timeout)]
     timeout: Option<Duration>,
@@ -52,15 +56,48 @@ pub(super) struct GetArgs {
 impl GetArgs {
     pub(super) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
         let names = selection::names(&context.client()?, &self.files, false).await?;
+        let exclusions = Exclusions::new(&self.exclude);
+        let names = self.included_names(context, names, &exclusions).await?;
         if let Some(output) = self.output.as_ref().filter(|output| names.len() > 1 && !output.is_dir()) {
             let message = format!("{} files need a directory, and {} is none", names.len(), output.display());
             return Err(Failure::new(Kind::BadRequest, message).into());
         }
-        selection::for_each(context, &names, "fetched", async |context, name| self.get(context, name).await)
-            .await
+        let get = async |context: &mut Context, name: &String| self.get(context, name, &exclusions).await;
+        let exit = selection::for_each(context, &names, "fetched", get).await?;
+        // A pattern may match in a folder that has not arrived.
+        if exit == Exit::Yes {
+            exclude::warn_of_unmatched(&mut context.out, &exclusions)?;
+        }
+        Ok(exit)
     }
 
-    async fn get(&self, context: &mut Context, name: &str) -> Result<Exit, Abort> {
+    async fn included_names(
+        &self,
+        context: &mut Context,
+        names: Vec<String>,
+        exclusions: &Exclusions,
+    ) -> Result<Vec<String>, Abort> {
+        if self.exclude.is_empty() {
+            return Ok(names);
+        }
+        let client = context.client()?;
+        let mut included = Vec::new();
+        for name in names {
+            // The get reports a name that can't be resolved.
+            let file = resolve(&client, &name).await.ok().and_then(|(_, file, _)| file);
+            let is_folder = file.as_ref().is_some_and(|file| file.attributes.folder);
+            let path = self.path_for(&name, is_folder).unwrap_or_default();
+            let root = Root::written_to(&path, file.as_ref().map_or(&name, |file| &file.name));
+            if exclusions.filter(root).excludes_root(is_folder) {
+                exclude::note_left_out(&mut context.out, &name)?;
+            } else {
+                included.push(name);
+            }
+        }
+        if included.is_empty() { Err(exclude::nothing_left_failure().into()) } else { Ok(included) }
+    }
+
+    async fn get(&self, context: &mut Context, name: &str, exclusions: &Exclusions) -> Result<Exit, Abort> {
         let client = context.client()?;
         let started = Instant::now();
         let (hash, file, concurrent) = resolve(&client, name).await?;
@@ -71,11 +108,13 @@ impl GetArgs {
         }
 
         let path = self.target(name, attributes.folder)?;
+        let filter =
+            exclusions.filter(Root::written_to(&path, file.as_ref().map_or(name, |file| &file.name)));
         let shown = printable(&path.to_string_lossy()).into_owned();
         let bar = progress::bytes_bar(context, Some(0));
         // A get has no await point after it has replaced the path, so the message is true.
         let saved = tokio::select! {
-            saved = self.save(&client, hash, attributes, &path, &bar) => saved,
+            saved = self.save(&client, hash, attributes, &path, &filter, &bar) => saved,
             () = chinwag_os::signal::ctrl_c() => {
                 let failure = Failure::new(Kind::Interrupted, format!("interrupted; the content of {shown} is unchanged"));
                 Err(failure.hint("repeat the command to continue"))
@@ -94,14 +133,19 @@ impl GetArgs {
     }
 
     /// The path to write. A name that another member has chosen can only become a new entry of the directory.
-    fn target(&self, name: &str, is_folder: bool) -> Result<PathBuf, Failure> {
-        let path = match &self.output {
-            Some(path) if !path.is_dir() && !is_folder => return Ok(path.clone()),
+    fn path_for(&self, name: &str, is_folder: bool) -> Result<PathBuf, Failure> {
+        match &self.output {
             // A repeated `get photos -o new/photos` must not create `new/photos/photos`.
-            Some(path) if !path.is_dir() || is_folder && path.ends_with(name) => path.clone(),
-            dir => entry_of(dir.as_deref(), name)?,
-        };
-        if path.symlink_metadata().is_err() {
+            Some(path) if !path.is_dir() || is_folder && path.ends_with(name) => Ok(path.clone()),
+            dir => entry_of(dir.as_deref(), name),
+        }
+    }
+
+    /// Like [`path_for`](Self::path_for), and fails if the get may not replace what is there.
+    fn target(&self, name: &str, is_folder: bool) -> Result<PathBuf, Failure> {
+        let path = self.path_for(name, is_folder)?;
+        let may_replace = !is_folder && self.output.as_ref() == Some(&path);
+        if may_replace || path.symlink_metadata().is_err() {
             return Ok(path);
         }
 
@@ -120,6 +164,7 @@ impl GetArgs {
         hash: BlobHash,
         attributes: FileAttributes,
         path: &Path,
+        filter: &Filter<'_>,
         bar: &ProgressBar,
     ) -> Result<(u64, u64), Failure> {
         let failed = |error: io::Error| write_failure(path, &error);
@@ -156,7 +201,7 @@ impl GetArgs {
         };
         let finished = match attributes.folder {
             true => destination
-                .finish_folder(&self.exclude, bar)
+                .finish_folder(filter, bar)
                 .await
                 .map_err(|error| destination.note_kept_bytes(unfinished(error))),
             false => destination.finish().map_err(unfinished),

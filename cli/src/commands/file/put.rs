@@ -1,3 +1,4 @@
+use super::exclude;
 use super::selection::for_each;
 use super::storing::{StoreArgs, print_stored};
 use crate::context::Context;
@@ -11,11 +12,14 @@ use chinwag_base::key::printable;
 use chinwag_base::{FileAttributes, FileName};
 use chinwag_folder as folder;
 use chinwag_folder::source::{self, SourceFile};
+use chinwag_folder::{Exclusions, Filter, Root};
 use chinwag_os::fs::{OpenDir, open_input};
 use std::collections::BTreeSet;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 use std::sync::mpsc;
+
+const EXCLUDE_HELP: &str = "Leave out the arguments, and the entries of folders, that match";
 
 /// Store files and folders under their names
 ///
@@ -38,33 +42,74 @@ pub(super) struct PutArgs {
     /// Store it under this name [default: the last part of the path]
     #[arg(long = "as", value_name = "NAME")]
     stored_as: Option<String>,
-    /// Leave out the entries of a folder that have this name, or this path in it; * and ? are wildcards
-    #[arg(long, value_name = "PATTERN")]
-    exclude: Vec<Pattern>,
+    #[arg(long, value_name = "PATTERN", help = EXCLUDE_HELP)]
+    #[arg(long_help = format!("{EXCLUDE_HELP}\n\n{} On a terminal it then asks before it stores anything.", exclude::FORMS))]
+    exclude: Vec<String>,
+    /// Don't ask if a pattern of --exclude has matched nothing
+    #[arg(short, long)]
+    yes: bool,
     #[command(flatten)]
     store: StoreArgs,
 }
 
 impl PutArgs {
     pub(super) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
+        let exclusions = Exclusions::new(&self.exclude);
         let mut files = Vec::new();
         let mut names = BTreeSet::new();
-        for path in self.paths.iter().flat_map(|path| expand(path).unwrap_or_else(|| vec![path.clone()])) {
+        for path in self.included_paths(context, &exclusions)? {
             let name = self.name(&path)?;
             if !names.insert(name.clone()) {
                 return Err(name_failure(&path, format!("another argument has the name {name}")).into());
             }
             files.push((path, name));
         }
-        for_each(context, &files, "stored", async |context, (path, name)| self.put(context, path, name).await)
-            .await
+
+        // A mistyped pattern may have been meant for a secret, and a put can't be taken back from the members.
+        let has_unmatched = exclude::warn_of_unmatched(&mut context.out, &exclusions)?;
+        if has_unmatched && !self.yes && context.is_interactive() && !context.confirm("Store anyway?")? {
+            return Ok(Exit::No);
+        }
+        for_each(context, &files, "stored", async |context, (path, name)| {
+            self.put(context, path, name, &exclusions.filter(Root::read_from(path))).await
+        })
+        .await
     }
 
-    async fn put(&self, context: &mut Context, path: &Path, name: &FileName) -> Result<Exit, Abort> {
+    /// The arguments that are not excluded. Afterwards `exclusions` knows which patterns match nothing.
+    fn included_paths(&self, context: &mut Context, exclusions: &Exclusions) -> Result<Vec<PathBuf>, Abort> {
+        if !self.exclude.is_empty() && self.paths == [Path::new("-")] {
+            let failure = Failure::new(Kind::BadRequest, "--exclude cannot filter standard input");
+            return Err(failure.hint("give the pattern to the program that writes the input").into());
+        }
+        let mut included = Vec::new();
+        for path in self.paths.iter().flat_map(|path| expand(path).unwrap_or_else(|| vec![path.clone()])) {
+            let filter = exclusions.filter(Root::read_from(&path));
+            if filter.excludes_root(path.is_dir()) {
+                exclude::note_left_out(&mut context.out, &path.to_string_lossy())?;
+                continue;
+            }
+            if path.is_dir()
+                && let Ok(folder) = OpenDir::open(&path)
+            {
+                filter.survey(folder);
+            }
+            included.push(path);
+        }
+        if included.is_empty() { Err(exclude::nothing_left_failure().into()) } else { Ok(included) }
+    }
+
+    async fn put(
+        &self,
+        context: &mut Context,
+        path: &Path,
+        name: &FileName,
+        filter: &Filter<'_>,
+    ) -> Result<Exit, Abort> {
         let client = context.client()?;
         let mut query = self.store.query();
         let (omit, omitted) = mpsc::channel();
-        let reader = open(path, name, &mut query, &self.exclude, omit).map_err(|error| {
+        let reader = open(path, name, &mut query, filter, omit).map_err(|error| {
             let failure = Failure::new(Kind::BadRequest, format!("cannot put {}", path.display()));
             let hint = format!("tar -c {} | chinwag file put - --as NAME.tar", text::argument(path));
             let is_unsupported = error.kind() == io::ErrorKind::Other;
@@ -133,7 +178,7 @@ fn open(
     path: &Path,
     name: &FileName,
     query: &mut FilePutQuery,
-    excluded: &[Pattern],
+    filter: &Filter<'_>,
     omitted: mpsc::Sender<String>,
 ) -> io::Result<Box<dyn Read + Send>> {
     if path == Path::new("-") {
@@ -142,7 +187,7 @@ fn open(
 
     // This only chooses the branch. Each of them checks the links while it opens the path.
     if path.is_dir() {
-        let (archive, len) = folder::pack(OpenDir::open(path)?, name.as_str(), excluded, omitted)?;
+        let (archive, len) = folder::pack(OpenDir::open(path)?, name.as_str(), filter, omitted)?;
         // The archive is private, because some of its files may be.
         query.folder = true;
         query.mode = Some(0o600);
