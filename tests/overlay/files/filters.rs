@@ -95,3 +95,29 @@ async fn on_a_terminal_a_put_asks_before_a_mistyped_pattern_shares_a_secret() {
     answer_on_terminal(&env, put, "y", 0).await;
     assert_eq!(names(&env).await, ["project"]);
 }
+
+#[tokio::test]
+async fn a_name_with_a_wildcard_means_only_its_file_and_a_purge_by_pattern_needs_consent() {
+    let env = TestEnv::new();
+    let [_ada] = env.overlay(["ada"]).await;
+    for name in ["why?", "whys", "whyt"] {
+        write(&env, name, name);
+        env.run(&format!("file put {name}")).await.exits(0);
+    }
+    assert_eq!(env.run("file get why? -o -").await.exits(0).out, "why?");
+    env.run("file rm why?").await.exits(0);
+    env.run("file rm why?").await.exits(1).assert_stderr("it was removed");
+    env.run("file rm why? --purge").await.exits(0);
+    env.run("file rm why? --purge").await.exits(4).assert_stderr("whys and whyt").assert_stderr("--yes");
+    assert_eq!(names(&env).await, ["whys", "whyt"]);
+
+    if has_programs(&["script"]) {
+        let purge = r#"file rm "*t" --purge"#;
+        assert!(answer_on_terminal(&env, purge, "n", 1).await.contains("whyt"));
+        assert_eq!(names(&env).await, ["whys", "whyt"]);
+        answer_on_terminal(&env, purge, "y", 0).await;
+        assert_eq!(names(&env).await, ["whys"]);
+    }
+    env.run("file rm why* --purge --yes").await.exits(0);
+    assert!(names(&env).await.is_empty());
+}

@@ -206,7 +206,7 @@ async fn several_files_keep_their_modes_and_times() {
         $ chinwag file rm a.key
         a.key removed
         ! To undo, until [..]
-        $ chinwag file rm * --purge
+        $ chinwag file rm * --purge --yes
         a.key purged
         b.sh purged
         c.sh purged";

@@ -55,7 +55,7 @@ pub(super) struct GetArgs {
 
 impl GetArgs {
     pub(super) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
-        let names = selection::names(&context.client()?, &self.files, false).await?;
+        let names = selection::select(&context.client()?, &self.files, false).await?.names;
         let exclusions = Exclusions::new(&self.exclude);
         let names = self.included_names(context, names, &exclusions).await?;
         if let Some(output) = self.output.as_ref().filter(|output| names.len() > 1 && !output.is_dir()) {

@@ -2,7 +2,7 @@ use super::selection;
 use crate::context::Context;
 use crate::exit::Abort;
 use crate::render::{text, time};
-use chinwag_api::{Exit, FileRemoveQuery, Pattern};
+use chinwag_api::{Exit, Failure, FileRemoveQuery, Kind, Pattern};
 use chinwag_base::key::printable;
 
 /// Remove files on all members
@@ -11,20 +11,26 @@ use chinwag_base::key::printable;
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   chinwag file rm film.mkv
-  chinwag file rm '*.iso' --purge")]
+  chinwag file rm '*.iso' --purge  # lists the files, and asks")]
 pub(super) struct RmArgs {
-    /// Names, or patterns with * or ? in quotes
+    /// Names, or patterns with * or ? in quotes; the name of a file means only that file
     #[arg(required = true, value_name = "NAME")]
     files: Vec<Pattern>,
     /// Free the space now, also that of removed files of this name; this cannot be undone
     #[arg(long)]
     purge: bool,
+    /// Don't ask before a purge by pattern
+    #[arg(short, long)]
+    yes: bool,
 }
 
 impl RmArgs {
     pub(super) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
-        let names = selection::names(&context.client()?, &self.files, self.purge).await?;
-        selection::for_each(context, &names, "removed", async |context, name| {
+        let selection = selection::select(&context.client()?, &self.files, self.purge).await?;
+        if self.purge && selection.is_by_pattern && !self.yes && !confirm_purge(context, &selection.names)? {
+            return Ok(Exit::No);
+        }
+        selection::for_each(context, &selection.names, "removed", async |context, name| {
             self.remove(context, name).await
         })
         .await
@@ -60,4 +66,16 @@ impl RmArgs {
         }
         Ok(Exit::Yes)
     }
+}
+
+/// Asks the user to confirm the purge. Fails if there is no terminal.
+fn confirm_purge(context: &mut Context, names: &[String]) -> Result<bool, Abort> {
+    if !context.is_interactive() {
+        let failure = Failure::new(Kind::Refused, "nothing was done: a purge by pattern cannot be undone")
+            .because(format!("it would purge {}", text::names(names)));
+        return Err(failure.hint("repeat the command with --yes").into());
+    }
+    context.out.message(&text::all_names(names))?;
+    let files = text::count(names.len() as u64, "file");
+    Ok(context.confirm(&format!("Purge {files} and all earlier versions, on all members?"))?)
 }
