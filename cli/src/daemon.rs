@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 
 pub(crate) use chinwag_daemon::config::{self, SettingFlags, parse_invite};
 pub(crate) use chinwag_daemon::data_dir::{
-    HttpTokens, TokenScope, check_utf8, create_checked, default_dir, default_name, has_archive, lock_holder,
-    overlay_of, socket_not_found_failure,
+    HttpTokens, OTHER_DIRS_FILE, TokenScope, check_utf8, create_checked, default_dir, default_name,
+    has_archive, lock_holder, other_dirs, overlay_of, socket_not_found_failure,
 };
 pub(crate) use chinwag_daemon::doctor::check_data_dir;
 pub(crate) use chinwag_daemon::log::stored_events;

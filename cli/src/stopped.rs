@@ -9,14 +9,12 @@ use crate::render::time;
 use chinwag_api::runtime::Runtime;
 use chinwag_api::{Failure, text_file};
 use chinwag_base::{Name, OverlayName};
-use chinwag_os::fs::{create_private_dir_all, open_input, open_untrusted, replace};
+use chinwag_os::fs::{create_private_dir_all, open_input, replace};
 use chinwag_os::hints::quote;
 use chinwag_os::{User, dirs};
 use std::path::{Path, PathBuf};
 use std::time::UNIX_EPOCH;
 
-/// The list's file: one path a line, the latest first.
-const LIST_FILE: &str = "other-directories";
 /// The length of the list. An error with more hints would be hard to read.
 const DIRS_MAX: usize = 8;
 
@@ -173,23 +171,17 @@ pub(crate) fn remember(default: Option<&Path>, data: &Path) {
     if is_of_another_user(data) || is_of_another_user(default) {
         return;
     }
-    let others = listed(default).into_iter().filter(|dir| dir != data && dir.is_dir());
+    let others = daemon::other_dirs(default).into_iter().filter(|dir| dir != data && dir.is_dir());
     let dirs = [data.to_owned()].into_iter().chain(others).take(DIRS_MAX);
     let text: String = dirs.map(|dir| format!("{}\n", dir.display())).collect();
-    let _ = create_private_dir_all(default).and_then(|()| replace(&default.join(LIST_FILE), text.as_bytes()));
-}
-
-fn listed(default: &Path) -> Vec<PathBuf> {
-    // Under `sudo`, the list may be another user's.
-    let path = default.join(LIST_FILE);
-    let text = open_untrusted(&path).and_then(|file| text_file::read_opened(&path, file));
-    text.unwrap_or_default().lines().map(PathBuf::from).collect()
+    let _ = create_private_dir_all(default)
+        .and_then(|()| replace(&default.join(daemon::OTHER_DIRS_FILE), text.as_bytes()));
 }
 
 /// The directory `default` and those of its list, in this order, as far as their daemons have no socket.
 pub(crate) fn directories(default: Option<&Path>, runtime: &Runtime) -> Vec<PathBuf> {
     let Some(default) = default.map(daemon::canonical) else { return Vec::new() };
-    let mut dirs = listed(&default);
+    let mut dirs = daemon::other_dirs(&default);
     dirs.insert(0, default);
     dirs.retain(|data| runtime.find(data).is_none());
     dirs

@@ -10,7 +10,8 @@ mod failure;
 mod http_tokens;
 mod writers;
 
-pub use defaults::{default_dir, default_name};
+pub(crate) use defaults::user_dirs;
+pub use defaults::{OTHER_DIRS_FILE, default_dir, default_name, other_dirs};
 pub(crate) use failure::{UNREADABLE_HINT, store_failure, superseded_failure};
 pub use http_tokens::{HttpTokens, TokenScope};
 pub(crate) use writers::read_checked;

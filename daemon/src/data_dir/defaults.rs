@@ -1,8 +1,11 @@
 //! The default data directory and the default name of a node.
 
-use chinwag_api::{Failure, Kind};
+use chinwag_api::runtime::Runtime;
+use chinwag_api::{Failure, Kind, text_file};
 use chinwag_base::Name;
+use chinwag_os::fs::open_untrusted;
 use chinwag_store::{DataDir, DataFile, plain_file};
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 /// Far more than the longest name.
@@ -25,6 +28,29 @@ pub fn default_dir() -> Result<PathBuf, Failure> {
             ))
             .hint("--data DIR")
     })
+}
+
+/// The file in the default data directory that lists the user's other ones: one path a line, the latest first.
+pub const OTHER_DIRS_FILE: &str = "other-directories";
+
+/// The directories in the [`OTHER_DIRS_FILE`] of the directory `default`.
+pub fn other_dirs(default: &Path) -> Vec<PathBuf> {
+    // Under `sudo`, the list may be another user's.
+    let path = default.join(OTHER_DIRS_FILE);
+    let text = open_untrusted(&path).and_then(|file| text_file::read_opened(&path, file));
+    text.unwrap_or_default().lines().map(PathBuf::from).collect()
+}
+
+/// The data directories of this user's daemons, whether they run or not.
+pub(crate) fn user_dirs(runtime_dir: &Path) -> BTreeSet<PathBuf> {
+    let entries = Runtime::at(runtime_dir).entries().unwrap_or_default();
+    let mut dirs: BTreeSet<PathBuf> = entries.into_iter().map(|entry| entry.data).collect();
+    // `CHINWAG_DATA` may be set for this daemon alone.
+    for default in default_dir().into_iter().chain(chinwag_os::dirs::data()) {
+        dirs.extend(other_dirs(&default));
+        dirs.insert(default);
+    }
+    dirs
 }
 
 /// The default name of the node in the directory `data`: the name under which it joined, else the first label

@@ -1,15 +1,18 @@
 //! Refuses to share the secret key of a daemon, under any name: every member could then act as that daemon.
 //!
 //! A key file has only 64 hexadecimal digits, like a checksum. So such text is compared: its public key is a
-//! member's or the overlay's root, or a key file of this daemon has the same digits.
+//! member's or the overlay's root, or a key file of a daemon on this machine has the same digits.
 
+use crate::data_dir::user_dirs;
 use crate::engine::State;
 use chinwag_api::file::cut::BLOCK_BYTES;
 use chinwag_api::{Failure, Kind};
 use chinwag_base::{Keypair, NodeId, OverlayId, hex};
+use chinwag_os::fs::open_untrusted;
 use chinwag_os::task::spawn_blocking;
 use chinwag_store::{DataDir, FileGroup};
-use std::path::Path;
+use std::io::Read as _;
+use std::path::{Path, PathBuf};
 
 const DIGITS: usize = 64;
 
@@ -59,20 +62,31 @@ async fn find<T: Send + 'static>(
     let members: Vec<NodeId> =
         engine.query(|node, _, _| node.membership().records().map(|it| it.id()).collect()).await?;
     let dir = state.data_dir().path().to_owned();
+    let runtime_dir = state.config().runtime_dir.clone();
     let compare = move || {
-        let own = own_secrets(&dir);
+        let mut dirs = runtime_dir.as_deref().map(user_dirs).unwrap_or_default();
+        dirs.insert(dir);
+        let local: Vec<[u8; 32]> = dirs.iter().flat_map(|dir| secrets_in(dir)).collect();
         let is_secret = |secret: &[u8; 32]| {
             let id = Keypair::from_secret(*secret).id();
-            own.contains(secret) || members.contains(&id) || overlay == Some(OverlayId::of_root(&id))
+            local.contains(secret) || members.contains(&id) || overlay == Some(OverlayId::of_root(&id))
         };
         candidates.into_iter().find(|(_, secret)| is_secret(secret)).map(|(label, _)| label)
     };
     spawn_blocking(compare).await.map_err(|panic| Failure::new(Kind::Internal, panic.to_string()))
 }
 
-fn own_secrets(dir: &Path) -> Vec<[u8; 32]> {
-    let files = DataDir::unlocked(dir).list(FileGroup::Keys);
-    files.into_iter().filter_map(|path| parse(&std::fs::read(path).ok()?)).collect()
+/// The secrets in a data directory, and in the archives of its former members.
+fn secrets_in(dir: &Path) -> Vec<[u8; 32]> {
+    let mut dirs = DataDir::unlocked(dir).list(FileGroup::Archives);
+    dirs.push(dir.to_owned());
+    dirs.iter().flat_map(|dir| DataDir::unlocked(dir).list(FileGroup::Keys)).filter_map(read_secret).collect()
+}
+
+fn read_secret(path: PathBuf) -> Option<[u8; 32]> {
+    let mut text = Vec::new();
+    open_untrusted(&path).ok()?.take(BLOCK_BYTES as u64).read_to_end(&mut text).ok()?;
+    parse(&text)
 }
 
 fn failure(subject: &str) -> Failure {

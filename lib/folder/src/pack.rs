@@ -112,8 +112,7 @@ fn describe(tree: &mut Tree, inner: &Path) -> io::Result<(Entry, Option<SourceFi
     let path = tree.path_of(inner);
     let is_top = inner.as_os_str().is_empty();
     let kind = if is_top { EntryKind::Dir } else { location.kind()? };
-    // The daemon recognises the keys of its own overlay under any name. This rule covers other overlays.
-    if location.name() == "identity.key" && location.dir().at("store.redb").kind().is_ok() {
+    if source::is_key_file(&location) {
         let why = "it is a daemon's secret key, with which any member could act as that daemon";
         return Err(io::Error::new(ErrorKind::PermissionDenied, why));
     }

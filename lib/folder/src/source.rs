@@ -1,7 +1,7 @@
 //! A local file that is being put, and that other programs may change meanwhile.
 
 use chinwag_base::FileAttributes;
-use chinwag_os::fs::Access;
+use chinwag_os::fs::{Access, Location};
 use std::fs::{File, Metadata};
 use std::io::{self, BufRead as _, Read, Seek as _};
 use std::path::{Path, PathBuf};
@@ -64,6 +64,18 @@ impl Read for SourceFile {
 pub fn attributes(path: &Path, about: &Metadata) -> io::Result<FileAttributes> {
     let modified_unix_s = about.modified()?.duration_since(UNIX_EPOCH).ok().map(|since| since.as_secs());
     Ok(FileAttributes { folder: false, mode: Some(Access::of(path, about)?.mode()), modified_unix_s })
+}
+
+/// Whether this is a file with a secret in a daemon's data directory, or in a copy of one. The daemon
+/// recognises the keys of the members that it knows under any name. This rule covers the other members.
+pub fn is_key_file(location: &Location) -> bool {
+    let name = location.name().to_string_lossy();
+    let Some(stem) = name.strip_suffix(".key") else { return false };
+    // The keys of an earlier membership have an id after a dash.
+    let kind = stem.split('-').next().unwrap_or_default();
+    let has_sibling = |name: &&str| location.dir().at(name).kind().is_ok();
+    matches!(kind, "identity" | "root" | "gateway" | "http")
+        && ["store.redb", "overlay.toml"].iter().any(has_sibling)
 }
 
 /// Returns a function that adds `path` to an error.

@@ -205,6 +205,34 @@ async fn a_secret_key_is_refused_under_any_name_and_a_checksum_is_not() {
 }
 
 #[tokio::test]
+async fn the_key_of_a_member_of_another_overlay_on_this_machine_is_refused() {
+    let env = TestEnv::new();
+    let [_ada] = env.overlay(["ada"]).await;
+    let mut running = env.start_founder("work").await;
+    shell(
+        &env,
+        "chinwag -n club init club --keep-root --data club --listen 127.0.0.1:0; chinwag -n club down",
+    )
+    .await
+    .exits(0);
+    for key in [running.data.join("identity.key"), env.path().join("club/root.key")] {
+        write(&env, "backup/copy", fs::read(&key).unwrap());
+        let original = format!("file put {}", key.display());
+        for command in
+            [&original, "file put backup", "file put backup/copy", "file put - --as k <backup/copy"]
+        {
+            shell(&env, &format!("chinwag -n ada {command}")).await.exits(4).assert_stderr("secret key");
+        }
+    }
+
+    // No list has the directory of this member once it is stopped.
+    running.shut_down().await;
+    symlink(running.data.join("identity.key"), env.path().join("link")).unwrap();
+    env.run("-n ada file put link").await.exits(4).assert_stderr("secret key");
+    assert_eq!(env.run("-n ada file ls --json").await.json()["files"], serde_json::json!([]));
+}
+
+#[tokio::test]
 async fn new_entries_inherit_the_group_and_the_default_acl_of_their_directory() {
     if !has_programs(&["setfacl"]) || !can_run("f=$(mktemp); chgrp 4321 $f; code=$?; rm $f; exit $code") {
         return;

@@ -13,7 +13,7 @@ use chinwag_base::{FileAttributes, FileName};
 use chinwag_folder as folder;
 use chinwag_folder::source::{self, SourceFile};
 use chinwag_folder::{Exclusions, Filter, Root};
-use chinwag_os::fs::{OpenDir, open_input};
+use chinwag_os::fs::{Location, OpenDir, open_input};
 use std::collections::BTreeSet;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
@@ -107,6 +107,12 @@ impl PutArgs {
         filter: &Filter<'_>,
     ) -> Result<Exit, Abort> {
         let client = context.client()?;
+        if Location::resolve(path).is_ok_and(|location| source::is_key_file(&location)) {
+            let failure = Failure::new(Kind::Refused, format!("{} is a daemon's secret key", path.display()));
+            return Err(failure
+                .because("every member could read it, and act as that daemon; it was not stored")
+                .into());
+        }
         let mut query = self.store.query();
         let (omit, omitted) = mpsc::channel();
         let reader = open(path, name, &mut query, filter, omit).map_err(|error| {
