@@ -6,6 +6,8 @@ use chinwag_api::{Bytes, Failure, Kind};
 use chinwag_base::key::printable;
 use chinwag_base::limits::VALUE_BYTES_MAX;
 use chinwag_os::fs::open_input;
+use chinwag_os::stdio::{is_regular_file, stdin_file};
+use std::fs::File;
 use std::io::{self, BufRead, BufReader, IsTerminal as _, Read as _};
 use std::path::Path;
 
@@ -16,13 +18,29 @@ pub(crate) fn value(argument: &str, out: &mut Output) -> Result<Bytes, Failure> 
     }
     prompt(out);
     let mut bytes = Vec::new();
-    let read = io::stdin().lock().take(VALUE_BYTES_MAX as u64 + 1).read_to_end(&mut bytes);
-    read.map_err(|e| read_failure("standard input", &e))?;
+    let failed = |error: io::Error| read_failure("standard input", &error);
+    let input = require_content(stdin_file().map_err(failed)?, "standard input", "'' in place of -")?;
+    input.take(VALUE_BYTES_MAX as u64 + 1).read_to_end(&mut bytes).map_err(failed)?;
     if bytes.len() > VALUE_BYTES_MAX {
         return Err(Failure::new(Kind::TooLarge, format!("a value has at most {VALUE_BYTES_MAX} bytes"))
             .hint("chinwag file put PATH"));
     }
     Ok(bytes.into())
+}
+
+/// Waits for the first bytes of the input `name`. `other_way` says how to store empty content on purpose.
+///
+/// # Errors
+/// If the input is empty, and is not a regular file. That is how the failure of a pipe's writer looks.
+pub(crate) fn require_content(input: File, name: &str, other_way: &str) -> Result<BufReader<File>, Failure> {
+    let may_be_empty = is_regular_file(&input);
+    let mut input = BufReader::new(input);
+    if may_be_empty || !input.fill_buf().map_err(|error| read_failure(name, &error))?.is_empty() {
+        return Ok(input);
+    }
+    Err(Failure::new(Kind::BadRequest, format!("{name} is empty, so nothing was stored"))
+        .because("the command that writes it may have failed")
+        .hint(format!("if empty content is meant: {other_way}")))
 }
 
 /// Prints a prompt if standard input is a terminal.

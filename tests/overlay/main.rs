@@ -52,6 +52,7 @@ mod files {
     mod folders;
     mod hostile_user;
     mod overwriting;
+    mod pipes;
     mod repeated_puts;
     mod storing;
 }

@@ -14,7 +14,7 @@ use chinwag_api::{Exit, Failure, Kind, Operation, WriteOp};
 pub(crate) struct SetArgs {
     #[command(flatten)]
     target: TargetArgs,
-    /// The value; - reads it from standard input
+    /// The value; - reads it from standard input, and refuses an empty pipe
     #[arg(allow_negative_numbers = true)]
     value: String,
     /// Set a flag: VALUE is on or off

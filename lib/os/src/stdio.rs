@@ -12,6 +12,11 @@ pub fn stdin_file() -> io::Result<File> {
     imp::stdin_file()
 }
 
+/// Whether `file` is a regular file, and no pipe, socket, terminal or other device.
+pub fn is_regular_file(file: &File) -> bool {
+    imp::is_regular_file(file)
+}
+
 /// Makes `file` the standard output and error of this process.
 /// Does nothing on Windows, or if the system refuses.
 pub fn redirect_output(file: &File) {

@@ -1,12 +1,16 @@
 use crate::context::Context;
 use crate::daemon;
 use crate::exit::Abort;
+use chinwag_api::lines::read_failure;
 use chinwag_api::{Exit, Failure, Kind, Schema};
 use chinwag_base::{OverlayName, RootCode};
 use crossterm::terminal;
 use serde::Serialize;
 use std::io::{self, BufRead, IsTerminal as _};
 use std::path::Path;
+
+/// Far more than a root code with spaces between its groups.
+const LINE_BYTES_MAX: u64 = 4_096;
 
 /// Show the overlay's root code
 ///
@@ -72,18 +76,24 @@ impl RootCodeArgs {
 /// Reads a root code from standard input, which keeps the code out of the shell's history.
 /// A terminal doesn't echo it.
 pub(crate) fn read_code(context: &mut Context) -> Result<String, Abort> {
-    let mut code = String::new();
-    if io::stdin().is_terminal() {
+    let code = if io::stdin().is_terminal() {
         // Enable raw mode before the prompt, or input that follows the prompt at once would be echoed.
         terminal::enable_raw_mode()?;
         let typed =
             context.out.message("Root code (not shown):\r").map(|()| read_raw_line(io::stdin().lock()));
         terminal::disable_raw_mode()?;
-        code = typed??.ok_or_else(|| Failure::new(Kind::Refused, "cancelled; nothing was done"))?;
+        typed??.ok_or_else(|| Failure::new(Kind::Refused, "cancelled; nothing was done"))?
     } else {
-        io::stdin().lock().read_line(&mut code)?;
-    }
+        read_piped_line(io::stdin().lock()).map_err(|error| read_failure("standard input", &error))?
+    };
     Ok(require_code(&code)?)
+}
+
+/// Reads the first line. The wrong file may have no newline, or no text; the parser of the code refuses it.
+fn read_piped_line(input: impl BufRead) -> io::Result<String> {
+    let mut line = Vec::new();
+    input.take(LINE_BYTES_MAX).read_until(b'\n', &mut line)?;
+    Ok(String::from_utf8_lossy(&line).into_owned())
 }
 
 /// Trims the line that was read, and fails if it is empty.
@@ -125,6 +135,13 @@ mod tests {
     fn an_empty_line_is_reported_as_a_missing_code() {
         assert_eq!(require_code(" \n").unwrap_err().message, "no root code was given");
         assert_eq!(require_code("cwroot\n").unwrap(), "cwroot");
+    }
+
+    #[test]
+    fn endless_binary_input_is_read_only_up_to_a_bound() {
+        let line = read_piped_line(io::BufReader::new(io::repeat(0xff))).unwrap();
+        assert!(line.chars().count() as u64 == LINE_BYTES_MAX && line.parse::<RootCode>().is_err());
+        assert_eq!(read_piped_line(&b"cwroot\nmore"[..]).unwrap(), "cwroot\n");
     }
 
     #[test]

@@ -16,7 +16,7 @@ use chinwag_base::key::printable;
 pub(super) struct PutArgs {
     /// The key
     key: String,
-    /// The value; - reads it from standard input
+    /// The value; - reads it from standard input, and refuses an empty pipe
     #[arg(allow_negative_numbers = true)]
     value: String,
     /// Expire after this time, such as 2h or 7d, or never

@@ -15,6 +15,7 @@ use chinwag_folder::source::{self, SourceFile};
 use chinwag_folder::{Exclusions, Filter, Root};
 use chinwag_os::fs::{Location, OpenDir, open_input};
 use std::collections::BTreeSet;
+use std::fs::File;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 use std::sync::mpsc;
@@ -34,9 +35,9 @@ const EXCLUDE_HELP: &str = "Leave out the arguments, and the entries of folders,
 #[command(after_help = "Examples:
   chinwag file put film.mkv photos/
   chinwag file put project/ --exclude '*.tmp' --exclude .venv
-  pg_dump shop | chinwag file put - --as shop.sql --ttl 7d")]
+  pg_dump shop >shop.sql && chinwag file put shop.sql")]
 pub(super) struct PutArgs {
-    /// Files or folders, or patterns with * or ? in their last part; - reads standard input
+    /// Files or folders, or patterns with * or ? in their last part; - reads standard input, and refuses an empty pipe
     #[arg(required = true, value_name = "PATH")]
     paths: Vec<PathBuf>,
     /// Store it under this name [default: the last part of the path]
@@ -115,15 +116,23 @@ impl PutArgs {
         }
         let mut query = self.store.query();
         let (omit, omitted) = mpsc::channel();
-        let reader = open(path, name, &mut query, filter, omit).map_err(|error| {
+        let opened = open(path, name, &mut query, filter, omit).map_err(|error| {
             let failure = Failure::new(Kind::BadRequest, format!("cannot put {}", path.display()));
             let hint = format!("tar -c {} | chinwag file put - --as NAME.tar", text::argument(path));
             let is_unsupported = error.kind() == io::ErrorKind::Other;
             if is_unsupported { failure.hint(hint) } else { failure }.because(error.to_string())
         })?;
-        if path == Path::new("-") {
-            input::prompt(&mut context.out);
-        }
+        let reader = match opened {
+            Source::Sized(reader) => reader,
+            Source::Stream(file) => {
+                let mut shown = printable(&path.to_string_lossy()).into_owned();
+                if path == Path::new("-") {
+                    input::prompt(&mut context.out);
+                    shown = "standard input".to_owned();
+                }
+                Box::new(input::require_content(file, &shown, "put an empty file")?)
+            }
+        };
         let bar = progress::bytes_bar(context, query.expected_bytes);
         let stored = client.put_file(name.as_str(), reader, &query, |bytes| bar.set_position(bytes)).await;
         drop(bar);
@@ -177,6 +186,14 @@ fn expand(path: &Path) -> Option<Vec<PathBuf>> {
     if paths.is_empty() { None } else { Some(paths) }
 }
 
+/// The content of an argument.
+enum Source {
+    /// A folder or a file whose length is known.
+    Sized(Box<dyn Read + Send>),
+    /// It is read to its end, and may be a pipe.
+    Stream(File),
+}
+
 /// Opens a file, a folder, or standard input for `-`.
 /// Adds its length and its attributes to `query`, as far as it has them. The other arguments are those of
 /// [`folder::pack`].
@@ -186,9 +203,9 @@ fn open(
     query: &mut FilePutQuery,
     filter: &Filter<'_>,
     omitted: mpsc::Sender<String>,
-) -> io::Result<Box<dyn Read + Send>> {
+) -> io::Result<Source> {
     if path == Path::new("-") {
-        return Ok(Box::new(chinwag_os::stdio::stdin_file()?));
+        return Ok(Source::Stream(chinwag_os::stdio::stdin_file()?));
     }
 
     // This only chooses the branch. Each of them checks the links while it opens the path.
@@ -198,7 +215,7 @@ fn open(
         query.folder = true;
         query.mode = Some(0o600);
         query.expected_bytes = Some(len);
-        return Ok(Box::new(archive));
+        return Ok(Source::Sized(Box::new(archive)));
     }
 
     let file = open_input(path)?;
@@ -212,8 +229,8 @@ fn open(
     // Files that the kernel generates report a length of zero, so zero counts as unknown.
     query.expected_bytes = Some(about.len()).filter(|len| about.is_file() && *len > 0);
     Ok(if query.expected_bytes.is_some() {
-        Box::new(SourceFile::new(path, file, about))
+        Source::Sized(Box::new(SourceFile::new(path, file, about)))
     } else {
-        Box::new(file)
+        Source::Stream(file)
     })
 }

@@ -7,6 +7,10 @@ pub(super) fn stdin_file() -> io::Result<File> {
     io::stdin().as_fd().try_clone_to_owned().map(File::from)
 }
 
+pub(super) fn is_regular_file(file: &File) -> bool {
+    file.metadata().is_ok_and(|about| about.is_file())
+}
+
 pub(super) fn redirect_output(file: &File) {
     let _ = rustix::stdio::dup2_stdout(file).and_then(|()| rustix::stdio::dup2_stderr(file));
 }

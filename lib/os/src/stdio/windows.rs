@@ -3,12 +3,19 @@
 use std::fs::File;
 use std::io;
 use std::os::windows::io::{AsHandle as _, AsRawHandle as _};
+use windows_sys::Win32::Storage::FileSystem::{FILE_TYPE_DISK, GetFileType};
 use windows_sys::Win32::System::Console::{
     ENABLE_VIRTUAL_TERMINAL_PROCESSING, GetConsoleMode, SetConsoleMode,
 };
 
 pub(super) fn stdin_file() -> io::Result<File> {
     io::stdin().as_handle().try_clone_to_owned().map(File::from)
+}
+
+/// The metadata of a pipe looks like that of a file.
+pub(super) fn is_regular_file(file: &File) -> bool {
+    // SAFETY: The handle is open as long as `file` exists.
+    unsafe { GetFileType(file.as_raw_handle()) == FILE_TYPE_DISK }
 }
 
 pub(super) fn redirect_output(_: &File) {}
