@@ -29,6 +29,9 @@ use std::thread::JoinHandle;
 /// after it.
 const SYNC_EVERY_BYTES: u64 = 32 << 20;
 
+/// The mode of a new file whose content has none, such as the value of a key. That content may be a password.
+const PRIVATE_MODE: u32 = 0o600;
+
 /// What happens if the destination exists.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Existing {
@@ -75,7 +78,8 @@ impl Destination {
         let (file, part) = match old {
             Some(file) if target.is_descriptor() || !file.metadata()?.is_file() => (file, None),
             _ => {
-                let part = Part::of(&target, if is_replacing { Some(0o600) } else { attributes.mode })?;
+                let mode = attributes.mode.filter(|_| !is_replacing).unwrap_or(PRIVATE_MODE);
+                let part = Part::of(&target, mode)?;
                 let file = part.open().map_err(|error| match error.kind() {
                     ErrorKind::PermissionDenied if is_replacing => io::Error::new(
                         error.kind(),
@@ -172,7 +176,7 @@ impl Destination {
             }
             copy_access(old, &self.file)?;
         }
-        let mode = self.attributes.mode.filter(|_| old.is_none());
+        let mode = old.is_none().then_some(self.attributes.mode.unwrap_or(PRIVATE_MODE));
 
         // The part file must stay writable, for the next attempt.
         set_attributes(&self.file, mode.map(|mode| mode | 0o600), self.attributes.modified_unix_s)?;

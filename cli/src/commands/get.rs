@@ -52,7 +52,7 @@ pub(crate) struct GetArgs {
     /// Write the exact bytes to this file, atomically; it keeps its owner and permissions,
     /// and is left alone if it has these bytes
     ///
-    /// A key has no permissions, so a new file gets the usual ones. For a private file, create it first.
+    /// A new file gets the mode 600, so only you can read it. An existing file keeps its mode.
     #[arg(short, long, value_name = "FILE", conflicts_with_all = ["siblings", "json"])]
     output: Option<PathBuf>,
 }

@@ -16,12 +16,12 @@ pub(super) struct Part {
 }
 
 impl Part {
-    /// `mode` is the one that the file gets in the end; `None` for the default of new files.
-    pub(super) fn of(target: &Location, mode: Option<u32>) -> io::Result<Self> {
+    /// `mode` is the one that the file gets in the end.
+    pub(super) fn of(target: &Location, mode: u32) -> io::Result<Self> {
         // A hash, because the destination's name may have the maximum length already.
         let name_hash = BlobHash::of(target.name().as_encoded_bytes()).to_string();
         let location = staging_location(target, format!(".chinwag-{}.part", &name_hash[..16]))?;
-        Ok(Part { location, is_private: mode.is_some_and(starts_private) })
+        Ok(Part { location, is_private: starts_private(mode) })
     }
 
     pub(super) fn location(&self) -> &Location {

@@ -7,7 +7,7 @@ fn open(path: &Path) -> io::Result<Destination> {
 }
 
 fn part_path(path: &Path) -> PathBuf {
-    Part::of(&Location::resolve(path).unwrap(), None).unwrap().location().path()
+    Part::of(&Location::resolve(path).unwrap(), PRIVATE_MODE).unwrap().location().path()
 }
 
 fn write(path: &Path, text: &str) {

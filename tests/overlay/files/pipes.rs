@@ -1,7 +1,10 @@
 //! Content from standard input, which has no length and no mode.
 
 use super::repeated_puts::{shell, write};
-use chinwag_harness::TestEnv;
+use chinwag_harness::{TestEnv, ensure, eventually};
+use std::fs;
+use std::os::unix::fs::MetadataExt as _;
+use std::process::Stdio;
 
 #[tokio::test]
 async fn an_empty_pipe_replaces_nothing_and_an_empty_file_is_stored() {
@@ -23,4 +26,32 @@ async fn an_empty_pipe_replaces_nothing_and_an_empty_file_is_stored() {
         assert_eq!(env.run(read).await.exits(0).out, "", "{store}");
     }
     shell(&env, "chinwag set blank ''; chinwag dht put blank ''").await.exits(0);
+}
+
+#[tokio::test]
+async fn content_without_a_mode_becomes_a_private_file_and_an_existing_file_keeps_its_mode() {
+    let env = TestEnv::new();
+    let [_ada] = env.overlay(["ada"]).await;
+    let mode = |name: &str| env.path().join(name).metadata().unwrap().mode() & 0o777;
+    let script = "chinwag set password first; echo dump | chinwag file put - --as dump
+        chinwag get password -o value; chinwag file get dump; chinwag file get dump -o named
+        touch old-value old-file; chinwag get password -o old-value; chinwag file get dump -o old-file";
+    shell(&env, script).await.exits(0);
+    assert_eq!(["value", "dump", "named"].map(mode), [0o600; 3]);
+    assert_eq!(["old-value", "old-file"].map(mode), [0o644; 2]);
+
+    let mut watch = tokio::process::Command::from(env.chinwag());
+    watch.args(["watch", "password", "--to", "watched"]).stdout(Stdio::null()).stderr(Stdio::null());
+    let _watch = watch.kill_on_drop(true).spawn().unwrap();
+    let watched = env.path().join("watched");
+    for value in ["first", "second"] {
+        env.run(&format!("set password {value}")).await.exits(0);
+        eventually("the watch writes the file", async || {
+            let text = fs::read_to_string(&watched).unwrap_or_default();
+            ensure(text == value, || text)
+        })
+        .await;
+        assert_eq!(mode("watched"), 0o600);
+        fs::remove_file(&watched).unwrap();
+    }
 }

@@ -24,9 +24,10 @@ const EXCLUDE_HELP: &str =
 /// Fetch files and folders by their names or hashes
 ///
 /// A file or folder appears only once all of it has arrived and is verified, with the time of the original,
-/// and its permissions as far as the umask allows. After an interruption, the same command continues where it
-/// stopped. Only a file that --output names is replaced; it keeps its permissions, and a symbolic link is
-/// followed. A folder that exists is never changed.
+/// and its permissions as far as the umask allows. Content without permissions, as from a pipe, gets the mode
+/// 600. After an interruption, the same command continues where it stopped. Only a file that --output names
+/// is replaced; it keeps its permissions, and a symbolic link is followed. A folder that exists is never
+/// changed.
 ///
 /// With -o -, a folder is a tar archive. On a terminal, control characters are escaped and binary content is
 /// refused.
