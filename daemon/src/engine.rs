@@ -12,6 +12,7 @@ mod deferred;
 mod driver;
 pub(crate) mod gauges;
 pub(crate) mod health;
+mod hidden_files;
 mod listen;
 pub(crate) mod problem;
 mod recovery;
@@ -24,6 +25,7 @@ mod supervisor;
 
 pub(crate) use command::{Command, EngineError, KeyReader, ReplicaSummary, StopMode, StopReason, stopping};
 pub(crate) use deferred::DeferredAddresses;
+pub(crate) use hidden_files::HiddenFiles;
 pub(crate) use listen::{unusual_port, usual_port_hint};
 pub(crate) use recovery::{check_files, check_grant};
 pub(crate) use slots::Slots;
@@ -83,6 +85,7 @@ pub(crate) struct Engine {
     storage: Storage,
     storage_progress: [Progress; 3],
     past: Past,
+    hidden_files: HiddenFiles,
     adopted_pins: Option<tokio::sync::Mutex<BTreeSet<Dot>>>,
     commands: mpsc::Sender<Command>,
     stopped: watch::Receiver<Option<StopReason>>,
@@ -170,6 +173,10 @@ impl Engine {
 
     pub(crate) fn past(&self) -> &Past {
         &self.past
+    }
+
+    pub(crate) fn hidden_files(&self) -> HiddenFiles {
+        self.hidden_files.clone()
     }
 
     /// The pins of the files whose chunks are adopted; `None` if the start has found no unindexed blob.

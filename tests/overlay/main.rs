@@ -51,6 +51,7 @@ mod files {
     mod filters;
     mod folders;
     mod hostile_user;
+    mod newcomers;
     mod overwriting;
     mod pipes;
     mod repeated_puts;

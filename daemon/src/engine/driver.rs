@@ -66,6 +66,7 @@ pub(super) struct DriverResources {
     pub(super) reporter: Reporter,
     pub(super) recorder: Recorder,
     pub(super) past: Past,
+    pub(super) hidden_files: super::HiddenFiles,
     pub(super) key_reader: KeyReader,
     pub(super) events: EventSink,
     pub(super) gauges: Arc<Mutex<Gauges>>,
@@ -88,6 +89,7 @@ pub(super) async fn run(parts: DriverResources) -> (StopReason, Option<Node>) {
         watch: WatchFeed::default(),
         recorder: parts.recorder,
         past: parts.past,
+        hidden_files: parts.hidden_files,
         key_reader: parts.key_reader,
         events: parts.events,
         gauges: parts.gauges,
@@ -112,6 +114,7 @@ struct Driver {
     watch: WatchFeed,
     recorder: Recorder,
     past: Past,
+    hidden_files: super::HiddenFiles,
     key_reader: KeyReader,
     events: EventSink,
     gauges: Arc<Mutex<Gauges>>,
@@ -236,6 +239,7 @@ impl Driver {
     fn finish_turn(&mut self, now: Moment) {
         self.connections.update_routing(self.node.membership());
         self.update_catalog();
+        self.hidden_files.on_turn(&self.node);
         self.watch.track_replication(clock::wall, self.node.gossip());
         self.reporter.track_syncs(self.node.gossip());
         self.reporter.flush(now, clock::wall, &self.node);
@@ -472,6 +476,7 @@ impl Driver {
                 damage.into_iter().for_each(|event| self.reporter.emit(event));
                 self.node.recover(now, clock::wall(), *gossip);
                 self.disks.on_recovered(now, &self.node);
+                self.hidden_files.on_turn(&self.node);
                 self.drain_outputs();
             }
             Command::Call(input, client) => {

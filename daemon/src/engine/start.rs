@@ -6,7 +6,8 @@ use super::blob_store::OverlayBlobStore;
 use super::driver::{self, Connections, Disks, DriverResources};
 use super::recovery::{self, notice_event};
 use super::{
-    Command, Engine, Gauges, Seed, Shutdown, State, StopMode, StopReason, Supervisor, health, listen,
+    Command, Engine, Gauges, HiddenFiles, Seed, Shutdown, State, StopMode, StopReason, Supervisor, health,
+    listen,
 };
 use crate::config::Config;
 use crate::data_dir::store_failure;
@@ -271,6 +272,7 @@ impl<'a> Startup<'a> {
 
         let past = stores.past;
         tasks.spawn("past", past.clone().persist());
+        let hidden_files = HiddenFiles::open(data_dir, credentials.as_ref());
 
         let driver_progress = Progress::default();
         let resources = DriverResources {
@@ -290,6 +292,7 @@ impl<'a> Startup<'a> {
             reporter,
             recorder: Recorder::new(state.timeline().clone(), clock::now()),
             past: past.clone(),
+            hidden_files: hidden_files.clone(),
             events: state.events().clone(),
             gauges: gauges.clone(),
             services: state.services().clone(),
@@ -314,6 +317,7 @@ impl<'a> Startup<'a> {
             storage: stores.storage,
             storage_progress: stores.progress,
             past,
+            hidden_files,
             adopted_pins: stores.has_unindexed_blobs.then(tokio::sync::Mutex::default),
             commands: self.commands,
             stopped,

@@ -219,6 +219,7 @@ pub(crate) async fn put_blob(state: &State, bytes: &[u8], query: DhtBlobQuery) -
 /// Fetches a blob from any member that holds it.
 pub(crate) async fn blob(state: &State, hash: BlobHash, query: DhtTimeQuery) -> Result<Vec<u8>, Failure> {
     let engine = state.read_engine().await?;
+    crate::ops::files::check_not_hidden(&engine, hash).await?;
     let routing = Routing::start(&engine, RecordKey::Blob(hash), query.lookup, query.timeout_ms).await?;
     let replies = ask_routed(&engine, RecordOp::GetChunk { hash }, routing).await?;
     if let Outcome::Found(Some(Record { content: Content::Blob(bytes), .. })) = replies.outcome()? {

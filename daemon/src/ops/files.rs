@@ -34,6 +34,7 @@ use chinwag_api::{
 };
 use chinwag_base::limits::REMOVED_FILE_TTL_MS;
 use chinwag_base::{FileAttributes, FileName, WallTime};
+use chinwag_dht::RecordKey;
 use chinwag_gossip::Wait;
 use chinwag_node::Node;
 use chinwag_node::files::{self, FileVersion};
@@ -51,10 +52,15 @@ pub(crate) async fn list(state: &State, query: FilesQuery) -> Result<Files, Fail
     let engine = state.read_engine().await?;
     let pattern = parse_pattern(query.pattern.as_deref().map(normalize_name).as_deref())?;
     let removed = query.removed;
+    let hidden = engine.hidden_files();
     let listed = engine.query(move |node, names, _| {
         let replica = reader::read(node, names, Scope::Files)?;
         let mut found = files::list_with_prefix(replica, pattern.prefix(), removed);
         found.retain(|file| pattern.matches(file.name.as_str()));
+        if removed {
+            let hidden = hidden.versions(node);
+            found.retain(|file| !hidden.has_version(file.pin));
+        }
         Ok::<_, Failure>(describe(found, node, names))
     });
     let mut listed = listed.await??;
@@ -87,10 +93,25 @@ pub(crate) async fn get(
     query: FileGetQuery,
 ) -> Result<Download, Failure> {
     if let Ok(hash) = name_or_hash.parse::<BlobHash>() {
+        check_not_hidden(&*state.read_engine().await?, hash).await?;
         return Download::begin(state, hash, FileLabel::LookUp, query).await;
     }
     let hash = versions(state, name_or_hash).await?.files[0].hash;
     Download::begin(state, hash, FileLabel::Name(name_or_hash.to_owned()), query).await
+}
+
+/// Refuses the hash of a file, or of a local chunk, that only versions from before this member's join have.
+pub(crate) async fn check_not_hidden(engine: &Engine, hash: BlobHash) -> Result<(), Failure> {
+    let hidden = engine.hidden_files();
+    let is_hidden = engine.query(move |node, _, _| {
+        let local = node.dht().store().get(&RecordKey::Blob(hash).id(), clock::wall());
+        let pins = local.map(|entry| entry.pins.clone()).unwrap_or_default();
+        hidden.versions(node).has_blob(hash, &pins)
+    });
+    match is_hidden.await? {
+        true => Err(Failure::new(Kind::NoSuchKey, format!("no such file: {hash}")).hint("chinwag file ls")),
+        false => Ok(()),
+    }
 }
 
 /// Removes the files of one name.
@@ -157,11 +178,17 @@ pub(crate) async fn restore(
     let hash: Option<BlobHash> = name_or_hash.parse().ok();
     let name: Option<FileName> = normalize_name(name_or_hash).parse().ok();
 
+    let hidden = engine.hidden_files();
     let removed = engine.query(move |node, names, _| {
         let scope = name.as_ref().filter(|_| hash.is_none()).map_or(Scope::All, Scope::File);
-        reader::read(node, names, scope).map(|replica| match hash {
-            Some(hash) => files::list_removed(replica).into_iter().find(|file| file.hash == hash),
-            None => files::last_removed(replica, &name?),
+        let hidden = hidden.versions(node);
+        reader::read(node, names, scope).map(|replica| {
+            let mut candidates = match hash {
+                Some(_) => files::list_removed(replica),
+                None => files::removed_versions(replica, &name?),
+            };
+            candidates.retain(|file| !hidden.has_version(file.pin));
+            candidates.into_iter().find(|file| hash.is_none_or(|hash| file.hash == hash))
         })
     });
 
@@ -170,7 +197,7 @@ pub(crate) async fn restore(
             .because(if is_hash_prefix(name_or_hash) {
                 "no removed file has this name, and it is too short for a hash"
             } else {
-                "a removed file is kept for a week, unless it is purged"
+                "a removed file is kept for a week, unless it is purged, and only for the members of that time"
             })
             .hint("chinwag file ls --removed    lists them; give a name, or all 64 digits of a hash"));
     };
@@ -212,10 +239,12 @@ fn parse_name(text: &str) -> Result<FileName, Failure> {
 /// The error for a name without a file. It says whether the file was removed,
 /// or may be known to offline members only.
 async fn no_such_file(engine: &Engine, name: FileName) -> Result<Failure, Failure> {
+    let hidden = engine.hidden_files();
     let failure = engine.query(move |node, names, _| {
         let failure = Failure::new(Kind::NoSuchKey, format!("no such file: {name}"));
         let offline = offline_names(node, names);
-        if files::last_removed(reader::unchecked(node), &name).is_some() {
+        let removed = files::removed_versions(reader::unchecked(node), &name);
+        if removed.iter().any(|file| !hidden.versions(node).has_version(file.pin)) {
             return failure
                 .because("it was removed")
                 .hint(format!("chinwag file restore {}", quote(name.as_str())));

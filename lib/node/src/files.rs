@@ -27,12 +27,14 @@
 //! so the daemon and the simulator follow the same rules.
 
 mod abandoned;
+mod join;
 mod manifests;
 mod review;
 mod upload;
 mod version;
 
 pub(crate) use abandoned::ABORT_REQUEST;
+pub use join::{FirstSync, HiddenVersions};
 pub(crate) use manifests::Manifests;
 pub use manifests::{Children, ManifestDecoder};
 pub(crate) use review::PinReview;
@@ -115,9 +117,14 @@ pub fn list_removed(replica: &Replica) -> Vec<FileVersion> {
     removed(replica, PREFIX)
 }
 
+/// The removed or replaced versions of this name; the latest removal is first.
+pub fn removed_versions(replica: &Replica, name: &FileName) -> Vec<FileVersion> {
+    removed(replica, &prefix_of(name))
+}
+
 /// The version of this name that was removed or replaced last.
 pub fn last_removed(replica: &Replica, name: &FileName) -> Option<FileVersion> {
-    removed(replica, &prefix_of(name)).into_iter().next()
+    removed_versions(replica, name).into_iter().next()
 }
 
 /// The name and the size of the file, if `value` of the register `key` is a named version.

@@ -30,6 +30,7 @@
 //! | `config.toml` | settings, optional | |
 //! | `name` | the name under which the member joined | 0600 |
 //! | `joining` | marks a join, until the new store records that it awaits the keys | 0600 |
+//! | `first-sync` | the files that were removed before the join, and the members that were online then | 0600 |
 //! | `port` | the ports that the daemon has chosen: see `data_dir/ports.rs` | 0600 |
 //! | `other-directories` | the CLI's list of the user's other data directories | 0600 |
 //! | `superseded` | the node's id, if a copy of this directory has taken its place | 0600 |
@@ -43,6 +44,7 @@
 mod archive;
 mod credentials;
 mod examine;
+mod first_sync;
 mod group_access;
 mod http_secret;
 mod keys;

@@ -6,7 +6,7 @@ use chinwag_api::Exit;
 /// Bring back a removed or replaced file
 ///
 /// This works for a week, unless the file was purged or its space was needed.
-/// A current file of the same name is replaced.
+/// A member can't restore what was removed before it joined. A current file of the same name is replaced.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   chinwag file restore film.mkv")]

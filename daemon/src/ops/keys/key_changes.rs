@@ -133,10 +133,12 @@ async fn scan_files(
     pattern: Pattern,
     mut selection: Selection,
 ) -> Result<Selection, Failure> {
+    let hidden = engine.hidden_files();
     let scan = move |node: &Node, names: &Names, _| {
         let replica = reader::read(node, names, Scope::Keys(&pattern))?;
+        let hidden = hidden.versions(node);
         for write in files::writes_with_prefix(replica, pattern.prefix()) {
-            if pattern.matches(write.file.name.as_str()) {
+            if pattern.matches(write.file.name.as_str()) && !hidden.has_version(write.file.pin) {
                 selection.add_file(write, names);
             }
         }

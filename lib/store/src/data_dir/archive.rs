@@ -119,6 +119,10 @@ impl DataDir {
             self.remove(confirmed::FILE_NAME)?;
         }
 
+        if self.path().join(super::first_sync::FILE).exists() {
+            self.remove(super::first_sync::FILE)?;
+        }
+
         // The earlier values that `chinwag history` shows belong to the old store too.
         if self.file(DataFile::Past).exists() {
             self.rename(&self.file(DataFile::Past), &self.path().join(crate::past::OLD_PAST))?;
@@ -261,6 +265,7 @@ impl DataDir {
             ports::FILE,
             "last-seen",
             JOINED,
+            super::first_sync::FILE,
             "overlay.toml",
             "members",
             "name",
