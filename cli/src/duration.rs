@@ -1,6 +1,7 @@
 //! Parsers for the flags that take a duration.
 //! They accept every form that [`chinwag_api::human::duration`] prints.
 
+use chinwag_api::human;
 use chinwag_base::limits::INVITE_TTL_S_MAX;
 use jiff::civil::{Date, DateTime, Time};
 use jiff::{SignedDuration, Span, SpanRelativeTo, Timestamp, ZonedDateTime};
@@ -13,16 +14,31 @@ const RECORD_TTL_MAX: Duration = Duration::from_secs(365 * 86_400);
 /// Parses a duration such as `90s`, `1h30m`, `3d00h` or `2.9 s`. A number without a unit means seconds.
 pub(crate) fn parse(text: &str) -> Result<Duration, String> {
     let seconds = |n: f64| Duration::try_from_secs_f64(n).ok();
-    let with_unit = |span: Span| -> Option<Duration> {
+    let length_of = |span: Span| -> Option<Duration> {
         let length: SignedDuration = span.to_duration(SpanRelativeTo::days_are_24_hours()).ok()?;
         length.try_into().ok()
     };
     let text = text.trim();
+    if human::has_comma_in_number(text) {
+        return Err("expected a number without a comma, such as 86400s or 1.5h".into());
+    }
     let parsed = match text.parse::<f64>() {
         Ok(number) => seconds(number),
-        Err(_) => text.parse::<Span>().ok().and_then(with_unit),
+        Err(_) => text.parse::<Span>().ok().and_then(length_of),
     };
     parsed.ok_or_else(|| "expected a duration such as 30s, 10m, 1h30m or 7d".into())
+}
+
+/// Parses a duration for which no unit is the obvious one, so that a number alone is refused.
+pub(crate) fn with_unit(text: &str) -> Result<Duration, String> {
+    if is_bare_number(text) {
+        return Err("expected a number with a unit, such as 12h or 30d".into());
+    }
+    parse(text)
+}
+
+fn is_bare_number(text: &str) -> bool {
+    text.trim().parse::<f64>().is_ok()
 }
 
 /// Parses the value of `--since` to Unix milliseconds: an age, a local time of day, a date, a weekday, or
@@ -34,6 +50,10 @@ pub(crate) fn since(text: &str) -> Result<u64, String> {
 }
 
 fn moment_before(now: &ZonedDateTime, text: &str) -> Option<Timestamp> {
+    // A number alone could be an age in any unit, an hour of the day, or a Unix time.
+    if is_bare_number(text) {
+        return None;
+    }
     // Text with a colon is a time of day, although 09:00:00 would also parse as a duration.
     if !text.contains(':')
         && let Ok(age) = parse(text)
@@ -122,7 +142,6 @@ pub(crate) fn to_ms(duration: Duration) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use chinwag_api::human;
 
     #[test]
     fn durations_parse_with_and_without_units() {
@@ -150,6 +169,22 @@ mod tests {
     }
 
     #[test]
+    fn a_comma_is_neither_a_decimal_point_nor_a_separator_of_thousands() {
+        for text in ["86,400", "86,400s", "1,5h", "1h 1,800s", "PT86,400S"] {
+            assert!(parse(text).unwrap_err().contains("without a comma"), "{text}");
+        }
+        assert_eq!(parse("1h, 30m"), Ok(Duration::from_secs(5_400)));
+    }
+
+    #[test]
+    fn a_duration_that_needs_a_unit_refuses_a_number_alone() {
+        for text in ["7", " 7 ", "0", "0.5", "1e3"] {
+            assert!(with_unit(text).unwrap_err().contains("with a unit"), "{text}");
+        }
+        assert_eq!(with_unit("7d"), Ok(7 * DAY));
+    }
+
+    #[test]
     fn every_printed_duration_can_be_parsed_again() {
         for ms in [0.4, 9.96, 210.0, 999.6, 2_900.0, 59_951.0, 252_000.0, 11_100_000.0, 187_200_000.0, 9e11] {
             let printed = human::duration_ms(ms);
@@ -173,7 +208,7 @@ mod tests {
     fn since_takes_an_age_a_time_of_day_and_a_date() {
         let now: ZonedDateTime = "2026-12-31T10:00+01:00[+01:00]".parse().unwrap();
         for (text, utc) in [
-            ("90", "31 08:58"),
+            ("90s", "31 08:58"),
             ("1h", "31 08:00"),
             ("9:00", "31 08:00"),
             ("09:30:00", "31 08:30"),
@@ -197,6 +232,9 @@ mod tests {
 
         for text in ["", "soon", "25:00", "t", "mondays", "monday noon", "2027-01-01", "-1h"] {
             assert_eq!(moment_before(&now, text), None, "{text}");
+        }
+        for number in ["9", "0", "1.5", "090000", "20261224", "1798700000", "86,400", "86,400s"] {
+            assert_eq!(moment_before(&now, number), None, "{number}");
         }
     }
 }

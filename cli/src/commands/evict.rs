@@ -50,7 +50,7 @@ pub(crate) struct EvictArgs {
     /// Evict all members that have been offline for this long, such as 30d
     ///
     /// Only time during which this daemon or another member has seen the absence counts.
-    #[arg(long, value_name = "TIME", value_parser = crate::duration::parse, conflicts_with_all = ["member", "drop", "root"])]
+    #[arg(long, value_name = "TIME", value_parser = crate::duration::with_unit, conflicts_with_all = ["member", "drop", "root"])]
     offline_for: Option<std::time::Duration>,
     /// Don't ask for confirmation
     #[arg(short, long)]

@@ -83,6 +83,9 @@ mod tests {
         for text in ["", "M", "-1", "12i", "3 apples", "99999999999G"] {
             assert!(catch_up_max(text).is_err(), "{text}");
         }
+        for text in ["86,400", "86,400KiB", "1,5G"] {
+            assert!(bytes(text).is_err() && checkpoint_every(text).is_err(), "{text}");
+        }
     }
 
     #[test]

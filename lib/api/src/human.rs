@@ -34,6 +34,12 @@ pub fn size(bytes: u64) -> String {
     format!("{:.1} {}", bytes as f64 / 1024_f64.powi(power as i32), UNITS[power - 1])
 }
 
+/// Whether `text` has a comma between two digits. Parsers of durations refuse that, because jiff takes it for
+/// a decimal point, and would read `86,400s` as 86.4 seconds.
+pub fn has_comma_in_number(text: &str) -> bool {
+    text.as_bytes().windows(3).any(|it| it[0].is_ascii_digit() && it[1] == b',' && it[2].is_ascii_digit())
+}
+
 /// Joins the hints that follow `try: ` in a line that is indented by `indent` columns, and escapes them.
 /// If that line would be too long, each hint gets its own.
 pub fn alternatives(hints: &[String], indent: usize) -> String {

@@ -145,6 +145,7 @@ async fn evict_with_the_offline_for_flag_removes_only_offline_members() {
         .await
         .exits(0)
         .assert_stderr("no member is known to have been offline");
+    env.run("-n ada evict --offline-for 0 --yes").await.exits(2).assert_stderr("with a unit");
     env.run("-n ada evict --offline-for 0s").await.exits(4).assert_stderr("--yes");
     env.run("-n ada evict --offline-for 0s --dry-run").await.exits(0).assert_stderr("cleo has been offline");
     assert!(ada.member("cleo").await.is_some());

@@ -3,6 +3,7 @@
 use super::error::{self, ConsulError};
 use crate::http::parse_query;
 use axum::http::Uri;
+use chinwag_api::human;
 use std::time::Duration;
 
 /// Parameters that can't make an answer wrong. `token` has been checked already.
@@ -81,6 +82,9 @@ impl Parameters {
 
 /// Parses a duration as Go writes it, such as `1m30s` or `250ms`. `name` is for the error.
 pub(super) fn parse_duration(name: &str, text: &str) -> Result<Duration, ConsulError> {
+    if human::has_comma_in_number(text) {
+        return Err(ConsulError::invalid(format!("`{name}` must have no comma; write 86400s or 1.5h")));
+    }
     let text = if text == "0" { "0s" } else { text };
     let duration =
         text.parse::<jiff::SignedDuration>().ok().and_then(|signed| Duration::try_from(signed).ok());

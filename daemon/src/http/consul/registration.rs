@@ -236,6 +236,7 @@ mod tests {
             (r#""Tags":"a""#, "`Tags`"),
             (r#""Address":"example.org""#, "`Address`"),
             (r#""Check":{"TTL":"-1s"}"#, "`TTL`"),
+            (r#""Check":{"TTL":"86,400s"}"#, "`TTL`"),
             (r#""Check":{"HTTP":"http://localhost"}"#, "`Interval`"),
             (r#""Check":{"TTL":"1s","Status":"fine"}"#, "`Status`"),
         ] {
