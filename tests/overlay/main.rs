@@ -81,6 +81,7 @@ mod members {
     mod counted_while_offline;
     mod eviction;
     mod failure_detection;
+    mod first;
     mod newcomers;
     mod paused_or_connecting;
     mod removal;

@@ -1,10 +1,10 @@
+mod first;
 mod table;
 
 use crate::context::Context;
 use crate::exit::Abort;
 use crate::render::output::Tone;
 use crate::render::{evidence, text};
-use chinwag_api::status::MEMBERS_PROBLEM;
 use chinwag_api::{Client, Exit, Failure, GrantRow, Kind, Member, MemberState, Members, Schema};
 use chinwag_base::key::printable;
 use chinwag_base::{Role, Tag};
@@ -21,7 +21,7 @@ use serde::Serialize;
 #[command(after_help = "Examples:
   chinwag members
   chinwag members --state down --tag role=db
-  chinwag members --first && ./nightly-job")]
+  chinwag members --first --tag job=backup && ./backup")]
 pub(crate) struct MembersArgs {
     /// List only members in this state; can be repeated
     #[arg(long, value_enum, value_name = "STATE")]
@@ -39,12 +39,14 @@ pub(crate) struct MembersArgs {
     /// same or a lower rank number.
     #[arg(short, long)]
     long: bool,
-    /// Exit with 0 if this member's name sorts first among the live members, else with 1
+    /// Exit with 0 if this member's name sorts first among the live members with --tag, else with 1
     ///
-    /// This lets a cron job that is installed on every machine run on only one. It is not a lock: during a
-    /// partition each side has a first member, and a machine that reaches no other member becomes its own
-    /// first member after half a minute, and prints a warning. A daemon that doesn't know all members yet
-    /// exits with 7, and one without an overlay with 4.
+    /// This lets a cron job run on only one of the machines that have asked for it, each with
+    /// `chinwag config set tags.job backup`. It is not a lock: during a partition each side has a first
+    /// member.
+    ///
+    /// Exits with 7 if this machine has no route to any member while another member has the tag, or if the
+    /// daemon doesn't know all members yet. A daemon without an overlay exits with 4.
     #[arg(long, conflicts_with_all = ["state", "long"])]
     first: bool,
 }
@@ -92,11 +94,10 @@ impl Schema for Listing {
 
 impl MembersArgs {
     pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
-        let client = context.client()?;
         if self.first {
-            // A daemon without an overlay lists itself as the only member. Only this request refuses it.
-            client.grants().await?;
+            return first::run(context, &self.tag).await;
         }
+        let client = context.client()?;
         let members = if self.all { client.all_members().await } else { client.members().await };
         let mut members = match members {
             Err(failure) if self.all && failure.kind == Kind::NotMember => {
@@ -105,16 +106,7 @@ impl MembersArgs {
             members => members?,
         };
 
-        // A job that starts with a wake-up must not yield to a member that has been gone for long.
-        while self.first && members.members.iter().any(|member| member.state == MemberState::Connecting) {
-            tokio::time::sleep(std::time::Duration::from_millis(100)).await;
-            members = client.members().await?;
-        }
-
         members.members.retain(|member| self.is_selected(member));
-        if self.first {
-            return print_first_live_member(context, members);
-        }
         members.members.sort_by(|a, b| (!a.is_self, &a.name, a.id).cmp(&(!b.is_self, &b.name, b.id)));
 
         let mut grants = match client.grants().await {
@@ -204,35 +196,4 @@ fn warn_if_list_is_unreliable(context: &mut Context, members: &Members) -> std::
         context.out.note(&format!("{sign} {}", text::problem(problem)))?;
     }
     Ok(())
-}
-
-/// Implements `--first`: prints the live member whose name sorts first, and exits 0 if that is this daemon. A
-/// suspect counts as live, because it may still be running the job that `--first` guards, and so does a
-/// member for a while after a verdict that no other member has confirmed.
-fn print_first_live_member(context: &mut Context, mut members: Members) -> Result<Exit, Abort> {
-    if let Some(partial) = members.problems.iter().find(|problem| problem.kind == MEMBERS_PROBLEM) {
-        let mut failure = Failure::new(Kind::Inconclusive, &partial.message);
-        failure.tries.extend(partial.hint.clone());
-        return Err(failure.into());
-    }
-
-    const UNVERIFIED_MS_MIN: u64 = 30_000;
-    let may_run = |member: &Member| member.unverified && member.offline_ms < Some(UNVERIFIED_MS_MIN);
-    members.members.retain(|member| member.state.is_online() || may_run(member));
-    members.members.sort_by(|a, b| (&a.name, a.id).cmp(&(&b.name, b.id)));
-    members.members.truncate(1);
-
-    let first = members.members.first();
-    let exit = if first.is_some_and(|member| member.is_self) { Exit::Yes } else { Exit::No };
-    if context.out.json(&members)? {
-        return Ok(exit);
-    }
-
-    // Print the name only on a terminal, because cron mails any output of a job.
-    // Warnings are always printed, because they mean that another machine may run the job too.
-    if let Some(first) = first.filter(|_| context.out.is_terminal()) {
-        context.out.line(&printable(&first.name))?;
-    }
-    warn_if_list_is_unreliable(context, &members)?;
-    Ok(exit)
 }

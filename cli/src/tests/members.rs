@@ -169,30 +169,46 @@ gamma  down           –       –  127.0.0.1:7171  –    –  role=db x=\\u{1
     );
 }
 
+const FIRST: [&str; 4] = ["members", "--first", "--tag", "job=backup"];
+
+fn candidate(name: &str, state: MemberState) -> Member {
+    Member { tags: [("job".into(), "backup".into())].into(), ..member(name, state) }
+}
+
+/// Runs `members --first` on beta, whose daemon has these members and a problem of this kind.
+async fn assert_first(members: Vec<Member>, problem: Option<&str>, code: u8, out: &str, err: &str) {
+    let problem = problem.map(|kind| Problem { kind: kind.into(), message: kind.into(), hint: None });
+    let members = Members { former: vec![], members, problems: Vec::from_iter(problem), probe_loss: None };
+    let role = Some(Role::Member);
+    let own = GrantRow {
+        name: "beta".into(),
+        id: id(),
+        role,
+        rank: None,
+        by: "alpha".into(),
+        evicted_unix_ms: None,
+    };
+    assert_eq!(daemon_with(members, vec![own]).chinwag(&FIRST).await, output(code, out, err));
+}
+
 #[tokio::test]
-async fn members_with_the_first_flag_exits_with_0_only_on_the_live_member_whose_name_sorts_first() {
-    let gone = Arc::new(Mutex::new(false));
-    let is_gone = gone.clone();
-    let offline = Problem { kind: "offline".into(), message: "this machine has no route".into(), hint: None };
-    let env = TestEnv::with_daemon(move |request| {
-        if request.path == "/v1/grants" {
-            return FakeResponse::ok(&Grants { grants: Vec::new() });
-        }
-        let is_gone = *is_gone.lock().unwrap();
-        let state = if is_gone { MemberState::Down } else { MemberState::Suspect };
-        let members = [("gamma", MemberState::Alive), ("beta", MemberState::Alive), ("alpha", state)];
-        FakeResponse::ok(&Members {
-            former: vec![],
-            members: members.map(|(name, state)| member(name, state)).to_vec(),
-            problems: is_gone.then(|| offline.clone()).into_iter().collect(),
-            probe_loss: None,
-        })
-    });
-    assert_eq!(env.chinwag(&["members", "--first"]).await, output(1, "alpha\n", ""));
-    *gone.lock().unwrap() = true;
-    let warning = "! this machine has no route\n";
-    assert_eq!(env.chinwag(&["members", "--first"]).await, output(0, "beta\n", warning));
-    assert_eq!(env.chinwag(&["members", "--first", "--tag", "role=db"]).await, output(1, "", warning));
+async fn members_with_the_first_flag_exits_with_0_only_on_the_live_candidate_whose_name_sorts_first() {
+    let beta = || candidate("beta", MemberState::Alive);
+    let gamma = || candidate("gamma", MemberState::Alive);
+    assert_first(vec![gamma(), beta(), candidate("alpha", MemberState::Suspect)], None, 1, "alpha\n", "")
+        .await;
+    assert_first(vec![gamma(), beta(), member("alpha", MemberState::Alive)], None, 0, "beta\n", "").await;
+    let down = candidate("alpha", MemberState::Down);
+    assert_first(vec![beta(), down], Some("silent"), 0, "beta\n", "! silent\n").await;
+}
+
+#[tokio::test]
+async fn a_machine_without_a_route_is_first_only_if_no_other_member_has_the_tag() {
+    let beta = || candidate("beta", MemberState::Alive);
+    let error = "error: offline\n  gamma may run the job, so this machine doesn't\n";
+    assert_first(vec![beta(), candidate("gamma", MemberState::Down)], Some("offline"), 7, "", error).await;
+    let untagged = member("gamma", MemberState::Down);
+    assert_first(vec![beta(), untagged], Some("offline"), 0, "beta\n", "! offline\n").await;
 }
 
 #[tokio::test]
@@ -202,21 +218,10 @@ async fn members_with_the_first_flag_trusts_an_unverified_verdict_only_after_hal
         (MemberState::Down, true, 30_000, 0),
         (MemberState::Down, false, 1_000, 0),
     ] {
-        let alpha = Member { unverified, offline_ms: Some(offline_ms), ..member("alpha", state) };
-        let members = vec![member("beta", MemberState::Alive), alpha];
-        let role = Some(Role::Member);
-        let own = GrantRow {
-            name: "beta".into(),
-            id: id(),
-            role,
-            rank: None,
-            by: "alpha".into(),
-            evicted_unix_ms: None,
-        };
-        let env =
-            daemon_with(Members { former: vec![], members, problems: vec![], probe_loss: None }, vec![own]);
+        let alpha = Member { unverified, offline_ms: Some(offline_ms), ..candidate("alpha", state) };
+        let members = vec![candidate("beta", MemberState::Alive), alpha];
         let first = ["beta\n", "alpha\n"][code as usize];
-        assert_eq!(env.chinwag(&["members", "--first"]).await, output(code, first, ""));
+        assert_first(members, None, code, first, "").await;
     }
 }
 

@@ -42,10 +42,14 @@ pub(crate) async fn list(state: &State, query: MembersQuery) -> Result<Members, 
             members.map(|m| describe(node, names, last_seen, &peers, &gauges, m)).collect();
         members.sort_by(|a, b| (!a.is_self, &a.name, a.id).cmp(&(!b.is_self, &b.name, b.id)));
         let versions = members.iter().filter_map(|m| version_problem(node, names, &gauges, &m.id));
-        let problems = versions
-            .chain(isolation_problem(node, names, last_seen, now))
-            .chain(partial_list_problem(node))
-            .collect();
+        let mut isolation = isolation_problem(node, names, last_seen, now);
+        // An isolation takes seconds to find, and ignores stopped members, which may have started again.
+        let is_any_alive =
+            members.iter().any(|it| !it.is_self && it.state == chinwag_api::MemberState::Alive);
+        if isolation.is_none() && !is_any_alive {
+            isolation = offline_problem(node);
+        }
+        let problems = versions.chain(isolation).chain(partial_list_problem(node)).collect();
         let former = if query.all { former_members(node.membership(), names) } else { Vec::new() };
         Members { members, former, problems, probe_loss: Some(node.membership().loss()) }
     };
@@ -98,6 +102,14 @@ pub(super) fn former_members(membership: &Membership, names: &Names) -> Vec<Form
     former
 }
 
+fn offline_problem(node: &Node) -> Option<Problem> {
+    Host::lacks_route(node.membership().peer_addresses()).then(|| Problem {
+        kind: OFFLINE_PROBLEM.into(),
+        message: "this machine has no route to any member".into(),
+        hint: None,
+    })
+}
+
 /// Returns a problem if no member on another machine responds.
 pub(crate) fn isolation_problem(
     node: &Node,
@@ -106,9 +118,8 @@ pub(crate) fn isolation_problem(
     now: Moment,
 ) -> Option<Problem> {
     let Isolation { silent, is_rejected, missed, first } = node.membership().isolation(now)?;
-    if Host::lacks_route(node.membership().peer_addresses()) {
-        let message = "this machine has no route to any member".to_owned();
-        return Some(Problem { kind: OFFLINE_PROBLEM.into(), message, hint: None });
+    if let Some(offline) = offline_problem(node) {
+        return Some(offline);
     }
 
     // The detector counts only from this daemon's start, and all other commands from the last sighting.

@@ -107,7 +107,7 @@ async fn a_member_without_the_whole_list_does_not_take_itself_for_the_first() {
     bob.kill_9();
     std::fs::remove_file(bob.data.join("members")).unwrap();
     bob.restart().await;
-    env.run("-n bob members --first").await.exits(7);
+    env.run("-n bob members --first --tag job=backup").await.exits(7);
 }
 
 #[tokio::test]

@@ -44,7 +44,7 @@ async fn a_daemon_that_has_left_is_not_the_first_member_and_denies_no_key() {
     beta.restart().await;
 
     for command in [
-        "members --first",
+        "members --first --tag job=backup",
         "get lunch",
         "get lunch --all",
         "keys",
@@ -109,7 +109,7 @@ async fn a_join_after_lost_credentials_saves_the_keys_that_the_overlay_lacks_unt
     let id = beta.status().await.id;
     assert_eq!(env.run("-n beta data export").await.exits(0).out.lines().count(), 4);
     assert_eq!(beta.write(vec![set("k", "v")]).await.unwrap_err().kind, Kind::NoOverlay);
-    env.run("-n beta members --first").await.exits(4).assert_stderr("belongs to no overlay");
+    env.run("-n beta members --first --tag job=backup").await.exits(4).assert_stderr("belongs to no overlay");
     for command in ["-n beta status", "-n beta doctor"] {
         assert_eq!(env.run(command).await.exits(1).out.matches("overlay.toml is missing").count(), 1);
     }

@@ -51,7 +51,6 @@ async fn the_members_command_shows_lan_addresses_and_an_unplugged_machine_report
     // Being offline isn't a stall, but a busy machine may cause a real one.
     let has_stalled = !gamma.events("self.stalled").is_empty();
     assert!(has_stalled || !output.out.contains("did not run for a while"), "{output:#?}");
-    assert!(envs[2].run("members --first").await.err.contains(words));
     let found = gamma.client.doctor().await.unwrap();
     assert!(
         found.findings[0].status == CheckStatus::Info && found.findings[0].message.contains(words),
