@@ -3,7 +3,7 @@
 mod registry;
 mod validate;
 
-pub(crate) use registry::{Clocks, DueProbe, Registry, StatusChange};
+pub(crate) use registry::{Clocks, DueProbe, OmittedChecks, Registry, StatusChange};
 pub(crate) use validate::{check_service, complete_registration};
 
 use crate::data_dir::disk;

@@ -83,7 +83,9 @@ async fn execute(api: &Api, request: Request) -> Result<Response, ConsulError> {
         Call::PutKey(key) => return kv::put(state, &caller?, key, &body).await,
         Call::DeleteKey(key) => return kv::delete(state, &caller?, &[key]).await,
         Call::DeletePrefix(prefix) => return kv::delete_prefix(state, &caller?, &prefix).await,
-        Call::Register { id, registration } => services::register(state, id, *registration).await?,
+        Call::Register { id, registration, omitted } => {
+            services::register(state, id, *registration, omitted).await?
+        }
         Call::Deregister(id) => services::deregister(state, &id).await?,
         Call::Maintenance { id, reason } => services::set_maintenance(state, &id, reason).await?,
         Call::ReportTtl { id, status, output } => services::report_ttl(state, &id, status, &output).await?,

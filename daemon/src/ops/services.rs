@@ -9,7 +9,7 @@ pub(super) mod keys;
 
 use crate::engine::State;
 use crate::engine::services::{
-    Clocks, DueProbe, Registry, RegistryGuard, StatusChange, Withdrawal, complete_registration,
+    Clocks, DueProbe, OmittedChecks, Registry, RegistryGuard, StatusChange, Withdrawal, complete_registration,
 };
 use crate::events::{LogEvent, LogLine};
 use chinwag_api::event::Level;
@@ -27,13 +27,18 @@ pub(crate) type CheckResult = (CheckDefinition, HealthStatus, String);
 ///
 /// # Errors
 /// `bad_request`, `too_large`, `not_member` or `storage`.
-pub(crate) async fn register(state: &State, id: String, registration: Registration) -> Result<(), Failure> {
+pub(crate) async fn register(
+    state: &State,
+    id: String,
+    registration: Registration,
+    omitted: OmittedChecks,
+) -> Result<(), Failure> {
     let registration = admit(state, &id, registration).await?;
-    store_registration(state, &id, registration, Vec::new()).await
+    store_registration(state, &id, registration, omitted, Vec::new()).await
 }
 
-/// Like [`register`], but requires a name that DNS can find, runs the checks first, and returns the instance
-/// with their results.
+/// Like [`register`], but requires a name that DNS can find, keeps no omitted check, runs the checks first,
+/// and returns the instance with their results.
 pub(crate) async fn probe_and_register(
     state: &State,
     id: String,
@@ -54,7 +59,7 @@ pub(crate) async fn probe_and_register(
         .map(|check| probe(state, DueProbe { check: check.clone(), address, port }))
         .collect();
     let results: Vec<CheckResult> = join_all(probes).await.into_iter().flatten().collect();
-    store_registration(state, &id, registration, results).await?;
+    store_registration(state, &id, registration, OmittedChecks::Remove, results).await?;
 
     let me = state.engine().await.map_err(Failure::after_write)?.id();
     let catalog = catalog::current_or_partial(state).await.map_err(Failure::after_write)?;
@@ -91,12 +96,13 @@ async fn store_registration(
     state: &State,
     id: &str,
     registration: Registration,
+    omitted: OmittedChecks,
     results: Vec<CheckResult>,
 ) -> Result<(), Failure> {
     let event = LogEvent::ServiceRegistered { service: id.to_owned(), port: registration.port };
     change(state, event, |registry| {
         let now = Clocks::now();
-        registry.register(now, id, registration)?;
+        registry.register(now, id, registration, omitted)?;
         Ok(results
             .iter()
             .filter_map(|(check, status, output)| registry.record(now, check, *status, output))

@@ -482,3 +482,24 @@ async fn the_sockets_clients_do_not_queue_behind_a_flood_of_the_open_endpoints()
     is_over.store(true, Ordering::Relaxed);
     flood.join_all().await;
 }
+
+#[tokio::test]
+async fn a_repeated_registration_keeps_a_failing_check_unless_it_replaces_the_checks() {
+    let env = TestEnv::new();
+    let [mut alpha] = env.overlay_with(["alpha"], &FLAGS).await;
+    let client = HttpClient::with_write_token(&env, &alpha).await;
+    let tagged = r#"{"Name":"web","Tags":["v2"]}"#;
+    client.put("/v1/agent/service/register", r#"{"Name":"web","Check":{"TTL":"1h"}}"#).await;
+    client.put("/v1/agent/check/fail/service:web?note=broken", "").await;
+    client.put("/v1/agent/service/register", tagged).await;
+    assert_eq!(client.get("/v1/health/service/web").await.column("/Service/Tags"), json!([["v2"]]));
+    assert_eq!(client.get("/v1/health/service/web?passing").await.json(), json!([]));
+
+    alpha.kill_9();
+    alpha.restart().await;
+    let client = HttpClient::with_write_token(&env, &alpha).await;
+    client.wait_ready().await;
+    assert_eq!(client.get("/v1/agent/checks").await.json()["service:web"]["Output"], "broken");
+    client.put("/v1/agent/service/register?replace-existing-checks=true", tagged).await;
+    assert_eq!(client.get("/v1/health/service/web?passing").await.column("/Service/ID"), json!(["web"]));
+}

@@ -77,6 +77,14 @@ impl Add<Duration> for Clocks {
     }
 }
 
+/// What a repeated registration does with the service's checks whose ids it lacks.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum OmittedChecks {
+    /// They stay, with their status. This is Consul's default.
+    Keep,
+    Remove,
+}
+
 /// A check that must be probed now, with the address and port of its service.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct DueProbe {
@@ -116,18 +124,40 @@ impl Registry {
         self.0.contains_key(id)
     }
 
-    /// Adds or replaces a service. An unchanged check keeps its status, so a repeated registration interrupts
-    /// no traffic. Its timers start again, as in Consul.
+    /// Adds or replaces a service. A check with a known id keeps its status, so a repeated registration
+    /// neither interrupts traffic nor lets a broken instance pass. Its timers start again, as in Consul.
     ///
     /// # Errors
-    /// If the member has too many services, or a check's id is in use. The registry is unchanged then.
+    /// If the member has too many services, a check's id is in use, or the service is too large with the
+    /// checks that it keeps. The registry is unchanged then.
     pub(crate) fn register(
         &mut self,
         now: Clocks,
         id: &str,
-        registration: Registration,
+        mut registration: Registration,
+        omitted: OmittedChecks,
     ) -> Result<(), Failure> {
-        self.insert(now, id, registration).map(drop)
+        let given = registration.checks.len();
+        let mut kept = Vec::new();
+        if omitted == OmittedChecks::Keep
+            && let Some(old) = self.0.get(id)
+        {
+            for (check, state) in old.checks() {
+                if registration.checks.iter().all(|new| new.id != check.id) {
+                    registration.checks.push(check.clone());
+                    kept.push(state.clone());
+                }
+            }
+            registration = complete_registration(id, registration).map_err(|failure| {
+                failure.because("this counts its earlier checks, which `?replace-existing-checks` removes")
+            })?;
+        }
+
+        // The timers of an omitted check run on, because the request is no report for its TTL.
+        let service = self.insert(now, id, registration)?;
+        service.results.truncate(given);
+        service.results.append(&mut kept);
+        Ok(())
     }
 
     fn insert(
@@ -161,13 +191,14 @@ impl Registry {
         let mut results = Vec::new();
         for check in &registration.checks {
             let mut state = CheckState::new(now, check);
-            // A check that is registered again without a change keeps its result.
             if let Some(old) = &old
-                && let Some((_, kept)) = old.checks().find(|(definition, _)| *definition == check)
+                && let Some((earlier, kept)) = old.checks().find(|(earlier, _)| earlier.id == check.id)
             {
-                state.set(now, check, kept.status, &kept.output);
+                // The output of another probe would stay for as long as the status does.
+                let is_unchanged = earlier == check;
+                state.set(now, check, kept.status, if is_unchanged { &kept.output } else { NO_RESULT });
                 // A running probe isn't started a second time.
-                let is_probe_running = !is_ttl(check) && kept.due.is_none();
+                let is_probe_running = is_unchanged && !is_ttl(check) && kept.due.is_none();
                 if is_probe_running {
                     state.due = None;
                 }

@@ -7,16 +7,7 @@ use chinwag_api::human;
 use std::time::Duration;
 
 /// Parameters that can't make an answer wrong. `token` has been checked already.
-const IGNORED: [&str; 8] = [
-    "stale",
-    "cached",
-    "near",
-    "pretty",
-    "segment",
-    "merge-central-config",
-    "replace-existing-checks",
-    "token",
-];
+const IGNORED: [&str; 7] = ["stale", "cached", "near", "pretty", "segment", "merge-central-config", "token"];
 
 /// The parameters that no endpoint has taken yet.
 pub(super) struct Parameters(Vec<(String, String)>);

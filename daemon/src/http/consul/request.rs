@@ -5,6 +5,7 @@ use super::error::{self, ConsulError};
 use super::kv::KvRead;
 use super::parameters::{Parameters, parse_duration};
 use super::registration;
+use crate::engine::services::OmittedChecks;
 use crate::http::extract::invalid_path;
 use axum::http::{Method, Uri};
 use chinwag_api::{HealthStatus, Registration};
@@ -39,6 +40,7 @@ pub(super) enum Call {
     Register {
         id: String,
         registration: Box<Registration>,
+        omitted: OmittedChecks,
     },
     Deregister(String),
     /// A reason enables the maintenance, and `None` ends it.
@@ -193,7 +195,9 @@ fn agent_write(rest: &str, parameters: &mut Parameters, body: &[u8]) -> Result<O
     let (status, output) = match (noun, verb) {
         ("service", "register") if id.is_empty() => {
             let (id, registration) = registration::parse(body)?;
-            return Ok(Some(Call::Register { id, registration: Box::new(registration) }));
+            let replaces_checks = parameters.take_flag("replace-existing-checks")?;
+            let omitted = if replaces_checks { OmittedChecks::Remove } else { OmittedChecks::Keep };
+            return Ok(Some(Call::Register { id, registration: Box::new(registration), omitted }));
         }
         ("service", "deregister") => return Ok(Some(Call::Deregister(required(id)?))),
         ("service", "maintenance") => {

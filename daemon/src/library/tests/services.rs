@@ -1,6 +1,7 @@
 //! Tests services on nodes in this process, which can also write what no client may.
 
 use super::*;
+use crate::engine::services::OmittedChecks;
 use crate::ops::keys::write::commit;
 use crate::ops::services;
 use crate::ops::services::catalog;
@@ -14,7 +15,7 @@ fn web(checks: Vec<CheckDefinition>) -> Registration {
 }
 
 async fn register(node: &Node, id: &str, checks: Vec<CheckDefinition>) {
-    services::register(node.state(), id.into(), web(checks)).await.unwrap();
+    services::register(node.state(), id.into(), web(checks), OmittedChecks::Remove).await.unwrap();
 }
 
 /// The node's catalog as `MEMBER/ID STATUS`, with commas.

@@ -24,7 +24,7 @@ fn register(
     id: &str,
     registration: Registration,
 ) -> Result<(), Failure> {
-    registry.register(now, id, complete_registration(id, registration)?)
+    registry.register(now, id, complete_registration(id, registration)?, OmittedChecks::Remove)
 }
 
 fn with_web(now: Clocks, checks: Vec<CheckDefinition>) -> Registry {
@@ -60,8 +60,46 @@ fn a_probe_runs_at_once_never_overlaps_and_changes_nothing_while_its_status_stay
     register(&mut registry, now, "web", web(vec![tcp()])).unwrap();
     assert_eq!(statuses(&registry), [Passing], "an unchanged check keeps its status");
     register(&mut registry, now, "web", web(vec![ttl()])).unwrap();
-    assert_eq!(registry.record(now, &check, Passing, "late"), None, "the result is that of a replaced check");
+    assert_eq!(
+        registry.record(now, &check, Critical, "late"),
+        None,
+        "the result is that of a replaced check"
+    );
+    assert_eq!(statuses(&registry), [Passing]);
+}
+
+fn register_again(registry: &mut Registry, now: Clocks, checks: Vec<CheckDefinition>) -> Result<(), Failure> {
+    registry.register(now, "web", complete_registration("web", web(checks))?, OmittedChecks::Keep)
+}
+
+#[test]
+fn an_omitted_check_keeps_its_status_and_the_rest_of_its_ttl() {
+    let now = Clocks::now();
+    let mut registry = with_web(now, vec![CheckDefinition { status: Some(Passing), ..ttl() }]);
+    let other = CheckDefinition { id: Some("port".into()), ..tcp() };
+    register_again(&mut registry, now + 9 * SECOND, vec![other]).unwrap();
+    assert_eq!(statuses(&registry), [Critical, Passing]);
+    assert_eq!(registry.expire_ttls(now + 10 * SECOND)[0].check.id, "service:web");
+}
+
+#[test]
+fn a_changed_check_keeps_its_status_until_its_first_result() {
+    let now = Clocks::now();
+    let mut registry = with_web(now, vec![ttl()]);
+    registry.expire_ttls(now + 10 * SECOND);
+    register_again(&mut registry, now, vec![CheckDefinition { status: Some(Passing), ..tcp() }]).unwrap();
     assert_eq!(statuses(&registry), [Critical]);
+    let check = registry.take_due_probes(now).remove(0).check;
+    assert_eq!(registry.record(now, &check, Critical, "refused").unwrap().check.output, "refused");
+}
+
+#[test]
+fn omitted_checks_count_against_the_limit_of_a_service() {
+    let now = Clocks::now();
+    let mut registry = with_web(now, vec![ttl(); SERVICE_CHECKS_MAX]);
+    let before = registry.services();
+    assert_eq!(register_again(&mut registry, now, vec![ttl()]).unwrap_err().kind, Kind::TooLarge);
+    assert_eq!(registry.services(), before);
 }
 
 #[test]
