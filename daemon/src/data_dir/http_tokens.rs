@@ -18,6 +18,7 @@ pub enum TokenScope {
 }
 
 /// The read token and the write token of one daemon.
+#[derive(PartialEq, Eq)]
 pub struct HttpTokens {
     secret: [u8; 32],
 }

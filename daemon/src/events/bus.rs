@@ -369,6 +369,11 @@ impl EventBus {
         self.changes.subscribe()
     }
 
+    /// The number of changes that were ever published, which is the offset of the next one.
+    pub(crate) fn change_count(&self) -> u64 {
+        lock(&self.changes.buffer).count
+    }
+
     pub(crate) fn keep_changes_typed(&self) -> TypedChanges {
         TypedChanges { _reader: Arc::downgrade(&self.typed_readers) }
     }

@@ -38,7 +38,8 @@ pub(super) async fn guard(State(gate): State<Arc<Gate>>, mut request: Request, n
     let parameter =
         |name: &str| query.iter().find(|(given, _)| given == name).map(|(_, value)| value.as_str());
     let token = token_in(request.headers()).or(parameter("token")).map(str::to_owned);
-    let may_block = needed == Some(TokenScope::Read) && parameter("index").is_some();
+    let is_read = needed == Some(TokenScope::Read);
+    let is_waiting_read = is_read && (parameter("index").is_some() || parameter("consistent").is_some());
     // A blocking query would keep this copy while it waits.
     drop(query);
 
@@ -48,18 +49,15 @@ pub(super) async fn guard(State(gate): State<Arc<Gate>>, mut request: Request, n
         Err(failure) => return refuse(failure),
     };
     request.extensions_mut().insert(pass.clone());
-    if !may_block {
-        return next.run(request).await;
-    }
 
-    // A blocking query would otherwise keep its connection for minutes after a renewal.
+    // A blocking query or a slow upload would otherwise keep its part of the budgets after a renewal.
     let response = tokio::select! {
         biased;
         response = next.run(request) => response,
-        failure = pass.revoked() => return refuse(failure),
+        failure = pass.revoked() => return refuse(if is_read { failure } else { failure.after_write() }),
     };
     // The tokens may have been renewed since the last periodic check.
-    if let Err(failure) = pass.check_token().await {
+    if is_waiting_read && let Err(failure) = pass.check_token().await {
         return refuse(failure);
     }
     response

@@ -7,6 +7,7 @@
 //! - It can't use `undo`, which writes a local file and returns its path.
 //! - Its requests count against the port's [share](super::share) of the node.
 //! - Its token is checked again after each wait.
+//! - Its watches show only the changes during which its token was valid.
 
 use super::budget::{self, Body, ByteBudget};
 use super::pass::Pass;
@@ -126,6 +127,22 @@ impl Caller {
             }
         }
         pass.share().run(share::bytes_of(batch.ops()), ops::keys::write::write(state, batch)).await
+    }
+
+    /// The offset of the first change at which this client may resume a watch.
+    pub(super) fn first_offset(&self) -> u64 {
+        match self {
+            Caller::Socket => 0,
+            Caller::Port(pass) => pass.first_offset(),
+        }
+    }
+
+    /// Checks that this client may see the changes before `offset`.
+    pub(super) async fn check_may_see(&self, offset: u64) -> Result<(), Failure> {
+        match self {
+            Caller::Socket => Ok(()),
+            Caller::Port(pass) => pass.check_token_after(offset).await,
+        }
     }
 
     /// Returns a future that finishes when this client's watch must end: on the port, with its token or with

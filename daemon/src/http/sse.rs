@@ -34,7 +34,7 @@ pub(super) async fn watch(
 ) -> ApiResult {
     caller.check_pattern(query.pattern.as_deref())?;
     let reads = caller.read_turns();
-    let access_ends = caller.access_ends().await?;
+    let access_ends = caller.clone().access_ends().await?;
 
     // A reconnecting client sends the last watch position that it has read: in the query, or as a browser in
     // `Last-Event-ID`.
@@ -43,14 +43,20 @@ pub(super) async fn watch(
     let budget = api.responses.clone();
     // JSON at most doubles the size, except for control characters.
     let reserve = move |bytes: usize| budget.try_reserve(2 * bytes);
-    let limits = WatchLimits { reserve: Arc::new(reserve), waiting: api.waiting_watches.clone(), reads };
+    let limits = WatchLimits {
+        first_offset: caller.first_offset(),
+        reserve: Arc::new(reserve),
+        waiting: api.waiting_watches.clone(),
+        reads,
+    };
     let watcher = Watcher::open(&api.state, query, Some(limits)).await?;
     // An error ends the stream. The client then reconnects, and gets the error as the reply.
-    let frames = stream::unfold(watcher, |mut watcher| async {
+    let frames = stream::unfold((watcher, caller), |(mut watcher, caller)| async {
         let item = watcher.next().await.ok()?;
+        caller.check_may_see(watcher.shown_to()).await.ok()?;
         let is_large = matches!(item, WatcherOutput::Cell(_, Some(_)));
         let frame = offload(is_large, || watch_frame(item)).await.ok()?;
-        Some((frame, watcher))
+        Some((frame, (watcher, caller)))
     });
     Ok(sse_response(frames.take_until(access_ends)))
 }

@@ -3,7 +3,7 @@
 use super::contract::{FLAGS, UNKNOWN_WRITE};
 use chinwag_api::Kind;
 use chinwag_harness::http::{HttpClient, Response, read_until, token};
-use chinwag_harness::{Daemon, TIMEOUT, TestEnv, ensure, eventually, set};
+use chinwag_harness::{Daemon, TIMEOUT, TestEnv, del, ensure, eventually, set};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
@@ -60,6 +60,7 @@ async fn a_renewal_ends_watches_waiting_reads_and_slow_writes() {
     assert_eq!(renewed.get("/v1/keys/late").await.error(), (404, Kind::NoSuchKey));
 
     // A watch that is never idle must check its token too.
+    alpha.write(vec![set("password", "rotated")]).await.unwrap();
     let keep_writing = async {
         loop {
             alpha.write(vec![set("busy", "1")]).await.unwrap();
@@ -67,11 +68,77 @@ async fn a_renewal_ends_watches_waiting_reads_and_slow_writes() {
         }
     };
     tokio::select! {
-        _ = rest_of(watch) => {}
+        rest = rest_of(watch) => assert!(!rest.contains("rotated"), "{rest}"),
         () = keep_writing => {}
     }
     assert_eq!(Response::read(waiting).await.error(), (401, Kind::Unauthorized));
     assert_eq!(Response::read(blocking).await.status, 403);
+}
+
+#[tokio::test]
+async fn a_renewal_ends_stalled_uploads_idle_watches_and_writes_that_wait() {
+    let env = TestEnv::new();
+    let [alpha, mut beta] = env.overlay_with(["alpha", "beta"], &FLAGS).await;
+    beta.shut_down().await;
+    let old = client(&env, &alpha, "--write").await;
+    let mut watch = old.start("GET /v1/watch?pattern=waiting", "").await;
+    read_until(&mut watch, "event: ready").await;
+    let mut writes = vec![old.start("PUT /v1/keys/waiting?wait=all&timeout_ms=600000", "v").await];
+    read_until(&mut watch, "event: change").await;
+    for line in ["PUT /v1/keys/k", "POST /v1/write", "PUT /v1/kv/k", "PUT /v1/agent/service/register"] {
+        let mut upload = old.with_header("Expect: 100-continue").start_partly(line, "", 1).await;
+        read_until(&mut upload, "100 Continue\r\n\r\n").await;
+        writes.push(upload);
+    }
+
+    client(&env, &alpha, "--renew").await;
+    for write in writes {
+        let response = Response::read(write).await;
+        assert!(response.body.contains("not the daemon's write token"), "{response:?}");
+    }
+    rest_of(watch).await;
+}
+
+#[tokio::test]
+async fn a_new_token_resumes_no_watch_from_before_it() {
+    let env = TestEnv::new();
+    let [alpha] = env.overlay_with(["alpha"], &FLAGS).await;
+    let resume = async |client: &HttpClient, position: &str| {
+        let mut watch = client.start(&format!("GET /v1/watch?position={position}"), "").await;
+        read_until(&mut watch, "event: ready").await
+    };
+
+    // The first token is as new as a renewed one.
+    for (flags, secret) in [("", "hunter2"), ("--renew", "hunter3")] {
+        let printed = env.run("watch --json --count 1");
+        let keep_writing = async {
+            loop {
+                alpha.write(vec![set("other", "1")]).await.unwrap();
+                tokio::time::sleep(std::time::Duration::from_millis(50)).await;
+            }
+        };
+        let printed = tokio::select! {
+            printed = printed => printed.exits(0).out,
+            () = keep_writing => unreachable!(),
+        };
+        let ready: serde_json::Value = serde_json::from_str(printed.lines().next().unwrap()).unwrap();
+        let before = ready["position"].as_str().unwrap();
+        alpha.write(vec![set("password", secret)]).await.unwrap();
+        alpha.write(vec![del("password")]).await.unwrap();
+
+        let new = client(&env, &alpha, flags).await;
+        let resumed = resume(&new, before).await;
+        assert!(resumed.contains("event: reset") && !resumed.contains(secret), "{resumed}");
+        let on_socket = env.run(&format!("watch password --position {before} --count 1")).await.exits(0);
+        assert!(on_socket.out.contains(secret), "{on_socket:?}");
+
+        // A position of the token itself still resumes.
+        let ready = read_until(&mut new.start("GET /v1/watch", "").await, "\n\n").await;
+        let own = ready.lines().find_map(|line| line.strip_prefix("id: ")).unwrap();
+        alpha.write(vec![set("missed", "1")]).await.unwrap();
+        let resumed = resume(&new, own).await;
+        assert!(resumed.contains("missed") && !resumed.contains("event: reset"), "{resumed}");
+    }
 }
 
 #[tokio::test]

@@ -18,7 +18,7 @@ pub(super) struct TokenArgs {
     /// Show the write token
     #[arg(long)]
     write: bool,
-    /// Replace both tokens first. The old ones stop working at once, and their watches end within 5 s
+    /// Replace both tokens first. The old ones stop working at once, and their requests end within 5 s
     #[arg(long)]
     renew: bool,
 }

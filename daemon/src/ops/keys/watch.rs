@@ -31,8 +31,11 @@ const OVERLAY_POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// Reserves memory for a large cell of this many bytes; `None` if too much is reserved already.
 pub(crate) type Reserve = Arc<dyn Fn(usize) -> Option<Permit> + Send + Sync>;
 
-/// The bounds that the watches of one server share while they read current values.
+/// The bounds of a watch over HTTP. The watches of one server share the memory and the slots.
 pub(crate) struct WatchLimits {
+    /// The offset of the first change that the client may see. Earlier ones may have values that were deleted
+    /// before its token existed.
+    pub(crate) first_offset: u64,
     pub(crate) reserve: Reserve,
     /// Held while a watch waits for memory, so that only one of them polls.
     pub(crate) waiting: Slots<1>,
@@ -115,12 +118,16 @@ impl Watcher {
 
         let live = state.bus().changes();
         let now = live.offset();
+        let first_offset = limits.as_ref().map_or(0, |limits| limits.first_offset);
         let (changes, mut phase) =
             match query.position.map(|at| state.bus().changes_after(&at)).transpose()? {
                 None if query.current => {
                     (live, Phase::Cells { page: ScannedCells::default(), changes_to: now })
                 }
                 None => (live, Phase::Changes { ready_at: Some(now) }),
+                Some(Ok(resumed)) if resumed.offset() < first_offset => {
+                    (live, Phase::Reset("the position is from before the first use of this token".into()))
+                }
                 Some(Ok(resumed)) => (resumed, Phase::Changes { ready_at: Some(now) }),
                 Some(Err(why)) => (live, Phase::Reset(why)),
             };
@@ -150,6 +157,14 @@ impl Watcher {
                 self.idle_at = Instant::now() + IDLE_INTERVAL;
                 return Ok(item);
             }
+        }
+    }
+
+    /// The items that were returned so far show nothing of the changes from this offset on.
+    pub(crate) fn shown_to(&self) -> u64 {
+        match self.phase {
+            Phase::Cells { changes_to, .. } => changes_to.max(self.changes.offset()),
+            _ => self.changes.offset(),
         }
     }
 
@@ -273,7 +288,7 @@ impl Watcher {
             Ok::<_, Failure>(scan_page(replica, names, &pattern, cursor, reserve.as_ref(), reserved))
         });
         let page = page.await??;
-        Ok(Phase::Cells { page, changes_to: state.bus().changes().offset() })
+        Ok(Phase::Cells { page, changes_to: state.bus().change_count() })
     }
 }
 
