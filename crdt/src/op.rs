@@ -9,7 +9,7 @@ mod error;
 
 pub use error::OpError;
 
-use crate::{Cell, Condition, Dot, Dots, Effect, Kind, LeaseDuration};
+use crate::{Cell, Condition, Dot, Dots, Effect, KeyContent, Kind, LeaseDuration, Sibling};
 use chinwag_base::limits::{ELEMENT_BYTES_MAX, RESTORED_VALUES_MAX, SET_ELEMENTS_MAX};
 use chinwag_base::{Key, Value};
 use serde::{Deserialize, Serialize};
@@ -201,6 +201,8 @@ impl Op {
                 Outcome::Elements { changed, len: len + usize::from(changed) }
             }
             Op::Remove { .. } => Outcome::Elements { changed: true, len: len.saturating_sub(1) },
+            Op::Set { key, value } if cell.register.has_siblings() => outcome_of_set(key, value, cell),
+            Op::Concurrent { op } if matches!(op.bare(), Op::Set { .. }) => Outcome::Done,
             Op::Set { .. } | Op::Delete { .. } | Op::Enable { .. } | Op::Disable { .. } => Outcome::Done,
             Op::If { op, .. } | Op::IfPresent { op } | Op::Leased { op, .. } | Op::Concurrent { op } => {
                 op.outcome(cell)
@@ -211,12 +213,18 @@ impl Op {
 
 /// The result of one operation, as it will be after the commit. Staging already fixes the state that the
 /// entry is applied to.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Outcome {
     /// The operation has no further result.
     Done,
     /// The target of an [`Op::IfPresent`] is absent, so the operation wrote nothing.
     Absent,
+    /// An [`Op::Set`] has ended a conflict.
+    Resolved {
+        key: Key,
+        /// The values of the conflict other than the written one, the winner first.
+        replaced: Vec<Sibling>,
+    },
     /// The counter has this sum.
     Count(i128),
     /// The set has `len` elements. `changed` is false if an added element was in the set before,
@@ -238,6 +246,17 @@ pub(crate) fn plan_delete(kind: Kind, cell: &Cell) -> Plan {
         (Kind::Counter, Some(counter)) => (Effect::Reset { baselines: counter.baselines() }, Dots::new()),
         _ => (Effect::Delete, cell.dots(kind)),
     }
+}
+
+/// The outcome of writing `value` to a register with several siblings.
+fn outcome_of_set(key: &Key, value: &Value, cell: &Cell) -> Outcome {
+    let Some(KeyContent::Register { siblings, .. }) = cell.register.read() else { return Outcome::Done };
+    let conflict = Sibling::distinct(&siblings);
+    if conflict.len() < 2 {
+        return Outcome::Done;
+    }
+    let replaced = conflict.into_iter().filter(|sibling| sibling.value != *value).cloned().collect();
+    Outcome::Resolved { key: key.clone(), replaced }
 }
 
 fn plan_add(key: &Key, element: &Value, cell: &Cell) -> Result<Plan, OpError> {

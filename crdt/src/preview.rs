@@ -76,7 +76,7 @@ impl<'a> Preview<'a> {
 
         let shown = self.shown(key);
         let (mut effect, mut removed) = op.plan(&shown, dot)?;
-        let outcome = bare.outcome(&shown);
+        let outcome = op.outcome(&shown);
         if let Some(term) = term {
             effect = with_lease(key, &effect, term, now)?;
         }

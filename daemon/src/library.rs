@@ -34,7 +34,7 @@ pub use members::{Member, MemberEvents};
 pub use node::Node;
 pub use status::{Convergence, Problem};
 pub use watch::{Watch, WatchBuilder, WatchItem};
-pub use write::{Write, WriteReply};
+pub use write::{ReplacedValue, Write, WriteReply};
 
 // The error, the ids and the plain enums are the same as in the HTTP API.
 pub use chinwag_api::{

@@ -117,7 +117,12 @@ pub(super) fn register(cell: &Cell) -> Result<(&[u8], &[Sibling]), Failure> {
     }
 }
 
-fn note_versions(context: &mut Context, verb: &str, typed: &str, count: usize) -> std::io::Result<()> {
+pub(super) fn note_versions(
+    context: &mut Context,
+    verb: &str,
+    typed: &str,
+    count: usize,
+) -> std::io::Result<()> {
     let all = context.out.localize_hint(&format!("chinwag {verb} {typed} --siblings"));
     context.out.note(&format!("{count} values are in conflict: {all}"))
 }

@@ -1,4 +1,5 @@
 mod command;
+mod conflicts;
 mod effect;
 mod outage;
 mod values;

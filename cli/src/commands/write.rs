@@ -6,8 +6,8 @@ use crate::duration::{timeout, to_ms, ttl};
 use crate::exit::Abort;
 use crate::render::output::{Output, Tone};
 use crate::render::text;
-use crate::render::time::now_unix_ms;
-use crate::render::value::{key_path, quoted_value};
+use crate::render::time::{now_unix_ms, timestamp};
+use crate::render::value::{key_arguments, key_path, quoted_value};
 use chinwag_api::english::{self, by_number};
 use chinwag_api::{
     Client, Condition, Exit, Failure, Kind, Member, MemberState, Members, Operation, Outcome, ReachMember,
@@ -235,10 +235,41 @@ pub(crate) async fn run_one(
                 "{} · {replication}",
                 format_outcome(result, &operation, reply.inconclusive)
             ))?;
+            warn_of_replaced_values(&mut context.out, result, &operation)?;
         }
     }
     wait.check_met(&reply)?;
     Ok(Exit::Yes)
+}
+
+/// Lists the values of the conflict that a `set` has ended, because its user has seen at most the winner.
+pub(crate) fn warn_of_replaced_values(
+    out: &mut Output,
+    outcome: &Outcome,
+    operation: &Operation,
+) -> std::io::Result<()> {
+    let Outcome::Set { key, replaced, .. } = outcome else { return Ok(()) };
+    if replaced.is_empty() {
+        return Ok(());
+    }
+
+    let sign = out.paint_message(Tone::Warning, "!");
+    let named = key_path(key, &operation.field);
+    let values = text::count(replaced.len() as u64, "concurrent value");
+    out.note(&format!("{sign} this ends a conflict of {named}, and replaces {values}:"))?;
+    for value in replaced {
+        let origin = printable(&value.origin);
+        let written = timestamp(value.at_unix_ms);
+        let lost = if value.in_history { "" } else { "; this member keeps no copy" };
+        out.note(&format!("    {}  from {origin}, {written}{lost}", printable(&value.preview)))?;
+    }
+    if replaced.iter().any(|value| value.in_history) {
+        let typed = key_arguments(key, &operation.field);
+        let list = out.localize_hint(&format!("chinwag history {typed}"));
+        let print = out.localize_hint(&format!("chinwag get {typed} --back N"));
+        out.note(&format!("  To see them: {list}    and then: {print}"))?;
+    }
+    Ok(())
 }
 
 /// Warns that an answer was given without these members.

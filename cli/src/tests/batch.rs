@@ -17,7 +17,7 @@ fn write_batch_file(env: &TestEnv, text: &str) -> String {
 async fn a_batch_is_one_write_and_prints_each_outcome() {
     let env = TestEnv::with_daemon(|request| {
         let results = vec![
-            Outcome::Set { key: "greeting".into(), value: "hello".into() },
+            Outcome::Set { key: "greeting".into(), value: "hello".into(), replaced: Vec::new() },
             Outcome::Incr { key: "visits".into(), by: 2, count: Count(9) },
         ];
         let met = request.body.contains("majority");

@@ -6,7 +6,10 @@ use super::*;
 async fn a_write_prints_its_replica_count_and_exits_with_1_if_too_few_members_confirm() {
     let env = TestEnv::with_daemon(|request| {
         let met = !request.body.contains(r#""wait":"all""#);
-        FakeResponse::ok(&write_reply(met, Outcome::Set { key: "greeting".into(), value: "hello".into() }))
+        FakeResponse::ok(&write_reply(
+            met,
+            Outcome::Set { key: "greeting".into(), value: "hello".into(), replaced: Vec::new() },
+        ))
     });
     let line = "greeting = \"hello\" · on 2 of 3 members after 94 ms · more copies follow\n";
     assert_eq!(env.chinwag(&["set", "greeting", "hello", "--wait", "majority"]).await, output(0, line, ""));

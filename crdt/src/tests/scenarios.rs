@@ -1,7 +1,9 @@
 //! The guarantees of each CRDT, as scenarios.
 
 use super::world::*;
-use crate::{Change, ChangeKind, Effect, Entry, KeyContent, Kind, LeaseDuration, OpError, Replica, Staged};
+use crate::{
+    Change, ChangeKind, Effect, Entry, KeyContent, Kind, LeaseDuration, Op, OpError, Outcome, Replica, Staged,
+};
 use chinwag_base::limits::{BATCH_OPS_MAX, ELEMENT_BYTES_MAX, MAP_FIELDS_MAX, SET_ELEMENTS_MAX};
 use chinwag_base::{Digest, Value};
 use std::sync::Arc;
@@ -43,6 +45,24 @@ fn a_causally_later_write_wins_despite_an_earlier_timestamp() {
             matches!(world.replicas[at].get(&key("k")), Some(KeyContent::Register { siblings, .. }) if siblings.len() == 1)
         );
     }
+}
+
+#[test]
+fn only_a_set_that_ends_a_conflict_returns_the_replaced_values() {
+    let outcome_after = |values: &[&str], op: Op| {
+        let mut world = World::new(3);
+        for (at, text) in values.iter().enumerate() {
+            world.write(at, set("k", text)).unwrap();
+        }
+        world.converge();
+        world.replicas[0].stage_local(&[op], NOON).unwrap().1.remove(0)
+    };
+    assert_eq!(outcome_after(&["a"], set("k", "b")), Outcome::Done);
+    assert_eq!(outcome_after(&["a", "a"], set("k", "b")), Outcome::Done);
+    assert_eq!(outcome_after(&["a", "b"], Op::Concurrent { op: Box::new(set("k", "c")) }), Outcome::Done);
+
+    let Outcome::Resolved { replaced, .. } = outcome_after(&["a", "b", "c"], set("k", "b")) else { panic!() };
+    assert_eq!(Vec::from_iter(replaced.into_iter().map(|it| it.value)), [value("c"), value("a")]);
 }
 
 #[test]

@@ -1,13 +1,13 @@
 //! A write and its options.
 
-use super::time::{from_fractional_ms, to_ms};
+use super::time::{from_fractional_ms, from_unix_ms, to_ms};
 use super::{BoxFuture, CellKind, Condition, Error, ErrorKind, Result, Token, Wait};
 use crate::engine::State;
 use crate::ops;
 use crate::ops::keys::write::Batch;
 use chinwag_api::{self as api, Operation, Outcome, WriteOp, WriteRequest};
 use std::path::{Path, PathBuf};
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 /// A write that runs when it is awaited. It is durable on this node when it returns, and spreads to the other
 /// members by itself.
@@ -151,6 +151,22 @@ pub struct WriteReply {
     pub count: Option<i128>,
     /// The export with the deleted values, if [`Write::with_undo`] was called and there are any.
     pub undo_file: Option<PathBuf>,
+    /// The values of each conflict that a `set` has ended, other than the written one.
+    pub replaced: Vec<ReplacedValue>,
+}
+
+/// A value of a conflict that a `set` has ended.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ReplacedValue {
+    /// The index of the `set` among the operations of its write.
+    pub op: usize,
+    /// The beginning of the value, quoted and escaped.
+    pub preview: String,
+    /// The name of the member that wrote the value.
+    pub origin: String,
+    /// The time of that write, by the writer's clock.
+    pub written_at: SystemTime,
 }
 
 impl WriteReply {
@@ -162,6 +178,7 @@ impl WriteReply {
     fn new(reply: api::WriteReply) -> Self {
         WriteReply {
             count: reply.count(),
+            replaced: replaced_values(&reply.results),
             token: reply.token,
             holders: reply.holders,
             members: reply.of,
@@ -170,6 +187,20 @@ impl WriteReply {
             undo_file: reply.undo_file,
         }
     }
+}
+
+fn replaced_values(results: &[Outcome]) -> Vec<ReplacedValue> {
+    let mut values = Vec::new();
+    for (op, result) in results.iter().enumerate() {
+        let Outcome::Set { replaced, .. } = result else { continue };
+        values.extend(replaced.iter().map(|value| ReplacedValue {
+            op,
+            preview: value.preview.clone(),
+            origin: value.origin.clone(),
+            written_at: from_unix_ms(value.at_unix_ms),
+        }));
+    }
+    values
 }
 
 pub(super) fn wait_not_met(reply: &api::WriteReply, undo_file: Option<&Path>) -> Error {

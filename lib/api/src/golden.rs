@@ -41,6 +41,7 @@ const REPLIES: &str = r#"{"schema":"chinwag.index/1","endpoints":[{"method":"GET
 {"schema":"chinwag.cells/1","cells":[{"key":"k","kind":"counter","count":1}],"next":"k"}
 {"schema":"chinwag.keys/1","keys":[{"key":"k","kind":"set"}],"next":null}
 {"schema":"chinwag.write/1","token":"t","holders":2,"of":3,"met":false,"after_ms":1.5,"results":[{"op":"set","key":"a","value":"1"},{"op":"del","key":"a","changed":true},{"op":"incr","key":"n","by":2,"count":9},{"op":"sadd","key":"s","added":1,"size":4},{"op":"srem","key":"s","removed":0,"size":4},{"op":"enable","key":"f"},{"op":"disable","key":"f","changed":false}]}
+{"schema":"chinwag.write/1","token":"t","holders":1,"of":1,"met":true,"after_ms":1.5,"results":[{"op":"set","key":"a","value":"1","replaced":[{"preview":"\"2\"","origin":"ada","at_unix_ms":9,"in_history":true}]}]}
 {"schema":"chinwag.write/1","token":"t","holders":1,"of":1,"met":true,"after_ms":1.5,"results":[{"op":"del","key":"a","changed":true}],"undo_file":"/d/u.jsonl"}
 {"schema":"chinwag.import/1","imported":2,"overwritten":1,"unchanged":3,"kept":{"count":1,"keys":["k"]},"expired":4,"incomplete":1,"skipped":{"too_large":{"count":1,"keys":["m[f]"]}},"undo_file":"/d/u.jsonl","replication":{"token":"00","holders":2,"of":3,"met":true,"after_ms":1.5,"results":[]}}
 {"schema":"chinwag.import/1","snapshot":"2026-12-23-023713","imported":1,"overwritten":0,"unchanged":0,"kept":{"count":0,"keys":[]},"expired":0,"incomplete":0,"skipped":{},"changes":[{"key":"k","present":null,"wanted":{"kind":"flag","on":true}}]}

@@ -188,4 +188,6 @@ pub use status::{
     Receiving, StateTransfer, Status, SyncCount, Version,
 };
 pub use trace::{Trace, TraceMember, TracePath};
-pub use write::{Condition, KeyWriteQuery, Operation, Outcome, Wait, WriteOp, WriteReply, WriteRequest};
+pub use write::{
+    Condition, KeyWriteQuery, Operation, Outcome, ReplacedValue, Wait, WriteOp, WriteReply, WriteRequest,
+};

@@ -489,6 +489,10 @@ pub enum Outcome {
         /// The value.
         #[serde(flatten, with = "bytes::field")]
         value: Bytes,
+        /// If the write has ended a conflict, the values of that conflict other than `value`, the winner
+        /// first.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        replaced: Vec<ReplacedValue>,
     },
     /// A cell was deleted, or was absent.
     Del {
@@ -538,6 +542,19 @@ pub enum Outcome {
         /// False if the flag was off already.
         changed: bool,
     },
+}
+
+/// A value of a conflict that a `set` has ended.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReplacedValue {
+    /// The beginning of the value, quoted and escaped. Whole values could be too large for a reply.
+    pub preview: String,
+    /// The name of the member that wrote the value.
+    pub origin: String,
+    /// The time of that write, by the writer's clock.
+    pub at_unix_ms: u64,
+    /// Whether this member keeps the value among the key's earlier ones.
+    pub in_history: bool,
 }
 
 impl Outcome {

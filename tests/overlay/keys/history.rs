@@ -119,6 +119,10 @@ async fn values_in_conflict_and_those_that_a_state_transfer_replaces_are_listed(
         old
         $ chinwag -n bob set note both
         [..]
+        ! ! this ends a conflict of note, and replaces 2 concurrent values:
+        ! "by bob" from bob, [..]
+        ! "by ada" from ada, [..]
+        ! To see them: chinwag -n bob history note and then: chinwag -n bob get note --back N
         $ chinwag -n bob history note
         BACK WRITTEN ORIGIN OP VALUE
         0 [..] bob set "both"

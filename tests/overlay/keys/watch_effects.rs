@@ -1,7 +1,7 @@
 //! Keys that are written to files, and commands that run after changes.
 
 use chinwag_harness::transcript::assert_transcript;
-use chinwag_harness::{TestEnv, add, del, ensure, eventually, set};
+use chinwag_harness::{Daemon, TestEnv, add, del, ensure, eventually, set};
 use chinwag_os::process::is_running;
 use rustix::process::{Pid, Signal, kill_process};
 use std::collections::BTreeSet;
@@ -317,4 +317,52 @@ async fn a_command_that_wants_the_terminal_fails_with_that_reason() {
     wait_for(&env, "said", "it wants the terminal").await;
     let pid = read(&env, "pids").lines().next().unwrap().parse().unwrap();
     eventually("the command has ended", async || ensure(!is_running(pid), String::new)).await;
+}
+
+/// Runs `line` with each member's name for `NAME` while the two are apart, so that bob's write wins.
+async fn write_apart(env: &TestEnv, ada: &mut Daemon, bob: &mut Daemon, line: &str) {
+    bob.shut_down().await;
+    env.run(&format!("-n ada {}", line.replace("NAME", "ada"))).await.exits(0);
+    ada.shut_down().await;
+    bob.restart().await;
+    env.run(&format!("-n bob {}", line.replace("NAME", "bob"))).await.exits(0);
+}
+
+#[tokio::test]
+async fn the_winner_of_a_conflict_learns_of_it_from_the_watch_and_from_the_next_set() {
+    let env = TestEnv::new();
+    let [mut ada, mut bob] = env.overlay(["ada", "bob"]).await;
+    write_apart(&env, &mut ada, &mut bob, "set vimrc by-NAME").await;
+    let _watch = watch(&env, "-n bob watch vimrc --to .vimrc", "echo >> runs");
+    wait_for(&env, "said", "sh: exit 0").await;
+    ada.restart().await;
+    wait_for(&env, "said", "2 values are in conflict: chinwag -n bob get vimrc --siblings").await;
+    assert_eq!((read(&env, ".vimrc").as_str(), read(&env, "runs").as_str()), ("by-bob", "\n"));
+
+    let told = env.run("-n bob set vimrc again").await.exits(0).err;
+    for words in ["ends a conflict of vimrc", "\"by-ada\"  from ada", "\"by-bob\"  from bob", "history vimrc"]
+    {
+        assert!(told.contains(words), "{told}");
+    }
+    assert!(env.run("-n bob history vimrc").await.exits(0).out.contains("by-ada"));
+    assert_eq!(env.run("-n bob set vimrc plain").await.exits(0).err, "");
+    wait_for(&env, ".vimrc", "plain").await;
+    assert_eq!(read(&env, "said").matches("in conflict").count(), 1);
+}
+
+#[tokio::test]
+async fn a_watch_with_a_command_reports_a_conflict_and_a_set_says_if_it_leaves_no_copy() {
+    let env = TestEnv::new();
+    let [mut ada, mut bob] = env.overlay(["ada", "bob"]).await;
+    write_apart(&env, &mut ada, &mut bob, "set cfg/user NAME --field name --ttl 1h").await;
+    let _watch = watch(&env, "-n bob watch cfg/", "true");
+    wait_for(&env, "said", "sh: exit 0").await;
+    ada.restart().await;
+    wait_for(&env, "said", "2 values are in conflict: chinwag -n bob get cfg/user --field name --siblings")
+        .await;
+
+    // The written value is not among the replaced ones.
+    let told = env.run("-n bob set cfg/user bob --field name").await.exits(0).err;
+    assert!(told.contains("1 concurrent value:") && told.contains("\"ada\"  from ada"), "{told}");
+    assert!(told.contains("keeps no copy") && !told.contains("history"), "{told}");
 }

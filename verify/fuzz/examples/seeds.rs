@@ -555,7 +555,7 @@ fn write_json_seeds() {
         undo_file: None,
         inconclusive: false,
         results: vec![
-            chinwag_api::Outcome::Set { key: "k".into(), value: "v".into() },
+            chinwag_api::Outcome::Set { key: "k".into(), value: "v".into(), replaced: Vec::new() },
             chinwag_api::Outcome::Add { key: "s".into(), added: 1, size: 2 },
         ],
     };

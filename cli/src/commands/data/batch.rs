@@ -61,6 +61,7 @@ impl BatchArgs {
         if !context.out.json(&reply)? {
             for (result, op) in reply.results.iter().zip(&ops) {
                 context.out.line(&write::format_outcome(result, op, reply.inconclusive))?;
+                write::warn_of_replaced_values(&mut context.out, result, op)?;
             }
             let summary = format!(
                 "{} · {}",

@@ -5,6 +5,7 @@
 //! connection loses nothing. An edit of the file stays until the key changes, and then remains in a copy.
 
 use super::command::{CommandEvent, WatchCommand};
+use super::conflicts::{self, Conflict};
 use super::values::ValueHashes;
 use super::{RECONNECT_DELAY, is_away, outage};
 use crate::commands::get::{register, write_to};
@@ -20,7 +21,7 @@ use chinwag_api::{
 };
 use chinwag_os::process::EXIT_TIMEOUT;
 use chinwag_os::signal::ProcessSignal;
-use std::collections::HashSet;
+use std::collections::{BTreeSet, HashSet};
 use std::convert::Infallible;
 use std::ffi::OsString;
 use std::io;
@@ -209,7 +210,11 @@ impl WatchAction {
         self.print_report(context)?;
 
         match &mut self.watched {
-            Watched::Keys(keys) => self.is_command_due |= keys.values.refresh(client, &self.pattern).await?,
+            Watched::Keys(keys) => {
+                let refreshed = keys.values.refresh(client, &self.pattern).await?;
+                self.is_command_due |= refreshed.has_missed_change;
+                conflicts::note(context, &refreshed.conflicts)?;
+            }
             Watched::File(file) => match file.write(context, client).await {
                 Ok(line) => self.report.extend(line),
                 Err(Abort::Failure(why)) if why.kind == Kind::Permission => {
@@ -341,6 +346,8 @@ struct WatchedFile {
     /// Whether this watch has written `value` to the file.
     /// Otherwise it may be an edit that no other machine keeps.
     has_written: bool,
+    /// The conflict of the key at the last read, if it had one.
+    conflicts: BTreeSet<Conflict>,
 }
 
 impl WatchedFile {
@@ -351,7 +358,9 @@ impl WatchedFile {
         let path = &self.path;
         let old = self.value.as_deref();
         let new = register(&cell)?.0;
+        let known = std::mem::replace(&mut self.conflicts, conflicts::of(&cell));
         if old == Some(new) && path.exists() {
+            conflicts::note(context, &Vec::from_iter(self.conflicts.difference(&known).cloned()))?;
             return Ok(None);
         }
 

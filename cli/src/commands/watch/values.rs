@@ -1,6 +1,7 @@
 //! The hashes of the watched values. They show whether anything has changed while the daemon was away.
 
-use chinwag_api::{CellQuery, CellsQuery, Client, Content, Failure, Kind};
+use super::conflicts::{self, Conflict};
+use chinwag_api::{Cell, CellQuery, CellsQuery, Client, Content, Failure, Kind};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// With more outdated keys, one listing is quicker than a request for each.
@@ -8,9 +9,23 @@ const OUTDATED_KEYS_MAX: usize = 256;
 
 #[derive(Default)]
 pub(super) struct ValueHashes {
-    hashes: BTreeMap<String, blake3::Hash>,
+    values: BTreeMap<String, HashedValue>,
     /// The keys that were written since the last refresh; `None` if that is unknown.
     outdated: Option<BTreeSet<String>>,
+}
+
+struct HashedValue {
+    hash: blake3::Hash,
+    conflicts: BTreeSet<Conflict>,
+}
+
+/// The result of [`ValueHashes::refresh`].
+#[derive(Default)]
+pub(super) struct Refreshed {
+    /// Whether a value has changed while the watch may have missed that.
+    pub(super) has_missed_change: bool,
+    /// The conflicts that no earlier refresh has returned.
+    pub(super) conflicts: Vec<Conflict>,
 }
 
 impl ValueHashes {
@@ -25,38 +40,66 @@ impl ValueHashes {
         self.outdated = None;
     }
 
-    /// Reads the outdated values. Returns whether it has found a change that the watch may have missed.
+    /// Reads the outdated values.
     pub(super) async fn refresh(
         &mut self,
         client: &Client,
         pattern: &Option<String>,
-    ) -> Result<bool, Failure> {
+    ) -> Result<Refreshed, Failure> {
+        let mut refreshed = Refreshed::default();
         let Some(outdated) = self.outdated.replace(BTreeSet::new()) else {
-            let hashes = read_all(client, pattern.clone()).await?;
-            return Ok(std::mem::replace(&mut self.hashes, hashes) != self.hashes);
+            let values = read_all(client, pattern.clone()).await?;
+            refreshed.has_missed_change = !hashes(&values).eq(hashes(&self.values));
+            for (key, value) in &values {
+                refreshed.conflicts.extend(value.conflicts_since(self.values.get(key)));
+            }
+            self.values = values;
+            return Ok(refreshed);
         };
+
+        // A failure must not leave a conflict stored, but unreported.
+        let mut read = Vec::new();
         for key in outdated {
             match client.cell(&key, &CellQuery::default()).await {
-                Err(why) if why.kind == Kind::NoSuchKey => self.hashes.remove(&key),
-                cell => self.hashes.insert(key, hash(&cell?.content)),
-            };
+                Err(why) if why.kind == Kind::NoSuchKey => _ = self.values.remove(&key),
+                cell => read.push((key, HashedValue::of(&cell?))),
+            }
         }
-        Ok(false)
+        for (key, value) in read {
+            refreshed.conflicts.extend(value.conflicts_since(self.values.get(&key)));
+            self.values.insert(key, value);
+        }
+        Ok(refreshed)
     }
+}
+
+impl HashedValue {
+    fn of(cell: &Cell) -> Self {
+        HashedValue { hash: hash(&cell.content), conflicts: conflicts::of(cell) }
+    }
+
+    fn conflicts_since(&self, earlier: Option<&HashedValue>) -> Vec<Conflict> {
+        let is_known = |conflict| earlier.is_some_and(|earlier| earlier.conflicts.contains(conflict));
+        self.conflicts.iter().filter(|conflict| !is_known(*conflict)).cloned().collect()
+    }
+}
+
+fn hashes(values: &BTreeMap<String, HashedValue>) -> impl Iterator<Item = (&String, blake3::Hash)> {
+    values.iter().map(|(key, value)| (key, value.hash))
 }
 
 async fn read_all(
     client: &Client,
     pattern: Option<String>,
-) -> Result<BTreeMap<String, blake3::Hash>, Failure> {
+) -> Result<BTreeMap<String, HashedValue>, Failure> {
     let mut query = CellsQuery { pattern, ..CellsQuery::default() };
-    let mut hashes = BTreeMap::new();
+    let mut values = BTreeMap::new();
     loop {
         let page = client.cells(&query).await?;
-        hashes.extend(page.cells.into_iter().map(|cell| (cell.key, hash(&cell.content))));
+        values.extend(page.cells.iter().map(|cell| (cell.key.clone(), HashedValue::of(cell))));
         query.cursor = page.next;
         if query.cursor.is_none() {
-            return Ok(hashes);
+            return Ok(values);
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Asks each member for its value of a key, and answers such queries of other members.
 
-mod summary;
+pub(super) mod summary;
 
 use super::key::parse_field;
 use super::reader::{self, Scope};

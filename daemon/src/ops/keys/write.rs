@@ -2,6 +2,7 @@
 
 mod batch;
 mod failure;
+mod replaced;
 mod undo;
 
 pub(crate) use batch::Batch;
@@ -60,7 +61,8 @@ pub(crate) async fn write(state: &State, batch: Batch) -> Result<WriteReply, Fai
         met: written.met,
         lacking: summarize_members(state, written.lacking).await,
         after_ms: written.after.as_secs_f64() * 1_000.0,
-        results: requested.into_results(&written.outcomes),
+        results: requested
+            .into_results(&written.outcomes, replaced::describe(state, &written.outcomes).await),
         undo_file,
         inconclusive,
     })

@@ -35,7 +35,7 @@ fn sum(digests: impl Iterator<Item = Digest>) -> Digest {
 }
 
 /// The beginning of the content, on one line and escaped.
-pub(super) fn preview(content: &KeyContent) -> String {
+pub(in crate::ops::keys) fn preview(content: &KeyContent) -> String {
     let quoted = |value| Bytes::from(value).to_string();
     let text = match content {
         KeyContent::Register { value, siblings } => match &Sibling::distinct(siblings)[..] {

@@ -1,10 +1,11 @@
 //! Converts a write request to CRDT operations, and their outcomes to the reply.
 
+use super::replaced::Replaced;
 use crate::ops::keys::key::parse_field;
 use chinwag_api::convert::cell_kind;
 use chinwag_api::{
-    Bytes, CellKind, Condition, Count, Failure, Kind, Operation, Outcome as OperationResult, WriteOp,
-    WriteRequest,
+    Bytes, CellKind, Condition, Count, Failure, Kind, Operation, Outcome as OperationResult, ReplacedValue,
+    WriteOp, WriteRequest,
 };
 use chinwag_base::{Key, Value};
 use chinwag_crdt::{LeaseDuration, Op, Outcome};
@@ -69,11 +70,12 @@ impl RequestedOps {
     }
 
     /// Returns one result for each requested operation.
-    pub(super) fn into_results(self, outcomes: &[Outcome]) -> Vec<OperationResult> {
+    pub(super) fn into_results(self, outcomes: &[Outcome], mut replaced: Replaced) -> Vec<OperationResult> {
         let mut start = 0;
         let results = self.0.into_iter().map(|(op, end)| {
             let range = std::mem::replace(&mut start, end)..end;
-            operation_result(op, outcomes.get(range).unwrap_or_default())
+            let replaced = replaced.remove(&range.start).unwrap_or_default();
+            operation_result(op, outcomes.get(range).unwrap_or_default(), replaced)
         });
         results.collect()
     }
@@ -176,7 +178,7 @@ fn kind_of(kind: CellKind) -> Result<chinwag_crdt::Kind, Failure> {
 }
 
 /// Combines the outcomes of one requested operation.
-fn operation_result(op: WriteOp, outcomes: &[Outcome]) -> OperationResult {
+fn operation_result(op: WriteOp, outcomes: &[Outcome], replaced: Vec<ReplacedValue>) -> OperationResult {
     let changed = || {
         let is_changed = |outcome: &&Outcome| matches!(outcome, Outcome::Elements { changed: true, .. });
         outcomes.iter().filter(is_changed).count() as u64
@@ -186,7 +188,7 @@ fn operation_result(op: WriteOp, outcomes: &[Outcome]) -> OperationResult {
         _ => 0,
     };
     match op {
-        WriteOp::Set { key, value } => OperationResult::Set { key, value },
+        WriteOp::Set { key, value } => OperationResult::Set { key, value, replaced },
         WriteOp::Del { key, .. } => OperationResult::Del { key, changed: outcomes != [Outcome::Absent] },
         WriteOp::Incr { key, by } => {
             let sum = if let Some(Outcome::Count(sum)) = outcomes.last() { *sum } else { 0 };
