@@ -7,7 +7,8 @@ use std::path::{Path, PathBuf};
 pub(crate) use chinwag_daemon::config::{self, SettingFlags, parse_invite};
 pub(crate) use chinwag_daemon::data_dir::{
     HttpTokens, OTHER_DIRS_FILE, TokenScope, check_utf8, create_checked, default_dir, default_name,
-    has_archive, lock_holder, other_dirs, overlay_of, socket_not_found_failure,
+    has_archive, has_member, is_erasing, lock_holder, other_dirs, overlay_of, read_checked, root_key_refusal,
+    socket_not_found_failure,
 };
 pub(crate) use chinwag_daemon::doctor::check_data_dir;
 pub(crate) use chinwag_daemon::log::stored_events;

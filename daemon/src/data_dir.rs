@@ -14,8 +14,7 @@ pub(crate) use defaults::user_dirs;
 pub use defaults::{OTHER_DIRS_FILE, default_dir, default_name, other_dirs};
 pub(crate) use failure::{UNREADABLE_HINT, store_failure, superseded_failure};
 pub use http_tokens::{HttpTokens, TokenScope};
-pub(crate) use writers::read_checked;
-pub use writers::{check_writers, create_checked};
+pub use writers::{check_writers, create_checked, read_checked};
 
 use chinwag_api::runtime::RUNTIME_DIR_ENV;
 use chinwag_api::{Failure, Kind};
@@ -67,6 +66,17 @@ pub fn overlay_of(dir: &Path) -> Option<OverlayName> {
     Some(credentials.name)
 }
 
+/// Whether the data directory `dir` has a member, even one whose credentials are damaged or lost.
+pub fn has_member(dir: &Path) -> bool {
+    let data_dir = DataDir::unlocked(dir);
+    data_dir.file(DataFile::Credentials).exists() || data_dir.file(DataFile::Members).exists()
+}
+
+/// Whether a leave is erasing the data in the data directory `dir`.
+pub fn is_erasing(dir: &Path) -> bool {
+    DataDir::unlocked(dir).is_erasing()
+}
+
 /// Whether a member of the data directory `dir` has left its overlay, and its archive is still there.
 pub fn has_archive(dir: &Path) -> bool {
     !DataDir::unlocked(dir).list(FileGroup::Archives).is_empty()
@@ -104,6 +114,24 @@ pub fn root_of(dir: &Path) -> Result<(OverlayName, RootCode), Failure> {
             .because("`chinwag init` has shown its code, and has kept it only with --keep-root")
     })?;
     Ok((credentials.name, RootCode(root)))
+}
+
+/// Whether the directory has its overlay's root key. One that can't be read counts too.
+pub(crate) fn has_root_key(data_dir: &DataDir) -> bool {
+    let Ok(Some(credentials)) = data_dir.credentials() else { return false };
+    match data_dir.read_key(DataFile::RootKey) {
+        Ok(root) => root.is_some_and(|root| OverlayId::of_root(&root.id()) == credentials.overlay()),
+        Err(_) => true,
+    }
+}
+
+/// The error for a leave while the root key is on the disk.
+pub fn root_key_refusal() -> Failure {
+    Failure::new(Kind::Refused, "this daemon has not left, because the overlay's root key is on its disk")
+        .because("the key can evict every member, and this may be its only copy")
+        .because("write down its code, remove the key, and leave again")
+        .hint("chinwag config root-code    shows the code")
+        .hint("chinwag config root-code --remove    asks for the code, and deletes the key")
 }
 
 /// Deletes the root key from the data directory `dir`.

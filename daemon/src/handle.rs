@@ -14,7 +14,7 @@ use chinwag_api::runtime::{Claim, Runtime};
 use chinwag_api::{Counts, Failure, Kind};
 use chinwag_base::Name;
 use chinwag_os::clock;
-use chinwag_store::{Credentials, DataDir, DataFile, restrict_to_owner};
+use chinwag_store::{Credentials, DataDir, DataFile, Disposal, restrict_to_owner};
 use futures::{FutureExt as _, TryFutureExt as _};
 use std::sync::Arc;
 use std::time::Duration;
@@ -230,7 +230,7 @@ impl Handle {
     }
 
     /// Stops the tasks and the engine. It fails only if the daemon has left its overlay and its data can't be
-    /// archived.
+    /// erased or archived.
     pub(crate) async fn shut_down(self, ending: StopMode) -> Result<(), Failure> {
         self.tasks.shutdown().await;
         // Remove the runtime directory entry first: its API has already stopped,
@@ -241,13 +241,16 @@ impl Handle {
         if let Some(engine) = engine
             && engine.stop(ending).await == StopReason::Requested(StopMode::Leave)
         {
-            left = Some(engine.id());
+            let disposal = self.state.locks().leave.lock().await.unwrap_or(Disposal::Keep);
+            left = Some((engine.id(), disposal));
         }
         self.state.timeline().save();
         self.state.events().flush();
         self.state.events().emit(LogEvent::DaemonStopped);
         self.state.events().save();
-        let archived = left.map_or(Ok(()), |id| self.state.data_dir().archive(id).map_err(store_failure));
+        let archived = left.map_or(Ok(()), |(id, disposal)| {
+            self.state.data_dir().archive(id, disposal).map_err(store_failure)
+        });
         // An open API connection may keep `state` alive, so the name and the data directory are released
         // explicitly.
         self.state.registration().release();

@@ -197,7 +197,7 @@ async fn three_member_output_matches_its_transcript() {
         ? 4
         $ chinwag -n gamma leave
         ✓ gamma has left and stopped after [..]
-        ! Its identity is erased. Its copy of the data is in [..]
+        ! Its identity and its copy of the data are erased.
         "#,
     )
     .await;

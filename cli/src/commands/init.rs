@@ -102,5 +102,6 @@ fn print_created(context: &mut Context, reply: &InitReply) -> Result<(), Abort> 
         .note("Write down its root code, in case this machine is lost or stolen. It is not shown again:")?;
     context.out.line(&format!("  {}", printable(&reply.root)))?;
     super::join::print_unsent(context, &reply.unsent)?;
+    super::join::print_set_aside(context, &reply.set_aside)?;
     Ok(())
 }

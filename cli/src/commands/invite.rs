@@ -13,7 +13,8 @@ use std::time::Duration;
 /// Create an invite for another machine
 ///
 /// The invite is a secret: any machine that has it can join until it is used up or expires.
-/// Only an admin can invite.
+/// An invite with several uses is printed without the command, so that it stays out of the list of processes:
+/// `chinwag join` asks for it. Only an admin can invite.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   chinwag invite
@@ -66,11 +67,18 @@ impl InviteArgs {
 
         let uses = if reply.uses == 1 { "one use".to_owned() } else { format!("{} uses", reply.uses) };
         let ttl = human::duration_ms(reply.expires_in_s as f64 * 1_000.0);
-        context.out.note(&format!(
-            "Good for {uses} within {ttl}, as {}. Type this on the other machine:",
-            reply.role,
-        ))?;
-        context.out.line(&format!("  chinwag join {}", printable(&reply.token)))?;
+        let terms = format!("Good for {uses} within {ttl}, as {}.", reply.role);
+        let token = printable(&reply.token);
+        if reply.uses == 1 {
+            context.out.note(&format!("{terms} Type this on the other machine:"))?;
+            context.out.line(&format!("  chinwag join {token}"))?;
+        } else {
+            // Another user of the joining machine could see an argument, and take one of the remaining uses.
+            context
+                .out
+                .note(&format!("{terms} Type `chinwag join` on each machine, and then this invite:"))?;
+            context.out.line(&format!("  {token}"))?;
+        }
         if self.qr {
             context.out.line(&render_qr_code(&reply.token, &context.out)?)?;
         }

@@ -1,3 +1,5 @@
+mod source;
+
 use super::autostart::AutostartFlag;
 use super::config;
 use crate::context::Context;
@@ -21,6 +23,9 @@ const CATCH_UP_IDLE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Join an overlay with an invite
 ///
+/// Without an argument it asks for the invite, or reads it from standard input. Prefer that, or @FILE, for an
+/// invite with several uses: the other users of this machine can see a command's arguments.
+///
 /// Starts the daemon in the background, unless it is already running, and offers to start it at each login.
 /// A new member has the name of its machine, or that of `-n NAME`.
 ///
@@ -28,13 +33,17 @@ const CATCH_UP_IDLE_TIMEOUT: Duration = Duration::from_secs(3);
 ///
 /// A machine that was evicted, or has lost its credentials, takes the overlay's keys.
 /// Its own keys that the overlay doesn't have are saved to a file for `chinwag data import`.
+/// The services, snapshots and undo files of another overlay are set aside.
 ///
 /// Also takes the settings of `chinwag daemon --help`, such as --listen, and saves them for later starts.
 #[derive(Debug, clap::Args)]
-#[command(after_help = "Examples:\n  chinwag join cw2home-7QX4-M2KD-9ZTA-8FJ2-C0A8-0114-0G3B-N5WR")]
+#[command(after_help = "Examples:
+  chinwag join
+  chinwag join @invite.txt
+  chinwag join cw2home-7QX4-M2KD-9ZTA-8FJ2-C0A8-0114-0G3B-N5WR")]
 pub(crate) struct JoinArgs {
-    /// The invite, which starts with cw2; spaces and line breaks in it are ignored
-    #[arg(required = true, num_args = 1.., value_name = "TOKEN")]
+    /// The invite, which starts with cw2; or @FILE that has it; or - for standard input
+    #[arg(value_name = "TOKEN")]
     words: Vec<String>,
     /// The data directory of the daemon
     #[arg(long, value_name = "DIR", env = "CHINWAG_DATA")]
@@ -65,9 +74,20 @@ pub(super) fn print_unsent(context: &mut Context, files: &[Unsent]) -> std::io::
     Ok(())
 }
 
+/// Names the directories with the files of the overlays to which this machine has belonged.
+pub(super) fn print_set_aside(context: &mut Context, dirs: &[PathBuf]) -> std::io::Result<()> {
+    for dir in dirs {
+        context.out.note(&format!(
+            "Files of an earlier overlay, such as its snapshots, are set aside in {}",
+            dir.display()
+        ))?;
+    }
+    Ok(())
+}
+
 impl JoinArgs {
     pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
-        let token = self.words.join(" ");
+        let token = source::read(&self.words)?;
         // Parse the token first, so that a typing error fails before a daemon starts or dials.
         daemon::parse_invite(&token)?;
         self.autostart.check(self.data.as_deref())?;
@@ -107,6 +127,7 @@ impl JoinArgs {
 /// Lists the keys, files and records of an earlier membership that the overlay lacks.
 fn print_left_behind(context: &mut Context, reply: &JoinReply) -> Result<(), Abort> {
     print_unsent(context, &reply.unsent)?;
+    print_set_aside(context, &reply.set_aside)?;
     for (name, hash) in &reply.unsent_files {
         let get = context.out.localize_hint(&format!("chinwag file get {hash}"));
         context.out.note(&format!(

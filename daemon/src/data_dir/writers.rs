@@ -46,7 +46,7 @@ pub fn create_checked(dir: &Path) -> Result<(), Failure> {
 
 /// Reads a text file that the daemon will obey. The outer error is the refusal of a file that another user
 /// could have written, and the inner one is that of [`text_file::read`].
-pub(crate) fn read_checked(path: &Path) -> Result<io::Result<String>, Failure> {
+pub fn read_checked(path: &Path) -> Result<io::Result<String>, Failure> {
     match find_other_writer(path) {
         Ok(None) => Ok(text_file::read(path)),
         Ok(Some(other)) => Err(refusal(path, path, other)),

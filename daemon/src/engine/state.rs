@@ -2,7 +2,7 @@
 
 use super::problem::{Problem, ProblemKind, Problems};
 use super::registration::Registration;
-use super::services::Services;
+use super::services::{Registry, Services};
 use super::slots::Slots;
 use super::{
     Command, DeferredAddresses, Engine, KeyReader, Seed, StopMode, StopReason, Supervisor, stopping,
@@ -20,7 +20,7 @@ use chinwag_crdt::Clock;
 use chinwag_net::mdns::MdnsStatus;
 use chinwag_os::task::{spawn_blocking, spawn_detached};
 use chinwag_os::{clock, lock};
-use chinwag_store::{DataDir, DataFile};
+use chinwag_store::{DataDir, DataFile, Disposal};
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
@@ -71,6 +71,8 @@ pub(crate) struct State {
 pub(crate) struct OperationLocks {
     /// Held while an overlay is founded or joined.
     pub(crate) join: tokio::sync::Mutex<()>,
+    /// Held while the node leaves. A leave that succeeds puts the disposal of the data here, for the shutdown.
+    pub(crate) leave: tokio::sync::Mutex<Option<Disposal>>,
     /// Held while the store is checked, which needs as much memory as the replicated state.
     pub(crate) check: Arc<tokio::sync::Mutex<()>>,
     /// Held while the data directory is examined.
@@ -359,6 +361,9 @@ impl State {
         seed: Option<Seed>,
         change: impl FnOnce(&DataDir) -> Result<T, Failure> + Send + 'static,
     ) -> Result<T, Failure> {
+        // No check may save the services while a join sets them aside. Other holders of this lock wait for
+        // the engine, so it is taken first.
+        let mut registry = self.services.lock().await;
         let mut slot = self.engine.write().await;
         let old = slot.take().ok_or_else(stopping)?;
         old.stop(StopMode::Stop).await;
@@ -372,6 +377,12 @@ impl State {
         chinwag_net::transport::wait_until_released(&listened).await;
 
         let changed = self.with_data_dir(change).await;
+        if matches!(self.data_dir.file(DataFile::Services).try_exists(), Ok(false)) {
+            *registry = Registry::default();
+            self.services.invalidate_catalog();
+        }
+        drop(registry);
+
         let failure = match self.start_engine(seed.filter(|_| changed.is_ok())).await {
             Ok(engine) => {
                 *slot = Some(engine);

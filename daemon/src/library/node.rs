@@ -55,13 +55,14 @@ impl Node {
         let _ = self.shut_down().await;
     }
 
-    /// Hands over the data that only this node has, leaves the overlay permanently, erases the node's key,
-    /// and stops. The only member leaves at once, and its data stays in a directory named `left-…`.
+    /// Hands over the data that only this node has, leaves the overlay permanently, erases the node's key
+    /// and its copy of the data, and stops. The only member leaves at once, and its data stays in a directory
+    /// named `left-…`. So does the overlay's root key, if this node has it.
     ///
     /// # Errors
     /// If the handoff fails or doesn't finish within `timeout`. The node is stopped then, and still a member.
     pub async fn leave(self, timeout: Duration) -> Result<()> {
-        let left = ops::overlay::leave::leave(self.state(), false, Some(timeout)).await.map(drop);
+        let left = ops::overlay::leave::leave_unattended(self.state(), timeout).await.map(drop);
         left.and(self.shut_down().await)
     }
 

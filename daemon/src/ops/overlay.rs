@@ -16,7 +16,7 @@ use crate::engine::{State, StopMode, StopReason};
 use chinwag_api::{Failure, InitReply, InitRequest, Kind, Overlay, StopReply, StopRequest};
 use chinwag_base::Name;
 use chinwag_os::clock;
-use chinwag_store::{Credentials, DataDir, unsent};
+use chinwag_store::{Credentials, DataDir, FileGroup, unsent};
 use std::path::Path;
 use std::sync::Arc;
 
@@ -56,6 +56,7 @@ fn create(data_dir: &DataDir, name: &Name, request: InitRequest) -> Result<InitR
         id: credentials.grant.node(),
         root: root.to_string(),
         unsent: unsent::list(data_dir.path()),
+        set_aside: data_dir.list(FileGroup::OldOverlays),
     })
 }
 

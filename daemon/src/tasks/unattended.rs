@@ -358,7 +358,8 @@ mod tests {
         assert_eq!(starts(), [true; 4]);
 
         init_overlay(&data_dir, &"ada".parse().unwrap(), &name).unwrap();
-        data_dir.archive(data_dir.read_key(DataFile::IdentityKey).unwrap().unwrap().id()).unwrap();
+        let id = data_dir.read_key(DataFile::IdentityKey).unwrap().unwrap().id();
+        data_dir.archive(id, chinwag_store::Disposal::Erase).unwrap();
         assert_eq!(starts(), [true, false, false, true]);
         init_overlay(&data_dir, &"ada".parse().unwrap(), &name).unwrap();
         assert_eq!(starts(), [true; 4], "it is a member again");

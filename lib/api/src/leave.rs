@@ -4,11 +4,12 @@ use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
 
 /// `POST /v1/leave`: sends the data that only this machine has to other members, leaves the overlay, erases
-/// the key and stops the daemon.
+/// the key and the data, and stops the daemon.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct LeaveRequest {
-    /// Leave even if the handoff fails, or no other member confirms the leave.
+    /// Leave even if the handoff fails, or no other member confirms the leave, or the root key is on the
+    /// disk. The data is kept then.
     #[serde(default)]
     pub force: bool,
 }
@@ -27,8 +28,16 @@ pub struct LeaveReply {
     pub lost_writes: u64,
     /// DHT records that were not handed over; 0 without `force`, unless this was the only member.
     pub lost_records: u64,
-    /// The directory to which the daemon moves this machine's copy of the data.
+    /// The directory to which the daemon moves the files that it keeps. It stays even if it is empty.
     pub archive: PathBuf,
+    /// Whether the daemon erases this machine's copy of the data. With `force`, and on the only member, it
+    /// moves the copy to `archive` instead.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub erased: bool,
+    /// The names of the files that move to `archive` in either case, because no other member has them:
+    /// root keys, unsent keys, and the files that a join or a repair has set aside.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub kept: Vec<String>,
 }
 
 /// The reply to `GET /v1/leave`: the data that is still to be handed over.
@@ -44,4 +53,7 @@ pub struct PendingHandoff {
     /// Whether the overlay has no other member, online or offline. A leave then needs no `force`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_only_member: bool,
+    /// Whether the overlay's root key is on the disk. A leave then needs `force`, except on the only member.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_root_key: bool,
 }

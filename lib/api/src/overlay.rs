@@ -3,6 +3,7 @@
 use chinwag_base::{Address, BlobHash, NodeId, OverlayId, OverlayName, Role};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 
 /// An overlay's name and id.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -38,6 +39,9 @@ pub struct InitReply {
     /// The files with keys from before an `init` or `join`, until they are imported or deleted.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unsent: Vec<Unsent>,
+    /// The directories with the services, snapshots and undo files of other overlays, until they are deleted.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub set_aside: Vec<PathBuf>,
 }
 
 /// `POST /v1/invite`. The defaults are one use, ten minutes and the role `member`.
@@ -113,6 +117,9 @@ pub struct JoinReply {
     /// The keys or hashes of the DHT records of an earlier membership that no owner has returned.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unsent_records: Vec<String>,
+    /// The directories with the services, snapshots and undo files of other overlays, until they are deleted.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub set_aside: Vec<PathBuf>,
 }
 
 /// A file with keys that a node stored before it created or joined its overlay,

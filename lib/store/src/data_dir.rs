@@ -25,7 +25,8 @@
 //! | `store-salvaged-*` | the state of a damaged store, until the overlay has it: see `state/salvaged.rs` | 0600 |
 //! | `snapshots` | all keys as they were, a file a day | 0600 |
 //! | `replaced-*.jsonl` | values that a state transfer replaced; undo files | 0600 |
-//! | `left-*` | the data of a member that has left its overlay | 0700 |
+//! | `left-*` | marks a leave, and has the files that it has kept: see `data_dir/leave.rs` | 0700 |
+//! | `overlay-before-join*` | the services, snapshots and undo files of another overlay | 0700 |
 //! | `unsent-*` | keys from before `init`, `join` or a repair that the overlay lacks | 0600 |
 //! | `config.toml` | settings, optional | |
 //! | `name` | the name under which the member joined | 0600 |
@@ -48,12 +49,14 @@ mod first_sync;
 mod group_access;
 mod http_secret;
 mod keys;
+mod leave;
 mod locking;
 pub(crate) mod missing;
 mod ports;
 
 pub use credentials::Credentials;
 pub use group_access::restrict_to_owner;
+pub use leave::Disposal;
 pub use locking::LockHolder;
 
 use crate::error::{ErrorKind, StoreError, disk_full, is_disk_full, write_failed};

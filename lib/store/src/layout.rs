@@ -9,6 +9,8 @@ pub(crate) const FIRST_FORMAT: u64 = 11;
 
 /// The prefix of the directory with the data of a member that has left.
 pub(crate) const ARCHIVE_PREFIX: &str = "left-";
+/// The prefix of the directory with the services, snapshots and undo files of an earlier overlay.
+pub(crate) const OLD_OVERLAY: &str = "overlay-before-join";
 pub(crate) const SALVAGED_PREFIX: &str = "store-salvaged-";
 pub(crate) const REPLACED_PREFIX: &str = "replaced-";
 /// The part of a damaged database's name before its number, as in `store-damaged-1.redb`.
@@ -83,6 +85,8 @@ pub enum FileGroup {
     Keys,
     /// The directories with the data of members that have left.
     Archives,
+    /// The directories with the files of earlier overlays, which a join has set aside.
+    OldOverlays,
     /// The databases that a repair has set aside.
     Damaged,
     /// The markers of the repairs that wait for the peers to return what was lost.
@@ -96,6 +100,7 @@ impl FileGroup {
         match self {
             FileGroup::Keys => matching_paths(dir, "", ".key"),
             FileGroup::Archives => matching_paths(dir, ARCHIVE_PREFIX, ""),
+            FileGroup::OldOverlays => matching_paths(dir, OLD_OVERLAY, ""),
             FileGroup::Damaged => {
                 let mut paths = matching_paths(dir, &format!("store{ASIDE}"), ".redb");
                 paths.extend(matching_paths(dir, &format!("records{ASIDE}"), ".redb"));

@@ -52,7 +52,7 @@ mod state;
 mod storage;
 pub mod unsent;
 
-pub use data_dir::{Credentials, DataDir, LockHolder, restrict_to_owner};
+pub use data_dir::{Credentials, DataDir, Disposal, LockHolder, restrict_to_owner};
 pub use dht::{ExaminedRecords, RecordStorageEvent};
 pub use error::{ErrorKind, StoreError};
 pub use layout::{DataFile, FileGroup};

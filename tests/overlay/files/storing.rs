@@ -557,9 +557,9 @@ async fn a_member_leaves_although_its_blobs_are_a_link_or_a_mount() {
         }
         let scan = local_file(&env, "scan", 2, 1);
         env.run("-n bob file put scan --wait 2").await.exits(0);
-        env.run("-n bob leave").await.exits(0).assert_stderr("blobs was not moved");
+        env.run("-n bob leave").await.exits(0).assert_stderr("its copy of the data are erased");
         assert!(bob.wait_exit().await.success() && !bob.data.join("identity.key").exists());
-        assert_eq!(blobs(&bob).len(), 3);
+        assert_eq!(blobs(&bob).len(), 0);
         env.assert_gets(&ada.name, "scan", &scan).await;
     }
 }

@@ -143,6 +143,8 @@ async fn check_metered(chunks: usize) {
     write_file(&env, "refused", 1);
     let output = env.run("-n home file put refused --wait all").await.assert_stderr("too few members accept");
     assert!(output.err.contains("metered off") && !output.err.contains("full"), "{output:?}");
+    // With the root key, `leave` would refuse before it looks at the files.
+    std::fs::remove_file(home.data.join("root.key")).unwrap();
     for member in ["home", "laptop"] {
         let output = env.run(&format!("-n {member} wait")).await.exits(0);
         assert!(!output.assert_stderr("laptop is metered").err.contains("full"));

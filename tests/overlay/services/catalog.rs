@@ -125,14 +125,15 @@ async fn a_restored_file_of_services_wins_and_a_damaged_one_stops_the_start() {
 }
 
 #[tokio::test]
-async fn services_survive_a_join_and_end_with_a_leave() {
+async fn services_survive_a_join_of_the_same_overlay_and_end_with_a_leave() {
     let env = TestEnv::new();
-    let [alpha] = env.overlay(["alpha"]).await;
-    let mut beta = env.start_founder("beta").await;
+    let [mut alpha, mut beta] = env.overlay(["alpha", "beta"]).await;
+    alpha.kill_9();
     env.run("-n beta services add web --port 80").await.exits(0);
     beta.write(vec![set("own", "v")]).await.unwrap();
     beta.kill_9();
     std::fs::remove_file(beta.data.join("overlay.toml")).unwrap();
+    alpha.restart().await;
     beta.restart().await;
     let joined = env.cli(["-n", "beta", "join", &alpha.invite().await]).await.exits(0);
     joined.assert_stderr("had 1 key with writes that the overlay doesn't have");

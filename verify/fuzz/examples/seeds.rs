@@ -580,6 +580,7 @@ fn write_json_seeds() {
         unsent: Vec::new(),
         unsent_files: Default::default(),
         unsent_records: Vec::new(),
+        set_aside: Vec::new(),
         overlay: chinwag_api::Overlay { name: "home".parse().expect("a name"), id: samples::overlay() },
         inviter: chinwag_api::Inviter { name: "ada".into(), address: Some(samples::address(2)) },
         after_ms: 4,

@@ -150,6 +150,7 @@ impl Join<'_> {
             unsent,
             unsent_files,
             unsent_records,
+            set_aside: self.state.data_dir().list(FileGroup::OldOverlays),
         })
     }
 }

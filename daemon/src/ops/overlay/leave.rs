@@ -1,26 +1,44 @@
 //! Leaves an overlay permanently, after handing over the data that only this node has.
+//!
+//! The shutdown that follows erases the data, unless the leave was forced.
 
+use crate::data_dir::{has_root_key, root_key_refusal};
 use crate::engine::{Engine, State};
 use crate::ops::dht::room::{rooms_of, with_reasons};
 use chinwag_api::english::count;
 use chinwag_api::{Failure, Kind, LeaveReply, PendingHandoff, Room};
-use chinwag_base::{OverlayName, Role};
+use chinwag_base::{OverlayName, Removal, Role};
 use chinwag_dht::Refusal;
 use chinwag_node::{Input, LeaveError, Left, Node, Reply, SoleCopies};
 use chinwag_os::clock;
+use chinwag_store::Disposal;
 use std::time::Duration;
 
 const FORCE_HINT: &str = "to leave without a handoff: chinwag leave --force";
 
 /// Leaves at a client's request. The only member needs no `force`, because no member could take its data, or
 /// would go on counting it.
+///
+/// # Errors
+/// As [`hand_over_and_leave`]. Without `force` also while the root key is on the disk, because the machine
+/// may be given away, and that key may be the only copy.
 pub(crate) async fn leave(
     state: &State,
     force: bool,
     timeout: Option<Duration>,
 ) -> Result<LeaveReply, Failure> {
-    let force = force || pending_handoff(state).await?.is_only_member;
+    let handoff = pending_handoff(state).await?;
+    let force = force || handoff.is_only_member;
+    if handoff.has_root_key && !force {
+        return Err(root_key_refusal());
+    }
     hand_over_and_leave(state, force, timeout).await
+}
+
+/// Like [`leave`] without `force`, for a program that can't write down a root code. The root key is archived.
+pub(crate) async fn leave_unattended(state: &State, timeout: Duration) -> Result<LeaveReply, Failure> {
+    let is_only_member = pending_handoff(state).await?.is_only_member;
+    hand_over_and_leave(state, is_only_member, Some(timeout)).await
 }
 
 /// Hands over the data that only this node has, and leaves the overlay, within `timeout` if given.
@@ -51,6 +69,17 @@ pub(crate) async fn hand_over_and_leave(
     let has_peers = !engine.gauges().connections.is_empty();
     let _withdrawal = if has_peers { Some(crate::ops::services::withdraw(state).await) } else { None };
 
+    // A node that has left already ends without a handoff. It has stored its own leave only after one, so not
+    // if a crash has interrupted a forced leave, or if it runs on a backup.
+    let stored = || state.data_dir().members(credentials.overlay()).ok().flatten();
+    let has_handoff = engine.check_member().is_ok() || stored().is_some_and(|it| it.own_leave.is_some());
+    let wanted = if has_handoff && !force { Disposal::Erase } else { Disposal::Keep };
+
+    // The driver stops as soon as it has replied. The shutdown waits for this lock, and keeps the data if
+    // this future is dropped before it has seen the reply.
+    let Ok(mut disposal) = state.locks().leave.try_lock() else {
+        return Err(leave_failure(state, &engine, LeaveError::InProgress, &credentials.name).await);
+    };
     let until = timeout.map(|timeout| clock::now() + timeout);
     let Reply::Left(result) = engine.call(move |request| Input::Leave { request, force, until }).await?
     else {
@@ -61,6 +90,7 @@ pub(crate) async fn hand_over_and_leave(
         (Err(excluded), Err(LeaveError::NoSuccessor(_))) => return Err(excluded.hint(FORCE_HINT)),
         (_, Err(error)) => return Err(leave_failure(state, &engine, error, &credentials.name).await),
     };
+    let disposal = *disposal.get_or_insert(wanted);
 
     Ok(LeaveReply {
         name: state.name().to_string(),
@@ -69,21 +99,25 @@ pub(crate) async fn hand_over_and_leave(
         lost_writes: lost.writes,
         lost_records: lost.records,
         archive: state.data_dir().archive_path(engine.id()),
+        erased: disposal == Disposal::Erase,
+        kept: state.data_dir().irreplaceable_files(),
     })
 }
 
 /// Counts the writes and records that a leave would have to hand over.
 pub(crate) async fn pending_handoff(state: &State) -> Result<PendingHandoff, Failure> {
-    let count = |node: &Node, _: &_, now| {
+    let has_root_key = has_root_key(state.data_dir());
+    let count = move |node: &Node, _: &_, now| {
         let membership = node.membership();
         let admins: Vec<_> =
             membership.members(now).filter(|m| m.role == Some(Role::Admin)).map(|m| m.id).collect();
         let is_last_admin = admins == [membership.me()] && membership.records().count() > 1;
         let SoleCopies { writes, records } = node.sole_copies();
+        // The only member may have left already, if a crash has interrupted that.
         let is_only_member = membership.knows_all_members()
-            && membership.eviction().is_none()
+            && membership.eviction().is_none_or(Removal::is_leave)
             && membership.records().all(|record| record.id() == membership.me());
-        PendingHandoff { writes, records, is_last_admin, is_only_member }
+        PendingHandoff { writes, records, is_last_admin, is_only_member, has_root_key }
     };
     Ok(state.engine().await?.query(count).await?)
 }

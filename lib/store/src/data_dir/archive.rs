@@ -1,23 +1,22 @@
-//! Moves a node's data aside when it joins or leaves an overlay, so that no user's data is erased.
+//! Sets the data of an earlier membership aside when a node joins or creates an overlay.
 //!
-//! **Joining.** bob's laptop was evicted, and joins again. It must begin with an empty store, because a thief
+//! For example, bob's laptop was evicted, and joins again. It must begin with an empty store, because a thief
 //! may have written to the old one. But the old store may also have values that never reached another member.
 //! So [`DataDir::begin_membership`] exports its values to a file for bob to review (see `unsent.rs`), and
 //! renames the databases. After the join, the overlay's vector clock shows which writes the other members
 //! have, and [`DataDir::reduce_unsent`] removes those from the export.
 //!
-//! **Leaving.** [`DataDir::archive`] moves the data into a directory of its own. It erases only the files of
-//! the membership itself, such as the node's private key, its name and the member list. The secret of the
-//! HTTP tokens is among them, because a program with a token for one overlay must not get into the next.
+//! If bob joins another overlay, his services, snapshots and undo files move to a directory too. Otherwise
+//! the daemon would publish the services there, and a restore would write the old overlay's values.
 
 use super::{Credentials, DataDir, http_secret, ports};
 use crate::dht::read_entries;
 use crate::error::{ErrorKind, StoreError};
-use crate::layout::{ARCHIVE_PREFIX, DataFile, FileGroup, journal_path, matching_paths};
+use crate::layout::{DataFile, FileGroup, OLD_OVERLAY, REPLACED_PREFIX, journal_path};
 use crate::state::{confirmed, read_replica, salvaged};
 use crate::unsent;
 use chinwag_api::UnsentOrigin;
-use chinwag_base::{Keypair, Name, NodeId, WallTime};
+use chinwag_base::{Keypair, Name, OverlayId, WallTime};
 use chinwag_crdt::Clock;
 use chinwag_dht::IndexEntry;
 use chinwag_node::files::{FileVersion, list_unsent};
@@ -26,34 +25,13 @@ use chinwag_os::fs::{create_private_dir, sync_dir};
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// The extension of an archive directory until all files are in it. Its existence commits the move.
-const UNFINISHED: &str = "new";
 /// The file with the time of the last `init` or `join`.
-const JOINED: &str = "joined";
+pub(super) const JOINED: &str = "joined";
 /// An empty file that exists from a join until the new member's store is first opened.
 const JOINING: &str = "joining";
 /// The prefixes of the databases of an earlier membership.
 const OLD_STORE: &str = "store-before-join";
 const OLD_RECORDS: &str = "records-before-join";
-
-/// The files that move to an archive when a member leaves, by the beginning of their names.
-/// The root key is among them: it may be the only copy, so it is not erased.
-/// The store is first, so that a check of a half-moved directory finds no index without its blobs.
-const ARCHIVED: [&str; 13] = [
-    "store.redb",
-    "records",
-    "store",
-    "history",
-    "past",
-    "ages",
-    "scrub",
-    "services.json",
-    "snapshots",
-    "replaced-",
-    "unsent-",
-    "root.key",
-    "root-",
-];
 
 impl DataDir {
     /// Makes this node the member `name` with the private `key` and `credentials`. The store must be closed.
@@ -61,6 +39,7 @@ impl DataDir {
     /// If the node was a member before, its values are saved as [`unsent`] and its store is set aside. So are
     /// its DHT records, unless it stays the same member of the same overlay. The chunks of shared files stay,
     /// so that the new member needn't fetch them again. The HTTP tokens of another membership are revoked.
+    /// The snapshots and undo files of another overlay are set aside, and at a join also its services.
     ///
     /// # Errors
     /// If a file can't be read, written or renamed. The credentials are unchanged then, and another call
@@ -86,6 +65,10 @@ impl DataDir {
             self.remove(http_secret::FILE)?;
         }
 
+        if (was_member || had_credentials) && !self.is_from_overlay(credentials.overlay()) {
+            self.set_overlay_files_aside(credentials)?;
+        }
+
         if was_member {
             unsent::save(self.path(), &old, UnsentOrigin::Join)?;
             self.set_databases_aside(is_same_member)?;
@@ -108,6 +91,29 @@ impl DataDir {
         // The credentials are written last. Otherwise a crash would leave a member that replicates the old
         // store.
         self.save_credentials(credentials)
+    }
+
+    /// Whether the earlier membership is known to have been in `overlay`.
+    fn is_from_overlay(&self, overlay: OverlayId) -> bool {
+        match self.credentials() {
+            Ok(Some(old)) => old.overlay() == overlay,
+            Ok(None) | Err(_) => matches!(self.members(overlay), Ok(Some(_))),
+        }
+    }
+
+    /// Sets aside the files that outlast a membership, before one in another overlay with `credentials`.
+    fn set_overlay_files_aside(&self, credentials: &Credentials) -> Result<(), StoreError> {
+        let mut files = self.names_starting_with(&["snapshots", REPLACED_PREFIX]);
+        // A founder keeps its services: it chooses all members that will see them.
+        if !credentials.grant.is_by_root() {
+            files.extend(self.names_starting_with(&["services.json"]));
+        }
+        if files.is_empty() {
+            return Ok(());
+        }
+        let aside = self.unused_path(OLD_OVERLAY, "");
+        self.create_dir(&aside)?;
+        files.iter().try_for_each(|file| self.rename(&self.path().join(file), &aside.join(file)))
     }
 
     /// Sets aside or removes the other files that describe the store of an earlier membership.
@@ -144,10 +150,10 @@ impl DataDir {
             self.remove(ports::FILE)?;
         }
         if !is_same_member && self.file(DataFile::Records).exists() {
-            self.rename(&self.file(DataFile::Records), &self.unused_path(OLD_RECORDS))?;
+            self.rename(&self.file(DataFile::Records), &self.unused_path(OLD_RECORDS, ".redb"))?;
         }
         if self.file(DataFile::Store).exists() {
-            self.rename_store(&self.file(DataFile::Store), &self.unused_path(OLD_STORE))?;
+            self.rename_store(&self.file(DataFile::Store), &self.unused_path(OLD_STORE, ".redb"))?;
         }
         Ok(())
     }
@@ -185,7 +191,7 @@ impl DataDir {
                 self.rename(&pending, &unsent::path(self.path(), &old, UnsentOrigin::Join))?;
             }
             salvaged::write_file_list(&store, &[])?;
-            self.rename(&store, &self.unused_path(OLD_STORE))?;
+            self.rename(&store, &self.unused_path(OLD_STORE, ".redb"))?;
         }
         Ok(())
     }
@@ -214,76 +220,13 @@ impl DataDir {
         entries.filter_map(|entry| entry.file_name().into_string().ok()).collect()
     }
 
-    /// Moves the data of the member `id`, which has left its overlay, to an archive directory, and erases its
-    /// key, so that the daemon next starts as a new node. The store must be closed.
-    ///
-    /// # Errors
-    /// If a file can't be moved or removed. All other steps are still taken, so that the key is erased
-    /// whatever else fails.
-    pub fn archive(&self, id: NodeId) -> Result<(), StoreError> {
-        let unfinished = self.archive_path(id).with_extension(UNFINISHED);
-        let created = create_private_dir(&unfinished).and_then(|()| sync_dir(self.path())).map_err(|e| {
-            StoreError::new(ErrorKind::Other, format!("cannot create {}", unfinished.display())).caused_by(e)
-        });
-        created.and(self.fill_archive(&unfinished))
-    }
-
-    /// Moves the member's files to the directory `unfinished`, erases the key,
-    /// and gives the directory its name.
-    fn fill_archive(&self, unfinished: &Path) -> Result<(), StoreError> {
-        let mut results = Vec::new();
-        for prefix in ARCHIVED {
-            for file in self.file_names().into_iter().filter(|file| file.starts_with(prefix)) {
-                results.push(self.rename(&self.path().join(&file), &unfinished.join(&file)));
-            }
-        }
-        let blobs = self.path().join("blobs");
-        if !blobs.is_symlink() {
-            // A mount can't move. Like a link, it stays for the next membership.
-            let _ = self.rename(&blobs, &unfinished.join("blobs"));
-        }
-        let old_keys = self.file_names().into_iter().filter(|file| file.starts_with("identity-"));
-        results.extend(old_keys.map(|file| self.remove(&file)));
-        results.push(self.erase_identity());
-        results.into_iter().collect::<Result<(), StoreError>>()?;
-        self.rename(unfinished, &unfinished.with_extension(""))
-    }
-
-    /// Completes a [`DataDir::archive`] that a crash has interrupted.
-    pub(super) fn finish_archive(&self) -> Result<(), StoreError> {
-        for unfinished in matching_paths(self.path(), ARCHIVE_PREFIX, &format!(".{UNFINISHED}")) {
-            self.fill_archive(&unfinished)?;
-        }
-        Ok(())
-    }
-
-    fn erase_identity(&self) -> Result<(), StoreError> {
-        let exists = |file: &&str| self.path().join(file).exists();
-        // The private key is removed last, because a daemon refuses to start with credentials but no key.
-        let identity = [
-            http_secret::FILE,
-            ports::FILE,
-            "last-seen",
-            JOINED,
-            super::first_sync::FILE,
-            "overlay.toml",
-            "members",
-            "name",
-            "identity.key",
-        ];
-        let mut first_failure = None;
-        for file in identity.into_iter().filter(exists) {
-            // A file that can't be removed must not keep the key on the disk.
-            if let Err(failure) = self.remove(file) {
-                first_failure.get_or_insert(failure);
-            }
-        }
-        first_failure.map_or(Ok(()), Err)
-    }
-
-    /// The directory to which [`DataDir::archive`] moves the data of the member `id`.
-    pub fn archive_path(&self, id: NodeId) -> PathBuf {
-        self.path().join(format!("{ARCHIVE_PREFIX}{}", chinwag_api::convert::id_suffix(&id)))
+    /// The names of the files that begin with one of the `prefixes`, in the order of those.
+    pub(super) fn names_starting_with(&self, prefixes: &[&str]) -> Vec<String> {
+        let position = |name: &str| prefixes.iter().position(|prefix| name.starts_with(prefix));
+        let mut names = self.file_names();
+        names.retain(|name| position(name).is_some());
+        names.sort_by_key(|name| (position(name), name.clone()));
+        names
     }
 
     /// Renames a store and its journal. On error both keep their names.
@@ -298,15 +241,21 @@ impl DataDir {
         })
     }
 
-    /// `NAME.redb`, with a number if that exists.
+    /// The path `NAME` + `suffix`, with a number between them if that exists.
     /// A repeated join must not replace the old databases with empty ones.
-    fn unused_path(&self, name: &str) -> PathBuf {
+    fn unused_path(&self, name: &str, suffix: &str) -> PathBuf {
         let numbers = std::iter::once(String::new()).chain((2..).map(|number: u32| format!("-{number}")));
-        let mut paths = numbers.map(|number| self.path().join(format!("{name}{number}.redb")));
+        let mut paths = numbers.map(|number| self.path().join(format!("{name}{number}{suffix}")));
         paths.find(|path| !path.exists()).expect("a path, because the numbers don't end")
     }
 
-    fn rename(&self, from: &Path, to: &Path) -> Result<(), StoreError> {
+    pub(super) fn create_dir(&self, path: &Path) -> Result<(), StoreError> {
+        create_private_dir(path).and_then(|()| sync_dir(self.path())).map_err(|e| {
+            StoreError::new(ErrorKind::Other, format!("cannot create {}", path.display())).caused_by(e)
+        })
+    }
+
+    pub(super) fn rename(&self, from: &Path, to: &Path) -> Result<(), StoreError> {
         let mut dirs = to.parent().filter(|dir| *dir != self.path()).into_iter().chain([self.path()]);
         chinwag_os::fs::rename(from, to).and_then(|()| dirs.try_for_each(sync_dir)).map_err(|e| {
             StoreError::new(ErrorKind::Other, format!("cannot rename {} to {}", from.display(), to.display()))

@@ -149,10 +149,86 @@ fn a_leave_erases_the_keys_even_if_no_file_can_be_archived() {
     fs::write(data_dir.archive_path(id).with_extension("new"), "in the way").unwrap();
     fs::write(dir.path().join("identity-earlier.key"), "secret").unwrap();
     fs::create_dir(dir.path().join("port")).unwrap();
-    assert!(data_dir.archive(id).is_err());
+    assert!(data_dir.archive(id, Disposal::Keep).is_err());
     let exists =
         ["identity.key", "identity-earlier.key", "root.key"].map(|file| dir.path().join(file).exists());
     assert_eq!((exists, data_dir.credentials()), ([false, false, true], Ok(None)));
+}
+
+/// A founder's directory, with these further files.
+fn member_with(files: &[&str]) -> (tempfile::TempDir, DataDir) {
+    let dir = tempfile::tempdir().unwrap();
+    let data_dir = DataDir::open(dir.path()).unwrap();
+    data_dir.init_overlay(&"ada".parse().unwrap(), "home".parse().unwrap(), true, entropy()).unwrap();
+    for file in files {
+        let path = dir.path().join(file);
+        fs::create_dir_all(path.parent().unwrap()).unwrap();
+        fs::write(path, "content").unwrap();
+    }
+    (dir, data_dir)
+}
+
+fn names_in(dir: &Path) -> Vec<String> {
+    let mut names: Vec<_> =
+        dir.read_dir().unwrap().map(|it| it.unwrap().file_name().into_string().unwrap()).collect();
+    names.sort();
+    names
+}
+
+#[test]
+fn an_erasing_leave_keeps_only_what_may_be_the_only_copy_even_if_it_is_interrupted() {
+    let erased = [
+        "store.redb",
+        "store.journal",
+        "past",
+        "past-before-join",
+        "snapshots/1.jsonl",
+        "replaced-by-del-1.jsonl",
+    ];
+    let kept =
+        ["store-before-join.journal", "store-damaged-1.redb", "store-salvaged-1.redb", "unsent-1.jsonl"];
+    let unindexed = format!("blobs/{}", "ab".repeat(32));
+    for is_interrupted in [false, true] {
+        let (dir, data_dir) = member_with(&[&erased[..], &kept, &[unindexed.as_str()]].concat());
+        let id = data_dir.identity().unwrap().unwrap().id();
+        let archive = data_dir.archive_path(id);
+        assert_eq!(data_dir.irreplaceable_files(), [&kept[..], &["root.key"]].concat());
+
+        if is_interrupted {
+            fs::create_dir(archive.with_extension("erasing")).unwrap();
+            assert!(data_dir.is_erasing());
+            drop(data_dir);
+            DataDir::open(dir.path()).unwrap();
+        } else {
+            data_dir.archive(id, Disposal::Erase).unwrap();
+        }
+        assert_eq!(names_in(dir.path()), [archive.file_name().unwrap().to_str().unwrap(), "lock"]);
+        assert_eq!(names_in(&archive), [&["blobs", "root.key"], &kept[..]].concat());
+        assert!(archive.join(&unindexed).exists(), "a store that was set aside may need this chunk");
+    }
+}
+
+#[test]
+fn a_leave_that_cannot_erase_the_blobs_fails_and_archives_them_with_their_index() {
+    let (dir, data_dir) = member_with(&["blobs/chunk", "records.redb", "past"]);
+    let id = data_dir.identity().unwrap().unwrap().id();
+    let error = data_dir.archive(id, Disposal::Erase).unwrap_err();
+    assert!(error.message.starts_with("cannot erase"), "{error}");
+    assert_eq!(names_in(&data_dir.archive_path(id)), ["blobs", "records.redb", "root.key"]);
+    assert!(!dir.path().join("identity.key").exists());
+}
+
+#[test]
+fn only_another_overlay_sets_snapshots_and_undo_files_aside() {
+    let (dir, data_dir) = member_with(&["services.json", "snapshots/1.jsonl", "replaced-by-del-1.jsonl"]);
+    let name = "ada".parse().unwrap();
+    let credentials = data_dir.credentials().unwrap().unwrap();
+    data_dir.begin_membership(&name, &Keypair::from_secret([9; 32]), &credentials).unwrap();
+    assert!(data_dir.list(FileGroup::OldOverlays).is_empty() && dir.path().join("snapshots").exists());
+
+    data_dir.init_overlay(&name, "home".parse().unwrap(), false, || [8; 32]).unwrap();
+    let [aside] = &data_dir.list(FileGroup::OldOverlays)[..] else { panic!("one directory") };
+    assert_eq!(names_in(aside), ["replaced-by-del-1.jsonl", "snapshots"]);
 }
 
 #[test]

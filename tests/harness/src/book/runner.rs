@@ -7,7 +7,8 @@
 //!
 //! A command runs in a shell, with stdout and stderr in one pipe, as on a terminal. A read-only command is
 //! retried until its output matches, because writes of other members arrive asynchronously.
-//! Secrets on the page are replaced by those that an earlier command printed.
+//! Secrets on the page are replaced by those that an earlier command printed. An invite that the page
+//! shows after the prompt of `chinwag join` is piped into that command.
 
 use super::matching::{matches, matches_prefix};
 use super::page::{Block, Mode, Step};
@@ -47,6 +48,8 @@ const DATA_DIR: &str = ".local/share/chinwag";
 /// The warning that `invite` prints because the daemons listen on loopback.
 const LOOPBACK_WARNING: &str =
     "This daemon listens on loopback only, so only this machine can use the invite.";
+/// The prompt of `chinwag join` on a terminal.
+const INVITE_PROMPT: &str = "Invite: ";
 /// Patterns of secrets in a command line: an invite, and a write token.
 static SECRETS: LazyLock<[Regex; 2]> = LazyLock::new(|| {
     [r"\bcw2[a-z0-9]+(-[0-9A-Z…]+){2,}", r"\b[0-9a-f]{40,200}\b"].map(|p| Regex::new(p).unwrap())
@@ -212,7 +215,13 @@ impl Runner {
 
     fn start(&mut self, machine: &str, input: &str, expected: &[String]) -> Process {
         // The README uses `cargo run`, but the program is already built.
-        let input = self.with_secrets(input).replace("cargo run --release -- ", "chinwag ");
+        let mut input = self.with_secrets(input).replace("cargo run --release -- ", "chinwag ");
+        let mut typed = Vec::new();
+        if let Some(invite) = expected.first().and_then(|line| line.strip_prefix(INVITE_PROMPT)) {
+            let invite = self.with_secrets(invite);
+            input = format!("echo {invite} | {input}");
+            typed.push(format!("{INVITE_PROMPT}{invite}"));
+        }
 
         let (reader, writer) = std::io::pipe().unwrap();
         let prefix = self.machine(machine).command_prefix.clone();
@@ -226,7 +235,7 @@ impl Runner {
         // Closes the runner's copies of the pipe's write end, so that the reading thread gets EOF.
         drop(command);
 
-        let output = Arc::new(Mutex::new(Vec::new()));
+        let output = Arc::new(Mutex::new(typed));
         let sink = output.clone();
         let reader = std::thread::spawn(move || {
             for line in BufReader::new(reader).lines().map_while(Result::ok) {
