@@ -5,22 +5,27 @@
 //! through the [accounts](Account) in order: the user's own, and for root also the system service's and that
 //! of the user who called `sudo`.
 //!
-//! - Without flags, a command means the first account's default member, even while that is stopped. The
-//!   service is also meant while it runs without an overlay, and after its member has left. If no account has
-//!   a default member, the command means the only running daemon of the first account that has any.
-//! - `-n` and `--overlay` mean the first account that has such a daemon or such a stopped member.
+//! - Without flags, a command means the first account's default member, even while that is stopped, and after
+//!   it has left. The service is also meant while it runs without an overlay. If no account has a default
+//!   member, the command means the only running daemon of the first account that has any, unless another
+//!   member is set up.
+//! - `-n` and `--overlay` mean the first account that has such a daemon or such a stopped member. If they fit
+//!   members of several overlays, the choice doesn't depend on which of those runs either.
 //! - `--data` means the daemon on that directory, and `--socket` reaches any daemon.
 //!
 //! [`Selection::choose`] is that rule, and running.md describes it for users. Once a command has reached a
-//! daemon, it returns only to the same user and data directory.
+//! daemon, it returns only to the same user, data directory and [overlay](same_overlay).
 
 mod failures;
+mod same_overlay;
+
+pub(crate) use same_overlay::is_overlay_change;
 
 use crate::daemon;
 use crate::stopped::{self, Member};
 use chinwag_api::runtime::{Account, Entry, Running, Runtime};
-use chinwag_api::{Client, Failure};
-use chinwag_base::{Name, OverlayName};
+use chinwag_api::{Client, Failure, Overlay};
+use chinwag_base::{Name, OverlayId, OverlayName};
 use chinwag_os::{User, dirs};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
@@ -74,7 +79,7 @@ enum Choice {
         account: Account,
         data: PathBuf,
     },
-    /// Daemons of one account, none of which is its default.
+    /// Daemons of one account, none of which is its default. A single one has [rivals](Selection::rivals).
     Several(Vec<Running>),
     Nothing,
 }
@@ -87,13 +92,15 @@ pub(crate) struct Selection {
     /// The accounts in the order of the rule, each with its canonical default data directory if it is known.
     accounts: Vec<(Account, Option<PathBuf>)>,
     first_reached: Arc<OnceLock<Running>>,
+    /// The first overlay in which the command has seen that daemon.
+    overlay: Arc<OnceLock<OverlayId>>,
 }
 
 impl Selection {
     /// `default_data` is the default data directory of this process.
     pub(crate) fn new(selector: Selector, runtime: Runtime, default_data: Option<&Path>) -> Self {
         let accounts = accounts(&runtime, default_data);
-        Selection { selector, runtime, accounts, first_reached: Arc::default() }
+        Selection { selector, runtime, accounts, first_reached: Arc::default(), overlay: Arc::default() }
     }
 
     pub(crate) fn selector(&self) -> &Selector {
@@ -114,7 +121,8 @@ impl Selection {
     /// because another daemon, even another user's, can take over a socket's path.
     ///
     /// # Errors
-    /// `unreachable` if that daemon is not running, and `ambiguous` if several could be meant.
+    /// `unreachable` if that daemon is not running, `ambiguous` if several could be meant, and `has_overlay`
+    /// if it has joined another overlay since the first call.
     pub(crate) fn client(&self) -> Result<Client, Failure> {
         if let Some(first) = self.first_reached.get() {
             return self.reconnect(first);
@@ -226,8 +234,10 @@ impl Selection {
         let running = self.runtime.search(|entry| selector.allows_daemon(entry));
         for (account, default) in &self.accounts {
             let daemons = running.iter().filter(|daemon| daemon.account == *account).cloned().collect();
-            if let Some(choice) = only_or_default(daemons, default.as_deref()) {
-                return choice;
+            match only_or_default(daemons, default.as_deref()) {
+                Some(Choice::Running(running)) => return self.unless_rivalled(selector, running),
+                Some(choice) => return choice,
+                None => {}
             }
             if !has_flags {
                 continue;
@@ -245,15 +255,50 @@ impl Selection {
         Choice::Nothing
     }
 
+    /// Chooses `running`, the only daemon that the flags allow, unless a stopped member could be meant.
+    fn unless_rivalled(&self, selector: &Selector, running: Box<Running>) -> Choice {
+        let account = running.account;
+        let default = self.default_data_of(account);
+        if Some(running.entry.data.as_path()) == default {
+            return Choice::Running(running);
+        }
+        match self.rivals(selector, &running).into_iter().next() {
+            None => Choice::Running(running),
+            // The default member would also be meant if both ran.
+            Some(data) if Some(data.as_path()) == default => Choice::Stopped { account, data },
+            Some(_) => Choice::Several(vec![*running]),
+        }
+    }
+
+    /// The data directories of the stopped members that a command could mean as well as `running`.
+    fn rivals(&self, selector: &Selector, running: &Running) -> Vec<PathBuf> {
+        let mut rivals = Vec::new();
+        for (account, default) in &self.accounts {
+            rivals.extend(stopped::directories(default.as_deref(), &self.runtime));
+            if *account == running.account {
+                break;
+            }
+        }
+        rivals.retain(|data| daemon::has_member(data) && daemon::canonical(data) != running.entry.data);
+
+        if selector.name.is_some() || selector.overlay.is_some() {
+            let is_rival = |member: Member| {
+                selector.allows_member(&member)
+                    && Some(member.overlay()) != running.entry.overlay_name.as_ref()
+            };
+            rivals.retain(|data| Member::read(data).is_some_and(is_rival));
+        }
+        rivals
+    }
+
     /// The daemon that is set up for commands without flags, if there is one.
     fn choose_default(&self) -> Option<Choice> {
         for (account, default) in &self.accounts {
             let Some(data) = default else { continue };
-            // The file isn't parsed, because its damage may be why the member is stopped.
-            let has_member = data.join("overlay.toml").exists();
             let stopped = || Choice::Stopped { account: *account, data: data.clone() };
-            if has_member {
-                let running = self.runtime.find(data).map(Box::new);
+            let running = self.runtime.find(data).map(Box::new);
+            // After a leave, the next `set` or `leave` must not go on to another overlay.
+            if daemon::has_member(data) || daemon::has_archive(data) {
                 return Some(running.map_or_else(stopped, Choice::Running));
             }
 
@@ -264,25 +309,34 @@ impl Selection {
                 if let Some(choice) = only_or_default(daemons, Some(data)) {
                     return Some(choice);
                 }
-                // It has no socket while it starts. And a `leave` stops it, but the next `leave` or `join`
-                // must not go on to the caller's member, or start one of root.
-                if daemon::lock_holder(data).is_some() || daemon::has_archive(data) {
-                    return Some(stopped());
-                }
+            }
+
+            // A daemon has no socket while it starts, for example while it waits for its invite.
+            if running.is_none() && daemon::lock_holder(data).is_some() {
+                return Some(stopped());
             }
         }
         None
     }
 
     fn reach(&self, running: Running) -> Client {
-        Client::new(&self.first_reached.get_or_init(|| running).entry.socket)
+        Client::new(&self.record_first(running).entry.socket)
+    }
+
+    /// Records `running`, unless the command has reached a daemon before. Returns the first one.
+    fn record_first(&self, running: Running) -> &Running {
+        let first = self.first_reached.get_or_init(|| running);
+        if let Some(overlay) = first.entry.overlay {
+            self.overlay.get_or_init(|| overlay);
+        }
+        first
     }
 
     fn reach_socket(&self, socket: &Path) -> Client {
         // A forwarded socket has no entry beside it, so only its path identifies the daemon.
         let is_same = |entry: &Entry| entry.socket.file_name() == socket.file_name();
         if let Some(running) = runtime_of(socket).search(is_same).pop() {
-            self.first_reached.get_or_init(|| running);
+            self.record_first(running);
         }
         Client::new(socket)
     }
@@ -292,16 +346,20 @@ impl Selection {
     fn reconnect(&self, first: &Running) -> Result<Client, Failure> {
         let find_in = |runtime: &Runtime| {
             let daemons = runtime.search(|entry| entry.data == first.entry.data);
-            daemons.into_iter().find(|daemon| daemon.user == first.user).map(|daemon| daemon.entry.socket)
+            daemons.into_iter().find(|daemon| daemon.user == first.user).map(|daemon| daemon.entry)
         };
-        let socket = match &self.selector.socket {
+        let typed = self.selector.socket.as_ref();
+        let entry = match typed {
             Some(typed) => {
-                let found = find_in(&runtime_of(typed));
-                found.is_some_and(|found| found.file_name() == typed.file_name()).then(|| typed.clone())
+                find_in(&runtime_of(typed)).filter(|found| found.socket.file_name() == typed.file_name())
             }
             None => find_in(&self.runtime),
         };
-        socket.map(Client::new).ok_or_else(|| self.gone_failure(&first.entry))
+        let entry = entry.ok_or_else(|| self.gone_failure(&first.entry))?;
+        if let Some((id, name)) = entry.overlay.zip(entry.overlay_name) {
+            self.keep_to(&Overlay { name, id })?;
+        }
+        Ok(Client::new(typed.unwrap_or(&entry.socket)))
     }
 
     fn default_data_of(&self, account: Account) -> Option<&Path> {

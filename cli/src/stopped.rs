@@ -1,5 +1,6 @@
 //! The members on this machine whose daemons are not running,
-//! so that an error can name the command that starts them.
+//! so that a command doesn't take another daemon for one of them, and an error can name the command that
+//! starts them.
 //!
 //! A reboot empties the runtime directory. So the default data directory has a list of the others that the
 //! user has started.
@@ -12,6 +13,7 @@ use chinwag_base::{Name, OverlayName};
 use chinwag_os::fs::{create_private_dir_all, open_input, replace};
 use chinwag_os::hints::quote;
 use chinwag_os::{User, dirs};
+use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::time::UNIX_EPOCH;
 
@@ -164,18 +166,26 @@ fn name_in_invalid_file(data: &Path) -> Option<Name> {
 }
 
 /// Adds the canonical directory `data` to the list in the directory `default`.
-/// Errors are ignored: only hints need the list.
+/// Errors are ignored, because a daemon must also start for a user without a writable home directory.
 pub(crate) fn remember(default: Option<&Path>, data: &Path) {
     let Some(default) = default.filter(|default| daemon::canonical(default) != data) else { return };
     // Under `sudo`, the list must stay that of one user.
     if is_of_another_user(data) || is_of_another_user(default) {
         return;
     }
-    let others = daemon::other_dirs(default).into_iter().filter(|dir| dir != data && dir.is_dir());
+    if create_private_dir_all(default).is_err() {
+        return;
+    }
+    // Two daemons may start at once. Windows can't lock a directory.
+    let _lock = File::open(default).ok().filter(|dir| dir.lock().is_ok());
+    let listed = daemon::other_dirs(default);
+    if listed.first().is_some_and(|latest| latest == data) {
+        return;
+    }
+    let others = listed.into_iter().filter(|dir| dir != data && dir.is_dir());
     let dirs = [data.to_owned()].into_iter().chain(others).take(DIRS_MAX);
     let text: String = dirs.map(|dir| format!("{}\n", dir.display())).collect();
-    let _ = create_private_dir_all(default)
-        .and_then(|()| replace(&default.join(daemon::OTHER_DIRS_FILE), text.as_bytes()));
+    let _ = replace(&default.join(daemon::OTHER_DIRS_FILE), text.as_bytes());
 }
 
 /// The directory `default` and those of its list, in this order, as far as their daemons have no socket.

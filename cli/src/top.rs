@@ -81,7 +81,8 @@ pub(crate) async fn run(context: &mut Context) -> Result<Exit, Abort> {
     let palette = Palette::of_terminal(context.out.has_color());
     // This also restores the terminal when the program panics.
     let mut terminal = ratatui::try_init()?;
-    let result = watch(&mut terminal, &context.selection, model, palette).await;
+    let selection = &context.selection;
+    let result = selection.in_same_overlay(watch(&mut terminal, selection, model, palette)).await;
     ratatui::try_restore()?;
     result
 }

@@ -78,10 +78,13 @@ mod keys {
 /// Members that join, fail and leave.
 mod members {
     mod admission;
+    mod another_overlay;
     mod counted_while_offline;
     mod eviction;
     mod failure_detection;
     mod first;
+    mod invite_input;
+    mod leaving;
     mod newcomers;
     mod paused_or_connecting;
     mod removal;

@@ -1,6 +1,7 @@
 use crate::context::Global;
 use crate::daemon::{self, DaemonArgs};
 use crate::render::output::Color;
+use crate::stopped;
 use chinwag_api::{Failure, Kind};
 use std::process::ExitCode;
 
@@ -33,7 +34,19 @@ impl ForegroundArgs {
         } else if global.color != Color::Auto {
             refusal("--color", &chinwag_os::hints::set_variable("NO_COLOR", "1"))
         } else {
+            self.remember_directory();
             Ok(daemon::run(&self.daemon))
+        }
+    }
+
+    /// Lists the data directory among the user's, so that later commands know of its member while it is
+    /// stopped. The members of a lab are temporary.
+    fn remember_directory(&self) {
+        if let Some(data) = &self.daemon.data
+            && !self.daemon.check
+            && daemon::config::Config::from_args(&self.daemon).is_ok_and(|config| !config.lab)
+        {
+            stopped::remember(daemon::default_dir().ok().as_deref(), &daemon::canonical(data));
         }
     }
 }

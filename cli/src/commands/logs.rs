@@ -80,7 +80,8 @@ fn level_parser() -> impl TypedValueParser<Value = Level> {
 impl LogsArgs {
     pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
         let number = context.global.name.as_ref().and_then(|name| name.as_str().parse::<usize>().ok());
-        match (self.print(context).await, number) {
+        let selection = context.selection.clone();
+        match (selection.in_same_overlay(self.print(context)).await, number) {
             (Err(Abort::Failure(failure)), Some(number)) if failure.kind == Kind::Unreachable => {
                 Err(Failure::new(Kind::Unreachable, format!("no daemon named {number} is running"))
                     .because("-n selects a daemon by its name")

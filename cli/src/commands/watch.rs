@@ -23,7 +23,8 @@ use std::time::Duration;
 ///
 /// Each line has the time, the change, the key, the value, the member that wrote it, and the delay until it
 /// was visible here. A `merge` has the value that wins among concurrent ones, and the member whose write has
-/// just arrived. If the daemon stops, the watch ends with exit code 3.
+/// just arrived. If the daemon stops, the watch ends with exit code 3. If it joins another overlay, each
+/// kind of watch ends with exit code 4.
 ///
 /// With --json each change has a `position`, and --position continues from it without a gap. A daemon keeps
 /// the last 4,096 changes since its start. If the position is older, the watch says so and shows the current
@@ -66,7 +67,11 @@ impl WatchArgs {
     pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
         match self.effect {
             Some(effect) => effect.run(context, self.pattern.pattern.as_deref()).await,
-            None => until_output_closed(context.out.closed(), self.print(context)).await,
+            None => {
+                let selection = context.selection.clone();
+                until_output_closed(context.out.closed(), selection.in_same_overlay(self.print(context)))
+                    .await
+            }
         }
     }
 
@@ -88,7 +93,7 @@ impl WatchArgs {
 
             // `--reconnect` applies only once the watch has begun,
             // so that a mistyped daemon name fails at once.
-            let may_pass = is_away(&failure) || failure.kind == Kind::Inconclusive;
+            let may_pass = is_away(&failure) || matches!(failure.kind, Kind::Inconclusive | Kind::NoOverlay);
             if !(self.reconnect && printer.has_begun && may_pass) {
                 return Err(failure.into());
             }
@@ -106,8 +111,16 @@ impl WatchArgs {
         let position = printer.position.clone();
         let mut watch =
             client.watch_with_query(&WatchQuery { pattern, position, current: self.current }).await?;
+        if self.reconnect {
+            context.selection.check_overlay(&client).await?;
+        }
         while printer.left != Some(0) {
-            printer.show(context, watch.next().await?)?;
+            let item = watch.next().await?;
+            // An evicted daemon keeps the stream open when it joins, and sends a reset.
+            if matches!(item, WatchItem::Reset(_)) {
+                context.selection.check_overlay(&client).await?;
+            }
+            printer.show(context, item)?;
         }
         Ok(())
     }

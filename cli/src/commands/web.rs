@@ -46,11 +46,14 @@ impl WebArgs {
             context.out.line(&reply.url)?;
             context.out.note("Open this address in a browser on this machine. Ctrl-C ends it.")?;
         }
-        tokio::select! {
-            () = server.serve(proxy(daemon)) => {}
-            () = stop.wait() => {}
-        }
-        Ok(Exit::Yes)
+        let serve = async {
+            tokio::select! {
+                () = server.serve(proxy(daemon)) => {}
+                () = stop.wait() => {}
+            }
+            Ok(Exit::Yes)
+        };
+        context.selection.in_same_overlay(serve).await
     }
 }
 

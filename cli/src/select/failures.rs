@@ -1,6 +1,7 @@
 //! The errors for a command that can't use the daemon that it means, and their hints.
 
 use super::{Choice, NAME_ENV, Selection, Selector};
+use crate::daemon;
 use crate::nearest::nearest;
 use crate::stopped::{self, Member};
 use chinwag_api::runtime::{Account, Entry, Running};
@@ -55,7 +56,11 @@ impl Selection {
 
     fn is_selected_by_name(&self, daemon: &Running) -> bool {
         let by_name = Selector { name: Some(daemon.entry.name.clone()), ..Selector::default() };
-        daemon.account == Account::Own || self.selects(&by_name, daemon)
+        match daemon.account {
+            // Two running daemons never have one name, so only a stopped member can take it.
+            Account::Own => self.rivals(&by_name, daemon).is_empty() || self.selects(&by_name, daemon),
+            _ => self.selects(&by_name, daemon),
+        }
     }
 
     fn selects(&self, selector: &Selector, daemon: &Running) -> bool {
@@ -70,6 +75,9 @@ impl Selection {
     }
 
     pub(super) fn ambiguous_failure(&self, daemons: &[Running]) -> Failure {
+        if let [only] = daemons {
+            return self.rivals_failure(only);
+        }
         let first = &daemons[0].entry;
         let of = self.of_overlay();
         let message =
@@ -83,6 +91,22 @@ impl Selection {
             }
             _ => failure.hint(set_variable(NAME_ENV, first.name.as_str())),
         }
+    }
+
+    /// The error for the only `running` daemon, while a stopped member could be meant too.
+    fn rivals_failure(&self, running: &Running) -> Failure {
+        let Entry { name, overlay_name, .. } = &running.entry;
+        let of = overlay_name.as_ref().map(|overlay| format!(" in {overlay}")).unwrap_or_default();
+        let mut failure = Failure::new(Kind::Ambiguous, "several members are set up here; pick one")
+            .because(format!("{name} is running{of}"))
+            .hint(format!("chinwag {} …", self.flag_for(running)));
+        for data in self.rivals(&self.selector, running) {
+            failure = match Member::read(&data) {
+                Some(member) if stopped::check(&data).is_ok() => member.add_to(failure),
+                _ => failure.because(format!("{} has a member too", data.display())),
+            };
+        }
+        failure
     }
 
     /// The error for a daemon that the command has reached before, and that has no socket now.
@@ -119,8 +143,18 @@ impl Selection {
             failure = failure.because(format!("-n selects one that runs: {}", names(&running)));
         }
 
+        let has_left = daemon::has_archive(data) && !daemon::has_member(data);
+        if has_left {
+            failure = failure.because(format!("the member in {} has left its overlay", data.display()));
+        }
         match Member::read(data) {
             Some(member) => self.with_start_hints(failure, &[member]),
+            None if has_left && account == Account::Own => {
+                if let Some(first) = running.first() {
+                    failure = failure.hint(format!("chinwag -n {} …", first.entry.name));
+                }
+                failure.hint("chinwag init NAME").hint("chinwag join TOKEN")
+            }
             // The start explains what is wrong with the member's files.
             None => failure.hint(stopped::up_command(self.default_data_of(Account::Own), data)),
         }

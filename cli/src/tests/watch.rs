@@ -35,6 +35,9 @@ async fn a_watch_resumes_from_its_position_after_a_reconnect() {
 
     let asked = Mutex::new(0);
     let env = TestEnv::with_daemon(move |request| {
+        if request.path == paths::STATUS {
+            return FakeResponse::ok(&crate::fixtures::status());
+        }
         let mut asked = asked.lock().unwrap();
         *asked += 1;
         match *asked {

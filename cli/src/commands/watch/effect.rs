@@ -15,6 +15,7 @@ use crate::exit::Abort;
 use crate::process::{exit_after_signal, listen};
 use crate::render::output::Tone;
 use crate::render::time::{now_unix_ms, timestamp};
+use crate::select::is_overlay_change;
 use chinwag_api::client::Watch;
 use chinwag_api::{
     AppliedOp, CellQuery, Change, Client, Exit, Failure, KeysQuery, Kind, Pattern, WatchItem, human,
@@ -120,7 +121,7 @@ enum Watched {
 }
 
 impl WatchAction {
-    /// Follows the daemon through all failures, except a mistake in the arguments.
+    /// Follows the daemon through all failures, except a mistake in the arguments and another overlay.
     async fn serve(&mut self, context: &mut Context) -> Result<Infallible, Abort> {
         let mut has_connected = false;
         loop {
@@ -137,6 +138,9 @@ impl WatchAction {
                 Err(failure) if !has_connected && is_mistake(&failure) => return Err(failure.into()),
                 Err(failure) => failure,
             };
+            if is_overlay_change(&failure) {
+                return Err(failure.into());
+            }
             self.note_failure(context, failure)?;
             if let Ok(event) = timeout(RECONNECT_DELAY, next_event(&mut self.command)).await {
                 self.on_command_event(context, event)?;
@@ -184,6 +188,7 @@ impl WatchAction {
                 event = next_event(&mut self.command) => self.on_command_event(context, event)?,
                 () = sleep_until(self.due.unwrap_or_else(Instant::now)), if self.due.is_some() => {
                     (self.due, first_change) = (None, None);
+                    context.selection.check_overlay(client).await?;
                     self.act(context, client).await?;
                     if self.last_failure.take().is_some() {
                         context.out.note("the watch works again")?;
