@@ -56,7 +56,7 @@ const COMMANDS: &Guesses = &[
     (&["subscribe", "follow", "tail"], "chinwag watch"),
     (&["upload", "send", "share"], "chinwag file put PATH"),
     (&["download", "cat", "fetch"], "chinwag file get NAME"),
-    (&["export", "dump", "backup", "save"], "chinwag data export > FILE"),
+    (&["export", "dump", "backup", "save"], "chinwag data export -o FILE"),
     (&["import", "load"], "chinwag data import FILE"),
     (&["batch", "txn"], "chinwag data batch FILE"),
     (&["snapshot", "snapshots"], "chinwag data snapshots"),
@@ -83,7 +83,7 @@ const FILE_COMMANDS: &Guesses = &[
 ];
 
 const DATA_COMMANDS: &Guesses = &[
-    (&["dump", "backup", "save"], "chinwag data export > FILE"),
+    (&["dump", "backup", "save"], "chinwag data export -o FILE"),
     (&["load"], "chinwag data import FILE"),
     (&["check", "verify"], "chinwag doctor --store"),
 ];

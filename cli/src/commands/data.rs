@@ -15,7 +15,7 @@ use chinwag_api::Exit;
 /// Export, import, restore and compact the stored keys
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
-  chinwag data export > backup.jsonl
+  chinwag data export -o backup.jsonl
   chinwag data restore yesterday 'app/*'")]
 pub(crate) struct DataArgs {
     #[command(subcommand)]

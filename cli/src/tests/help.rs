@@ -22,8 +22,8 @@ fn a_suggestion_repeats_the_flags_that_chose_the_daemon() {
     }
     let beta = invocation("chinwag -n beta status");
     assert_eq!(
-        beta.localize_hint("chinwag data export > FILE && chinwag up"),
-        "chinwag -n beta data export > FILE && chinwag -n beta up"
+        beta.localize_hint("chinwag data export -o FILE && chinwag up"),
+        "chinwag -n beta data export -o FILE && chinwag -n beta up"
     );
     assert_eq!(
         beta.localize_hint("see who is up: chinwag members"),

@@ -279,7 +279,7 @@ fn compare_with_replica(examined: &ExaminedStore, live: ReplicaSummary) -> Findi
         english::count(live_keys, "key"),
         english::count(keys, "key"),
     );
-    Finding::bad("live", message, "save the data: chinwag data export > FILE, and then chinwag restart")
+    Finding::bad("live", message, "save the data: chinwag data export -o FILE, and then chinwag restart")
         .hint(REPORT_HINT)
 }
 

@@ -144,7 +144,7 @@ fn check_files(state: &State, is_member: bool) {
 }
 
 fn lost_file_problem(data_dir: &DataDir, file: DataFile) -> Problem {
-    const EXPORT: &str = "chinwag data export > FILE    saves the keys";
+    const EXPORT: &str = "chinwag data export -o FILE    saves the keys";
     const FREE_SPACE: &str =
         "if this lasts, free space on the disk, so that the daemon can write the file anew";
     const RESTORE: &str = "restore the file from a backup";

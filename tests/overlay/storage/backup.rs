@@ -364,3 +364,21 @@ async fn a_line_above_the_limit_needs_force_except_in_the_daemons_own_files() {
     let restore = ImportQuery { snapshot: Some(name), existing: Existing::Skip, ..ImportQuery::default() };
     assert_eq!(ada.client.import(std::io::empty(), &restore).await.unwrap().unchanged, 1);
 }
+
+#[tokio::test]
+async fn an_export_to_a_file_is_private_and_a_failed_one_keeps_the_last_backup() {
+    use std::os::unix::fs::PermissionsExt as _;
+    let env = TestEnv::new();
+    let [mut ada] = env.overlay(["ada"]).await;
+    ada.write(vec![set("password", "hunter2")]).await.unwrap();
+    env.run("-n ada data export -o backup").await.exits(0);
+    let path = env.path().join("backup");
+    let backup = std::fs::read_to_string(&path).unwrap();
+    assert_eq!(backup, env.run("-n ada data export").await.out);
+    assert_eq!(path.metadata().unwrap().permissions().mode() & 0o777, 0o600);
+
+    env.run("-n ada data export nothing/* -o backup").await.exits(1);
+    ada.shut_down().await;
+    env.run("-n ada data export -o backup").await.exits(3);
+    assert_eq!(std::fs::read_to_string(&path).unwrap(), backup);
+}

@@ -1,10 +1,13 @@
 use crate::commands::after::AfterArgs;
 use crate::commands::pattern::PatternArg;
 use crate::context::Context;
+use crate::destination::{Destination, Existing, write_failure};
 use crate::exit::Abort;
 use crate::render::text;
 use chinwag_api::export::Encoder;
-use chinwag_api::{Cell, Cells, CellsQuery, Client, DhtKind, DhtRecordsQuery, Exit, Failure, FilesQuery};
+use chinwag_api::{Cells, CellsQuery, Client, DhtKind, DhtRecordsQuery, Exit, Failure, FilesQuery};
+use chinwag_base::FileAttributes;
+use std::path::PathBuf;
 
 /// Export keys as JSON lines
 ///
@@ -15,13 +18,16 @@ use chinwag_api::{Cell, Cells, CellsQuery, Client, DhtKind, DhtRecordsQuery, Exi
 /// An export has no files and no DHT records. Save those with `chinwag file get` and `chinwag dht get`.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
-  chinwag data export > backup.jsonl
-  chinwag data export 'app/*' | gzip > app.jsonl.gz")]
+  chinwag data export -o backup.jsonl
+  chinwag data export 'app/*' | jq .key")]
 pub(crate) struct ExportArgs {
     #[command(flatten)]
     pattern: PatternArg,
     #[command(flatten)]
     after: AfterArgs,
+    /// Write to this file, which is replaced only by a complete export; a new one gets the mode 600
+    #[arg(short, long, value_name = "FILE")]
+    output: Option<PathBuf>,
 }
 
 impl ExportArgs {
@@ -31,14 +37,19 @@ impl ExportArgs {
         let is_chosen = self.pattern.pattern.as_deref().is_some_and(|pattern| pattern != "*");
         let pattern = self.pattern.pattern;
         let query = CellsQuery { pattern: pattern.clone(), token, timeout_ms, ..CellsQuery::default() };
-        let mut encoder = Encoder::default();
-        let mut count = 0;
-        pages(&client, query, |cells| {
-            count += cells.len() as u64;
-            context.out.raw(encoder.push(&cells).as_bytes())
-        })
-        .await?;
-        context.out.raw(encoder.finish().as_bytes())?;
+        let count = match &self.output {
+            None => export(&client, query, |bytes| Ok(context.out.raw(bytes)?)).await?,
+            Some(path) => {
+                let failed = |error| write_failure(path, &error);
+                let file = Destination::open(path, Existing::Replace, FileAttributes::default());
+                let mut file = file.and_then(|file| file.truncate(0)).map_err(failed)?;
+                let count = export(&client, query, |bytes| Ok(file.write(bytes).map_err(failed)?)).await?;
+                if count > 0 || !is_chosen {
+                    file.finish().map_err(failed)?;
+                }
+                count
+            }
+        };
         context.out.note(&format!("{} exported", text::count(count, "key")))?;
         note_files_and_records(context, &client, pattern).await?;
         // A script must not mistake an empty export for a backup.
@@ -84,18 +95,22 @@ async fn has_records(client: &Client, pattern: Option<String>) -> Result<bool, F
     }
 }
 
-/// Reads a daemon's cells, and passes each page to a callback.
-async fn pages(
+/// Reads a daemon's cells page by page, and passes their lines to `write`. Returns the number of keys.
+async fn export(
     client: &Client,
     mut query: CellsQuery,
-    mut take: impl FnMut(Vec<Cell>) -> std::io::Result<()>,
-) -> Result<(), Abort> {
+    mut write: impl FnMut(&[u8]) -> Result<(), Abort>,
+) -> Result<u64, Abort> {
+    let mut encoder = Encoder::default();
+    let mut count = 0;
     loop {
         let Cells { cells, next } = client.cells(&query).await?;
+        count += cells.len() as u64;
+        write(encoder.push(&cells).as_bytes())?;
         query.cursor = next.filter(|_| !cells.is_empty());
-        take(cells)?;
         if query.cursor.is_none() {
-            return Ok(());
+            write(encoder.finish().as_bytes())?;
+            return Ok(count);
         }
     }
 }

@@ -72,7 +72,7 @@ pub(super) async fn check_room_to_rewrite(state: &State) -> Result<(), Failure> 
     Err(Failure::new(Kind::Storage, "the daemon can't write a damaged database anew")
         .because(why)
         .hint("free space on the disk, and repeat the command")
-        .hint("before the daemon stops, save its keys on another disk: chinwag data export > FILE"))
+        .hint("before the daemon stops, save its keys on another disk: chinwag data export -o FILE"))
 }
 
 /// Refuses a restart that would end the only good copy of the keys.
