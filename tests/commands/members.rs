@@ -62,6 +62,9 @@ async fn a_killed_member_is_explained() {
     wait_for_success(&env, "-n ada ip bob", "127.0.0.1").await;
     bob.kill_9();
     wait_for_success(&env, "-n ada explain bob", ": its address refuses connections.").await;
+    let offline =
+        env.run("-n ada ip bob").await.exits(1).assert_stderr("its last known address is 127.0.0.1");
+    assert_eq!(offline.out, "");
     // The exit code also depends on the machine's disk and network.
     let doctor = env.run("-n ada doctor").await;
     assert!(doctor.out.contains("chinwag -n ada explain bob"), "{doctor:#?}");

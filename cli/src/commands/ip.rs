@@ -12,7 +12,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Print the IP address at which this machine reaches a member
 ///
 /// Exits with 1 and prints no address if the member is reached only through a relay or a NAT.
-/// For an offline member it prints the last known address, and exits with 1.
+/// The same holds for an offline member, because another machine may have its address by now.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   chinwag ip bob
@@ -53,15 +53,16 @@ impl IpArgs {
             return Err(failure.hint("connect both machines to one network, or to a VPN").into());
         }
 
-        if !context.out.json(&member)? {
+        let is_printed = context.out.json(&member)?;
+        if member.health.status != HealthStatus::Passing {
+            let state = printable(&member.health.output);
+            context.out.note(&format!("! {state}; its last known address is {}", member.address))?;
+            return Ok(Exit::No);
+        }
+        if !is_printed {
             context.out.line(&member.address.to_string())?;
         }
-        if member.health.status == HealthStatus::Passing {
-            return Ok(Exit::Yes);
-        }
-        let state = printable(&member.health.output);
-        context.out.note(&format!("! {state}; this is its last known address"))?;
-        Ok(Exit::No)
+        Ok(Exit::Yes)
     }
 
     async fn find(&self, client: &Client) -> Result<CatalogMember, Failure> {

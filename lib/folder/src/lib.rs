@@ -28,7 +28,7 @@ mod tree;
 mod unpack;
 
 pub use exclusion::{Exclusions, Filter, Root, is_own_name};
-pub use pack::pack;
+pub use pack::{Omission, pack};
 pub use unpack::unpack;
 
 use chinwag_os::fs::entry_name;

@@ -12,9 +12,17 @@ pub(super) const BLOCK_BYTES: u64 = chinwag_api::file::cut::BLOCK_BYTES as u64;
 /// The zeros that end an archive.
 const END_BYTES: u64 = 2 * BLOCK_BYTES;
 
+/// An entry that is left out of an archive, although the filter lets it pass.
+#[derive(Debug)]
+pub struct Omission {
+    /// The entry's path, and why it is left out.
+    pub text: String,
+    /// Whether the archive lacks content for it. A socket, a device or a file that has vanished has none.
+    pub is_loss: bool,
+}
+
 /// Returns the archive of the folder `root`, in which it is called `name`, and the archive's length if no
-/// file changes. `omitted` receives the path of each entry that is left out although `filter` lets it pass, and the
-/// reason; some only while the archive is read.
+/// file changes. `omitted` receives some omissions only while the archive is read.
 ///
 /// # Errors
 /// If an entry can't be read, is the key in a data directory, or is too deep.
@@ -22,7 +30,7 @@ pub fn pack(
     root: OpenDir,
     name: &str,
     filter: &Filter<'_>,
-    omitted: Sender<String>,
+    omitted: Sender<Omission>,
 ) -> io::Result<(impl Read + Send + use<>, u64)> {
     let mut tree = Tree::new(root);
     let entries = scan(&mut tree, filter, &omitted)?;
@@ -36,7 +44,7 @@ pub fn pack(
 }
 
 /// Lists the entries of a folder in the order of its archive.
-fn scan(tree: &mut Tree, filter: &Filter<'_>, omitted: &Sender<String>) -> io::Result<Vec<Entry>> {
+fn scan(tree: &mut Tree, filter: &Filter<'_>, omitted: &Sender<Omission>) -> io::Result<Vec<Entry>> {
     let mut entries = Vec::new();
     let mut waiting = vec![PathBuf::new()];
     while let Some(inner) = waiting.pop() {
@@ -83,17 +91,24 @@ fn headers(name: &str, entry: &Entry) -> io::Result<Vec<u8>> {
 fn open(
     tree: &mut Tree,
     inner: &Path,
-    omitted: &Sender<String>,
+    omitted: &Sender<Omission>,
 ) -> io::Result<Option<(Entry, Option<SourceFile>)>> {
     let path = tree.path_of(inner);
-    let why = match describe(tree, inner) {
-        Ok(opened) => return Ok(Some(opened)),
+    let (why, is_loss) = match describe(tree, inner) {
+        Ok((entry, file)) => {
+            let checked = match &entry.content {
+                Content::Link { target } => check_link(inner, target),
+                Content::Dir | Content::File { .. } => Ok(()),
+            };
+            let Err(error) = checked else { return Ok(Some((entry, file))) };
+            (error.to_string(), true)
+        }
         Err(error) if inner.as_os_str().is_empty() => return Err(at(&path)(error)),
-        Err(error) if has_vanished(&error) => "it has vanished".to_owned(),
-        Err(error) if error.kind() == ErrorKind::Unsupported => error.to_string(),
+        Err(error) if has_vanished(&error) => ("it has vanished".to_owned(), false),
+        Err(error) if error.kind() == ErrorKind::Unsupported => (error.to_string(), false),
         Err(error) => return Err(at(&path)(error)),
     };
-    let _ = omitted.send(format!("{}: {why}", path.display()));
+    let _ = omitted.send(Omission { text: format!("{}: {why}", path.display()), is_loss });
     Ok(None)
 }
 
@@ -121,7 +136,6 @@ fn describe(tree: &mut Tree, inner: &Path) -> io::Result<(Entry, Option<SourceFi
     let file = match kind {
         EntryKind::Link => {
             let target = location.read_link()?;
-            check_link(inner, &target)?;
             return Ok((Entry::new(inner.to_owned(), Content::Link { target }, 0o777, 0), None));
         }
         // Opening a device can have an effect.
@@ -150,7 +164,7 @@ struct Packer {
     /// The paths in the folder that remain, the next one last.
     paths: Vec<PathBuf>,
     entry: Box<dyn Read + Send>,
-    omitted: Sender<String>,
+    omitted: Sender<Omission>,
 }
 
 impl Packer {

@@ -197,8 +197,11 @@ fn an_entry_that_an_archive_cannot_have_is_left_out_and_named() {
     fs::remove_file(dir.path().join("swap")).unwrap();
     fs::remove_dir_all(dir.path().join("cache")).unwrap();
     assert_eq!(paths_in(archive), ["top/", "top/kept"]);
-    let omitted: Vec<String> =
-        omitted.try_iter().map(|line| line.replace(dir.path().to_str().unwrap(), "")).collect();
+    let (omitted, losses): (Vec<String>, Vec<bool>) = omitted
+        .try_iter()
+        .map(|omission| (omission.text.replace(dir.path().to_str().unwrap(), ""), omission.is_loss))
+        .unzip();
+    assert_eq!(losses, [true, false, false, false]);
     let socket = format!("/socket: {UNSUPPORTED_TYPE}");
     let link = "/link: its link to ../x may lead out of the folder";
     assert_eq!(omitted, [link, &socket, "/cache: it has vanished", "/swap: it has vanished"]);

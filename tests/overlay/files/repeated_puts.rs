@@ -172,10 +172,11 @@ async fn a_project_arrives_without_its_outside_links_and_is_not_writable_by_all(
         .for_each(|name| write(&env, &format!("project/{name}"), name));
     shell(&env, "chmod -R 777 project").await.exits(0);
     symlink("/usr/bin/python3", env.path().join("project/.venv/python3")).unwrap();
-    let put = env.run("file put project --exclude *.tmp").await.exits(0);
+    let put = env.run("file put project --exclude *.tmp").await.exits(1);
     put.assert_stderr(
         "! left out project/.venv/python3: its link to /usr/bin/python3 may lead out of the folder",
     );
+    env.run("file put project --exclude *.tmp --exclude python3").await.exits(0);
     let listed =
         shell(&env, "chinwag file get project -o copy; find copy ! -perm -002 | sort | xargs").await.exits(0);
     assert_eq!(listed.out, "copy copy/.venv copy/.venv/pyvenv.cfg copy/main.py\n");

@@ -85,7 +85,7 @@ async fn adding_a_service_that_listens_only_on_loopback_warns() {
 }
 
 #[tokio::test]
-async fn ip_prints_a_members_address_and_warns_if_it_is_offline() {
+async fn ip_prints_a_members_address_only_while_it_is_online() {
     let env = TestEnv::new();
     let [alpha, mut beta] = env.overlay(["alpha", "beta"]).await;
     let session = "
@@ -100,9 +100,12 @@ async fn ip_prints_a_members_address_and_warns_if_it_is_offline() {
     assert_transcript(&env, session).await;
     beta.shut_down().await;
     alpha.wait_for_state("beta", chinwag_api::MemberState::Stopped).await;
-    let offline =
-        env.run("ip beta").await.exits(1).assert_stderr("beta is stopped; this is its last known address");
-    assert_eq!(offline.out, "127.0.0.1\n");
+    let offline = env
+        .run("ip beta")
+        .await
+        .exits(1)
+        .assert_stderr("beta is stopped; its last known address is 127.0.0.1");
+    assert_eq!(offline.out, "");
 }
 
 #[tokio::test]

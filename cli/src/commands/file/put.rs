@@ -28,9 +28,9 @@ const EXCLUDE_HELP: &str = "Leave out the arguments, and the entries of folders,
 /// for a week. An interrupted put stores no file. If a file changes meanwhile, the put fails; if it only
 /// grows, its initial length is stored.
 ///
-/// A repeated put sends only the chunks that have changed. Of a folder it leaves out, and names, the links
-/// that lead outside, sockets and devices. A daemon's secret key is refused. Root follows another user's link
-/// only to a directory of that user.
+/// A repeated put sends only the chunks that have changed. Of a folder it leaves out, and names, sockets,
+/// devices and links that lead outside. For such a link it exits with 1, unless --exclude has it. A daemon's
+/// secret key is refused. Root follows another user's link only to a directory of that user.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   chinwag file put film.mkv photos/
@@ -139,10 +139,13 @@ impl PutArgs {
         let stored = stored?;
         context.out.on_stored();
         let sign = context.out.paint_message(Tone::Warning, "!");
-        for omission in omitted.try_iter() {
-            context.out.note(&format!("{sign} left out {}", printable(&omission)))?;
+        let omissions = Vec::from_iter(omitted.try_iter());
+        for omission in &omissions {
+            context.out.note(&format!("{sign} left out {}", printable(&omission.text)))?;
         }
-        print_stored(context, &stored)
+        let exit = print_stored(context, &stored)?;
+        // A script must not take the stored folder for a whole copy.
+        Ok(if omissions.iter().any(|omission| omission.is_loss) { exit.max(Exit::No) } else { exit })
     }
 
     fn name(&self, path: &Path) -> Result<FileName, Failure> {
@@ -202,7 +205,7 @@ fn open(
     name: &FileName,
     query: &mut FilePutQuery,
     filter: &Filter<'_>,
-    omitted: mpsc::Sender<String>,
+    omitted: mpsc::Sender<folder::Omission>,
 ) -> io::Result<Source> {
     if path == Path::new("-") {
         return Ok(Source::Stream(chinwag_os::stdio::stdin_file()?));

@@ -308,11 +308,9 @@ fn invalid_tree(why: ManifestError) -> Failure {
 
 fn explain_ended_upload(failure: Failure) -> Failure {
     match failure.kind {
-        Kind::ConditionFailed => {
-            Failure::new(Kind::Refused, "the put was cancelled, and has changed nothing")
-                .because("the daemon's node has restarted since the put began")
-                .hint("repeat the put")
-        }
+        Kind::ConditionFailed => Failure::new(Kind::Refused, "the put was cancelled, and no file was stored")
+            .because("the daemon's node has restarted since the put began")
+            .hint("repeat the put"),
         _ => failure,
     }
 }

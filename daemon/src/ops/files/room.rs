@@ -67,14 +67,9 @@ pub(super) async fn ended(
 ) -> Result<Failure, Failure> {
     let no_room = reasons(&*state.member_engine().await?, &refusing).await?;
     let failure = match no_room.names(Room::Full).is_empty() {
-        true => {
-            Failure::new(Kind::Storage, format!("too few members accept {name}; the put has changed nothing"))
-        }
+        true => Failure::new(Kind::Storage, format!("too few members accept {name}; no file was stored")),
         false => Failure::new(Kind::Storage, format!("{name} does not fit"))
-            .because(format!(
-                "the room ended within its first {}; the put has changed nothing",
-                human::size(len)
-            ))
+            .because(format!("the room ended within its first {}; no file was stored", human::size(len)))
             .hint("chinwag file ls"),
     };
     Ok(with_reasons(failure, &no_room, state.name().as_str()))
