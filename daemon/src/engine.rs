@@ -29,6 +29,7 @@ pub(crate) use hidden_files::HiddenFiles;
 pub(crate) use listen::{unusual_port, usual_port_hint};
 pub(crate) use recovery::{check_files, check_grant};
 pub(crate) use slots::Slots;
+pub(crate) use start::RunningDrivers;
 pub(crate) use state::State;
 pub(crate) use supervisor::Supervisor;
 

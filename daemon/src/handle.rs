@@ -3,7 +3,9 @@
 use crate::config::{Config, Listen, ServerAddress};
 use crate::data_dir::{self, check_not_superseded, store_failure, superseded_failure};
 use crate::dns::DnsServer;
-use crate::engine::{DeferredAddresses, State, StopMode, StopReason, Supervisor, check_files};
+use crate::engine::{
+    DeferredAddresses, RunningDrivers, State, StopMode, StopReason, Supervisor, check_files,
+};
 use crate::events::bus::EventBus;
 use crate::events::{EventSink, LogEvent, node_span};
 use crate::http::{self, TcpServer};
@@ -49,12 +51,17 @@ impl Handle {
     /// # Errors
     /// The first step that fails. Nothing is left running.
     pub(crate) async fn start(config: Config) -> Result<Handle, Failure> {
+        Handle::start_with(config, RunningDrivers::default()).await
+    }
+
+    /// [`Handle::start`], for a caller that may drop the start, and then waits for the `drivers`.
+    pub(crate) async fn start_with(config: Config, drivers: RunningDrivers) -> Result<Handle, Failure> {
         let span = node_span();
-        Handle::start_in(span.clone(), config).instrument(span).await
+        Handle::start_in(span.clone(), config, drivers).instrument(span).await
     }
 
     /// [`Handle::start`], inside the node's span.
-    async fn start_in(span: Span, config: Config) -> Result<Handle, Failure> {
+    async fn start_in(span: Span, config: Config, drivers: RunningDrivers) -> Result<Handle, Failure> {
         data_dir::check_writers(&config.data)?;
         let was_shared = restrict_to_owner(&config.data);
         // No later start finds that access again, so it is reported even if this start fails.
@@ -104,9 +111,8 @@ impl Handle {
         };
 
         let socket = claim.as_ref().map(|claim| claim.socket().to_owned());
-        let state =
-            State::start(config, data_dir, claim, events, deferred, joined.seed(), ops::keys::answers::read)
-                .await?;
+        let state = State::new(config, data_dir, claim, events, deferred, ops::keys::answers::read, drivers)?;
+        let state = state.start(joined.seed()).await?;
 
         // The socket appears only now, when the state is loaded, so that no client sees an empty state.
         let mut listener = match socket.as_deref().map(http::bind).transpose() {

@@ -298,7 +298,7 @@ impl<'a> Startup<'a> {
             services: state.services().clone(),
             progress: driver_progress.clone(),
         };
-        let (stopped, shutdown) = spawn_driver(&tasks, resources);
+        let (stopped, shutdown) = spawn_driver(&tasks, state.drivers(), resources);
 
         Engine {
             keypair: self.keypair,
@@ -329,14 +329,29 @@ impl<'a> Startup<'a> {
     }
 }
 
+/// The drivers that a daemon has started. If a start is dropped while the keys load, its driver still sends
+/// the peers a goodbye, for which the process must wait.
+#[derive(Clone, Default)]
+pub(crate) struct RunningDrivers(watch::Sender<()>);
+
+impl RunningDrivers {
+    /// Waits until no driver runs.
+    pub(crate) async fn ended(&self) {
+        self.0.closed().await;
+    }
+}
+
 fn spawn_driver(
     tasks: &Supervisor,
+    drivers: &RunningDrivers,
     resources: DriverResources,
 ) -> (watch::Receiver<Option<StopReason>>, Shutdown) {
     let (report_stop, stopped) = watch::channel(None);
     let (return_node, node) = oneshot::channel();
+    let running = drivers.0.subscribe();
     tasks.spawn("driver", async move {
         let (reason, node) = driver::run(resources).await;
+        drop(running);
         if let Some(node) = node {
             let _ = return_node.send(Box::new(node));
         }

@@ -1,5 +1,6 @@
 //! The state of a daemon that outlives its engines. Operations and background tasks share it.
 
+use super::RunningDrivers;
 use super::problem::{Problem, ProblemKind, Problems};
 use super::registration::Registration;
 use super::services::{Registry, Services};
@@ -49,6 +50,7 @@ pub(crate) struct State {
     services: Arc<Services>,
     locks: OperationLocks,
     key_reader: KeyReader,
+    drivers: RunningDrivers,
     /// The current engine. It is write-locked during a restart, and `None` after the shutdown.
     engine: RwLock<Option<Arc<Engine>>>,
     registration: Registration,
@@ -95,19 +97,19 @@ pub(crate) struct OperationLocks {
 }
 
 impl State {
-    /// Starts the first engine. `claim` is the daemon's name in the runtime directory, if it serves the API.
-    pub(crate) async fn start(
+    /// `claim` is the daemon's name in the runtime directory, if it serves the API.
+    pub(crate) fn new(
         config: Config,
         data_dir: DataDir,
         claim: Option<Claim>,
         events: EventSink,
         deferred: DeferredAddresses,
-        seed: Option<Seed>,
         key_reader: KeyReader,
-    ) -> Result<Arc<Self>, Failure> {
+        drivers: RunningDrivers,
+    ) -> Result<Self, Failure> {
         let me = data_dir.keypair(DataFile::IdentityKey, clock::entropy).map_err(store_failure)?.id();
         let sink = events.clone();
-        let mut state = State {
+        Ok(State {
             name: claim.as_ref().map_or(&config.name, Claim::name).clone(),
             timeline: Timeline::open(data_dir.file(DataFile::History), me, clock::wall(), move |event| {
                 sink.emit(event)
@@ -123,6 +125,7 @@ impl State {
             events,
             locks: OperationLocks::default(),
             key_reader,
+            drivers,
             engine: RwLock::default(),
             registration: Registration::new(claim),
             addresses: watch::Sender::default(),
@@ -132,11 +135,18 @@ impl State {
             stop: watch::Sender::default(),
             lan: Mutex::default(),
             reported: Arc::default(),
-        };
+        })
+    }
 
-        state.engine = RwLock::new(Some(state.start_engine(seed).await?));
-        state.started = clock::now();
-        Ok(Arc::new(state))
+    /// Starts the first engine, and returns when its keys are loaded.
+    pub(crate) async fn start(mut self, seed: Option<Seed>) -> Result<Arc<Self>, Failure> {
+        self.engine = RwLock::new(Some(self.start_engine(seed).await?));
+        self.started = clock::now();
+        Ok(Arc::new(self))
+    }
+
+    pub(super) fn drivers(&self) -> &RunningDrivers {
+        &self.drivers
     }
 
     /// The settings with which the daemon started.

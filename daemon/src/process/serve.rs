@@ -5,7 +5,7 @@
 
 use super::service;
 use crate::config::{Config, DaemonArgs, InviteSource};
-use crate::engine::StopMode;
+use crate::engine::{RunningDrivers, StopMode};
 use crate::events::{LogEvent, log};
 use crate::handle::Handle;
 use chinwag_api::{Failure, Kind};
@@ -32,14 +32,23 @@ pub(super) async fn serve(
     let is_on_terminal = io::stdin().is_terminal();
 
     notify(Notification::Starting(&startup_status(&config)));
-    let start = Handle::start(config);
+    let drivers = RunningDrivers::default();
+    let start = Handle::start_with(config, drivers.clone());
     #[cfg(feature = "mimalloc")]
     let start = crate::tasks::memory::release_at_once_during(start);
-    let daemon = tokio::select! {
-        daemon = start => daemon?,
+    let started = tokio::select! {
+        daemon = start => Some(daemon?),
         // A signal must be able to interrupt the start, because the wait for an invite file has no timeout.
-        _ = stop.recv() => return Ok(StopMode::Stop),
-        () = hangup.recv(), if is_on_terminal => return Ok(StopMode::Stop),
+        _ = stop.recv() => None,
+        () = hangup.recv(), if is_on_terminal => None,
+    };
+    let Some(daemon) = started else {
+        // The node connects while its keys load. Without its goodbye the peers would declare it down.
+        tokio::select! {
+            () = drivers.ended() => {}
+            _ = stop.recv() => {}
+        }
+        return Ok(StopMode::Stop);
     };
 
     log_started(&daemon).await;

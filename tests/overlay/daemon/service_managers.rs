@@ -265,8 +265,6 @@ async fn on_member_hook_runs_for_each_member_event() {
     let beta = Service::start(&env, "beta", &join_flags, &[]);
     wait_for_hook_log("alpha beta member.joined\nalpha beta member.alive\n").await;
 
-    // A daemon connects while it loads its keys, and a signal during that start ends it without a goodbye.
-    beta.wait_for_log(&format!("pid={} ", beta.child.id())).await;
     beta.stop().await;
     alpha.wait_for_log("hook.failed of=member.stopped why=\"exit status: 1\"").await;
     let all = std::fs::read_to_string(&hook_log).unwrap();

@@ -228,3 +228,22 @@ async fn init_prints_the_root_code_even_if_the_daemon_cannot_start() {
     assert!(output.out.contains("cwroot-"), "{output:?}");
     output.assert_stderr("the overlay was created, but").assert_stderr("chinwag up --data solo");
 }
+
+#[tokio::test]
+async fn sigterm_while_the_keys_load_marks_a_member_stopped() {
+    let env = TestEnv::new();
+    let [alpha, mut beta] = env.overlay(["alpha", "beta"]).await;
+    // After a crash beta must apply these writes again, which takes much longer than a dial.
+    for batch in 0..4 {
+        alpha.write_everywhere(Vec::from_iter((0..1_000).map(|n| set(format!("{batch}/{n}"), "v")))).await;
+    }
+    beta.kill_9();
+    alpha.wait_for_state("beta", MemberState::Down).await;
+
+    beta.respawn();
+    let is_alive = async { while alpha.member("beta").await.unwrap().state != MemberState::Alive {} };
+    tokio::time::timeout(TIMEOUT, is_alive).await.unwrap();
+    beta.terminate();
+    assert_eq!(beta.wait_exit().await.code(), Some(0));
+    alpha.wait_for_state("beta", MemberState::Stopped).await;
+}
