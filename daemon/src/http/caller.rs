@@ -126,7 +126,14 @@ impl Caller {
                 return Err(failure);
             }
         }
-        pass.share().run(share::bytes_of(batch.ops()), ops::keys::write::write(state, batch)).await
+
+        let bytes = share::bytes_of(batch.ops());
+        if batch.has_condition() {
+            // The token may be revoked during this wait, so the write's own barrier must find it over.
+            pass.share().run(bytes, ops::keys::barrier::pass(state, batch.timeout())).await?;
+            pass.check().await?;
+        }
+        pass.share().run(bytes, ops::keys::write::write(state, batch)).await
     }
 
     /// The offset of the first change at which this client may resume a watch.

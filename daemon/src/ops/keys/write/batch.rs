@@ -47,6 +47,14 @@ impl Batch {
         &self.ops
     }
 
+    pub(crate) fn has_condition(&self) -> bool {
+        self.ops.iter().any(Op::has_condition)
+    }
+
+    pub(crate) fn timeout(&self) -> Option<Duration> {
+        self.timeout
+    }
+
     /// Whether the request has `undo` or `undo_file`.
     pub(crate) fn has_undo(&self) -> bool {
         self.has_undo
