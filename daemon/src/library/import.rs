@@ -45,7 +45,7 @@ impl<'a> Import<'a> {
         Import { state, body: stream::empty().boxed(), query }
     }
 
-    /// Imports only the keys that match `pattern`. Repeat it to add further keys.
+    /// Imports only the keys that match `pattern`. Repeat it to add further keys. Each pattern must match one.
     pub fn only(mut self, pattern: &str) -> Self {
         self.query.pattern = Some(match self.query.pattern {
             Some(earlier) => format!("{earlier}\n{pattern}"),

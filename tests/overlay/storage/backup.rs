@@ -141,6 +141,7 @@ async fn largest_set_and_map_survive_import_and_restore() {
 
     // A full set accepts an element only after another is removed.
     alpha.write(vec![rm("hosts", &["7"]), add("hosts", &["new"])]).await.unwrap();
+    env.run("-n alpha data restore latest hosts hsots").await.exits(1).assert_stderr("matches hsots\n");
     env.run("-n alpha data restore latest hosts").await.exits(0);
     assert!(comparable_cells(&alpha).await == saved);
 }

@@ -421,9 +421,10 @@ async fn a_restore_saves_all_overwritten_values_in_one_file() {
     let name = crate::ops::data::snapshots::take(ada.state()).await.unwrap().name;
     ada.batch(old.iter().map(|cell| ada.set(&cell.key, "new"))).await.unwrap();
     let new = stored(&ada).await;
-    let restore =
-        |snapshot| ada.restore(snapshot).only("k*").only("other").existing(Existing::Overwrite).with_undo();
-    let done = restore("latest").await.unwrap();
+    let restore = |snapshot| ada.restore(snapshot).only("k*").existing(Existing::Overwrite).with_undo();
+    assert_eq!(restore("latest").only("other").await.unwrap_err().kind, ErrorKind::NoSuchKey);
+    assert_eq!(stored(&ada).await, new);
+    let done = restore("latest").only(&old[0].key).await.unwrap();
     assert_eq!((done.snapshot, stored(&ada).await), (Some(name), old));
     assert_eq!(read_export(&done.undo_file.unwrap()), new);
 

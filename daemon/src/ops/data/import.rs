@@ -48,7 +48,7 @@ use std::time::Duration;
 /// [`Imported::is_complete`].
 ///
 /// # Errors
-/// If the file is damaged or has no matching key, nothing is written. After a refused batch, the earlier
+/// If the file is damaged, or a pattern matches none of its keys, nothing is written. After a refused batch, the earlier
 /// batches stay written.
 pub(crate) async fn import(
     state: &State,
@@ -212,16 +212,15 @@ impl<'a> Import<'a> {
     ) -> Result<(), Failure> {
         let (sender, mut pages) = tokio::sync::mpsc::channel(1);
         let reader = spawn_blocking(move || source::send_pages(&file, options, &patterns, &sender));
-        let mut is_empty = true;
         while let Some(page) = pages.recv().await {
-            is_empty = false;
             self.plan(page).await?;
             self.flush().await?;
         }
-        self.done.unverified = reader.await.map_err(panicked)??;
-        if is_empty {
-            return Err(self.no_keys_failure());
+        let survey = reader.await.map_err(panicked)??;
+        if !survey.unmatched.is_empty() {
+            return Err(self.no_keys_failure(&survey.unmatched));
         }
+        self.done.unverified = survey.unverified;
         if !self.query.dry_run {
             self.done.replication = Some(write_nothing(self.state, self.query, self.query.timeout_ms).await?);
         }
@@ -406,11 +405,12 @@ impl<'a> Import<'a> {
         self.done
     }
 
-    fn no_keys_failure(&self) -> Failure {
+    fn no_keys_failure(&self, unmatched: &[Pattern]) -> Failure {
         let snapshot = self.done.snapshot.as_ref().map(|name| format!("the snapshot {name}"));
         let file = snapshot.as_deref().unwrap_or("the input");
+        let unmatched: Vec<&str> = unmatched.iter().map(Pattern::as_str).collect();
         let message = match &self.query.pattern {
-            Some(patterns) => format!("no key in {file} matches {}", patterns.replace('\n', " or ")),
+            Some(_) => format!("no key in {file} matches {}", unmatched.join(" or ")),
             // Empty input usually comes from an export that failed at once, or from a truncated file.
             None => format!("{file} has no keys"),
         };

@@ -102,8 +102,15 @@ pub(super) async fn receive(
     Ok(file.into_std().await)
 }
 
-/// Verifies `file`, and then sends the records that match a pattern, until the receiver is dropped.
-/// Returns the number of lines without a verified checksum. It blocks.
+/// What the first reading of a file has found.
+pub(super) struct Survey {
+    /// The number of lines without a verified checksum.
+    pub(super) unverified: u64,
+    /// The patterns that match no key. If there is one, no page is sent.
+    pub(super) unmatched: Vec<Pattern>,
+}
+
+/// Verifies `file`, and then sends the records that match a pattern, until the receiver is dropped. It blocks.
 ///
 /// A page has each key once, so that a second line for a key is planned after the first is written.
 ///
@@ -115,8 +122,15 @@ pub(super) fn send_pages(
     options: ReadOptions,
     patterns: &[Pattern],
     pages: &Sender<Vec<Record>>,
-) -> Result<u64, Failure> {
-    let unverified = read(file, options, &mut |_| !pages.is_closed())?;
+) -> Result<Survey, Failure> {
+    let mut unmatched = patterns.to_vec();
+    let unverified = read(file, options, &mut |record| {
+        unmatched.retain(|pattern| !pattern.matches(&record.cell.key));
+        !pages.is_closed()
+    })?;
+    if !unmatched.is_empty() {
+        return Ok(Survey { unverified, unmatched });
+    }
 
     let mut page = Vec::<Record>::new();
     let mut bytes = 0;
@@ -137,7 +151,7 @@ pub(super) fn send_pages(
     if !page.is_empty() {
         let _ = pages.blocking_send(page);
     }
-    Ok(unverified)
+    Ok(Survey { unverified, unmatched })
 }
 
 /// Passes each record to `take`, until that returns false. Returns the number of lines without a verified
