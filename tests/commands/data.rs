@@ -105,13 +105,13 @@ async fn an_export_says_how_to_save_the_files_and_records_that_it_lacks() {
         notes  4 B · [..]
         $ chinwag data export
         ! 0 keys exported
-        ! the export has no files; to save them: chinwag file get [..]*[..] -o DIR
+        ! files are not in the export; to save them: mkdir -p DIR && chinwag file get [..]*[..] -o DIR
         $ chinwag dht put motto hello
         motto = "hello" · [..]
         $ chinwag data export
         ! 0 keys exported
-        ! the export has no files; to save them: [..]
-        ! the export has no DHT records; to list those on this member: chinwag dht ls [..]
+        ! files are not in the export; to save them: [..]
+        ! DHT records are not in the export; to list those on this member: chinwag dht ls [..]
         !   to save one: chinwag dht get KEY > FILE
         $ chinwag data export cfg/
         ! 0 keys exported

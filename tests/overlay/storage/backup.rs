@@ -379,6 +379,8 @@ async fn an_export_to_a_file_is_private_and_a_failed_one_keeps_the_last_backup()
     assert_eq!(path.metadata().unwrap().permissions().mode() & 0o777, 0o600);
 
     env.run("-n ada data export nothing/* -o backup").await.exits(1);
+    ada.write(vec![del("password")]).await.unwrap();
+    env.run("-n ada data export -o backup").await.exits(1).assert_stderr("backup was not written");
     ada.shut_down().await;
     env.run("-n ada data export -o backup").await.exits(3);
     assert_eq!(std::fs::read_to_string(&path).unwrap(), backup);

@@ -25,7 +25,7 @@ pub(crate) struct ExportArgs {
     pattern: PatternArg,
     #[command(flatten)]
     after: AfterArgs,
-    /// Write to this file, which is replaced only by a complete export; a new one gets the mode 600
+    /// Write to this file, which is replaced only by a complete export with keys; a new one gets the mode 600
     #[arg(short, long, value_name = "FILE")]
     output: Option<PathBuf>,
 }
@@ -44,8 +44,9 @@ impl ExportArgs {
                 let file = Destination::open(path, Existing::Replace, FileAttributes::default());
                 let mut file = file.and_then(|file| file.truncate(0)).map_err(failed)?;
                 let count = export(&client, query, |bytes| Ok(file.write(bytes).map_err(failed)?)).await?;
-                if count > 0 || !is_chosen {
-                    file.finish().map_err(failed)?;
+                match count {
+                    0 => context.out.note(&format!("{} was not written", path.display()))?,
+                    _ => file.finish().map(drop).map_err(failed)?,
                 }
                 count
             }
@@ -53,7 +54,7 @@ impl ExportArgs {
         context.out.note(&format!("{} exported", text::count(count, "key")))?;
         note_files_and_records(context, &client, pattern).await?;
         // A script must not mistake an empty export for a backup.
-        Ok(if is_chosen && count == 0 { Exit::No } else { Exit::Yes })
+        Ok(if count == 0 && (is_chosen || self.output.is_some()) { Exit::No } else { Exit::Yes })
     }
 }
 
@@ -69,12 +70,12 @@ async fn note_files_and_records(
     let files = client.files(&FilesQuery { pattern: pattern.clone(), ..FilesQuery::default() }).await;
     if files.is_ok_and(|list| !list.files.is_empty()) {
         let get = out.localize_hint(&format!("chinwag file get {selected} -o DIR"));
-        out.note(&format!("the export has no files; to save them: {get}"))?;
+        out.note(&format!("files are not in the export; to save them: mkdir -p DIR && {get}"))?;
     }
     if has_records(client, pattern).await.unwrap_or(false) {
         let list = out.localize_hint(&format!("chinwag dht ls {selected}"));
         let get = out.localize_hint("chinwag dht get KEY > FILE");
-        out.note(&format!("the export has no DHT records; to list those on this member: {list}"))?;
+        out.note(&format!("DHT records are not in the export; to list those on this member: {list}"))?;
         out.note(&format!("  to save one: {get}"))?;
     }
     Ok(())
