@@ -109,7 +109,7 @@ impl Caller {
         Some(pass.share().reads().clone())
     }
 
-    pub(super) async fn write(&self, state: &State, batch: Batch) -> Result<WriteReply, Failure> {
+    pub(super) async fn write(&self, state: &State, mut batch: Batch) -> Result<WriteReply, Failure> {
         let Caller::Port(pass) = self else { return ops::keys::write::write(state, batch).await };
         if batch.has_undo() {
             return Err(Failure::new(
@@ -130,7 +130,7 @@ impl Caller {
         let bytes = share::bytes_of(batch.ops());
         if batch.has_condition() {
             // The token may be revoked during this wait, so the write's own barrier must find it over.
-            pass.share().run(bytes, ops::keys::barrier::pass(state, batch.timeout())).await?;
+            pass.share().run(bytes, batch.pass_barrier(state)).await?;
             pass.check().await?;
         }
         pass.share().run(bytes, ops::keys::write::write(state, batch)).await

@@ -174,7 +174,7 @@ pub(crate) async fn restore(
     query: FilePutQuery,
 ) -> Result<FileStored, Failure> {
     let engine = state.read_engine().await?;
-    crate::ops::keys::barrier::pass(state, None).await?;
+    crate::ops::keys::barrier::pass(state, query.timeout_ms.map(Duration::from_millis)).await?;
     let hash: Option<BlobHash> = name_or_hash.parse().ok();
     let name: Option<FileName> = normalize_name(name_or_hash).parse().ok();
 

@@ -8,7 +8,7 @@ mod undo;
 pub(crate) use batch::Batch;
 
 use super::reader::{self, Scope};
-use super::{barrier, token};
+use super::token;
 use crate::engine::{Engine, State};
 use crate::ops::members::summarize;
 use crate::roster::Names;
@@ -24,35 +24,25 @@ use failure::write_failure;
 use std::time::Duration;
 
 /// Writes `batch` atomically and durably, then waits until the members in its `wait` have it too.
-/// A batch with a condition passes the [`barrier`] first.
+/// A batch with a condition passes the [`barrier`](super::barrier) first.
 ///
 /// # Errors
 /// If the write is refused; nothing is written then. A wait that times out is not an error: see
 /// [`WriteReply::met`]. After `gone`, the write may be stored.
-pub(crate) async fn write(state: &State, batch: Batch) -> Result<WriteReply, Failure> {
-    let Batch { ops, wait, mut timeout, has_undo, undo_file, requested } = batch;
-    let with_requested_index = |mut failure: Failure| {
-        failure.op = failure.op.and_then(|op| requested.index_of(op));
-        failure
-    };
-
-    check_not_reserved(&ops).map_err(with_requested_index)?;
-    let values: Vec<&[u8]> = ops.iter().filter_map(written_value).collect();
+pub(crate) async fn write(state: &State, mut batch: Batch) -> Result<WriteReply, Failure> {
+    check_not_reserved(&batch.ops).map_err(|failure| batch.requested.locate(failure))?;
+    let values: Vec<&[u8]> = batch.ops.iter().filter_map(written_value).collect();
     crate::ops::secrets::check_values(state, &values).await?;
-    let inconclusive =
-        check_reads(&*state.overlay_engine().await?, &ops).await.map_err(with_requested_index)?;
+    let reads = check_reads(&*state.overlay_engine().await?, &batch.ops).await;
+    let inconclusive = reads.map_err(|failure| batch.requested.locate(failure))?;
+    batch.pass_barrier(state).await?;
 
-    if ops.iter().any(Op::has_condition) {
-        let began = clock::now();
-        barrier::pass(state, timeout).await?;
-        timeout = timeout.map(|timeout| timeout.saturating_sub(clock::now().since(began)));
-    }
-
+    let Batch { ops, wait, timeout, has_undo, undo_file, requested } = batch;
     let written = match has_undo {
         true => undo::commit(state, ops, wait, timeout, undo_file).await,
         false => commit(state, ops, wait, timeout).await.map(|written| (written, None)),
     };
-    let (written, undo_file) = written.map_err(with_requested_index)?;
+    let (written, undo_file) = written.map_err(|failure| requested.locate(failure))?;
 
     Ok(WriteReply {
         token: token::encode(&written.token),

@@ -1,6 +1,8 @@
 //! Converts a write request to CRDT operations, and their outcomes to the reply.
 
 use super::replaced::Replaced;
+use crate::engine::State;
+use crate::ops::keys::barrier;
 use crate::ops::keys::key::parse_field;
 use chinwag_api::convert::cell_kind;
 use chinwag_api::{
@@ -10,6 +12,7 @@ use chinwag_api::{
 use chinwag_base::{Key, Value};
 use chinwag_crdt::{LeaseDuration, Op, Outcome};
 use chinwag_gossip::Wait;
+use chinwag_os::clock;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -51,8 +54,15 @@ impl Batch {
         self.ops.iter().any(Op::has_condition)
     }
 
-    pub(crate) fn timeout(&self) -> Option<Duration> {
-        self.timeout
+    /// If the batch has a condition, waits for the writes that this member has missed. That uses up a part of
+    /// its timeout.
+    pub(crate) async fn pass_barrier(&mut self, state: &State) -> Result<(), Failure> {
+        if self.has_condition() {
+            let began = clock::now();
+            barrier::pass(state, self.timeout).await?;
+            self.timeout = self.timeout.map(|timeout| timeout.saturating_sub(clock::now().since(began)));
+        }
+        Ok(())
     }
 
     /// Whether the request has `undo` or `undo_file`.
@@ -71,6 +81,12 @@ impl Batch {
 pub(super) struct RequestedOps(Vec<(WriteOp, usize)>);
 
 impl RequestedOps {
+    /// Makes a failure name the request's operation, instead of the CRDT operation.
+    pub(super) fn locate(&self, mut failure: Failure) -> Failure {
+        failure.op = failure.op.and_then(|op| self.index_of(op));
+        failure
+    }
+
     /// Maps the index of a CRDT operation to its index in the request.
     /// `None` if the request has only one operation.
     pub(super) fn index_of(&self, op: usize) -> Option<usize> {
