@@ -10,8 +10,8 @@ use crate::exit::Abort;
 use crate::render::text;
 use crate::render::value::{brief, key_path};
 use chinwag_api::{
-    CellKind, CellQuery, Client, Condition, Exit, Failure, Kind, Operation, Outcome, Pattern, Schema,
-    WriteOp, WriteReply,
+    CellKind, CellQuery, Client, Exit, Failure, Kind, Operation, Outcome, Pattern, Schema, WriteOp,
+    WriteReply,
 };
 use chinwag_base::key::printable;
 use clap::ValueEnum as _;
@@ -32,7 +32,9 @@ const LISTED_KEYS_MAX: usize = 20;
 ///
 /// `chinwag data snapshots` lists recent deletes, each with its undo.
 ///
-/// The name of a key that exists means only that key, even with * or ? in it.
+/// The name of a key that exists means only that key, even with * or ? in it. Once that key is gone, it is a
+/// pattern again, so in a script write 'why\?'.
+///
 /// A key that doesn't exist is not an error. Many keys are deleted in several writes; after an error, the
 /// same command continues.
 #[derive(Debug, clap::Args)]
@@ -162,9 +164,9 @@ impl DelArgs {
             }
         }
         if ops.is_empty() {
-            // A write that can't change anything.
+            // No key has the pattern's name, so this changes nothing.
             // With `--wait`, it waits until the members have the earlier deletes.
-            ops.push(Operation { condition: Some(Condition::Absent), ..del(self.keys[0].as_str(), None) });
+            ops.push(del(self.keys[0].as_str(), None));
         }
         ops
     }
