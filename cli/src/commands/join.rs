@@ -67,7 +67,7 @@ pub(super) fn print_unsent(context: &mut Context, files: &[Unsent]) -> std::io::
     for unsent in files {
         let import = context.out.localize_hint(&printable(&unsent.command()));
         context.out.note(&format!(
-            "This machine had {} with writes that the overlay doesn't have. Review the file, then import or delete it:\n  {import}",
+            "This machine had {} with writes that the overlay doesn't have. An import shares them with all its members, so review the file first, or delete it:\n  {import}",
             text::count(unsent.keys, "key")
         ))?;
     }

@@ -21,7 +21,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 ///
 /// The daemon first hands over the writes and DHT records that only this machine has, which needs another
 /// member online. It then erases its identity and its copy of the overlay's data, with snapshots, undo files
-/// and earlier values. Autostart is turned off.
+/// and earlier values. The settings and the logs stay, and autostart is turned off.
 ///
 /// Files that may be the only copy move to a directory named left-* in the data directory, and the command
 /// names them. After --force, and on the only member of an overlay, that is all of the data.

@@ -159,7 +159,7 @@ pub enum CheckKind {
     Ttl,
     /// `_service_maintenance:ID`: present, and critical, while the service is in maintenance.
     Maintenance,
-    /// A check of a newer release. Its status counts like any other.
+    /// A check in a stored service whose type this program doesn't know. Its status counts like any other.
     #[serde(other)]
     Other,
 }

@@ -26,6 +26,7 @@ use std::path::PathBuf;
 ///
 /// A key with a counter is written only while all members are in sync, or from this machine's own undo file
 /// or unsent keys. Otherwise it is skipped, because two members that import a counter would double it.
+/// That still happens if they do it at the same moment, so import on one member at a time.
 ///
 /// A value with a --ttl gets the time that it has left, or is omitted if it has expired. Values written with
 /// --ephemeral are skipped, and so are keys that another client writes during the import. A key that was in

@@ -17,7 +17,8 @@ use chinwag_api::{Existing, Exit, ImportQuery, Pattern};
 /// After an error, run the same command again to continue.
 ///
 /// A key with a counter is restored only while all members are in sync. Otherwise it is skipped, because two
-/// members that restore a counter would double it.
+/// members that restore a counter would double it. That still happens if they do it at the same moment, so
+/// restore on one member at a time.
 ///
 /// A value with a --ttl gets the time that it has left, or is omitted if it has expired. Values written with
 /// --ephemeral are skipped. A key that was in conflict gets all its values again.

@@ -51,7 +51,7 @@ pub(super) async fn run(context: &mut Context, tags: &[Tag]) -> Result<Exit, Abo
 
 fn missing_tag_failure() -> Failure {
     Failure::new(Kind::BadRequest, "--first needs --tag, so that it chooses only a machine that has the job")
-        .because("run the first command below once on each such machine, and use the second in its crontab")
+        .because("run the part before && once on each such machine, and use the rest in its crontab")
         .hint("chinwag config set tags.job backup && chinwag members --first --tag job=backup")
 }
 

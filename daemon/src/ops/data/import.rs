@@ -48,8 +48,8 @@ use std::time::Duration;
 /// [`Imported::is_complete`].
 ///
 /// # Errors
-/// If the file is damaged, or a pattern matches none of its keys, nothing is written. After a refused batch, the earlier
-/// batches stay written.
+/// If the file is damaged, or a pattern matches none of its keys, nothing is written. After a refused
+/// batch, the earlier batches stay written.
 pub(crate) async fn import(
     state: &State,
     query: ImportQuery,

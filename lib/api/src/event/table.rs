@@ -4,7 +4,7 @@
 //! [`Sharing`], and its [`EventRule`]s. Each field is `shared` with the other members or `private`, and has a
 //! type and its [`FieldRole`]s. The log prints the fields in this order. The row's comment is for the book.
 //!
-//! People read an everyday event as a sentence, which is in `daemon/src/events/log/sentence.rs`.
+//! People read an everyday event as a sentence, which is in `lib/api/src/log/sentence.rs`.
 //!
 //! Keep a field private if it has an invite, a path, a setting, a value, or the free text of an error.
 

@@ -5,8 +5,8 @@
 //! writes can't merge to one, because each member signs only its own share of a counter.
 //!
 //! So an import writes a counter only if all members are in sync. It then sees each earlier import, and each
-//! later one sees it. The daemon's own undo files and unsent keys are exempt, because other members don't
-//! have these files.
+//! later one sees it. Only two imports at the same moment miss each other. The daemon's own undo files and
+//! unsent keys are exempt, because other members don't have these files.
 
 use crate::engine::State;
 use crate::ops::monitoring::convergence;
