@@ -97,7 +97,7 @@ impl Follower {
     }
 }
 
-/// Returns ada and bob, who are in `home`, and the founder of another overlay of that name.
+/// Returns the members ada and bob of `home`, and the founder of another overlay of that name.
 async fn two_overlays(env: &TestEnv) -> [Daemon; 3] {
     let [ada, bob] = env.overlay(["ada", "bob"]).await;
     ada.write_everywhere(vec![set("k", "of-home")]).await;
