@@ -285,6 +285,11 @@ impl Clock {
         Clock { nodes: Arc::new(nodes) }
     }
 
+    /// The clock of the dots that both clocks cover.
+    pub fn intersection(&self, other: &Clock) -> Clock {
+        self.without(&self.without(other))
+    }
+
     /// Number of dots covered here but not by `other`.
     pub fn count_minus(&self, other: &Clock) -> u64 {
         let mut count = 0_u64;

@@ -13,6 +13,7 @@
 //! | `data_dir` | the default data directory, and the hints for the errors of `chinwag-store` |
 //! | `config` | settings from flags, environment variables and `config.toml` |
 //! | `roster` | what is remembered about members: names, last sightings, the timeline |
+//! | `shown_digest` | the digest of the keys, as the log and the API show it |
 //! | `watch` | the changes that watching clients receive, and the latest writes |
 //! | `events` | the path of every event to the log and to subscribers |
 //! | `engine` | the driver task that owns the node, and the `State` that outlives it |
@@ -53,6 +54,7 @@ pub mod library;
 mod ops;
 mod process;
 mod roster;
+mod shown_digest;
 mod tasks;
 mod watch;
 

@@ -14,12 +14,19 @@
 //! each peer.
 //!
 //! bob and cleo get no summary from each other. They learn of their agreement from ada ([`echo`],
-//! [`bitmap`]). [`completion`] decides when a new or damaged replica has caught up with the other members.
+//! [`bitmap`]). After a member's return, an event also waits for a [`roll_call`]. [`completion`] decides when
+//! a new or damaged replica has caught up with the other members.
+//!
+//! Members that are never online together never agree in this sense. They pass on what they know of each
+//! other ([`matrix_exchange`]), and [`stability`] reports the writes that have reached them all.
 
 pub(crate) mod barrier;
 pub(crate) mod bitmap;
 pub(crate) mod completion;
 pub(crate) mod echo;
+pub(crate) mod matrix_exchange;
+pub(crate) mod roll_call;
+pub(crate) mod stability;
 
 use crate::Event;
 use crate::context::Context;
@@ -68,6 +75,8 @@ pub(crate) struct Agreement {
     reachable_at: Moment,
     /// Whether the local state has changed, or more members agree, since the last `Converged` or `Partial`.
     has_news: bool,
+    /// When the difference began whose end isn't reported yet.
+    unreported_since: Option<Moment>,
     /// The lowest number of agreeing members since the last `Converged` or `Partial` event.
     fewest_agreeing: usize,
     /// The earliest time of the next `Partial` event.
@@ -114,6 +123,7 @@ impl Agreement {
             converged_at: is_newcomer.then_some(now),
             reachable_at: now,
             has_news: false,
+            unreported_since: None,
             fewest_agreeing: 1,
             partial_from: now,
             resumed_at: None,
@@ -200,7 +210,7 @@ impl Agreement {
         }
     }
 
-    /// Updates the convergence status and emits `Converged`, `Partial` or `Diverged`.
+    /// Updates the convergence status, and emits `Diverged`.
     /// `has_changed` means that the local state has changed since the last check.
     pub(crate) fn update_status(&mut self, cx: &mut Context, state: &State, has_changed: bool) {
         let now = cx.now();
@@ -225,21 +235,41 @@ impl Agreement {
         };
 
         match self.status {
-            Status::Converged if self.has_news && !members.has_doubtful_member() => {
-                self.report_converged(cx, state, since);
-            }
-            Status::Partial
-                if self.has_news && self.partial_from <= now && !members.has_doubtful_member() =>
-            {
-                self.report_partial(cx, state);
+            Status::Converged | Status::Partial if self.has_news => {
+                self.unreported_since.get_or_insert(since);
             }
             // Before the first member list arrives, this node can't know that it is the only member.
             Status::Alone if members.get(cx.me().node).is_some() => {
                 self.oldest_write = None;
+                self.unreported_since = None;
                 self.converged_at = Some(now);
             }
             _ => {}
         }
+    }
+
+    /// Whether `Converged` or `Partial` is due.
+    pub(crate) fn has_report(&self, state: &State, now: Moment) -> bool {
+        let is_due = match self.status {
+            Status::Converged => true,
+            Status::Partial => self.partial_from <= now,
+            Status::Alone | Status::Differing { .. } => false,
+        };
+        is_due && self.has_news && !state.members().has_doubtful_member()
+    }
+
+    /// Emits the event that is due. Returns whether that is `Converged`.
+    pub(crate) fn report(&mut self, cx: &mut Context, state: &State) -> bool {
+        let since = self.unreported_since.take().unwrap_or(cx.now());
+        let is_converged = self.status == Status::Converged;
+        if is_converged {
+            self.report_converged(cx, state, since);
+        } else {
+            self.report_partial(cx, state);
+        }
+        self.has_news = false;
+        self.fewest_agreeing = self.agreeing_count();
+        is_converged
     }
 
     /// The number of members that are known to have the local state, including this node.
@@ -276,8 +306,6 @@ impl Agreement {
         cx.event(Event::Converged { digest, members: self.agreeing_count(), after, took });
 
         self.converged_at = Some(now);
-        self.has_news = false;
-        self.fewest_agreeing = self.agreeing_count();
     }
 
     fn report_partial(&mut self, cx: &mut Context, state: &State) {
@@ -286,7 +314,5 @@ impl Agreement {
         cx.event(Event::Partial { digest, members: self.agreeing_count(), missing });
 
         self.partial_from = cx.now() + PARTIAL_EVENT_SPACING;
-        self.has_news = false;
-        self.fewest_agreeing = self.agreeing_count();
     }
 }

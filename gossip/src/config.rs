@@ -3,6 +3,7 @@
 //! With the defaults, for example, a node tells its peers of a new state 20 ms after a write, and compares
 //! its state with one of them each second. The crate's documentation explains the [terms](crate#terms).
 
+use crate::StoredMatrix;
 use chinwag_base::NodeId;
 use chinwag_base::limits::{CHUNK_BYTES_MAX, PUSH_PEERS_MAX};
 use chinwag_crdt::{CellStoreBuilder, Checkpoint, Clock, Row};
@@ -81,4 +82,6 @@ pub struct Recovered {
     pub acknowledged: BTreeMap<NodeId, Clock>,
     /// [`Gossip::confirmed`](crate::Gossip::confirmed), as last stored. It may be outdated or empty.
     pub confirmed: Clock,
+    /// [`Gossip::matrix`](crate::Gossip::matrix), as last stored. It may be outdated or empty.
+    pub matrix: StoredMatrix,
 }

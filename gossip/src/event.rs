@@ -4,7 +4,7 @@
 //! later [`Event::Converged`]. The crate's documentation explains the [terms](crate#terms).
 
 use chinwag_base::{Digest, Key, NodeId};
-use chinwag_crdt::{Change, Dot, KeyContent};
+use chinwag_crdt::{Change, Clock, Dot, KeyContent};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
@@ -83,6 +83,17 @@ pub enum Event {
         members: usize,
         /// The offline members.
         missing: Vec<NodeId>,
+    },
+    /// Each member has had these writes on its disk at some time, although some member is offline now. That
+    /// may rest on the word of other members. No `Known` or `Converged` has reported these writes before.
+    Known {
+        writes: Clock,
+        /// Number of members, including this node.
+        members: usize,
+        /// The members that aren't known to have all known writes, each with the number of those.
+        behind: Vec<(NodeId, u64)>,
+        /// The offline members, which may have made further writes.
+        absent: Vec<NodeId>,
     },
     /// A difference with a connected peer has made no progress for
     /// [`SYNC_STUCK_MS`](chinwag_base::limits::SYNC_STUCK_MS). Reported once until there is progress again.

@@ -8,6 +8,7 @@
 //!
 //! The crate's documentation explains the [terms](crate#terms) and lists the [components](crate#components).
 
+mod agreement;
 mod dispatch;
 mod echo;
 mod fetches;
@@ -18,6 +19,9 @@ use crate::agreement::Agreement;
 use crate::agreement::barrier::Barriers;
 use crate::agreement::completion::Completion;
 use crate::agreement::echo::Echo;
+use crate::agreement::matrix_exchange::MatrixExchange;
+use crate::agreement::roll_call::RollCall;
+use crate::agreement::stability::Stability;
 use crate::anti_entropy::AntiEntropy;
 use crate::anti_entropy::transfer::{CellServer, TransferRows};
 use crate::broadcast::after::Frontier;
@@ -60,6 +64,9 @@ pub struct Gossip {
     cell_server: CellServer,
     agreement: Agreement,
     echo: Echo,
+    roll_call: RollCall,
+    matrix_exchange: MatrixExchange,
+    stability: Stability,
     completion: Completion,
     barriers: Barriers,
     differences: StuckSyncDetector,
@@ -95,7 +102,8 @@ impl Gossip {
 
         let acknowledged = AcknowledgedClocks::new(recovered.acknowledged, recovered.confirmed);
         let agreement = Agreement::new(acknowledged.is_empty(), now);
-        let state = State::new(replica, acknowledged);
+        let (matrix, reported) = recovered.matrix.recover();
+        let state = State::new(replica, acknowledged, matrix);
 
         let replica = state.replica();
         Gossip {
@@ -110,6 +118,9 @@ impl Gossip {
             cell_server: CellServer::default(),
             agreement,
             echo: Echo::new(now),
+            roll_call: RollCall::default(),
+            matrix_exchange: MatrixExchange::default(),
+            stability: Stability::new(reported),
             completion: Completion::default(),
             barriers: Barriers::default(),
             differences: StuckSyncDetector::new(now),
@@ -154,6 +165,9 @@ impl Core for Gossip {
             self.commits.next_deadline(),
             self.held.next_deadline(),
             self.echo.next_deadline(),
+            self.roll_call.next_deadline(),
+            self.matrix_exchange.next_deadline(),
+            self.stability.next_deadline(),
             self.barriers.next_deadline(),
             self.state.next_backoff_end(),
             expiry::next_deadline(&self.cx, &self.state),
@@ -174,6 +188,7 @@ impl Gossip {
             if !self.cx.has_wall() {
                 self.record_recovered_write_age(wall);
             }
+            self.record_sightings(wall);
             self.cx.set_wall_time(wall);
         }
 
@@ -203,6 +218,7 @@ impl Gossip {
             Input::ConnectionReplaced { peer } => {
                 if state.peers().contains_key(&peer) {
                     self.anti_entropy.on_connection_replaced(cx, state, peer);
+                    self.matrix_exchange.on_message_lost(cx, state, peer);
                 }
             }
             Input::BulkProgress { peer, bytes } => {
@@ -211,7 +227,10 @@ impl Gossip {
                     self.anti_entropy.on_partial_frame(cx, peer, bytes);
                 }
             }
-            Input::SendRefused { to, lane: Lane::Bulk } => self.anti_entropy.lane_full(cx, state, to),
+            Input::SendRefused { to, lane: Lane::Bulk } => {
+                self.anti_entropy.lane_full(cx, state, to);
+                self.matrix_exchange.on_message_lost(cx, state, to);
+            }
             // Anti-entropy repairs the loss of a frame on the gossip lane.
             Input::SendRefused { .. } => {}
             Input::PeerDown { peer } => self.on_peer_down(peer),
@@ -230,6 +249,7 @@ impl Gossip {
                 // No wait for other members succeeds while the list is incomplete, so the open waits are
                 // checked again.
                 self.commits.members_changed(cx, state);
+                self.stability.on_members_changed(cx, state);
             }
             Input::PartialMesh(is_partial) => {
                 state.set_partial_mesh(is_partial);
@@ -324,25 +344,6 @@ impl Gossip {
         }
     }
 
-    /// Updates the status of convergence. After a pause of this process, an agreement counts only once a new
-    /// exchange with each peer has confirmed it.
-    fn update_agreement(&mut self, has_changed: bool) {
-        let Gossip { cx, state, .. } = self;
-        if let Some(resumed) = self.agreement.resumed_at()
-            && state.live_peers().all(|(peer, _)| self.anti_entropy.has_exchanged_since(peer, resumed))
-        {
-            self.agreement.on_exchanged_after_pause();
-        }
-
-        self.agreement.update_status(cx, state, has_changed);
-
-        if let Some(resumed) = self.agreement.resumed_at()
-            && self.agreement.lacks_only_confirmation(state)
-        {
-            self.anti_entropy.compare_peers(cx, state, resumed);
-        }
-    }
-
     /// If the local state has changed since the last call, compares the peers with the new state and plans to
     /// tell them of it. Returns whether it has changed.
     fn propagate_local_change(&mut self) -> bool {
@@ -356,6 +357,8 @@ impl Gossip {
         members.extend(state.peers().keys());
         self.agreement.compare_peers(state, members);
         self.echo.on_local_change();
+        self.roll_call.on_local_change();
+        self.stability.on_clock_changed(cx);
         self.anti_entropy.state_changed(cx, state);
         true
     }
@@ -378,6 +381,7 @@ impl Gossip {
         for peer in &updated {
             self.catch_up.on_known_clock_advanced(&self.cx, &self.state, *peer);
             self.commits.on_known_clock_advanced(&mut self.cx, &self.state, *peer);
+            self.stability.on_clock_changed(&self.cx);
         }
         if self.agreement.compare_peers(&mut self.state, updated) {
             self.echo.on_news(&self.cx, &self.state);
@@ -421,9 +425,14 @@ impl Gossip {
         self.deferred.on_peer_disconnected(peer);
         self.echo.on_peer_disconnected(peer);
         self.completion.on_peer_disconnected(peer);
-        self.agreement.on_member_reachable(cx.now());
+        self.roll_call.on_peer_disconnected(peer);
         self.catch_up.on_peer_connected(cx, state, peer);
         self.anti_entropy.on_peer_connected(cx, state, peer);
+        self.matrix_exchange.on_peer_connected(cx, state, peer);
+        if cx.has_wall() {
+            state.record_sighting(peer, cx.wall());
+        }
+        self.on_member_reachable();
     }
 
     fn on_peer_down(&mut self, peer: NodeId) {
@@ -438,6 +447,8 @@ impl Gossip {
             self.deferred.on_peer_disconnected(peer);
             self.echo.on_peer_disconnected(peer);
             self.completion.on_peer_disconnected(peer);
+            self.roll_call.on_peer_disconnected(peer);
+            self.matrix_exchange.on_peer_disconnected(peer);
             self.cell_server.on_peer_disconnected(peer);
             self.anti_entropy.on_peer_disconnected(cx, state, peer);
         }
@@ -506,7 +517,7 @@ impl Gossip {
             let may_have_returned =
                 after.is_online() && before != Some(after) && before != Some(MemberState::Alive);
             if may_have_returned {
-                self.agreement.on_member_reachable(self.cx.now());
+                self.on_member_reachable();
                 self.anti_entropy.plan_confirmation(&self.cx, &self.state, node);
             }
         }
@@ -517,9 +528,12 @@ impl Gossip {
         }
         if self.state.members().count() < count {
             self.state.record_synced_members();
+            self.roll_call.outdate();
         }
 
         self.anti_entropy.members_changed();
+        self.matrix_exchange.on_members_changed();
+        self.stability.on_members_changed(&self.cx, &self.state);
         self.echo.on_news(&self.cx, &self.state);
         self.commits.members_changed(&mut self.cx, &self.state);
     }

@@ -98,7 +98,8 @@
 //! If a clock exceeds the size limits, the excess is processed after the accepted part has been fetched.
 //!
 //! Each member's last acknowledged clock outlives the connection, only to count the writes that are on this
-//! machine alone ([`Gossip::writes_only_here`]).
+//! machine alone ([`Gossip::writes_only_here`]). The members also pass these clocks on to each other
+//! (`state/matrix`), only to show which writes have reached all members ([`Event::Known`]).
 //!
 //! Entries travel in bundles, which their authors have signed ([`chinwag_crdt::bundle`]). `node` checks the
 //! signatures before a message arrives here. It passes on the messages of members only, and every member may
@@ -125,6 +126,7 @@
 //! | · `Rings` | the order of the connected members on three rings | `state/rings.rs` |
 //! | · `SecondHand` | what the peers report about other members | `state/second_hand.rs` |
 //! | · `AcknowledgedClocks` | each member's clock at the end of its last connection | `state/acknowledged.rs` |
+//! | · `Matrix` | what the peers know of absent members | `state/matrix.rs` |
 //!
 //! **Commits** (`commit/`): from a client or a peer to the disk.
 //!
@@ -163,6 +165,9 @@
 //! |---|---|---|---|
 //! | `Agreement` | which members are in sync, and since when one lacks a write | `State`: records the clock of a peer in sync | `agreement.rs` |
 //! | `Echo` | the parent, and the peers' bitmaps of members in sync | `State`: records their bits | `agreement/echo.rs` |
+//! | `RollCall` | which members have answered since the last return | | `agreement/roll_call.rs` |
+//! | `MatrixExchange` | the requests for the peers' rows | `State`: merges the rows | `agreement/matrix_exchange.rs` |
+//! | `Stability` | the writes that were reported to be on all members | | `agreement/stability.rs` |
 //! | `Completion` | how far an incomplete replica has caught up | | `agreement/completion.rs` |
 //! | `Barriers` | the clients that wait for missed writes before they decide | | `agreement/barrier.rs` |
 //!
@@ -200,7 +205,8 @@ pub use diagnosis::trace::{Arrival, Delivery, TracedWrite};
 pub use event::{AbandonReason, Event, Path, Refusal};
 pub use gossip::Gossip;
 pub use io::{BarrierError, BatchId, Input, Member, Output, Reply, RequestId, Wait, WriteError, Written};
-pub use message::{LogAnswer, Message, Report, Summary, Want};
+pub use message::{LogAnswer, MatrixAnswer, Message, Report, Summary, Want, WireRow};
+pub use state::matrix::StoredMatrix;
 pub use state::peer::PeerView;
 pub use store::MemoryStore;
 

@@ -14,12 +14,14 @@
 //! | find the cells that differ | `MoreSymbols`, `Symbols` | `anti_entropy/transfer` |
 //! | copy cells | `Cells`, `NextSlice`, `Slice` | `anti_entropy/transfer` |
 //! | learn which members are in sync | `Echo` | `agreement/echo` |
+//! | confirm that after a return | `RollCall`, `Present` | `agreement/roll_call` |
+//! | pass on what absent members have | `MatrixChanged`, `WantMatrix`, `Matrix` | `agreement/matrix_exchange` |
 //!
 //! The encoding identifies a variant by its position. So once these messages are released, a new one goes at
 //! the end of the enum, whatever its topic (`docs/src/releases.md`).
 
 use crate::{After, AgreementBitmap};
-use chinwag_base::{Digest, Key, Lane, ReplicaId};
+use chinwag_base::{Digest, Generation, Key, Lane, NodeId, ReplicaId};
 use chinwag_crdt::clock::compact;
 use chinwag_crdt::{Bundle, CellId, Clock, Cursor, Dot, Part, Slice, Symbol, TransferContext, packed};
 use serde::{Deserialize, Serialize};
@@ -223,6 +225,51 @@ pub enum Message {
     /// Gossip lane: the sender's state, and the members that are known to have it. The receiver answers if it
     /// knows more of them.
     Echo { summary: Summary, bitmap: AgreementBitmap },
+    /// Gossip lane: requests the receiver's current summary.
+    RollCall {
+        number: u64,
+        /// Asks the receiver to get those of all online members first, for a bitmap with this subject.
+        for_all: Option<Digest>,
+    },
+    /// Gossip lane: the answer to the `RollCall` with this number.
+    Present {
+        number: u64,
+        summary: Summary,
+        /// The members that have confirmed that state since the question arrived, if it was for all.
+        roll: Option<AgreementBitmap>,
+    },
+    /// Bulk lane: the sender has rows of the matrix clock that the receiver hasn't fetched.
+    MatrixChanged,
+    /// Bulk lane: requests those rows.
+    WantMatrix {
+        number: u32,
+        /// The digest of the sender's clock.
+        clock: Digest,
+        /// The `version` of the last answer on this connection, or 0.
+        after: u64,
+    },
+    /// Bulk lane: the answer to the `WantMatrix` with this number; `None` if the sender has another clock.
+    Matrix { number: u32, answer: Option<MatrixAnswer> },
+}
+
+/// The rows of the offline members that have changed up to a version of the sender's matrix clock.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct MatrixAnswer {
+    pub version: u64,
+    pub rows: Vec<WireRow>,
+}
+
+/// What the sender knows of one offline member.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct WireRow {
+    pub member: NodeId,
+    /// The member's last process that was seen.
+    pub generation: Generation,
+    /// The writes in the clock of the request that this process isn't known to have had.
+    #[serde(with = "compact")]
+    pub lacks: Clock,
+    /// The time since the member was last seen, if that is known.
+    pub unseen_ms: Option<u64>,
 }
 
 /// A request for the next bundles of the receiver's log that the sender lacks.
@@ -326,7 +373,9 @@ impl Message {
             | Message::Relay { .. }
             | Message::Ack { .. }
             | Message::Summary { .. }
-            | Message::Echo { .. } => Lane::Gossip,
+            | Message::Echo { .. }
+            | Message::RollCall { .. }
+            | Message::Present { .. } => Lane::Gossip,
             Message::PausePushes
             | Message::ResumePushes
             | Message::Compare { .. }
@@ -344,7 +393,10 @@ impl Message {
             | Message::Symbols { .. }
             | Message::Cells { .. }
             | Message::NextSlice { .. }
-            | Message::Slice { .. } => Lane::Bulk,
+            | Message::Slice { .. }
+            | Message::MatrixChanged
+            | Message::WantMatrix { .. }
+            | Message::Matrix { .. } => Lane::Bulk,
         }
     }
 
@@ -375,7 +427,12 @@ impl Message {
             | Message::Cells { .. }
             | Message::NextSlice { .. }
             | Message::Slice { .. }
-            | Message::Echo { .. } => &[],
+            | Message::Echo { .. }
+            | Message::RollCall { .. }
+            | Message::Present { .. }
+            | Message::MatrixChanged
+            | Message::WantMatrix { .. }
+            | Message::Matrix { .. } => &[],
         }
     }
 
@@ -420,7 +477,12 @@ impl Message {
             | Message::Symbols { .. }
             | Message::Cells { .. }
             | Message::NextSlice { .. }
-            | Message::Echo { .. } => 0,
+            | Message::Echo { .. }
+            | Message::RollCall { .. }
+            | Message::Present { .. }
+            | Message::MatrixChanged
+            | Message::WantMatrix { .. }
+            | Message::Matrix { .. } => 0,
         }
     }
 
@@ -450,6 +512,11 @@ impl Message {
             Message::NextSlice { .. } => "next-slice",
             Message::Slice { .. } => "slice",
             Message::Echo { .. } => "echo",
+            Message::RollCall { .. } => "roll-call",
+            Message::Present { .. } => "present",
+            Message::MatrixChanged => "matrix-changed",
+            Message::WantMatrix { .. } => "want-matrix",
+            Message::Matrix { .. } => "matrix",
         }
     }
 }

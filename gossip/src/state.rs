@@ -10,11 +10,14 @@
 //! - [`peer`] has what this node knows about a connected member, within the limits of [`peer_clock`].
 //! - [`rings`] orders the connected members, to choose those to which a write is forwarded.
 //! - [`second_hand`] has what the peers report about other members.
-//! - [`acknowledged`] keeps a member's clock after its connection has ended.
+//! - [`acknowledged`] keeps a member's clock after its connection has ended, and [`matrix`] what the peers
+//!   know of absent members. From all these, [`holdings`] answers which writes a member has.
 //!
 //! The crate's documentation explains the [terms](crate#terms).
 
 pub(crate) mod acknowledged;
+mod holdings;
+pub(crate) mod matrix;
 pub(crate) mod members;
 pub(crate) mod peer;
 mod peer_clock;
@@ -24,7 +27,8 @@ pub(crate) mod versions;
 
 use crate::commit::backlog::Backlog;
 use crate::spans::Spans;
-use crate::state::acknowledged::{AcknowledgedClocks, common_prefix};
+use crate::state::acknowledged::AcknowledgedClocks;
+use crate::state::matrix::Matrix;
 use crate::state::members::Members;
 use crate::state::peer::{Comparison, Peer};
 use crate::state::rings::Rings;
@@ -33,8 +37,7 @@ use crate::state::versions::{Version, Versions};
 use crate::{Member, Refusal, Report, Summary};
 use chinwag_base::limits::COUNTER_AHEAD_MAX;
 use chinwag_base::{Digest, MemberState, Moment, NodeId, ReplicaId};
-use chinwag_crdt::{Bundle, Change, Clock, Dot, Entry, Integrity, Replica};
-use std::borrow::Cow;
+use chinwag_crdt::{Bundle, Change, Clock, Dot, Integrity, Replica};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -48,6 +51,7 @@ pub(crate) struct State {
     rings: Rings,
     acknowledged: AcknowledgedClocks,
     second_hand: SecondHand,
+    matrix: Matrix,
     /// Peers that get no requests until the given time, because they failed to deliver.
     backoffs: BTreeMap<NodeId, Moment>,
     /// Nodes whose clock, summary, connection or membership has changed since the last
@@ -58,7 +62,7 @@ pub(crate) struct State {
 }
 
 impl State {
-    pub(crate) fn new(replica: Replica, acknowledged: AcknowledgedClocks) -> Self {
+    pub(crate) fn new(replica: Replica, acknowledged: AcknowledgedClocks, matrix: Matrix) -> Self {
         let versions = Versions::new(replica.clock_digest());
         let members = Members::new(replica.me().node);
         let rings = Rings::new(replica.me().node);
@@ -71,6 +75,7 @@ impl State {
             rings,
             acknowledged,
             second_hand,
+            matrix,
             backoffs: BTreeMap::new(),
             updated: BTreeSet::new(),
             claimed: 0,
@@ -252,7 +257,14 @@ impl State {
         if member.state != MemberState::Connecting || self.members.get(member.node).is_none() {
             self.replica.set_present(member.node, member.state.is_online().then_some(member.generation));
         }
+        let was_offline = self.members.get(member.node).is_some_and(|old| !old.state.is_online());
+        if !member.state.is_online() && !was_offline {
+            self.matrix.mark_changed(member.node);
+        }
         self.members.insert(member);
+        if !self.has_matrix() {
+            self.matrix.forget_hearsay();
+        }
     }
 
     pub(crate) fn remove_member(&mut self, node: NodeId) {
@@ -262,6 +274,7 @@ impl State {
         }
         self.members.remove(node);
         self.acknowledged.remove(node);
+        self.matrix.remove(node);
         self.second_hand.remove_bit(node);
         self.second_hand.forget_shared_state(node);
         self.replica.set_present(node, None);
@@ -568,114 +581,6 @@ impl State {
     /// to, and the parts.
     pub(crate) fn next_report(&mut self, to: NodeId) -> Option<(Option<Digest>, Vec<Clock>)> {
         Some(self.peers.get_mut(&to)?.next_report(self.replica.clock(), &self.versions))
-    }
-}
-
-/// Which writes each member has, whether the member is connected or not.
-impl State {
-    /// Whether a member has made or acknowledged a write, or is reported to have it.
-    pub(crate) fn holds(&self, member: NodeId, dot: Dot) -> bool {
-        dot.replica.node == member
-            || self.acknowledged.covers(member, self.peers.get(&member), dot)
-            || self.second_hand.shared_state(member).is_some_and(|shared| shared.clock.covers(dot))
-    }
-
-    /// Adds the writes that `member` is reported to have to `clock`, which it has sent itself. The result is
-    /// only for what this node shows.
-    pub(crate) fn with_second_hand<'a>(&self, member: NodeId, clock: &'a Clock) -> Cow<'a, Clock> {
-        let mut clock = Cow::Borrowed(clock);
-        if let Some(shared) = self.second_hand.shared_state(member) {
-            clock.to_mut().merge(&shared.clock);
-        }
-        clock
-    }
-
-    /// A member's acknowledged clock at the end of its last connection, [`State::with_second_hand`].
-    pub(crate) fn last_clock(&self, member: NodeId) -> Option<Cow<'_, Clock>> {
-        Some(self.with_second_hand(member, self.acknowledged.clock_at_disconnect(member)?))
-    }
-
-    pub(crate) fn acknowledged_clock(&self, member: NodeId) -> Clock {
-        self.acknowledged.clock(member, self.peers.get(&member), self.replica.clock())
-    }
-
-    /// The last acknowledged clock of each other member.
-    fn acknowledged_clocks(&self) -> impl Iterator<Item = (NodeId, Clock)> {
-        self.members.others().map(|member| (member.node, self.acknowledged_clock(member.node)))
-    }
-
-    /// Like [`State::acknowledged_clocks`], with the writes of other members that each is reported to have.
-    /// Without these, the next process would show that they were missed. They are on their writer's machine
-    /// too, so a false bit hides no sole copy while that writer is a member.
-    pub(crate) fn clocks_to_store(&self) -> impl Iterator<Item = (NodeId, Clock)> {
-        self.acknowledged_clocks().map(|(member, mut clock)| {
-            if let Some(shared) = self.second_hand.shared_state(member)
-                && self.synced_members().contains(&member)
-            {
-                let writers = shared.clock.replicas().filter(|writer| self.is_other_member(writer.node));
-                clock.merge(&shared.clock.only(writers));
-            }
-            (member, clock)
-        })
-    }
-
-    fn is_other_member(&self, node: NodeId) -> bool {
-        node != self.replica.me().node && self.members.get(node).is_some()
-    }
-
-    /// See [`Gossip::confirmed`](crate::Gossip::confirmed).
-    pub(crate) fn confirmed(&self) -> Clock {
-        let ours = self.replica.clock();
-        let mut confirmed = ours.only(ours.replicas().filter(|writer| writer.node != self.replica.me().node));
-        confirmed.merge(self.acknowledged.confirmed());
-        for (_, clock) in self.acknowledged_clocks() {
-            confirmed.merge(&clock);
-        }
-        // A peer may have reported writes that never arrive, so only those count that this node has. But a
-        // replica that has lost state must keep the others too, because it waits for them.
-        if self.replica.loss().has_lost_writes() { confirmed } else { common_prefix(&confirmed, ours) }
-    }
-
-    /// Whether the local clock lacks a write that a peer has confirmed on an earlier connection.
-    pub(crate) fn lacks_confirmed_writes(&self) -> bool {
-        !self.replica.clock().contains_all(self.acknowledged.confirmed())
-    }
-
-    pub(crate) fn end_loss(&mut self) {
-        self.replica.integrity_mut().end_loss();
-        self.acknowledged.forget_lost_writes(self.replica.clock());
-        self.record_synced_members();
-    }
-
-    /// After a loss of state, records which members are in sync, and so have returned all that they had. See
-    /// [`Integrity::awaits`].
-    pub(crate) fn record_synced_members(&mut self) {
-        if self.replica.loss().synced.is_some() && self.members.are_known() {
-            let others: Vec<_> =
-                self.members.others().map(|it| (it.node, self.agrees_first_hand(it.node))).collect();
-            self.integrity_mut().on_members_compared(&others);
-        }
-    }
-
-    /// Number of writes that no other member has made or acknowledged.
-    pub(crate) fn writes_only_here(&self) -> u64 {
-        let mut elsewhere = Clock::new();
-        for (_, clock) in self.acknowledged_clocks() {
-            elsewhere.merge(&clock);
-        }
-        let mut count: u64 = 0;
-        for (writer, counters) in self.replica.clock().minus(&elsewhere) {
-            if !self.is_other_member(writer.node) {
-                count = count.saturating_add(counters.end() - counters.start() + 1);
-            }
-        }
-        count
-    }
-
-    /// The oldest entry in the log that a member lacked at the end of its last connection.
-    pub(crate) fn oldest_unacknowledged(&self) -> Option<&Arc<Entry>> {
-        let (_, dot) = self.replica.logged_after(0).find(|(_, dot)| self.acknowledged.any_lacks(*dot))?;
-        self.replica.entry(dot)
     }
 }
 

@@ -8,7 +8,7 @@
 //! on. The older rows remain only for members that may still lack them. The crate's documentation explains
 //! the [terms](crate#terms).
 
-use crate::Recovered;
+use crate::{Recovered, StoredMatrix};
 use chinwag_base::{Key, NodeId, WallTime};
 use chinwag_crdt::{CellStoreBuilder, Checkpoint, Clock, Loss, Part, Row, salvage_log};
 use std::collections::BTreeMap;
@@ -21,6 +21,7 @@ pub struct MemoryStore {
     pub(crate) cells: BTreeMap<Key, Vec<Part>>,
     acknowledged: BTreeMap<NodeId, Clock>,
     confirmed: Clock,
+    matrix: StoredMatrix,
 }
 
 impl MemoryStore {
@@ -59,6 +60,10 @@ impl MemoryStore {
         self.confirmed = clock;
     }
 
+    pub fn store_matrix(&mut self, matrix: StoredMatrix) {
+        self.matrix = matrix;
+    }
+
     /// Returns the stored state, as a node would recover it at a start.
     pub fn read(&self) -> Recovered {
         let mut cells = CellStoreBuilder::default();
@@ -70,6 +75,7 @@ impl MemoryStore {
             rows: self.rows.iter().map(|(position, row)| (*position, row.clone())).collect(),
             acknowledged: self.acknowledged.clone(),
             confirmed: self.confirmed.clone(),
+            matrix: self.matrix.clone(),
         }
     }
 
@@ -88,14 +94,16 @@ impl MemoryStore {
         self.cells.len()
     }
 
-    /// Replaces the store as a start does after damage of the database: only the bundles of the log stay.
+    /// Replaces the store as a start does after damage of the database: only the bundles of the log stay, and
+    /// the files beside the store.
     pub fn salvage(&mut self, wall: WallTime) {
         let bundles = self.rows().filter_map(|row| match row {
             Row::Bundle(bundle) => Some(bundle.clone()),
             _ => None,
         });
         let rows = salvage_log(bundles, wall);
-        *self = MemoryStore { confirmed: self.confirmed.clone(), ..MemoryStore::default() };
+        let matrix = self.matrix.clone();
+        *self = MemoryStore { confirmed: self.confirmed.clone(), matrix, ..MemoryStore::default() };
         self.commit(1, &rows);
     }
 

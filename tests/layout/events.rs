@@ -54,8 +54,11 @@ fn only_a_declared_event_with_marked_fields_compiles() {
 }
 
 /// The files that use the name of an event as an ordinary word.
-const ORDINARY_WORDS: [(&str, &str); 2] =
-    [("cli/src/args/hints.rs", "conflict"), ("daemon/src/engine/health.rs", "writes")];
+const ORDINARY_WORDS: [(&str, &str); 3] = [
+    ("lib/api/src/log/sentence/convergence.rs", "writes"),
+    ("cli/src/args/hints.rs", "conflict"),
+    ("daemon/src/engine/health.rs", "writes"),
+];
 
 /// The lines with a literal that is the name of an event.
 fn lines_that_name_an_event(path: &str, text: &str) -> Vec<usize> {

@@ -95,6 +95,7 @@ mod members {
 /// What shows the state of an overlay to a person.
 mod monitoring {
     mod absences;
+    mod convergence;
     mod doctor;
     mod lab;
     mod live_view;

@@ -5,6 +5,13 @@ use super::{BULK_QUEUE_BYTES_MAX, STAGED_BYTES_MAX, STAGED_ENTRIES_MAX};
 /// Peers up to which a writer pushes its entries to all of them directly: those of the largest full mesh,
 /// which has 72 members. In a larger overlay entries are forwarded along the rings.
 pub const PUSH_PEERS_MAX: usize = 71;
+/// Members up to which they pass on what they know of absent members, and confirm an agreement by a roll
+/// call: those of the largest full mesh. The matrix clock grows with the square of the members.
+pub const MATRIX_MEMBERS_MAX: usize = PUSH_PEERS_MAX + 1;
+/// Runs of consecutive writes that the rows of the matrix clock name as lacking, in one message. That is about
+/// 70 kB, and at most 320. A member lacks one run for each start of a writer since it was last seen, and a
+/// single row with more isn't passed on.
+pub const MATRIX_RUNS_MAX: usize = 4_096;
 /// Rings along which a write is forwarded, and so the copies that a member receives. With two, both copies
 /// are lost too often, and each repair takes hundreds of milliseconds.
 pub const FORWARD_RINGS: usize = 3;

@@ -1,5 +1,6 @@
 mod all;
 mod merge;
+mod reunion;
 
 use super::watch::{OutageNotes, RECONNECT_DELAY, is_away};
 use crate::context::Context;

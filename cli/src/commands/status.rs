@@ -116,16 +116,19 @@ fn offline_line(member: &OfflineMember) -> String {
         MemberState::Down if member.unverified => format!("{name} does not answer"),
         state => format!("{name} is {state}"),
     }];
-    parts.extend(member.last_seen_unix_ms.map(|at| format!("last seen {}", time::past_moment(at))));
-    parts.extend(
-        member.behind.filter(|writes| *writes > 0).map(|writes| text::count(writes, "unconfirmed write")),
-    );
+    if let Some(at) = member.last_seen_unix_ms {
+        parts.push(format!("last seen {}{}", time::past_moment(at), text::says(&member.seen_by)));
+    }
+    if let Some(writes @ 1..) = member.behind {
+        parts.push(format!("not known to have {}", text::count(writes, "write")));
+    }
     format!("         {}", parts.join(" · "))
 }
 
 fn state_lines(status: &Status, out: &Output) -> Vec<String> {
     let keys = text::count(status.keys, "key");
     let mut lines = vec![format!("state    {keys} · digest {:#} · {}", status.digest, sync_state(status))];
+    lines.extend(all_known_line(status));
     if status.conflicts > 0 {
         // The daemon stops counting at this limit, because counting blocks it.
         let at_least = if status.conflicts >= CONFLICTS_COUNTED_MAX { "at least " } else { "" };
@@ -144,6 +147,17 @@ fn state_lines(status: &Status, out: &Output) -> Vec<String> {
     }
     lines.extend(format_receiving(&status.receiving).map(|text| format!("files    {}", printable(&text))));
     lines
+}
+
+/// Says what `converged.known` says, while members are offline and none of them is known to lack a write.
+fn all_known_line(status: &Status) -> Option<String> {
+    let SyncCount { members: in_sync, of } = status.in_sync;
+    let complete = status.offline.iter().filter(|member| member.behind == Some(0)).count() as u64;
+    if complete == 0 || in_sync + complete < of || status.behind > 0 {
+        return None;
+    }
+    let offline = Vec::from_iter(status.offline.iter().map(|member| member.name.clone()));
+    Some(format!("         {}; {} may have written since", text::format_all_known(of), text::names(&offline)))
 }
 
 fn dht_line(dht: &DhtStatus) -> String {
@@ -249,6 +263,7 @@ mod tests {
                 state,
                 unverified,
                 last_seen_unix_ms: None,
+                seen_by: None,
                 behind: None,
             };
             offline_line(&bob).trim().to_owned()

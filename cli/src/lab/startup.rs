@@ -8,7 +8,7 @@ use chinwag_api::{NodeEvent, from_json};
 
 /// The events that a start still causes after the members agree. Those after `converged` occur on a busy
 /// machine, or with the data of an earlier lab.
-const START_EVENTS: [EventKind; 10] = [
+const START_EVENTS: [EventKind; 9] = [
     EventKind::DaemonStarted,
     EventKind::SelfJoined,
     EventKind::MemberJoined,
@@ -18,7 +18,6 @@ const START_EVENTS: [EventKind; 10] = [
     EventKind::SelfStalled,
     EventKind::DaemonHealthy,
     EventKind::MemberTagged,
-    EventKind::SyncDone,
 ];
 /// Later, such an event has another cause, such as a tag that the user has set.
 const START_EVENTS_WINDOW_MS: u64 = 60_000;

@@ -1,4 +1,4 @@
-//! The script of `chinwag lab --tour`: six steps that show each algorithm at work.
+//! The script of `chinwag lab --tour`: seven steps that show each algorithm at work.
 //!
 //! Nothing is staged. Each command runs as a process of its own, and each log line and each phi comes from a
 //! daemon. A step ends with one sentence, which is printed only after the daemons have shown what it says.
@@ -31,20 +31,22 @@ enum Step {
     Heal,
     Resolve,
     Lookup,
+    Turns,
 }
 
-const STEPS: [(Step, &str); 6] = [
+const STEPS: [(Step, &str); 7] = [
     (Step::Write, "A write spreads (gossip)"),
     (Step::Pause, "A member falls silent (SWIM, phi-accrual)"),
     (Step::Cut, "The network splits"),
     (Step::Heal, "The cut heals (anti-entropy, CRDTs)"),
     (Step::Resolve, "One write resolves the conflict"),
     (Step::Lookup, "A lookup finds a record (Kademlia)"),
+    (Step::Turns, "Laptops are awake in turn (matrix clock)"),
 ];
 
 /// Starts the daemons, and runs the steps. On a terminal, the daemons then keep running.
 pub(crate) async fn run(lab: &mut Lab, context: &mut Context, with_page: bool) -> Result<Exit, Abort> {
-    context.out.line("A tour of chinwag in six steps, with three real daemons on this machine:")?;
+    context.out.line("A tour of chinwag in seven steps, with three real daemons on this machine:")?;
     let (mut controls, _) = lab.open(context, with_page).await?;
     if let Some(url) = controls.url() {
         context.out.line(&format!("To watch it in a browser on this machine:\n  {url}"))?;
@@ -97,6 +99,7 @@ impl Tour<'_> {
             Step::Heal => self.heal().await?,
             Step::Resolve => self.resolve().await?,
             Step::Lookup => self.lookup().await?,
+            Step::Turns => self.turns().await?,
         };
         Ok(self.session.print_sentence(&sentence)?)
     }
@@ -237,6 +240,31 @@ impl Tour<'_> {
         Ok(format!(
             "A record lives only on the five members nearest to its key by XOR distance (here, all \
              three), and {gamma} found them with a Kademlia lookup."
+        ))
+    }
+
+    async fn turns(&mut self) -> Result<String, Abort> {
+        let Tour { all, alpha, beta, gamma, .. } = *self;
+        self.session.run(&format!("-n {gamma} down")).await?;
+        self.session.run(&format!("-n {alpha} set trip Rome")).await?;
+        self.session.serve_until(wait_for_values(&all[..GAMMA], "trip", &["Rome"])).await?;
+        self.wait_until_logged_in_sync(&all[..GAMMA]).await?;
+        self.session.print_log_of_writes()?;
+
+        self.session.run(&format!("-n {alpha} down")).await?;
+        self.session.run(&format!("-n {gamma} up")).await?;
+        for member in [beta, gamma] {
+            self.session.wait_for_log(|log| log.check_event(member, EventKind::ConvergedKnown)).await?;
+        }
+        self.session.print_log_of_writes()?;
+
+        self.session.run(&format!("-n {alpha} up")).await?;
+        self.session.wait_for_log(|log| log.check_event(alpha, EventKind::Converged)).await?;
+        self.wait_until_logged_in_sync(all).await?;
+        self.session.print_log_of_writes()?;
+        Ok(format!(
+            "{beta} passed on the write, and also that {alpha} has it. So {gamma} knew that it had reached \
+             everyone, before the two were up together again."
         ))
     }
 

@@ -155,7 +155,7 @@ fn finding(what: &EvidenceKind) -> Option<DialResult> {
     }
 }
 
-/// When this daemon has last seen the member: `3.1 s ago`, `yesterday 17:52`.
+/// When the member was last seen: `3.1 s ago`, `yesterday 17:52`.
 pub(crate) fn last_seen(member: &Member) -> Option<String> {
     let heard = member.heard_ms.map(|ms| format!("{} ago", human::duration_ms(ms as f64)));
     member.last_seen_unix_ms.map(time::past_moment).or(heard)
@@ -176,7 +176,7 @@ pub(crate) fn describe_dated_evidence(member: &Member, entry: &EvidenceEntry) ->
 
 fn format_last_heard(member: &Member) -> String {
     match last_seen(member) {
-        Some(when) => format!(", last seen {when}"),
+        Some(when) => format!(", last seen {when}{}", text::says(&member.seen_by)),
         // A member that is known only from the disk is down without any other member having said so.
         None if member.state == MemberState::Down => ", and this daemon has never seen it".into(),
         None => ", according to other members".into(),

@@ -151,8 +151,7 @@ impl Folded {
 
     /// Whether a member has logged this return, join or catch-up, and then the agreement `later`.
     fn is_return_before(&self, later: &Folded) -> bool {
-        let kinds =
-            [EventKind::MemberAlive, EventKind::MemberJoined, EventKind::SyncDone, EventKind::TransferDone];
+        let kinds = [EventKind::MemberAlive, EventKind::MemberJoined, EventKind::TransferDone];
         let is_return = kinds.iter().any(|kind| self.claim.is(*kind));
         is_return && later.is_about_state && !self.reporters.is_disjoint(&later.reporters)
     }

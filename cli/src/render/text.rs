@@ -137,6 +137,17 @@ pub(crate) fn problem(problem: &chinwag_api::Problem) -> String {
     chinwag_base::key::printable(&format!("{}{hint}", problem.message)).into_owned()
 }
 
+/// `, says pi`, after a fact that this daemon has from another member.
+pub(crate) fn says(witness: &Option<String>) -> String {
+    witness.as_deref().map(|name| format!(", says {}", printable(name))).unwrap_or_default()
+}
+
+/// `every known write has reached all 3 members`.
+pub(crate) fn format_all_known(members: u64) -> String {
+    let all = if members == 2 { "both members".to_owned() } else { format!("all {members} members") };
+    format!("every known write has reached {all}")
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -271,7 +271,7 @@ fn compare_with_replica(examined: &ExaminedStore, live: ReplicaSummary) -> Findi
     let live_clock = live.clock;
     let live_keys = live.keys as u64;
     if (position, keys, digest, clock_digest) == (live.position, live_keys, live_digest, live_clock) {
-        return Finding::good("live", format!("the daemon has the same state: digest {digest:#}"));
+        return Finding::good("live", "the daemon has the same state".to_owned());
     }
     let message = format!(
         "the daemon and its disk differ: position {} and {position}, {} and {}, digest {live_digest:#} and {digest:#}, clock {live_clock:#} and {clock_digest:#}",

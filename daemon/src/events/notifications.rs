@@ -37,8 +37,8 @@ fn describe(notification: Notification) -> LogLine {
             return LogLine::at(level, LogEvent::PortMapped { address: address.to_string(), by: protocol });
         }
         // The request is repeated while a member lacks a direct connection.
-        Notification::PortRefused { why, is_repeated } => {
-            let level = if is_repeated { Level::Debug } else { Level::Info };
+        Notification::PortRefused { why, is_offered, is_repeated } => {
+            let level = if is_repeated || !is_offered { Level::Debug } else { Level::Info };
             return LogLine::at(level, LogEvent::PortRefused { why });
         }
     };

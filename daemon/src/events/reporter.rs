@@ -3,9 +3,11 @@
 mod absences;
 mod describe;
 mod effect;
+mod known;
 mod probes;
 mod records;
 mod routes;
+mod separation;
 mod throttle;
 mod warnings;
 mod writes;
@@ -28,8 +30,10 @@ use chinwag_net::transport::admission::RefusalReason;
 use chinwag_node::{Event, Node};
 use chinwag_os::clock;
 use describe::Describer;
+use known::{Known, KnownLog};
 use records::RecordLog;
 use routes::RouteLog;
+use separation::Separation;
 use std::time::Duration;
 use warnings::WarningResolver;
 use writes::{WriteLog, attribution, service_line};
@@ -46,6 +50,8 @@ pub(crate) struct Reporter {
     warnings: WarningResolver,
     last_seen: LastSeen,
     writes: WriteLog,
+    known: KnownLog,
+    separation: Separation,
     records: RecordLog,
     routes: RouteLog,
     join_time: JoinTime,
@@ -67,6 +73,8 @@ impl Reporter {
             warnings: WarningResolver::default(),
             last_seen: LastSeen::default(),
             writes,
+            known: KnownLog::default(),
+            separation: Separation::default(),
             records: RecordLog::default(),
             routes: RouteLog::default(),
             join_time: JoinTime::default(),
@@ -154,6 +162,7 @@ impl Reporter {
 
                 if is_expiry(change, seen) {
                     self.writes.on_expiry();
+                    change.dot.into_iter().for_each(|dot| self.known.on_expiry(dot));
                 } else {
                     self.log_write((now, at), change, (*path, *age_ms), replica);
                 }
@@ -161,8 +170,17 @@ impl Reporter {
             Event::Gossip(Gossip::VisibilityChanged { .. }) => {
                 self.events.emit_at(at, self.describe(at, event, node));
             }
+            Event::Gossip(Gossip::Known { writes, members, behind, absent }) => {
+                let known = Known { writes, members: *members, behind, absent };
+                let line = self.known.line(at, &known, node.gossip(), &self.last_seen, &self.names);
+                self.writes.log((now, at), line);
+            }
             Event::Gossip(gossip) => {
-                let line = self.describe(at, event, node);
+                let mut line = self.describe(at, event, node);
+                if let LogEvent::Converged { apart_ms, .. } = line.event_mut() {
+                    *apart_ms = self.separation.take();
+                    self.known.on_converged();
+                }
                 self.writes.event((now, at), gossip, line, replica, &self.names);
             }
             // The last dials of a member that has left are refused, which deserves no warning on either side.
@@ -214,11 +232,15 @@ impl Reporter {
         if let Membership::Alive { id, .. } = event {
             self.writes.on_member_alive(id);
             if let Some(seen) = self.last_seen.unix_ms(id) {
-                self.absences.lengthen(now, id, Duration::from_millis(at.unix_ms().saturating_sub(seen)));
+                let unseen = Duration::from_millis(at.unix_ms().saturating_sub(seen));
+                self.absences.lengthen(now, id, unseen);
+                // After a start, `member.alive` doesn't have this time.
+                self.separation.on_return(at, unseen);
             }
         }
         if let Membership::SelfStalled { ms, .. } = event {
             self.writes.on_resumed(Duration::from_millis(*ms));
+            self.separation.on_return(at, Duration::from_millis(*ms));
         }
 
         let mut line = Describer::new(&self.names, self.is_private).membership_event(event, node);
@@ -227,6 +249,9 @@ impl Reporter {
             *time = self.last_seen.is_long_ago(id, at).then_some(EARLIER);
         }
         let line = self.absences.describe(now, event, line, node.membership(), &self.names);
+        if let LogEvent::MemberAlive { away_ms: Some(away), .. } = line.event() {
+            self.separation.on_return(at, *away);
+        }
         self.log_member_line(at, line);
 
         if let Some(event) = MemberEvent::of_grant_or_tags(event, &self.names) {
@@ -272,6 +297,9 @@ impl Reporter {
     /// Logs unreached members, conflicts of records and files, ends of warnings, and changes of routes.
     pub(crate) fn on_second(&mut self, now: Moment, at: WallTime, node: &Node) {
         self.last_seen.sample(now, at, node.membership());
+        if node.gossip().is_converged() {
+            self.separation.on_agreeing(at);
+        }
         if let Some(line) = self.absences.unreached_line(now, node.membership(), &self.names) {
             self.events.emit_at(at, line);
         }

@@ -318,7 +318,10 @@ mod tests {
     #[test]
     fn a_flood_about_one_member_ends_with_its_newest_state() {
         let removal = LogEvent::MemberLeft { name: "bob99".into() };
-        for (after_ms, next) in [(1_000, LogEvent::NetworkChanged { no_route: false }), (0, removal)] {
+        for (after_ms, next) in [
+            (1_000, LogEvent::NetworkChanged { lost: Vec::new(), gained: Vec::new(), no_route: false }),
+            (0, removal),
+        ] {
             let sink = EventSink::in_memory();
             for number in 0..100 {
                 let name = format!("bob{number}");

@@ -13,6 +13,7 @@ use crate::engine::gauges::Gauges;
 use crate::engine::{Engine, State};
 use crate::ops::keys::reader;
 use crate::roster::{LastSeen, Names};
+use crate::shown_digest::shown_digest;
 use chinwag_api::human;
 use chinwag_api::{
     Failure, FormerMember, Member, Members, MembersQuery, Problem, ReachMember, RemovalReason, Via,
@@ -186,22 +187,24 @@ pub(super) fn describe(
         Some(Route::Relay(relay)) => (Some(Via::Relay), Some(names.label(&relay))),
     };
 
-    let last_seen_unix_ms = if member.state.is_online() { None } else { last_seen.unix_ms(&member.id) };
+    let sighting = last_seen.by_any_member(&member.id, node.gossip()).filter(|_| !member.state.is_online());
     // The age of an absence may come from a peer that was cut off from the member. `evict --offline-for` acts
     // on it, so it never exceeds what this daemon has seen itself.
-    let unseen_ms = last_seen_unix_ms.map_or(u64::MAX, |seen| clock::wall().unix_ms().saturating_sub(seen));
+    let own_sighting = last_seen.unix_ms(&member.id);
+    let unseen_ms = own_sighting.map_or(u64::MAX, |seen| clock::wall().unix_ms().saturating_sub(seen));
 
     let (behind, digest) = if is_self {
         (Some(node.gossip().missing_writes()), Some(reader::unchecked(node).digest()))
     } else if node.gossip().agrees_with(member.id) {
         // In a partial mesh, a member can be known to agree although it is no peer.
         (Some(0), Some(reader::unchecked(node).digest()))
-    } else if let Some(peer) = peers.get(&member.id) {
-        (peer.behind, peer.digest)
-    } else if member.state.is_online() {
-        (None, None)
     } else {
-        (node.gossip().unconfirmed_by(member.id), None)
+        let peer = peers.get(&member.id);
+        let behind = match member.state.is_online() {
+            true => peer.and_then(|peer| peer.behind),
+            false => node.gossip().unconfirmed_by(member.id),
+        };
+        (behind, peer.and_then(|peer| peer.digest))
     };
 
     Member {
@@ -219,9 +222,10 @@ pub(super) fn describe(
         generation: member.generation,
         rtt_ms: member.rtt.map(|rtt| rtt.as_secs_f64() * 1_000.0),
         heard_ms: member.heard.map(|heard| heard.as_millis() as u64),
-        last_seen_unix_ms,
+        last_seen_unix_ms: sighting.map(|seen| seen.unix_ms),
+        seen_by: sighting.and_then(|seen| seen.witness).map(|witness| names.label(&witness)),
         behind,
-        digest,
+        digest: digest.map(|digest| shown_digest(node, digest)),
         address: display_address(
             &member.addresses,
             connections.get(&member.id).and_then(|path| path.address),

@@ -6,6 +6,7 @@
 //! absence is logged. It is never synced. A missing or damaged one loses those times, and may repeat a line.
 
 use chinwag_base::{MemberState, Moment, NodeId, WallTime};
+use chinwag_gossip::Gossip;
 use chinwag_membership::Membership;
 use chinwag_os::task::{BlockingTask, spawn_blocking};
 use chinwag_store::plain_file;
@@ -33,6 +34,14 @@ struct Times {
     logged_offline: Option<BTreeSet<NodeId>>,
 }
 
+/// The latest time at which any member is known to have seen an offline member.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct LatestSighting {
+    pub(crate) unix_ms: u64,
+    /// The peer that has reported it; `None` for this daemon's own.
+    pub(crate) witness: Option<NodeId>,
+}
+
 #[derive(Debug, Default)]
 pub(crate) struct LastSeen {
     path: Option<PathBuf>,
@@ -56,6 +65,18 @@ impl LastSeen {
 
     pub(crate) fn unix_ms(&self, member: &NodeId) -> Option<u64> {
         self.times.last_seen.get(member).copied()
+    }
+
+    /// Like [`LastSeen::unix_ms`], with what the peers have reported. It may be false, so it is only shown.
+    pub(crate) fn by_any_member(&self, member: &NodeId, gossip: &Gossip) -> Option<LatestSighting> {
+        let own = self.unix_ms(member);
+        // A peer that has seen the member go together with this daemon adds nothing.
+        let is_later =
+            |unix_ms: &u64| own.is_none_or(|own| *unix_ms > own + CONTACT_AGE_MAX.as_millis() as u64);
+        match gossip.reported_sighting(*member).map(WallTime::unix_ms).filter(is_later) {
+            Some(unix_ms) => Some(LatestSighting { unix_ms, witness: gossip.witness(*member) }),
+            None => own.map(|unix_ms| LatestSighting { unix_ms, witness: None }),
+        }
     }
 
     /// When this daemon has learned of the member, which may be itself. `None` until the next sample.

@@ -4,9 +4,10 @@
 //! node with another list of members would misread these bits, so each bitmap carries a digest of that list
 //! and of the state, its *subject*. `agreement/echo` exchanges the bitmaps.
 
+use crate::state::State;
 use crate::{Member, Summary};
-use chinwag_base::Digest;
 use chinwag_base::limits::MEMBERS_MAX;
+use chinwag_base::{Digest, NodeId};
 use serde::{Deserialize, Serialize};
 
 /// The online members that are known to have one state.
@@ -33,6 +34,13 @@ impl AgreementBitmap {
             subject: Digest::of("chinwag agreement", &subject),
             bits: vec![0; count.div_ceil(8)],
         }
+    }
+
+    /// A bitmap without bits for the local state, and the member of each bit.
+    pub(crate) fn of_online(state: &State) -> (Self, Vec<NodeId>) {
+        let online = || state.members().iter().filter(|member| member.state.is_online());
+        let bitmap = AgreementBitmap::empty_for(&state.summary(), online());
+        (bitmap, online().map(|member| member.node).collect())
     }
 
     pub(crate) fn subject(&self) -> Digest {

@@ -192,9 +192,7 @@ impl Echo {
     /// Reads the bitmaps of the peers that have the local state, and records their bits in `state`. Returns
     /// all members that are known to have had that state.
     fn merge(&mut self, cx: &Context, state: &mut State) -> Merged {
-        let online = || state.members().iter().filter(|member| member.state.is_online());
-        let mut bitmap = AgreementBitmap::empty_for(&state.summary(), online());
-        let online: Vec<NodeId> = online().map(|member| member.node).collect();
+        let (mut bitmap, online) = AgreementBitmap::of_online(state);
 
         // Each bitmap is read once. If it were kept, it would set the bit of a member again that has been
         // offline since, and may have written.
@@ -323,7 +321,8 @@ mod tests {
         let id = |n| NodeId::from_bytes([n; 32]);
         let generation = Generation::new(7);
         let replica = Replica::new(ReplicaId { node: id(3), generation });
-        let mut ours = State::new(replica, AcknowledgedClocks::new(BTreeMap::new(), Default::default()));
+        let acknowledged = AcknowledgedClocks::new(BTreeMap::new(), Default::default());
+        let mut ours = State::new(replica, acknowledged, Default::default());
         for (n, state) in [(1, Alive), (2, Down), (3, Alive)] {
             ours.set_member(Member {
                 node: id(n),

@@ -112,7 +112,7 @@ impl CatchUp {
 
     pub(crate) fn on_peer_connected(&mut self, cx: &mut Context, state: &State, id: NodeId) {
         self.interrupted.remove(&id);
-        self.add_returning(cx, state, id, state.last_clock(id).as_deref(), cx.now());
+        self.add_returning(cx, state, id, state.last_clock(id).as_ref(), cx.now());
     }
 
     /// Makes the catch-up wait for the peer `id`, which has kept its connection in an outage.

@@ -7,7 +7,7 @@
 use crate::state::State;
 use crate::state::peer::Peer;
 use chinwag_base::{Digest, Key, NodeId};
-use chinwag_crdt::{Dot, Replica};
+use chinwag_crdt::{Clock, Dot, Replica};
 use std::collections::BTreeMap;
 
 /// The difference between a peer and this node. It is based on the peer's *known* clock, which may lag
@@ -33,26 +33,31 @@ pub struct Diff {
     pub is_truncated: bool,
 }
 
-/// The number of writes that an offline member hasn't confirmed; `None` if it was never connected.
+/// The number of writes that an offline member isn't known to have; `None` if no member has reported its clock.
 pub(crate) fn unconfirmed(state: &State, member: NodeId) -> Option<u64> {
-    let theirs = state.last_clock(member)?;
+    Some(unconfirmed_in(state.replica().clock(), member, &state.row(member)?.clock))
+}
+
+/// The number of writes in `ours` that `member` isn't known to have, if its clock is `theirs`.
+pub(crate) fn unconfirmed_in(ours: &Clock, member: NodeId, theirs: &Clock) -> u64 {
     let mut count: u64 = 0;
-    for (writer, counters) in state.replica().clock().minus(&theirs) {
+    for (writer, counters) in ours.minus(theirs) {
         // A member has its own writes, whether it has acknowledged them or not.
         if writer.node != member {
             count = count.saturating_add(counters.end() - counters.start() + 1);
         }
     }
-    Some(count)
+    count
 }
 
 /// Computes the difference to a peer, or to the last clock of an offline member.
 pub(crate) fn diff(state: &State, member: NodeId) -> Option<Diff> {
     match state.peers().get(&member) {
+        // The connection of a sleeping laptop stays open for a while.
+        _ if !state.is_alive(member) => diff_to_offline_member(state, member),
         Some(peer) => Some(diff_to_peer(state, member, peer)),
         // The member gets writes from other peers, so its last clock is outdated.
-        None if state.is_alive(member) => None,
-        None => diff_to_offline_member(state, member),
+        None => None,
     }
 }
 

@@ -24,6 +24,7 @@ impl Gossip {
 
         self.catch_up.on_message(&mut self.cx, &self.state, from);
         self.dispatch(from, message);
+        self.state.record_own_word(from);
     }
 
     fn dispatch(&mut self, from: NodeId, message: Message) {
@@ -88,6 +89,18 @@ impl Gossip {
 
             // Agreement.
             Message::Echo { summary, bitmap } => self.on_echo(from, summary, bitmap),
+            Message::RollCall { number, for_all } => self.on_roll_call(from, number, for_all),
+            Message::Present { number, summary, roll } => {
+                anti_entropy.on_summary(cx, state, from, summary, false);
+                self.roll_call.on_answer(state, from, number, roll);
+            }
+            Message::MatrixChanged => self.matrix_exchange.on_changed(state, from),
+            Message::WantMatrix { number, clock, after } => {
+                self.matrix_exchange.on_want(cx, state, from, number, (clock, after))
+            }
+            Message::Matrix { number, answer } => {
+                self.matrix_exchange.on_answer(cx, state, from, number, answer)
+            }
         }
     }
 

@@ -8,7 +8,7 @@ use super::Gossip;
 use crate::agreement::Convergence;
 use crate::anti_entropy::transfer::TransferProgress;
 use crate::diagnosis::diff;
-use crate::{Delivery, Diff, PeerView, TracedWrite};
+use crate::{Delivery, Diff, PeerView, StoredMatrix, TracedWrite};
 use chinwag_base::{Key, Moment, NodeId, WallTime};
 use chinwag_crdt::{Clock, Dot, Replica};
 use std::collections::{BTreeMap, BTreeSet};
@@ -47,11 +47,7 @@ impl Gossip {
 
     /// The writes that the connected peers are known to have, except for peers with this node's state.
     pub fn clock_of_differing_peers(&self) -> Clock {
-        let mut clock = Clock::new();
-        for (_, peer) in self.state.peers().iter().filter(|(id, _)| !self.state.seems_in_sync(**id)) {
-            clock.merge(peer.known_clock());
-        }
-        clock
+        self.state.clock_of_differing_peers()
     }
 
     /// Number of writes that a connected peer has and this node lacks. The writes of a state transfer count
@@ -66,9 +62,32 @@ impl Gossip {
         self.state.members().others_from(first).map(move |id| (id, self.state.holds(id, dot)))
     }
 
-    /// Whether a member, online or not, has made or acknowledged the write `dot`.
+    /// Whether a member, online or not, has made or acknowledged the write `dot`, or is reported to have it.
     pub fn is_held_by(&self, member: NodeId, dot: Dot) -> bool {
         self.state.holds(member, dot)
+    }
+
+    /// The peer on whose word alone `member` [holds](Gossip::is_held_by) the write `dot`.
+    pub fn witness_of_write(&self, member: NodeId, dot: Dot) -> Option<NodeId> {
+        let is_hearsay = dot.replica.node != member && !self.state.has_seen_holding(member, dot);
+        self.witness(member).filter(|_| is_hearsay && self.state.holds(member, dot))
+    }
+
+    /// The peer from which this node knows more about an absent `member` than it has seen itself.
+    pub fn witness(&self, member: NodeId) -> Option<NodeId> {
+        self.state.matrix().hearsay(member).map(|(from, _)| from)
+    }
+
+    /// When an absent `member` was last seen according to its [witness](Gossip::witness), by the local wall
+    /// clock.
+    pub fn reported_sighting(&self, member: NodeId) -> Option<WallTime> {
+        self.state.matrix().hearsay(member)?.1
+    }
+
+    /// What this node knows of absent members. The driver stores it periodically, for
+    /// [`Recovered::matrix`](crate::Recovered::matrix).
+    pub fn matrix(&self) -> StoredMatrix {
+        StoredMatrix::new(self.state.matrix(), self.replica().clock(), self.stability.reported())
     }
 
     /// The last write to a key or to any field of it, if it is among the latest writes since the start.
@@ -123,7 +142,8 @@ impl Gossip {
         self.differences.stuck_peers(&self.state)
     }
 
-    /// The number of writes that an offline member hasn't confirmed; `None` if it was never connected.
+    /// The number of writes that an offline member isn't known to have; `None` if no member has reported its
+    /// clock.
     pub fn unconfirmed_by(&self, member: NodeId) -> Option<u64> {
         diff::unconfirmed(&self.state, member)
     }
@@ -228,7 +248,9 @@ impl Gossip {
     /// cells, duplicate or refused bundles, and bitmaps without news. A peer can repeat such messages for
     /// free, so the driver limits the time spent on them.
     pub fn unproductive_messages(&self) -> u64 {
-        let requests = self.anti_entropy.received_request_count() + self.cell_server.received_request_count();
+        let requests = self.anti_entropy.received_request_count()
+            + self.cell_server.received_request_count()
+            + self.matrix_exchange.received_message_count();
         requests + self.broadcast.unproductive_message_count() + self.echo.unproductive_message_count()
     }
 

@@ -155,7 +155,8 @@ fn an_old_bit_does_not_outweigh_a_summary_with_a_newer_write() {
     let mut world = overlay_without_rounds(3);
     world.conditions.detours.insert((ADA, BOB), 30 * MS);
     world.write(ADA, vec![set("k", "v")]);
-    world.run(50 * MS);
+    // cleo has answered by then, and her next summary reaches bob before ada's bitmap.
+    world.run(40 * MS);
     world.conditions.lossy.extend([(CLEO, ADA), (CLEO, BOB)]);
     world.write(CLEO, vec![set("newer", "v")]);
     world.run(5 * MS);

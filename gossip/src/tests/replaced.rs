@@ -28,6 +28,8 @@ fn overlay(count: usize) -> World {
         world.write(i % 3, vec![set(&format!("k{i:03}"), &i.to_string())]);
     }
     settle(&mut world);
+    // The honest nodes end their requests, so that the next one goes to the impostor.
+    world.run(1_000 * MS);
     world.crash_with(3, false);
     world
 }

@@ -32,7 +32,7 @@ fn bytes_per_write(world: &mut World, writes: usize, scene: impl FnOnce(&mut Wor
     world.traffic = Traffic::default();
     scene(world);
 
-    let members = world.nodes.len();
+    let members = world.hosts.up().len();
     let idle = IDLE_ROUND_BYTES * members as f64 * world.hosts.now().since(began).as_secs_f64();
     let sent: usize = world.traffic.bytes.values().sum();
     sent.saturating_sub(idle as usize) / writes / (members - 1)
@@ -109,6 +109,45 @@ fn check_costs(members: usize, bounds: &Bounds) {
 fn a_write_is_cheap_among_3_and_10_members() {
     check_costs(3, &FULL_MESH);
     check_costs(10, &FULL_MESH);
+}
+
+/// The bytes of a lone write, of all at once, and of steady ones. Only the last nodes may be offline.
+fn costs_of_online_members(world: &mut World) -> [usize; 3] {
+    let online = world.hosts.up().len();
+    [(10, 2 * SECOND), (online, Duration::ZERO), (2 * online, 10 * SECOND / online as u32)].map(
+        |(writes, pause)| {
+            bytes_per_write(world, writes, |world| {
+                for n in 0..writes {
+                    world.write(n % online, vec![set(&format!("k{}", n % online), "v")]);
+                    world.run(pause);
+                }
+                world.run(3 * SECOND);
+            })
+        },
+    )
+}
+
+fn check_costs_with_one_in_ten_offline(members: usize) {
+    let all_online = costs_of_online_members(&mut World::wide_area(members, 1));
+    let mut world = World::wide_area(members, 1);
+    (members - members / 10..members).for_each(|node| world.crash(node));
+    world.run(3 * SECOND);
+    let some_offline = costs_of_online_members(&mut world);
+
+    println!("{members} members: {all_online:?} bytes, and with one in ten offline {some_offline:?}");
+    assert!(all_online.iter().zip(some_offline).all(|(all, some)| some <= all + all / 10));
+}
+
+#[test]
+fn a_write_costs_no_more_with_one_of_10_members_offline() {
+    check_costs_with_one_in_ten_offline(10);
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_write_costs_no_more_with_one_in_ten_of_30_and_72_members_offline() {
+    check_costs_with_one_in_ten_offline(30);
+    check_costs_with_one_in_ten_offline(72);
 }
 
 #[test]

@@ -88,7 +88,7 @@ fn a_transfer_of_few_differing_cells_sends_few_bytes() {
 /// A changed cell has different ids on the two sides.
 #[test]
 fn a_sketch_finds_many_changed_cells() {
-    let mut world = with_short_log(2, 3, usize::MAX);
+    let mut world = with_short_log(2, 4, usize::MAX);
     let batch = |value: &str, from: usize, to: usize| -> Vec<_> {
         (from..to).map(|i| set(&format!("key/{i:05}"), value)).collect()
     };
@@ -156,7 +156,7 @@ fn a_return_with_ten_thousand_changed_cells_costs_the_difference() {
 /// makes a new context.
 #[test]
 fn a_sketch_is_extended_while_its_sender_keeps_writing() {
-    let mut world = with_short_log(2, 3, usize::MAX);
+    let mut world = with_short_log(2, 4, usize::MAX);
     let batch = |value: &str, from: usize| -> Vec<_> {
         (from..from + 50).map(|i| set(&format!("key/{i:05}"), value)).collect()
     };

@@ -300,12 +300,18 @@ impl World {
         self.send_members();
     }
 
-    /// Restarts an idle node, which stores its acknowledged clocks first.
     pub(super) fn restart_cleanly(&mut self, node: usize) {
-        let acknowledged = self.gossip(node).acknowledged();
-        self.nodes[node].disk.store_acknowledged(acknowledged);
-        self.crash(node);
+        self.shut_down(node);
         self.start(node);
+    }
+
+    /// Stops an idle node, which stores what it knows of the other members first.
+    pub(super) fn shut_down(&mut self, node: usize) {
+        let acknowledged = self.gossip(node).acknowledged();
+        let matrix = self.gossip(node).matrix();
+        self.nodes[node].disk.store_acknowledged(acknowledged);
+        self.nodes[node].disk.store_matrix(matrix);
+        self.crash(node);
     }
 
     /// Suspends a node as SIGSTOP would: connections stay open, frames are queued, and the clock continues.
@@ -561,7 +567,9 @@ impl World {
                 assert!(durable.contains_all(&report.clock));
                 assert_eq!(report.summary.clock, durable.digest());
             }
-            Message::Summary { summary, .. } | Message::Echo { summary, .. } => {
+            Message::Summary { summary, .. }
+            | Message::Echo { summary, .. }
+            | Message::Present { summary, .. } => {
                 assert_eq!(summary.clock, durable.digest())
             }
             Message::Compare { number, both, unsettled } => {
@@ -577,6 +585,8 @@ impl World {
                 assert!(context.clock == *durable || is_last_piece && durable.contains_all(&context.clock));
             }
             Message::Piece { piece, .. } => assert!(durable.contains_all(&piece.clock)),
+            Message::WantMatrix { clock, .. } => assert_eq!(*clock, durable.digest()),
+            Message::MatrixChanged | Message::Matrix { .. } | Message::RollCall { .. } => {}
             Message::PausePushes | Message::ResumePushes => {}
             Message::NextPiece { .. } => {}
             Message::Same { .. } | Message::WantClock | Message::Want(_) => {}

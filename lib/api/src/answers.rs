@@ -66,7 +66,7 @@ pub enum Answer {
     NotConnected,
     /// The member is down or stopped, and was not asked.
     Offline {
-        /// When the asking daemon has last seen the member; null if that is unknown.
+        /// When any member is known to have last seen it; null if that is unknown.
         last_seen_unix_ms: Option<u64>,
     },
     /// The member has not answered in time.

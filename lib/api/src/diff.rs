@@ -24,6 +24,9 @@ pub struct Diff {
     pub their_digest: Option<Digest>,
     /// Writes that the daemon has and the member has not confirmed.
     pub they_lack: u64,
+    /// The name of the member that has reported the writes of an offline member, if this daemon knows less.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reported_by: Option<String>,
     /// The keys of the unconfirmed writes that are still in the daemon's log, sorted; at most 1,000.
     pub keys: Vec<DiffKey>,
     /// The number of further keys that `keys` omits.

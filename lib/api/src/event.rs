@@ -17,6 +17,7 @@ mod values;
 
 pub use declaration::{Area, Declaration, EventRule, Field, FieldRole, Sharing};
 pub use table::{EventKind, LogEvent};
+pub(crate) use values::LISTED_MEMBERS_MAX;
 pub use values::{LoggedEffect, LoggedOp, MemberNames};
 
 use crate::bytes::Bytes;

@@ -40,6 +40,9 @@ pub struct LogPage {
     pub more: bool,
     /// Whether events after the query's cursor may be missing, because the member no longer has them.
     pub gap: bool,
+    /// The time at which this daemon has joined, if the page leaves out earlier events for that reason.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub hidden_before_unix_ms: Option<u64>,
     /// How far the member's clock is ahead of this daemon's, to within the round trip.
     pub ahead_ms: i64,
 }

@@ -115,11 +115,16 @@ pub struct Member {
     pub rtt_ms: Option<f64>,
     /// The time since the last message from the member.
     pub heard_ms: Option<u64>,
-    /// The time at which this daemon has last seen an offline member. It may have run for longer, unseen.
+    /// The time at which any member is known to have last seen an offline member. It may have run for longer,
+    /// unseen.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_seen_unix_ms: Option<u64>,
-    /// Writes that this daemon has and the member lacked at the last anti-entropy exchange. For this daemon
-    /// itself, the writes that a connected member has and it lacks.
+    /// The name of the member that has reported that time, unless this daemon has seen it itself.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub seen_by: Option<String>,
+    /// Writes that this daemon has and the member lacked at its last anti-entropy exchange, which for an
+    /// offline member may have been with another member. For this daemon itself, the writes that a connected
+    /// member has and it lacks.
     pub behind: Option<u64>,
     /// The digest of the member's replicated state at the last anti-entropy exchange.
     pub digest: Option<Digest>,
@@ -155,8 +160,8 @@ pub struct Member {
 }
 
 impl Member {
-    /// The length of an offline member's absence, as every command shows it: the time since this daemon has
-    /// last seen it, or [`Member::offline_ms`] if it never has. `None` if the member is online.
+    /// The length of an offline member's absence, as every command shows it: the time since it was last seen,
+    /// or [`Member::offline_ms`] if that is unknown. `None` if the member is online.
     pub fn absence_ms(&self, now_unix_ms: u64) -> Option<u64> {
         self.last_seen_unix_ms.map(|seen| now_unix_ms.saturating_sub(seen)).or(self.offline_ms)
     }

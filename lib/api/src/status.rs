@@ -142,9 +142,12 @@ pub struct OfflineMember {
     /// Whether no other member has confirmed that it is down.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub unverified: bool,
-    /// The time at which this daemon has last seen it.
+    /// The time at which any member is known to have last seen it.
     pub last_seen_unix_ms: Option<u64>,
-    /// The writes that it hasn't confirmed.
+    /// The name of the member that has reported that time, unless this daemon has seen it itself.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub seen_by: Option<String>,
+    /// The writes that it isn't known to have.
     pub behind: Option<u64>,
 }
 

@@ -34,6 +34,9 @@ pub struct TraceMember {
     pub from: Option<String>,
     /// The id of the peer that sent the write.
     pub from_id: Option<NodeId>,
+    /// The name of the member on whose word an offline member holds the write, if it hasn't said so itself.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reported_by: Option<String>,
     /// The time at which the member received the write, by its own clock.
     pub arrived_unix_ms: Option<u64>,
     /// The time at which the write became durable and visible on the member.

@@ -42,6 +42,8 @@ pub enum Notification {
     },
     PortRefused {
         why: String,
+        /// Whether the router maps ports at all.
+        is_offered: bool,
         is_repeated: bool,
     },
 }

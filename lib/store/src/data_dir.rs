@@ -18,6 +18,7 @@
 //! | `history` | the state of each member in each minute of the last day | 0600 |
 //! | `past-arrivals` | the times at which late writes have arrived | 0600 |
 //! | `last-seen` | the time at which each member was last seen | 0600 |
+//! | `matrix` | the writes that absent members have had, as other members have reported them | 0600 |
 //! | `past` | the earlier values of keys, for `chinwag history` | 0600 |
 //! | `ages` | how long the values that expire have been here | 0600 |
 //! | `scrub` | how far the check of the blobs has come | 0600 |

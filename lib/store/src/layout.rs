@@ -42,6 +42,7 @@ pub enum DataFile {
     Events,
     History,
     LastSeen,
+    Matrix,
     Past,
     Ages,
     /// The values that state transfers have replaced on the day of this time.
@@ -65,6 +66,7 @@ impl fmt::Display for DataFile {
             DataFile::Events => "events.jsonl",
             DataFile::History => "history",
             DataFile::LastSeen => "last-seen",
+            DataFile::Matrix => "matrix",
             DataFile::Past => "past",
             DataFile::Ages => "ages",
             DataFile::Replaced(at) => return write!(f, "{REPLACED_PREFIX}{}.jsonl", date(*at)),

@@ -8,6 +8,7 @@
 
 mod acknowledged;
 mod ages;
+mod matrix;
 mod open;
 mod repair;
 mod saver;

@@ -17,7 +17,8 @@ use crate::view::entry::Entry;
 use crate::view::member::{Liveness, Member};
 use crate::view::record::Record;
 use chinwag_base::{
-    AccessChange, AccessList, Address, Digest, Grant, MemberState, Moment, NodeId, Removal, Role, WallTime,
+    AccessChange, AccessList, Address, Digest, Grant, MemberState, Moment, NodeId, OverlayId, Removal, Role,
+    WallTime,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -262,6 +263,10 @@ impl Membership {
 
 /// Queries about access and leaving.
 impl Membership {
+    pub fn overlay(&self) -> OverlayId {
+        self.cx.config().overlay
+    }
+
     /// The access list: evictions, leaves, and grants issued after a member joined.
     pub fn access_list(&self) -> &AccessList {
         self.view.access().list()

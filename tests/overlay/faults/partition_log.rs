@@ -30,15 +30,6 @@ impl LogTail<'_> {
         })
         .await
     }
-
-    /// Over all `sync.done` lines: the total of writes received, and the most writes sent to one peer.
-    fn sync_totals(&self) -> (u64, u64) {
-        let regex = Regex::new(r"sync\.done .* received=(\d+) sent=(\d+)").unwrap();
-        let text = self.text();
-        let numbers =
-            regex.captures_iter(&text).map(|found| [1, 2].map(|n| found[n].parse::<u64>().unwrap()));
-        numbers.fold((0, 0), |(received, sent), line| (received + line[0], sent.max(line[1])))
-    }
 }
 
 /// The time, level and name of each line.
@@ -107,25 +98,26 @@ async fn every_members_default_log_shows_a_partition_and_its_repair() {
     net.heal(&[2], &[0, 1], &recorder);
     let digest = wait_converged(&all).await;
 
-    for (tail, missing, synced) in
-        [(ada, &NAMES[2..], (3, 2)), (bob, &NAMES[2..], (3, 2)), (cleo, &NAMES[..2], (2, 3))]
-    {
-        let (agreed, took) = tail
-            .wait_for_line(&format!(r"converged members=3/3 keys=5 digest={} took=(\w+.*)", &digest[..8]))
-            .await;
+    for (tail, missing) in [(ada, &NAMES[2..]), (bob, &NAMES[2..]), (cleo, &NAMES[..2])] {
+        let converged =
+            format!(r"converged members=3/3 keys=5 digest={} apart=(\S+) took=(\w+.*)", &digest[..8]);
+        let (agreed, times) = tail.wait_for_line(&converged).await;
         let text = tail.text();
         eprintln!("--- {}:\n{text}", tail.daemon.name);
         assert_eq!(text.find("converged "), Some(agreed), "no member has converged during the cut");
         let side = format!("converged.online members={}/3 missing={} ", 3 - missing.len(), missing.join(","));
         assert!(text[..agreed].contains(&side), "each side has agreed during the cut: {text}");
-        assert!(seconds(&took[0]) <= cut.elapsed().as_secs_f64() - at_least + 1.0);
+        assert!(seconds(&times[1]) <= cut.elapsed().as_secs_f64() - at_least + 1.0);
+        // A logged absence starts at the peer's last message, a little before the cut.
+        let possible = at_least - 1.0..cut.elapsed().as_secs_f64() + 5.0;
+        assert!(possible.contains(&seconds(&times[0])), "{times:?} for {possible:?}");
         for name in missing {
             let (back, away) = tail.wait_for_line(&format!(r"member.alive name={name} away=(\S+)")).await;
-            // The logged absence starts at the peer's last message, a little before the cut.
-            let possible = at_least - 1.0..cut.elapsed().as_secs_f64() + 5.0;
             assert!(back < agreed && possible.contains(&seconds(&away[0])), "{away:?} for {possible:?}");
         }
-        assert_eq!(tail.sync_totals(), synced, "{text}");
+        for key in ["wifi", "note", "todo", "trip"] {
+            assert!(text[..agreed].contains(&format!(" key={key} op=set")), "{text}");
+        }
         let (conflict, _) = tail.wait_for_line("WARN conflict key=note shown=cleo also=bob ").await;
         assert!(conflict < agreed && text.matches(" conflict ").count() == 1, "{text}");
         assert!(!tail.daemon.log().contains("secret"), "{text}");

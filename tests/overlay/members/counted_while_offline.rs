@@ -83,7 +83,7 @@ async fn check_counts(env: &TestEnv, ada: &Daemon) {
     .await;
     assert_shows("-n ada get k --all", 7, &["bob", "cleo", "(stopped, last seen ", "has not confirmed it"])
         .await;
-    assert_shows("-n ada get shared --all", 7, &["has it"]).await;
+    assert_shows("-n ada get shared --all", 7, &["had it when last seen"]).await;
     let doctor = env.run("-n ada doctor").await;
     assert!(doctor.out.contains("1 of 3 members online; 2 writes may be only on this machine"), "{doctor:?}");
     assert!(doctor.out.contains("all other members were shut down"), "{doctor:?}");

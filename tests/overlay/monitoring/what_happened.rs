@@ -165,7 +165,7 @@ async fn an_offline_member_has_a_date_and_unconfirmed_writes_after_a_restart() {
     );
     for (command, text) in [
         ("-n ada status", "cleo is stopped · last seen "),
-        ("-n ada status", " ago · 2 unconfirmed writes"),
+        ("-n ada status", " ago · not known to have 2 writes"),
         ("-n ada explain cleo", "has not confirmed 2 writes\nKEY    WRITES\nlunch"),
         ("-n bob explain cleo --verbose", "learned that it was stopped"),
         ("-n bob logs", "bob finds that cleo shut down earlier"),

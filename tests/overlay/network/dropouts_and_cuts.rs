@@ -142,7 +142,8 @@ async fn repeated_dropouts_are_logged_once_and_explained() {
     if is_machine_idle() {
         let log = env.run("-n ada logs").await.exits(0).out;
         let counts = ["member.suspect", "link.unstable", "member.down"].map(|it| log.matches(it).count());
-        assert_eq!(counts, [2, 1, 0], "{log}");
+        assert_eq!(counts, [2, 0, 0], "{log}");
+        assert_eq!(ada.events("link.unstable").len(), 1, "the debug log has the reason");
     }
 }
 

@@ -19,7 +19,7 @@ async fn the_check_compact_trace_and_diff_commands_match_their_transcript() {
         ✓ rows [..] readable, with the right checksums
         ✓ log no rows are missing: 1 up to position 1
         ✓ keys 1 key and 0 pending removals match the clock, the log and the digests
-        ✓ live the daemon has the same state: digest [..]
+        ✓ live the daemon has the same state
         ✓ records 0 records of the DHT, including 0 blobs
         ! No problems found.
         $ chinwag --json doctor --store

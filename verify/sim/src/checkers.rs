@@ -10,6 +10,7 @@ mod dropouts;
 mod exemptions;
 mod false_life;
 mod faults;
+mod knowable;
 mod lan;
 mod ledger;
 mod neighbours;
@@ -35,6 +36,7 @@ pub mod erasure;
 pub mod eviction;
 pub mod false_death;
 pub mod incarnations;
+pub mod known;
 pub mod lasting_difference;
 pub mod majority;
 mod reach;
@@ -65,6 +67,7 @@ pub use erasure::Erasure;
 pub use eviction::Eviction;
 pub use false_death::FalseDeath;
 pub use incarnations::Incarnations;
+pub use known::KnownWrites;
 pub use lasting_difference::LastingDifference;
 pub use majority::Majority;
 pub use reach::Reach;
@@ -137,6 +140,7 @@ pub fn all(time_limits: TimeLimits) -> Checkers {
         Box::new(ArrivingBytes::default()),
         Box::new(Reach::default()),
         Box::new(HolderCounts::default()),
+        Box::new(KnownWrites::default()),
         Box::new(Majority::default()),
         Box::new(Ttl::default()),
         Box::new(LastingDifference::default()),
@@ -185,6 +189,7 @@ impl Checkers {
             self.all.push(Box::new(blame::Blame::new(verdict_time_max)));
             if checks_writes {
                 self.all.push(Box::new(decisions::Decisions::default()));
+                self.all.push(Box::new(knowable::Knowable::default()));
             }
         }
         self

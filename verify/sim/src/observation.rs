@@ -239,6 +239,30 @@ pub enum Fact {
         /// stored all writes in the node's state.
         lacking: Vec<Host>,
     },
+    /// A node has reported these writes to be on all members, as `Known` or by `Converged`.
+    WritesReported {
+        host: Host,
+        writes: Clock,
+        /// Whether the event was `Known`.
+        is_known: bool,
+        /// Whether the node shows each member as alive.
+        are_all_alive: bool,
+        /// The members in the node's list whose disks have never stored all these writes.
+        lacking: Vec<Host>,
+    },
+    /// A node has reported that the online members agree, after a member's return and without a change of its
+    /// own state since.
+    ReturnConfirmed {
+        host: Host,
+        /// The online members whose disks had a write at that return which the node still lacks.
+        ahead: Vec<Host>,
+    },
+    /// A node's clock, its members or the peers with its state have changed, in a plan
+    /// [in shifts](crate::plan::HouseholdPlan::is_in_shifts).
+    SyncChanged {
+        host: Host,
+        view: SyncView,
+    },
     /// A node reported that all online members have handed off their records.
     HandoffsFinished {
         host: Host,
@@ -499,6 +523,18 @@ pub enum Fact {
         max: u64,
     },
     Ended,
+}
+
+/// What a node has, and with which members it could share its knowledge now.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct SyncView {
+    pub clock: Clock,
+    /// The other members in the node's list.
+    pub members: Vec<Host>,
+    /// Those that the node shows as down or stopped.
+    pub offline: Vec<Host>,
+    /// The running peers that have the node's state, and a working connection to it.
+    pub in_sync: Vec<Host>,
 }
 
 /// A node's event about a key. The deliveries of one host are in the order of that host's events.

@@ -122,6 +122,8 @@ pub enum Attack {
     Flood,
     /// Invents what the writes that it relays follow, and serves its log in the wrong order.
     Reorder,
+    /// Claims that the absent members have all writes, and were just seen.
+    Vouch,
 }
 
 /// Properties of the network between any two hosts.

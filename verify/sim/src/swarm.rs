@@ -12,6 +12,7 @@ mod households;
 mod lan;
 mod laptops;
 mod metered;
+mod shifts;
 mod turns;
 
 use crate::observation::{Damage, Host};
@@ -48,6 +49,8 @@ pub struct Overrides {
     pub files: bool,
     /// Whether every seed draws a household. Such plans ignore all other overrides.
     pub households: bool,
+    /// The same for a household whose laptops are never awake together.
+    pub shifts: bool,
 }
 
 /// The kinds of fault that a seed may draw.
@@ -84,7 +87,7 @@ const FAULT_KINDS: [FaultKind; 12] = [
 
 pub fn draw(seed: u64, overrides: &Overrides) -> Plan {
     let mut plan = draw_unmetered(seed, overrides);
-    if *overrides == Overrides::default() || overrides.households {
+    if *overrides == Overrides::default() || overrides.households || overrides.shifts {
         metered::draw(&mut plan);
         if seed >= decisions::FIRST_SEED {
             decisions::draw(&mut plan);
@@ -184,6 +187,9 @@ fn draw_unmetered(seed: u64, overrides: &Overrides) -> Plan {
 fn draw_special(seed: u64, overrides: &Overrides) -> Option<Plan> {
     if overrides.households || households::is_drawn_by(seed) && *overrides == Overrides::default() {
         return Some(households::draw(seed));
+    }
+    if overrides.shifts || shifts::is_drawn_by(seed) && *overrides == Overrides::default() {
+        return Some(shifts::draw(seed));
     }
     if overrides.files {
         return Some(files::draw(seed, overrides));

@@ -11,5 +11,6 @@ mod laptops;
 mod mutants;
 mod scale;
 mod seeds;
+mod shifts;
 mod sleep;
 mod slow_links;

@@ -223,6 +223,12 @@ pub(crate) fn describe_event(hosts: &HostsById, host: Host, event: &Event) -> Op
             G::Partial { members, missing, .. } => {
                 format!("sees {members} of {} members in sync", members + missing.len())
             }
+            G::Known { writes, members, .. } => {
+                format!(
+                    "knows that {} writes have reached all {members} members",
+                    writes.count_minus(&Default::default())
+                )
+            }
             G::Diverged { .. } => "sees that members differ".to_owned(),
             G::Behind { peer, ops } => format!("sees {} behind by {ops}", name(hosts, peer)),
             other => format!("{other:?}"),

@@ -18,6 +18,7 @@ mod finish;
 mod handoff_wait;
 mod hostile;
 mod household;
+mod knowledge;
 mod links;
 mod losses;
 pub(crate) mod machine;
@@ -199,6 +200,7 @@ impl World {
         self.events += 1;
         self.hash_event(&event);
         self.dispatch(event);
+        self.report_syncs();
         true
     }
 

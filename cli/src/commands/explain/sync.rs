@@ -1,7 +1,7 @@
 //! The second part of `explain`: the writes that a member and this daemon have not exchanged yet.
 
 use crate::render::output::Output;
-use crate::render::text::{Align, count, thousands};
+use crate::render::text::{Align, count, says, thousands};
 use chinwag_api::english::by_number;
 use chinwag_api::{Client, Diff, DiffKey, Failure, Kind, Member};
 use chinwag_base::ReservedPrefix;
@@ -64,9 +64,12 @@ fn summary(diff: &Diff) -> Vec<String> {
     }
 
     let mut lines = Vec::new();
+    let says = says(&diff.reported_by);
     match diff.they_lack {
-        0 => lines.push(format!("{name} has all writes of this daemon")),
-        n if !diff.state.is_online() => lines.push(format!("{name} has not confirmed {}", count(n, "write"))),
+        0 => lines.push(format!("{name} has all writes of this daemon{says}")),
+        n if !diff.state.is_online() => {
+            lines.push(format!("{name} has not confirmed {}{says}", count(n, "write")));
+        }
         n => lines.push(format!("{name} may be missing {}", count(n, "write"))),
     }
     if diff.beyond_log > 0 {
@@ -109,6 +112,7 @@ mod tests {
             digest: Default::default(),
             their_digest: None,
             they_lack: 0,
+            reported_by: None,
             keys: Vec::new(),
             more_keys: 0,
             beyond_log: 0,

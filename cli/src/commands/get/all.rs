@@ -66,7 +66,10 @@ fn describe_arrival(member: &MemberAnswer, trace: &Trace) -> String {
         TracePath::Relayed => format!("relayed by {from}"),
         TracePath::Synced => format!("fetched from {from}"),
         TracePath::Transferred => format!("by state transfer from {from}"),
-        TracePath::Forgotten | TracePath::OfflineHolds => return "has it".to_owned(),
+        TracePath::Forgotten => return "has it".to_owned(),
+        TracePath::OfflineHolds => {
+            return format!("had it when last seen{}", text::says(&arrival.reported_by));
+        }
         TracePath::Lacks => return "does not have it".to_owned(),
         TracePath::Offline => return "has not confirmed it".to_owned(),
         TracePath::Silent | TracePath::Unconnected => return UNKNOWN.to_owned(),

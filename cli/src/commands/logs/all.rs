@@ -3,6 +3,7 @@
 //! This process keeps the cursors, so no line is lost or repeated when any daemon restarts.
 
 use super::merge::{self, Absence, MemberLog};
+use super::reunion::Reunion;
 use super::{LogsArgs, note_no_events};
 use crate::commands::watch::{OutageNotes, is_away};
 use crate::context::Context;
@@ -10,9 +11,11 @@ use crate::daemon;
 use crate::exit::Abort;
 use crate::render::fold::{Burst, Folded};
 use crate::render::output::{Output, Tone};
+use crate::render::text::list;
 use crate::render::time::{now_unix_ms, timestamp};
 use crate::select::Selection;
 use chinwag_api::columns;
+use chinwag_api::english::by_number;
 use chinwag_api::event::Level;
 use chinwag_api::{Exit, Failure, Kind, LogQuery, NodeEvent, Schema, to_printable_json};
 use chinwag_base::NodeId;
@@ -47,9 +50,17 @@ struct MemberLine<'a, T> {
 #[derive(Serialize)]
 #[serde(tag = "notice", rename_all = "snake_case")]
 enum LogInterruption {
-    Absent { why: Absence },
-    Back { since_unix_ms: u64 },
+    Absent {
+        why: Absence,
+    },
+    Back {
+        since_unix_ms: u64,
+    },
     Gap,
+    /// This member can't see the others' events from before its join.
+    Joined {
+        since_unix_ms: u64,
+    },
 }
 
 impl Schema for MemberLine<'_, NodeEvent> {
@@ -70,6 +81,8 @@ pub(super) struct MergedLog<'a> {
     started_unix_ms: u64,
     logs: Vec<MemberLog>,
     burst: Burst,
+    reunion: Reunion,
+    has_noted_join: bool,
     /// The last past lines, until it is known that they are the last.
     tail: Option<(usize, VecDeque<String>)>,
     has_events: bool,
@@ -116,6 +129,8 @@ impl<'a> MergedLog<'a> {
             logs: Vec::new(),
             tail,
             burst: Burst::default(),
+            reunion: Reunion::default(),
+            has_noted_join: false,
             has_events: false,
             outage: OutageNotes::default(),
         })
@@ -200,11 +215,6 @@ impl<'a> MergedLog<'a> {
         at: usize,
         page: Result<chinwag_api::LogPage, Failure>,
     ) -> Result<(), Abort> {
-        // The notice of a return follows the lines that came before it.
-        if self.logs[at].is_absent() && page.is_ok() {
-            self.print_burst(out)?;
-        }
-
         let log = &mut self.logs[at];
         let page = match page {
             Ok(page) => page,
@@ -220,20 +230,51 @@ impl<'a> MergedLog<'a> {
         };
 
         let has_gap = page.gap;
-        if let Some(since_unix_ms) = log.on_page(page, self.args.follow) {
-            print_notice(out, log, &LogInterruption::Back { since_unix_ms })?;
+        let join = page.hidden_before_unix_ms.filter(|_| self.args.since.is_some() && !self.has_noted_join);
+        let is_folded = self.is_folded(out);
+        if is_folded && self.args.follow {
+            self.reunion.on_events(now_unix_ms(), &page.events, &self.logs);
+        }
+
+        let log = &mut self.logs[at];
+        match log.on_page(page, self.args.follow) {
+            Some(since_unix_ms) if is_folded && self.args.follow => {
+                self.reunion.on_log_back(now_unix_ms(), at, since_unix_ms);
+            }
+            Some(since_unix_ms) => print_notice(out, log, &LogInterruption::Back { since_unix_ms })?,
+            None => {}
         }
         if has_gap {
             print_notice(out, log, &LogInterruption::Gap)?;
         }
+        if let Some(since_unix_ms) = join {
+            self.has_noted_join = true;
+            print_notice(out, log, &LogInterruption::Joined { since_unix_ms })?;
+        }
         Ok(())
     }
 
+    /// Whether the members that report one fact share a line.
+    fn is_folded(&self, out: &Output) -> bool {
+        !out.is_json() && !self.args.unfold && self.selected.is_empty()
+    }
+
     fn print_released(&mut self, out: &mut Output) -> io::Result<()> {
+        if self.reunion.is_waiting(now_unix_ms()) {
+            return Ok(());
+        }
+        if let Some((members, since_unix_ms)) = self.reunion.take_returned() {
+            // The notice of a return follows the lines that came before it.
+            self.print_burst(out)?;
+            let names =
+                Vec::from_iter(members.iter().map(|at| printable(self.logs[*at].name()).into_owned()));
+            print_notice_text(out, &format_return(&names, since_unix_ms))?;
+        }
+
         let is_live = self.args.follow && self.tail.is_none();
         let slow_before = if is_live { now_unix_ms().saturating_sub(SLOW_ANSWER_MS) } else { 0 };
         while let Some((at, event)) = merge::pop(&mut self.logs, slow_before) {
-            if !self.args.is_shown(&event) {
+            if !self.args.is_shown(&event) || self.reunion.is_outdated(at, &event) {
                 continue;
             }
             if self.args.follow && event.at_unix_ms >= self.started_unix_ms {
@@ -260,7 +301,7 @@ impl<'a> MergedLog<'a> {
         let log = &self.logs[at];
         let line = if out.is_json() {
             to_printable_json(&MemberLine { member: log.name(), member_id: log.id(), content: &event })
-        } else if self.args.unfold || !self.selected.is_empty() {
+        } else if !self.is_folded(out) {
             let width = self.logs.iter().map(|log| columns::width(log.name())).max().unwrap_or(0);
             let name = out.paint(Tone::Source(at), &(columns::pad(&printable(log.name()), width) + "  "));
             self.args.format(out).shared_event(&name, log.name(), event)
@@ -305,10 +346,23 @@ fn print_notice(out: &mut Output, log: &MemberLog, notice: &LogInterruption) -> 
         LogInterruption::Absent { why: Absence::Silent } => format!("{name} does not answer"),
         LogInterruption::Absent { why: Absence::Offline } => format!("{name} is offline"),
         LogInterruption::Absent { why: Absence::Removed } => format!("{name} is no longer a member"),
-        LogInterruption::Back { since_unix_ms } => {
-            format!("{name} is back; its log since {}", timestamp(*since_unix_ms))
-        }
+        LogInterruption::Back { since_unix_ms } => format_return(&[name.into_owned()], *since_unix_ms),
         LogInterruption::Gap => format!("{name} no longer has all its events; some may be missing"),
+        LogInterruption::Joined { since_unix_ms } => {
+            format!(
+                "this member can't see the others' events from before its join, {}",
+                timestamp(*since_unix_ms)
+            )
+        }
     };
+    print_notice_text(out, &text)
+}
+
+fn format_return(names: &[String], since_unix_ms: u64) -> String {
+    let back = by_number(names.len(), "is back; its log", "are back; their logs");
+    format!("{} {back} since {}", list(names), timestamp(since_unix_ms))
+}
+
+fn print_notice_text(out: &mut Output, text: &str) -> io::Result<()> {
     out.line(&out.paint(Tone::Warning, &format!("— {text} —")))
 }

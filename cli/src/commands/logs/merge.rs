@@ -161,7 +161,17 @@ mod tests {
         };
         let events = times.iter().map(event).collect();
         log.ask(asked_at);
-        log.on_page(LogPage { events, cursor: String::new(), more, gap: false, ahead_ms: 0 }, true)
+        log.on_page(
+            LogPage {
+                events,
+                cursor: String::new(),
+                more,
+                gap: false,
+                hidden_before_unix_ms: None,
+                ahead_ms: 0,
+            },
+            true,
+        )
     }
 
     fn released(logs: &mut [MemberLog], slow_before: u64) -> Vec<u64> {

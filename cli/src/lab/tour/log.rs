@@ -59,13 +59,15 @@ impl TourLog {
         Err(missing_line(format!("{member} has not logged that {subject} is down")))
     }
 
-    /// Fails unless the next lines to be printed include that `member` has exchanged missing writes. Only
-    /// such an exchange is logged at the default level, but it could also have been a state transfer.
+    /// Fails unless the next lines to be printed include that `member` has fetched a missed write.
     pub(super) fn check_anti_entropy(&self, member: &Observer) -> Result<(), Failure> {
         if self.unprinted.iter().any(|(_, event)| event.is(EventKind::WriteTransferred)) {
             return Err(check_failure("anti-entropy did not fetch the writes", "a state transfer did"));
         }
-        self.check_event(member, EventKind::SyncDone)
+        if self.unprinted_of(member).any(|event| event.text(FieldRole::Detour) == Some("anti-entropy")) {
+            return Ok(());
+        }
+        Err(missing_line(format!("{member} has not logged a write that it has fetched")))
     }
 
     fn unprinted_of(&self, member: &Observer) -> impl Iterator<Item = &NodeEvent> {
@@ -89,6 +91,11 @@ impl TourLog {
         }
         let why = format!("{member} has not logged that {count} of the members have the digest {digest}");
         Err(missing_line(why))
+    }
+
+    /// Drops the unprinted events of these kinds.
+    pub(super) fn omit(&mut self, kinds: &[EventKind]) {
+        self.unprinted.retain(|(_, event)| !kinds.iter().any(|kind| event.is(*kind)));
     }
 
     /// Drops the unprinted events, except for errors.

@@ -10,6 +10,7 @@ use crate::render::log::LogFormat;
 use crate::render::output::{Output, Tone};
 use crate::render::text::wrap;
 use chinwag_api::Failure;
+use chinwag_api::event::EventKind;
 use chinwag_api::runtime::Runtime;
 use chinwag_os::hints;
 use std::io;
@@ -25,6 +26,8 @@ const LOG_READING_TIME: Duration = Duration::from_millis(1_500);
 const SENTENCE_READING_TIME: Duration = Duration::from_millis(4_500);
 /// The least pause between steps. A daemon that logs more than a few lines in one second summarises them.
 const STEP_PAUSE_MIN: Duration = Duration::from_secs(1);
+/// The lab starts a daemon again only once it has noticed its end.
+const EXIT_CHECK_PERIOD: Duration = Duration::from_millis(100);
 
 pub(super) struct Session<'a> {
     lab: &'a mut Lab,
@@ -57,11 +60,13 @@ impl<'a> Session<'a> {
     /// Awaits `work`. Meanwhile it collects the log, and serves requests, such as the tour's own `lab cut`.
     pub(super) async fn serve_until<T>(&mut self, work: impl Future<Output = T>) -> T {
         let mut work = std::pin::pin!(work);
+        let mut check = tokio::time::interval(EXIT_CHECK_PERIOD);
         loop {
             tokio::select! {
                 result = &mut work => return result,
                 line = self.lab.log.next() => self.log.push(self.lab.number_of(&line), &line.text),
                 Some(job) = self.controls.next_job() => job(self.lab),
+                _ = check.tick() => self.lab.children.iter_mut().for_each(|child| _ = child.poll_exit()),
             }
         }
     }
@@ -161,6 +166,13 @@ impl<'a> Session<'a> {
             self.allow_reading(LOG_READING_TIME);
         }
         Ok(())
+    }
+
+    /// Like [`Self::print_log`], without the lines that only say that a daemon starts or stops.
+    pub(super) fn print_log_of_writes(&mut self) -> io::Result<()> {
+        use EventKind::{DaemonStarted, DaemonStopped, MemberAlive, MemberStopped};
+        self.log.omit(&[DaemonStarted, DaemonStopped, MemberAlive, MemberStopped]);
+        self.print_log()
     }
 
     /// Drops the log of the daemons' start.

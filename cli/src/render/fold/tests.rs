@@ -71,7 +71,7 @@ fn an_agreement_follows_the_return_that_has_caused_it() {
 #[test]
 fn an_agreement_follows_the_catch_up_of_its_last_member() {
     let converged = |member, at| (member, event(at, "converged", json!({"members": 2, "digest": "d"})));
-    for name in ["sync.done", "transfer.done"] {
+    for name in ["member.joined", "transfer.done"] {
         let lines = fold(&[converged(0, 0), (1, event(1, name, json!({}))), converged(1, 2)]);
         assert_eq!(Vec::from_iter(lines.iter().map(|line| line.summary().event)), [name, "converged"]);
     }

@@ -134,9 +134,10 @@ impl Connections {
                 });
                 return vec![self.on_path(peer, path), Input::ConnectionReplaced { peer }];
             }
-            NetEvent::Moved => {
+            NetEvent::Moved { lost, gained } => {
                 let no_route = Host::lacks_route(node.membership().peer_addresses());
-                reporter.emit(LogEvent::NetworkChanged { no_route });
+                let [lost, gained] = [lost, gained].map(|ips| ips.iter().map(ToString::to_string).collect());
+                reporter.emit(LogEvent::NetworkChanged { lost, gained, no_route });
                 if let Some(mapper) = &self.mapper {
                     mapper.on_moved();
                 }

@@ -207,7 +207,7 @@ impl Absences {
         if is_routine || is_repeated || is_brief { LogLine::at(Level::Debug, line) } else { line.into() }
     }
 
-    /// Whether an earlier `link.unstable` stands for this event: a suspicion, or its end.
+    /// Whether this event is a suspicion on an unstable link, or its end.
     fn is_routine(&mut self, event: &Event, membership: &Membership) -> bool {
         match event {
             Event::Suspect { id, .. } => membership.is_link_unstable(id) && self.unlogged.insert(*id),

@@ -3,6 +3,7 @@
 use super::effect::{effect, op};
 use crate::events::{LogEvent, LogLine};
 use crate::roster::Names;
+use crate::shown_digest::shown_digest;
 use chinwag_api::TracePath;
 use chinwag_api::convert::dot_text;
 use chinwag_api::event::Level;
@@ -43,8 +44,6 @@ impl<'a> Describer<'a> {
         let level = match event {
             // Most exchanges find no difference, and they go on while the overlay is idle.
             LogEvent::SyncRound { equal: true, .. } => Level::Trace,
-            // Every new connection leads to a catch-up. It is news only if writes were missing.
-            LogEvent::SyncDone { received: 0, sent: 0, .. } => Level::Debug,
             // Overwritten values are normal after a long absence; deleted keys are not.
             LogEvent::StateReplaced { keys: 0, .. } => Level::Info,
             _ => event.kind().level(),
@@ -227,7 +226,7 @@ impl<'a> Describer<'a> {
                 members: *members,
                 of: members + missing.len(),
                 missing: self.names.labels(missing),
-                digest: *digest,
+                digest: shown_digest(node, *digest),
             },
             Gossip::Stuck { peer, they_lack, we_lack, after } => LogEvent::SyncStuck {
                 peer: self.name(peer),
@@ -249,15 +248,21 @@ impl<'a> Describer<'a> {
                 members: *members,
                 of: *members,
                 keys: node.gossip().replica().unreserved_len(),
-                digest: *digest,
+                digest: shown_digest(node, *digest),
+                apart_ms: None,
                 after_ms: *after,
                 took_ms: *took,
             },
-            Gossip::Diverged { digest } => LogEvent::Diverged { digest: *digest },
-            Gossip::Behind { peer, ops } => LogEvent::SyncBehind { peer: self.name(peer), ops: *ops },
-            Gossip::Corrupt { peer, ours, theirs } => {
-                LogEvent::StateCorrupt { peer: self.name(peer), ours: *ours, theirs: *theirs }
+            Gossip::Known { .. } => {
+                unreachable!("`KnownLog` describes it, because that needs more than the node")
             }
+            Gossip::Diverged { digest } => LogEvent::Diverged { digest: shown_digest(node, *digest) },
+            Gossip::Behind { peer, ops } => LogEvent::SyncBehind { peer: self.name(peer), ops: *ops },
+            Gossip::Corrupt { peer, ours, theirs } => LogEvent::StateCorrupt {
+                peer: self.name(peer),
+                ours: shown_digest(node, *ours),
+                theirs: shown_digest(node, *theirs),
+            },
             Gossip::ClockAhead { peer, ms } => {
                 LogEvent::ClockAhead { peer: self.name(peer), ahead_ms: *ms, id: *peer }
             }

@@ -336,11 +336,11 @@ fn each_member_logs_a_partition_its_sync_and_its_conflict() {
         let converged = "converged members=3/3 keys=8";
 
         for host in [0, 1] {
-            let sync = "sync.done peer=cleo received=5 sent=4 by=anti-entropy";
+            let received = "write.received key=g ";
             world.assert_logs(
                 host,
                 since,
-                &["member.down name=cleo", "member.alive name=cleo away=", sync, conflict, converged],
+                &["member.down name=cleo", "member.alive name=cleo away=", received, conflict, converged],
             );
         }
 
@@ -351,7 +351,7 @@ fn each_member_logs_a_partition_its_sync_and_its_conflict() {
         for key in ["a", "b", "c", "note"] {
             world.assert_logs(CLEO, since, &[&format!("write.received key={key} "), converged]);
         }
-        world.assert_logs(CLEO, since, &["sync.done peer=ada,bob received=4 sent=5", conflict, converged]);
+        world.assert_logs(CLEO, since, &[conflict, converged]);
 
         for host in 0..3 {
             let events = world.events(host, since);
@@ -812,7 +812,7 @@ fn no_member_is_logged_as_missing_after_its_return() {
     assert!(!after_return.any(|line| line.contains("missing=cleo")), "{lines:#?}");
 }
 
-/// cleo's missed writes use up the rate limit, so even the agreement that ends her absence is deferred.
+/// cleo's missed writes and her conflict use up the rate limit, so even the agreement that ends her absence is deferred.
 #[test]
 fn a_deferred_agreement_after_an_absence_is_dropped_at_the_next_write() {
     let mut world = World::new();
@@ -821,6 +821,8 @@ fn a_deferred_agreement_after_an_absence_is_dropped_at_the_next_write() {
         world.set(0, &format!("k{n}"), "v");
     }
     world.run(30 * SECOND);
+    world.set(CLEO, "k0", "other");
+    world.run(2 * SECOND);
     let since = world.wall();
     world.is_cut = false;
     let is_converged = |world: &World| world.hosts.core(CLEO).unwrap().gossip().is_converged();
@@ -829,7 +831,7 @@ fn a_deferred_agreement_after_an_absence_is_dropped_at_the_next_write() {
     world.is_cut = true;
     world.set(CLEO, "later", "v");
     world.run(3 * SECOND);
-    world.assert_logs(CLEO, since, &["sync.done", "write.local key=later"]);
+    world.assert_logs(CLEO, since, &["write.received", "write.local key=later"]);
     let lines = world.lines(CLEO, since);
     assert!(!lines.iter().any(|line| line.starts_with("converged")), "{lines:#?}");
 }

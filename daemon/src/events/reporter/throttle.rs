@@ -229,7 +229,16 @@ mod tests {
     fn converged() -> LogLine {
         let zero = Duration::ZERO;
         let digest = Default::default();
-        LogEvent::Converged { members: 2, of: 2, keys: 0, digest, after_ms: zero, took_ms: zero }.into()
+        LogEvent::Converged {
+            members: 2,
+            of: 2,
+            keys: 0,
+            digest,
+            apart_ms: None,
+            after_ms: zero,
+            took_ms: zero,
+        }
+        .into()
     }
 
     /// One of more kinds of lines than a second has room for.
@@ -245,7 +254,7 @@ mod tests {
             6 => LogEvent::NamesDistinct { name: text() },
             7 => LogEvent::DaemonHealthy,
             8 => LogEvent::DaemonStopped,
-            9 => LogEvent::NetworkChanged { no_route: false },
+            9 => LogEvent::NetworkChanged { lost: Vec::new(), gained: Vec::new(), no_route: false },
             10 => LogEvent::HookDropped,
             _ => LogEvent::BlobsGivenUp,
         })

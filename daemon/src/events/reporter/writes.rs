@@ -145,7 +145,6 @@ impl WriteLog {
         names: &Names,
     ) {
         let priority = match event {
-            Event::CaughtUp { .. } => Priority::Urgent,
             Event::Converged { after, .. } if *after >= LONG_DIVERGENCE => Priority::Urgent,
             _ => Priority::Normal,
         };

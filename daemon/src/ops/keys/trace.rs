@@ -8,8 +8,8 @@ use crate::events::reporter::arrival_path;
 use crate::roster::Names;
 use chinwag_api::convert::dot_text;
 use chinwag_api::{Answer, Failure, Kind, Pattern, Trace, TraceMember, TracePath};
-use chinwag_base::Key;
 use chinwag_base::limits::TRACED_WRITES_MAX;
+use chinwag_base::{Key, NodeId};
 use chinwag_gossip::{Delivery, TracedWrite};
 use chinwag_node::Node;
 use chinwag_node::queries::KeyQuestion;
@@ -46,7 +46,8 @@ pub(super) async fn assemble(
         let writer = write.dot.replica.node;
         let member = |response: Response| {
             let is_holder = node.gossip().is_held_by(response.member.id, write.dot);
-            trace_member(names, response, is_holder)
+            let witness = node.gossip().witness_of_write(response.member.id, write.dot);
+            trace_member(names, response, is_holder, witness)
         };
         let mut members = Vec::from_iter(responses.into_iter().map(member));
         members.sort_by_key(|m| (m.id != writer, m.durable_unix_ms.is_none(), m.durable_unix_ms, m.id));
@@ -62,8 +63,8 @@ pub(super) async fn assemble(
     Ok(engine.query(with_names).await?)
 }
 
-/// `is_holder` says whether the member is known to have made or acknowledged the write.
-fn trace_member(names: &Names, response: Response, is_holder: bool) -> TraceMember {
+/// `is_holder` says whether the member is known to have the write, perhaps only by the word of a `witness`.
+fn trace_member(names: &Names, response: Response, is_holder: bool, witness: Option<NodeId>) -> TraceMember {
     let Response { member, delivery } = response;
     let (path, from) = match (delivery, member.answer) {
         (Some(Delivery::Arrived(arrived)), _) => arrival_path(arrived.path),
@@ -81,6 +82,7 @@ fn trace_member(names: &Names, response: Response, is_holder: bool) -> TraceMemb
         path,
         from: from.map(|id| names.label(&id)),
         from_id: from,
+        reported_by: witness.filter(|_| path == TracePath::OfflineHolds).map(|id| names.label(&id)),
         arrived_unix_ms: arrived.map(|arrived| arrived.arrived.unix_ms()),
         durable_unix_ms: arrived.and_then(|arrived| arrived.durable).map(|wall| wall.unix_ms()),
     }

@@ -5,6 +5,7 @@ use crate::ops::dht::room::rooms_of;
 use crate::ops::files;
 use crate::ops::keys::reader;
 use crate::roster::Names;
+use crate::shown_digest::shown_digest;
 use chinwag_api::convergence::CONVERGENCE_WAIT_MS;
 use chinwag_api::{Convergence, ConvergenceQuery, Failure, FilesQuery, Room};
 use chinwag_base::{Moment, NodeId};
@@ -124,7 +125,7 @@ fn progress(node: &Node, names: &Names, query: ConvergenceQuery, since: Moment, 
         unavailable: Vec::new(),
         unchecked: 0,
         keys: replica.unreserved_len() as u64,
-        digest: replica.digest(),
+        digest: shown_digest(node, replica.digest()),
         began: since.as_nanos() / 1_000,
         after_ms: now.since(since).as_millis() as u64,
     }

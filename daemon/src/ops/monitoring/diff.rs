@@ -4,6 +4,7 @@ use crate::engine::State;
 use crate::ops::keys::reader;
 use crate::ops::members::member_name::resolve;
 use crate::roster::Names;
+use crate::shown_digest::shown_digest;
 use chinwag_api::{Diff, DiffKey, DiffWriter, Failure, Kind, ReachMember};
 use chinwag_base::Moment;
 use chinwag_node::Node;
@@ -30,9 +31,10 @@ pub(crate) async fn diff(state: &State, name: String) -> Result<Diff, Failure> {
         Ok(Diff {
             in_sync: diff.in_sync,
             clock_known: diff.has_reported,
-            digest: reader::unchecked(node).digest(),
-            their_digest: diff.digest,
+            digest: shown_digest(node, reader::unchecked(node).digest()),
+            their_digest: diff.digest.map(|digest| shown_digest(node, digest)),
             they_lack: diff.they_lack,
+            reported_by: node.gossip().witness(member.id).map(|witness| names.label(&witness)),
             keys: keys.map(|(key, writes)| DiffKey { key: key.to_string(), writes: *writes }).collect(),
             more_keys,
             beyond_log: diff.beyond_log,

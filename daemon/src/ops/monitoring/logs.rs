@@ -34,8 +34,9 @@ pub(crate) async fn page(state: &State, name: String, query: LogQuery) -> Result
     let received = clock::wall();
     let ahead_ms = engine.clocks().correct(member.id, page.read_at, asked, (clock::now(), received));
     let mut page = shift(page, ahead_ms, received);
-    let joined_at = state.data_dir().joined_at();
-    page.events.retain(|event| event.at_unix_ms >= joined_at.unix_ms());
+    let joined_unix_ms = state.data_dir().joined_at().unix_ms();
+    let hidden = page.events.extract_if(.., |event| event.at_unix_ms < joined_unix_ms).count();
+    page.hidden_before_unix_ms = (hidden > 0).then_some(joined_unix_ms);
     Ok(page)
 }
 
@@ -96,6 +97,7 @@ pub(crate) fn shift(page: EventPage, ahead_ms: i64, now: WallTime) -> LogPage {
         cursor: format!("{}.{}", page.cursor.at.unix_ms(), page.cursor.rank),
         more: page.has_more,
         gap: page.has_gap,
+        hidden_before_unix_ms: None,
         ahead_ms,
     }
 }

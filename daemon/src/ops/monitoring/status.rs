@@ -8,6 +8,7 @@ use crate::ops::members::{isolation_problem, namesakes};
 use crate::ops::overlay;
 use crate::ops::overlay::grants::eviction_problems;
 use crate::roster::{LastSeen, Names};
+use crate::shown_digest::shown_digest;
 use chinwag_api::status::CONFLICTS_COUNTED_MAX;
 use chinwag_api::{
     Counts, DhtStatus, Failure, Gossip, Health, OfflineMember, Phi, Problem, Receiving, StateTransfer,
@@ -192,7 +193,7 @@ impl NodeStats {
             phi_highest,
             keys: replica.unreserved_len() as u64,
             conflicts: replica.conflicts_after("").take(CONFLICTS_COUNTED_MAX as usize).count() as u64,
-            digest: replica.digest(),
+            digest: shown_digest(node, replica.digest()),
             in_sync,
             unreplicated_writes: if in_sync.of > 1 { node.gossip().writes_only_here() } else { 0 },
             missing_writes: node.gossip().missing_writes(),
@@ -212,12 +213,16 @@ fn offline_members(node: &Node, names: &Names, last_seen: &LastSeen, now: Moment
         .membership()
         .liveness(now)
         .filter(|it| matches!(it.state, MemberState::Down | MemberState::Stopped));
-    let mut all = Vec::from_iter(offline.map(|member| OfflineMember {
-        name: names.label(&member.id),
-        state: member.state,
-        unverified: node.membership().is_unverified(&member.id),
-        last_seen_unix_ms: last_seen.unix_ms(&member.id),
-        behind: node.gossip().unconfirmed_by(member.id),
+    let mut all = Vec::from_iter(offline.map(|member| {
+        let sighting = last_seen.by_any_member(&member.id, node.gossip());
+        OfflineMember {
+            name: names.label(&member.id),
+            state: member.state,
+            unverified: node.membership().is_unverified(&member.id),
+            last_seen_unix_ms: sighting.map(|seen| seen.unix_ms),
+            seen_by: sighting.and_then(|seen| seen.witness).map(|witness| names.label(&witness)),
+            behind: node.gossip().unconfirmed_by(member.id),
+        }
     }));
     all.sort_by_key(|member| std::cmp::Reverse(member.last_seen_unix_ms));
     all

@@ -104,17 +104,17 @@ events! {
     /// The link to a member was silent `count` times in ten minutes, for `mean` on average; the member is now
     /// `down_after` this time. If the name is that of this daemon, it has lost all its peers at once so
     /// often.
-    LinkUnstable = "link.unstable", Membership, Warn, Shared {
-        shared name: String [Subject],
-        shared id: NodeId [Id],
-        shared count: u32,
-        shared mean_ms: Duration,
-        shared down_after_ms: Duration,
+    LinkUnstable = "link.unstable", Membership, Debug, Private {
+        private name: String [Subject],
+        private id: NodeId [Id],
+        private count: u32,
+        private mean_ms: Duration,
+        private down_after_ms: Duration,
     };
     /// Such a link has had no silence for ten minutes.
-    LinkSteady = "link.steady", Membership, Info, Shared [Ends(LinkUnstable)] {
-        shared name: String [Subject],
-        shared id: NodeId [Id],
+    LinkSteady = "link.steady", Membership, Debug, Private {
+        private name: String [Subject],
+        private id: NodeId [Id],
     };
     /// A member was shut down; it stays a member.
     MemberStopped = "member.stopped", Membership, Info, Shared [RunsHook, CommonFact] {
@@ -288,23 +288,25 @@ events! {
     };
     /// A peer has connected, or is alive again.
     SyncBegan = "sync.began", Gossip, Debug, Private;
-    /// This daemon and such peers hold each other's writes; `debug` if none was missing.
-    SyncDone = "sync.done", Gossip, Info | Debug, Shared {
-        shared peer: MemberNames [Measured],
-        shared received: u64,
-        shared sent: u64 [Measured],
-        shared by: Word,
-        shared after_ms: Duration [Redundant],
+    /// This daemon and such peers hold each other's writes.
+    SyncDone = "sync.done", Gossip, Debug, Private {
+        private peer: MemberNames,
+        private received: u64,
+        private sent: u64,
+        private by: Word,
+        private after_ms: Duration,
     };
     /// Values of a key may have been hidden or shown again, because of a lease.
     LeaseToggled = "lease.toggled", Gossip, Trace, Private { private key: String [Subject, Keys] };
-    /// All members are known to hold the same state; `took` is the time since all were reachable, and in JSON
-    /// `after_ms` that since the first write that one of them was missing; `debug` after a mere expiry.
+    /// All members are known to hold the same state. They were `apart` for this long, `took` is the time
+    /// since all were reachable, and in JSON `after_ms` that since the first write that one of them was
+    /// missing; `debug` after a mere expiry.
     Converged = "converged", Gossip, Info | Debug, Shared {
         shared members: usize,
         shared of: usize,
         shared keys: usize [Redundant],
         shared digest: Digest [State],
+        shared apart_ms: Option<Duration>,
         shared after_ms: Duration,
         shared took_ms: Duration,
     };
@@ -315,6 +317,23 @@ events! {
         shared of: usize,
         shared missing: MemberNames,
         shared digest: Digest [State],
+    };
+    /// Each of the `members` has had these `writes` on its disk, although some member is offline now. The
+    /// writes are `from` these members, to these `keys` and to the `lists` of files or services, and the oldest
+    /// was made `after` this time, as far as this daemon still knows. The members `behind` aren't known to
+    /// have up to `unconfirmed` other writes. If there are none, the `missing` members are offline, and
+    /// `unseen` for up to this time. `debug` after a mere expiry.
+    ConvergedKnown = "converged.known", Gossip, Info | Debug, Shared {
+        shared members: usize,
+        shared writes: u64,
+        shared from: Vec<String> [IfSet],
+        shared keys: Vec<String> [Keys, IfSet],
+        shared lists: Vec<Word> [IfSet],
+        shared after_ms: Option<Duration>,
+        shared behind: MemberNames,
+        shared unconfirmed: u64 [IfSet],
+        shared missing: MemberNames,
+        shared unseen_ms: Option<Duration>,
     };
     /// A difference with a connected member has made no progress for a minute.
     SyncStuck = "sync.stuck", Gossip, Warn, Shared {
@@ -569,9 +588,13 @@ events! {
     ConnectionDirect = "connection.direct", Net, Debug, Private { private peer: String };
     /// A member without a direct connection was asked to dial this one.
     HolepunchSent = "holepunch.sent", Net, Debug, Private { private peer: String };
-    /// An interface has gained or lost an address; members are dialled anew. With `no_route`, this machine
-    /// now has no default route, and no route to any member on another machine.
-    NetworkChanged = "network.changed", Net, Info, Shared { shared no_route: bool [IfSet] };
+    /// This machine has `lost` or `gained` addresses; members are dialled anew. With `no_route`, it now has no
+    /// default route, and no route to any member on another machine.
+    NetworkChanged = "network.changed", Net, Info, Shared {
+        shared lost: Vec<String> [IfSet],
+        shared gained: Vec<String> [IfSet],
+        shared no_route: bool [IfSet],
+    };
     /// The DNS name in `announce` has these addresses now.
     HostResolved = "host.resolved", Net, Info, Shared [Ends(HostUnresolved)] {
         private addresses: String,
@@ -587,7 +610,7 @@ events! {
         private address: String,
         private by: Word [Detail(1)],
     };
-    /// The router maps no port, and why; `debug` when that repeats.
+    /// The router maps no port, and why; `debug` when that repeats, or if no router offers the service.
     PortRefused = "port.refused", Net, Info | Debug, Private { private why: String };
     /// A connection has closed, and why.
     ConnectionClosed = "connection.closed", Net, Debug, Private {

@@ -11,7 +11,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 /// Maximum number of members that one field names.
-const LISTED_MEMBERS_MAX: usize = 8;
+pub(crate) const LISTED_MEMBERS_MAX: usize = 8;
 
 pub(super) struct FieldWriter {
     declared: std::slice::Iter<'static, Field>,

@@ -96,7 +96,9 @@ pub fn line_parts(event: &NodeEvent, style: Style) -> Vec<String> {
 pub(super) fn head(event: &NodeEvent, style: Style) -> String {
     let (of_level, of_name) = match event.level {
         Level::Trace | Level::Debug => (ANSI_FAINT, ANSI_FAINT),
-        Level::Info if event.is(EventKind::Converged) => ("32", "1;32"),
+        Level::Info if event.is(EventKind::Converged) || event.is(EventKind::ConvergedKnown) => {
+            ("32", "1;32")
+        }
         Level::Info if event.is(EventKind::ConvergedOnline) => ("32", "32"),
         Level::Info => ("32", ""),
         Level::Warn => ("33", "1;33"),

@@ -11,6 +11,7 @@
 //! general word in its place. A field may also come from a hostile member, so sentences read fields only
 //! through [`Fact`], which quotes, escapes and bounds them.
 
+mod convergence;
 mod fact;
 
 pub use fact::{Reporters, SUBJECTS};
@@ -18,6 +19,7 @@ pub use fact::{Reporters, SUBJECTS};
 use crate::NodeEvent;
 use crate::english;
 use crate::event::{EventKind, Field, LoggedOp};
+use convergence::{converged, converged_known, converged_online};
 use fact::{Fact, Names, clause, counted, split_words, unbroken};
 
 /// The words of an event's sentence; `None` if the event has none. With `upper_bounds`, each duration is the
@@ -57,6 +59,7 @@ pub(super) fn words(event: &NodeEvent, reporters: &Reporters, upper_bounds: bool
         EventKind::TransferDone => transfer_done(fact),
         EventKind::Converged => converged(fact),
         EventKind::ConvergedOnline => converged_online(fact),
+        EventKind::ConvergedKnown => converged_known(fact),
         _ => return None,
     };
     Some(split_words(&(sentence + &remarks(fact))))
@@ -158,11 +161,19 @@ fn link_unstable(fact: &Fact) -> String {
     });
     let silences = clause(" after ", silences);
     let patience = clause("; a verdict now takes ", fact.duration("down_after_ms"));
-    format!("{} the link of {} unstable{silences}{patience}", fact.reporters_do("find"), fact.members())
+    format!("{} {} unstable{silences}{patience}", fact.reporters_do("find"), link(fact))
 }
 
 fn link_steady(fact: &Fact) -> String {
-    format!("{} the link of {} steady again", fact.reporters_do("find"), fact.members())
+    format!("{} {} steady again", fact.reporters_do("find"), link(fact))
+}
+
+fn link(fact: &Fact) -> String {
+    if fact.is_reporter("name") {
+        "its own link".to_owned()
+    } else {
+        format!("the link to {}", fact.members())
+    }
 }
 
 // This machine
@@ -181,16 +192,22 @@ fn self_slept(fact: &Fact) -> String {
 }
 
 fn network_changed(fact: &Fact) -> String {
-    let own = if fact.reporters().is_plural() { "their own" } else { "its own" };
-    match fact.is_set("no_route") {
-        true => format!("{} no route to any other member: {own} network is down", fact.reporters_do("have")),
-        // The absence of `no_route` doesn't prove that there is a route.
-        false => {
-            let reporters = fact.reporters();
-            let redial = reporters.verb("dial the others again");
-            format!("{} a recent change of {own} network, and {redial}", reporters.doing("notice"))
-        }
-    }
+    let reporters = fact.reporters();
+    let own = if reporters.is_plural() { "their own" } else { "its own" };
+    let change = match (fact.names("lost"), fact.names("gained")) {
+        (Some(lost), Some(gained)) => format!("{} from {lost} to {gained}", reporters.doing("move")),
+        (Some(lost), None) => format!("{} {}", reporters.doing("lose"), addresses(&lost)),
+        (None, Some(gained)) => format!("{} {}", reporters.doing("get"), addresses(&gained)),
+        (None, None) => format!("{} a recent change of {own} network", reporters.doing("notice")),
+    };
+    // The absence of `no_route` doesn't prove that there is a route.
+    let result =
+        if fact.is_set("no_route") { "have no route to any other member" } else { "dial the others again" };
+    format!("{change}, and {}", reporters.verb(result))
+}
+
+fn addresses(addresses: &Names) -> String {
+    format!("the {} {addresses}", if addresses.is_plural() { "addresses" } else { "address" })
 }
 
 // Writes
@@ -336,7 +353,7 @@ fn resolved(fact: &Fact, of: &str) -> String {
     format!("{} the conflict in {of} resolved", fact.reporters_do("see"))
 }
 
-// Syncs and convergence
+// Syncs
 
 fn sync_done(fact: &Fact) -> String {
     let count = |field| fact.number(field).filter(|count| *count > 0);
@@ -391,55 +408,6 @@ fn transfer_done(fact: &Fact) -> String {
         each_does(fact, "copy"),
         notes([fact.duration("after_ms")])
     )
-}
-
-fn converged(fact: &Fact) -> String {
-    let members = fact.number("members");
-    let all = match members {
-        None | Some(0 | 1) => "all members".to_owned(),
-        Some(2) => "both members".to_owned(),
-        Some(count) => format!("all {count} members"),
-    };
-    let took = clause(" within ", fact.exact_duration("took_ms"));
-    let keys = fact.number("keys").map(|keys| counted(keys, "key"));
-    format!("{}{all} agree{took}{}", finding(fact), notes([keys, digest(fact)]))
-}
-
-fn converged_online(fact: &Fact) -> String {
-    let digest = notes([digest(fact)]);
-    let group = match (fact.number("members"), fact.number("of")) {
-        (Some(1), _) => {
-            let reporters = fact.reporters();
-            return format!(
-                "{} alone, and {}{digest}",
-                reporters.doing("be"),
-                reporters.verb("reach no other member")
-            );
-        }
-        _ if is_reported_by_all_that_agree(fact) && fact.names_all_reporters() => {
-            fact.reporters().to_string()
-        }
-        (Some(members @ 2..), Some(of)) if members < of => format!("{members} of {of} members"),
-        (Some(members @ 2..), _) => format!("{members} members"),
-        _ => "the online members".to_owned(),
-    };
-    format!("{}{group} agree{}{digest}", finding(fact), clause(", without ", fact.names("missing")))
-}
-
-/// An agreement is only the reporters' view, unless each member of it has reported it.
-fn finding(fact: &Fact) -> String {
-    match is_reported_by_all_that_agree(fact) {
-        true => String::new(),
-        false => format!("{} that ", fact.reporters_do("find")),
-    }
-}
-
-fn is_reported_by_all_that_agree(fact: &Fact) -> bool {
-    fact.reporter_count() > 1 && fact.number("members") == Some(fact.reporter_count() as u64)
-}
-
-fn digest(fact: &Fact) -> Option<String> {
-    fact.name("digest").map(|digest| unbroken(&format!("digest {digest}")))
 }
 
 #[cfg(test)]

@@ -5,7 +5,10 @@
 
 use chinwag_base::Address;
 use chinwag_base::address::Transport;
-use crab_nat::{InternetProtocol, PortMapping, PortMappingOptions, PortMappingType, TimeoutConfig, natpmp};
+use crab_nat::{
+    InternetProtocol, MappingFailure, PortMapping, PortMappingOptions, PortMappingType, TimeoutConfig,
+    natpmp, pcp,
+};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::num::NonZeroU16;
 use std::time::Duration;
@@ -18,6 +21,20 @@ const RETRIES: TimeoutConfig =
     TimeoutConfig { initial_timeout: Duration::from_millis(250), max_retries: 2, max_retry_timeout: None };
 
 type Error = Box<dyn std::error::Error + Send + Sync>;
+
+/// Whether a failed request shows that the router speaks PCP or NAT-PMP. Most routers ignore both.
+pub(super) fn is_offered(error: &Error) -> bool {
+    use MappingFailure::{NatPmp, Pcp};
+    !matches!(
+        error.downcast_ref(),
+        Some(Pcp(pcp::Failure::Socket(_) | pcp::Failure::Timeout))
+            | Some(NatPmp(
+                natpmp::Failure::Socket(_)
+                    | natpmp::Failure::Timeout
+                    | natpmp::Failure::UnsupportedVersion(_)
+            ))
+    )
+}
 
 /// One port that the router forwards.
 pub(super) struct MappedPort {

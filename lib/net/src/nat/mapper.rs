@@ -5,7 +5,7 @@
 //! The mapping then stays until the daemon ends or the machine moves.
 
 use super::external_addresses::{ExternalAddresses, Mapping};
-use super::mapped_port::MappedPort;
+use super::mapped_port::{MappedPort, is_offered};
 use crate::transport::source_for;
 use crate::{Notification, Notifier};
 use chinwag_base::{Address, Moment};
@@ -110,6 +110,20 @@ fn remote_member_lacks_direct_connection(
     })
 }
 
+/// Why no port is mapped.
+#[derive(Clone, PartialEq, Eq)]
+struct NoPort {
+    why: String,
+    /// Whether a router has answered that it maps ports, but not this one.
+    is_offered: bool,
+}
+
+impl NoPort {
+    fn unasked(why: &str) -> Self {
+        NoPort { why: why.to_owned(), is_offered: false }
+    }
+}
+
 struct Task {
     external_addresses: Arc<Mutex<ExternalAddresses>>,
     notify: Notifier,
@@ -142,8 +156,8 @@ impl Task {
             let is_repeated = refusal == last_refusal;
             last_refusal = refusal.clone();
 
-            if let Some(why) = refusal {
-                (self.notify)(Notification::PortRefused { why, is_repeated });
+            if let Some(NoPort { why, is_offered }) = refusal {
+                (self.notify)(Notification::PortRefused { why, is_offered, is_repeated });
                 lock(&self.external_addresses).set_mapping(Mapping::Refused);
                 let _elapsed = timeout(REQUEST_INTERVAL_MAX, self.moved.notified()).await;
             }
@@ -175,18 +189,18 @@ impl Task {
     }
 
     /// Maps the listening ports on the router's network that aren't mapped yet. Fails if none is mapped.
-    async fn request(&mut self) -> Result<(), String> {
+    async fn request(&mut self) -> Result<(), NoPort> {
         let router = spawn_blocking(default_gateway)
             .await
             .ok()
             .flatten()
-            .ok_or("this machine has no default route to a router")?;
+            .ok_or_else(|| NoPort::unasked("this machine has no default route to a router"))?;
         let source = source_for(router.into());
         let mut internal = self.listening();
         internal.retain(|own| Some(own.socket.ip()) == source);
         internal.retain(|own| self.ports.iter().all(|port| port.internal() != *own));
 
-        let mut why = "the daemon doesn't listen on the router's network".to_owned();
+        let mut refusal = NoPort::unasked("the daemon doesn't listen on the router's network");
         for result in join_all(internal.into_iter().map(|own| MappedPort::request(router, own))).await {
             match result {
                 Ok(port) => {
@@ -197,10 +211,13 @@ impl Task {
                     });
                     self.ports.push(port);
                 }
-                Err(error) => why = format!("PCP and NAT-PMP: {error}"),
+                Err(error) => {
+                    refusal =
+                        NoPort { why: format!("PCP and NAT-PMP: {error}"), is_offered: is_offered(&error) }
+                }
             }
         }
-        if self.ports.is_empty() { Err(why) } else { Ok(()) }
+        if self.ports.is_empty() { Err(refusal) } else { Ok(()) }
     }
 
     /// Renews all port mappings. If one fails, drops them all, so that they are requested again.

@@ -4,6 +4,7 @@ use super::admission::RefusalReason;
 use chinwag_base::{Address, Grant, Lane, NodeId, Removal};
 use chinwag_membership::Route;
 use std::io;
+use std::net::IpAddr;
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum DisconnectReason {
@@ -125,7 +126,7 @@ pub enum NetEvent {
     },
     /// A network interface has gained or lost an address.
     /// Dials in progress are forgotten, and report no failure.
-    Moved,
+    Moved { lost: Vec<IpAddr>, gained: Vec<IpAddr> },
     /// The last connection to a peer is gone, and all its frames have been delivered.
     Disconnected { peer: NodeId, reason: DisconnectReason },
     /// A dial failed on all addresses, and there is no other connection to the peer.

@@ -105,6 +105,8 @@ pub(super) struct Task {
     starting_until: Instant,
     /// The time at which to send `NetEvent::Moved` for a recent change of addresses.
     move_due: Option<Instant>,
+    /// The routable IP addresses before that change.
+    moved_from: BTreeSet<IpAddr>,
 }
 
 impl Task {
@@ -136,6 +138,7 @@ impl Task {
             kad_stats,
             starting_until: Instant::now() + ROUTE_DELAY,
             move_due: None,
+            moved_from: BTreeSet::new(),
         };
         task.report_listening();
         Ok(task)
@@ -150,6 +153,9 @@ impl Task {
         let before = routable_addresses(&connections.replace_own_addresses(all));
         before.difference(&after).for_each(|lost| connections.on_address_lost(lost.socket.ip()));
         if before != after && Instant::now() >= self.starting_until {
+            if self.move_due.is_none() {
+                self.moved_from = ips_of(&before);
+            }
             self.move_due = Some(Instant::now() + ROUTE_DELAY);
         }
         // `Listening` is emitted after the disconnects that the change of addresses has caused.
@@ -198,7 +204,8 @@ impl Task {
                 },
                 () = sleep_until(self.move_due.unwrap_or(self.starting_until)), if self.move_due.is_some() => {
                     self.move_due = None;
-                    self.swarm.behaviour_mut().connections.report_move();
+                    let now = routable_addresses(&Vec::from_iter(self.listening.addresses()));
+                    self.swarm.behaviour_mut().connections.report_move(&self.moved_from, &ips_of(&now));
                 }
                 () = sleep_until(step_deadline.unwrap_or(self.starting_until)), if step_deadline.is_some() => {
                     self.lookups.on_deadline(&mut self.swarm.behaviour_mut().kad);
@@ -309,4 +316,8 @@ impl Task {
 /// Those of this node's `addresses` that other machines can reach, which excludes bridges and loopback.
 fn routable_addresses(addresses: &[Address]) -> BTreeSet<Address> {
     addresses.iter().filter(|address| address.network() < Network::Bridge).copied().collect()
+}
+
+fn ips_of(addresses: &BTreeSet<Address>) -> BTreeSet<IpAddr> {
+    addresses.iter().map(|address| address.socket.ip()).collect()
 }

@@ -82,6 +82,7 @@ fn each_variant_of_a_stored_row_has_an_example() {
     assert_complete::<(Key, Vec<Part>)>(include_str!("examples/cells.txt"));
     assert_complete::<IndexEntry>(include_str!("examples/index.txt"));
     assert_complete::<StoredMembers>(include_str!("examples/members.txt"));
+    assert_complete::<chinwag_gossip::StoredMatrix>(include_str!("examples/matrix.txt"));
 }
 
 #[test]

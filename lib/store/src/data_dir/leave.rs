@@ -24,7 +24,7 @@ use std::{fs, io};
 
 /// The files that a leave erases or archives, by the beginning of their names.
 /// The store is first, so that a check of a half-moved directory finds no index without its blobs.
-const DATA_FILES: [&str; 14] = [
+const DATA_FILES: [&str; 15] = [
     "store.redb",
     "records",
     "store",
@@ -32,6 +32,7 @@ const DATA_FILES: [&str; 14] = [
     "past",
     "ages",
     "scrub",
+    "matrix",
     "services.json",
     "snapshots",
     REPLACED_PREFIX,

@@ -167,7 +167,7 @@ pub(super) fn read(txn: &ReadTransaction, journal: &[(u64, Row)]) -> Result<Reco
     let mut rows = read_log(txn)?;
     rows.extend_from_slice(journal);
     let checkpoint = read_head(txn)?.with(cells);
-    Ok(Recovered { checkpoint, rows, acknowledged: acknowledged::read(txn)?, confirmed: Clock::new() })
+    Ok(Recovered { checkpoint, rows, acknowledged: acknowledged::read(txn)?, ..Recovered::default() })
 }
 
 /// The checkpoint without its cells.

@@ -57,12 +57,10 @@ impl AcknowledgedClocks {
         AcknowledgedClocks { stored: gossip.acknowledged(), schedule: SaveSchedule::new(now) }
     }
 
-    /// Stores the clocks if that is due and they have changed. Call it once a second.
-    pub(crate) fn store_if_due(&mut self, gossip: &Gossip, storage: &StateStorage, now: Moment) {
+    /// Whether the clocks should be stored now. Call it once a second.
+    pub(crate) fn is_due(&mut self, gossip: &Gossip, now: Moment) -> bool {
         let own_writes = gossip.replica().clock().base(gossip.replica().me());
-        if self.schedule.is_due(now, own_writes, || gossip.writes_only_here() == 0) {
-            self.store(gossip, storage);
-        }
+        self.schedule.is_due(now, own_writes, || gossip.writes_only_here() == 0)
     }
 
     /// Stores the clocks if they have changed.

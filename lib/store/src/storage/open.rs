@@ -5,6 +5,7 @@
 
 use super::Storage;
 use super::ages::AgesFile;
+use super::matrix;
 use super::repair::{self, Notice};
 use super::saver::Saver;
 use crate::data_dir::DataDir;
@@ -20,6 +21,7 @@ use chinwag_dht::Input;
 use chinwag_membership::StoredMembers;
 use chinwag_node::Recovered;
 use chinwag_os::{Progress, clock};
+use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
@@ -180,7 +182,7 @@ impl Files {
         Ok(Opened {
             saver: Saver::new(storage.clone(), ages_file),
             storage,
-            loader: Loader { store: self.state.store, writer },
+            loader: Loader { store: self.state.store, matrix: dir.file(DataFile::Matrix), writer },
             past,
             generation: self.state.generation,
             recovered,
@@ -218,6 +220,7 @@ fn open_members(
 /// An open `store.redb` whose keys are not read yet. Requests for that file wait until they are.
 pub struct Loader {
     store: StateFiles,
+    matrix: PathBuf,
     writer: PendingWriter,
 }
 
@@ -231,7 +234,8 @@ impl Loader {
         mut self,
         mut report: impl FnMut(Notice),
     ) -> Result<(chinwag_gossip::Recovered, JoinHandle<()>), StoreError> {
-        let (state, lost_rows) = self.store.load()?;
+        let (mut state, lost_rows) = self.store.load()?;
+        state.matrix = matrix::read(&self.matrix);
         // Rows with the same damage share a notice, because a lost journal has thousands.
         for same in lost_rows.chunk_by(|one, next| one.why == next.why) {
             report(Notice::RowsLost { rows: same.len(), why: same[0].why });

@@ -15,6 +15,8 @@ pub struct HouseholdPlan {
     /// The hosts behind a NAT or a firewall, which admits only answers. Over QUIC a dial counts as an answer
     /// while the host dials its sender, so two such hosts can punch a hole.
     pub firewalled: Vec<Host>,
+    /// Whether the laptops are awake in turn. The world then reports each sync, which takes time.
+    pub is_in_shifts: bool,
 }
 
 impl HouseholdPlan {

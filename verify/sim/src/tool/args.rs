@@ -54,8 +54,11 @@ pub(crate) struct Args {
     /// Draw only households: a server, and laptops that sleep, stop, move and need it as their relay
     #[arg(long, conflicts_with_all = ["nodes", "loss", "partition", "writes", "duration", "profile", "transport", "quiet", "laptops", "files"])]
     pub(crate) households: bool,
+    /// Draw only households whose laptops are never awake together, with or without a server
+    #[arg(long, conflicts_with_all = ["nodes", "loss", "partition", "writes", "duration", "profile", "transport", "quiet", "laptops", "files", "households"])]
+    pub(crate) shifts: bool,
     /// Run the plan in this TOML file instead of drawing one
-    #[arg(long, value_name = "FILE", conflicts_with_all = ["seed", "seeds", "nodes", "loss", "partition", "writes", "duration", "profile", "transport", "quiet", "laptops", "files", "households"])]
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["seed", "seeds", "nodes", "loss", "partition", "writes", "duration", "profile", "transport", "quiet", "laptops", "files", "households", "shifts"])]
     pub(crate) scenario: Option<PathBuf>,
     /// Write the plan of the first seed to this TOML file, without running it
     #[arg(long, value_name = "FILE")]
@@ -101,6 +104,7 @@ impl Args {
             laptops: self.laptops,
             files: self.files,
             households: self.households,
+            shifts: self.shifts,
         }
     }
 
@@ -118,6 +122,7 @@ impl Args {
         words.extend(self.laptops.map(|laptops| format!("--laptops {laptops}")));
         words.extend(self.files.then(|| "--files".to_owned()));
         words.extend(self.households.then(|| "--households".to_owned()));
+        words.extend(self.shifts.then(|| "--shifts".to_owned()));
         format!("cargo run --release -p chinwag-sim -- {} --trace", words.join(" "))
     }
 }

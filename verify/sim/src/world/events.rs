@@ -36,6 +36,7 @@ impl World {
                 if let Some(about) = self.host_of(&id) {
                     self.report_if_overruled(host, about, node.membership());
                 }
+                self.on_return(host, id, node);
                 self.on_member_changed(host, id, State::Alive, Some(generation), Some(incarnation), false);
             }
             E::Tagged { .. } => self.count("tags_changed"),
@@ -125,6 +126,9 @@ impl World {
             && about != host
         {
             self.machines[host.index()].shown.insert(about);
+            if state != State::Alive {
+                self.machines[host.index()].away.insert(about);
+            }
             self.observe(Fact::MemberChanged { host, about, state, generation, incarnation, unverified });
         }
     }
@@ -154,8 +158,17 @@ impl World {
             E::Converged { .. } => {
                 self.count("converged");
                 self.on_convergence_report(host, node);
+                self.on_agreement_report(host, node);
+                self.on_writes_report(host, node, node.gossip().replica().clock().clone(), false);
             }
-            E::Partial { .. } => self.count("partial"),
+            E::Partial { .. } => {
+                self.count("partial");
+                self.on_agreement_report(host, node);
+            }
+            E::Known { writes, .. } => {
+                self.count("known");
+                self.on_writes_report(host, node, writes, true);
+            }
             E::Stuck { peer, .. } => {
                 self.count("stuck");
                 if let Some(peer) = self.host_of(&peer) {

@@ -162,6 +162,8 @@ impl World {
         machine.state = ProcessState::Running;
         machine.process = process;
         machine.shown.clear();
+        machine.away.clear();
+        machine.last_return = None;
         machine.own_dropouts = 0;
         machine.restarted = (before != ProcessState::NotStarted).then_some(self.now);
         machine.tick_at = None;
@@ -238,14 +240,17 @@ impl World {
         self.report_last_writes(host);
 
         let machine = &mut self.machines[host.index()];
-        // The daemon stores the ages of leases and records periodically and at a clean shutdown, so after a
-        // crash they may be outdated.
+        // The daemon stores the ages of leases and records, and the members' clocks, periodically and at a
+        // clean shutdown. So after a crash they may be outdated.
         let is_stored = (synced || !matches!(how, Stop::Killed | Stop::PowerCut)) && !machine.disk.full;
         let ages = machine.node.as_ref().and_then(|node| node.ages(machine.moment(self.now)));
-        if let Some(ages) = ages.filter(|_| is_stored) {
+        if let Some(ages) = ages.filter(|_| is_stored)
+            && let Some(node) = &machine.node
+        {
             machine.disk.ages = ages;
-            let confirmed = machine.node.as_ref().map(|node| node.gossip().confirmed());
-            machine.disk.state.store_confirmed(confirmed.unwrap_or_default());
+            machine.disk.state.store_confirmed(node.gossip().confirmed());
+            machine.disk.state.store_acknowledged(node.gossip().acknowledged());
+            machine.disk.state.store_matrix(node.gossip().matrix());
         }
 
         machine.state = ProcessState::Off(how);

@@ -139,6 +139,15 @@ impl Hostile {
             Message::Relay { after, .. } | Message::Push { after, .. } if self.has(Attack::Reorder) => {
                 *after = self.invent_after();
             }
+            Message::Matrix { answer: Some(answer), .. } if self.has(Attack::Vouch) => {
+                for row in &mut answer.rows {
+                    row.lacks = Clock::new();
+                    row.unseen_ms = Some(0);
+                    if self.rng.random_bool(0.1) {
+                        row.generation = Generation::new(u64::MAX);
+                    }
+                }
+            }
             Message::Chunk { answer, .. } => self.change_answer(to, answer),
             Message::Want(want) if overclaims => self.overclaim(&mut want.clock),
             Message::Ack { clock } if overclaims => self.overclaim(clock),
@@ -251,6 +260,7 @@ impl Hostile {
                 ];
                 requests.into_iter().cycle().take(8).collect()
             }
+            Attack::Vouch => vec![Message::MatrixChanged],
             Attack::Reorder => {
                 let bundles = self.received.iter().cloned().collect();
                 vec![Message::Relay { bundles, after: self.invent_after() }]

@@ -2,9 +2,10 @@
 
 use super::disk::Disk;
 use super::handoff_wait::HandoffWait;
+use super::knowledge::Return;
 use super::open_request::{Leaving, OpenRequest};
 use super::sim_event::{ConnectionId, ProcessId, SimEvent};
-use crate::observation::{Host, Stop};
+use crate::observation::{Host, Stop, SyncView};
 use crate::plan::Plan;
 use chinwag_base::{Address, Grant, Keypair, Moment, Name, NodeId, OverlayId, Role, WallTime};
 use chinwag_crdt::{Dot, Entry, Row};
@@ -52,6 +53,12 @@ pub(crate) struct Machine {
     pub(crate) process: ProcessId,
     /// The hosts that the current process has ever listed as members.
     pub(crate) shown: BTreeSet<Host>,
+    /// Those that it has last reported as suspect, down or stopped.
+    pub(crate) away: BTreeSet<Host>,
+    /// The last return of such a host, until the process reports an agreement.
+    pub(crate) last_return: Option<Return>,
+    /// The view that was last reported.
+    pub(crate) sync_view: SyncView,
     /// The number of its own dropouts that the node showed when it was last asked.
     pub(crate) own_dropouts: u32,
     /// Set once the node has left the overlay. When the process then ends, the key and the disk are erased.
@@ -146,6 +153,9 @@ impl Machine {
             pending_recovery: None,
             process: 0,
             shown: BTreeSet::new(),
+            away: BTreeSet::new(),
+            last_return: None,
+            sync_view: SyncView::default(),
             own_dropouts: 0,
             left: None,
             restarted: None,

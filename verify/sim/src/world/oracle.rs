@@ -48,6 +48,16 @@ impl World {
         }
     }
 
+    /// Whether `host` has a connection to the process of `peer`, on which frames pass both ways.
+    pub(super) fn has_open_link(&self, host: Host, peer: Host) -> bool {
+        self.machines[host.index()].links.get(&peer).is_some_and(|link| {
+            link.peer_process == self.machines[peer.index()].process
+                && !self.network.is_cut(host, peer)
+                && !self.network.is_cut(peer, host)
+                && !self.network.is_stalled(link.connection)
+        })
+    }
+
     /// Reports the correct peers with which a host can exchange frames,
     /// and whose state differs from the host's state.
     pub(super) fn compare_with_peers(&mut self, host: Host) {
@@ -57,11 +67,8 @@ impl World {
         };
         let Some(ours) = digests(host) else { return };
         let mut facts = Vec::new();
-        for (&peer, link) in &self.machines[host.index()].links {
-            let is_open = link.peer_process == self.machines[peer.index()].process
-                && !self.network.is_cut(host, peer)
-                && !self.network.is_cut(peer, host)
-                && !self.network.is_stalled(link.connection);
+        for &peer in self.machines[host.index()].links.keys() {
+            let is_open = self.has_open_link(host, peer);
             if let Some(theirs) = digests(peer).filter(|theirs| is_open && *theirs != ours) {
                 let states = Digest::of("two states", [ours, theirs].as_flattened().as_flattened());
                 facts.push(Fact::Differs { host, peer, states });

@@ -5,7 +5,7 @@
 //! counts as missing.
 
 use crate::english::{self, by_number};
-use crate::event::{EventKind, Field, FieldRole, LoggedOp};
+use crate::event::{EventKind, Field, FieldRole, LISTED_MEMBERS_MAX, LoggedOp};
 use crate::log::value::{is_blank, quoted};
 use crate::{NodeEvent, human};
 use chinwag_base::limits::{KEY_BYTES_MAX, LOG_NAMES_MAX, MAP_DEPTH_MAX, NAME_BYTES_MAX};
@@ -268,7 +268,9 @@ impl Fact<'_> {
     /// A list of members or terms: `ada, bob and 3 more`.
     pub(super) fn names(&self, field: &str) -> Option<Names> {
         // No event has two lists that can be too long.
-        self.names_in(field, NAME_CHARS_MAX, self.number(Field::OTHERS.name()).unwrap_or(0))
+        let is_cut = self.items(field).len() == LISTED_MEMBERS_MAX;
+        let unlisted = self.number(Field::OTHERS.name()).filter(|_| is_cut);
+        self.names_in(field, NAME_CHARS_MAX, unlisted.unwrap_or(0))
     }
 
     /// The keys or names of a summary: `a, b, …`.
@@ -277,6 +279,15 @@ impl Fact<'_> {
         let mut words = Vec::from_iter(items.iter().take(LOG_NAMES_MAX).map(|it| word(it, KEY_BYTES_MAX)));
         words.extend((items.len() > LOG_NAMES_MAX).then(|| ELLIPSIS.to_owned()));
         (!words.is_empty()).then(|| words.join(", "))
+    }
+
+    /// The same as items of a longer list. A list that was cut ends in `other keys`.
+    pub(super) fn keys_of_summary(&self, field: &str) -> Vec<String> {
+        let items = self.items(field);
+        let listed = items.iter().take(LOG_NAMES_MAX).take_while(|item| **item != ELLIPSIS);
+        let mut words = Vec::from_iter(listed.map(|item| word(item, KEY_BYTES_MAX)));
+        words.extend((items.len() > words.len()).then(|| "other keys".to_owned()));
+        words
     }
 
     /// A command that the reader can copy.

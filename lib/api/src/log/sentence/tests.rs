@@ -68,15 +68,16 @@ impl Scene {
         match field.name() {
             "key" | "name" => json!(self.subjects[0]),
             "keys" if kind == EventKind::Converged => json!(self.subjects.len()),
-            "keys" | "more" | "missing" | "also" | "found" => json!(self.subjects),
+            "keys" | "more" | "missing" | "also" | "found" | "behind" => json!(self.subjects),
+            "lost" | "gained" => json!(["192.0.2.1"]),
             "peer" if matches!(kind, EventKind::SyncDone | EventKind::RecordLookup) => json!(self.subjects),
-            "from" if kind == EventKind::Writes => json!(self.subjects),
+            "from" if matches!(kind, EventKind::Writes | EventKind::ConvergedKnown) => json!(self.subjects),
             "by" if field.has(FieldRole::Detour) || kind == EventKind::SyncDone => json!("anti-entropy"),
             "from" | "by" | "peer" | "shown" | "invited_by" => json!(self.members[0]),
             "members" => json!(self.members.len()),
             "of" => json!(self.members.len() + self.subjects.len()),
             "local" | "received" | "transferred" | "sent" | "copied" | "count" | "asked" | "suppressed"
-            | "others" => {
+            | "others" | "writes" | "unconfirmed" => {
                 json!(self.subjects.len())
             }
             "unverified" | "before_start" | "unstable" | "no_route" => json!(true),
@@ -111,7 +112,8 @@ fn subsets(fields: &[Field]) -> impl Iterator<Item = Vec<&Field>> {
 
 /// Checks that a sentence is whole, has its subject, and claims nothing without the field that says it.
 fn check(event: &NodeEvent, reporters: &Reporters) {
-    const CLAIMS: [(&str, &[&str]); 12] = [
+    const CLAIMS: [(&str, &[&str]); 13] = [
+        ("No known write is missing", &["missing"]),
         ("hadn't seen", &["survives"]),
         ("changes nothing", &["unchanged"]),
         ("later write", &["overwritten"]),

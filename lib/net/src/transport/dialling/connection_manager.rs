@@ -32,7 +32,7 @@ use libp2p::swarm::{
     THandlerInEvent, ToSwarm,
 };
 use libp2p::{Multiaddr, PeerId};
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
@@ -265,11 +265,13 @@ impl ConnectionManager {
 
     /// Reports that this machine's addresses have changed.
     /// Pending dials are forgotten, because the driver dials again.
-    pub(in crate::transport) fn report_move(&mut self) {
+    pub(in crate::transport) fn report_move(&mut self, before: &BTreeSet<IpAddr>, after: &BTreeSet<IpAddr>) {
         self.dials.clear();
         self.extra_dials.clear();
         self.relay_dials.clear();
-        self.emit((NetEvent::Moved, None));
+        let lost = before.difference(after).copied().collect();
+        let gained = after.difference(before).copied().collect();
+        self.emit((NetEvent::Moved { lost, gained }, None));
     }
 
     pub(in crate::transport) fn link(&self, peer: &NodeId, id: ConnectionId) -> Option<&Link> {

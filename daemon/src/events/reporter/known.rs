@@ -1,0 +1,120 @@
+//! The line `converged.known`, which names the writes that have reached all members.
+
+use crate::events::log_line::Subjects;
+use crate::events::{LogEvent, LogLine};
+use crate::roster::{LastSeen, Names};
+use chinwag_api::event::{Level, MemberNames};
+use chinwag_base::{NodeId, ReservedPrefix, WallTime};
+use chinwag_crdt::{Clock, Dot, Replica};
+use chinwag_gossip::Gossip;
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+/// The most writes whose keys a line looks up, which blocks the node for about a millisecond.
+const NAMED_WRITES_MAX: u64 = 4_096;
+/// A line names no more authors than this.
+const AUTHORS_MAX: usize = 4;
+/// The most removals of expired values that are remembered. Further ones count as ordinary writes.
+const EXPIRIES_MAX: u64 = 1_024;
+
+#[derive(Debug, Default)]
+pub(super) struct KnownLog {
+    /// The removals of expired values that haven't reached all members. The default log has no line for such
+    /// a write, so it needs none for its spread.
+    expiries: Clock,
+}
+
+/// The fields of a [`chinwag_gossip::Event::Known`].
+pub(super) struct Known<'a> {
+    pub(super) writes: &'a Clock,
+    pub(super) members: usize,
+    pub(super) behind: &'a [(NodeId, u64)],
+    pub(super) absent: &'a [NodeId],
+}
+
+impl KnownLog {
+    pub(super) fn on_expiry(&mut self, dot: Dot) {
+        if count(&self.expiries) < EXPIRIES_MAX {
+            self.expiries.insert(dot);
+        }
+    }
+
+    pub(super) fn on_converged(&mut self) {
+        self.expiries = Clock::new();
+    }
+
+    pub(super) fn line(
+        &mut self,
+        at: WallTime,
+        known: &Known,
+        gossip: &Gossip,
+        last_seen: &LastSeen,
+        names: &Names,
+    ) -> LogLine {
+        let by_clients = known.writes.without(&self.expiries);
+        self.expiries = self.expiries.without(known.writes);
+        let level = if by_clients.is_empty() { Level::Debug } else { Level::Info };
+        let writes = if by_clients.is_empty() { known.writes } else { &by_clients };
+
+        let authors = BTreeSet::from_iter(writes.replicas().map(|writer| names.label(&writer.node)));
+        let (keys, lists) = targets(writes, gossip.replica()).unwrap_or_default();
+        // Only a line without a member that is behind names the absent ones.
+        let absent = if known.behind.is_empty() { known.absent } else { &[] };
+        let sightings = absent.iter().map(|member| Some(last_seen.by_any_member(member, gossip)?.unix_ms));
+        let event = LogEvent::ConvergedKnown {
+            members: known.members,
+            writes: count(writes),
+            from: if authors.len() <= AUTHORS_MAX { authors.into_iter().collect() } else { Vec::new() },
+            keys,
+            lists,
+            after_ms: oldest_unix_ms(writes, gossip.replica()).and_then(|written| age(at, written)),
+            behind: MemberNames::from_iter(known.behind.iter().map(|(member, _)| names.label(member))),
+            unconfirmed: known.behind.iter().map(|(_, writes)| *writes).max().unwrap_or(0),
+            missing: names.labels(absent),
+            // An unknown sighting is the least, and so hides the others.
+            unseen_ms: sightings.min().flatten().and_then(|seen| age(at, seen)),
+        };
+        LogLine::at(level, event)
+    }
+}
+
+fn count(writes: &Clock) -> u64 {
+    writes.count_minus(&Clock::new())
+}
+
+/// `None` for a time in the future, which a wrong clock has dated.
+fn age(now: WallTime, unix_ms: u64) -> Option<Duration> {
+    now.unix_ms().checked_sub(unix_ms).map(Duration::from_millis)
+}
+
+/// The keys of the `writes`, and the lists of files or services that they change. `None` if the log no longer
+/// has them all, or they are too many.
+///
+/// No file is named, because its write says nothing about its chunks.
+fn targets(writes: &Clock, replica: &Replica) -> Option<(Vec<String>, Vec<&'static str>)> {
+    if count(writes) > NAMED_WRITES_MAX {
+        return None;
+    }
+    let mut keys = Subjects::default();
+    let mut lists = BTreeSet::new();
+    for (writer, counters) in writes.minus(&Clock::new()) {
+        for counter in counters {
+            let key = &replica.entry(Dot::new(writer, counter))?.key;
+            match ReservedPrefix::of(key.as_str()) {
+                Some(ReservedPrefix::Files) => _ = lists.insert("files"),
+                Some(ReservedPrefix::Services) => _ = lists.insert("services"),
+                _ => keys.add(key.root_str()),
+            }
+        }
+    }
+    Some((keys.into_list(), lists.into_iter().collect()))
+}
+
+/// The time of the oldest write, by its writer's clock; `None` if the log no longer has it.
+fn oldest_unix_ms(writes: &Clock, replica: &Replica) -> Option<u64> {
+    let mut oldest = u64::MAX;
+    for (writer, counters) in writes.minus(&Clock::new()) {
+        oldest = oldest.min(replica.entry(Dot::new(writer, *counters.start()))?.hlc.millis());
+    }
+    Some(oldest)
+}
