@@ -114,6 +114,7 @@ pub mod packed;
 pub mod replica;
 pub mod sketch;
 pub mod transfer;
+pub mod view;
 
 pub use audit::{Audit, Fault};
 pub use bundle::{Bundle, Signer, UNSIGNED, Verifier};
@@ -133,12 +134,13 @@ pub use lease::{Lease, LeaseAges, LeaseDuration, LeasedContent};
 pub use loss::{Loss, salvage_log};
 pub use op::{Op, OpError, Outcome};
 pub use part::{Part, PartId};
-pub use read::{KeyContent, Sibling};
+pub use read::{KeyContent, KeyRead, Sibling};
 pub use replica::{Conflict, Replica, Staged};
 pub use sketch::{Decoder, Difference, Sketch, SketchError, Symbol};
 pub use store::CellStoreBuilder;
 pub use transfer::{Cursor, Extent, Replaced, Session, Slice, TransferContext};
 pub use types::Kind;
+pub use view::{View, ViewId};
 
 #[cfg(test)]
 mod tests;

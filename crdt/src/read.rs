@@ -3,9 +3,18 @@
 //! For example, if ada and bob have set a key at the same time, a read returns a [`KeyContent::Register`]
 //! with the later value, and with both values as its *siblings*.
 
-use crate::{Dot, Hlc, Kind};
-use chinwag_base::Value;
+use crate::{Dot, Expiry, Hlc, Kind};
+use chinwag_base::{Digest, Value};
 use std::collections::{BTreeMap, BTreeSet};
+
+/// A key's content, with its [version](crate::Replica::version) and its
+/// [expiries](crate::Replica::expiries).
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct KeyRead {
+    pub content: KeyContent,
+    pub version: Option<Digest>,
+    pub expiries: Vec<Expiry>,
+}
 
 /// The visible content of a key, as a read returns it.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -20,6 +20,7 @@
 //! |---|---|
 //! | `admission.rs` | which received entries and transfers are accepted |
 //! | `reads.rs`, `conflict.rs` | the content of keys, lists of keys, and conflicts |
+//! | `views.rs` | reads of many keys at one moment |
 //! | `leases.rs` | time and liveness, and the values that expire |
 //! | `log.rs` | the recent bundles that peers may request |
 //! | `send.rs`, `receive.rs` | the two ends of a state transfer |
@@ -36,6 +37,7 @@ mod reads;
 mod receive;
 mod recovery;
 mod send;
+mod views;
 
 pub use conflict::Conflict;
 

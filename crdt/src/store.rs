@@ -9,6 +9,7 @@
 //! `DerivedCellData::alter` is the only function that changes a cell, so none of it can be forgotten.
 
 mod builder;
+mod reads;
 
 pub use builder::CellStoreBuilder;
 
@@ -18,12 +19,14 @@ use crate::dirty::DirtyKeys;
 use crate::index::CellIndex;
 use crate::lease::LeaseIndex;
 use crate::pending_removals::PendingRemovals;
+use crate::view::Views;
 use crate::{Cell, Clock, Dot, Hlc, IncrementRun, Part, Sketch};
 use chinwag_base::{Digest, Key, ReplicaId};
 use std::borrow::Cow;
 use std::collections::btree_map::{Entry, Range};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Bound, RangeBounds};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
 /// Number of cells up to which the sketch is built on demand. With more cells, building it would block the
 /// daemon's event loop for too long.
@@ -42,6 +45,8 @@ pub(crate) struct CellStore {
     /// Keys with several values or kinds, including values whose lease is over.
     /// Live fields beneath a key count as a kind.
     conflicts: BTreeSet<Key>,
+    /// A reader opens a view through a shared reference, because that changes no key.
+    views: Mutex<Views>,
 }
 
 /// Digests, sizes and indexes that are derived from the cells.
@@ -205,6 +210,10 @@ impl CellStore {
         &self.conflicts
     }
 
+    pub(crate) fn views(&self) -> MutexGuard<'_, Views> {
+        self.views.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     fn has_conflict(&self, key: &Key, cell: &Cell) -> bool {
         cell.has_conflict() || (cell.is_live() && self.has_live_field(key))
     }
@@ -223,6 +232,8 @@ impl CellStore {
         key: &Key,
         change: impl FnOnce(&mut Cell, &mut CellDelta<'_>) -> T,
     ) -> T {
+        self.views().before_change(key, |root| self.read(root));
+
         // The map holds no empty cells. So a new cell is changed outside of it, and inserted only if it has
         // content.
         let mut slot = self.cells.entry(key.clone());

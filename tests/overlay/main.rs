@@ -68,6 +68,7 @@ mod keys {
     mod fanout;
     mod history;
     mod linearizability;
+    mod one_moment;
     mod reads_and_writes;
     mod replication;
     mod wait_timeouts;

@@ -24,6 +24,12 @@ pub const MAP_FIELDS_MAX: usize = BATCH_OPS_MAX;
 /// Values, elements and fields that the driver reads for a page of a listing before it does other work: about
 /// half a millisecond. A single key is never split.
 pub const QUERY_STEP_VALUES_MAX: usize = 512;
+/// Open views, each of which shows one moment to a read of several pages. Each write checks all of them.
+pub const VIEWS_MAX: usize = 256;
+/// The old values that all views together keep, of keys that have changed before their page was read.
+pub const VIEWS_BYTES_MAX: usize = 128 << 20;
+/// The time for which a view waits for the request of its next page. A person may be reading in a pager.
+pub const VIEW_IDLE_MS_MAX: u64 = 600_000;
 /// Total length of the keys that a missing key is compared with, for a suggestion. A comparison costs the
 /// product of both lengths, and a poller misses all the time. This is about 200 short keys.
 pub const SUGGESTION_KEY_BYTES_MAX: usize = 4 * KEY_BYTES_MAX;

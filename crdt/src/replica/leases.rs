@@ -5,7 +5,7 @@
 //! [`Replica::stage_expiry`] deletes it.
 
 use super::Replica;
-use crate::{Dot, Effect, Entry, Expiry, KeyContent, Lease, LeaseAges, expiry};
+use crate::{Dot, Effect, Entry, Expiry, KeyContent, Lease, LeaseAges};
 use chinwag_base::{Digest, Generation, Key, NodeId, Uptime, WallTime};
 use std::borrow::Cow;
 use std::time::Duration;
@@ -19,7 +19,9 @@ impl Replica {
     }
 
     /// Sets the node's uptime. Hides the values whose ttl has elapsed, and allows their deletion.
+    /// Also closes the idle views.
     pub fn pass_uptime(&mut self, uptime: Uptime) {
+        self.cells.views().pass_uptime(uptime);
         self.cells.lease_index_mut().pass_uptime(uptime);
     }
 
@@ -75,11 +77,7 @@ impl Replica {
     /// concurrently lasts as long as the longest of its writes; a lease with an end counts as longer than one
     /// that is bound to a process.
     pub fn expiries(&self, key: &Key) -> Vec<Expiry> {
-        let lease_index = self.cells.lease_index();
-        let cells = std::iter::once((key, self.cells.cell(key))).chain(self.cells.beneath(key));
-        cells
-            .flat_map(|(key, cell)| expiry::of_cell(key, &lease_index.shown(key, cell), lease_index))
-            .collect()
+        self.cells.expiries(key)
     }
 
     /// The ages of the leases, to be stored for the next process.

@@ -5,19 +5,16 @@
 //! whose [lease](crate::lease) is over is hidden.
 
 use super::Replica;
-use crate::types::map;
 use crate::types::set::Set;
 use crate::{Cell, Dot, KeyContent, Kind, Sibling};
 use chinwag_base::{Digest, Key, ReservedPrefix, Value};
-use std::borrow::Cow;
-use std::ops::{Add as _, Bound};
+use std::ops::Bound;
 
 /// Reading keys and maps.
 impl Replica {
     /// The value of a key; `None` if nothing is visible.
     pub fn get(&self, key: &Key) -> Option<KeyContent> {
-        let mut fields = self.cells.beneath(key).peekable();
-        map::read(self.cells.lease_index(), key, self.cells.cell(key), &mut fields)
+        self.cells.content(key)
     }
 
     /// The visible kinds of a key: one, several in conflict, or none.
@@ -32,13 +29,7 @@ impl Replica {
     /// Identifies the visible content of a key by a digest; `None` if there is none.
     /// Equal content has equal versions on all replicas, and every change changes the version.
     pub fn version(&self, key: &Key) -> Option<Digest> {
-        let cells = std::iter::once((key, self.cells.cell(key))).chain(self.cells.beneath(key));
-        let version = |(key, cell)| match self.cells.lease_index().shown(key, cell) {
-            Cow::Borrowed(stored) => stored.is_live().then_some(stored.sum),
-            // The stored digest includes the values that a lease hides, so it is computed again without them.
-            Cow::Owned(copy) => copy.is_live().then(|| copy.digest(key)),
-        };
-        cells.filter_map(version).reduce(Digest::add)
+        self.cells.version(key)
     }
 
     /// The dots of the writes whose values a key and its fields contain.

@@ -205,7 +205,7 @@ impl Node {
     }
 
     /// Reads the keys that match `pattern` with their contents, sorted by key.
-    /// The result is not an atomic snapshot.
+    /// The result shows this node at one moment.
     ///
     /// # Errors
     /// As for [`keys`](Self::keys).

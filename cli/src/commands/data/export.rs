@@ -12,8 +12,8 @@ use std::path::PathBuf;
 /// Export keys as JSON lines
 ///
 /// Each line is what `get --json` prints for one key, with a checksum, so that `chinwag data import` can
-/// refuse a damaged or truncated file. Keys are read page by page, so the export is not an atomic snapshot.
-/// Exits with 1 if no key matches.
+/// refuse a damaged or truncated file. The export shows this member's keys at one moment, also while they are
+/// being written. Exits with 1 if no key matches.
 ///
 /// An export has no files and no DHT records. Save those with `chinwag file get` and `chinwag dht get`.
 #[derive(Debug, clap::Args)]

@@ -1,8 +1,8 @@
 //! Snapshots: files with all keys, from which `chinwag data restore` can undo a mistake.
 //!
 //! `snapshots/2026-12-23-023713.jsonl` in the data directory (the time is UTC) has a line for each key, as
-//! `chinwag data export` prints it. Keys are read page by page while the daemon runs, so a snapshot is not
-//! atomic. A snapshot that equals the previous one is discarded.
+//! `chinwag data export` prints it. It shows one moment, although it is written page by page while the daemon
+//! runs. A snapshot that equals the previous one is discarded.
 //!
 //! Retention keeps all snapshots of the last 24 hours, then one a day for seven days, then one a week for
 //! four weeks, up to 4 GiB in total. A snapshot is abandoned if less than 1 GiB of the disk is free.

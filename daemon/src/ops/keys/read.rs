@@ -1,20 +1,21 @@
 //! Reads from the local replica: one cell (the value of a key or field), and pages of cells or keys.
 
-use super::key::{is_listed, most_similar, neighbours, parse_field, parse_key, parse_pattern};
+use super::key::{most_similar, neighbours, parse_field, parse_key, parse_pattern};
+use super::pages::{self, PageQuery, Row};
 use super::reader::{self, Scope};
 use super::token::wait_until_visible;
 use crate::engine::{Engine, State};
 use crate::roster::Names;
-use chinwag_api::cell::{CELLS_PAGE_BYTES_MAX, CELLS_PAGE_MAX, KEYS_PAGE_MAX};
+use chinwag_api::cell::{CELLS_PAGE_MAX, KEYS_PAGE_MAX};
 use chinwag_api::convert::{cell_kind, content, to_api_cell};
 use chinwag_api::file::normalize_name;
 use chinwag_api::{
     Bytes, Cell, CellKind, CellQuery, Cells, CellsQuery, Content, Failure, KeyQuery, KeyRow, Keys, KeysQuery,
-    Kind, Pattern, paths,
+    Kind, paths,
 };
 use chinwag_base::limits::QUERY_STEP_VALUES_MAX;
 use chinwag_base::{Key, ReservedPrefix};
-use chinwag_crdt::{KeyContent, Replica};
+use chinwag_crdt::{KeyContent, KeyRead, Replica, View};
 use chinwag_node::{Node, files};
 use chinwag_os::hints::quote;
 use tokio::task::yield_now;
@@ -198,97 +199,36 @@ pub(crate) async fn cells_of(engine: &Engine, query: CellsQuery) -> Result<Cells
     let pattern = parse_pattern(pattern.as_deref())?;
     wait_until_visible(engine, token.as_ref(), timeout_ms).await?;
 
-    let limit = limit.unwrap_or(CELLS_PAGE_MAX).clamp(1, CELLS_PAGE_MAX) as usize;
-    let is_full = move |page: &Cells, bytes| page.cells.len() == limit || bytes >= CELLS_PAGE_BYTES_MAX;
-    let mut page = Cells { cells: Vec::new(), next: cursor };
-    let mut bytes = 0;
-
-    // A page of large maps or sets, or of few matching keys, takes several queries, so that the driver can
-    // serve other requests in between.
-    loop {
-        let pattern = pattern.clone();
-        let fill = move |node: &Node, names: &Names, _| {
-            let replica = reader::read(node, names, Scope::Keys(&pattern))?;
-            let after = page.next.take().unwrap_or_default();
-            let mut values = 0;
-            let mut scanned = None::<Key>;
-            for key in candidates(replica, &pattern, conflicts, &after) {
-                if is_full(&page, bytes) || values >= QUERY_STEP_VALUES_MAX {
-                    page.next = scanned.map(|key| key.to_string());
-                    break;
-                }
-                scanned = Some(key.clone());
-                if !is_listed(&pattern, key.as_str()) {
-                    values += 1;
-                    continue;
-                }
-                let Some(read) = replica.get(&key) else { continue };
-                let cell = to_cell(replica, names, &key, &read, siblings);
-                bytes += key.as_str().len() + cell.content.bytes();
-                values += read.values();
-                page.cells.push(cell);
-            }
-            Ok::<_, Failure>((page, bytes))
-        };
-
-        (page, bytes) = engine.query(fill).await??;
-        if page.next.is_none() || is_full(&page, bytes) {
-            return Ok(page);
-        }
-        // Without a yield, this task and the driver keep waking each other, and tokio polls no socket.
-        yield_now().await;
-    }
+    let query = PageQuery { pattern, conflicts, cursor, limit, limit_max: CELLS_PAGE_MAX };
+    let to_row = move |view: &View<'_>, names: &Names, key: &Key| {
+        let KeyRead { content, version, expiries } = view.read(key)?;
+        let cell = Cell { version, ..to_api_cell(key, to_content(names, &content, siblings), &expiries) };
+        Some(Row { bytes: key.as_str().len() + cell.content.bytes(), values: content.values(), item: cell })
+    };
+    let (cells, next) = pages::read(engine, query, to_row).await?;
+    Ok(Cells { cells, next })
 }
 
 /// Returns one page of the keys that match a pattern.
 pub(crate) async fn keys(state: &State, query: KeysQuery) -> Result<Keys, Failure> {
+    let KeysQuery { pattern, conflicts, limit, cursor, token, timeout_ms } = query;
     let engine = state.read_engine().await?;
-    let pattern = parse_pattern(query.pattern.as_deref())?;
-    let limit = query.limit.unwrap_or(KEYS_PAGE_MAX).clamp(1, KEYS_PAGE_MAX) as usize;
-    wait_until_visible(&engine, query.token.as_ref(), query.timeout_ms).await?;
+    let pattern = parse_pattern(pattern.as_deref())?;
+    wait_until_visible(&engine, token.as_ref(), timeout_ms).await?;
 
-    let mut keys = Vec::new();
-    let mut next = Some(query.cursor.unwrap_or_default());
-    // A pattern may match few of many keys, so each query scans a bounded number.
-    while let Some(after) = next.take().filter(|_| keys.len() <= limit) {
-        let pattern = pattern.clone();
-        let scan = move |node: &Node, names: &Names, _| {
-            let replica = reader::read(node, names, Scope::Keys(&pattern))?;
-            let scanned: Vec<Key> =
-                candidates(replica, &pattern, query.conflicts, &after).take(QUERY_STEP_VALUES_MAX).collect();
-            let matching = scanned.iter().filter(|key| is_listed(&pattern, key.as_str()));
-            keys.extend(
-                matching.map(|key| KeyRow { kind: kind_of(&replica.kinds(key)), key: key.to_string() }),
-            );
-            Ok::<_, Failure>((keys, scanned.get(QUERY_STEP_VALUES_MAX - 1).map(Key::to_string)))
-        };
-        (keys, next) = engine.query(scan).await??;
-        yield_now().await;
-    }
-
-    let next = (keys.len() > limit).then(|| keys[limit - 1].key.clone());
-    keys.truncate(limit);
+    let query = PageQuery { pattern, conflicts, cursor, limit, limit_max: KEYS_PAGE_MAX };
+    let to_row = |view: &View<'_>, _: &Names, key: &Key| {
+        let item = KeyRow { kind: kind_of(&view.kinds(key))?, key: key.to_string() };
+        Some(Row { item, bytes: 0, values: 1 })
+    };
+    let (keys, next) = pages::read(&engine, query, to_row).await?;
     Ok(Keys { keys, next })
 }
 
-/// The keys after `after` that may match `pattern`; with `conflicts`,
-/// only those with concurrent values or types.
-fn candidates<'a>(
-    replica: &'a Replica,
-    pattern: &'a Pattern,
-    conflicts: bool,
-    after: &'a str,
-) -> Box<dyn Iterator<Item = Key> + 'a> {
-    if conflicts {
-        Box::new(replica.conflicts_after(after))
-    } else {
-        Box::new(replica.keys_after(pattern.prefix(), after))
-    }
-}
-
-fn kind_of(kinds: &[chinwag_crdt::Kind]) -> CellKind {
+fn kind_of(kinds: &[chinwag_crdt::Kind]) -> Option<CellKind> {
     match kinds {
-        [kind] => cell_kind(*kind),
-        _ => CellKind::Conflict,
+        [] => None,
+        [kind] => Some(cell_kind(*kind)),
+        _ => Some(CellKind::Conflict),
     }
 }
