@@ -175,6 +175,11 @@ impl Dht {
         self.check.progress(&self.members, self.handoff.valid_since(since))
     }
 
+    /// The members of [`HandoffProgress::full`], without those that have only announced that they are full.
+    pub fn refusing_since(&self, since: Moment) -> std::collections::BTreeSet<NodeId> {
+        self.check.refusing(&self.members, self.handoff.valid_since(since))
+    }
+
     /// Number of records on this node that no other member has confirmed storing since [`Input::Leaving`];
     /// before that input, all records. The node may leave at 0,
     /// but the number rises again when the owners change.

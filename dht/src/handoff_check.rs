@@ -144,6 +144,14 @@ impl HandoffCheck {
         answers.record(members, Moment::from_nanos(report.since_ns), report.progress, has_same_view);
     }
 
+    /// The members that the finished ones have named: owners that have refused a record, and holders that
+    /// are metered or can't read one.
+    pub(crate) fn refusing(&self, members: &Members, since: Moment) -> BTreeSet<NodeId> {
+        let answers = online(members).filter_map(|member| self.members.get(&member));
+        let finished = answers.filter(|answers| answers.finished.is_some_and(|finished| finished >= since));
+        finished.flat_map(|answers| &answers.refusing).copied().collect()
+    }
+
     pub(crate) fn progress(&self, members: &Members, since: Moment) -> HandoffProgress {
         let mut all = HandoffProgress::default();
         for member in online(members) {

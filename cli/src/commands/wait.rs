@@ -4,7 +4,7 @@ use crate::exit::Abort;
 use crate::render::text;
 use crate::{namesakes, progress};
 use chinwag_api::convergence::CONVERGENCE_WAIT_MS;
-use chinwag_api::{Convergence, ConvergenceQuery, Exit, human};
+use chinwag_api::{Convergence, ConvergenceQuery, Exit, Room, human};
 use chinwag_base::key::printable;
 use std::time::Duration;
 
@@ -14,9 +14,10 @@ const PROGRESS_INTERVAL_MS: u64 = 500;
 /// Wait until all members are in sync
 ///
 /// On success, this daemon has every write that any member acknowledged before the command started, and the
-/// DHT records and files that online members held then are on all their online owners that accept them.
-/// Members that are full, metered or refuse, and files that no online member holds, are named.
-/// Exits with 1 on a timeout. Members that write continuously may never be in sync.
+/// DHT records and files that online members held then are on all their online owners.
+///
+/// Exits with 1 on a timeout, and at once if copies are missing: a member is too full for them or metered,
+/// or no online member has a file. Members that write continuously may never be in sync.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   chinwag wait
@@ -40,10 +41,14 @@ impl WaitArgs {
         let timeout_ms = self.timeout.map_or(CONVERGENCE_WAIT_MS, to_ms);
         let mut query = ConvergenceQuery { online: self.online, keys: self.keys, ..Default::default() };
 
+        let mut step_ms = PROGRESS_INTERVAL_MS;
         let reply = loop {
-            query.timeout_ms = Some(timeout_ms.min(query.timeout_ms.unwrap_or(0) + PROGRESS_INTERVAL_MS));
+            query.timeout_ms = Some(timeout_ms.min(query.timeout_ms.unwrap_or(0).saturating_add(step_ms)));
             let reply = client.convergence(query).await?;
-            if reply.met || reply.after_ms >= timeout_ms {
+            if reply.unchecked > 0 && query.timeout_ms < Some(timeout_ms) {
+                // Each request counts the copies of all files again, so the next one gets the remaining time.
+                step_ms = timeout_ms;
+            } else if reply.met || reply.lacks_copies() || reply.after_ms >= timeout_ms {
                 break reply;
             }
             query.began = Some(reply.began);
@@ -61,10 +66,14 @@ impl WaitArgs {
             }
         }
 
-        if !reply.met && !self.online && !reply.missing.is_empty() {
+        if !reply.met && !reply.lacks_copies() && !self.online && !reply.missing.is_empty() {
             namesakes::warn(out, &client).await?;
         }
-        for (reason, _) in reply.no_room.explain("") {
+        let mut no_room = reply.no_room.clone();
+        if reply.met || reply.lacks_copies() {
+            no_room.0.retain(|name, room| reply.blocking.contains(name) || *room == Room::StoresNothing);
+        }
+        for (reason, _) in no_room.explain("") {
             out.note(&format!("! {}, so some copies may be missing", printable(&reason)))?;
         }
         if !reply.unavailable.is_empty() {
@@ -79,6 +88,10 @@ impl WaitArgs {
                 text::count(reply.unchecked, "file")
             ))?;
         }
+        if reply.lacks_copies() {
+            let keys = if self.online { "chinwag wait --online --keys" } else { "chinwag wait --keys" };
+            out.note(&format!("To wait for keys only: {}", out.localize_hint(keys)))?;
+        }
         Ok(if reply.met { Exit::Yes } else { Exit::No })
     }
 }
@@ -88,6 +101,9 @@ fn format_convergence(reply: &Convergence) -> String {
     let members = format!("{} of {}", reply.members, text::count(reply.of, "member"));
     let mut parts = vec![match reply.met {
         true => format!("converged on {members} after {after}"),
+        false if reply.lacks_copies() => {
+            format!("keys on {members} after {after}, but copies may be missing")
+        }
         false => format!("not converged after {after}: keys on {members}"),
     }];
     if reply.behind > 0 && !reply.met {

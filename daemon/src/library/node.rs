@@ -319,11 +319,11 @@ impl Node {
     }
 
     /// Waits until all members, online or not, have confirmed that they have the same keys as this node, and
-    /// have handed their DHT records and files to all owners that have room.
-    /// The reply names the full members and the unavailable files.
+    /// have handed their DHT records and files to all owners.
     ///
     /// # Errors
-    /// [`ErrorKind::Timeout`], with the names of the members that are not in sync; [`ErrorKind::NoOverlay`].
+    /// [`ErrorKind::Timeout`], with the names of the members that are not in sync; [`ErrorKind::NoOverlay`];
+    /// [`ErrorKind::Inconclusive`] if the keys are in sync, but copies of records or files may be missing.
     pub async fn wait_until_in_sync(&self, timeout: Duration) -> Result<Convergence> {
         let query = ConvergenceQuery { timeout_ms: Some(to_ms(timeout)), ..ConvergenceQuery::default() };
         let reply = ops::monitoring::convergence::wait(self.state(), query).await?;

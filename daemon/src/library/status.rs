@@ -22,36 +22,34 @@ impl Problem {
     }
 }
 
-/// What the overlay still lacks although all members are in sync; see
-/// [`Node::wait_until_in_sync`](super::Node::wait_until_in_sync).
+/// The result of [`Node::wait_until_in_sync`](super::Node::wait_until_in_sync).
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Convergence {
-    /// The names of the members that may lack records and chunks, because they have no room.
+    /// The names of the members that have no room for further chunks.
     pub full_members: Vec<String>,
-    /// The names of the files of which no member has a complete copy, by a sample of their chunks.
-    pub unavailable_files: Vec<String>,
-    /// The number of files whose copies could not be counted in time.
-    pub unchecked_files: u64,
 }
 
 impl Convergence {
     /// Converts the result of a wait that had this `timeout`. A wait that was not met is an error.
     pub(super) fn new(reply: api::Convergence, timeout: Duration) -> Result<Self> {
         if reply.met {
-            return Ok(Convergence {
-                full_members: reply.full,
-                unavailable_files: reply.unavailable,
-                unchecked_files: reply.unchecked,
-            });
+            return Ok(Convergence { full_members: reply.full });
         }
 
-        let mut error =
-            Error::new(ErrorKind::Timeout, format!("not all members are in sync after {timeout:?}"));
+        let mut error = match reply.lacks_copies() {
+            true => Error::new(ErrorKind::Inconclusive, "the keys are in sync, but copies may be missing"),
+            false => Error::new(ErrorKind::Timeout, format!("not all members are in sync after {timeout:?}")),
+        };
+        if reply.unchecked > 0 {
+            error = error.because(format!("files whose copies could not be counted: {}", reply.unchecked));
+        }
         let groups = [
             ("not in sync", reply.differing),
             ("handing off", reply.handing_off),
             ("offline", reply.missing),
+            ("full, metered or failing", reply.blocking),
+            ("files that no member has all of", reply.unavailable),
         ];
         for (state, names) in groups {
             if !names.is_empty() {

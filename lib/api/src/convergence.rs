@@ -30,7 +30,7 @@ pub const CONVERGENCE_WAIT_MS: u64 = 60_000;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Convergence {
     /// Whether the awaited members have this daemon's keys and have handed off their records, and have
-    /// confirmed that since the wait began.
+    /// confirmed that since the wait began, and no [copies are missing](Convergence::lacks_copies).
     pub met: bool,
     /// Number of members with this daemon's keys, including this daemon.
     pub members: u64,
@@ -58,8 +58,12 @@ pub struct Convergence {
     /// The reason of each member of `full`.
     #[serde(default, skip_serializing_if = "crate::NoRoom::is_empty")]
     pub no_room: crate::NoRoom,
+    /// The members of `full` that keep the wait from being met: they lack a copy that they should store, or
+    /// can't confirm theirs, because they are metered or their disk fails.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub blocking: Vec<String>,
     /// The files that have no copy on the online members, by the estimate of
-    /// [`FileInfo::copies`](crate::FileInfo::copies). Set only if `met`.
+    /// [`FileInfo::copies`](crate::FileInfo::copies). Set only once the handoffs have ended.
     pub unavailable: Vec<String>,
     /// Number of files whose copies could not be counted in time.
     pub unchecked: u64,
@@ -71,4 +75,12 @@ pub struct Convergence {
     pub began: u64,
     /// The duration of the wait.
     pub after_ms: u64,
+}
+
+impl Convergence {
+    /// Whether the keys are in sync and the handoffs have ended, but copies of records or files are missing
+    /// or could not be counted.
+    pub fn lacks_copies(&self) -> bool {
+        !self.blocking.is_empty() || !self.unavailable.is_empty() || self.unchecked > 0
+    }
 }

@@ -241,8 +241,9 @@ async fn wait_returns_when_a_returning_member_has_the_files_and_names_unavailabl
     films.into_iter().for_each(|path| fs::remove_file(path).unwrap());
     env.run("-n bob wait --online")
         .await
-        .exits(0)
+        .exits(1)
         .assert_stderr("no online member has all of: film1 and film2");
+    assert_eq!(env.run("-n bob wait --online --json").await.exits(1).json()["met"], false);
     let keys = env.run("-n bob wait --online --keys --json").await.exits(0).json();
     assert_eq!(keys["unavailable"], serde_json::json!([]));
 }
@@ -276,7 +277,7 @@ async fn a_file_leaves_room_for_keys_on_a_small_disk() {
         env.overlay_with(["ada", "small"], &["--listen", "127.0.0.1:0", "--storage-max", "1GiB"]).await;
     let film = local_file(&env, "film", 13, 1);
     env.run("-n ada file put film").await.exits(0).assert_stderr("small is full");
-    env.run("-n small wait").await.exits(0).assert_stderr("small is full, so some copies may be missing");
+    env.run("-n small wait").await.exits(1).assert_stderr("small is full, so some copies may be missing");
     assert!(chinwag_os::fs::free_bytes(&small.data).unwrap() >= 1 << 20);
     for n in 0..20 {
         small.write(vec![set(format!("note/{n}"), &"x".repeat(40_000))]).await.unwrap();

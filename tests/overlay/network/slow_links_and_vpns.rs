@@ -146,7 +146,7 @@ async fn check_metered(chunks: usize) {
     // With the root key, `leave` would refuse before it looks at the files.
     std::fs::remove_file(home.data.join("root.key")).unwrap();
     for member in ["home", "laptop"] {
-        let output = env.run(&format!("-n {member} wait")).await.exits(0);
+        let output = env.run(&format!("-n {member} wait")).await.exits(1);
         assert!(!output.assert_stderr("laptop is metered").err.contains("full"));
         let output = env.run(&format!("-n {member} leave")).await;
         assert!(output.err.contains("laptop is metered"), "{output:?}");

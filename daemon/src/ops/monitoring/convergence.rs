@@ -7,7 +7,7 @@ use crate::ops::keys::reader;
 use crate::roster::Names;
 use crate::shown_digest::shown_digest;
 use chinwag_api::convergence::CONVERGENCE_WAIT_MS;
-use chinwag_api::{Convergence, ConvergenceQuery, Failure, FilesQuery, Room};
+use chinwag_api::{Convergence, ConvergenceQuery, Failure, Room};
 use chinwag_base::{Moment, NodeId};
 use chinwag_gossip as gossip;
 use chinwag_node::Node;
@@ -21,7 +21,8 @@ const POLL_INTERVAL_MIN_MS: u64 = 2;
 const POLL_INTERVAL_MAX_MS: u64 = 100;
 
 /// Asks all online members until they agree and have handed off their records.
-/// A timeout is not an error: the reply lists the members that haven't.
+/// A timeout is not an error: the reply lists the members that haven't. Missing copies end the wait unmet,
+/// because a member may stay full or offline for weeks.
 pub(crate) async fn wait(state: &State, query: ConvergenceQuery) -> Result<Convergence, Failure> {
     // Whole microseconds, which a client can pass back without loss.
     let began = query.began.unwrap_or(u64::MAX).min(clock::now().as_nanos() / 1_000);
@@ -62,14 +63,42 @@ pub(crate) async fn wait(state: &State, query: ConvergenceQuery) -> Result<Conve
     };
 
     if reply.met && !query.keys {
-        add_unavailable_files(state, &mut reply).await?;
+        let timeout_ms = query.timeout_ms.unwrap_or(CONVERGENCE_WAIT_MS);
+        let left = Duration::from_millis(timeout_ms.saturating_sub(reply.after_ms));
+        add_missing_copies(state, &mut reply, since, left).await?;
+        reply.met = !reply.lacks_copies();
     }
     Ok(reply)
 }
 
-/// Names the files without a copy on the online members, and counts those that could not be checked.
-async fn add_unavailable_files(state: &State, reply: &mut Convergence) -> Result<(), Failure> {
-    for file in files::list(state, FilesQuery { copies: true, ..FilesQuery::default() }).await?.files {
+/// Names the members that block copies and the files without a copy on the online members, and counts the
+/// files that could not be checked.
+async fn add_missing_copies(
+    state: &State,
+    reply: &mut Convergence,
+    since: Moment,
+    time_left: Duration,
+) -> Result<(), Failure> {
+    let engine = state.overlay_engine().await?;
+    let refusing = move |node: &Node, names: &Names, _| {
+        (rooms_of(node, names, node.dht().refusing_since(since)), node.dht().store().usage().records > 0)
+    };
+    let (refusing, has_records) = engine.query(refusing).await?;
+    drop(engine);
+    // A handoff offers no chunk to a member without room, so it doesn't show whether that member lacks any.
+    let (files, lacking) = files::check_copies(state, &reply.no_room.names(Room::Full), time_left).await?;
+
+    for (name, room) in &reply.no_room.0 {
+        let is_blocking = match room {
+            Room::StoresNothing => false,
+            // It doesn't compare its records, and asking it for each chunk would cost its network.
+            Room::Metered => has_records || !files.is_empty(),
+            Room::Full => refusing.0.contains_key(name) || lacking.contains(name),
+            _ => refusing.0.contains_key(name) || !files.is_empty(),
+        };
+        reply.blocking.extend(is_blocking.then(|| name.clone()));
+    }
+    for file in files {
         reply.unchecked += u64::from(file.copies.is_none());
         reply.unavailable.extend((file.copies == Some(0)).then_some(file.name));
     }
@@ -122,6 +151,7 @@ fn progress(node: &Node, names: &Names, query: ConvergenceQuery, since: Moment, 
         full: no_room.0.keys().cloned().collect(),
         metered: no_room.names(Room::Metered),
         no_room,
+        blocking: Vec::new(),
         unavailable: Vec::new(),
         unchecked: 0,
         keys: replica.unreserved_len() as u64,

@@ -27,7 +27,7 @@ async fn a_returning_member_keeps_the_chunks_whose_new_pins_it_has_missed() {
         let env = TestEnv::new();
         let ([mut ada, _bob], film) = overlay_after(&env, lines).await;
         // This waits for Bob's collection.
-        env.run_all("bob", &["wait"]).await;
+        env.run("-n bob wait").await.exits(1).assert_stderr("ada is metered");
         ada.shut_down().await;
         env.assert_gets("bob", name, &film).await;
     }
@@ -89,7 +89,7 @@ async fn a_returning_member_keeps_the_chunks_of_a_version_that_can_be_restored()
         let env = TestEnv::new();
         let ([mut ada, _bob], film) = overlay_after(&env, &["file put film", "file put film", mistake]).await;
         // This waits for Bob's collection.
-        env.run_all("bob", &["wait"]).await;
+        env.run("-n bob wait").await.exits(1).assert_stderr("ada is metered");
         ada.shut_down().await;
         env.run_all("bob", &["file restore film"]).await;
         env.assert_gets("bob", "film", &film).await;
@@ -117,7 +117,9 @@ async fn room_is_taken_from_a_removed_file_before_the_replaced_version_of_an_unr
     ada.shut_down().await;
     bob.shut_down().await;
     bob.restart().await;
-    env.run_all("bob", &["file rm junk", "config set metered off", "wait --online", "file put new"]).await;
+    env.run_all("bob", &["file rm junk", "config set metered off"]).await;
+    env.run("-n bob wait --online").await.exits(1).assert_stderr("no online member has all of: film");
+    env.run_all("bob", &["file put new"]).await;
     assert!(of_film.iter().all(|chunk| chunk.exists()));
 }
 

@@ -137,7 +137,10 @@ async fn a_member_that_cannot_delete_a_purged_file_does_not_send_it_again() {
     env.run_all("ada", &["file put second"]).await;
     env.wait_for_output("-n ada status", "bob is unable to write").await;
     // Each wait makes Bob offer his chunks, as a regular comparison does.
-    env.run_all("ada", &["file rm film --purge", "wait", "wait", "wait"]).await;
+    env.run_all("ada", &["file rm film --purge"]).await;
+    for _ in 0..3 {
+        env.run("-n ada wait").await.exits(1).assert_stderr("bob is unable to write");
+    }
     assert_eq!((chunks(&ada).len(), chunks(&bob).len()), (2, 3));
     assert!(bob.events("handoff.done").is_empty());
 
@@ -168,7 +171,10 @@ async fn assert_puts_name(env: &TestEnv, reason: &Reason) {
 }
 
 async fn assert_other_commands_name(env: &TestEnv, reason: &Reason) {
-    assert_command(env, "wait", Exit::Yes, Prints::Text, reason).await;
+    // A member that stores nothing is no owner, so it lacks no copy.
+    let exit = if reason.room == Room::StoresNothing { Exit::Yes } else { Exit::No };
+    assert_command(env, "wait", exit, Prints::Text, reason).await;
+    assert_command(env, "wait --keys", Exit::Yes, Prints::Nothing, reason).await;
     assert_command(env, "status", Exit::Yes, Prints::TextAndHint, reason).await;
     assert_command(env, "doctor", Exit::No, Prints::TextAndHint, reason).await;
     assert_command(env, "leave", Exit::Refused, Prints::TextAndHint, reason).await;
