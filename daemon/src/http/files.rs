@@ -55,9 +55,7 @@ async fn store(
     body: &mut BodyDataStream,
 ) -> Result<FileStored, Failure> {
     let mut put = Put::begin(daemon, name, query).await?;
-    if let Some(len) = len.or(query.expected_bytes) {
-        put.check_room(len).await?;
-    }
+    put.check_room(len.or(query.expected_bytes)).await?;
     while let Some(bytes) = body.next().await {
         let bytes = bytes.map_err(budget::incomplete_body)?;
         put.write(&bytes).await?;

@@ -53,6 +53,7 @@ impl<'a> Files<'a> {
     /// `name` is a path or looks like a hash.
     pub async fn put(self, name: &str, mut reader: impl AsyncRead + Unpin) -> Result<FileStored> {
         let mut put = Put::begin(self.state, name, self.options).await?;
+        put.check_room(None).await?;
         let mut buffer = vec![0; CHUNK_BYTES];
         loop {
             match reader.read(&mut buffer).await.map_err(|e| io_error("the file cannot be read", e))? {

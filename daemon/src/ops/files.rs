@@ -13,6 +13,7 @@ mod pipeline;
 mod put;
 mod reception;
 mod room;
+mod spool;
 
 pub(crate) use adopt::{adopt, delete_unindexed, unnamed_bytes};
 pub(crate) use blobs::{check_blob_disk, repair as repair_blobs};

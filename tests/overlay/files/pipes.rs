@@ -1,6 +1,7 @@
 //! Content from standard input, which has no length and no mode.
 
 use super::repeated_puts::{shell, write};
+use chinwag_harness::random::random_bytes;
 use chinwag_harness::{TestEnv, ensure, eventually};
 use std::fs;
 use std::os::unix::fs::MetadataExt as _;
@@ -54,4 +55,35 @@ async fn content_without_a_mode_becomes_a_private_file_and_an_existing_file_keep
         assert_eq!(mode("watched"), 0o600);
         fs::remove_file(&watched).unwrap();
     }
+}
+
+#[tokio::test]
+async fn a_pipe_displaces_a_removed_file_only_if_it_fits() {
+    let env = TestEnv::new();
+    let [_ada, _bob] =
+        env.overlay_with(["ada", "bob"], &["--listen", "127.0.0.1:0", "--storage-max", "4MiB"]).await;
+    let film = random_bytes(2_000_000, 1);
+    write(&env, "film", &film);
+    write(&env, "huge", random_bytes(6_000_000, 2));
+    env.run_all("ada", &["file put film --wait all", "file rm film"]).await;
+    env.wait_for_output("-n ada file put huge", "too full for").await;
+    env.run_all("ada", &["wait"]).await;
+
+    // The pauses give the members time to make room.
+    let slowly =
+        "for n in 0 1 2 3 4 5; do dd if=huge bs=1000000 skip=$n count=1 2>/dev/null; sleep 0.3; done";
+    let put = format!("({slowly}) | chinwag -n ada file put - --as dump");
+    shell(&env, &put).await.exits(4).assert_stderr("dump does not fit");
+    env.run_all("ada", &["file restore film --wait all"]).await;
+    env.assert_gets("bob", "film", &film).await;
+
+    env.run_all("ada", &["file rm film", "wait"]).await;
+    let dump = random_bytes(3_000_000, 3);
+    write(&env, "dump", &dump);
+    eventually("bob has announced the film's room", async || {
+        let put = shell(&env, "cat dump | chinwag -n ada file put - --as dump --wait all").await;
+        ensure(put.code == 0, || put.err)
+    })
+    .await;
+    env.assert_gets("bob", "dump", &dump).await;
 }

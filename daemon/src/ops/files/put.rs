@@ -2,12 +2,15 @@
 
 use super::blobs::{self, StoreResult};
 use super::pipeline::Pipeline;
-use super::{NAME_TIMEOUT, parse_name, room};
+use super::room::{self, FreeBytes};
+use super::spool::{self, Spool};
+use super::{NAME_TIMEOUT, parse_name};
 use crate::engine::{Engine, State};
 use crate::ops::dht::owners::Owners;
 use crate::ops::keys::reader;
 use crate::ops::keys::write::{commit, no_change, summarize_members};
 use crate::ops::secrets;
+use chinwag_api::file::CHUNK_BYTES;
 use chinwag_api::file::cut::{Cuts, Cutter};
 use chinwag_api::file::manifest::{Child, ManifestError};
 use chinwag_api::file::tree::TreeBuilder;
@@ -22,6 +25,7 @@ use chinwag_os::clock;
 use std::collections::BTreeSet;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
+use tokio::io::AsyncReadExt as _;
 use tokio::time::Instant;
 
 /// The pause before an abort that the disk has refused is written again.
@@ -45,6 +49,8 @@ pub(crate) struct Put {
     pin: PinGuard,
     /// Whether the name was put before, so that the owners may have most chunks.
     is_repeat: bool,
+    /// Only for a stream of unknown length, while removed files are at risk.
+    spool: Option<Spool>,
     cutter: Cutter,
     tree: TreeBuilder,
     stores: Pipeline<StoreResult>,
@@ -95,6 +101,7 @@ impl Put {
             query,
             pin,
             is_repeat,
+            spool: None,
             cutter: Cutter::new(if query.folder { Cuts::AtEntries } else { Cuts::Fixed }),
             tree: TreeBuilder::default(),
             stores,
@@ -108,22 +115,56 @@ impl Put {
         })
     }
 
-    /// Checks the length of the file, if that is known before its first byte.
+    /// Checks the length of the file before its first byte. An unknown length is checked as the bytes arrive.
     ///
     /// # Errors
     /// `storage` if the online members plainly lack the room.
-    pub(crate) async fn check_room(&mut self, len: u64) -> Result<(), Failure> {
+    pub(crate) async fn check_room(&mut self, len: Option<u64>) -> Result<(), Failure> {
         let engine = self.state.member_engine().await?;
-        let name = self.name.clone();
-        let refusal = engine.query(move |node, names, now| room::refusal(node, names, now, &name, len));
-        refusal.await?.map_or(Ok(()), Err)
+        let Some(free) = engine.query(|node, _, now| FreeBytes::of_online_members(node, now)).await? else {
+            return Ok(());
+        };
+        if let Some(len) = len {
+            return check_fits(&self.state, &self.name, &free, len).await;
+        }
+        let dir = self.state.data_dir().path().to_owned();
+        let spool = engine.query(move |node, _, _| {
+            let direct_bytes = free.without_displacing(node)?;
+            Some(Spool::new(&dir, free, direct_bytes))
+        });
+        self.spool = spool.await?;
+        Ok(())
     }
 
     /// Appends bytes to the file. Waits while too many chunks are on their way.
     ///
     /// # Errors
     /// `storage` if the members are full, or another failure of an earlier chunk. The put is over then.
-    pub(crate) async fn write(&mut self, mut bytes: &[u8]) -> Result<(), Failure> {
+    pub(crate) async fn write(&mut self, bytes: &[u8]) -> Result<(), Failure> {
+        if let Some(spool) = &mut self.spool
+            && spool.hold(bytes).await?
+        {
+            let checked = check_fits(&self.state, &self.name, spool.free(), spool.stream_bytes()).await;
+            // A repetition would not fit either.
+            self.pin.keeps_chunks &= checked.is_ok();
+            return checked;
+        }
+        self.cut_and_store(bytes).await
+    }
+
+    async fn store_spooled_bytes(&mut self) -> Result<(), Failure> {
+        let Some(spool) = self.spool.take() else { return Ok(()) };
+        let Some(mut held) = spool.into_held()? else { return Ok(()) };
+        let mut buffer = vec![0; CHUNK_BYTES];
+        loop {
+            match held.read(&mut buffer).await.map_err(spool::failure)? {
+                0 => return Ok(()),
+                count => self.cut_and_store(&buffer[..count]).await?,
+            }
+        }
+    }
+
+    async fn cut_and_store(&mut self, mut bytes: &[u8]) -> Result<(), Failure> {
         while let Some(chunk) = self.cutter.cut(&mut bytes) {
             self.add_new_chunk(chunk).await?;
         }
@@ -289,6 +330,7 @@ impl Put {
 
     /// Stores the last chunk and the manifests, and returns the root of the file's tree.
     async fn store_remaining_blobs(&mut self) -> Result<Child, Failure> {
+        self.store_spooled_bytes().await?;
         if let Some(chunk) = self.cutter.finish() {
             self.add_new_chunk(chunk).await?;
         }
@@ -300,6 +342,17 @@ impl Put {
         while self.await_oldest().await? {}
         Ok(root)
     }
+}
+
+async fn check_fits(state: &State, name: &FileName, free: &FreeBytes, len: u64) -> Result<(), Failure> {
+    if free.may_fit(len) {
+        return Ok(());
+    }
+    let engine = state.member_engine().await?;
+    let name = name.clone();
+    let free = free.clone();
+    let refusal = engine.query(move |node, names, now| room::refusal(node, names, now, &free, &name, len));
+    refusal.await?.map_or(Ok(()), Err)
 }
 
 fn invalid_tree(why: ManifestError) -> Failure {

@@ -2,10 +2,11 @@
 //! still be restored.
 //!
 //! The estimate is generous, and a file that passes may still be refused when the room ends.
+//! A file of unknown length is checked as it arrives, and may wait in a [spool](super::spool).
 
 use crate::data_dir::disk;
 use crate::engine::{Engine, State};
-use crate::ops::dht::room::{no_room, with_reasons};
+use crate::ops::dht::room::{no_room, room_of, with_reasons};
 use crate::ops::keys::reader;
 use crate::roster::Names;
 use chinwag_api::file::CHUNK_BYTES;
@@ -15,13 +16,58 @@ use chinwag_base::{FileName, Moment, NodeId};
 use chinwag_dht::OWNERS_DEFAULT;
 use chinwag_node::{Node, files};
 use chinwag_os::hints::quote;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The room of each online member, which includes that of removed files.
+#[derive(Clone)]
+pub(super) struct FreeBytes(Vec<(NodeId, u64)>);
+
+impl FreeBytes {
+    /// `None` if the room of a member is unknown. Only connected members keep announcing theirs.
+    pub(super) fn of_online_members(node: &Node, now: Moment) -> Option<Self> {
+        let membership = node.membership();
+        let mut free = Vec::new();
+        for member in membership.members(now) {
+            if member.state.is_online() && member.role.is_some() {
+                let is_current = member.id == membership.me() || membership.is_connected(&member.id);
+                free.push((member.id, node.dht().free_bytes(&member.id).filter(|_| is_current)?));
+            }
+        }
+        (!free.is_empty()).then_some(FreeBytes(free))
+    }
+
+    /// The bytes of a new file that displace no removed one on any member; `None` if none is at risk.
+    pub(super) fn without_displacing(&self, node: &Node) -> Option<u64> {
+        let removed = files::list_removed(reader::unchecked(node));
+        if removed.is_empty() {
+            return None;
+        }
+        // Versions share most of their chunks, but each counts in full, because only its manifest tells.
+        let sizes: BTreeMap<_, _> = removed.iter().map(|file| (file.hash, file.size)).collect();
+        // The last announcement may be too high by a chunk.
+        let taken = sizes.into_values().fold(CHUNK_BYTES as u64, u64::saturating_add);
+        // A member without any room has no removed file left, and a metered one takes no chunk.
+        let at_risk = self.0.iter().filter(|(id, bytes)| *bytes > 0 && room_of(node, id) != Room::Metered);
+        let least = at_risk.map(|(_, bytes)| *bytes).min()?;
+        Some(least.saturating_sub(taken))
+    }
+
+    /// Whether a file of `len` bytes may fit even if all its chunks are new.
+    pub(super) fn may_fit(&self, len: u64) -> bool {
+        len < largest_file_bytes(&Vec::from_iter(self.0.iter().map(|(_, bytes)| *bytes)))
+    }
+}
 
 /// The error for a file of `len` bytes that exceeds the room of the online members; `None` if it may fit.
-pub(super) fn refusal(node: &Node, names: &Names, now: Moment, name: &FileName, len: u64) -> Option<Failure> {
-    let free = free_bytes_of_online_members(node, now)?;
+pub(super) fn refusal(
+    node: &Node,
+    names: &Names,
+    now: Moment,
+    FreeBytes(free): &FreeBytes,
+    name: &FileName,
+    len: u64,
+) -> Option<Failure> {
     let room: Vec<u64> = free.iter().map(|(_, bytes)| *bytes).collect();
-    // Most files fit, and need no search of the others.
     let excess = len.checked_sub(largest_file_bytes(&room))?;
 
     // An earlier version or a copy of the file may have most of its chunks, and those need no room.
@@ -53,9 +99,14 @@ pub(super) fn refusal(node: &Node, names: &Names, now: Moment, name: &FileName, 
     // For this file, the members with some room are full too.
     let full = free.iter().map(|(id, _)| (names.label(id), Room::Full));
     let reasons = NoRoom(full.chain(no_room(node, names, now).0).collect());
-    let failure = with_reasons(failure, &reasons, &names.label(&node.membership().me()))
-        .hint(format!("{piped}    skips this check, if most of its chunks repeat or are stored already"));
-    Some(failure)
+    let failure = with_reasons(failure, &reasons, &names.label(&node.membership().me()));
+    if !files::list_removed(reader::unchecked(node)).is_empty() {
+        return Some(failure);
+    }
+    Some(
+        failure
+            .hint(format!("{piped}    skips this check, if most of its chunks repeat or are stored already")),
+    )
 }
 
 /// The error for a put whose chunk the members in `refusing` had no room for, after `len` bytes.
@@ -79,17 +130,6 @@ pub(super) async fn ended(
 pub(super) async fn reasons(engine: &Engine, refusing: &BTreeSet<String>) -> Result<NoRoom, Failure> {
     let announced = engine.query(no_room).await?;
     Ok(NoRoom(refusing.iter().map(|name| (name.clone(), Room::Full)).chain(announced.0).collect()))
-}
-
-/// `None` if the room of one of them is unknown. Only connected members keep announcing theirs.
-fn free_bytes_of_online_members(node: &Node, now: Moment) -> Option<Vec<(NodeId, u64)>> {
-    let membership = node.membership();
-    let mut free = Vec::new();
-    for member in membership.members(now).filter(|member| member.state.is_online() && member.role.is_some()) {
-        let is_current = member.id == membership.me() || membership.is_connected(&member.id);
-        free.push((member.id, node.dht().free_bytes(&member.id).filter(|_| is_current)?));
-    }
-    (!free.is_empty()).then_some(free)
 }
 
 /// An upper bound of the file that members with these free bytes can store at least once.
