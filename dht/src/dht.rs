@@ -344,7 +344,7 @@ impl Dht {
         let Dht { cx, members, coordinator, owner, .. } = self;
         while let Some(request) = coordinator.poll(cx, members) {
             match request {
-                // If this node has the chunk already, it only checks that the file is there, and adds the
+                // If this node has the chunk already, it only checks that the file is intact, and adds the
                 // pin.
                 LocalRequest::Put { record, source: PutSource::Local(attempt) }
                     if !record.pins.is_empty()
@@ -532,7 +532,7 @@ impl Dht {
     /// Handles a peer's request to keep a blob that this node may have already. The cheapest way is tried
     /// first:
     ///
-    /// 1. If the blob's file has the right length, only the index changes ([`Dht::on_measured`]).
+    /// 1. If the disk reports an intact file of the right length, only the index changes ([`Dht::on_measured`]).
     /// 2. Otherwise this node reads its copy, if any, and checks the hash ([`Dht::pin_with_bytes`]).
     /// 3. Without an intact copy, it fetches the bytes or asks the peer for them ([`Dht::on_pin_verified`]).
     fn on_pin(&mut self, pin: PinRequest) {

@@ -175,7 +175,7 @@ pub enum Input {
         batch: BatchId,
         why: DiskError,
     },
-    /// The length of a blob's file; `None` if it is missing or can't be opened.
+    /// The length of a blob's file; `None` if it is missing, damaged or can't be opened.
     Measured {
         load: LoadId,
         len: Option<usize>,
@@ -254,7 +254,8 @@ pub enum Output {
     Connect {
         peer: NodeId,
     },
-    /// Look up the length of this blob's file without reading it, then answer `Measured`.
+    /// Look up the length of this blob's file, then answer `Measured`. The driver checks the file's hash,
+    /// unless it has done so recently.
     Measure {
         load: LoadId,
         id: Id,

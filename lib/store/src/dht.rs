@@ -27,6 +27,7 @@ mod presence;
 mod shared;
 mod space;
 mod threads;
+mod verified;
 
 pub use examine::ExaminedRecords;
 pub(crate) use examine::{examine, read_entries};

@@ -1,9 +1,9 @@
 //! The files in which this node has found a damaged chunk. A file is identified by its *pin* (`pins.rs`).
 //!
 //! Suppose that three chunks of a file are damaged on all owners. A get stops at the first one, and advises
-//! to put the file again. An owner normally doesn't read a chunk that it has already, and only adds the new
+//! to put the file again. An owner doesn't read a chunk that it has hashed recently, and only adds the new
 //! pin. So the put would repair one chunk, and the next get would stop at the second. Therefore all chunks of
-//! such a file are *suspect*, and take a new pin only after their hash was checked.
+//! such a file are *suspect*, and take a new pin only after their hash was checked again.
 
 use crate::distance::Id;
 use crate::index_entry::IndexEntry;

@@ -14,15 +14,18 @@
 //! file then displaces little, and its next chunks reuse the same pages. A blob from another member stays,
 //! because a get often follows.
 
+use super::verified::VerifiedBlobs;
 use crate::disk;
 use chinwag_base::limits::BLOB_BYTES_MAX;
 use chinwag_base::{DiskError, DiskErrorKind};
 use chinwag_dht::{Blob, Id, RecordKey};
 use chinwag_os::fs::{create_private_dir, drop_from_cache, private_options, rename, sync_dir, sync_files};
+use chinwag_os::{clock, lock};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Read as _, Write as _};
 use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 /// Files that are open and synced at a time. A batch of large blobs has half as many.
@@ -37,13 +40,14 @@ const DAMAGED_MTIME: Duration = Duration::from_secs(631_152_000);
 pub(super) struct BlobFiles {
     dir: PathBuf,
     data_dir: PathBuf,
+    verified: Arc<Mutex<VerifiedBlobs>>,
 }
 
 impl BlobFiles {
     /// The blobs whose index is the database at `records`.
     pub(super) fn beside(records: &Path) -> Self {
         let data_dir = records.parent().unwrap_or(records).to_owned();
-        BlobFiles { dir: data_dir.join("blobs"), data_dir }
+        BlobFiles { dir: data_dir.join("blobs"), data_dir, verified: Arc::default() }
     }
 
     pub(super) fn dir(&self) -> &Path {
@@ -89,6 +93,7 @@ impl BlobFiles {
     /// # Errors
     /// If the file can't be opened, which says nothing about the bytes.
     pub(super) fn read(&self, id: &Id) -> io::Result<Option<Blob>> {
+        lock(&self.verified).remove(id);
         let mut blob = None;
         for _ in 0..2 {
             blob = self.read_once(id)?;
@@ -96,6 +101,7 @@ impl BlobFiles {
                 if self.is_marked_as_damaged(id) {
                     self.set_modified(id, SystemTime::now());
                 }
+                self.mark_verified(id);
                 return Ok(blob);
             }
         }
@@ -114,10 +120,20 @@ impl BlobFiles {
         modified.is_ok_and(|time| time == UNIX_EPOCH + DAMAGED_MTIME)
     }
 
-    /// The length of a file that can be opened, and isn't known to be damaged.
-    pub(super) fn len(&self, id: &Id) -> Option<usize> {
+    /// The length of a file that has the right hash. It is read unless that is known (`verified.rs`).
+    pub(super) fn intact_len(&self, id: &Id) -> Option<usize> {
         let about = File::open(self.path(id)).ok()?.metadata().ok()?;
-        (about.modified().ok()? != UNIX_EPOCH + DAMAGED_MTIME).then_some(about.len() as usize)
+        if lock(&self.verified).contains(id, about.modified().ok()?, clock::now()) {
+            return Some(about.len() as usize);
+        }
+        let blob = self.read(id).ok()??;
+        (RecordKey::Blob(blob.hash()).id() == *id).then(|| blob.len())
+    }
+
+    fn mark_verified(&self, id: &Id) {
+        if let Ok(modified) = fs::metadata(self.path(id)).and_then(|about| about.modified()) {
+            lock(&self.verified).insert(*id, modified, clock::now());
+        }
     }
 
     fn read_once(&self, id: &Id) -> io::Result<Option<Blob>> {
@@ -143,7 +159,8 @@ impl BlobFiles {
             Ok(file)
         };
         let files = sync_files(&self.dir, blobs.iter().map(write))?;
-        for (file, (_, _, stays_cached)) in files.iter().zip(blobs) {
+        for (file, (id, _, stays_cached)) in files.iter().zip(blobs) {
+            self.mark_verified(id);
             if !stays_cached {
                 drop_from_cache(file);
             }

@@ -439,9 +439,9 @@ fn a_damaged_file_takes_no_pin_after_a_restart_until_it_is_written_again() {
     start().create_dir().unwrap();
     std::fs::write(start().path(&id), "hallo").unwrap();
     start().read(&id).unwrap();
-    assert_eq!(start().len(&id), None);
+    assert_eq!(start().intact_len(&id), None);
     start().write(&[(id, &Blob::from(*b"hello"), false)], &mut Vec::new()).unwrap();
-    assert_eq!(start().len(&id), Some(5));
+    assert_eq!(start().intact_len(&id), Some(5));
 }
 
 #[tokio::test]
@@ -463,8 +463,8 @@ async fn a_start_reports_a_damaged_file_until_a_read_finds_it_intact() {
     let mark = files.path(&id).metadata().unwrap().modified().unwrap();
     std::fs::write(files.path(&id), "hello").unwrap();
     std::fs::File::options().write(true).open(files.path(&id)).unwrap().set_modified(mark).unwrap();
-    assert_eq!(files.len(&id), None);
+    assert!(files.is_marked_as_damaged(&id));
     harness.load(id).await.unwrap();
-    assert_eq!(files.len(&id), Some(5));
+    assert!(!files.is_marked_as_damaged(&id));
     harness.close();
 }

@@ -114,7 +114,7 @@ impl RecordStorage {
         let _ = self.loads.send(Load::Blob(load, id));
     }
 
-    /// Like [`RecordStorage::load`], for the length only.
+    /// Like [`RecordStorage::load`], for the length of an intact blob only.
     pub(crate) fn measure(&self, load: LoadId, id: Id) {
         let _ = self.loads.send(Load::Length(load, id));
     }
@@ -142,7 +142,7 @@ fn spawn_reader(
             progress.begin(COMMIT_STUCK_MS);
             let event = match job {
                 Load::Blob(load, id) => RecordStorageEvent::Loaded(load, reader.blob(&id)),
-                Load::Length(load, id) => RecordStorageEvent::Measured(load, reader.files.len(&id)),
+                Load::Length(load, id) => RecordStorageEvent::Measured(load, reader.files.intact_len(&id)),
                 Load::Close => return progress.end(),
             };
             progress.end();

@@ -203,3 +203,31 @@ async fn one_put_from_the_original_repairs_all_damaged_chunks() {
     ada.shut_down().await;
     env.assert_gets("bob", "film", &film).await;
 }
+
+#[tokio::test]
+async fn a_repeated_put_repairs_damage_that_no_member_has_found() {
+    for is_silent in [false, true] {
+        let env = TestEnv::new();
+        let mut daemons = env.overlay(["ada", "bob"]).await;
+        film(&env);
+        env.run_all("ada", &["file put film --wait all"]).await;
+        let mut damaged = Vec::new();
+        for daemon in &mut daemons {
+            let times =
+                Vec::from_iter(chunks(daemon).iter().map(|it| it.metadata().unwrap().modified().unwrap()));
+            damaged.extend(damage_large_chunks(daemon));
+            if is_silent {
+                // A failing disk changes no mtime. After a restart, as after an hour, no earlier hash counts.
+                for (chunk, time) in chunks(daemon).iter().zip(times) {
+                    fs::File::options().write(true).open(chunk).unwrap().set_modified(time).unwrap();
+                }
+                daemon.shut_down().await;
+                daemon.restart().await;
+            }
+        }
+        wait_converged(&daemons.each_ref()).await;
+        env.run_all("ada", &["file put film --wait all --timeout 30s"]).await;
+        assert_eq!(damaged.len(), 2);
+        assert!(damaged.iter().all(|(chunk, intact)| fs::read(chunk).unwrap() == *intact), "{is_silent}");
+    }
+}
