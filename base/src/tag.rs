@@ -12,6 +12,8 @@ pub const METERED: &str = "_metered";
 
 /// The tag of a member whose disk for chunks is `absent` or `failing`.
 pub const DISK: &str = "_disk";
+/// The tag of a member whose disk refuses a change of its services, so that their published status is old.
+pub const UNPUBLISHED: &str = "_unpublished";
 
 /// A member's tags: names and values.
 pub type Tags = BTreeMap<String, String>;

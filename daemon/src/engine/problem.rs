@@ -20,6 +20,9 @@ pub(crate) fn check_disk_hint() -> String {
 /// The hint for a problem that only a bug in the daemon can cause.
 pub(super) const RESTART_HINT: &str = "restart the daemon, and report this with its log";
 
+/// The tag `health` of a member whose disk doesn't answer.
+pub(crate) const DISK_STUCK_TAG: &str = "disk_stuck";
+
 /// The cause of a [`Problem`]. The book's chapter on monitoring describes each kind.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum ProblemKind {
@@ -118,8 +121,8 @@ impl Problem {
         Some(match self.kind {
             Space => "disk_full",
             Blobs => "disk_absent",
-            Disk => "disk_stuck",
-            Storage | Records if self.is_stuck => "disk_stuck",
+            Disk => DISK_STUCK_TAG,
+            Storage | Records if self.is_stuck => DISK_STUCK_TAG,
             Storage => "writes_refused",
             Records => "records_refused",
             Node | Network => "stuck",

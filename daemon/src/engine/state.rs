@@ -64,6 +64,7 @@ pub(crate) struct State {
     tags: Mutex<Tags>,
     health_tag: Mutex<Option<&'static str>>,
     is_metered: AtomicBool,
+    has_unpublished_services: AtomicBool,
     lan: Mutex<MdnsStatus>,
     reported: Arc<Problems>,
 }
@@ -118,6 +119,7 @@ impl State {
             tags: Mutex::new(config.tags.clone()),
             health_tag: Mutex::default(),
             is_metered: config.metered.into(),
+            has_unpublished_services: AtomicBool::new(false),
             active_config: tokio::sync::Mutex::new(config.clone()),
             config,
             data_dir,
@@ -481,6 +483,14 @@ impl State {
         self.gossip_tags().await
     }
 
+    /// Sets or removes the tag that makes the members distrust the published status of this member's checks.
+    pub(crate) async fn set_unpublished_services(&self, has_any: bool) -> Result<(), Failure> {
+        if self.has_unpublished_services.swap(has_any, Ordering::Relaxed) == has_any {
+            return Ok(());
+        }
+        self.gossip_tags().await
+    }
+
     pub(crate) fn is_metered(&self) -> bool {
         self.is_metered.load(Ordering::Relaxed)
     }
@@ -499,6 +509,9 @@ impl State {
         }
         if self.is_metered() {
             tags.insert(tag::METERED.to_owned(), "on".to_owned());
+        }
+        if self.has_unpublished_services.load(Ordering::Relaxed) {
+            tags.insert(tag::UNPUBLISHED.to_owned(), "on".to_owned());
         }
         tags
     }

@@ -239,7 +239,14 @@ pub(crate) async fn repair(state: &State) -> Result<usize, Failure> {
 async fn publish(state: &State, registry: &Registry) -> Result<usize, Failure> {
     let services = if state.services().is_withdrawn() { Vec::new() } else { registry.services() };
     let me = state.member_engine().await?.id();
-    keys::replace(state, me, services).await
+    let replaced = keys::replace(state, me, services).await;
+
+    // A tag needs no disk. After another failure, such as `busy`, the next attempt decides.
+    let is_refused = replaced.as_ref().is_err_and(|why| matches!(why.kind, Kind::Storage | Kind::Damaged));
+    if is_refused || replaced.is_ok() {
+        state.set_unpublished_services(is_refused).await?;
+    }
+    replaced
 }
 
 /// Deletes this member's keys before it leaves. They are written again when the result is dropped, unless the

@@ -1,5 +1,6 @@
 //! `chinwag services` with real daemons: checks, kills, restarts, restored files, joins and leaves.
 
+use chinwag_harness::disk::Tmpfs;
 use chinwag_harness::transcript::assert_transcript;
 use chinwag_harness::{Daemon, TestEnv, ensure, eventually, set};
 use std::sync::Arc;
@@ -189,4 +190,44 @@ async fn commands_for_keys_leave_services_alone() {
     assert!(deleted["results"][0]["changed"] == true && deleted["undo"].is_null(), "{deleted}");
     alpha.wait_for_events("service.republished", 1).await;
     wait_for_catalog(&alpha, &["alpha/blue: passing"]).await;
+}
+
+#[tokio::test]
+async fn a_failed_check_is_critical_although_a_full_disk_refuses_its_status() {
+    let env = TestEnv::new();
+    let Some(_disk) = Tmpfs::mount(&env.data_dir("beta"), "12m") else { return };
+    let [alpha, beta] = env.overlay(["alpha", "beta"]).await;
+    let (port, code) = serve_status().await;
+    let check = format!("--check http://127.0.0.1:{port}/ --every 1s");
+    env.run_all("beta", &[&format!("services add web --port {port} {check}"), "services add plain --port 1"])
+        .await;
+    let healthy = ["beta/plain: passing", "beta/web: passing"];
+    wait_for_catalog(&alpha, &healthy).await;
+
+    let filler = beta.data.join("filler");
+    std::fs::write(&filler, vec![0; 12 << 20]).unwrap_err();
+    // The store has files with room of their own.
+    for size in [30_000, 100] {
+        let mut number = 0;
+        while beta.write(vec![set(format!("{size}/{number}"), &"v".repeat(size))]).await.is_ok() {
+            number += 1;
+        }
+    }
+    // A full disk alone takes no healthy instance out of service.
+    eventually("beta announces its full disk", async || {
+        let member = alpha.member("beta").await.ok_or("no such member")?;
+        ensure(member.health.is_some(), || format!("{member:?}"))
+    })
+    .await;
+    wait_for_catalog(&alpha, &healthy).await;
+
+    code.store(500, Ordering::Relaxed);
+    for daemon in [&alpha, &beta] {
+        wait_for_catalog(daemon, &["beta/plain: passing", "beta/web: critical"]).await;
+    }
+    env.wait_for_output("-n alpha services --json", "beta can't write to its disk").await;
+
+    std::fs::remove_file(&filler).unwrap();
+    code.store(200, Ordering::Relaxed);
+    wait_for_catalog(&alpha, &healthy).await;
 }

@@ -2,10 +2,14 @@
 //!
 //! A member's health and its address are added here and never written. So each side of a partition lists the
 //! instances that it reaches, and a member that moves to another network writes nothing.
+//!
+//! A member whose disk refuses writes can't publish that a check has failed. It says so in a tag, which needs
+//! no disk, and its checks then count as critical.
 
 mod address;
 
 use super::keys;
+use crate::engine::problem::DISK_STUCK_TAG;
 use crate::engine::{Gauges, State};
 use crate::ops::keys::reader::{self, Scope};
 use crate::roster::Names;
@@ -79,6 +83,8 @@ struct Publisher {
     member: CatalogMember,
     address: MemberAddress,
     values: Vec<(Key, Value)>,
+    /// Whether the status in `values` may be outdated.
+    is_outdated: bool,
 }
 
 async fn derive(state: &State) -> Result<Catalog, Failure> {
@@ -134,7 +140,10 @@ fn publishers(node: &Node, names: &Names, now: Moment, gauges: &Gauges) -> Vec<P
             MemberAddress::of_peer(&member.addresses, own, gauges.connections.get(&id))
         };
 
-        member.tags.remove(tag::HEALTH);
+        // A write to a stuck disk never fails, so it sets no tag of its own.
+        let is_disk_stuck = member.tags.remove(tag::HEALTH).is_some_and(|health| health == DISK_STUCK_TAG);
+        let record = membership.record_of(&id);
+        let has_unpublished = record.is_some_and(|it| it.statement().tags.contains_key(tag::UNPUBLISHED));
         let values = keys::published_by(reader::unchecked(node), id);
         let health = member_check(&name, state, member.offline_for.is_none());
         let socket = address.socket();
@@ -149,7 +158,7 @@ fn publishers(node: &Node, names: &Names, now: Moment, gauges: &Gauges) -> Vec<P
             tags: member.tags,
             health,
         };
-        Publisher { member, address, values }
+        Publisher { member, address, values, is_outdated: is_disk_stuck || has_unpublished }
     };
     membership.members(now).map(publisher).collect()
 }
@@ -169,7 +178,14 @@ impl Publisher {
             notes: String::new(),
             output: format!("{} {obstacle}; register with --address", self.member.name),
         });
-        let own_checks = std::mem::take(&mut service.checks);
+        let mut own_checks = std::mem::take(&mut service.checks);
+        for check in
+            own_checks.iter_mut().filter(|it| self.is_outdated && it.status != HealthStatus::Critical)
+        {
+            check.status = HealthStatus::Critical;
+            check.output =
+                format!("the status is unknown, because {} can't write to its disk", self.member.name);
+        }
         service.checks = std::iter::once(self.member.health.clone()).chain(route).chain(own_checks).collect();
         Instance {
             member: self.member.name.clone(),
