@@ -48,10 +48,16 @@ async fn a_record_is_found_on_its_owners_until_it_is_deleted() {
         register  [..]        forever  ada     motto
         $ chinwag -n bob dht del motto --wait 2 --timeout 30s
         motto deleted · on 2 of 2 owners after [..]
+        ! undo: chinwag -n bob dht restore [..]
         "#,
     )
     .await;
     env.run("-n ada dht get motto").await.exits(1);
+    env.run("-n ada dht put gone v").await.exits(0);
+    let deleted = env.run("-n ada dht del gone --json").await.exits(0).json();
+    std::fs::copy(deleted["undo_file"].as_str().unwrap(), env.path().join("undo")).unwrap();
+    env.run("-n ada dht restore undo").await.exits(0);
+    assert_eq!(env.run("-n ada dht get gone").await.exits(0).out, "v");
     assert!(env.run("-n ada dht buckets").await.exits(0).out.contains("bob"));
 }
 

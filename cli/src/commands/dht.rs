@@ -8,6 +8,7 @@ mod get;
 mod lookup;
 mod ls;
 mod put;
+mod restore;
 mod trace;
 
 use crate::context::Context;
@@ -34,6 +35,7 @@ enum DhtCommand {
     Put(put::PutArgs),
     Get(get::GetArgs),
     Del(del::DelArgs),
+    Restore(restore::RestoreArgs),
     Find(find::FindArgs),
     #[command(alias = "list")]
     Ls(ls::LsArgs),
@@ -46,6 +48,7 @@ impl DhtArgs {
             DhtCommand::Put(args) => args.run(context).await,
             DhtCommand::Get(args) => args.run(context).await,
             DhtCommand::Del(args) => args.run(context).await,
+            DhtCommand::Restore(args) => args.run(context).await,
             DhtCommand::Find(args) => args.run(context).await,
             DhtCommand::Ls(args) => args.run(context).await,
             DhtCommand::Buckets(args) => args.run(context).await,

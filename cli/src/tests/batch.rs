@@ -98,7 +98,7 @@ async fn write_conditions_are_sent_and_a_failed_condition_exits_with_6() {
     let version = "9c1fa07e000000000000000000000000";
     env.chinwag(&["set", "lock", "ada", "--if", &format!("version={version}")]).await;
     let line = r#"{"op":"del","key":"lock","if":{"value":"ada"}}"#;
-    env.chinwag(&["data", "batch", &write_batch_file(&env, line)]).await;
+    env.chinwag(&["data", "batch", "--no-undo", &write_batch_file(&env, line)]).await;
     let asked: Vec<String> = env.fakes[0].requests().into_iter().map(|request| request.body).collect();
     let set = r#""op":"set","key":"lock","value":"ada","if""#;
     assert_eq!(asked[0], format!(r#"{{"ops":[{{{set}:"absent"}}]}}"#));

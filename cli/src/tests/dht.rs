@@ -15,6 +15,7 @@ fn dht_write_reply(key: &str) -> DhtWritten {
         expires_unix_ms: None,
         trace: vec![],
         lookup: None,
+        undo_file: None,
     }
 }
 
@@ -32,7 +33,7 @@ async fn a_put_prints_the_number_of_owners_that_stored_it() {
         [
             r#"{"key":"k","op":"set","value":"v","wait":2}"#,
             r#"{"key":"k","op":"set","value":"v","ttl_ms":7200000}"#,
-            r#"{"key":"k","op":"del"}"#,
+            r#"{"key":"k","op":"del","undo":true}"#,
         ]
     );
 }

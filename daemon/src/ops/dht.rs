@@ -10,10 +10,11 @@ pub(crate) use lookup::{buckets, positions};
 pub(crate) use records::records;
 
 use crate::engine::{Engine, State};
+use crate::ops::data::undo::{self, UndoTarget};
 use crate::ops::keys::key::{most_similar, parse_key};
 use chinwag_api::convert::content;
 use chinwag_api::{
-    BlobHash, DhtBlob, DhtBlobQuery, DhtCell, DhtCellQuery, DhtFound, DhtOp, DhtTimeQuery, DhtWrite,
+    BlobHash, Cell, DhtBlob, DhtBlobQuery, DhtCell, DhtCellQuery, DhtFound, DhtOp, DhtTimeQuery, DhtWrite,
     DhtWritten, Failure, Kind,
 };
 use chinwag_base::hex::HexError;
@@ -27,6 +28,7 @@ use lookup::Routing;
 use owners::Owners;
 use request::{ask_routed, no_such_record};
 use std::cmp::Reverse;
+use std::path::PathBuf;
 
 /// The longest time to live of a record: a hundred years. A longer value is assumed to be a typing error.
 const TTL_MS_MAX: u64 = 100 * 366 * 24 * 3_600 * 1_000;
@@ -51,7 +53,9 @@ pub(crate) async fn write(state: &State, request: DhtWrite) -> Result<DhtWritten
     let routing =
         Routing::start(&engine, RecordKey::Cell(key.clone()), request.lookup, request.timeout_ms).await?;
     let owners = Owners::for_write(&engine, RecordKey::Cell(key.clone()), request.wait).await?;
-    let ask = RecordOp::Put { key, edit, expires, quorum: owners.quorum(request.wait, request.timeout_ms)? };
+    let quorum = owners.quorum(request.wait, request.timeout_ms)?;
+    let undo_file = if request.undo { save_for_undo(state, &request).await? } else { None };
+    let ask = RecordOp::Put { key, edit, expires, quorum };
     let replies = ask_routed(&engine, ask, routing).await?;
 
     // Members may have returned, or gone offline, during the wait.
@@ -75,7 +79,25 @@ pub(crate) async fn write(state: &State, request: DhtWrite) -> Result<DhtWritten
         expires_unix_ms: expires.map(WallTime::unix_ms),
         trace: if request.trace { replies.trace } else { Vec::new() },
         lookup: replies.lookup.filter(|_| request.lookup || request.trace),
+        undo_file,
     })
+}
+
+/// Saves the cell that `request` deletes; `None` if it is absent. The DHT has no conditions, so a put between
+/// this read and the delete is not saved.
+async fn save_for_undo(state: &State, request: &DhtWrite) -> Result<Option<PathBuf>, Failure> {
+    let query =
+        DhtCellQuery { timeout_ms: request.timeout_ms, lookup: request.lookup, ..DhtCellQuery::default() };
+    let found = match cell(state, &request.key, query).await {
+        Ok(found) => found,
+        // The delete reports these itself.
+        Err(Failure { kind: Kind::NoSuchKey | Kind::Inconclusive, .. }) => return Ok(None),
+        Err(failure) => return Err(failure.because("nothing was deleted")),
+    };
+    let cell = Cell { expires_unix_ms: found.expires_unix_ms, ..Cell::new(found.key, found.content) };
+    let saved = undo::save(state, UndoTarget::Record, vec![cell]).await;
+    let file = saved.map_err(|failure| failure.because("nothing was deleted"))?;
+    Ok(Some(file.path().to_owned()))
 }
 
 /// Reads a cell from a quorum of its owners.

@@ -39,6 +39,9 @@ pub struct DhtWrite {
     /// Find the owners by a Kademlia lookup, even if the member list is complete.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub lookup: bool,
+    /// For a delete: save the value first, in the reply's `undo_file`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub undo: bool,
 }
 
 /// An operation on a DHT cell, tagged by `"op"` in JSON.
@@ -66,6 +69,7 @@ impl DhtWrite {
             timeout_ms: None,
             trace: false,
             lookup: false,
+            undo: false,
         }
     }
 
@@ -80,7 +84,8 @@ impl DhtWrite {
         let json: serde_json::Value = json::parse(body)?;
         let has_value = json["op"] != "del";
         let is_known = |field: &str| {
-            COMMON_FIELDS.contains(&field) || has_value && matches!(field, "value" | "value_base64")
+            let own: &[&str] = if has_value { &["value", "value_base64"] } else { &["undo"] };
+            COMMON_FIELDS.contains(&field) || own.contains(&field)
         };
         if let Some(unknown) = json.as_object().into_iter().flat_map(|o| o.keys()).find(|f| !is_known(f)) {
             return Err(json::invalid_body(format!("there is no field `{}` here", printable(unknown))));
@@ -122,6 +127,9 @@ pub struct DhtWritten {
     /// The Kademlia lookup, if one ran and the request set `lookup` or `trace`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lookup: Option<DhtLookup>,
+    /// With `undo`: the file on the daemon's machine that has the deleted value, as a line of an export.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub undo_file: Option<std::path::PathBuf>,
 }
 
 /// The query of `GET /v1/dht/cells/KEY`.

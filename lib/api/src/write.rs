@@ -25,7 +25,7 @@ pub struct WriteRequest {
     /// It includes the time that a condition waits for missed writes, which is ten seconds at most if absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub timeout_ms: Option<u64>,
-    /// Save the deleted values first, in [`WriteReply::undo_file`]. All operations must be deletes.
+    /// Save the deleted values first, in [`WriteReply::undo_file`]. Other operations are not saved.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub undo: bool,
     /// Like `undo`, but append to the `undo_file` of an earlier reply, so that several writes have one undo.

@@ -269,3 +269,62 @@ async fn commands_share_one_pattern_rule_and_del_takes_no_key_for_a_prefix() {
     )
     .await;
 }
+
+#[tokio::test]
+async fn the_command_that_a_batch_prints_restores_what_it_has_deleted() {
+    let env = TestEnv::new();
+    let [_ada] = env.overlay(["ada"]).await;
+    env.run_all("ada", &["incr n 5", "sadd s a b", "set user --field city rome", "set user --field age 7"])
+        .await;
+    let contents = async || {
+        let mut contents = Vec::new();
+        for key in ["n", "s", "user"] {
+            contents.push(env.run(&format!("get {key}")).await.out);
+        }
+        contents
+    };
+    let before = contents().await;
+
+    let del_n = r#"{"op":"del","key":"n"}"#;
+    let del_s = r#"{"op":"del","key":"s"}"#;
+    let del_user = r#"{"op":"del","key":"user"}"#;
+    let batches: [&[&str]; 4] = [
+        &[r#"{"op":"set","key":"other","value":"v"}"#, del_n, del_s],
+        &[r#"{"op":"incr","key":"n","by":1}"#, del_n],
+        &[del_s, r#"{"op":"sadd","key":"s","elements":["c"]}"#],
+        &[r#"{"op":"del","key":"user","field":["age"]}"#, del_user],
+    ];
+    for lines in batches {
+        std::fs::write(env.path().join("batch"), lines.join("\n")).unwrap();
+        let notes = env.run("data batch batch").await.exits(0).err;
+        assert_ne!(contents().await, before);
+        let (_, undo) = notes.trim_end().split_once("to restore the deleted values: ").expect(&notes);
+        env.cli(&words(undo)[1..]).await.exits(0);
+        assert_eq!(contents().await, before, "{lines:?}");
+    }
+    assert_eq!(env.run("data batch batch --no-undo").await.exits(0).err, "");
+}
+
+#[tokio::test]
+async fn the_command_that_dht_del_prints_restores_the_record_with_its_expiry() {
+    let env = TestEnv::new();
+    let [_ada] = env.overlay(["ada"]).await;
+    let read = async || env.run("dht get motto --json").await.exits(0).json();
+    env.run("dht put motto old --ttl 1h").await.exits(0);
+    let end = read().await["expires_unix_ms"].as_u64().unwrap();
+    let notes = env.run("dht del motto").await.exits(0).err;
+    let undo = words(notes.trim_end().strip_prefix("undo: ").expect(&notes));
+
+    env.run("dht put motto new").await.exits(0);
+    env.cli(&undo[1..]).await.exits(4).assert_stderr("motto exists");
+    assert_eq!(env.run("dht del motto --no-undo").await.exits(0).err, "");
+
+    let damaged = std::fs::read_to_string(undo[3]).unwrap().replace("old", "odd");
+    std::fs::write(env.path().join("damaged"), damaged).unwrap();
+    env.run("dht restore damaged").await.exits(2).assert_stderr("not an intact undo file");
+
+    env.cli(&undo[1..]).await.exits(0);
+    let restored = read().await;
+    assert_eq!(restored["value"], "old");
+    assert!(restored["expires_unix_ms"].as_u64().unwrap().abs_diff(end) < 60_000, "{restored}");
+}

@@ -1,3 +1,4 @@
+use crate::commands::del::undo;
 use crate::commands::write::{self, WaitArgs};
 use crate::context::Context;
 use crate::exit::Abort;
@@ -5,9 +6,10 @@ use crate::input;
 use crate::render::output::Output;
 use crate::render::text;
 use chinwag_api::lines::{Line, at_line};
-use chinwag_api::{Exit, Failure, Kind, Operation};
+use chinwag_api::{Exit, Failure, Kind, Operation, WriteOp, WriteRequest};
 use chinwag_base::limits::{API_BODY_BYTES_MAX, BATCH_OPS_MAX};
-use std::path::PathBuf;
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
 
 /// Apply several writes at once, all or none
 ///
@@ -36,6 +38,8 @@ use std::path::PathBuf;
 ///
 /// An operation sees the effects of earlier ones. If one fails, nothing is written.
 /// Other members may briefly see only part of the batch while it replicates.
+///
+/// Like `chinwag del`, it saves the values that it deletes, and prints the command that restores them.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   chinwag data batch changes.jsonl --wait all
@@ -44,6 +48,9 @@ use std::path::PathBuf;
 pub(crate) struct BatchArgs {
     /// The file of operations [default: standard input]
     file: Option<PathBuf>,
+    /// Don't save the deleted values for an undo
+    #[arg(long)]
+    no_undo: bool,
     #[command(flatten)]
     wait: WaitArgs,
 }
@@ -52,10 +59,16 @@ impl BatchArgs {
     pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
         let client = context.client()?;
         let (ops, numbers) = self.read(&mut context.out)?;
-        let reply = write::send(&client, &self.wait.request(ops.clone())).await;
-        let reply = reply.map_err(|failure| match failure.op.and_then(|op| numbers.get(op)) {
-            Some(number) => at_line(*number, failure).because("nothing was written"),
-            None => failure,
+        let has_undo = !self.no_undo && ops.iter().any(is_delete);
+        let request = WriteRequest { undo: has_undo, ..self.wait.request(ops.clone()) };
+        let reply = write::send(&client, &request).await.map_err(|mut failure| {
+            if has_undo && matches!(failure.kind, Kind::Storage | Kind::Busy) {
+                failure = failure.hint("add --no-undo to delete without saving");
+            }
+            match failure.op.and_then(|op| numbers.get(op)) {
+                Some(number) => at_line(*number, failure).because("nothing was written"),
+                None => failure,
+            }
         })?;
         context.out.on_stored();
         if !context.out.json(&reply)? {
@@ -69,6 +82,10 @@ impl BatchArgs {
                 self.wait.format_replication(&client, &reply).await
             );
             context.out.line(&summary)?;
+        }
+        if let Some(file) = &reply.undo_file {
+            let command = undo_command(&context.out, file, &ops);
+            context.out.note(&format!("to restore the deleted values: {command}"))?;
         }
         self.wait.check_met(&reply)?;
         Ok(Exit::Yes)
@@ -105,4 +122,22 @@ impl BatchArgs {
         }
         Ok((ops, numbers))
     }
+}
+
+fn is_delete(operation: &Operation) -> bool {
+    matches!(operation.op, WriteOp::Del { .. })
+}
+
+/// The command that restores the values in `file`, which `ops` have deleted.
+fn undo_command(out: &Output, file: &Path, ops: &[Operation]) -> String {
+    let mut deleted = BTreeSet::new();
+    for operation in ops {
+        if is_delete(operation) {
+            deleted.insert(operation.op.key());
+        } else if deleted.contains(operation.op.key()) {
+            // The batch has written the key again, so the usual command would skip it.
+            return undo::format_import(out, file, "overwrite");
+        }
+    }
+    undo::format_command(out, file)
 }

@@ -71,8 +71,13 @@ pub(super) fn first_cells(path: &Path, count: usize) -> Vec<Cell> {
 }
 
 /// The command that restores the keys in `file`.
-pub(super) fn format_command(out: &Output, file: &Path) -> String {
+pub(in crate::commands) fn format_command(out: &Output, file: &Path) -> String {
     let existing = if undo::is_one_type(file) { "add-type" } else { "skip" };
+    format_import(out, file, existing)
+}
+
+/// The command that imports `file` with this value of `--existing`.
+pub(in crate::commands) fn format_import(out: &Output, file: &Path, existing: &str) -> String {
     format!("{} {} --existing {existing}", out.localize_hint("chinwag data import"), quote(file))
 }
 

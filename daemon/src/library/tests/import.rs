@@ -473,9 +473,8 @@ async fn an_undo_file_has_exactly_the_deleted_values() {
     for nothing in [ada.del("absent"), ada.del("a").only_kind(CellKind::Set)] {
         assert_eq!(nothing.with_undo().await.unwrap().undo_file, None);
     }
-    for invalid in [ada.set("a", "v"), ada.batch([ada.del("m").field("f"), ada.del("m")])] {
-        assert_eq!(invalid.with_undo().await.unwrap_err().kind, ErrorKind::BadRequest);
-    }
+    let deletes_nothing = ada.batch([ada.set("m", "v").field("f"), ada.del("m").field("f"), ada.del("m")]);
+    assert_eq!(deletes_nothing.with_undo().await.unwrap().undo_file, None);
     assert_eq!(undo_files(&ada), 0);
 
     let deletes = [ada.del("a").only_if(value("1")).with_undo(), ada.del("c").only_kind(CellKind::Counter)];

@@ -1,7 +1,7 @@
 //! Undo files: exports of the values that a client's request deletes or overwrites.
 //!
-//! `replaced-by-del-TIME.jsonl` and `replaced-by-restore-TIME.jsonl` age like the other `replaced-*.jsonl`
-//! files, but have limits of their own, so that they never keep a state transfer from saving its values.
+//! The files `replaced-by-COMMAND-TIME.jsonl` age like the other `replaced-*.jsonl` files, but have limits of
+//! their own, so that they never keep a state transfer from saving its values.
 //! A new file displaces one whose values `chinwag history` also has, so that routine deletes leave the only
 //! copy of a set or a counter alone. If there is no such file, it displaces the oldest.
 
@@ -20,6 +20,7 @@ use std::time::SystemTime;
 
 /// The start of the name of a delete's undo file.
 pub const DELETE_PREFIX: &str = "replaced-by-del-";
+const RECORD_PREFIX: &str = "replaced-by-dht-del-";
 const RESTORE_PREFIX: &str = "replaced-by-restore-";
 const SUFFIX: &str = ".jsonl";
 const ONE_TYPE_SUFFIX: &str = "-type.jsonl";
@@ -31,6 +32,8 @@ pub(crate) enum UndoTarget {
     Delete { is_one_type: bool },
     /// A new file.
     Restore,
+    /// A new file, for a DHT record.
+    Record,
     /// The file of an earlier request. Its path may come from a client.
     Earlier(PathBuf),
 }
@@ -93,6 +96,7 @@ fn save_within(
             new(DELETE_PREFIX, if is_one_type { ONE_TYPE_SUFFIX } else { SUFFIX })
         }
         UndoTarget::Restore => new(RESTORE_PREFIX, SUFFIX),
+        UndoTarget::Record => new(RECORD_PREFIX, SUFFIX),
         UndoTarget::Earlier(path) if list(dir, UNDO_PREFIX).iter().any(|file| file.path == path) => path,
         UndoTarget::Earlier(path) => {
             return Err(Failure::new(Kind::BadRequest, format!("there is no undo file {}", path.display())));
@@ -125,7 +129,8 @@ fn save_within(
 /// apart, so that a script that deletes keys all day doesn't displace the file of a restore.
 fn limit_count(dir: &Path, newest: &ExportFile, is_in_history: impl Fn(&UndoFile) -> bool) {
     let name = newest.path().file_name().unwrap_or_default().to_string_lossy();
-    let prefix = if name.starts_with(DELETE_PREFIX) { DELETE_PREFIX } else { RESTORE_PREFIX };
+    let prefix = [DELETE_PREFIX, RECORD_PREFIX].into_iter().find(|prefix| name.starts_with(prefix));
+    let prefix = prefix.unwrap_or(RESTORE_PREFIX);
     let mut others = list(dir, prefix);
     others.retain(|file| file.path != newest.path());
     let mut excess = (others.len() + 1).saturating_sub(UNDO_FILES_MAX);

@@ -2,6 +2,9 @@
 //!
 //! Each key is deleted only if it still has the saved version, so the file has exactly the writes that the
 //! delete removes. If another client writes a key in between, the keys are read and saved again.
+//!
+//! A request may have other operations too, which are not saved. If one of them changes a key before its
+//! delete, the file has the value from before the request, and the delete can't require that version.
 
 use crate::engine::State;
 use crate::ops::data::undo::{self, UndoTarget};
@@ -11,7 +14,7 @@ use chinwag_api::{Cell, Content, Failure, Kind};
 use chinwag_base::{Key, ReservedPrefix};
 use chinwag_crdt::{Condition, Op};
 use chinwag_gossip::{Wait, Written};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -24,9 +27,11 @@ struct Deletion {
     first: usize,
     /// The type of each operation; `None` for any type.
     kinds: Vec<Option<chinwag_crdt::Kind>>,
+    /// Whether an earlier operation may change the key's version.
+    follows_change: bool,
 }
 
-/// Like [`super::commit`], for deletes. Also returns the undo file, if it has any values.
+/// Like [`super::commit`], and also returns the undo file, if any values were deleted.
 /// With `earlier`, that file is continued.
 pub(super) async fn commit(
     state: &State,
@@ -36,7 +41,7 @@ pub(super) async fn commit(
     earlier: Option<PathBuf>,
 ) -> Result<(Written, Option<PathBuf>), Failure> {
     super::check_limits(&ops)?;
-    let deletions = deletions_of(&ops)?;
+    let deletions = deletions_of(&ops);
 
     let mut contended = 0;
     for _ in 0..ATTEMPTS_MAX {
@@ -101,9 +106,9 @@ fn plan_attempt(ops: &[Op], deletions: &BTreeMap<Key, Deletion>, cells: Vec<Opti
             Some(version) => Condition::Version(version),
             None => Condition::Absent,
         };
-        guarded[deletion.first] = Op::If { condition, op: Box::new(op.clone()) };
-        if meets_own_condition(op, cell.as_ref()) {
-            retried.push(deletion.first);
+        if !deletion.follows_change {
+            guarded[deletion.first] = Op::If { condition, op: Box::new(op.clone()) };
+            retried.extend(meets_own_condition(op, cell.as_ref()).then_some(deletion.first));
         }
 
         if let Some(cell) = cell {
@@ -125,28 +130,38 @@ impl Deletion {
     fn removes(&self, content: &Content) -> bool {
         self.kinds.iter().any(|kind| kind.is_none_or(|kind| cell_kind(kind) == content.kind()))
     }
+
+    fn removes_map(&self) -> bool {
+        self.kinds.iter().any(|kind| kind.is_none_or(|kind| kind == chinwag_crdt::Kind::Map))
+    }
 }
 
-/// Groups the operations by key or field. Reserved keys are left out, because an import can't write them.
-fn deletions_of(ops: &[Op]) -> Result<BTreeMap<Key, Deletion>, Failure> {
+/// Groups the deletes by key or field. Reserved keys are left out, because an import can't write them.
+fn deletions_of(ops: &[Op]) -> BTreeMap<Key, Deletion> {
     let mut deletions = BTreeMap::new();
+    let mut changed = BTreeSet::new();
     for (first, op) in ops.iter().enumerate() {
-        let Op::Delete { key, kind } = op.bare() else {
-            return Err(Failure::new(Kind::BadRequest, "only `del` can have an undo").at(first));
-        };
-        if ReservedPrefix::of(key.as_str()).is_none() {
-            deletions.entry(key.clone()).or_insert(Deletion { first, kinds: Vec::new() }).kinds.push(*kind);
+        if let Op::Delete { key, kind } = op.bare()
+            && ReservedPrefix::of(key.as_str()).is_none()
+        {
+            let deletion = Deletion { first, kinds: Vec::new(), follows_change: overlaps(key, &changed) };
+            deletions.entry(key.clone()).or_insert(deletion).kinds.push(*kind);
         }
+        changed.insert(op.key().clone());
     }
-    // The first of these deletes would change the version that the second requires.
-    match deletions.iter().find(|(key, _)| key.parents().any(|parent| deletions.contains_key(&parent))) {
-        Some((key, field)) => {
-            let message =
-                format!("a write with an undo can't delete both {key} and the map that contains it");
-            Err(Failure::new(Kind::BadRequest, message).at(field.first))
-        }
-        None => Ok(deletions),
-    }
+
+    // A deleted map is saved with all its fields.
+    let maps = deletions.iter().filter(|(_, deletion)| deletion.removes_map());
+    let maps: BTreeSet<Key> = maps.map(|(key, _)| key.clone()).collect();
+    deletions.retain(|key, _| !key.parents().any(|parent| maps.contains(&parent)));
+    deletions
+}
+
+/// Whether `others` has `key`, one of its fields, or a map that contains it.
+fn overlaps(key: &Key, others: &BTreeSet<Key>) -> bool {
+    let next = others.range(key..).next();
+    next.is_some_and(|next| next == key || next.is_beneath(key))
+        || key.parents().any(|parent| others.contains(&parent))
 }
 
 /// Whether the saved `cell` meets the client's condition.
