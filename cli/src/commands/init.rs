@@ -3,10 +3,12 @@ use super::config;
 use crate::context::Context;
 use crate::daemon::{self, DaemonArgs, SettingFlags};
 use crate::exit::Abort;
+use crate::render::output::Output;
 use crate::start;
-use chinwag_api::{Exit, InitReply, InitRequest};
+use chinwag_api::{Client, Exit, Failure, InitReply, InitRequest, Kind, to_printable_json};
 use chinwag_base::OverlayName;
 use chinwag_base::key::printable;
+use std::io;
 use std::path::PathBuf;
 
 /// Create an overlay, with this machine as its first member
@@ -48,22 +50,16 @@ impl InitArgs {
             DaemonArgs { data: self.data, ..DaemonArgs::from_env(context.global.name.as_ref(), None)? };
         let saved = config::save(&self.settings, &args, running.as_ref()).await?;
 
-        let request = InitRequest { name: self.overlay, keep_root: self.keep_root };
-        // A running daemon has the lock of its directory, so it must create the overlay itself.
-        let reply = match &running {
-            Some(client) => client.init(&request).await,
-            None => daemon::init_overlay(&args, request),
-        };
+        let request = InitRequest { keep_root: self.keep_root, ..InitRequest::new(self.overlay) };
+        let reply = create(&mut context.out, running.as_ref(), &args, request).await;
         // A refused command leaves the settings as they were.
         if reply.is_err() {
             saved.undo().await;
         }
         let reply = reply?;
 
-        // The root code is printed before the start, which may fail.
-        if !context.out.json(&reply)? {
-            print_created(context, &reply)?;
-        }
+        context.out.on_stored();
+        print_created(context, &reply)?;
         saved.report(&mut context.out)?;
 
         let mut name = reply.name;
@@ -93,14 +89,63 @@ impl InitArgs {
     }
 }
 
+/// Prints the root code, and then creates the overlay. So the command can end at any moment without leaving
+/// an overlay whose code was never shown.
+async fn create(
+    out: &mut Output,
+    running: Option<&Client>,
+    args: &DaemonArgs,
+    request: InitRequest,
+) -> Result<InitReply, Failure> {
+    let preview = send(running, args, InitRequest { dry_run: true, ..request.clone() }).await?;
+    print_root(out, &preview).map_err(|error| {
+        Failure::new(Kind::BadRequest, "the root code cannot be printed, so no overlay was created")
+            .because(error.to_string())
+    })?;
+    let created = send(running, args, InitRequest { root: Some(preview.root), ..request }).await;
+    if created.is_err() && out.is_json() {
+        // The error matters more than the end of the object.
+        let _ = out.line("}");
+    }
+    created.map_err(|failure| failure.because("keep the root code until a repeated init prints another"))
+}
+
+async fn send(
+    running: Option<&Client>,
+    args: &DaemonArgs,
+    request: InitRequest,
+) -> Result<InitReply, Failure> {
+    // A running daemon has the lock of its directory, so it must create the overlay itself.
+    match running {
+        Some(client) => client.init(&request).await,
+        None => daemon::init_overlay(args, request),
+    }
+}
+
+/// With `--json` it prints the start of the object, which [`print_created`] completes.
+fn print_root(out: &mut Output, preview: &InitReply) -> io::Result<()> {
+    if out.is_json() {
+        return out.raw(split_json(preview).0.as_bytes());
+    }
+    out.note("Write down this root code, in case this machine is lost or stolen. It is not shown again:")?;
+    out.line(&format!("  {}", printable(&preview.root)))
+}
+
+/// Splits the JSON of `reply` after the root code. A dry run has the same fields up to there.
+fn split_json(reply: &InitReply) -> (String, String) {
+    let mut start = to_printable_json(reply);
+    let root = format!("\"{}\"", reply.root);
+    let rest = start.split_off(start.find(&root).map_or(0, |at| at + root.len()));
+    (start, rest)
+}
+
 fn print_created(context: &mut Context, reply: &InitReply) -> Result<(), Abort> {
+    if context.out.is_json() {
+        return Ok(context.out.line(&split_json(reply).1)?);
+    }
     let overlay = &reply.overlay.name;
     let name = &reply.name;
     context.out.done(&format!("overlay {overlay} created, {name} is its first member"))?;
-    context
-        .out
-        .note("Write down its root code, in case this machine is lost or stolen. It is not shown again:")?;
-    context.out.line(&format!("  {}", printable(&reply.root)))?;
     super::join::print_unsent(context, &reply.unsent)?;
     super::join::print_set_aside(context, &reply.set_aside)?;
     Ok(())

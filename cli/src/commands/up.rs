@@ -260,7 +260,7 @@ mod tests {
         assert!(up.selector_error(Some(&work)).tries[0].starts_with("chinwag up --init work,"));
         daemon::init_overlay(
             &DaemonArgs { data, ..DaemonArgs::default() },
-            chinwag_api::InitRequest { name: "home".parse().unwrap(), keep_root: false },
+            chinwag_api::InitRequest::new("home".parse().unwrap()),
         )
         .unwrap();
         let failure = up.selector_error(Some(&work));

@@ -58,7 +58,7 @@ impl LabDir {
             "lab".parse().map_err(|_| Failure::new(Kind::Internal, "lab is not a valid overlay name"))?;
         self.write_default_config(name)?;
         let args = daemon::DaemonArgs { data: Some(self.data(name)), ..Default::default() };
-        daemon::init_overlay(&args, InitRequest { name: overlay, keep_root: true }).map(|_| ())
+        daemon::init_overlay(&args, InitRequest { keep_root: true, ..InitRequest::new(overlay) }).map(|_| ())
     }
 
     /// Writes a daemon's `config.toml` unless the file exists, so that `chinwag daemon --data DIR/NAME` runs

@@ -14,9 +14,9 @@ use crate::data_dir::{self, store_failure};
 use crate::engine::authorizer::stored_exclusion;
 use crate::engine::{State, StopMode, StopReason};
 use chinwag_api::{Failure, InitReply, InitRequest, Kind, Overlay, StopReply, StopRequest};
-use chinwag_base::Name;
+use chinwag_base::{Keypair, Name, NodeId, OverlayId, RootCode};
 use chinwag_os::clock;
-use chinwag_store::{Credentials, DataDir, FileGroup, unsent};
+use chinwag_store::{Credentials, DataDir, DataFile, FileGroup, unsent};
 use std::path::Path;
 use std::sync::Arc;
 
@@ -28,10 +28,15 @@ pub(crate) async fn init(state: &Arc<State>, request: InitRequest) -> Result<Ini
         return Err(has_overlay_failure(credentials));
     }
     check_no_unloaded_member(state.data_dir(), engine.credentials())?;
+    let id = engine.id();
     drop(engine);
 
     let name = state.name().clone();
-    state.restart(None, move |data_dir| create(data_dir, &name, request)).await
+    let root = root_of(&request)?;
+    if request.dry_run {
+        return Ok(preview(&name, id, request, &root));
+    }
+    state.restart(None, move |data_dir| create(data_dir, &name, request, &root)).await
 }
 
 /// Like `POST /v1/init`, for the data directory `data` of the member `name`, while no daemon uses it.
@@ -42,13 +47,48 @@ pub fn init_overlay(data: &Path, name: &Name, request: InitRequest) -> Result<In
     let data_dir = data_dir::open(data)?;
     match data_dir.credentials().map_err(store_failure)? {
         Some(credentials) if stored_exclusion(&data_dir).is_none() => Err(has_overlay_failure(&credentials)),
-        _ => create(&data_dir, name, request),
+        _ => {
+            let root = root_of(&request)?;
+            match request.dry_run {
+                true => Ok(preview(name, identity(&data_dir)?.id(), request, &root)),
+                false => create(&data_dir, name, request, &root),
+            }
+        }
     }
 }
 
-fn create(data_dir: &DataDir, name: &Name, request: InitRequest) -> Result<InitReply, Failure> {
-    let (credentials, root) = data_dir
-        .init_overlay(name, request.name, request.keep_root, clock::entropy)
+fn root_of(request: &InitRequest) -> Result<RootCode, Failure> {
+    match &request.root {
+        Some(code) => code.parse().map_err(|why| Failure::new(Kind::BadRequest, format!("{why}"))),
+        None => Ok(RootCode(Keypair::from_secret(clock::entropy()))),
+    }
+}
+
+fn identity(data_dir: &DataDir) -> Result<Keypair, Failure> {
+    data_dir.keypair(DataFile::IdentityKey, clock::entropy).map_err(store_failure)
+}
+
+/// The reply to a dry run.
+fn preview(name: &Name, id: NodeId, request: InitRequest, root: &RootCode) -> InitReply {
+    InitReply {
+        overlay: Overlay { name: request.name, id: OverlayId::of_root(&root.0.id()) },
+        name: name.to_string(),
+        id,
+        root: root.to_string(),
+        unsent: Vec::new(),
+        set_aside: Vec::new(),
+    }
+}
+
+fn create(
+    data_dir: &DataDir,
+    name: &Name,
+    request: InitRequest,
+    root: &RootCode,
+) -> Result<InitReply, Failure> {
+    let key = identity(data_dir)?;
+    let credentials = data_dir
+        .init_overlay_with_keys(name, request.name, request.keep_root, &key, &root.0)
         .map_err(store_failure)?;
     Ok(InitReply {
         overlay: describe(&credentials),

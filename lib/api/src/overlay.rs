@@ -23,6 +23,20 @@ pub struct InitRequest {
     /// Keep the overlay's root key on the daemon's disk. Otherwise the root key exists only in the reply.
     #[serde(default)]
     pub keep_root: bool,
+    /// Create nothing, but fail as the request would, or reply with a new root code. A client can then show
+    /// that code before an overlay depends on it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub dry_run: bool,
+    /// The `root` of a dry run. Without it, the daemon generates one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub root: Option<String>,
+}
+
+impl InitRequest {
+    /// A request for an overlay whose root key exists only in the reply.
+    pub fn new(name: OverlayName) -> Self {
+        InitRequest { name, keep_root: false, dry_run: false, root: None }
+    }
 }
 
 /// The reply to `POST /v1/init`.

@@ -407,3 +407,25 @@ async fn init_and_join_work_beside_daemons_of_another_overlay() {
     assert!(output.out.contains("joined"), "{output:?}");
     there.run("-n eve down").await.exits(0);
 }
+
+#[tokio::test]
+async fn an_init_that_cannot_print_its_root_code_creates_no_overlay() {
+    let env = TestEnv::new();
+    let _running = env.start("running").await;
+    let shell = async |line: String| {
+        let mut command = env.command("sh");
+        command.args(["-c", &line]);
+        chinwag_harness::run_to_exit(command).await
+    };
+    for init in ["-n running init home", "init home --no-start --data stopped"] {
+        for output in [">/dev/full", "--json >/dev/full"] {
+            shell(format!("chinwag {init} {output}")).await.exits(2).assert_stderr("no overlay was created");
+        }
+        let created = env.run(&format!("{init} --json")).await.exits(0).json();
+        let code: chinwag_base::RootCode = created["root"].as_str().unwrap().parse().unwrap();
+        assert_eq!(created["overlay"]["id"], chinwag_base::OverlayId::of_root(&code.0.id()).to_string());
+        // A second code could be mistaken for the overlay's.
+        assert_eq!(env.run(init).await.exits(4).out, "");
+    }
+    assert!(["running", "stopped"].iter().all(|name| !env.data_dir(name).join("root.key").exists()));
+}

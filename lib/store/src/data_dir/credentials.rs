@@ -104,19 +104,35 @@ impl DataDir {
         mut entropy: impl FnMut() -> [u8; 32],
     ) -> Result<(Credentials, RootCode), StoreError> {
         let key = self.keypair(DataFile::IdentityKey, &mut entropy)?;
+        let root = Keypair::from_secret(entropy());
+        let credentials = self.init_overlay_with_keys(member, name, keeps_root, &key, &root)?;
+        Ok((credentials, RootCode(root)))
+    }
+
+    /// Like [`DataDir::init_overlay`], with this node's `key` and a new `root` key.
+    ///
+    /// # Errors
+    /// As [`DataDir::begin_membership`].
+    pub fn init_overlay_with_keys(
+        &self,
+        member: &Name,
+        name: OverlayName,
+        keeps_root: bool,
+        key: &Keypair,
+        root: &Keypair,
+    ) -> Result<Credentials, StoreError> {
         if let Some(old) = self.read_key(DataFile::RootKey)? {
             // The credentials for this key's overlay were removed, or a crash came between writing the two
             // files. The new overlay needs a new root key, or it would accept all grants of the old one.
             self.write_key(&format!("root-{}.key", OverlayId::of_root(&old.id())), &old)?;
             self.remove_root()?;
         }
-        let root = Keypair::from_secret(entropy());
         if keeps_root {
-            self.write_key("root.key", &root)?;
+            self.write_key("root.key", root)?;
         }
-        let grant = Grant::by_root(&root, key.id(), Role::Admin);
+        let grant = Grant::by_root(root, key.id(), Role::Admin);
         let credentials = Credentials { name, grant };
-        self.begin_membership(member, &key, &credentials)?;
-        Ok((credentials, RootCode(root)))
+        self.begin_membership(member, key, &credentials)?;
+        Ok(credentials)
     }
 }
