@@ -10,8 +10,8 @@ use crate::render::time::{now_unix_ms, timestamp};
 use crate::render::value::{key_arguments, key_path, quoted_value};
 use chinwag_api::english::{self, by_number};
 use chinwag_api::{
-    Client, Condition, Exit, Failure, Kind, Member, MemberState, Members, Operation, Outcome, ReachMember,
-    TracePath, Wait, WriteOp, WriteReply, WriteRequest, human,
+    Client, Condition, Exit, Failure, Kind, MemberState, Members, Operation, Outcome, ReachMember, TracePath,
+    Wait, WriteOp, WriteReply, WriteRequest, human,
 };
 use chinwag_base::key::printable;
 use std::collections::BTreeMap;
@@ -143,11 +143,14 @@ impl WaitArgs {
         let Ok(Members { members, .. }) = client.members().await else {
             return format!("saved here in {took}");
         };
-        let others = members.into_iter().filter(|member| !member.is_self);
-        let (online, offline): (Vec<_>, Vec<_>) =
-            others.partition(|member| !matches!(member.state, MemberState::Down | MemberState::Stopped));
-        let names = |members: Vec<Member>| members.into_iter().map(|member| member.name).collect::<Vec<_>>();
-        format!("saved here in {took}{}", format_recipients(&names(online), &names(offline)))
+        let names = |is_listed: fn(MemberState) -> bool| {
+            let listed = members.iter().filter(|member| !member.is_self && is_listed(member.state));
+            listed.map(|member| member.name.clone()).collect::<Vec<_>>()
+        };
+        let online = names(|state| state.is_online() && state != MemberState::Suspect);
+        let silent = names(|state| state == MemberState::Suspect);
+        let offline = names(|state| !state.is_online());
+        format!("saved here in {took}{}", format_recipients(&online, &silent, &offline))
     }
 
     /// Fails if the write did not reach the members that `--wait` requires.
@@ -324,13 +327,16 @@ fn format_members_by_state(lacking: &[ReachMember]) -> String {
 
 /// Formats which members get a write now, and which later:
 /// `, sending to cleo; bob is offline and will get it later`.
-fn format_recipients(online: &[String], offline: &[String]) -> String {
+fn format_recipients(online: &[String], silent: &[String], offline: &[String]) -> String {
     const NAMED_MAX: usize = 3;
     let names = |names: &[String]| match names.len() {
         0..=NAMED_MAX => text::names(names),
         count => text::count(count as u64, "member"),
     };
-    let now = if online.is_empty() { String::new() } else { format!(", sending to {}", names(online)) };
+    let mut now = if online.is_empty() { String::new() } else { format!(", sending to {}", names(online)) };
+    if !silent.is_empty() {
+        now += &format!("; {} {} not answer", names(silent), by_number(silent.len(), "does", "do"));
+    }
     if offline.is_empty() {
         return now;
     }
@@ -394,7 +400,11 @@ mod tests {
             (&names[1..2], &names[..1], ", sending to cleo; bob is offline and will get it later"),
             (&names[..0], &names[..2], "; bob and cleo are offline and will get it later"),
         ] {
-            assert_eq!(format_recipients(online, offline), expected);
+            assert_eq!(format_recipients(online, &[], offline), expected);
         }
+        assert_eq!(
+            format_recipients(&names[..1], &names[1..2], &[]),
+            ", sending to bob; cleo does not answer"
+        );
     }
 }
