@@ -206,6 +206,13 @@ mod tests {
     }
 
     #[test]
+    fn a_write_request_may_begin_with_a_byte_order_mark() {
+        let body = r#"{"ops":[{"op":"del","key":"k"}]}"#;
+        let request = WriteRequest::from_json(body.as_bytes()).unwrap();
+        assert_eq!(WriteRequest::from_json(format!("\u{feff}{body}").as_bytes()), Ok(request));
+    }
+
+    #[test]
     fn values_are_counted_at_every_depth_but_not_within_strings() {
         assert_eq!(count_values(b"7"), 1);
         assert_eq!(count_values(br#"{"a":[1,2],"b":{"c":null}}"#), 6);

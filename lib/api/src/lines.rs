@@ -2,6 +2,7 @@
 
 use crate::text_file::{self, UnsupportedFormat};
 use crate::{Failure, Kind};
+use chinwag_os::hints::quote;
 use std::io::{self, BufRead, Read as _};
 
 /// Reads the non-blank lines of a file or of standard input. It accepts a byte order mark, CRLF, surrounding
@@ -32,7 +33,7 @@ impl<R: BufRead> Lines<R> {
     pub fn new(mut input: R, name: &str, line_bytes_max: usize) -> Result<Self, Failure> {
         let first = input.fill_buf().map_err(|e| read_failure(name, &e))?;
         if let Some(UnsupportedFormat { format, filter }) = text_file::unsupported_format(first) {
-            let file = if name.ends_with(" input") { "FILE" } else { name };
+            let file = if name.ends_with(" input") { "FILE".to_owned() } else { quote(name) };
             return Err(Failure::new(Kind::BadRequest, format!("{name} is {format}"))
                 .hint(format!("{filter} < {file} | chinwag …")));
         }
@@ -66,6 +67,10 @@ impl<R: BufRead> Lines<R> {
                 return Err(too_long_failure(self.number, self.line_bytes_max));
             }
             let is_last = !bytes.ends_with(b"\n");
+            // Concatenated files have a byte order mark at the start of each.
+            if bytes.starts_with(text_file::BOM) {
+                bytes.drain(..text_file::BOM.len());
+            }
             // The line may be large, so it is trimmed without a copy.
             bytes.truncate(bytes.trim_ascii_end().len());
             bytes.drain(..bytes.len() - bytes.trim_ascii_start().len());
@@ -121,7 +126,7 @@ mod tests {
 
     #[test]
     fn lines_tolerate_a_bom_crlf_and_blank_lines() {
-        let mut lines = lines(b"\xef\xbb\xbf{}\n\n  \t\r\n {\"a\":1} \r\nlast", 99);
+        let mut lines = lines(b"\xef\xbb\xbf{}\n\n  \t\r\n {\"a\":1} \r\n\xef\xbb\xbflast", 99);
         let line = |number, bytes: &[u8], is_last| Some(Line { number, bytes: bytes.to_vec(), is_last });
         assert_eq!(lines.next_line(), Ok(line(1, b"{}", false)));
         assert_eq!(lines.next_line(), Ok(line(4, b"{\"a\":1}", false)));
@@ -140,6 +145,10 @@ mod tests {
             let failure = Lines::new(bytes, "it", 99).map(drop).unwrap_err().to_string();
             assert!(failure.starts_with(expected), "{failure}");
         }
+        let failure = Lines::new(&b"\x1f\x8b"[..], "my keys.gz", 99).map(drop).unwrap_err();
+        let mark = if cfg!(windows) { '"' } else { '\'' };
+        assert_eq!(failure.tries, [format!("gunzip < {mark}my keys.gz{mark} | chinwag …")]);
+
         let why = |text| {
             lines(text, 99).next_line().unwrap().unwrap().parse_failure("no", "why".into()).to_string()
         };

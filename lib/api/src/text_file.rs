@@ -1,6 +1,7 @@
 //! Reading text files that other systems and editors wrote: skips a byte order mark, and recognises UTF-16
 //! and compression.
 
+use chinwag_os::hints::quote;
 use std::fs::File;
 use std::io::{self, Read as _};
 use std::path::Path;
@@ -57,14 +58,21 @@ pub fn read_opened(path: &Path, file: File) -> io::Result<String> {
         return Err(invalid(format!("the file is larger than {BYTES_MAX} bytes")));
     }
     if let Some(UnsupportedFormat { format, filter }) = unsupported_format(&bytes) {
-        let path = path.display();
+        let path = quote(path);
         return Err(invalid(format!("the file is {format}; convert it: {filter} < {path} > NEW")));
     }
-    let text = bytes.strip_prefix(BOM).unwrap_or(&bytes).to_vec();
-    String::from_utf8(text).map_err(|e| {
-        let valid = &e.as_bytes()[..e.utf8_error().valid_up_to()];
-        let line = 1 + valid.iter().filter(|byte| **byte == b'\n').count();
-        invalid(format!("line {line} is not UTF-8 text"))
+    decode(&bytes).map(str::to_owned).map_err(invalid)
+}
+
+/// The text in `bytes`, without its byte order mark.
+///
+/// # Errors
+/// The reason, with the first line that is not UTF-8.
+pub fn decode(bytes: &[u8]) -> Result<&str, String> {
+    let bytes = bytes.strip_prefix(BOM).unwrap_or(bytes);
+    std::str::from_utf8(bytes).map_err(|error| {
+        let line = 1 + bytes[..error.valid_up_to()].iter().filter(|byte| **byte == b'\n').count();
+        format!("line {line} is not UTF-8 text")
     })
 }
 
@@ -75,7 +83,7 @@ mod tests {
     #[test]
     fn read_accepts_a_bom_and_names_unsupported_formats() {
         let dir = tempfile::tempdir().unwrap();
-        let path = dir.path().join("f");
+        let path = dir.path().join("my file");
         let read = |bytes: &[u8]| {
             std::fs::write(&path, bytes).unwrap();
             super::read(&path).map_err(|e| e.to_string())
@@ -84,7 +92,8 @@ mod tests {
         assert_eq!(read(b"\xef\xbb\xbfa").as_deref(), Ok("a"));
         assert_eq!(read(b"").as_deref(), Ok(""));
         assert!(read(b"\xff\xfea\0").unwrap_err().contains("UTF-16 text; convert it: iconv"));
-        assert!(read(b"\x1f\x8b\x08").unwrap_err().contains("gunzip < "));
+        let mark = if cfg!(windows) { '"' } else { '\'' };
+        assert!(read(b"\x1f\x8b\x08").unwrap_err().ends_with(&format!("my file{mark} > NEW")));
         assert_eq!(read(b"a\nb\xff").unwrap_err(), "line 2 is not UTF-8 text");
         assert!(read(&vec![b' '; BYTES_MAX as usize + 1]).unwrap_err().contains("larger"));
         assert!(super::read(dir.path()).is_err() && super::read(Path::new("/nowhere")).is_err());

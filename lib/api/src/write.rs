@@ -43,6 +43,7 @@ impl WriteRequest {
         const EXAMPLE: &str = r#"{"ops":[{"op":"set","key":"greeting","value":"hello"}]}"#;
         /// As a tree, JSON can take 70 times its size in memory.
         const TREE_BODY_BYTES_MAX: usize = 512 * 1024;
+        let body = body.strip_prefix(crate::text_file::BOM).unwrap_or(body);
         serde_json::from_slice(body).or_else(|error| {
             if body.len() > TREE_BODY_BYTES_MAX {
                 return Err(json::invalid_body(json::explain(&error)).hint(EXAMPLE));
