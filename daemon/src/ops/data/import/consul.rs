@@ -1,27 +1,39 @@
-//! Reads the output of `consul kv export`: a JSON array of pairs, each with a key and its value in base64.
+//! Reads the output of `consul kv export`, or of Consul's `GET /v1/kv/?recurse`: a JSON array of pairs, each
+//! with a key and its value in base64. The HTTP API writes the fields' names with capitals.
 
 use super::Record;
 use chinwag_api::{Base64, Cell, Content, Failure, Kind, SkipReason, json};
 use chinwag_base::Key;
 use chinwag_base::limits::VALUE_BYTES_MAX;
 use serde::Deserialize;
+use serde::de::IgnoredAny;
 use serde_json::value::RawValue;
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Pair {
+    #[serde(alias = "Key")]
     key: String,
-    #[serde(default)]
+    #[serde(default, alias = "Flags")]
     flags: u64,
-    /// Null is an empty value, as in Consul's HTTP API.
-    #[serde(deserialize_with = "Option::deserialize")]
+    /// A value that is null or missing is empty, as for Consul.
+    #[serde(default, alias = "Value")]
     value: Option<Base64>,
     /// Only Consul Enterprise has namespaces and partitions.
     /// An export has one of each, so they don't tell keys apart.
-    #[serde(default, rename = "namespace")]
+    #[serde(default, rename = "namespace", alias = "Namespace")]
     _namespace: String,
-    #[serde(default, rename = "partition")]
+    #[serde(default, rename = "partition", alias = "Partition")]
     _partition: String,
+    /// The indexes and the session have a meaning only in their own cluster, so Consul's export omits them.
+    #[serde(default, rename = "CreateIndex")]
+    _create_index: IgnoredAny,
+    #[serde(default, rename = "ModifyIndex")]
+    _modify_index: IgnoredAny,
+    #[serde(default, rename = "LockIndex")]
+    _lock_index: IgnoredAny,
+    #[serde(default, rename = "Session")]
+    _session: IgnoredAny,
 }
 
 /// Turns each pair of an export into a register, at the line where the pair begins.
