@@ -38,8 +38,8 @@ pub use write::{ReplacedValue, Write, WriteReply};
 
 // The error, the ids and the plain enums are the same as in the HTTP API.
 pub use chinwag_api::{
-    BlobHash, Bytes, CellKind, Condition, Digest, Existing, Failure as Error, Kind as ErrorKind, MemberState,
-    SkipReason, Token, Wait,
+    BlobHash, Bytes, CellKind, Condition, Digest, Existing, Failure as Error, ImportFormat,
+    Kind as ErrorKind, MemberState, SkipReason, Token, Wait,
 };
 pub use chinwag_base::address::Transport;
 pub use chinwag_base::{Address, NodeId, Role, Tags};

@@ -5,7 +5,7 @@ use super::ErrorKind;
 use super::files::io_error;
 use super::time::to_ms;
 use super::write::wait_not_met;
-use super::{BoxFuture, Existing, Result, SkipReason, Wait};
+use super::{BoxFuture, Existing, ImportFormat, Result, SkipReason, Wait};
 use crate::engine::State;
 use crate::ops;
 use chinwag_api::{self as api, ImportQuery};
@@ -43,6 +43,14 @@ impl<'a> Import<'a> {
     pub(super) fn from_snapshot(state: &'a Arc<State>, name: &str) -> Self {
         let query = ImportQuery { snapshot: Some(name.to_owned()), ..ImportQuery::default() };
         Import { state, body: stream::empty().boxed(), query }
+    }
+
+    /// Reads a JSON object or a `.env` file instead of an export, and writes its names below `prefix`, such
+    /// as `cfg/`. The prefix may be empty.
+    pub fn document(mut self, format: ImportFormat, prefix: &str) -> Self {
+        self.query.format = Some(format);
+        self.query.prefix = Some(prefix.to_owned());
+        self
     }
 
     /// Imports only the keys that match `pattern`. Repeat it to add further keys. Each pattern must match one.

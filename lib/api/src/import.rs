@@ -7,13 +7,17 @@ use std::collections::BTreeMap;
 use std::ops::Not;
 use std::path::PathBuf;
 
-/// The query of `POST /v1/import`, whose body is an [export](crate::export) or the output of
-/// `consul kv export`.
+/// The query of `POST /v1/import`, whose body is an [export](crate::export), a list of Consul's keys, or a
+/// document in `format`.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct ImportQuery {
     /// Read this snapshot of the daemon instead of a body: `latest`, `yesterday`, or the start of its name.
     pub snapshot: Option<String>,
+    /// The body is a document in this format. It is never guessed.
+    pub format: Option<ImportFormat>,
+    /// Write a document's names below this prefix, whose final slash is optional.
+    pub prefix: Option<String>,
     /// Import only the keys that match one of these patterns, which are separated by newlines.
     pub pattern: Option<String>,
     /// What to do with a key that exists.
@@ -39,6 +43,17 @@ pub struct ImportQuery {
     pub wait: Option<Wait>,
     /// The timeout for `wait`, as in [`WriteRequest`](crate::WriteRequest). It starts after the last write.
     pub timeout_ms: Option<u64>,
+}
+
+/// The format of a document with names and values. Each value is imported as a register.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum ImportFormat {
+    /// A JSON object, whose nesting becomes `/`. A value that is no string is stored as it is spelled.
+    Json,
+    /// A `.env` file. Variables are not expanded.
+    Env,
 }
 
 /// What an import does with a key that the daemon already has.

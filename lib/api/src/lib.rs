@@ -160,7 +160,7 @@ pub use history::{
     History, HistoryColumns, HistoryMember, HistoryQuery, HistoryRows, HistorySince, LatestWrite,
     WholeHistory, Writes, WritesQuery,
 };
-pub use import::{Existing, ImportQuery, Imported, KeyList, PlannedChange, SkipReason};
+pub use import::{Existing, ImportFormat, ImportQuery, Imported, KeyList, PlannedChange, SkipReason};
 pub use index::{Endpoint, Index};
 pub use kad::{
     DhtBucket, DhtBucketMember, DhtBuckets, DhtLookup, DhtLookupStep, DhtPosition, DhtPositions, LookupCause,
@@ -177,7 +177,7 @@ pub use overlay::{
 pub use past::{FileChange, KeyChange, KeyChanges, KeyChangesQuery, Past, PastCleared, PastWrite};
 pub use reach::{Reach, ReachAnswer, ReachFailure, ReachMember, UnreachableMember};
 pub use room::{NoRoom, Room};
-pub use schema::{Schema, from_json, to_json, to_printable_json};
+pub use schema::{Schema, escape_unprintable, from_json, to_json, to_printable_json};
 pub use service::{
     Catalog, CatalogMember, CheckDefinition, CheckKind, Deregistered, HealthCheck, HealthStatus, Instance,
     Probe, Registration, Service, Weights,

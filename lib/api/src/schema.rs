@@ -30,7 +30,8 @@ pub fn to_printable_json<T: Schema>(reply: &T) -> String {
     escape_unprintable(to_json(reply))
 }
 
-fn escape_unprintable(text: String) -> String {
+/// Escapes the characters that can control a terminal, in JSON that is on one line.
+pub fn escape_unprintable(text: String) -> String {
     if !text.contains(is_unprintable) {
         return text;
     }

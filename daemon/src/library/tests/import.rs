@@ -413,6 +413,42 @@ async fn a_consul_export_is_imported_and_its_skipped_parts_are_named() {
 }
 
 #[tokio::test]
+async fn a_consul_pair_needs_no_value_and_may_come_from_the_http_api() {
+    let dir = tempfile::tempdir().unwrap();
+    let ada = start(&dir, "ada", None).await;
+    let exported = r#"[{"key":"app/","flags":0}]"#;
+    let listed = r#"[
+        {"LockIndex":1,"Key":"app/a","Flags":0,"Value":"Ymx1ZQ==","Session":"s","CreateIndex":5,"ModifyIndex":6},
+        {"LockIndex":0,"Key":"app/b","Flags":0,"Value":null,"CreateIndex":7,"ModifyIndex":7}
+    ]"#;
+    for text in [exported, listed] {
+        let with_bom = format!("\u{feff}{text}");
+        assert!(ada.import(with_bom.as_bytes()).await.unwrap().skipped.is_empty());
+    }
+    assert_eq!(stored(&ada).await, [register("app/", ""), register("app/a", "blue"), register("app/b", "")]);
+    ada.stop().await;
+}
+
+#[tokio::test]
+async fn a_document_is_imported_whole_or_not_at_all() {
+    let dir = tempfile::tempdir().unwrap();
+    let ada = start(&dir, "ada", None).await;
+    // The mistake is behind the first batch.
+    let mut text: String = (0..300).map(|number| format!("K{number}=v\n")).collect();
+    text += "BAD=\"open";
+    let error =
+        ada.import(text.as_bytes()).document(chinwag_api::ImportFormat::Env, "cfg/").await.unwrap_err();
+    assert!(error.message.starts_with("line 301: "), "{error}");
+    assert_eq!(stored(&ada).await, []);
+
+    assert_eq!(http(&ada, "POST", "/v1/import?format=json&prefix=cfg", r#"{"db":{"port":1}}"#).await.0, 200);
+    assert_eq!(http(&ada, "POST", "/v1/import?prefix=cfg", "{}").await.0, 400);
+    assert_eq!(http(&ada, "POST", "/v1/import?format=env&snapshot=latest", "").await.0, 400);
+    assert_eq!(stored(&ada).await, [register("cfg/db/port", "1")]);
+    ada.stop().await;
+}
+
+#[tokio::test]
 async fn a_restore_saves_all_overwritten_values_in_one_file() {
     let dir = tempfile::tempdir().unwrap();
     let ada = start(&dir, "ada", None).await;

@@ -8,6 +8,7 @@
 
 mod consul;
 mod counters;
+mod document;
 mod line;
 mod pending;
 mod plan;
@@ -35,6 +36,7 @@ use chinwag_os::clock;
 use chinwag_os::task::spawn_blocking;
 use chinwag_store::unsent;
 use counters::{Counters, has_counter};
+use document::Document;
 use futures::{Stream, TryStreamExt as _};
 use plan::{Omitted, Plan};
 use source::{LineLimits, ReadOptions};
@@ -76,6 +78,8 @@ pub(crate) async fn import(
     let patterns = query.pattern.as_deref().unwrap_or("*").split('\n').map(|text| parse_pattern(Some(text)));
     let patterns: Vec<Pattern> = patterns.collect::<Result<_, _>>()?;
 
+    let document = Document::of(&query)?;
+
     let dir = state.data_dir().path();
     let mut import = Import::new(state, &query);
     let file = match &query.snapshot {
@@ -98,10 +102,10 @@ pub(crate) async fn import(
     }
     // The daemon must restore whatever it has held and saved itself.
     let limits = if is_snapshot || is_own || query.force { LineLimits::LIFTED } else { LineLimits::DEFAULT };
-    let options = ReadOptions { is_partial: query.partial, limits };
+    let options = ReadOptions { is_partial: query.partial, limits, document };
 
     if !query.dry_run && !query.force {
-        check_not_awaited(state, is_snapshot, file.clone(), options).await?;
+        check_not_awaited(state, is_snapshot, file.clone(), options.clone()).await?;
     }
     import.run(file.clone(), options, patterns).await.map_err(|failure| import.with_progress(failure))?;
 
@@ -141,7 +145,7 @@ async fn check_not_awaited(
     options: ReadOptions,
 ) -> Result<(), Failure> {
     let dir = state.data_dir().path().to_owned();
-    let is_pending = move || pending::is_pending(&dir, &file, options);
+    let is_pending = move || pending::is_pending(&dir, &file, &options);
     if !is_snapshot && !spawn_blocking(is_pending).await.map_err(panicked)?? {
         return Ok(());
     }
@@ -211,7 +215,7 @@ impl<'a> Import<'a> {
         patterns: Vec<Pattern>,
     ) -> Result<(), Failure> {
         let (sender, mut pages) = tokio::sync::mpsc::channel(1);
-        let reader = spawn_blocking(move || source::send_pages(&file, options, &patterns, &sender));
+        let reader = spawn_blocking(move || source::send_pages(&file, &options, &patterns, &sender));
         while let Some(page) = pages.recv().await {
             self.plan(page).await?;
             self.flush().await?;

@@ -15,7 +15,7 @@ use std::path::Path;
 ///
 /// # Errors
 /// As [`source::send_pages`].
-pub(super) fn is_pending(dir: &Path, imported: &File, options: ReadOptions) -> Result<bool, Failure> {
+pub(super) fn is_pending(dir: &Path, imported: &File, options: &ReadOptions) -> Result<bool, Failure> {
     let mut pending = BTreeMap::new();
     for saved in unsent::list(dir) {
         if saved.origin == UnsentOrigin::Salvaged

@@ -3,6 +3,7 @@
 //! The file is read twice, first to verify it and then in pages. So a damaged file writes nothing, and a
 //! large one takes little memory. For that, a body is copied to the disk.
 
+use super::document::{self, Document};
 use super::{Record, consul, line};
 use bytes::Bytes;
 use chinwag_api::export::{Damage, Verifier};
@@ -31,16 +32,20 @@ const PAGE_BYTES_MAX: usize = 1024 * 1024;
 const INPUT: &str = "the input";
 const FORCE_HINT: &str =
     "if you trust the file and the machine has that memory, repeat the command with --force";
+const JSON_HINT: &str = "chinwag data import --format json --prefix PREFIX/    if it is a plain JSON object";
+const ENV_HINT: &str = "chinwag data import --format env --prefix PREFIX/    if it is a .env file";
 
 /// What the reader accepts.
-#[derive(Clone, Copy)]
+#[derive(Clone)]
 pub(super) struct ReadOptions {
     /// Whether lines may be missing.
     pub(super) is_partial: bool,
     pub(super) limits: LineLimits,
+    /// `None` for an export.
+    pub(super) document: Option<Document>,
 }
 
-/// The limits of a text that is parsed at once: a line, or a whole export of Consul.
+/// The limits of a text that is parsed at once: a line, a whole export of Consul, or a document.
 #[derive(Clone, Copy)]
 pub(super) struct LineLimits {
     bytes_max: usize,
@@ -119,7 +124,7 @@ pub(super) struct Survey {
 /// `too_large` if a line exceeds a limit.
 pub(super) fn send_pages(
     file: &File,
-    options: ReadOptions,
+    options: &ReadOptions,
     patterns: &[Pattern],
     pages: &Sender<Vec<Record>>,
 ) -> Result<Survey, Failure> {
@@ -158,7 +163,7 @@ pub(super) fn send_pages(
 /// checksum.
 pub(super) fn read(
     file: &File,
-    options: ReadOptions,
+    options: &ReadOptions,
     take: &mut dyn FnMut(Record) -> bool,
 ) -> Result<u64, Failure> {
     let LineLimits { bytes_max, values_max, .. } = options.limits;
@@ -166,6 +171,16 @@ pub(super) fn read(
 
     // A file that was named by mistake may be large, so these checks keep none of it in memory.
     let mut input = open(file, bytes_max)?.into_input();
+    if let Some(document) = &options.document {
+        if file.metadata().map_err(failed)?.len() > bytes_max as u64 {
+            return Err(document::too_large_failure(&human::size(bytes_max as u64)));
+        }
+        let mut text = Vec::new();
+        input.read_to_end(&mut text).map_err(failed)?;
+        document.read(&text, values_max, take)?;
+        return Ok(0);
+    }
+
     let start = input.fill_buf().map_err(failed)?;
     match start.trim_ascii_start().first() {
         Some(b'{') | None => {}
@@ -186,7 +201,8 @@ pub(super) fn read(
         }
         Some(_) => {
             return Err(Failure::new(Kind::BadRequest, "the input is not an export")
-                .because("an export has one JSON object a line, and this file doesn't begin with one"));
+                .because("an export has one JSON object a line, and this file doesn't begin with one")
+                .hint(ENV_HINT));
         }
     }
     check_line_lengths(input, bytes_max)?;
@@ -221,10 +237,10 @@ fn check_line_lengths(mut input: impl BufRead, bytes_max: usize) -> Result<(), F
 /// Like [`read`], for chinwag's own format.
 fn read_lines(
     mut lines: Lines<impl BufRead>,
-    options: ReadOptions,
+    options: &ReadOptions,
     take: &mut dyn FnMut(Record) -> bool,
 ) -> Result<u64, Failure> {
-    let ReadOptions { is_partial, limits } = options;
+    let ReadOptions { is_partial, limits, .. } = *options;
     let mut verifier = Verifier::default();
     let mut has_checksums = false;
     let mut unverified = 0;
@@ -254,7 +270,14 @@ fn read_lines(
                 refuse_unless_partial(Damage::Cut, is_partial)?;
                 return Ok(unverified);
             }
-            Err(why) => return Err(line.parse_failure("this is not a line of an export", why)),
+            Err(why) => {
+                let mut failure = line.parse_failure("this is not a line of an export", why);
+                let is_first = !has_checksums && unverified == 0;
+                if is_first {
+                    failure.tries.insert(0, JSON_HINT.into());
+                }
+                return Err(failure);
+            }
         };
         if !has_valid_checksum {
             line::check_edited(&cell).map_err(|failure| at_line(line.number, failure))?;
