@@ -256,10 +256,6 @@ impl<'a> ValueFile<'a> {
         Ok(ValueFile { path, target })
     }
 
-    pub(crate) fn path(&self) -> &Path {
-        self.path
-    }
-
     /// Replaces the file atomically, unless it has these bytes already. Returns whether it was written.
     pub(crate) fn update(&self, bytes: &[u8]) -> Result<bool, Failure> {
         // A file that can't be read may still be written.
@@ -306,6 +302,11 @@ impl<'a> ValueFile<'a> {
         file.write_all(&old)?;
         file.sync_all()?;
         Ok(Some(copy.path()))
+    }
+
+    /// `None` if there is no regular file.
+    pub(crate) fn content(&self) -> io::Result<Option<Vec<u8>>> {
+        Ok(self.read()?.map(|(_, bytes)| bytes))
     }
 
     /// Returns the open file and its content; `None` if there is no regular file.

@@ -64,6 +64,7 @@ mod keys {
     mod causal_order;
     mod decisions;
     mod deleting;
+    mod documents;
     mod equal_values;
     mod fanout;
     mod history;

@@ -1,6 +1,7 @@
 mod all;
 
 use super::after::AfterArgs;
+use super::document::{self, Format};
 use super::history::{earlier_cell, with_deletion};
 use super::write::{FieldArgs, with_key_hint};
 use crate::complete;
@@ -25,11 +26,18 @@ use std::path::{Path, PathBuf};
   chinwag get greeting --all
   chinwag get user --field city
   chinwag get logo -o logo.png
-  chinwag get notes --back 1")]
+  chinwag get notes --back 1
+  chinwag get db/host db/port --format env")]
 pub(crate) struct GetArgs {
-    /// The key
-    #[arg(add = complete::keys())]
-    key: String,
+    /// The key; with --format, one or more
+    #[arg(required = true, value_name = "KEY", add = complete::keys())]
+    keys: Vec<String>,
+    /// Print the keys as one document, which shows one moment
+    ///
+    /// If a key is missing, or the format can't hold it, nothing is printed and the exit code is 1.
+    #[arg(long, value_enum, ignore_case = true)]
+    #[arg(conflicts_with_all = ["all", "siblings", "back", "field", "raw", "json"])]
+    format: Option<Format>,
     /// Ask each member for its value, and compare the answers
     ///
     /// Exits with 0 if all members have answered and agree, with 1 if answers differ, and otherwise with 7.
@@ -59,20 +67,56 @@ pub(crate) struct GetArgs {
 
 impl GetArgs {
     pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
+        let output = self.output.as_deref().filter(|path| *path != Path::new("-"));
+        match (self.format, self.keys.as_slice()) {
+            (Some(format), _) => self.get_document(context, format, output).await,
+            (None, [key]) => self.get_one(context, key, output).await,
+            (None, keys) => {
+                let typed = Vec::from_iter(keys.iter().map(text::argument)).join(" ");
+                let failure =
+                    Failure::new(Kind::BadRequest, "several keys need --format json or --format env");
+                Err(failure.hint(format!("chinwag get --format json {typed}")).into())
+            }
+        }
+    }
+
+    async fn get_document(
+        &self,
+        context: &mut Context,
+        format: Format,
+        output: Option<&Path>,
+    ) -> Result<Exit, Abort> {
+        let client = context.client()?;
+        let (token, timeout_ms) = self.after.query();
+        let query = CellQuery { siblings: false, token, timeout_ms };
+        let cells = document::read_named(&client, &self.keys, query).await;
+        let cells = cells.map_err(|failure| with_key_hint(failure, "chinwag keys"))?;
+        let rendered = format.render(&cells, "")?;
+        document::note_conflicts(context, &cells)?;
+        match output {
+            Some(path) => {
+                let wrote = document::describe_write(path, rendered.as_bytes(), &cells);
+                update_file(context, path, rendered.as_bytes(), &wrote)?;
+            }
+            None => document::print(context, &rendered)?,
+        }
+        Ok(Exit::Yes)
+    }
+
+    async fn get_one(&self, context: &mut Context, key: &str, output: Option<&Path>) -> Result<Exit, Abort> {
         let client = context.client()?;
         if self.all {
-            let answers = client.answers(&self.key, &self.field.field).await?;
+            let answers = client.answers(key, &self.field.field).await?;
             return Ok(all::print(&mut context.out, &answers)?);
         }
 
         let (token, timeout_ms) = self.after.query();
-        let output = self.output.as_deref().filter(|path| *path != Path::new("-"));
         let query = CellQuery { siblings: self.siblings || output.is_some(), token, timeout_ms };
         let cell = match self.back {
-            Some(back) => earlier_cell(&client.past(&self.key, &self.field.field).await?, back),
-            None => match client.field(&self.key, &self.field.field, &query).await {
+            Some(back) => earlier_cell(&client.past(key, &self.field.field).await?, back),
+            None => match client.field(key, &self.field.field, &query).await {
                 Err(failure) if failure.kind == Kind::NoSuchKey => {
-                    Err(with_deletion(&client, &self.key, &self.field.field, failure).await)
+                    Err(with_deletion(&client, key, &self.field.field, failure).await)
                 }
                 found => found,
             },
@@ -80,34 +124,42 @@ impl GetArgs {
         let cell = cell.map_err(|e| with_key_hint(e, "chinwag keys"))?;
 
         if let Some(path) = output {
-            let wrote = write_to(context, &cell, &ValueFile::resolve(path)?)?;
-            context.out.note(&wrote.unwrap_or_else(|| format!("{} is up to date", path.display())))?;
+            write_to(context, &cell, path)?;
         } else if !context.out.json(&cell)? {
             // Print the expiry before the value, because the value may not end with a newline.
             if let Some(note) = format_expiry(&cell) {
                 context.out.note(&note)?;
             }
-            print(context, "get", &self.key, &self.field.field, &cell.content, self.siblings, self.raw)?;
+            print(context, "get", key, &self.field.field, &cell.content, self.siblings, self.raw)?;
         }
         Ok(if matches!(cell.content, Content::Conflict { .. }) { Exit::No } else { Exit::Yes })
     }
 }
 
-/// Writes a register, which was read with its siblings, to a file. Returns a line about that; `None` if the
-/// file had these bytes.
-pub(super) fn write_to(
-    context: &mut Context,
-    cell: &Cell,
-    file: &ValueFile,
-) -> Result<Option<String>, Abort> {
+/// Writes a register, which was read with its siblings, to a file.
+fn write_to(context: &mut Context, cell: &Cell, path: &Path) -> Result<(), Abort> {
     let (value, siblings) = register(cell)?;
     if siblings.len() > 1 {
         note_versions(context, "get", &key_arguments(&cell.key, &cell.field), siblings.len())?;
     }
+    update_file(context, path, value, &describe_write(path, cell))
+}
+
+/// Prints `wrote` as a note, unless the file had these bytes.
+fn update_file(context: &mut Context, path: &Path, bytes: &[u8], wrote: &str) -> Result<(), Abort> {
+    match ValueFile::resolve(path)?.update(bytes)? {
+        true => context.out.note(wrote)?,
+        false => context.out.note(&format!("{} is up to date", path.display()))?,
+    }
+    Ok(())
+}
+
+/// The line for a register that was read with its siblings, and written to `path`.
+pub(super) fn describe_write(path: &Path, cell: &Cell) -> String {
+    let (value, siblings) = register(cell).unwrap_or_default();
     let size = human::size(value.len() as u64);
     let origin = siblings.first().map_or(text::UNKNOWN, |winner| &winner.origin);
-    let is_written = file.update(value)?;
-    Ok(is_written.then(|| format!("wrote {}  {size}  from {}", file.path().display(), printable(origin))))
+    format!("wrote {}  {size}  from {}", path.display(), printable(origin))
 }
 
 pub(super) fn register(cell: &Cell) -> Result<(&[u8], &[Sibling]), Failure> {

@@ -1,4 +1,5 @@
 use super::after::AfterArgs;
+use super::document::{self, Format};
 use super::pattern::PatternArg;
 use crate::context::Context;
 use crate::exit::Abort;
@@ -6,7 +7,9 @@ use crate::render::text::UNKNOWN;
 use crate::render::time::day_and_time;
 use crate::render::value::{fit_row, summary};
 use chinwag_api::columns;
-use chinwag_api::{Cell, Cells, CellsQuery, Content, Exit, Failure, KeyRow, Keys, KeysQuery, Sibling};
+use chinwag_api::{
+    Cell, Cells, CellsQuery, Client, Content, Exit, Failure, KeyRow, Keys, KeysQuery, Sibling,
+};
 use chinwag_base::key::printable;
 
 /// The widest that the column of keys gets. A longer key overflows it.
@@ -17,7 +20,9 @@ const KEY_WIDTH_MAX: usize = 40;
 #[command(after_help = "Examples:
   chinwag keys
   chinwag keys -l cfg/  # all keys below cfg/, with their values
-  chinwag keys '*/port'")]
+  chinwag keys '*/port'
+  chinwag keys cfg/ --format json | jq .port
+  chinwag keys cfg/ --format env > app.env")]
 pub(crate) struct KeysArgs {
     #[command(flatten)]
     pattern: PatternArg,
@@ -32,6 +37,13 @@ pub(crate) struct KeysArgs {
     /// Show at most this many keys
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     limit: Option<u32>,
+    /// Print the keys and their values as one document, which shows one moment
+    ///
+    /// The names lack the pattern's prefix, up to its last slash before a wildcard. If the format can't hold
+    /// a key, such as one with binary data, nothing is printed and the exit code is 1. It is also 1 if the
+    /// pattern matches no key.
+    #[arg(long, value_enum, ignore_case = true, conflicts_with_all = ["long", "conflicts", "limit", "json"])]
+    format: Option<Format>,
     #[command(flatten)]
     after: AfterArgs,
 }
@@ -43,6 +55,10 @@ impl KeysArgs {
         let pattern = self.pattern.pattern.clone();
         let conflicts = self.conflicts;
 
+        if let Some(format) = self.format {
+            let query = CellsQuery { pattern, token, timeout_ms, ..CellsQuery::default() };
+            return print_document(context, &client, query, format).await;
+        }
         if self.long {
             let query =
                 CellsQuery { pattern, conflicts, siblings: true, token, timeout_ms, ..CellsQuery::default() };
@@ -96,6 +112,26 @@ impl KeysArgs {
             cursor = next;
         }
     }
+}
+
+async fn print_document(
+    context: &mut Context,
+    client: &Client,
+    query: CellsQuery,
+    format: Format,
+) -> Result<Exit, Abort> {
+    let pattern = query.pattern.clone();
+    let cells = document::read_matching(client, query).await?;
+    let text = format.render(&cells, &document::prefix_of(pattern.as_deref()))?;
+    document::note_conflicts(context, &cells)?;
+    document::print(context, &text)?;
+
+    // A program must not start without its settings because of a mistyped pattern.
+    if cells.is_empty() && pattern.is_some() {
+        context.out.note(&document::no_match_message(pattern.as_deref()))?;
+        return Ok(Exit::No);
+    }
+    Ok(Exit::Yes)
 }
 
 /// One line for each cell: its type, key, writer, time and value.

@@ -1,6 +1,6 @@
 mod command;
-mod conflicts;
 mod effect;
+mod file;
 mod outage;
 mod values;
 
@@ -23,8 +23,8 @@ use std::time::Duration;
 ///
 /// Each line has the time, the change, the key, the value, the member that wrote it, and the delay until it
 /// was visible here. A `merge` has the value that wins among concurrent ones, and the member whose write has
-/// just arrived. If the daemon stops, the watch ends with exit code 3. If it joins another overlay, each
-/// kind of watch ends with exit code 4.
+/// just arrived. If the daemon stops, the watch ends with exit code 3. If the daemon is evicted, it ends
+/// with 4, and so does each kind of watch whose daemon joins another overlay.
 ///
 /// With --json each change has a `position`, and --position continues from it without a gap. A daemon keeps
 /// the last 4,096 changes since its start. If the position is older, the watch says so and shows the current
@@ -40,6 +40,7 @@ use std::time::Duration;
   chinwag watch cfg/ --current  # the values below cfg/, then their changes
   chinwag watch greeting --count 1  # waits for the next change
   chinwag watch dns/hosts --to /etc/dnsmasq.d/hosts -- systemctl reload dnsmasq
+  chinwag watch cfg/ --format env --to app.env -- docker compose up -d
   chinwag watch cfg/ -- ./apply")]
 pub(crate) struct WatchArgs {
     #[command(flatten)]
@@ -115,7 +116,10 @@ impl WatchArgs {
             context.selection.check_overlay(&client).await?;
         }
         while printer.left != Some(0) {
-            let item = watch.next().await?;
+            let item = match watch.next().await {
+                Ok(item) => item,
+                Err(failure) => return Err(outage::explain(&client, failure).await.into()),
+            };
             // An evicted daemon keeps the stream open when it joins, and sends a reset.
             if matches!(item, WatchItem::Reset(_)) {
                 context.selection.check_overlay(&client).await?;

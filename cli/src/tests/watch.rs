@@ -11,7 +11,7 @@ async fn a_watch_whose_daemon_dies_ends_with_an_error() {
     let env = TestEnv::with_daemon(move |_| FakeResponse::Stream(text.clone()));
     let result = env.chinwag(&["watch", "greet*"]).await;
     assert!(result.out.ends_with("  set    greeting  \"hello\"  alpha  +0 ms\n"), "{}", result.out);
-    assert!(result.err.starts_with("error: the daemon ended, or closed the connection"), "{}", result.err);
+    assert!(result.err.starts_with("error: the watch has ended, because its daemon has"), "{}", result.err);
     assert_eq!(result.exit, "3");
     assert_eq!(env.chinwag(&["watch", "--count", "1"]).await.exit, "0");
     let json = env.chinwag(&["watch", "--json", "-c", "1"]).await;
@@ -37,6 +37,9 @@ async fn a_watch_resumes_from_its_position_after_a_reconnect() {
     let env = TestEnv::with_daemon(move |request| {
         if request.path == paths::STATUS {
             return FakeResponse::ok(&crate::fixtures::status());
+        }
+        if request.path.starts_with(paths::KEYS) {
+            return FakeResponse::error(&Failure::new(Kind::Leaving, "the daemon is stopping"));
         }
         let mut asked = asked.lock().unwrap();
         *asked += 1;

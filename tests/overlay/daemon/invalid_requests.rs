@@ -157,7 +157,7 @@ async fn a_watch_ends_with_an_error_when_its_daemon_is_killed() {
     let mut err = String::new();
     watch.stderr.take().unwrap().read_to_string(&mut err).unwrap();
     assert_eq!(status.code(), Some(3), "{err}");
-    assert!(err.contains(r#""kind":"gone""#) && err.contains("the daemon ended"), "{err}");
+    assert!(err.contains(r#""kind":"gone""#) && err.contains("its daemon has stopped"), "{err}");
 }
 
 /// A watcher that never reads is notified of missed changes, and delays no other client.

@@ -52,15 +52,16 @@ async fn a_file_follows_its_key_across_a_delete_and_a_restart() {
     wait_for(&env, "said", "wrote hosts  3 B  from ada · sh: exit 0 after ").await;
     let first = path.metadata().unwrap();
 
-    ada.write(vec![del("dns")]).await.unwrap();
-    wait_for(&env, "said", "! no such key: dns; hosts is left as it is").await;
-    ada.write(vec![add("dns", &["x"])]).await.unwrap();
+    ada.write(vec![del("dns"), add("dns", &["x"])]).await.unwrap();
     wait_for(&env, "said", "! dns is a set, which has no raw bytes; hosts is left as it is").await;
-    ada.write(vec![del("dns")]).await.unwrap();
-    ada.write(vec![set("dns", "one")]).await.unwrap();
+    ada.write(vec![del("dns"), set("dns", "one")]).await.unwrap();
     // Time to act on equal bytes.
     tokio::time::sleep(std::time::Duration::from_secs(1)).await;
     assert_eq!((path.metadata().unwrap().ino(), read(&env, "hosts")), (first.ino(), "one".into()));
+
+    ada.write(vec![del("dns")]).await.unwrap();
+    wait_for(&env, "said", "emptied hosts  no such key: dns · sh: exit 0").await;
+    assert_eq!(read(&env, "hosts"), "");
 
     ada.kill_9();
     ada.restart().await;
@@ -68,6 +69,105 @@ async fn a_file_follows_its_key_across_a_delete_and_a_restart() {
     wait_for(&env, "said", "wrote hosts  6 B").await;
     assert_eq!((read(&env, "runs").as_str(), path.metadata().unwrap().mode() & 0o777), ("onesecret", 0o640));
     assert!(!read(&env, "environment").contains("secret"));
+}
+
+#[tokio::test]
+async fn a_deleted_key_empties_its_file_and_only_content_without_a_history_stays_in_a_copy() {
+    let env = TestEnv::new();
+    let [ada] = env.overlay(["ada"]).await;
+    let _watch = watch(&env, "watch vimrc --to .vimrc", "echo \"[$(cat .vimrc)]\" >> runs");
+    wait_for(&env, "said", "! no such key: vimrc; .vimrc is left as it is").await;
+
+    for (value, edit) in [("one", None), ("two", Some("edited"))] {
+        ada.write(vec![set("vimrc", value)]).await.unwrap();
+        wait_for(&env, "runs", value).await;
+        if let Some(edit) = edit {
+            fs::write(env.path().join(".vimrc"), edit).unwrap();
+        }
+        ada.write(vec![del("vimrc")]).await.unwrap();
+        wait_for(&env, "runs", &format!("[{value}]\n[]\n")).await;
+        assert_eq!(copies(&env), edit.map(String::from).into_iter().collect());
+    }
+
+    // A value that expires has no history, like one that a damaged store has lost.
+    env.run("set vimrc last --ttl 1h").await.exits(0);
+    wait_for(&env, "runs", "last").await;
+    ada.write(vec![del("vimrc")]).await.unwrap();
+    wait_for(&env, "runs", "[last]\n[]\n").await;
+    assert_eq!(copies(&env), ["edited", "last"].map(String::from).into());
+}
+
+#[tokio::test]
+async fn a_watch_that_starts_after_the_delete_empties_only_a_file_with_an_earlier_value() {
+    let env = TestEnv::new();
+    let [ada] = env.overlay(["ada"]).await;
+    for op in [set("cfg/token", "old"), set("cfg/token", "new"), del("cfg/token")] {
+        ada.write(vec![op]).await.unwrap();
+    }
+
+    for (keys, before, after) in [
+        ("cfg/token", "old", ""),
+        ("cfg/token", "mine", "mine"),
+        ("cfg/ --format env", "TOKEN=\"old\"\n", ""),
+        ("cfg/ --format env", "TOKEN=\"mine\"\n", "TOKEN=\"mine\"\n"),
+        ("cfg/ --format json", "{\n  \"token\": \"new\"\n}\n", "{}\n"),
+        ("mistyped/ --format env", "TOKEN=\"old\"\n", "TOKEN=\"old\"\n"),
+    ] {
+        fs::write(env.path().join(".vimrc"), before).unwrap();
+        let exit = watch(&env, &format!("watch {keys} --to .vimrc"), "kill $PPID").wait().await.unwrap();
+        assert_eq!((exit.code(), read(&env, ".vimrc").as_str()), (Some(0), after), "{keys}");
+        assert!(before == after || copies(&env) == [before.to_owned()].into(), "{:?}", copies(&env));
+    }
+}
+
+#[tokio::test]
+async fn a_document_follows_its_keys_and_a_refusal_leaves_it_unchanged() {
+    let env = TestEnv::new();
+    let [ada] = env.overlay(["ada"]).await;
+    fs::write(env.path().join(".vimrc"), "MINE=1").unwrap();
+    ada.write(vec![set("cfg/db/host", "a"), set("cfg/token", "t")]).await.unwrap();
+    let _watch =
+        watch(&env, "watch cfg/ --format env --to .vimrc", ". ./.vimrc; echo \"[$DB_HOST$TOKEN]\" >> runs");
+    wait_for(&env, "said", "wrote .vimrc  22 B  2 keys · sh: exit 0").await;
+
+    ada.write(vec![del("cfg/token")]).await.unwrap();
+    wait_for(&env, "runs", "[a]").await;
+    ada.write(vec![set("cfg/path", "/tmp"), set("cfg/db/host", "b")]).await.unwrap();
+    wait_for(&env, "said", "! cfg/path does not fit --format env: PATH belongs to the shell").await;
+    assert_eq!(read(&env, ".vimrc"), "DB_HOST=\"a\"\n");
+
+    ada.write(vec![del("cfg/path")]).await.unwrap();
+    wait_for(&env, "runs", "[b]").await;
+    ada.write(vec![del("cfg/db/host")]).await.unwrap();
+    wait_for(&env, "said", "emptied .vimrc  no key matches cfg/ · sh: exit 0").await;
+    assert_eq!(read(&env, "runs"), "[at]\n[a]\n[b]\n[]\n");
+    assert_eq!(copies(&env), ["MINE=1".to_owned()].into());
+}
+
+#[tokio::test]
+async fn a_plain_watch_ends_with_the_reason_when_its_daemon_leaves_or_is_evicted() {
+    let env = TestEnv::new();
+    let [_ada, _bob, _cleo] = env.overlay(["ada", "bob", "cleo"]).await;
+    for (name, line, code, reason) in [
+        (
+            "bob",
+            "-n bob leave",
+            3,
+            "error: the watch has ended, because its daemon has stopped or left its overlay",
+        ),
+        ("cleo", "-n ada evict cleo --yes", 4, "error: this machine was evicted from home"),
+    ] {
+        let said = File::create(env.path().join("said")).unwrap();
+        let mut command = Command::from(env.chinwag());
+        command.args(["-n", name, "watch", "--current"]).stdout(said.try_clone().unwrap()).stderr(said);
+        let mut watch = command.kill_on_drop(true).spawn().unwrap();
+        env.run(&format!("-n {name} set k {name}")).await.exits(0);
+        wait_for(&env, "said", name).await;
+
+        env.run(line).await.exits(0);
+        wait_for(&env, "said", reason).await;
+        assert_eq!(watch.wait().await.unwrap().code(), Some(code));
+    }
 }
 
 #[tokio::test]
@@ -251,13 +351,15 @@ async fn get_writes_a_file_once_and_a_watch_needs_one_key_for_a_file() {
         ! try: chinwag get tags
         ? 4
         $ chinwag watch cfg/ --to note
-        ! error: --to needs one key, not a pattern
-        ! try: chinwag watch KEY --to FILE
+        ! error: --to needs one key, or a pattern with --format
+        ! try: chinwag watch KEY --to FILE or: chinwag watch PATTERN --format env --to FILE
         ? 2";
     assert_transcript(&env, session).await;
 
     env.run("get missing -o note").await.exits(1);
-    for line in ["watch motto --count 1 -- true", "watch motto --to -", "watch motto --to ."] {
+    for line in
+        ["watch motto --count 1 -- true", "watch motto --to -", "watch motto --to .", "watch --format env"]
+    {
         env.run(line).await.exits(2);
     }
     env.run(&format!("watch {} --to note", "k".repeat(2_000))).await.assert_stderr("error: ");

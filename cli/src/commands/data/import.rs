@@ -1,3 +1,4 @@
+use crate::commands::document::Format;
 use crate::commands::write::WaitArgs;
 use crate::context::Context;
 use crate::duration::to_ms;
@@ -6,16 +7,22 @@ use crate::input;
 use crate::render::output::Output;
 use crate::render::text;
 use crate::render::value::summary;
-use chinwag_api::{Client, Existing, Exit, Failure, ImportQuery, Imported, KeyList, Kind, SkipReason};
+use chinwag_api::{
+    Client, Existing, Exit, Failure, ImportFormat, ImportQuery, Imported, KeyList, Kind, SkipReason,
+};
 use chinwag_base::key::printable;
 use chinwag_base::limits::CELL_JSON_BYTES_MAX;
 use std::path::PathBuf;
 
-/// Import keys from `chinwag data export` or `consul kv export`
+/// Import keys from an export of chinwag or Consul, a JSON object or a .env file
 ///
 /// The whole file is verified first. If it is damaged, truncated or empty, nothing is written and the exit
 /// code is 1. Lines without a `checksum`, such as those written by hand, are counted as not verified. An
 /// unknown field is an error, and so is a line without content, such as an empty set.
+///
+/// With --format the file has plain names and values. The nesting of a JSON object becomes `/`, and a value
+/// that is no string is stored as it is spelled. Variables in a .env file are never expanded. A mistake
+/// anywhere in such a file writes nothing.
 ///
 /// Keys are written in batches. A key that already exists is an error, unless --existing says otherwise. The
 /// first error ends the import and names its line, and earlier batches stay written. To continue, run it
@@ -34,11 +41,17 @@ use std::path::PathBuf;
 /// values beyond chinwag's limits. If anything is skipped, its key is listed and the exit code is 1.
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "Examples:\n  chinwag data import keys.jsonl --existing skip\n  consul kv export app/ | chinwag data import"
+    after_help = "Examples:\n  chinwag data import keys.jsonl --existing skip\n  chinwag data import .env --format env --prefix cfg/\n  consul kv export app/ | chinwag data import"
 )]
 pub(crate) struct ImportArgs {
     /// The file to import [default: standard input]
     file: Option<PathBuf>,
+    /// The file is no export, but has this format
+    #[arg(long, value_enum, ignore_case = true, conflicts_with = "partial")]
+    format: Option<Format>,
+    /// With --format: write the names below this prefix, such as cfg/
+    #[arg(long, requires = "format")]
+    prefix: Option<String>,
     /// What to do with a key that already exists
     #[arg(long, value_enum, value_name = "WHAT", default_value_t)]
     existing: ExistingArg,
@@ -85,7 +98,13 @@ impl ImportArgs {
             ExistingArg::Overwrite => Existing::Overwrite,
             ExistingArg::AddType => Existing::AddType,
         };
+        let format = self.format.map(|format| match format {
+            Format::Json => ImportFormat::Json,
+            Format::Env => ImportFormat::Env,
+        });
         let query = ImportQuery {
+            format,
+            prefix: self.prefix.clone(),
             existing,
             partial: self.partial,
             undo: true,
@@ -112,11 +131,17 @@ impl ImportArgs {
     /// This command with its file and flags, apart from `--existing` and the wait.
     fn command(&self) -> String {
         let file = self.file.as_ref().map_or_else(String::new, |file| format!(" {}", text::argument(file)));
+        let format = self.format.map_or_else(String::new, |format| format!(" --format {format}"));
+        let prefix = match &self.prefix {
+            None => String::new(),
+            Some(prefix) if prefix.starts_with('-') => format!(" --prefix={}", text::argument(prefix)),
+            Some(prefix) => format!(" --prefix {}", text::argument(prefix)),
+        };
         let partial = if self.partial { " --partial" } else { "" };
         let force = if self.force { " --force" } else { "" };
         let counters = if self.counters { " --counters" } else { "" };
         let dry_run = if self.dry_run { " --dry-run" } else { "" };
-        format!("chinwag data import{file}{partial}{force}{counters}{dry_run}")
+        format!("chinwag data import{file}{format}{prefix}{partial}{force}{counters}{dry_run}")
     }
 
     /// Adds this command's file and flags to the hints that suggest another import.

@@ -1,28 +1,27 @@
-//! A watch that keeps a file equal to a key, or runs a command.
+//! A watch that keeps a file equal to keys, or runs a command.
 //!
 //! It is a service: it waits out every failure, and only a signal or a mistake in its arguments ends it.
 //! A change only wakes the watch, which then reads the current state. So changes may be merged, and a lost
-//! connection loses nothing. An edit of the file stays until the key changes, and then remains in a copy.
+//! connection loses nothing.
 
 use super::command::{CommandEvent, WatchCommand};
-use super::conflicts::{self, Conflict};
+use super::file::{Source, WatchedFile};
 use super::values::ValueHashes;
 use super::{RECONNECT_DELAY, is_away, outage};
-use crate::commands::get::{register, write_to};
+use crate::commands::conflicts;
+use crate::commands::document::Format;
 use crate::context::Context;
-use crate::destination::{ValueFile, write_failure};
 use crate::exit::Abort;
 use crate::process::{exit_after_signal, listen};
 use crate::render::output::Tone;
 use crate::render::time::{now_unix_ms, timestamp};
 use crate::select::is_overlay_change;
 use chinwag_api::client::Watch;
-use chinwag_api::{
-    AppliedOp, CellQuery, Change, Client, Exit, Failure, KeysQuery, Kind, Pattern, WatchItem, human,
-};
+use chinwag_api::{AppliedOp, Change, Client, Exit, Failure, KeysQuery, Kind, WatchItem, human};
+use chinwag_base::key::printable;
 use chinwag_os::process::EXIT_TIMEOUT;
 use chinwag_os::signal::ProcessSignal;
-use std::collections::{BTreeSet, HashSet};
+use std::collections::HashSet;
 use std::convert::Infallible;
 use std::ffi::OsString;
 use std::io;
@@ -40,12 +39,19 @@ const RETRY_DELAY_MAX: Duration = Duration::from_secs(60);
 #[derive(Debug, clap::Args)]
 #[group(conflicts_with_all = ["current", "count", "position", "json"])]
 pub(super) struct EffectArgs {
-    /// Write the key to this file, as `get --output` does; a deleted key leaves the file
+    /// Write the key to this file, as `get --output` does; a deleted key empties the file
     ///
     /// The old file is kept as a hidden copy if it has content that this watch has not written,
     /// or the value is empty. Of the values that `chinwag history` lists, only the last such copy stays.
+    /// While the key is missing, a file is left alone unless this watch has written it, or it has an earlier
+    /// value of the key.
     #[arg(long, value_name = "FILE")]
     to: Option<PathBuf>,
+    /// With --to: write all keys that match, as `keys --format` prints them
+    ///
+    /// A deleted key's line is removed. While the format can't hold one of the keys, the file stays as it is.
+    #[arg(long, value_enum, ignore_case = true, requires = "to")]
+    format: Option<Format>,
     /// Run this program, without a shell, at the start and for each new value
     #[arg(last = true)]
     command: Vec<OsString>,
@@ -53,18 +59,13 @@ pub(super) struct EffectArgs {
 
 impl EffectArgs {
     pub(super) async fn run(self, context: &mut Context, pattern: Option<&str>) -> Result<Exit, Abort> {
-        let key = pattern.and_then(|pattern| Some(pattern.parse::<Pattern>().ok()?.literal()?.to_owned()));
-        let watched = match (self.to, key.filter(|key| !key.ends_with('/'))) {
-            (Some(path), _) if path.as_os_str() == "-" || path.is_dir() => {
+        let watched = match self.to {
+            Some(path) if path.as_os_str() == "-" || path.is_dir() => {
                 let failure = Failure::new(Kind::BadRequest, "--to needs a file, not a directory or -");
                 return Err(failure.hint("chinwag watch KEY --to FILE").into());
             }
-            (Some(path), Some(key)) => Watched::File(WatchedFile { key, path, ..WatchedFile::default() }),
-            (Some(_), None) => {
-                let failure = Failure::new(Kind::BadRequest, "--to needs one key, not a pattern");
-                return Err(failure.hint("chinwag watch KEY --to FILE").into());
-            }
-            (None, _) => Watched::Keys(WatchedKeys::default()),
+            Some(path) => Watched::File(WatchedFile::new(Source::of(pattern, self.format)?, path)),
+            None => Watched::Keys(WatchedKeys::default()),
         };
 
         let command = self.command.split_first();
@@ -133,7 +134,7 @@ impl WatchAction {
                     }
                     let Err(ended) = self.follow(context, &client, watch).await;
                     let Abort::Failure(failure) = ended else { return Err(ended) };
-                    failure
+                    outage::explain(&client, failure).await
                 }
                 Err(failure) if !has_connected && is_mistake(&failure) => return Err(failure.into()),
                 Err(failure) => failure,
@@ -225,9 +226,16 @@ impl WatchAction {
                 Err(Abort::Failure(why)) if why.kind == Kind::Permission => {
                     return self.retry(context, format!("{}: {}", why.message, why.because.join("; ")));
                 }
-                Err(Abort::Failure(why)) if matches!(why.kind, Kind::NoSuchKey | Kind::WrongKind) => {
-                    let path = &file.path;
-                    context.out.note(&format!("! {}; {} is left as it is", why.message, path.display()))?;
+                Err(Abort::Failure(why))
+                    if matches!(why.kind, Kind::NoSuchKey | Kind::WrongKind | Kind::CheckFailed) =>
+                {
+                    let path = file.path();
+                    let reason = [vec![why.message], why.because].concat().join(": ");
+                    context.out.note(&format!(
+                        "! {}; {} is left as it is",
+                        printable(&reason),
+                        path.display()
+                    ))?;
                     self.is_command_due &= path.exists();
                 }
                 Err(end) => return Err(end),
@@ -339,71 +347,6 @@ impl WatchedKeys {
         }
         self.written.insert(place);
         is_new
-    }
-}
-
-#[derive(Default)]
-struct WatchedFile {
-    key: String,
-    path: PathBuf,
-    /// The value of the key at the last read.
-    value: Option<Vec<u8>>,
-    /// Whether this watch has written `value` to the file.
-    /// Otherwise it may be an edit that no other machine keeps.
-    has_written: bool,
-    /// The conflict of the key at the last read, if it had one.
-    conflicts: BTreeSet<Conflict>,
-}
-
-impl WatchedFile {
-    /// Writes the key to the file, if its value has changed. Returns a line about that, also if the new value
-    /// came from the file.
-    async fn write(&mut self, context: &mut Context, client: &Client) -> Result<Option<String>, Abort> {
-        let cell = client.cell(&self.key, &CellQuery { siblings: true, ..CellQuery::default() }).await?;
-        let path = &self.path;
-        let old = self.value.as_deref();
-        let new = register(&cell)?.0;
-        let known = std::mem::replace(&mut self.conflicts, conflicts::of(&cell));
-        if old == Some(new) && path.exists() {
-            conflicts::note(context, &Vec::from_iter(self.conflicts.difference(&known).cloned()))?;
-            return Ok(None);
-        }
-
-        // A value that this watch has written is replaced without a copy, unless the new value is empty.
-        // An empty value often comes from a pipe whose first command has failed.
-        let own: &[u8] = match old {
-            Some(old) if self.has_written && !new.is_empty() => old,
-            _ => b"",
-        };
-        // Without the past, an earlier value is kept like an edit.
-        let past = client.past(&self.key, &[]).await.map(|past| past.writes).unwrap_or_default();
-        let mut earlier = Vec::new();
-        for write in &past {
-            if let Some(value) = write.what.value() {
-                earlier.push(value.as_bytes());
-            }
-        }
-        earlier.extend(old);
-
-        let file = ValueFile::resolve(path)?;
-        let copy = file.keep_copy(&[b"", new, own], &earlier);
-        if let Some(copy) = copy.map_err(|error| write_failure(path, &error))? {
-            context.out.note(&format!("! the old {} is kept as {}", path.display(), copy.display()))?;
-        }
-
-        let line = write_to(context, &cell, &file)?;
-        let is_new = old != Some(new);
-        self.value = Some(new.to_vec());
-        if line.is_some() {
-            self.has_written = true;
-            return Ok(line);
-        }
-        if is_new {
-            // The file had the new value already, so that value may be the user's own edit.
-            self.has_written = false;
-            return Ok(Some(format!("{} is up to date", path.display())));
-        }
-        Ok(None)
     }
 }
 

@@ -1,6 +1,6 @@
 //! The hashes of the watched values. They show whether anything has changed while the daemon was away.
 
-use super::conflicts::{self, Conflict};
+use crate::commands::conflicts::{self, Conflict};
 use chinwag_api::{Cell, CellQuery, CellsQuery, Client, Content, Failure, Kind};
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,4 @@
-//! Finds the conflicts of watched keys, so that a watch reports each one once.
+//! Finds the conflicts of keys, so that a document names them, and a watch reports each one once.
 //!
 //! On the member whose value wins, a conflict changes no value. Its user must learn of it all the same,
 //! because the next `set` there replaces the other member's value.
@@ -11,7 +11,7 @@ use chinwag_api::{Cell, Content};
 use std::collections::BTreeSet;
 use std::io;
 
-/// A watch that starts on many keys in conflict names only this many.
+/// Of many keys in conflict, only this many are named.
 const LISTED_MAX: usize = 10;
 
 /// The concurrent values of one key or field.

@@ -1,0 +1,117 @@
+//! Many keys as one document: a JSON object, or the lines of a `.env` file.
+//!
+//! A program reads the document as its whole configuration. So it is built in memory, and one key that it
+//! can't hold refuses all of it.
+
+mod env;
+mod json;
+mod read;
+#[cfg(test)]
+mod tests;
+
+pub(super) use read::{read_matching, read_named};
+
+use super::conflicts;
+use crate::context::Context;
+use crate::render::text;
+use crate::render::value::{key_arguments, key_path};
+use chinwag_api::{Bytes, Cell, Failure, Kind, Pattern, human};
+use chinwag_base::key::printable;
+use std::io;
+use std::path::Path;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum, derive_more::Display)]
+pub(super) enum Format {
+    /// One JSON object
+    #[display("json")]
+    Json,
+    /// Lines such as DB_HOST="db.home", for a POSIX shell and Docker Compose
+    #[display("env")]
+    Env,
+}
+
+impl Format {
+    /// Formats `cells` as a document, whose names are their keys without `prefix`. Of concurrent values it
+    /// has the winner.
+    ///
+    /// # Errors
+    /// `check_failed` for the first key that this format can't hold.
+    pub(super) fn render(self, cells: &[Cell], prefix: &str) -> Result<String, Failure> {
+        let named = cells.iter().map(|cell| (cell.key.strip_prefix(prefix).unwrap_or(&cell.key), cell));
+        match self {
+            Format::Json => json::render(named),
+            Format::Env => env::render(named),
+        }
+    }
+}
+
+/// The part of the keys that a document of `pattern` omits: up to the last slash before a wildcard.
+pub(super) fn prefix_of(pattern: Option<&str>) -> String {
+    let pattern = pattern.and_then(|pattern| pattern.parse::<Pattern>().ok());
+    let literal = pattern.as_ref().map_or("", Pattern::prefix);
+    literal.rfind('/').map_or("", |slash| &literal[..=slash]).to_owned()
+}
+
+pub(super) fn no_match_message(pattern: Option<&str>) -> String {
+    format!("no key matches {}", printable(pattern.unwrap_or("*")))
+}
+
+/// The line for a document of `cells` that was written to `path`.
+pub(super) fn describe_write(path: &Path, document: &[u8], cells: &[Cell]) -> String {
+    let size = human::size(document.len() as u64);
+    format!("wrote {}  {size}  {}", path.display(), text::count(cells.len() as u64, "key"))
+}
+
+/// Names the conflicts of which a document has only the winner.
+pub(super) fn note_conflicts(context: &mut Context, cells: &[Cell]) -> io::Result<()> {
+    conflicts::note(context, &Vec::from_iter(cells.iter().flat_map(conflicts::of)))
+}
+
+pub(super) fn print(context: &mut Context, document: &str) -> io::Result<()> {
+    // Any member can write a value, so its control characters must not reach the terminal.
+    if context.out.is_terminal() {
+        context.out.raw(text::lines(document).as_bytes())
+    } else {
+        context.out.raw(document.as_bytes())
+    }
+}
+
+/// The key or field that is being formatted, for errors.
+#[derive(Clone)]
+struct Place<'a> {
+    format: Format,
+    key: &'a str,
+    field: Vec<String>,
+}
+
+impl<'a> Place<'a> {
+    fn of(cell: &'a Cell, format: Format) -> Self {
+        Place { format, key: &cell.key, field: Vec::new() }
+    }
+
+    fn below(&self, name: &str) -> Self {
+        let mut place = self.clone();
+        place.field.push(name.to_owned());
+        place
+    }
+
+    fn path(&self) -> String {
+        key_path(self.key, &self.field)
+    }
+
+    fn refusal(&self, why: impl Into<String>) -> Failure {
+        let message = format!("{} does not fit --format {}", self.path(), self.format);
+        Failure::new(Kind::CheckFailed, message).because(why)
+    }
+
+    fn text<'b>(&self, value: &'b Bytes) -> Result<&'b str, Failure> {
+        let binary = || self.refusal("it has binary data").hint("chinwag data export    keeps any bytes");
+        value.as_text().ok_or_else(binary)
+    }
+
+    /// A conflict of types has no winner.
+    fn type_conflict(&self) -> Failure {
+        self.refusal("it has several types in conflict")
+            .hint(format!("chinwag get {}", key_arguments(self.key, &self.field)))
+    }
+}
