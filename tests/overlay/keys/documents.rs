@@ -112,6 +112,38 @@ async fn a_document_has_the_winner_of_a_conflict_and_names_the_key() {
 }
 
 #[tokio::test]
+async fn a_document_never_shows_a_part_of_a_batch() {
+    let env = TestEnv::new();
+    let [ada] = env.overlay(["ada"]).await;
+    // These keys put the two others on different pages.
+    for page in 0..3 {
+        ada.write((0..200).map(|n| set(format!("cfg/m{page}/{n}"), "")).collect()).await.unwrap();
+    }
+    let write_both = async |n: u64| {
+        ada.write(vec![set("cfg/a", &n.to_string()), set("cfg/z", &n.to_string())]).await.unwrap();
+    };
+    write_both(0).await;
+
+    let write = async {
+        for n in 1.. {
+            write_both(n).await;
+        }
+    };
+    let read = async {
+        for _ in 0..5 {
+            let all = env.run("keys cfg/ --format json").await.exits(0).json();
+            assert_eq!((&all["a"], all.as_object().unwrap().len()), (&all["z"], 602));
+            let named = env.run("get cfg/a cfg/m0/0 cfg/m0/1 cfg/z --format json").await.exits(0).json();
+            assert_eq!(named["cfg/a"], named["cfg/z"]);
+        }
+    };
+    tokio::select! {
+        () = write => {}
+        () = read => {}
+    }
+}
+
+#[tokio::test]
 async fn a_document_is_imported_only_with_its_format_and_keeps_the_rules_of_an_import() {
     let env = TestEnv::new();
     let [ada] = env.overlay(["ada"]).await;
