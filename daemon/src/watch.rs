@@ -57,6 +57,11 @@ impl WatchFeed {
         self.latest.track_replication(now, gossip);
     }
 
+    /// Records how far each of the latest writes has spread. Call this once a second.
+    pub(crate) fn sample(&mut self, now: WallTime, gossip: &Gossip) {
+        self.latest.sample(now, gossip);
+    }
+
     /// The latest writes, and which members have them.
     pub(crate) fn latest(&self, limit: usize, gossip: &Gossip, names: &Names) -> Writes {
         self.latest.list(limit, gossip, names)

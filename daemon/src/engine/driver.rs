@@ -258,6 +258,7 @@ impl Driver {
         self.update_gauges(now);
         self.update_joining();
         self.recorder.sample(now, clock::wall(), &self.node);
+        self.watch.sample(clock::wall(), self.node.gossip());
         self.reporter.on_second(now, clock::wall(), &self.node);
         self.cancel_abandoned_requests(now);
 

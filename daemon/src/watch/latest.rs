@@ -1,11 +1,14 @@
 //! The latest writes, each with the members that are known to have received it.
 
+mod stages;
+
 use crate::roster::Names;
 use chinwag_api::{AppliedOp, Change, LatestWrite, Writes};
 use chinwag_base::limits::{LATEST_VALUE_BYTES_MAX, LATEST_WRITES_MAX};
 use chinwag_base::{NodeId, WallTime};
 use chinwag_crdt::{ChangeKind, Dot};
 use chinwag_gossip::Gossip;
+use stages::{Spread, Stages};
 use std::collections::VecDeque;
 
 /// Maximum number of members that `lacked_by` names. The counts `on` and `of` cover all members.
@@ -25,13 +28,14 @@ pub(crate) struct LatestWrites {
 #[derive(Debug)]
 struct TrackedWrite {
     dot: Dot,
-    /// The write as the API returns it. Its fields `on`, `of` and `lacked_by` are filled in by
+    /// The write as the API returns it. Its fields `on`, `of`, `lacked_by` and `stages` are filled in by
     /// `LatestWrites::list`.
     shown: LatestWrite,
     /// The time from the write until this node applied it.
     age_ms: u64,
     /// The number of members, including this node, when all had acknowledged the change.
     members: Option<u64>,
+    stages: Stages,
 }
 
 impl LatestWrites {
@@ -62,8 +66,9 @@ impl LatestWrites {
             of: 0,
             after_ms: None,
             lacked_by: Vec::new(),
+            stages: Vec::new(),
         };
-        self.changes.push_back(TrackedWrite { dot, shown, age_ms, members: None });
+        self.changes.push_back(TrackedWrite { dot, shown, age_ms, members: None, stages: Stages::default() });
 
         if self.changes.len() > LATEST_WRITES_MAX {
             self.changes.pop_front();
@@ -91,6 +96,14 @@ impl LatestWrites {
         }
     }
 
+    /// Records how far each change has spread, until all members have it. Call this once a second.
+    pub(crate) fn sample(&mut self, now: WallTime, gossip: &Gossip) {
+        for change in self.changes.iter_mut().filter(|change| !change.stages.is_complete()) {
+            let spread = Spread::new(gossip.holders(change.dot, FIRST_ID));
+            change.stages.record(change.shown.at_unix_ms, now.unix_ms(), spread);
+        }
+    }
+
     /// The newest changes, at most `limit`.
     pub(crate) fn list(&self, limit: usize, gossip: &Gossip, names: &Names) -> Writes {
         let shown = self.changes.iter().rev().take(limit).map(|change| {
@@ -109,6 +122,7 @@ impl LatestWrites {
                     .take(LACKING_MEMBERS_LISTED_MAX)
                     .map(|(id, _)| names.label(id))
                     .collect(),
+                stages: change.stages.list(&Spread::new(gossip.holders(change.dot, FIRST_ID)), names),
                 ..change.shown.clone()
             }
         });

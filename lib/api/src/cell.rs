@@ -330,6 +330,9 @@ pub struct CellsQuery {
     /// A [`Pattern`](crate::Pattern) that selects keys; all keys if absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pattern: Option<String>,
+    /// Only keys that contain this text, in which no character is special.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub contains: Option<String>,
     /// Only keys with concurrent values or types, as for [`KeysQuery`].
     #[serde(default, deserialize_with = "crate::paths::flag", skip_serializing_if = "std::ops::Not::not")]
     pub conflicts: bool,

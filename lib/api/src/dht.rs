@@ -324,6 +324,12 @@ pub struct DhtRecordsQuery {
     /// A [`Pattern`](crate::Pattern) that selects records by key or hash; all records if absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pattern: Option<String>,
+    /// Only records whose key or hash contains this text, in which no character is special.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub contains: Option<String>,
+    /// Only records of this type.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub kind: Option<DhtKind>,
     /// The page size, capped at [`DHT_PAGE_MAX`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub limit: Option<u32>,
@@ -333,7 +339,7 @@ pub struct DhtRecordsQuery {
 }
 
 /// The reply to `GET /v1/dht/records`: one page of this daemon's own records, in the order of their Kademlia
-/// ids. A page can be empty and still not be the last.
+/// ids.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DhtRecords {
     /// The records.

@@ -143,4 +143,21 @@ pub struct LatestWrite {
     /// The names of members that are not known to have the write. A long list is truncated.
     #[serde(default)]
     pub lacked_by: Vec<String>,
+    /// The counts at earlier times, oldest first. Empty if they have always been the present ones.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub stages: Vec<WriteStage>,
+}
+
+/// The members that were known to have a change, from one time until the next stage. The daemon samples them
+/// each second until all members have the change, and keeps the last 16 stages.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct WriteStage {
+    /// The beginning of the stage, by this daemon's clock.
+    pub since_unix_ms: u64,
+    /// The number of members known to have the write, including this daemon.
+    pub on: u64,
+    /// The number of all members, online or not.
+    pub of: u64,
+    /// The names of members that were not known to have the write. A long list is truncated.
+    pub lacked_by: Vec<String>,
 }

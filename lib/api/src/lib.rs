@@ -26,7 +26,7 @@
 //! | `GET /v1/timeline?since_unix_s=&rows=REV` | [`History`] |
 //! | `GET /v1/writes?limit=` | [`Writes`] |
 //! | `GET /v1/keys/KEY?json&field=&siblings&token=` | [`Cell`] |
-//! | `GET /v1/keys?values&pattern=&conflicts&siblings&limit=&cursor=&token=` | [`Cells`] |
+//! | `GET /v1/keys?values&pattern=&contains=&conflicts&siblings&limit=&cursor=&token=` | [`Cells`] |
 //! | `GET /v1/keys?pattern=&conflicts&limit=&cursor=&token=` | [`Keys`] |
 //! | `GET /v1/keys/KEY?field=&token=` | the plain value |
 //! | `PUT /v1/keys/KEY?field=&wait=&ttl_ms=&ephemeral`, the value as its body; `DELETE /v1/keys/KEY?field=&wait=&undo` | [`WriteReply`] |
@@ -71,7 +71,7 @@
 //! | `GET /v1/dht/blobs/HASH?timeout_ms=` | the blob, as `application/octet-stream` |
 //! | `GET /v1/dht/positions` | [`DhtPositions`] |
 //! | `GET /v1/dht/buckets` | [`DhtBuckets`] |
-//! | `GET /v1/dht/records?pattern=&limit=&cursor=` | [`DhtRecords`] |
+//! | `GET /v1/dht/records?pattern=&contains=&kind=&limit=&cursor=` | [`DhtRecords`] |
 //! | `POST /v1/lab/cut` [`LabCut`] | [`LabCut`] |
 //! | `GET /metrics` | OpenMetrics text |
 //! | `GET /healthz`, `GET /readyz` | 200 or 503, with [`Health`] |
@@ -158,7 +158,7 @@ pub use file::{
 pub use grants::{EvictRequest, Evicted, GrantRequest, GrantRow, Grants, Renewed};
 pub use history::{
     History, HistoryColumns, HistoryMember, HistoryQuery, HistoryRows, HistorySince, LatestWrite,
-    WholeHistory, Writes, WritesQuery,
+    WholeHistory, WriteStage, Writes, WritesQuery,
 };
 pub use import::{Existing, ImportFormat, ImportQuery, Imported, KeyList, PlannedChange, SkipReason};
 pub use index::{Endpoint, Index};

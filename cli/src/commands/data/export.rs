@@ -83,7 +83,7 @@ async fn note_files_and_records(
 
 /// Whether this member stores a DHT record with a value. Blobs don't count, because files consist of them.
 async fn has_records(client: &Client, pattern: Option<String>) -> Result<bool, Failure> {
-    let mut query = DhtRecordsQuery { pattern, limit: None, cursor: None };
+    let mut query = DhtRecordsQuery { pattern, ..DhtRecordsQuery::default() };
     loop {
         let page = client.dht_records(&query).await?;
         if page.records.iter().any(|record| record.kind == DhtKind::Register) {

@@ -34,7 +34,7 @@ const COLUMNS: [(&str, Align); 6] = [
 impl LsArgs {
     pub(super) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
         let client = context.client()?;
-        let mut query = DhtRecordsQuery { pattern: self.pattern, limit: None, cursor: None };
+        let mut query = DhtRecordsQuery { pattern: self.pattern, ..DhtRecordsQuery::default() };
         let mut all = DhtRecords { records: Vec::new(), next: None, unasked: Vec::new() };
         loop {
             let left = (self.limit as usize).saturating_sub(all.records.len());

@@ -26,6 +26,8 @@ const ID_DIGITS: usize = 16;
 /// A client's request for a page.
 pub(super) struct PageQuery {
     pub(super) pattern: Pattern,
+    /// Only keys that contain this text.
+    pub(super) contains: String,
     /// Only keys with concurrent values or types.
     pub(super) conflicts: bool,
     pub(super) cursor: Option<String>,
@@ -116,7 +118,7 @@ impl<T> Scan<T> {
         replica: &Replica,
         to_row: impl Fn(&View<'_>, &Key) -> Option<Row<T>>,
     ) -> Result<End, Failure> {
-        let PageQuery { pattern, conflicts, limit, limit_max, .. } = &self.query;
+        let PageQuery { pattern, contains, conflicts, limit, limit_max, .. } = &self.query;
         let limit = limit.unwrap_or(*limit_max).clamp(1, *limit_max) as usize;
         let view = match self.view {
             Some(id) => replica.continue_view(id, pattern.prefix(), &self.start).ok_or_else(closed_view)?,
@@ -134,7 +136,7 @@ impl<T> Scan<T> {
                 return Ok(End::Step);
             }
             let mut row = None;
-            if is_listed(pattern, key.as_str()) {
+            if key.as_str().contains(contains.as_str()) && is_listed(pattern, key.as_str()) {
                 if self.items.len() == limit || self.bytes >= CELLS_PAGE_BYTES_MAX {
                     return Ok(End::Page);
                 }

@@ -195,11 +195,12 @@ pub(crate) async fn cells(state: &State, query: CellsQuery) -> Result<Cells, Fai
 
 /// Like [`cells`], but reads from the given engine, so that a caller gets all pages from the same engine.
 pub(crate) async fn cells_of(engine: &Engine, query: CellsQuery) -> Result<Cells, Failure> {
-    let CellsQuery { pattern, conflicts, siblings, limit, cursor, token, timeout_ms } = query;
+    let CellsQuery { pattern, contains, conflicts, siblings, limit, cursor, token, timeout_ms } = query;
     let pattern = parse_pattern(pattern.as_deref())?;
     wait_until_visible(engine, token.as_ref(), timeout_ms).await?;
 
-    let query = PageQuery { pattern, conflicts, cursor, limit, limit_max: CELLS_PAGE_MAX };
+    let contains = contains.unwrap_or_default();
+    let query = PageQuery { pattern, contains, conflicts, cursor, limit, limit_max: CELLS_PAGE_MAX };
     let to_row = move |view: &View<'_>, names: &Names, key: &Key| {
         let KeyRead { content, version, expiries } = view.read(key)?;
         let cell = Cell { version, ..to_api_cell(key, to_content(names, &content, siblings), &expiries) };
@@ -216,7 +217,7 @@ pub(crate) async fn keys(state: &State, query: KeysQuery) -> Result<Keys, Failur
     let pattern = parse_pattern(pattern.as_deref())?;
     wait_until_visible(&engine, token.as_ref(), timeout_ms).await?;
 
-    let query = PageQuery { pattern, conflicts, cursor, limit, limit_max: KEYS_PAGE_MAX };
+    let query = PageQuery { pattern, contains: String::new(), conflicts, cursor, limit, limit_max: KEYS_PAGE_MAX };
     let to_row = |view: &View<'_>, _: &Names, key: &Key| {
         let item = KeyRow { kind: kind_of(&view.kinds(key))?, key: key.to_string() };
         Some(Row { item, bytes: 0, values: 1 })

@@ -194,8 +194,15 @@ async fn a_cells_request_encodes_its_paging_query() {
     let token = Some(Token::from("t,u"));
     let timeout_ms = Some(9);
     let pattern = Some("a/".into());
-    let query =
-        CellsQuery { pattern, conflicts: false, siblings: true, limit: Some(1), cursor, token, timeout_ms };
+    let query = CellsQuery {
+        pattern,
+        siblings: true,
+        limit: Some(1),
+        cursor,
+        token,
+        timeout_ms,
+        ..CellsQuery::default()
+    };
     assert_eq!(Client::new(&socket).cells(&query).await, Ok(page));
     assert_eq!(
         fake.requests()[0].path,

@@ -1,0 +1,107 @@
+//! How far a write had spread at earlier times, so that the web page can show a past moment.
+
+use crate::roster::Names;
+use chinwag_api::WriteStage;
+use chinwag_base::NodeId;
+use std::collections::VecDeque;
+
+/// The stages that are kept of one write. Members that return within the same second share a stage.
+const STAGES_MAX: usize = 16;
+
+/// The members that have a write, and the first of those that lack it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Spread {
+    on: u64,
+    of: u64,
+    lacking: Vec<NodeId>,
+}
+
+impl Spread {
+    /// Counts this node, and the other members with whether each has the write.
+    pub(super) fn new(others: impl Iterator<Item = (NodeId, bool)>) -> Self {
+        let mut spread = Spread { on: 1, of: 1, lacking: Vec::new() };
+        for (id, has) in others {
+            spread.of += 1;
+            if has {
+                spread.on += 1;
+            } else if spread.lacking.len() < super::LACKING_MEMBERS_LISTED_MAX {
+                spread.lacking.push(id);
+            }
+        }
+        spread
+    }
+}
+
+/// Each spread that a write has had, with the Unix time in milliseconds at which it began, oldest first.
+#[derive(Debug, Default)]
+pub(super) struct Stages(VecDeque<(u64, Spread)>);
+
+impl Stages {
+    /// Whether all members had the write at the last sample.
+    pub(super) fn is_complete(&self) -> bool {
+        self.0.back().is_some_and(|(_, spread)| spread.lacking.is_empty())
+    }
+
+    /// Records a sample. The first one counts from the time at which the write became visible.
+    pub(super) fn record(&mut self, visible_unix_ms: u64, now_unix_ms: u64, spread: Spread) {
+        let since_unix_ms = match self.0.back() {
+            None => visible_unix_ms,
+            Some((_, last)) if *last == spread => return,
+            Some(_) => now_unix_ms,
+        };
+        if self.0.len() == STAGES_MAX {
+            self.0.pop_front();
+        }
+        self.0.push_back((since_unix_ms, spread));
+    }
+
+    /// The stages for the API; none if the write has only ever had the spread `present`.
+    pub(super) fn list(&self, present: &Spread, names: &Names) -> Vec<WriteStage> {
+        if self.0.iter().all(|(_, spread)| spread == present) {
+            return Vec::new();
+        }
+        let stage = |(since_unix_ms, spread): &(u64, Spread)| WriteStage {
+            since_unix_ms: *since_unix_ms,
+            on: spread.on,
+            of: spread.of,
+            lacked_by: spread.lacking.iter().map(|id| names.label(id)).collect(),
+        };
+        self.0.iter().map(stage).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A write that `holders` of 20 other members have.
+    fn spread(holders: u8) -> Spread {
+        Spread::new((0..20).map(|n| (NodeId::from_bytes([n; 32]), n < holders)))
+    }
+
+    fn times_and_counts(stages: &Stages) -> Vec<(u64, u64)> {
+        stages.0.iter().map(|(since, spread)| (*since, spread.on)).collect()
+    }
+
+    #[test]
+    fn a_stage_begins_when_the_spread_changes() {
+        let mut stages = Stages::default();
+        for (now, holders) in [(1_000, 3), (2_000, 3), (3_000, 19)] {
+            stages.record(400, now, spread(holders));
+            assert!(!stages.is_complete());
+        }
+        stages.record(400, 4_000, spread(20));
+        assert!(stages.is_complete());
+        assert_eq!(times_and_counts(&stages), [(400, 4), (3_000, 20), (4_000, 21)]);
+    }
+
+    #[test]
+    fn only_the_latest_stages_are_kept() {
+        let mut stages = Stages::default();
+        for holders in 0..=20 {
+            stages.record(0, u64::from(holders), spread(holders));
+        }
+        let kept = times_and_counts(&stages);
+        assert_eq!((kept.len(), kept[0]), (STAGES_MAX, (5, 6)));
+    }
+}
