@@ -22,6 +22,7 @@ use crate::render::fold::{Burst, Folded};
 use crate::render::log::LogFormat;
 use crate::render::output::{Output, Tone};
 use crate::render::time::now_unix_ms;
+use crate::web::LabCutChange;
 pub(crate) use child::DaemonOptions;
 use child::{Child, Line, Log};
 use chinwag_api::{Digest, Exit, Failure, InviteRequest, Kind, NodeEvent, Schema, Status, from_json, human};
@@ -83,6 +84,8 @@ pub(crate) struct Lab {
     options: DaemonOptions,
     /// The labels of the daemons on one side of the simulated partition; empty without a partition.
     cut: Vec<String>,
+    /// The latest changes of `cut`, oldest first.
+    cuts: Vec<LabCutChange>,
     log: Log,
     has_passed: bool,
 }
@@ -96,6 +99,7 @@ impl Lab {
             count,
             options,
             cut: Vec::new(),
+            cuts: Vec::new(),
             log: Log::new(),
             has_passed: false,
         }

@@ -9,7 +9,9 @@ mod guard;
 mod lab;
 mod proxy;
 
-pub(crate) use lab::{LabAction, LabControl, LabProcess, LabState, LabValues, MemberValues, lab_routes};
+pub(crate) use lab::{
+    LabAction, LabControl, LabCutChange, LabProcess, LabState, LabValues, MemberValues, lab_routes,
+};
 pub(crate) use proxy::{Daemons, proxy};
 
 use axum::http::{HeaderValue, StatusCode, header};
@@ -39,6 +41,7 @@ const FILES: &[(&str, &str)] = files![
     "index.html",
     "app.css",
     "app.js",
+    "calls.js",
     "dht.js",
     "draw.js",
     "files.js",
@@ -47,6 +50,7 @@ const FILES: &[(&str, &str)] = files![
     "keys.js",
     "lab.js",
     "member.js",
+    "moments.js",
     "overview.js",
     "phi.js",
     "reach.js",
@@ -55,6 +59,7 @@ const FILES: &[(&str, &str)] = files![
     "strip.js",
     "text.js",
     "summary.js",
+    "token.js",
     "view.js"
 ];
 

@@ -8,8 +8,10 @@ use super::dir::io_failure;
 use super::socket::LabSocket;
 use super::{Lab, POLL_INTERVAL};
 use crate::render::text;
+use crate::render::time::now_unix_ms;
 use crate::web::{
-    Daemons, LabAction, LabControl, LabProcess, LabState, LabValues, MemberValues, Server, lab_routes,
+    Daemons, LabAction, LabControl, LabCutChange, LabProcess, LabState, LabValues, MemberValues, Server,
+    lab_routes,
 };
 use chinwag_api::runtime::Runtime;
 use chinwag_api::{CellQuery, Client, Content, Failure, Kind, WriteOp, WriteRequest};
@@ -25,6 +27,8 @@ const JOBS_MAX: usize = 64;
 const ANSWER_TIMEOUT: Duration = Duration::from_millis(2_500);
 /// The timeout for all daemons to confirm a partition.
 const CUT_TIMEOUT: Duration = Duration::from_secs(10);
+/// The most cuts and heals that the lab remembers for its page. They fit a reply of its socket.
+const CUT_CHANGES_MAX: usize = 256;
 /// The keys that the page's button *Write* changes, and that each member's row shows.
 const GREETING: &str = "greeting";
 const VISITS: &str = "visits";
@@ -225,14 +229,19 @@ impl Lab {
             runs: child.is_running(),
             paused: child.is_paused(),
         };
-        let inside = self.children.iter().filter(|child| self.is_in_cut(child.label()));
-        let mut cut = Vec::from_iter(inside.map(|child| child.name().to_owned()));
-        cut.sort();
         LabState {
             seen_by: self.children[0].name().to_owned(),
-            cut,
+            cut: self.names_in_cut(),
+            cuts: self.cuts.clone(),
             members: self.children.iter().map(process).collect(),
         }
+    }
+
+    fn names_in_cut(&self) -> Vec<String> {
+        let inside = self.children.iter().filter(|child| self.is_in_cut(child.label()));
+        let mut names = Vec::from_iter(inside.map(|child| child.name().to_owned()));
+        names.sort();
+        names
     }
 
     fn cut(&mut self, names: &[String]) -> Result<(), Failure> {
@@ -250,6 +259,11 @@ impl Lab {
 
     fn set_cut(&mut self, side: Vec<String>) -> Result<(), Failure> {
         self.cut = side;
+        if self.cuts.len() == CUT_CHANGES_MAX {
+            self.cuts.remove(0);
+        }
+        self.cuts.push(LabCutChange { at_unix_ms: now_unix_ms(), side: self.names_in_cut() });
+
         for number in 0..self.children.len() {
             let ids = self.other_side(self.children[number].label());
             let child = &mut self.children[number];

@@ -39,7 +39,18 @@ pub(crate) struct LabState {
     pub(crate) seen_by: String,
     /// The members on one side of the simulated partition; empty without a partition.
     pub(crate) cut: Vec<String>,
+    /// The latest cuts and heals, oldest first, from which the page draws an earlier moment.
+    #[serde(default)]
+    pub(crate) cuts: Vec<LabCutChange>,
     pub(crate) members: Vec<LabProcess>,
+}
+
+/// A change of the simulated partition.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct LabCutChange {
+    pub(crate) at_unix_ms: u64,
+    /// The members on one side; empty for a heal.
+    pub(crate) side: Vec<String>,
 }
 
 /// The actual state of a lab daemon's process, regardless of what the other members' failure detectors

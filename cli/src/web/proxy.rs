@@ -31,9 +31,11 @@ const FORWARDED_READ_PATHS: [&str; 10] = [
     paths::DHT_POSITIONS,
     paths::DHT_RECORDS,
 ];
-/// The forwarded read paths that are followed by a member's name or a key, as in `/v1/explain/NAME`.
-const FORWARDED_READ_PATHS_WITH_NAME: [&str; 6] =
-    [paths::EXPLAIN, paths::DIFF, paths::TRACE, paths::PAST, paths::DHT_FIND_CELL, paths::DHT_FIND_BLOB];
+/// The forwarded read paths that are followed by a member's name or a hash, as in `/v1/explain/NAME`.
+const FORWARDED_READ_PATHS_WITH_NAME: [&str; 3] = [paths::EXPLAIN, paths::DIFF, paths::DHT_FIND_BLOB];
+/// The forwarded read paths that are followed by a key. A browser removes `.` and `..` from a path, even if
+/// they are escaped, so the page sends `/v1/trace?key=KEY` for `/v1/trace/KEY`.
+const FORWARDED_READ_PATHS_WITH_KEY: [&str; 3] = [paths::TRACE, paths::PAST, paths::DHT_FIND_CELL];
 /// The forwarded paths that get [`MEMBERS_TIMEOUT`].
 const PATHS_THAT_QUERY_MEMBERS: [&str; 5] =
     [paths::REACH, paths::TRACE, paths::FILES, paths::DHT_FIND_CELL, paths::DHT_FIND_BLOB];
@@ -48,7 +50,7 @@ pub(crate) trait Daemons: Clone + Send + Sync + 'static {
 /// Other API paths, such as `write`, `leave` or `invite`, are not forwarded.
 pub(crate) fn proxy<D: Daemons>(daemons: D) -> Router {
     let mut router = Router::new();
-    for path in FORWARDED_READ_PATHS {
+    for path in FORWARDED_READ_PATHS.into_iter().chain(FORWARDED_READ_PATHS_WITH_KEY) {
         router = router.route(path, get(read::<D>));
     }
     for path in FORWARDED_READ_PATHS_WITH_NAME {
@@ -62,31 +64,42 @@ async fn read<D: Daemons>(
     RawQuery(query): RawQuery,
     uri: Uri,
 ) -> Result<impl IntoResponse, ErrorResponse> {
-    let (name, query) = split_daemon_name(query.as_deref().unwrap_or_default())?;
+    let (name, query) = take_parameter(query.as_deref().unwrap_or_default(), "as")?;
+    let target = daemon_target(uri.path(), &query)?;
     let waits = PATHS_THAT_QUERY_MEMBERS.iter().any(|path| uri.path().starts_with(path));
     let timeout = if waits { MEMBERS_TIMEOUT } else { ANSWER_TIMEOUT };
     let client = daemons.find(name.as_deref()).await?.with_timeout(timeout);
-    let reply = client.forward(&format!("{}{query}", uri.path()), REPLY_BYTES_MAX).await?;
+    let reply = client.forward(&target, REPLY_BYTES_MAX).await?;
     Ok(([(header::CONTENT_TYPE, "application/json")], reply))
 }
 
-/// Splits a query into the daemon name from `as=NAME`, and the remaining query to forward, including its `?`.
-fn split_daemon_name(query: &str) -> Result<(Option<String>, String), Failure> {
-    let mut name = None;
-    let mut rest = String::new();
+/// The path and query that the daemon gets for those of the page.
+fn daemon_target(path: &str, query: &str) -> Result<String, Failure> {
+    let mut target = path.to_owned();
+    let mut query = query.to_owned();
+    if FORWARDED_READ_PATHS_WITH_KEY.contains(&path) {
+        let (key, rest) = take_parameter(&query, "key")?;
+        let key = key.ok_or_else(|| Failure::new(Kind::BadRequest, "this path needs `key` in its query"))?;
+        target = format!("{path}/{}", paths::escape(&key));
+        query = rest;
+    }
+    Ok(if query.is_empty() { target } else { format!("{target}?{query}") })
+}
+
+/// Splits a query into the value of the parameter `name`, and the remaining query.
+fn take_parameter(query: &str, name: &str) -> Result<(Option<String>, String), Failure> {
+    let mut value = None;
+    let mut rest = Vec::new();
     for pair in query.split('&').filter(|pair| !pair.is_empty()) {
-        match pair.strip_prefix("as=") {
-            Some(escaped) => {
-                let invalid = || Failure::new(Kind::BadRequest, "`as` is not the name of a member");
-                name = Some(paths::unescape(escaped).ok_or_else(invalid)?.into_owned());
+        match pair.split_once('=') {
+            Some((given, escaped)) if given == name => {
+                let invalid = || Failure::new(Kind::BadRequest, format!("`{name}` has an invalid escape"));
+                value = Some(paths::unescape(escaped).ok_or_else(invalid)?.into_owned());
             }
-            None => {
-                rest.push(if rest.is_empty() { '?' } else { '&' });
-                rest.push_str(pair);
-            }
+            _ => rest.push(pair),
         }
     }
-    Ok((name, rest))
+    Ok((value, rest.join("&")))
 }
 
 #[cfg(test)]
@@ -95,10 +108,18 @@ mod tests {
 
     #[test]
     fn the_daemon_name_in_the_as_parameter_is_split_off_the_forwarded_query() {
-        let split = |query| split_daemon_name(query).unwrap();
+        let split = |query| take_parameter(query, "as").unwrap();
         assert_eq!(split(""), (None, String::new()));
-        assert_eq!(split("siblings&limit=3"), (None, "?siblings&limit=3".into()));
-        assert_eq!(split("limit=3&as=b%20c&after=x"), (Some("b c".into()), "?limit=3&after=x".into()));
-        assert!(split_daemon_name("as=%ff").is_err());
+        assert_eq!(split("siblings&limit=3"), (None, "siblings&limit=3".into()));
+        assert_eq!(split("limit=3&as=b%20c&after=x"), (Some("b c".into()), "limit=3&after=x".into()));
+        assert!(take_parameter("as=%ff", "as").is_err());
+    }
+
+    #[test]
+    fn a_key_moves_from_the_query_into_one_segment_of_the_path() {
+        assert_eq!(daemon_target(paths::TRACE, "key=..").unwrap(), "/v1/trace/..");
+        assert_eq!(daemon_target(paths::PAST, "key=../stop&field=a").unwrap(), "/v1/past/..%2Fstop?field=a");
+        assert_eq!(daemon_target(paths::KEYS, "key=a").unwrap(), "/v1/keys?key=a");
+        assert!(daemon_target(paths::PAST, "").is_err());
     }
 }

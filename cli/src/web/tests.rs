@@ -190,11 +190,8 @@ async fn the_proxy_forwards_only_allowed_read_endpoints() {
         "/v1/files",
         "/v1/dht/positions",
         "/v1/dht/records",
-        "/v1/dht/find/cell/KEY",
         "/v1/dht/find/blob/HASH",
         "/v1/diff/NAME",
-        "/v1/trace/KEY",
-        "/v1/past/KEY",
     ];
 
     for endpoint in chinwag_api::Index::all().endpoints {
@@ -211,6 +208,11 @@ async fn the_proxy_forwards_only_allowed_read_endpoints() {
         let path = format!("{path}?limit=3&siblings");
         let answer = server.send_as_page("GET", &path, "").await;
         assert!(answer.body.contains(&format!(r#""path":"{path}""#)), "{path}: {}", answer.body);
+    }
+
+    for path in ["/v1/trace", "/v1/past", "/v1/dht/find/cell"] {
+        let answer = server.send_as_page("GET", &format!("{path}?key=KEY&limit=3"), "").await;
+        assert!(answer.body.contains(&format!(r#""path":"{path}/KEY?limit=3""#)), "{path}: {}", answer.body);
     }
 
     for path in

@@ -3,6 +3,9 @@
 //! Each test starts one browser. Without Chromium the tests are skipped, except in CI.
 
 mod driver;
+mod moments;
+mod search;
+mod small_faults;
 
 use chinwag_api::runtime::Runtime;
 use chinwag_api::{Registration, paths};

@@ -1,4 +1,5 @@
 // The live view of an overlay, as one of its members sees it: polling, routing and drawing.
+import { Calls, isOutdated } from "./calls.js";
 import { dht } from "./dht.js";
 import { h, morph } from "./draw.js";
 import { files } from "./files.js";
@@ -6,11 +7,13 @@ import { History } from "./history.js";
 import { keys } from "./keys.js";
 import { member } from "./member.js";
 import { lab, observerSwitch } from "./lab.js";
+import { Moments } from "./moments.js";
 import { now } from "./overview.js";
 import { reach } from "./reach.js";
-import { request, MEMBERS_TIMEOUT_MS, FetchError, takeToken } from "./server.js";
+import { request, MEMBERS_TIMEOUT_MS, FetchError } from "./server.js";
 import { services } from "./services.js";
-import { brief } from "./text.js";
+import { brief, dated } from "./text.js";
+import { takeToken, waitForToken } from "./token.js";
 import { opening } from "./view.js";
 
 /** The polling interval. */
@@ -33,6 +36,8 @@ const page = {
   /** The latest replies by name, each with its `path` and the time of its arrival. */
   replies: {},
   history: null,
+  /** Whether the page has asked the daemon without a break since its last history, and so knows when it did not run. */
+  isWatching: false,
   /** The reason why the last request failed. */
   failure: null,
   reason: "",
@@ -54,8 +59,6 @@ const page = {
   recordFilter: "",
   /** The values that each member of a lab reported last, by name. `isStale` if it did not answer the latest request. */
   held: new Map(),
-  /** The time at which the state's digest last changed. */
-  changed: 0,
 
   /** The latest reply by this name, unless it is an error or belongs to another path. */
   reply(name, path) {
@@ -81,26 +84,32 @@ const page = {
 
   set(changes) {
     Object.assign(this, changes);
+    if (shownScreen.hasPast) moments.current = this.at == null ? null : { at: this.at, span: this.span, hash: location.hash };
     draw();
   },
 
   /** Moves the page to a moment, or back to the present. */
   show(t) {
+    const wasLive = this.at == null;
     this.set({ at: t == null || t >= this.history[this.span].last(this.until) ? null : t });
+    // The past needs a longer list of writes.
+    if (wasLive && this.at != null) refresh();
   },
 
   /** Sends a request that involves other members, and may take seconds. */
-  async call(name, path) {
-    if (calls.has(name)) return;
-    calls.add(name);
-    const { observer } = this;
-    const { replies } = await read({ [name]: path }, MEMBERS_TIMEOUT_MS);
-    calls.delete(name);
-    if (observer === this.observer) Object.assign(this.replies, replies);
-    draw();
-  },
+  call: (name, path) => calls.start(name, path),
 
-  isCalling: (name) => calls.has(name),
+  isCalling: (name) => calls.isRunning(name),
+
+  /**
+   * The latest answer for this very path, or null. Sends the request if there is none, or if it is out of date. While the
+   * daemon does not answer, only the poll asks it.
+   */
+  ask(name, path, freshness = {}) {
+    const known = this.replies[name]?.path === path ? this.replies[name] : null;
+    if (!this.failure && (!known || isOutdated(known, freshness))) calls.start(name, path, freshness.version);
+    return known;
+  },
 
   /** Asks the lab for an action, and shows what follows from it. */
   async act(path, body = {}) {
@@ -108,11 +117,16 @@ const page = {
     const reply = await request(`/lab/${path}`, { body, timeout: MEMBERS_TIMEOUT_MS }).catch(failed);
     this.refusal = reply.kind ? reply.message : null;
     if (reply.members) this.replies.lab = { path: "/lab", reply, at: Date.now() };
+    // The action has its effect in the present, and may have started the observer.
+    this.show(null);
+    failures = 0;
     refresh();
   },
 
   /** Shows the overlay as another member of the lab sees it. */
   observe(observer) {
+    calls.cancelAllBut("lab");
+    if (shownScreen.hasPast) moments.current = null;
     Object.assign(this, {
       observer,
       history: null,
@@ -123,15 +137,24 @@ const page = {
     refresh();
   },
 };
-const calls = new Set();
+const calls = new Calls(
+  (path, signal) => request(forObserver(path), { timeout: MEMBERS_TIMEOUT_MS, signal }),
+  (name, answer) => {
+    page.replies[name] = answer;
+    draw();
+  },
+);
+const moments = new Moments();
+
+/** In a lab, a path names the member that is asked. */
+function forObserver(path) {
+  if (!page.observer || path.startsWith("/lab")) return path;
+  return `${path}${path.includes("?") ? "&" : "?"}as=${encodeURIComponent(page.observer)}`;
+}
 
 /** Reads several paths at the same time: the replies by name, and the first error if some have none. */
-async function read(paths, timeout) {
-  const as = page.observer && `as=${encodeURIComponent(page.observer)}`;
-  const one = async ([name, path]) => {
-    const query = as && !path.startsWith("/lab") ? `${path.includes("?") ? "&" : "?"}${as}` : "";
-    return [name, { path, reply: await request(path + query, { timeout }), at: Date.now() }];
-  };
+async function read(paths) {
+  const one = async ([name, path]) => [name, { path, reply: await request(forObserver(path)), at: Date.now() }];
   const results = await Promise.allSettled(Object.entries(paths).map(one));
   const replies = Object.fromEntries(results.filter((result) => result.value).map((result) => result.value));
   return { replies, error: results.find((result) => result.reason)?.reason };
@@ -144,34 +167,43 @@ let failures = 0;
 /** Fetches the screen's data, draws it, and repeats a second later. A hidden page doesn't poll. */
 async function refresh() {
   clearTimeout(timer);
-  if (document.hidden) return;
   const mine = ++turn;
+  if (document.hidden) {
+    page.isWatching = false;
+    return;
+  }
   const began = performance.now();
-  const { reads, poll } = route().screen;
+  const { reads, poll, hasPast } = route().screen;
   poll?.(page);
+  // Only a lab's server has this path.
+  if (!page.replies.lab || isOutdated(page.replies.lab, {})) page.call("lab", "/lab");
   let wait = POLL_MS;
   try {
-    const { replies, error } = await read({ status: "/v1/status", ...reads(page) });
+    const history = `/v1/timeline${History.query(page.history)}`;
+    const { replies, error } = await read({ status: "/v1/status", history, ...reads(page) });
     // Another screen or another observer was chosen in the meantime.
     if (mine !== turn) return;
     if (replies.lab) page.replies.lab = replies.lab;
     if (error) throw error;
-    const refused = [replies.status, replies.history].find((each) => each?.reply.kind);
+    const refused = [replies.status, hasPast ? replies.history : null].find((each) => each?.reply.kind);
     if (refused) throw new FetchError("daemon", refused.reply.message);
-    if (replies.history) page.history = History.next(page.history, replies.history.reply, replies.status.reply.id);
+    // A former member has no history, but still has its keys.
+    const hasHistory = !replies.history.reply.kind;
+    if (hasHistory) page.history = History.next(page.history, replies.history.reply, replies.status.reply.id, page.isWatching);
+    page.isWatching = hasHistory;
     page.answered = Date.now();
-    if (replies.status.reply.digest !== page.replies.status?.reply.digest) page.changed = page.answered;
     Object.assign(page.replies, replies);
     failures = 0;
     page.failure = null;
     // The first replies can require another request.
-    const isWhole = ([name, path]) => name === "history" || page.replies[name]?.path === path;
+    const isWhole = ([name, path]) => page.replies[name]?.path === path;
     wait = Object.entries(reads(page)).every(isWhole) ? POLL_MS - (performance.now() - began) : 0;
   } catch (error) {
     if (!(error instanceof FetchError)) reportError(error);
     wait = RETRY_MS[Math.min(failures++, RETRY_MS.length - 1)];
     page.failure = error.failure ?? "daemon";
     page.reason = error.message;
+    if (page.failure !== "daemon") page.isWatching = false;
   }
   timer = setTimeout(refresh, Math.max(0, wait));
   draw();
@@ -186,7 +218,7 @@ function route() {
   } catch {
     // Typed by hand: it is taken as it is.
   }
-  const isKnown = name in SCREENS && (name !== "member" || argument);
+  const isKnown = Object.hasOwn(SCREENS, name) && (name !== "member" || argument);
   page.argument = (isKnown && argument) || null;
   return isKnown ? { name, screen: SCREENS[name] } : { name: "", screen: now };
 }
@@ -201,7 +233,7 @@ function draw() {
   if (!content && (page.failure || !main.querySelector("h1")))
     // In a lab, another member may still answer.
     content = [opening(page), page.reply("lab") && h("div.row.tools", observerSwitch(page))];
-  if (content) morph(main, h("main", { id: "main", tabindex: "-1" }, content));
+  if (content) morph(main, h("main", { id: "main", tabindex: "-1" }, !screen.hasPast && presentNote(), content));
   document.documentElement.toggleAttribute("data-lost", page.failure != null);
   morph(document.getElementById("bar"), bar(name, status));
   const heading = main.querySelector("h1")?.textContent.replace(/\.$/, "") ?? "chinwag";
@@ -211,6 +243,17 @@ function draw() {
   // Reading a width lays out the page, so it is read only when it can have changed.
   const next = `${name} ${innerWidth} ${main.querySelector(".strip") != null}`;
   if (next !== shape) measure(main, next);
+}
+
+/** For a user that comes from a past moment to a screen that has only the present. */
+function presentNote() {
+  if (!moments.current) return null;
+  const onclick = () => {
+    moments.revisit();
+    navigate();
+  };
+  const back = h("button", { onclick }, `Back to ${dated(moments.current.at * 1000)}`);
+  return h("p.row.present", { key: "present" }, "This view shows the present.", back);
 }
 
 function bar(screen, status) {
@@ -242,17 +285,43 @@ function measure(main, next) {
   if (Object.entries(sizes).some(([name, size]) => page[name] !== size)) page.set(sizes);
 }
 
-/** Only a lab's server has this path. */
-const findLab = () => page.call("lab", "/lab");
+let shownScreen;
 
-addEventListener("hashchange", () => {
-  if (takeToken()) findLab();
-  if (!route().screen.hasPast) page.at = null;
+/** Follows a change of the address. */
+function enter() {
+  // Another token belongs to another server, which may have a lab.
+  if (takeToken()) delete page.replies.lab;
+  const { screen } = route();
+  moments.enter(screen.hasPast === true);
+  const moment = screen.hasPast ? moments.current : null;
+  page.at = moment?.at ?? null;
+  page.span = moment?.span ?? page.span;
+  if (screen !== shownScreen) forgetReplies();
+  shownScreen = screen;
+}
+
+/** A screen must not show the replies of an earlier visit as the present. */
+function forgetReplies() {
+  calls.cancelAllBut("lab");
+  for (const [name, { at }] of Object.entries(page.replies)) {
+    // During a failure, the screens that share these say that they show the past.
+    const isCurrent = ["members", "writes"].includes(name) && (page.failure || Date.now() - at < 2 * POLL_MS);
+    if (!isCurrent && name !== "status" && name !== "lab") delete page.replies[name];
+  }
+}
+
+function navigate() {
+  enter();
   draw();
   document.getElementById("main").focus();
   scrollTo(0, 0);
   refresh();
-});
+}
+
+takeToken();
+await waitForToken();
+
+addEventListener("hashchange", navigate);
 addEventListener("resize", draw);
 document.querySelector(".skip").onclick = (event) => {
   event.preventDefault();
@@ -262,6 +331,5 @@ document.addEventListener("visibilitychange", refresh);
 // The strip moves on while there is no answer.
 setInterval(() => page.failure && page.history && !document.hidden && draw(), POLL_MS);
 
-takeToken();
-findLab();
+enter();
 refresh();

@@ -2,15 +2,16 @@
 import { h, isolated, time } from "./draw.js";
 import { bitsOf, distance, sharedBits, tree } from "./id-space.js";
 import { observerSwitch } from "./lab.js";
-import { literal } from "./server.js";
 import { brief, count, duration, list } from "./text.js";
-import { command, names, screenHead } from "./view.js";
+import { names, reason, screenHead, suggestion } from "./view.js";
 
 /** The pause between two searches for the holders, and the time that the members have to answer one. */
 const FIND_MS = 2000;
 /** The time for a lookup and the search after it. The page's server waits six seconds. */
 const LOOKUP_MS = 5500;
 const RECORDS_SHOWN = 8;
+/** The pause between two searches of this daemon's own records. */
+const RECORDS_MS = 2000;
 const BITS_SHOWN = 12;
 
 /** By a member's response: the words for its copy, and their class. */
@@ -32,18 +33,16 @@ const isHash = (target) => /^[0-9a-f]{64}$/i.test(target);
 const label = (target) => brief(target, isHash(target) ? 8 : 32);
 const href = (target) => `#/dht/${encodeURIComponent(target)}`;
 
-function recordPath(target) {
-  if (isHash(target)) return `/v1/dht/find/blob/${target}`;
+function recordPath(target, query) {
+  if (isHash(target)) return `/v1/dht/find/blob/${target}?${query}`;
   const key = target.startsWith(CELL_PREFIX) ? target.slice(CELL_PREFIX.length) : target;
-  return `/v1/dht/find/cell/${encodeURIComponent(key)}`;
+  return `/v1/dht/find/cell?key=${encodeURIComponent(key)}&${query}`;
 }
-const findPath = (page) => `${recordPath(page.argument)}?timeout_ms=${FIND_MS}`;
-const lookupPath = (page) => `${recordPath(page.argument)}?lookup&timeout_ms=${LOOKUP_MS}`;
+const findPath = (page) => recordPath(page.argument, `timeout_ms=${FIND_MS}`);
+const lookupPath = (page) => recordPath(page.argument, `lookup&timeout_ms=${LOOKUP_MS}`);
 
 /** A lookup dials members and is logged, so it runs once for each chosen record, and then only on request. */
 function lookUp(page) {
-  // This stays if no reply arrives.
-  page.replies.lookup = { path: lookupPath(page), reply: { kind: "timeout" } };
   page.call("lookup", lookupPath(page));
 }
 
@@ -74,7 +73,7 @@ function heading(page, members, found) {
     return [
       `${count(members.length, "member")} in the id space.`,
       `A record is stored on the members nearest to it. Enter any key to see which those are. ` +
-        `To store a record, type \`${command(page, "dht put motto hello")}\`.`,
+        `A put stores one. ${suggestion(page, "dht put motto hello")}`,
     ];
   if (found) return summary(page.argument, found);
   const record = isolated(label(page.argument));
@@ -83,11 +82,20 @@ function heading(page, members, found) {
   return [["The search for ", record, " failed."], [failed.reply.message, ...(failed.reply.because ?? [])].join(": ")];
 }
 
+/** This daemon's records of one kind that contain the field's text, with one more than is shown; null until they arrive. */
+function search(page, kind) {
+  const path = `/v1/dht/records?kind=${kind}&limit=${RECORDS_SHOWN + 1}&contains=${encodeURIComponent(page.recordFilter)}`;
+  return page.ask(`${kind}s`, path, { maxAge_ms: RECORDS_MS })?.reply;
+}
+
 /** A field for any key, and links to this daemon's own records. No member has a list of all records. */
 function picker(page) {
-  const { records = [], next } = page.reply("records") ?? {};
-  const keys = records.filter(({ kind }) => kind === "register").map(({ key }) => key);
-  const hashes = records.filter(({ kind }) => kind === "blob").map(({ hash }) => hash);
+  // The chunks of files would outnumber the keys in a common list.
+  const replies = [search(page, "register"), search(page, "blob")];
+  const failure = replies.find((reply) => reply?.kind);
+  const keys = replies[0]?.records?.map(({ key }) => key) ?? [];
+  const hashes = replies[1]?.records?.map(({ hash }) => hash) ?? [];
+  const isAbsent = page.recordFilter && replies.every((reply) => reply?.records?.length === 0);
   const spelled = (key) => (isHash(key) || key.startsWith(CELL_PREFIX) ? CELL_PREFIX + key : key);
   const targets = [...keys.sort().map(spelled), ...hashes];
   const link = (target) =>
@@ -112,7 +120,9 @@ function picker(page) {
     h("button", "Find"),
     targets.length > 0 && h("span.muted", `Stored on ${page.reply("status").name}:`),
     targets.slice(0, RECORDS_SHOWN).map(link),
-    (targets.length > RECORDS_SHOWN || next != null) && h("span.muted", "Type how a key begins to see more."),
+    targets.length > RECORDS_SHOWN && h("span.muted", "Type a part of a key or hash to see others."),
+    isAbsent && h("span.muted", `No record on ${page.reply("status").name} matches. Find asks the other members.`),
+    failure && h("span.muted", isolated(failure.message)),
   );
 }
 
@@ -211,32 +221,31 @@ function lookupResult(page, lookup) {
 
 function lookupLine(page, lookup) {
   const onclick = () => {
-    if (!page.isCalling("lookup")) lookUp(page);
+    lookUp(page);
     page.set({});
   };
   return h("div.lookup", h("p", lookupResult(page, lookup)), h("button", { onclick }, "Look up again"));
 }
 
 export const dht = {
-  reads: (page) => ({
-    positions: "/v1/dht/positions",
-    records: `/v1/dht/records?pattern=${literal(page.recordFilter)}*`,
-  }),
+  reads: () => ({ positions: "/v1/dht/positions" }),
   poll(page) {
-    if (page.argument == null) return;
+    if (page.argument == null || page.failure) return;
     const { found, lookup } = page.replies;
-    if (lookup?.path !== lookupPath(page) && !page.isCalling("lookup")) lookUp(page);
+    if (lookup?.path !== lookupPath(page)) lookUp(page);
     if (found?.path !== findPath(page) || Date.now() - found.at > FIND_MS) page.call("found", findPath(page));
   },
   draw(page) {
     const reply = page.replies.positions?.reply;
     if (!reply) return null;
     const tools = page.reply("lab") && h("div.row.tools", observerSwitch(page));
-    if (reply.kind) return [screenHead(page, "The members are not known.", reply.message), tools];
+    if (reply.kind) return [screenHead(page, "The members are not known.", reason(page, reply)), tools];
     const found = page.argument == null ? null : page.reply("found", findPath(page));
     const lookup = found && page.reply("lookup", lookupPath(page))?.lookup;
+    const isShortened = page.argument != null && label(page.argument) !== page.argument;
     return [
       screenHead(page, ...heading(page, reply.members, found)),
+      isShortened && h("p.note", h("code", isolated(page.argument))),
       tools,
       picker(page),
       picture(page, reply.members, found, lookup),

@@ -1,6 +1,6 @@
 // Nodes without a framework. `h` makes them from text, never from markup, and `morph` changes the page to match them, so
 // that focus, selection and the slider under a finger survive an update.
-import { clock, utc } from "./text.js";
+import { clock, dated, utc } from "./text.js";
 
 const SVG = "http://www.w3.org/2000/svg";
 const DRAWN = new Set(["svg", "path", "rect", "line", "circle", "text"]);
@@ -97,7 +97,7 @@ export const rich = (text) => text.split("`").map((part, n) => (n % 2 ? h("code"
 
 /** A moment in the browser's zone, with UTC, as in the log, in its title. */
 export const time = (ms, format = clock) =>
-  h("time", { datetime: new Date(ms).toISOString(), title: utc(ms) }, format(ms));
+  h("time", { datetime: new Date(ms).toISOString(), title: utc(ms) }, dated(ms, format));
 
 /** The heading and the detail line of a screen. Only the heading is announced when it changes. */
 export const head = (heading, line, back) => [

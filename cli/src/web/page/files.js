@@ -2,7 +2,7 @@
 import { h, isolated } from "./draw.js";
 import { observerSwitch } from "./lab.js";
 import { brief, count, size } from "./text.js";
-import { command, names, screenHead } from "./view.js";
+import { names, reason, screenHead, suggestion } from "./view.js";
 
 /** The pause between two searches for the holders, each of which asks the owners of every file. */
 const HOLDERS_MS = 3000;
@@ -17,7 +17,7 @@ const link = (name) => h("a", { href: `#/member/${encodeURIComponent(name)}` }, 
 /** The heading and the line below it. */
 function summary(page, files, offline = []) {
   const away = offline.length ? `Offline, perhaps with further files and copies: ${names(offline)}.` : "";
-  if (!files.length) return ["No files yet.", `Type \`${command(page, "file put PATH")}\`. ${away}`];
+  if (!files.length) return ["No files yet.", `${suggestion(page, "file put PATH")} ${away}`];
   const all = `${count(files.length, "file")}, ${size(files.reduce((sum, file) => sum + file.bytes, 0))}.`;
   for (const [copies, { words }] of WARNINGS.entries()) {
     const few = files.filter((file) => file.copies === copies);
@@ -60,7 +60,7 @@ export const files = {
     const reply = page.replies.files?.reply;
     if (!reply) return null;
     const tools = page.reply("lab") && h("div.row.tools", observerSwitch(page));
-    if (reply.kind) return [screenHead(page, "The files are not known.", reply.message), tools];
+    if (reply.kind) return [screenHead(page, "The files are not known.", reason(page, reply)), tools];
     const found = new Map(page.reply("holders")?.files.map(({ hash, copies, held_by }) => [hash, { copies, held_by }]));
     const all = reply.files.map((file) => ({ ...file, ...found.get(file.hash) }));
     return [screenHead(page, ...summary(page, all, reply.offline)), tools, all.length > 0 && table(all)];

@@ -75,15 +75,27 @@ class Series {
     }
     this.since = Math.max(this.from, Math.min(this.since, begin));
     const at = this.index(t);
-    this.rows.forEach((row, n) => (row[at] = Math.max(row[at], column[n])));
+    this.rows.forEach((row, n) => (row[at] = Math.max(row[at], column[n] ?? 0)));
     this.writes[at] = Math.min(255, this.writes[at] + writes);
     this.others[at] = Math.max(this.others[at], others);
+  }
+
+  /** Adds what an `earlier` series has recorded. `places` has the index of its row for each row of this one. */
+  keep(earlier, places) {
+    const shift = this.index(earlier.from);
+    // A typed array ignores an index beyond its ends.
+    const raise = (row, old = NO_ROW) => old.forEach((byte, n) => (row[n + shift] = Math.max(row[n + shift], byte)));
+    this.rows.forEach((row, n) => raise(row, earlier.rows[places[n]]));
+    raise(this.writes, earlier.writes);
+    raise(this.others, earlier.others);
+    this.since = Math.max(this.from, Math.min(this.since, earlier.since));
   }
 }
 
 /** The accumulated replies of `GET /v1/timeline`. */
 export class History {
   constructor(whole, me) {
+    this.me = me;
     this.name = whole.name;
     this.rev = whole.rows_rev;
     this.members = whole.members;
@@ -108,9 +120,38 @@ export class History {
     return history ? `?since_unix_s=${history.seconds.end}&rows=${history.rev}` : "";
   }
 
+  /**
+   * Adds an `earlier` history, because a daemon loses its seconds when it ends. A gap between the two means that the
+   * observer did not run, which is known only if the page `hasWatched` all that time.
+   */
+  keep(earlier, hasWatched) {
+    const isContinued = hasWatched || this.seconds.since <= earlier.seconds.end;
+    const isClockSetBack = this.seconds.end < earlier.seconds.end;
+    if (earlier.me !== this.me || !isContinued || isClockSetBack) return;
+    // A daemon that has just started has no rows for the other members yet.
+    for (const member of earlier.members)
+      if (!this.places.has(member.id) && earlier.row(earlier.seconds, member.id).some(Boolean)) this.addRow(member);
+    // Nor has it begun the present minute.
+    this.minutes.add(this.seconds.end, [], 0, 0);
+    const places = this.members.map(({ id }) => earlier.places.get(id));
+    this.seconds.keep(earlier.seconds, places);
+    this.minutes.keep(earlier.minutes, places);
+  }
+
+  /** Adds an empty row after those of the daemon's replies. */
+  addRow(member) {
+    this.places.set(member.id, this.members.length);
+    this.members.push(member);
+    for (const series of [this.seconds, this.minutes]) series.rows.push(new Uint8Array(series.size));
+  }
+
   /** The history after another reply. `me` is the id of the observer. */
-  static next(history, reply, me) {
-    if (reply.members) return new History(reply, me);
+  static next(history, reply, me, hasWatched) {
+    if (reply.members) {
+      const whole = new History(reply, me);
+      if (history) whole.keep(history, hasWatched);
+      return whole;
+    }
     const { from_unix_s, columns, writes, others } = reply.seconds;
     const [changes, worst] = [bytes(writes), bytes(others)];
     columns.forEach((column, n) => {

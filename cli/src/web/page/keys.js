@@ -2,8 +2,8 @@
 import { h, isolated, time } from "./draw.js";
 import { observerSwitch } from "./lab.js";
 import { literal } from "./server.js";
-import { brief, clock, count, day, duration, thousands, value } from "./text.js";
-import { command, screenHead } from "./view.js";
+import { brief, count, dated, day, duration, thousands, value } from "./text.js";
+import { command, reason, screenHead, suggestion } from "./view.js";
 
 /** Without a change the keys are read this often, because leases expire. */
 const READ_MS = 10_000;
@@ -13,6 +13,7 @@ const TRACE_MS = 5_000;
 const PARTS_MAX = 200;
 /** A value of more characters does not fit in the heading. */
 const SHORT = 40;
+const CONCURRENT = "The writes were concurrent: neither saw the other.";
 
 const hasSiblings = (cell) => cell.siblings?.length > 1;
 
@@ -42,50 +43,61 @@ function shell(key) {
   return /[\p{C}\p{Zl}\p{Zp}]/u.test(key) || key.startsWith("-") ? null : `'${key.replaceAll("'", "'\\''")}'`;
 }
 
-function cellsPath(page) {
-  // A part of a key is searched for in the page, as far as it has all keys; the daemon searches for the beginning.
-  const prefix = page.isPartial ? page.filter : "";
-  return `/v1/keys?values&siblings&pattern=${literal(prefix)}*`;
-}
-const cellPath = (key) => `/v1/keys?values&siblings&limit=1&pattern=${literal(key)}`;
-
-/** The chosen key, or the one that needs attention, or the first. On a small screen the list has the page to itself. */
-function choose(page, cells) {
-  if (page.argument == null) return innerWidth <= 900 ? null : (cells.find(hasSiblings) ?? cells[0] ?? null);
-  const alone = page.reply("cell", cellPath(page.argument))?.cells ?? [];
-  return [...cells, ...alone].find((cell) => cell.key === page.argument) ?? null;
+/** A page of the keys that a query selects, or an error. Null until the daemon has answered this very query. */
+function search(page, name, query) {
+  const freshness = { version: page.reply("status").digest, maxAge_ms: READ_MS };
+  return page.ask(name, `/v1/keys?values&siblings${query}`, freshness)?.reply ?? null;
 }
 
-function heading(page, cell, cells, total) {
-  const key = (name) => isolated(brief(name));
-  if (page.argument != null) {
-    if (!cell) return [key(page.argument), " holds nothing."];
-    if (cell.kind === "register" && !hasSiblings(cell)) {
-      const text = value(cell);
-      if (text.length > SHORT) return [key(cell.key), ` holds ${count(text.length, "character")}.`];
-      return [key(cell.key), " is ", text === "" ? "empty." : isolated(text)];
-    }
-    const verb = ["counter", "flag"].includes(cell.kind) ? "is" : "has";
-    return [key(cell.key), ` ${verb} ${summary(cell)}.`];
+/** The key of the address: its `cell`, or why there is none. Neither if it has no value. */
+function lookUp(page, listed) {
+  const isChosen = (cell) => cell.key === page.argument;
+  const reply = search(page, "cell", `&limit=1&pattern=${literal(page.argument)}`);
+  if (reply?.kind) return { failure: reply.message };
+  const cell = (reply?.cells ?? listed).find(isChosen);
+  return { cell, isLoading: !reply && !cell };
+}
+
+/** The heading and the line below it, for all keys. */
+function summaryOfAll(page, conflicts) {
+  const { name, keys: total, conflicts: counted } = page.reply("status");
+  const { cells, next } = conflicts;
+  if (!cells.length && !total) return ["No keys yet.", suggestion(page, "set greeting hello")];
+  if (!cells.length) return [`${count(total, "key")}.`, `As ${name} has them.`];
+  const line = cells.every(hasSiblings) ? `${CONCURRENT} The next write replaces them all.` : CONCURRENT;
+  if (next != null) return [`At least ${count(Math.max(cells.length, counted), "key")} are in conflict.`, line];
+  if (cells.length > 1) return [`${cells.length} keys are in conflict.`, line];
+  return [[isolated(brief(cells[0].key)), " is in conflict."], line];
+}
+
+/** The heading and the line below it, for the key of the address. */
+function summaryOfOne(page, { cell, failure, isLoading }) {
+  const key = isolated(brief(page.argument));
+  if (isLoading) return [["Loading ", key, "…"], ""];
+  if (failure) return [[key, " is not known."], [isolated(failure)]];
+  if (!cell) return [[key, " holds nothing."], "It was deleted, has expired, or was never written."];
+  return [[key, predicate(cell)], line(cell)];
+}
+
+function predicate(cell) {
+  if (cell.kind === "register" && !hasSiblings(cell)) {
+    const text = value(cell);
+    if (text.length > SHORT) return ` holds ${count([...text].length, "character")}.`;
+    return [" is ", text === "" ? "empty." : isolated(text)];
   }
-  const split = cells.filter(hasSiblings);
-  if (split.length === 1) return [key(split[0].key), " is in conflict."];
-  if (split.length) return `${split.length} keys are in conflict.`;
-  return total ? `${count(total, "key")}.` : "No keys yet.";
+  const verb = ["counter", "flag"].includes(cell.kind) ? "is" : "has";
+  return ` ${verb} ${summary(cell)}.`;
 }
 
-function line(page, cell, cells, total) {
-  if (cell ? hasSiblings(cell) : page.argument == null && cells.some(hasSiblings))
-    return "The writes were concurrent: neither saw the other. The next write replaces them all.";
-  if (page.argument == null)
-    return total ? `As ${page.reply("status").name} has them.` : `Type \`${command(page, "set greeting hello")}\`.`;
-  if (!cell) return "It was deleted, or has expired.";
+function line(cell) {
+  if (hasSiblings(cell)) return `${CONCURRENT} The next write replaces them all.`;
   const parts = [];
   const [only] = cell.siblings ?? [];
-  if (only) parts.push(`Written by ${only.origin} at ${clock(only.at_unix_ms)}.`);
+  if (only) parts.push(`Written by ${only.origin} at ${dated(only.at_unix_ms)}.`);
   else parts.push(MERGE[cell.kind]);
-  if (cell.expires_unix_ms) parts.push(`It expires at ${clock(cell.expires_unix_ms)}.`);
-  if (cell.ephemeral) parts.push("It expires with the daemon that wrote it.");
+  const subject = cell.expiries ? "A value in it" : "It";
+  if (cell.expires_unix_ms) parts.push(`${subject} expires at ${dated(cell.expires_unix_ms)}.`);
+  if (cell.ephemeral) parts.push(`${subject} expires with the daemon that wrote it.`);
   return parts.join(" ");
 }
 
@@ -148,23 +160,18 @@ const PATHS = {
 
 /** Asks again after a new write, and while a member has not confirmed the last one. */
 function trace(page, cell) {
-  const path = `/v1/trace/${encodeURIComponent(cell.key)}`;
-  const known = page.replies.trace?.path === path ? page.replies.trace : null;
-  const isOpen = known?.reply.members?.some((member) => ["lacks", "silent", "offline"].includes(member.path));
-  const isDue = !known || page.traced !== cell.version || (isOpen && Date.now() - known.at > TRACE_MS);
-  if (isDue && !page.failure && !page.isCalling("trace")) {
-    page.traced = cell.version;
-    page.call("trace", path);
-  }
-  return known;
+  const isOpen = page.replies.trace?.reply.members?.some((member) => ["lacks", "silent", "offline"].includes(member.path));
+  const freshness = { version: cell.version, maxAge_ms: isOpen ? TRACE_MS : Infinity };
+  return page.ask("trace", `/v1/trace?key=${encodeURIComponent(cell.key)}`, freshness);
 }
 
 /** A bar for each member: thin while the write travelled, thick until it was durable. */
 function traceTable(known) {
   if (!known) return h("p.muted.list", "Asking all members…");
   const { reply } = known;
-  if (reply.kind)
+  if (reply.kind === "no_such_key")
     return h("p.muted.list", "The daemon traces the latest 4,096 writes since its start. This one is older.");
+  if (reply.kind) return h("p.muted.list", isolated(reply.message));
   const since = (ms) => (ms == null ? null : Math.max(0, ms - reply.written_unix_ms));
   const members = reply.members.map((member) => ({
     ...member,
@@ -204,13 +211,8 @@ function traceTable(known) {
 
 /** The values that the key had before, which are read again after each change. */
 function earlier(page, key, version) {
-  const path = `/v1/past/${encodeURIComponent(key)}`;
-  const isDue = page.replies.past?.path !== path || page.pastVersion !== version;
-  if (isDue && !page.failure && !page.isCalling("past")) {
-    page.pastVersion = version;
-    page.call("past", path);
-  }
-  const writes = page.reply("past", path)?.writes.filter((write) => !write.current) ?? [];
+  const known = page.ask("past", `/v1/past?key=${encodeURIComponent(key)}`, { version });
+  const writes = known?.reply.writes?.filter((write) => !write.current) ?? [];
   if (!writes.length) return null;
   const row = (write) =>
     h(
@@ -236,16 +238,25 @@ function earlier(page, key, version) {
   );
 }
 
-function picker(page, cells, cell, isPartial) {
+/** What the list of keys can't show. `found` is the reply that it is drawn from. */
+function pickerNote(page, found) {
+  if (!found) return page.failure ? "The daemon does not answer." : "Searching…";
+  if (found.kind) return isolated(found.message);
+  if (found.next != null) return "There are more keys. Type a part of a name to find them.";
+  return page.filter && !found.cells.length ? "No key matches." : "";
+}
+
+function picker(page, found, cell, conflicts) {
+  const inConflict = new Set(conflicts.map(({ key }) => key));
   const item = (each) =>
     h(
       "li",
       { key: each.key },
       h(
         "a",
-        { href: `#/keys/${encodeURIComponent(each.key)}`, "aria-current": each === cell && "true" },
+        { href: `#/keys/${encodeURIComponent(each.key)}`, "aria-current": each.key === cell?.key && "true" },
         h("code", isolated(each.key)),
-        h("span", { class: `v ${hasSiblings(each) ? "is-suspect" : ""}` }, isolated(summary(each))),
+        h("span", { class: `v ${hasSiblings(each) || inConflict.has(each.key) ? "is-suspect" : ""}` }, isolated(summary(each))),
       ),
     );
   return h(
@@ -253,64 +264,63 @@ function picker(page, cells, cell, isPartial) {
     { "aria-label": "Keys" },
     h("input", {
       type: "search",
-      placeholder: page.isPartial ? "Begins with" : "Filter",
+      placeholder: "Filter",
       "aria-label": "Filter keys",
       value: page.filter,
       oninput: (event) => page.set({ filter: event.target.value }),
     }),
-    h("ul.pick", cells.map(item)),
-    !cells.length && page.filter && h("p.muted.note", "No key matches."),
-    isPartial && h("p.muted.note", `The first ${cells.length} keys. Type how a key begins to see others.`),
+    h("ul.pick", found?.cells?.map(item)),
+    h("p.muted.note", { role: "status" }, pickerNote(page, found)),
   );
 }
 
+/** The first page of all keys, after the keys in conflict, which may be on any page. */
+function firstKeys(first, conflicts) {
+  if (!first || !conflicts) return null;
+  if (first.kind || conflicts.kind) return first.kind ? first : conflicts;
+  const inConflict = new Set(conflicts.cells.map(({ key }) => key));
+  return { ...first, cells: [...conflicts.cells, ...first.cells.filter(({ key }) => !inConflict.has(key))] };
+}
+
 export const keys = {
-  reads(page) {
-    const { cells } = page.replies;
-    const path = cellsPath(page);
-    const isFresh = cells?.path === path && cells.at > page.changed && Date.now() - cells.at < READ_MS;
-    const reads = isFresh ? {} : { cells: path };
-    const isListed = cells?.reply.cells?.some((cell) => cell.key === page.argument);
-    if (page.argument != null && !isListed) reads.cell = cellPath(page.argument);
-    return reads;
-  },
+  reads: () => ({}),
   draw(page) {
-    const reply = page.replies.cells?.reply;
-    if (!reply) return null;
-    const tools = page.reply("lab") && h("div.row.tools", observerSwitch(page));
-    if (reply.kind) return [screenHead(page, "The keys are not known.", reply.message), tools];
-    if (!page.filter) page.isPartial = reply.next != null;
-    const cells = reply.cells.filter(({ key }) =>
-      page.isPartial ? key.startsWith(page.filter) : key.includes(page.filter),
-    );
-    const cell = choose(page, reply.cells);
-    const total = page.reply("status").keys;
+    const conflicts = search(page, "conflicts", "&conflicts");
+    const first = firstKeys(search(page, "cells", ""), conflicts);
     const isChosen = page.argument != null;
+    if (!first && !isChosen) return null;
+    const tools = page.reply("lab") && h("div.row.tools", observerSwitch(page));
+    if (first?.kind && !isChosen) return [screenHead(page, "The keys are not known.", reason(page, first)), tools];
+    const found = page.filter ? search(page, "found", `&contains=${encodeURIComponent(page.filter)}`) : first;
+    const chosen = isChosen && lookUp(page, found?.cells ?? []);
+    // On a small screen the list has the page to itself.
+    const cell = isChosen ? chosen.cell : innerWidth <= 900 ? null : first.cells[0];
     const argument = cell && hasSiblings(cell) && shell(cell.key);
     const known = cell && trace(page, cell);
+    const name = (key) => h(`h2.name.${brief(key) === key ? "short" : "long"}`, h("code", isolated(key)));
     return [
-      isChosen && h("a.back.narrow", { href: "#/keys" }, "← Keys"),
-      screenHead(page, heading(page, cell, reply.cells, total), line(page, cell, reply.cells, total)),
+      isChosen && h("a.back.narrow", { key: "back", href: "#/keys" }, "← Keys"),
+      screenHead(page, ...(isChosen ? summaryOfOne(page, chosen) : summaryOfAll(page, conflicts))),
       tools,
       h(
         "div",
-        { class: `keys ${isChosen ? "one" : ""}` },
-        picker(page, cells, cell, reply.next != null),
+        { key: "keys", class: `keys ${isChosen ? "one" : ""}` },
+        picker(page, found, cell, conflicts?.cells ?? []),
         cell &&
           h(
             "article",
-            h("h2.name", h("code", isolated(cell.key))),
+            name(cell.key),
             content(cell) ?? (!isChosen && h("div.value", h("div", h("p.big", isolated(summary(cell)))))),
             argument &&
               h("p.muted.note", "To settle it: ", h("code", isolated(command(page, `set ${argument} VALUE`)))),
             h(
               "section.block",
-              h("h2", "How the last write travelled", known && h("span.aside", `asked at ${clock(known.at)}`)),
+              h("h2", "How the last write travelled", known && h("span.aside", `asked at ${dated(known.at)}`)),
               traceTable(known),
             ),
             earlier(page, cell.key, cell.version),
           ),
-        !cell && isChosen && h("article", earlier(page, page.argument, null)),
+        !cell && isChosen && h("article", name(page.argument), !chosen.isLoading && earlier(page, page.argument, null)),
       ),
     ];
   },

@@ -8,15 +8,18 @@ import { opening, overview } from "./view.js";
 
 /** The polling interval for the processes. They change by the page's buttons, or by a signal from a terminal. */
 const LAB_MS = 3000;
+const VALUES_NOTE = "Each member is asked for its own `greeting` and `visits`, also across a cut.";
+const PAST_NOTE = "The lab keeps no earlier values of `greeting` and `visits`. The buttons act on the present.";
 
-const button = (page, words, path, { body, disabled } = {}) =>
-  h("button", { disabled, onclick: () => page.act(path, body) }, words);
+/** Most buttons turn into their opposite, so they ignore the second click of a double click. */
+const button = (page, words, path, { body, disabled, repeats } = {}) =>
+  h("button", { disabled, onclick: ({ detail }) => (repeats || detail < 2) && page.act(path, body) }, words);
 
 function actions(page, { name, runs, paused }) {
   const pause = paused ? "Resume" : "Pause";
   const kill = runs ? "Kill" : "Start";
   return [
-    button(page, "Write", `write/${name}`, { disabled: !runs || paused }),
+    button(page, "Write", `write/${name}`, { disabled: !runs || paused, repeats: true }),
     button(page, pause, `${pause.toLowerCase()}/${name}`, { disabled: !runs }),
     button(page, kill, `${kill.toLowerCase()}/${name}`),
   ];
@@ -79,7 +82,8 @@ function heldCell(page, name, key) {
 }
 
 /** The members in the lab's order, which is the same for every observer: one group, or the two sides of the cut. */
-function sides({ members: processes, cut }, members) {
+function sides({ members: processes, cut: present, cuts }, members, at) {
+  const cut = at == null ? present : (cuts.findLast(({ at_unix_ms }) => at_unix_ms < (at + 1) * 1000)?.side ?? []);
   const place = ({ name }) => processes.findIndex((process) => process.name === name) >>> 0;
   const sorted = members.toSorted((a, b) => place(a) - place(b));
   const side = (isInside) => sorted.filter(({ name }) => cut.includes(name) === isInside);
@@ -122,7 +126,7 @@ export const lab = {
       head(seen.heading, [seen.line, page.asOf == null && hint].filter(Boolean).join(" ")),
       tools(page, reply),
       strip(page, seen.members, seen.heading, {
-        sides: sides(reply, seen.members),
+        sides: sides(reply, seen.members, page.at),
         headings: [["th.greeting", h("code", "greeting")], ["th.visits", h("code", "visits")], ["th.do", "Try"]],
         cells: (member) => [
           heldCell(page, member.name, "greeting"),
@@ -130,7 +134,7 @@ export const lab = {
           h("td.do", buttons(member)),
         ],
       }),
-      h("p.note.muted", rich("Each member is asked for its own `greeting` and `visits`, also across a cut.")),
+      h("p.note.muted", rich(page.at == null ? VALUES_NOTE : PAST_NOTE)),
       lists(page, seen.members),
     ];
   },

@@ -1,9 +1,9 @@
 // The screen of one member: its state, the evidence for it, and the writes that it lacks.
 import { h, isolated, time } from "./draw.js";
-import { History, stateOf } from "./history.js";
+import { stateOf } from "./history.js";
 import { phiChart } from "./phi.js";
-import { axis, frame, bars, faultsAsText } from "./strip.js";
-import { brief, clock, count, duration, list } from "./text.js";
+import { axis, backToNow, frame, bars, faultsAsText } from "./strip.js";
+import { brief, count, dated, duration, list } from "./text.js";
 import { healthNow, screenHead } from "./view.js";
 
 /** Entries of the two lists. */
@@ -128,9 +128,9 @@ function details({ member, phi_suspect, phi_down }, isNow) {
     ["φ", isNow && member.phi != null && suspicion(member.phi, phi_suspect, phi_down)],
     ["Round trip", isNow && member.rtt_ms != null && duration(member.rtt_ms)],
     ["Incarnation", isNow && String(member.incarnation)],
-    ["Tags", tags.length > 0 && isolated(tags.join(" "))],
+    ["Tags", isNow && tags.length > 0 && isolated(tags.join(" "))],
     ["Reports", isNow && member.health && isolated(member.health.replaceAll("_", " "))],
-    ["Address", address && h("code", socket(address))],
+    ["Address", isNow && address && h("code", socket(address))],
     ["Id", h("code", member.id)],
   ];
   return h(
@@ -152,7 +152,7 @@ function conclusion(page, member, health) {
     unreachable: cannotReach,
   };
   const heading = headings[kind] ?? `${name} ${is} ${words}.`;
-  return page.at == null ? heading : `At ${clock(page.at * 1000)} ${heading}`;
+  return page.at == null ? heading : `At ${dated(page.at * 1000)} ${heading}`;
 }
 
 function detail({ self, heard_ms, last_seen_unix_ms, down_in_ms }) {
@@ -169,7 +169,7 @@ const path = (page, what) => `/v1/${what}/${encodeURIComponent(page.argument)}`;
 export const member = {
   hasPast: true,
   reads(page) {
-    const reads = { history: `/v1/timeline${History.query(page.history)}`, explain: path(page, "explain") };
+    const reads = { explain: path(page, "explain") };
     // The daemon knows what a member lacks while they are connected.
     const known = page.reply("explain", reads.explain)?.member ?? page.member(page.argument);
     if (known && !known.self && known.heard_ms != null && ["alive", "suspect"].includes(known.state))
@@ -204,7 +204,7 @@ export const member = {
         "section.strip.one",
         bars({ ...span, row, width: page.wide, height: 40, at, label }),
         axis(page, page.wide, heading),
-        !isNow && h("button.plain", { onclick: () => page.show(null) }, "Back to now"),
+        backToNow(page),
       ),
       h(
         "div.two",

@@ -1,10 +1,12 @@
 // The screen Connectivity: which members reach each other.
 import { h } from "./draw.js";
-import { clock, count, duration, list } from "./text.js";
+import { count, dated, duration, list } from "./text.js";
 import { screenHead } from "./view.js";
 
 /** Members in the matrix. Of more, only those with a fault are shown. */
 const MEMBERS_MAX = 24;
+/** The heading of an older answer has its time. A test dials members, so the page doesn't repeat it by itself. */
+const CURRENT_MS = 10_000;
 
 const are = (names) => (names.length === 1 ? "is" : "are");
 
@@ -100,19 +102,20 @@ function matrix(reach, broken) {
 export const reach = {
   reads: () => ({}),
   draw(page) {
-    const known = page.replies.reach;
-    if (!known) page.call("reach", "/v1/reach");
-    const again = h(
-      "button",
-      { disabled: page.isCalling("reach"), onclick: () => page.call("reach", "/v1/reach") },
-      "Ask again",
-    );
+    const known = page.ask("reach", "/v1/reach");
+    const onclick = () => {
+      page.call("reach", "/v1/reach");
+      page.set({});
+    };
+    const again = h("button", { onclick }, page.isCalling("reach") ? "Asking…" : "Ask again");
     if (!known) return screenHead(page, "Asking all members…", "Each reports the members that it reaches.");
     if (known.reply.kind) return [screenHead(page, "There is no answer.", known.reply.message), h("div.row.tools", again)];
     const broken = unreachablePairs(known.reply);
-    const asked = `Asked at ${clock(known.at)}. Each row receives from each column.`;
+    const asked = `Asked at ${dated(known.at)}. Each row receives from each column.`;
+    let heading = conclusion(known.reply, broken);
+    if (Date.now() - known.at > CURRENT_MS) heading = heading.replace(/\.$/, `, as of ${dated(known.at)}.`);
     return [
-      screenHead(page, conclusion(known.reply, broken), details(known.reply, broken)),
+      screenHead(page, heading, details(known.reply, broken)),
       h("div.row.tools", again, h("span.muted", asked)),
       matrix(known.reply, broken),
     ];

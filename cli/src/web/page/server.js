@@ -1,4 +1,5 @@
 // Requests to `chinwag web` or `chinwag lab --web`, which pass them on to a daemon.
+import { recordRefusal, token } from "./token.js";
 
 /** Time for an answer. The page asks once a second, so it reports a daemon that stops within four seconds. */
 const TIMEOUT_MS = 2800;
@@ -13,30 +14,26 @@ export class FetchError extends Error {
   }
 }
 
-/** Moves the token from the address that the command printed to the tab's storage. Returns whether there was one. */
-export function takeToken() {
-  if (!/^#[0-9a-f]{32}$/.test(location.hash)) return false;
-  sessionStorage.setItem("token", location.hash.slice(1));
-  history.replaceState(null, "", location.pathname);
-  return true;
-}
-
 /** The reply to a request, which may be a `chinwag.error`. A request with a body is a POST. */
-export async function request(path, { timeout = TIMEOUT_MS, body } = {}) {
-  const headers = { Authorization: `Bearer ${sessionStorage.getItem("token") ?? ""}` };
+export async function request(path, { timeout = TIMEOUT_MS, body, signal: cancelled } = {}) {
+  const secret = token();
+  const headers = { Authorization: `Bearer ${secret}` };
   const method = body ? "POST" : "GET";
   if (body) headers["Content-Type"] = "application/json";
   let status;
   let reply;
   try {
-    const signal = AbortSignal.timeout(timeout);
+    const signal = AbortSignal.any([AbortSignal.timeout(timeout), cancelled].filter(Boolean));
     const response = await fetch(path, { method, headers, signal, body: body && JSON.stringify(body) });
     status = response.status;
     reply = await response.json();
   } catch (error) {
     throw new FetchError(error.name === "TimeoutError" ? "daemon" : "web");
   }
-  if (status === 401) throw new FetchError("token");
+  if (status === 401) {
+    recordRefusal(secret);
+    throw new FetchError("token");
+  }
   if (["unreachable", "gone", "timeout"].includes(reply.kind)) throw new FetchError("daemon");
   return reply;
 }

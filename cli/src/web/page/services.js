@@ -2,7 +2,7 @@
 import { h, isolated } from "./draw.js";
 import { observerSwitch } from "./lab.js";
 import { count, list } from "./text.js";
-import { command, screenHead } from "./view.js";
+import { reason, screenHead, suggestion } from "./view.js";
 
 /** Services that the heading names. */
 const NAMES_MAX = 3;
@@ -16,7 +16,7 @@ function endpoint({ address, port }) {
 
 /** The heading and the line below it. */
 function summary(page, instances) {
-  if (!instances.length) return ["No services yet.", `Type \`${command(page, "services add web --port 8080")}\`.`];
+  if (!instances.length) return ["No services yet.", suggestion(page, "services add web --port 8080")];
   const names = [...new Set(instances.map((instance) => instance.name))];
   const usable = new Set(instances.filter(({ status }) => status !== "critical").map(({ name }) => name));
   const lost = names.filter((name) => !usable.has(name));
@@ -57,7 +57,7 @@ export const services = {
     const reply = page.replies.services?.reply;
     if (!reply) return null;
     const tools = page.reply("lab") && h("div.row.tools", observerSwitch(page));
-    if (reply.kind) return [screenHead(page, "The services are not known.", reply.message), tools];
+    if (reply.kind) return [screenHead(page, "The services are not known.", reason(page, reply)), tools];
     return [screenHead(page, ...summary(page, reply.instances)), tools, reply.instances.length > 0 && table(reply.instances)];
   },
 };

@@ -127,6 +127,15 @@ export function axis(page, width, heading) {
   );
 }
 
+/** The button that leaves a past moment. It disappears with that, so it passes the focus to the slider. */
+export function backToNow(page) {
+  const onclick = () => {
+    page.show(null);
+    document.querySelector(".axis input").focus();
+  };
+  return page.at != null && h("button.plain", { onclick }, "Back to now");
+}
+
 /** Rows that are drawn, and how many are not. The worst come first if not all fit. */
 function choose(page, rows, { series, from, until }) {
   if (rows.length <= ROWS_MAX) return [rows, 0];
@@ -232,11 +241,7 @@ function footer(page, span, recent, heading, colspan) {
       h("td"),
       h("td.time", axis(page, page.width, heading)),
       h("td.last", h("div.axis", { "aria-hidden": "true" }, h("span.start", "60 s ago"), h("span.end", "now"))),
-      h(
-        "td.return",
-        { colspan },
-        page.at != null && h("button.plain", { onclick: () => page.show(null) }, "Back to now"),
-      ),
+      h("td.return", { colspan }, backToNow(page)),
     ),
   );
 }

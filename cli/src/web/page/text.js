@@ -34,6 +34,8 @@ const formatter = (options) => new Intl.DateTimeFormat("en-GB", options);
 const SECONDS = formatter({ timeStyle: "medium" });
 const MINUTES = formatter({ timeStyle: "short" });
 const DAYS = formatter({ dateStyle: "medium", timeStyle: "medium" });
+const DATES = formatter({ dateStyle: "medium" });
+const GRAPHEMES = new Intl.Segmenter();
 
 /** A Unix time in the browser's zone: `02:44:11`. */
 export const clock = (ms) => SECONDS.format(ms);
@@ -44,11 +46,18 @@ export const minute = (ms) => MINUTES.format(ms);
 /** Like `clock`, with the date. */
 export const day = (ms) => DAYS.format(ms);
 
+/** A Unix time in a format without a date, after the date unless that is today. */
+export function dated(ms, format = clock) {
+  const date = DATES.format(ms);
+  return date === DATES.format(Date.now()) ? format(ms) : `${date}, ${format(ms)}`;
+}
+
 /** A Unix time as the daemon's log prints it: `2026-12-18 02:44:11 UTC`. */
 export const utc = (ms) => `${new Date(ms).toISOString().slice(0, 19).replace("T", " ")} UTC`;
 
-/** Truncates a text for a heading or a title. */
-export const brief = (text, max = 60) => (text.length > max ? `${text.slice(0, max)}…` : text);
+/** Truncates a text for a heading or a title, between two characters as a reader sees them. */
+export const brief = (text, max = 60) =>
+  text.length > max ? `${text.slice(0, GRAPHEMES.segment(text).containing(max).index)}…` : text;
 
 /** A value or an element: text, or how many bytes it has. */
 export function value(item) {

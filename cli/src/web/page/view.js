@@ -1,11 +1,12 @@
 // The members at the shown moment, and their summary.
 import { h, head } from "./draw.js";
 import { stateOf } from "./history.js";
-import { clock, count, list } from "./text.js";
+import { count, dated, list } from "./text.js";
 import { summarize } from "./summary.js";
 
 /** Members in a sentence. */
 const NAMES_MAX = 3;
+const FIRST_STEP = "Type `chinwag init NAME`, or `chinwag join INVITE`.";
 
 export const names = (all) => (all.length > NAMES_MAX ? count(all.length, "member") : list(all));
 
@@ -39,7 +40,7 @@ function viewOf(page, members) {
   return {
     name: status.name,
     failure: page.at == null ? page.failure : null,
-    at: page.asOf && clock(page.asOf * 1000),
+    at: page.asOf && dated(page.asOf * 1000),
     problems: [...(status.problems ?? []), ...(reply?.problems ?? [])],
     conflicts: status.conflicts,
     no_room: status.no_room,
@@ -55,6 +56,13 @@ function viewOf(page, members) {
 /** A command for the daemon that the page asks. In a lab it names that daemon. */
 export const command = (page, words) =>
   `chinwag ${page.reply("lab") && page.history ? `-n ${page.history.name} ` : ""}${words}`;
+
+/** A sentence that suggests a command, which needs an overlay. */
+export const suggestion = (page, words) =>
+  page.reply("status").overlay ? `Type \`${command(page, words)}\`.` : FIRST_STEP;
+
+/** The line for an error of the daemon, with the first step if it has no overlay. */
+export const reason = (page, { message }) => (page.reply("status").overlay ? message : `The daemon belongs to no overlay. ${FIRST_STEP}`);
 
 /** The summary, with commands that fit a lab. */
 function summaryFor(page, view) {

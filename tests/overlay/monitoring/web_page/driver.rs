@@ -24,6 +24,11 @@ const FLAGS: [&str; 9] = [
     "about:blank",
 ];
 
+/// An expression for the texts of the elements that a selector finds.
+fn texts(selector: &str) -> String {
+    format!("[...document.querySelectorAll({})].map((e) => e.textContent)", json!(selector))
+}
+
 /// A browser with one active page.
 pub(super) struct Browser {
     process: Child,
@@ -135,6 +140,75 @@ impl Browser {
         );
         self.wait_until(&find).await;
         self.evaluate(&format!("{find}.click()")).await;
+    }
+
+    /// Clicks the middle of an element with the mouse. `count` is 2 for the second click of a double click.
+    pub(super) async fn click_with_mouse(&mut self, selector: &str, count: u32) {
+        let bounds = format!("document.querySelector({}).getBoundingClientRect().toJSON()", json!(selector));
+        let bounds = self.evaluate(&bounds).await;
+        let middle =
+            |start: &str, size: &str| bounds[start].as_f64().unwrap() + bounds[size].as_f64().unwrap() / 2.0;
+        let x = middle("x", "width");
+        let y = middle("y", "height");
+        for kind in ["mousePressed", "mouseReleased"] {
+            let event = json!({"type": kind, "x": x, "y": y, "button": "left", "clickCount": count});
+            self.call("Input.dispatchMouseEvent", event).await;
+        }
+    }
+
+    /// Changes the address within the page, such as to `keys/greeting`.
+    pub(super) async fn go(&mut self, screen: &str) {
+        self.evaluate(&format!("location.hash = {}", json!(format!("#/{screen}")))).await;
+    }
+
+    /// Waits until an element that a selector finds contains a text.
+    pub(super) async fn wait_for_text(&mut self, selector: &str, text: &str) {
+        self.wait_until(&format!("{}.some((text) => text.includes({}))", texts(selector), json!(text))).await;
+    }
+
+    /// Waits until the elements that a selector finds have exactly these texts.
+    pub(super) async fn wait_for_texts(&mut self, selector: &str, expected: &[&str]) {
+        self.wait_until(&format!(
+            "JSON.stringify({}) === JSON.stringify({})",
+            texts(selector),
+            json!(expected)
+        ))
+        .await;
+    }
+
+    /// The texts of the elements that a selector finds.
+    pub(super) async fn texts(&mut self, selector: &str) -> Vec<String> {
+        serde_json::from_value(self.evaluate(&texts(selector)).await).unwrap()
+    }
+
+    /// Replaces the text in the screen's search field.
+    pub(super) async fn search(&mut self, text: &str) {
+        let field = "document.querySelector('input[type=search]')";
+        self.wait_until(field).await;
+        self.evaluate(&format!("{field}.focus(), {field}.select()")).await;
+        self.call("Input.insertText", json!({"text": text})).await;
+    }
+
+    /// Holds back the replies to the page's requests whose path contains `part`. Each arrives when the test
+    /// calls its function in the page's array `held`, even if the page has cancelled the request.
+    pub(super) async fn hold_replies(&mut self, part: &str) {
+        let script = format!(
+            "window.held = [];
+             window.realFetch ??= fetch;
+             window.fetch = async (path, options) => {{
+                 if (!path.includes({part})) return realFetch(path, options);
+                 const response = await realFetch(path, {{ ...options, signal: null }});
+                 await new Promise((release) => held.push(Object.assign(release, {{ path }})));
+                 return response;
+             }}",
+            part = json!(part)
+        );
+        self.evaluate(&script).await;
+    }
+
+    /// Ends [`Self::hold_replies`], and lets the held replies arrive.
+    pub(super) async fn release_replies(&mut self) {
+        self.evaluate("window.fetch = realFetch, held.splice(0).forEach((release) => release())").await;
     }
 
     /// Presses and releases a key.
