@@ -10,6 +10,7 @@ permissions:
   contents: read
 env:
   # Each release of Rust brings new lints, and warnings are errors here. Raise this in a commit that fixes them.
+  # release.yml reads the next line, to build its archives with the same Rust.
   RUST_VERSION: 1.95.0
 jobs:
   gate:
@@ -22,6 +23,8 @@ jobs:
       - uses: Swatinem/rust-cache@v2
       - uses: taiki-e/install-action@v2
         with: { tool: "cargo-nextest,cargo-deny" }
+      - name: Allow user namespaces without root, which a test needs
+        run: sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0
       - name: Run all checks
         # Root: some tests make network namespaces and mount small disks.
         run: sudo --preserve-env=HOME env "PATH=$PATH" bash .ci/run

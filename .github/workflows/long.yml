@@ -31,6 +31,8 @@ jobs:
       - run: rustup toolchain install stable --profile minimal --no-self-update
       - uses: taiki-e/install-action@v2
         with: { tool: cargo-nextest }
+      - name: Allow user namespaces without root, which a test needs
+        run: sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0
       # Root: some tests make network namespaces and mount small disks.
       - run: sudo --preserve-env=HOME env "PATH=$PATH" bash .ci/long ${{ matrix.part }}
 

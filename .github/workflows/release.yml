@@ -54,7 +54,11 @@ jobs:
       - uses: actions/checkout@v4
       - if: matrix.packages != ''
         run: sudo apt-get update && sudo apt-get install -y --no-install-recommends ${{ matrix.packages }}
-      - run: rustup target add ${{ matrix.target }}
+      - name: Install the Rust that the gate tests
+        run: |
+          version=$(sed -n 's/^  RUST_VERSION: //p' .github/workflows/ci.yml)
+          rustup toolchain install "${version:?}" --profile minimal --target ${{ matrix.target }} --no-self-update
+          rustup default "$version"
       - run: packaging/make-archive ${{ matrix.target }}
       - uses: actions/upload-artifact@v4
         with:

@@ -86,7 +86,8 @@ pub(super) async fn serve(
     notify(match mode {
         // After `Stopping`, the service manager would kill the restarted process.
         StopMode::Restart => Notification::Reloading,
-        StopMode::Stop | StopMode::Leave => Notification::Stopping("leaving the overlay"),
+        StopMode::Stop => Notification::Stopping("stopping"),
+        StopMode::Leave => Notification::Stopping("leaving the overlay"),
     });
     tokio::select! {
         ended = daemon.shut_down(mode) => ended.and(stopped),

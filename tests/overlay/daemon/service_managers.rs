@@ -126,7 +126,7 @@ async fn service_manager_receives_ready_status_watchdog_and_stopping() {
     manager.recv_until("WATCHDOG=1").await;
 
     daemon.signal(Signal::TERM);
-    manager.recv_until("STOPPING=1").await;
+    assert_eq!(manager.recv_until("STOPPING=1").await, ["STOPPING=1", "STATUS=stopping"]);
     assert_eq!(daemon.wait_exit().await.code(), Some(0));
 }
 
