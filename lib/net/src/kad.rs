@@ -38,12 +38,9 @@ use chinwag_base::limits::KAD_MESSAGE_BYTES_MAX;
 use libp2p::StreamProtocol;
 use libp2p::kad;
 use std::num::NonZeroUsize;
-use std::time::Duration;
 
 /// The protocol name of both swarms. It differs from IPFS's, whose records have another format.
 const PROTOCOL: StreamProtocol = StreamProtocol::new("/chinwag/kad/1.0.0");
-/// Timeout of one request, far above a member's round trip.
-const REQUEST_MS_MAX: u64 = 1_000;
 /// The paper's k: the number of members in a full k-bucket.
 pub const BUCKET_SIZE: NonZeroUsize = kad::K_VALUE;
 /// The number of owners of a record, and so of the peers that a lookup searches for.
@@ -56,7 +53,7 @@ fn config() -> kad::Config {
     let mut config = kad::Config::new(PROTOCOL);
     config
         .set_replication_factor(REPLICATION)
-        .set_substreams_timeout(Duration::from_millis(REQUEST_MS_MAX))
+        .set_substreams_timeout(lookups::STEP_TIMEOUT)
         .set_max_packet_size(KAD_MESSAGE_BYTES_MAX)
         .set_kbucket_inserts(kad::BucketInserts::Manual)
         .set_record_filtering(kad::StoreInserts::Unfiltered)

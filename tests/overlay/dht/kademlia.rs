@@ -1,5 +1,6 @@
 //! Kademlia's iterative lookups between real daemons.
 
+use crate::support::net::Net;
 use chinwag_api::{DhtBucketMember, DhtCellQuery, DhtOp, DhtTimeQuery, DhtWrite, Kind, LookupCause};
 use chinwag_base::NodeId;
 use chinwag_dht::{Id, OWNERS_DEFAULT, RecordKey};
@@ -84,6 +85,26 @@ async fn a_lookup_runs_on_request_before_a_doubtful_miss_and_with_an_incomplete_
     env.run("-n bob dht put motto again --timeout 30s").await.exits(0);
     assert_eq!(env.run("-n bob dht get motto --timeout 30s").await.exits(0).out, "again");
     assert_eq!(LookupCause::ALL.map(|cause| lookups(&bob, cause)), [0, 2, 0]);
+}
+
+/// A request takes two round trips, which here are more than a second.
+#[tokio::test]
+#[ignore = "slow"]
+async fn a_member_behind_a_satellite_link_answers_a_lookup() {
+    let Some(net) = Net::with_machines(2, 1) else { return };
+    let env = TestEnv::new();
+    let alpha = net.start(&env, 0, &["--init", "home"]).await;
+    let _beta = net.start(&env, 1, &["--join", &alpha.invite().await]).await;
+    wait_for_buckets(&alpha, &["beta"]).await;
+
+    net.change_all(|link| link.delay = Duration::from_millis(300));
+    let answered = || metric(&alpha, "chinwag_kad_answered_requests_total");
+    eventually("beta answers in time", async || {
+        let before = answered();
+        let found = env.run("-n alpha dht find motto --lookup").await;
+        ensure(answered() > before, || format!("{found:?}"))
+    })
+    .await;
 }
 
 const MEMBERS: usize = 40;

@@ -16,9 +16,10 @@ use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 use tokio::time::Instant;
 
-/// Time for one member to connect and answer: enough for a dial through a relay.
-/// libp2p-kad would wait for ten seconds.
-const STEP_TIMEOUT: Duration = Duration::from_secs(2);
+/// Time for one member to connect and answer: enough for a dial through a relay, or for a satellite link. A
+/// request takes two round trips, because it first negotiates its protocol. libp2p-kad would wait for ten
+/// seconds.
+pub(super) const STEP_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub struct LookupRequest {
     /// The record's Kademlia key.
