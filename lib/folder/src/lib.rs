@@ -40,6 +40,11 @@ const UNSUPPORTED_TYPE: &str = "it is not a file, a folder or a symbolic link";
 /// The most levels of directories. Removing a tree takes a file descriptor for each level, and macOS has 256.
 const DEPTH_MAX: usize = 128;
 
+/// The longest path or target of a link in an archive, with its final zero. Every path within [`DEPTH_MAX`]
+/// fits, because no file system has a name of more than 255 characters of UTF-16, which are 765 bytes. The
+/// system's own limit for a path doesn't apply, because each path is walked with directory handles.
+const PATH_BYTES_MAX: usize = (DEPTH_MAX + 1) * 768;
+
 /// A file, a directory or a link of an archive.
 #[derive(Debug, Clone, PartialEq)]
 struct Entry {

@@ -94,6 +94,24 @@ async fn a_tree_that_is_too_deep_to_remove_is_refused() {
 }
 
 #[tokio::test]
+#[cfg(unix)]
+async fn a_path_beyond_the_limit_of_the_system_is_packed_and_unpacked() {
+    let dir = tempfile::tempdir().unwrap();
+    let name = "n".repeat(250);
+    fs::create_dir(dir.path().join("source")).unwrap();
+    let mut deepest = open(&dir.path().join("source"));
+    for _ in 0..20 {
+        deepest.at(&name).create_dir(0o755).unwrap();
+        deepest = deepest.at(&name).open_dir().unwrap();
+    }
+    io::Write::write_all(&mut deepest.at("file").create_file(0o644).unwrap(), b"text").unwrap();
+
+    unpack_at(&packed(&dir.path().join("source")), &dir.path().join("copy")).await.unwrap();
+    let file = dir.path().join("copy").join(format!("{name}/").repeat(20)).join("file");
+    assert_eq!(io::read_to_string(chinwag_os::fs::open_input(&file).unwrap()).unwrap(), "text");
+}
+
+#[tokio::test]
 async fn a_second_entry_of_one_name_is_refused() {
     let file = (Regular, "top/x", "x");
     let dir = (Directory, "top/x", "");
@@ -110,7 +128,11 @@ async fn other_types_huge_headers_and_damage_are_refused() {
     for kind in [Char, Block, Fifo, Link, GNUSparse, XHeader] {
         assert_refused(&forge(&[TOP, (kind, "top/x", "x")]), UNSUPPORTED_TYPE).await;
     }
-    assert_refused(&forge(&[TOP, (GNULongName, "long", &"x".repeat(5_000)), TOP]), UNSUPPORTED_TYPE).await;
+    assert_refused(
+        &forge(&[TOP, (GNULongName, "long", &"x".repeat(PATH_BYTES_MAX + 1)), TOP]),
+        UNSUPPORTED_TYPE,
+    )
+    .await;
     assert_refused(&forge(&[]), "empty").await;
     assert_refused(&forge(&[TOP, (Regular, "top/x", "cut short")])[..1_027], "EOF").await;
     assert_refused(&[b'7'; 2_000], "checksum").await;

@@ -5,7 +5,7 @@
 
 use super::exclusion::{Filter, wanted};
 use super::target::Target;
-use super::{Content, Entry, UNSUPPORTED_TYPE, check_depth, check_link};
+use super::{Content, Entry, PATH_BYTES_MAX, UNSUPPORTED_TYPE, check_depth, check_link};
 use chinwag_os::fs::{self as os, Location, entry_name};
 use indicatif::ProgressBar;
 use std::collections::BTreeSet;
@@ -13,9 +13,6 @@ use std::io::{self, ErrorKind, Read, Seek, SeekFrom};
 use std::path::PathBuf;
 use tar::{Archive, EntryType};
 use tokio::task::coop::consume_budget;
-
-/// The longest path or target of a link, as on Linux.
-const PATH_BYTES_MAX: u64 = 4_096;
 
 /// Creates the directory `root` with the folder in `archive`, durably.
 /// After an error or a cancellation, a part of it remains.
@@ -116,7 +113,7 @@ fn check_headers(archive: impl Read) -> io::Result<()> {
         match header.header().entry_type() {
             EntryType::Regular => break,
             EntryType::Directory | EntryType::Symlink if header.size() == 0 => break,
-            EntryType::GNULongName | EntryType::GNULongLink if header.size() <= PATH_BYTES_MAX => {}
+            EntryType::GNULongName | EntryType::GNULongLink if header.size() <= PATH_BYTES_MAX as u64 => {}
             _ => return Err(refusal(&header.path_bytes(), io::Error::other(UNSUPPORTED_TYPE))),
         }
     }
