@@ -16,7 +16,7 @@ use chinwag_base::FileAttributes;
 use chinwag_folder as folder;
 use chinwag_os::fs::{
     EntryKind, Location, StagingDir, copy_access, drop_from_cache, move_over, set_attributes,
-    staging_location,
+    staging_location, sync_user_file,
 };
 use indicatif::ProgressBar;
 use part::Part;
@@ -137,7 +137,7 @@ impl Destination {
             self.join_sync()?;
             let file = self.file.try_clone()?;
             self.sync =
-                Some(std::thread::spawn(move || file.sync_data().inspect(|()| drop_from_cache(&file))));
+                Some(std::thread::spawn(move || sync_user_file(&file).inspect(|()| drop_from_cache(&file))));
             self.synced_len = self.len;
         }
         Ok(())
@@ -180,7 +180,7 @@ impl Destination {
 
         // The part file must stay writable, for the next attempt.
         set_attributes(&self.file, mode.map(|mode| mode | 0o600), self.attributes.modified_unix_s)?;
-        self.file.sync_all()?;
+        sync_user_file(&self.file)?;
         match self.existing {
             Existing::Replace => {
                 move_over(part.location(), &self.file, &self.target, old.filter(|_| is_writable))?
@@ -190,13 +190,13 @@ impl Destination {
         self.sync_name();
 
         let Some(mode) = mode.filter(|mode| mode & 0o600 != 0o600) else { return Ok(()) };
-        set_attributes(&self.file, Some(mode), None).and_then(|()| self.file.sync_all())
+        set_attributes(&self.file, Some(mode), None).and_then(|()| sync_user_file(&self.file))
     }
 
     /// Opens the file that is about to be replaced, and returns whether it is open for writing.
     fn open_old(&self) -> io::Result<(Option<File>, bool)> {
         // The file can't be run while it is open for writing, so the long part of the sync comes first.
-        self.file.sync_data()?;
+        sync_user_file(&self.file)?;
         match self.target.open_to_write() {
             // A rename can replace a program that has been started since.
             Err(error) if error.kind() == ErrorKind::ExecutableFileBusy => {
@@ -300,7 +300,7 @@ impl<'a> ValueFile<'a> {
         let mut file = copy.create_file(0o600)?;
         copy_access(&old_file, &file)?;
         file.write_all(&old)?;
-        file.sync_all()?;
+        sync_user_file(&file)?;
         Ok(Some(copy.path()))
     }
 

@@ -23,6 +23,7 @@ mod daemon {
     mod autostart;
     mod failed_starts;
     mod invalid_requests;
+    mod other_systems;
     mod other_users;
     mod process_env;
     mod selection;

@@ -38,8 +38,7 @@ pub(super) async fn serve(listener: LocalListener, router: Router, events: Event
     let connections = Connections::new(router, events);
     loop {
         match listener.accept().await {
-            Ok(stream) if is_own_user(&stream) => connections.spawn(Box::pin(stream)),
-            Ok(_) => connections.events.emit(LogEvent::ApiRefused { why: "another user" }),
+            Ok(stream) => connections.spawn_if_own_user(stream),
             Err(error) => connections.back_off(error).await,
         }
     }
@@ -85,6 +84,17 @@ impl Connections {
         }
     }
 
+    /// Serves a client that runs as the daemon's user or as root, according to the socket's peer credentials.
+    fn spawn_if_own_user(&self, stream: LocalStream) {
+        match stream.peer_user() {
+            Ok(user) if user == User::current() || user.is_superuser() => self.spawn(Box::pin(stream)),
+            Ok(_) => self.events.emit(LogEvent::ApiRefused { why: "another user" }),
+            // macOS has no credentials of a client that has closed, as each search for daemons does.
+            Err(error) if error.kind() == io::ErrorKind::NotConnected => {}
+            Err(_) => self.events.emit(LogEvent::ApiRefused { why: "its user is unknown" }),
+        }
+    }
+
     /// Serves `stream` in a task of its own. Beyond the limits, it gets a `busy` error or is closed.
     fn spawn(&self, stream: Pin<Box<dyn Stream>>) {
         let (slot, router) = match self.slots.clone().try_acquire_owned() {
@@ -107,11 +117,6 @@ impl Connections {
         self.events.emit(LogEvent::ApiAcceptFailed { why: error.to_string() });
         sleep(ACCEPT_RETRY_DELAY).await;
     }
-}
-
-/// Whether the client runs as the daemon's user or as root, according to the socket's peer credentials.
-fn is_own_user(stream: &LocalStream) -> bool {
-    stream.peer_user().is_ok_and(|user| user == User::current() || user.is_superuser())
 }
 
 /// `idle` is the time in which the header of each request must arrive.

@@ -96,7 +96,7 @@ pub fn replace_in_shared_dir(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let mut temporary = path.as_os_str().to_owned();
     temporary.push(format!(".{}.new", chinwag_base::hex::encode(&crate::clock::entropy()[..8])));
     let mut file = private_options().write(true).create_new(true).open(&temporary)?;
-    let written = file.write_all(bytes).and_then(|()| file.sync_all());
+    let written = file.write_all(bytes).and_then(|()| sync_user_file(&file));
     drop(file);
 
     written.and_then(|()| rename(&temporary, path)).inspect_err(|_| _ = std::fs::remove_file(&temporary))
@@ -151,7 +151,8 @@ pub fn set_attributes(file: &File, mode: Option<u32>, modified_unix_s: Option<u6
     }
     for result in results {
         if let Err(error) = result
-            && !matches!(error.kind(), io::ErrorKind::PermissionDenied | io::ErrorKind::Unsupported)
+            && error.kind() != io::ErrorKind::PermissionDenied
+            && !imp::is_unsupported(&error)
         {
             return Err(error);
         }
@@ -172,6 +173,14 @@ pub fn set_exact_mode(file: &File, mode: u32) -> io::Result<()> {
 /// Like [`std::fs::remove_dir_all`], but also removes read-only directories.
 pub fn remove_tree(dir: &Path) -> io::Result<()> {
     Location::resolve_parent(dir)?.remove_tree()
+}
+
+/// Makes a file or directory durable that a user has named, as far as its file system can.
+///
+/// On macOS [`File::sync_all`] is `F_FULLFSYNC`, which an SMB share refuses. This function then uses `fsync`,
+/// which may leave the bytes in the drive's cache. That is not enough for the store.
+pub fn sync_user_file(file: &File) -> io::Result<()> {
+    imp::sync_user_file(file)
 }
 
 /// Closes one of many new files. It is durable after [`sync_batch`],

@@ -6,7 +6,7 @@ mod imp;
 
 use socket2::{Domain, SockRef, Socket, Type};
 use std::io;
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 /// An IP address of a network interface.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -65,6 +65,13 @@ pub fn default_gateway() -> Option<Ipv4Addr> {
 /// The system's error.
 pub fn bind_multicast(socket: &Socket, group: SocketAddr) -> io::Result<()> {
     imp::bind_multicast(socket, group)
+}
+
+/// The port of `group` on every address of its family.
+fn wildcard_for(group: SocketAddr) -> SocketAddr {
+    let any: IpAddr =
+        if group.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
+    SocketAddr::new(any, group.port())
 }
 
 /// Sets the maximum segment size of a TCP socket that isn't connected yet.

@@ -31,7 +31,7 @@ pub fn discard_output() {
 }
 
 /// Blocks until the reader of standard output closes its pipe, socket or terminal. Blocks forever if the
-/// output is a file.
+/// output is a file, and on macOS for all but a pipe.
 ///
 /// # Errors
 /// If the system can't tell, as on Windows.

@@ -81,9 +81,10 @@ pub(super) fn udp_fault_finding(fault: &str) -> Finding {
 /// Names the permission for the local network, on a system that has one.
 /// A denial looks like unreachable hosts.
 pub(super) fn local_network_finding() -> Option<Finding> {
-    let message =
-        "this system blocks the local network for a daemon that starts at login, until you allow it";
-    Some(Finding::unknown("privacy", message).hint(hints::ALLOW_LOCAL_NETWORK?))
+    let message = "this system blocks the local network for a daemon that starts at login, until you allow it; \
+                   and it may block one that was started over SSH, once that session ends";
+    let finding = Finding::unknown("privacy", message).hint(hints::ALLOW_LOCAL_NETWORK?);
+    Some(finding.hint("chinwag autostart on    runs the daemon apart from any SSH session"))
 }
 
 /// Looks for an inbound connection from another machine, the only sign that the port is reachable. It proves

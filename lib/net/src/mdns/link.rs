@@ -236,4 +236,23 @@ mod tests {
             assert!(!is_accepted(outside, 64), "{outside}");
         }
     }
+
+    /// Each system has its own rules for a socket that sends multicasts. This packet stays on loopback.
+    #[tokio::test]
+    #[cfg(unix)]
+    async fn a_link_receives_the_packet_that_it_sends() {
+        let link = Link::open(Ipv4Addr::LOCALHOST.into(), Vec::new(), Instant::now()).unwrap();
+        let packet: [u8; 16] = rand::random();
+        link.socket.writable().await.unwrap();
+        link.send(&packet).unwrap();
+
+        // Other programs of this machine may send to the group too.
+        let mut buffer = [0; 16];
+        let receive = async {
+            while buffer != packet {
+                std::future::poll_fn(|cx| link.poll_receive(cx, &mut buffer)).await.unwrap();
+            }
+        };
+        tokio::time::timeout(Duration::from_secs(30), receive).await.expect("the packet is looped back");
+    }
 }

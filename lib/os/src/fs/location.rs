@@ -98,7 +98,7 @@ pub enum EntryKind {
 pub struct Location {
     dir: OpenDir,
     name: OsString,
-    /// Whether the name is a link in `/proc`, which has passed the rules and which the kernel must follow.
+    /// Whether the name is in `/proc` or `/dev/fd`, has passed the rules, and must be followed by the kernel.
     is_descriptor: bool,
 }
 
@@ -125,7 +125,7 @@ impl Location {
         &self.name
     }
 
-    /// Whether this is a file that a process has open, such as `/dev/stdout` on Linux. It can't be replaced.
+    /// Whether this is a file that a process has open, such as `/dev/stdout`. It can't be replaced.
     pub fn is_descriptor(&self) -> bool {
         self.is_descriptor
     }

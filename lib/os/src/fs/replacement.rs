@@ -4,7 +4,7 @@
 //! A rename can't replace a file that is mounted by itself, like `/etc/hosts` in a container, and would
 //! change the owner of another user's file. Such a file is written in place, which is not atomic.
 
-use super::{EntryKind, Location, OpenDir, imp};
+use super::{EntryKind, Location, OpenDir, imp, sync_user_file};
 use std::ffi::OsStr;
 use std::fs::File;
 use std::io::{self, ErrorKind, Read as _, Seek as _, SeekFrom, Write as _};
@@ -72,7 +72,7 @@ impl Replacement {
                 None => imp::copy_owner(&target.dir().metadata()?, &file),
             }
             file.write_all(bytes)?;
-            file.sync_all()?;
+            sync_user_file(&file)?;
             move_over(&temporary, &file, &target, old.filter(|_| is_writable))
         };
 
@@ -150,7 +150,7 @@ fn write_in_place(mut source: &File, mut old: &File) -> io::Result<()> {
     }
     copy(0, old_len)?;
     old.set_len(source.metadata()?.len())?;
-    old.sync_all()
+    sync_user_file(old)
 }
 
 #[cfg(test)]

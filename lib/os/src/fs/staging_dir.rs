@@ -7,7 +7,7 @@
 //! removed with its content. No other user can create that name in a private directory of ours, or reach the
 //! folder while it is built.
 
-use super::{Location, changeable_mode, imp, set_exact_mode};
+use super::{Location, changeable_mode, imp, set_exact_mode, sync_user_file};
 use std::fs::{File, Metadata};
 use std::io::{self, ErrorKind};
 
@@ -75,7 +75,7 @@ impl StagingDir {
         set_exact_mode(&folder, mode | 0o200)?;
         self.folder.rename_to_new(to)?;
         set_exact_mode(&folder, mode)?;
-        folder.sync_all()
+        sync_user_file(&folder)
     }
 }
 

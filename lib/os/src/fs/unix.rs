@@ -2,6 +2,7 @@ use super::options::CreateMode;
 use crate::User;
 use crate::hints::quote;
 use rustix::fs::{Mode, OFlags};
+use rustix::io::Errno;
 use std::ffi::OsStr;
 use std::fs::{DirBuilder, File, Metadata, OpenOptions, Permissions, TryLockError};
 use std::io;
@@ -63,6 +64,18 @@ pub(super) fn sync_dir(dir: &Path) -> io::Result<()> {
     File::open(dir)?.sync_all()
 }
 
+pub(super) fn sync_user_file(file: &File) -> io::Result<()> {
+    match file.sync_all() {
+        Err(error) if is_unsupported(&error) => Ok(rustix::fs::fsync(file)?),
+        synced => synced,
+    }
+}
+
+/// Whether the file system lacks an operation. `std` has no kind for the `ENOTSUP` of macOS.
+pub(super) fn is_unsupported(error: &io::Error) -> bool {
+    error.kind() == io::ErrorKind::Unsupported || Errno::from_io_error(error) == Some(Errno::NOTSUP)
+}
+
 pub(super) fn is_held_open(_: &io::Error) -> bool {
     false
 }
@@ -84,7 +97,7 @@ pub(super) fn drop_from_cache(file: &File) {
 pub(super) fn drop_from_cache(_: &File) {}
 
 pub(super) fn is_device_error(error: &io::Error) -> bool {
-    error.raw_os_error() == Some(rustix::io::Errno::IO.raw_os_error())
+    error.raw_os_error() == Some(Errno::IO.raw_os_error())
 }
 
 pub(super) fn is_deleted(file: &File) -> bool {
@@ -181,7 +194,7 @@ pub(super) fn sync_batch(dir: &File) -> io::Result<()> {
 #[cfg(not(target_os = "linux"))]
 pub(super) fn sync_batch(dir: &File) -> io::Result<()> {
     rustix::fs::sync();
-    dir.sync_all()
+    sync_user_file(dir)
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, derive_more::Display)]

@@ -221,6 +221,14 @@ pub(super) fn is_mount_root(_: &File) -> bool {
     false
 }
 
+pub(super) fn sync_user_file(file: &File) -> io::Result<()> {
+    file.sync_all()
+}
+
+pub(super) fn is_unsupported(error: &io::Error) -> bool {
+    error.kind() == io::ErrorKind::Unsupported
+}
+
 pub(super) fn sync_batch(_: &File) -> io::Result<()> {
     Ok(())
 }

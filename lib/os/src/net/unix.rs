@@ -10,7 +10,8 @@ pub(super) fn is_bridge(interface: &str) -> bool {
     Path::new("/sys/class/net").join(interface).join("bridge").exists()
 }
 
-/// Binds to the group's address, so that the socket takes no unicast packets from other programs on the port.
+/// On Linux this binds the group's address, so that the socket takes no unicast packets from other programs
+/// on the port. macOS would use that address as the source of each packet, and so refuse to send.
 pub(super) fn bind_multicast(socket: &Socket, group: SocketAddr) -> io::Result<()> {
     socket.set_reuse_address(true)?;
     // Linux delivers a multicast to every socket with `SO_REUSEADDR`; the BSDs need `SO_REUSEPORT`.
@@ -21,7 +22,8 @@ pub(super) fn bind_multicast(socket: &Socket, group: SocketAddr) -> io::Result<(
     if group.is_ipv4() {
         socket.set_multicast_all_v4(false)?;
     }
-    socket.bind(&group.into())
+    let address = if cfg!(target_os = "linux") { group } else { super::wildcard_for(group) };
+    socket.bind(&address.into())
 }
 
 pub(super) fn set_max_segment_size(socket: &Socket, bytes: u32) -> io::Result<()> {

@@ -2,7 +2,7 @@
 
 use socket2::Socket;
 use std::io;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::SocketAddr;
 use windows_sys::Win32::Networking::WinSock::WSAEMSGSIZE;
 
 pub(super) fn is_bridge(_interface: &str) -> bool {
@@ -12,9 +12,7 @@ pub(super) fn is_bridge(_interface: &str) -> bool {
 /// Windows refuses to bind to a group's address.
 pub(super) fn bind_multicast(socket: &Socket, group: SocketAddr) -> io::Result<()> {
     socket.set_reuse_address(true)?;
-    let any: IpAddr =
-        if group.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
-    socket.bind(&SocketAddr::new(any, group.port()).into())
+    socket.bind(&super::wildcard_for(group).into())
 }
 
 pub(super) fn set_max_segment_size(_: &Socket, _bytes: u32) -> io::Result<()> {

@@ -1,4 +1,5 @@
 use rustix::event::{PollFd, PollFlags, poll};
+use rustix::fs::{FileType, fstat};
 use std::fs::File;
 use std::io;
 use std::os::fd::AsFd as _;
@@ -17,8 +18,11 @@ pub(super) fn redirect_output(file: &File) {
 
 pub(super) fn wait_for_stdout_close() -> io::Result<()> {
     let stdout = io::stdout();
-    // `poll` reports errors and hang-ups even if no event is requested.
-    let mut polled = [PollFd::new(&stdout, PollFlags::empty())];
+    // Linux reports errors and hang-ups even if no event is requested, but macOS then watches nothing. A
+    // socket gets no such request, because macOS also reports a hang-up if its peer has only stopped writing.
+    let is_pipe = FileType::from_raw_mode(fstat(&stdout)?.st_mode) == FileType::Fifo;
+    let events = if is_pipe { PollFlags::HUP } else { PollFlags::empty() };
+    let mut polled = [PollFd::new(&stdout, events)];
     rustix::io::retry_on_intr(|| poll(&mut polled, None))?;
     match polled[0].revents().intersects(PollFlags::ERR | PollFlags::HUP) {
         true => Ok(()),

@@ -66,7 +66,11 @@ impl Walk {
         loop {
             let (dir, name) = split(&path);
             let at = self.open_dir(&start, dir)?.at(name);
-            let Some(link) = self.checked_link(&at)? else { return Ok(at) };
+            let Some(link) = self.checked_link(&at)? else {
+                // On macOS an entry of `/dev/fd` is no link, and looks like the open file itself.
+                let is_descriptor = at.dir().path() == Path::new("/dev/fd");
+                return Ok(if is_descriptor { at.into_descriptor() } else { at });
+            };
             if link.is_foreign_to_root() {
                 return Err(refusal(&at.path()));
             }

@@ -1,6 +1,7 @@
 use super::{Location, OpenDir};
 use crate::User;
 use crate::fs::links::check_owner_in_shared_dir;
+use crate::fs::sync_user_file;
 use cap_std::fs::MetadataExt as _;
 use rustix::fs::{Access, AtFlags, Mode, OFlags, RenameFlags};
 use rustix::io::Errno;
@@ -33,7 +34,7 @@ impl OpenDir {
 }
 
 impl Location {
-    /// Lets the kernel follow this name, which is a link in `/proc`.
+    /// Lets the kernel follow this name, which is a link in `/proc` or an entry of `/dev/fd`.
     pub(in crate::fs) fn into_descriptor(self) -> Self {
         Location { is_descriptor: true, ..self }
     }
@@ -66,7 +67,7 @@ fn search<T: Into<File>>(open: impl Fn(OFlags) -> rustix::io::Result<T>) -> io::
 
 pub(super) fn sync(dir: &OpenDir) -> io::Result<()> {
     // The directory's own handle may be one that can only search.
-    dir.at(".").open(OFlags::RDONLY)?.sync_all()
+    sync_user_file(&dir.at(".").open(OFlags::RDONLY)?)
 }
 
 pub(super) fn is_writable(dir: &OpenDir) -> bool {
