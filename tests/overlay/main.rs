@@ -129,6 +129,7 @@ mod network {
 
 /// chinwag's own routes on the port of `--http`, and the example programs that use them.
 mod port {
+    mod clients;
     mod contract;
     mod crowds;
     mod examples;

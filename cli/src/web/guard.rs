@@ -40,7 +40,8 @@ impl fmt::Display for Token {
 pub(super) async fn origin(request: Request, next: Next) -> Response {
     let host = single_header(request.headers(), header::HOST).filter(|host| is_loopback_host(host));
     let Some(host) = host else {
-        let failure = Failure::new(Kind::Refused, "this server is only for 127.0.0.1 and localhost");
+        let failure = Failure::new(Kind::Refused, "this server is only for 127.0.0.1 and localhost")
+            .because("the header Host names something else");
         return ErrorResponse { status: StatusCode::MISDIRECTED_REQUEST, failure }.into_response();
     };
     let is_safe = matches!(*request.method(), Method::GET | Method::HEAD);

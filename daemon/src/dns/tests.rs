@@ -48,7 +48,15 @@ fn a_service_has_the_addresses_of_its_instances_that_are_not_critical() {
         assert_eq!(ask(name, A), "NoError: 192.168.1.10, 192.168.1.11", "{name}");
         assert_eq!(ask(name, AAAA), "NoError: fd00::1", "{name}");
     }
-    for name in ["v1.2.web.service.consul", "blue.web.service.consul", "_web._blue.service.consul"] {
+    for name in ["_web._tcp.consul", "_web._tcp.home.consul"] {
+        assert_eq!(ask(name, SRV), ask("_web._tcp.service.consul", SRV), "{name}");
+    }
+    for name in [
+        "v1.2.web.service.consul",
+        "blue.web.service.consul",
+        "_web._blue.service.consul",
+        "_web._blue.consul",
+    ] {
         assert_eq!(ask(name, A), "NoError: 192.168.1.11", "{name}");
     }
 }

@@ -4,7 +4,7 @@
 //! | name | records |
 //! |---|---|
 //! | `MEMBER.node`, with `-` for `~` | A, AAAA |
-//! | `[TAG.]NAME.service`, `_NAME._tcp.service`, `_NAME._TAG.service` | A, AAAA, SRV of the instances that aren't critical |
+//! | `[TAG.]NAME.service`, `_NAME._tcp[.service]`, `_NAME._TAG[.service]` | A, AAAA, SRV of the instances that aren't critical |
 //! | `HEXIP.addr`, the target of an SRV record | A, AAAA |
 
 use super::message::{Answer, Query};
@@ -66,7 +66,7 @@ fn find<'a>(labels: &[&str], catalog: &'a Catalog) -> Option<Owner<'a>> {
 
     match labels {
         [] => Some(Owner::Branch),
-        [kind] if KINDS.contains(kind) => Some(Owner::Branch),
+        [kind] if KINDS.contains(kind) || kind.starts_with('_') => Some(Owner::Branch),
         [digits, "addr"] => parse_hex_ip(digits).map(Owner::Host),
         [member @ .., "node"] => {
             // DNS ignores case, and a host name can't contain `~`.
@@ -75,7 +75,7 @@ fn find<'a>(labels: &[&str], catalog: &'a Catalog) -> Option<Owner<'a>> {
             // On this network, the private address of a member behind a NAT is another machine's.
             member.direct.then_some(Owner::Host(member.address))
         }
-        [name, tag, "service"] if name.starts_with('_') && tag.starts_with('_') => {
+        [name, tag, "service"] | [name, tag] if name.starts_with('_') && tag.starts_with('_') => {
             find_service(catalog, &name[1..], Some(&tag[1..]).filter(|tag| *tag != "tcp"))
         }
         [name, "service"] => {

@@ -15,7 +15,7 @@
 use crate::events::members::MemberChannel;
 use bytes::Bytes;
 use chinwag_api::event::{CHANGE, EVENT, EventKind, EventRule, Level, Position};
-use chinwag_api::schema::{Schema, to_json};
+use chinwag_api::schema::{Schema, to_printable_json};
 use chinwag_api::{Change, Failure, Kind, NodeEvent, from_json};
 use chinwag_base::limits::{
     EVENTS_KEPT_BYTES_MAX, EVENTS_KEPT_MAX, HOOK_QUEUE_MAX, WATCH_KEPT_BYTES_MAX, WATCH_KEPT_MAX,
@@ -28,8 +28,8 @@ use tokio::sync::watch;
 /// Encodes a server-sent event with this name, data and id.
 pub(crate) fn encode<T: Schema>(name: &str, data: &T, id: Option<&Position>) -> String {
     let id = id.map_or_else(String::new, |id| format!("id: {}\n", id.0));
-    // JSON has no line breaks, so the data is one line.
-    format!("event: {name}\ndata: {}\n{id}\n", to_json(data))
+    // The data must be one line, also for Python's clients, which end a line at U+0085, U+2028 and U+2029.
+    format!("event: {name}\ndata: {}\n{id}\n", to_printable_json(data))
 }
 
 /// A change or an event, encoded as a server-sent event.

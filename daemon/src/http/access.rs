@@ -23,6 +23,8 @@ use chinwag_base::limits::HTTP_PARAMETERS_MAX;
 use std::net::{Ipv4Addr, Ipv6Addr};
 use std::sync::Arc;
 
+const FOREIGN_HOST: &str = "its header Host is neither localhost nor an IP address";
+
 /// Middleware that answers 403 unless the request has the token that it needs, and 414 if it has too many
 /// parameters.
 pub(super) async fn guard(State(gate): State<Arc<Gate>>, mut request: Request, next: Next) -> Response {
@@ -34,6 +36,8 @@ pub(super) async fn guard(State(gate): State<Arc<Gate>>, mut request: Request, n
 
     let is_loopback = gate.state().http_address().get().is_some_and(|address| address.ip().is_loopback());
     let needed = needed_scope(request.method(), request.uri().path(), request.headers(), is_loopback);
+    let is_open_to_local_host =
+        needed_scope(request.method(), request.uri().path(), &HeaderMap::new(), is_loopback).is_none();
     let query: Vec<(String, String)> = parse_query(request.uri()).unwrap_or_default();
     let parameter =
         |name: &str| query.iter().find(|(given, _)| given == name).map(|(_, value)| value.as_str());
@@ -46,6 +50,11 @@ pub(super) async fn guard(State(gate): State<Arc<Gate>>, mut request: Request, n
     let Some(needed) = needed else { return next.run(request).await };
     let pass = match gate.admit(token.as_deref(), needed).await {
         Ok(pass) => pass,
+        // A proxy may have set that header, and the same request works without the proxy.
+        Err(mut failure) if is_open_to_local_host && failure.kind == Kind::Unauthorized => {
+            failure.because.insert(0, FOREIGN_HOST.to_owned());
+            return refuse(failure);
+        }
         Err(failure) => return refuse(failure),
     };
     request.extensions_mut().insert(pass.clone());

@@ -4,7 +4,7 @@ use super::response::ApiError;
 use crate::events::EventSink;
 use crate::events::LogEvent;
 use axum::Router;
-use axum::http::header;
+use axum::http::{HeaderName, HeaderValue, Request, header};
 use axum::response::IntoResponse;
 use chinwag_api::{Failure, Kind};
 use chinwag_base::limits::{
@@ -14,7 +14,10 @@ use chinwag_base::limits::{
 use chinwag_os::User;
 use chinwag_os::socket::{LocalListener, LocalStream};
 use chinwag_os::task::spawn_detached;
+use futures::TryFutureExt as _;
+use hyper::body::Incoming;
 use hyper::server::conn::http1;
+use hyper::service::{Service as _, service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
 use std::io;
@@ -31,6 +34,7 @@ use tokio_io_timeout::TimeoutStream;
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(500);
 /// Time in which a client of a crowded server must send each request.
 const CROWDED_IDLE_TIMEOUT: Duration = Duration::from_secs(1);
+const KEEP_ALIVE: HeaderName = HeaderName::from_static("keep-alive");
 
 /// Serves `router` to processes of the daemon's user and of root.
 /// Aborting the task leaves open connections running.
@@ -124,11 +128,23 @@ async fn serve_connection(stream: Pin<Box<dyn Stream>>, router: Router, idle: Du
     let mut stream = TimeoutStream::new(stream);
     // A write waits only while the client reads nothing and the socket's buffer is full.
     stream.set_write_timeout(Some(Duration::from_millis(API_UNREAD_MS_MAX)));
+    // Without this header, a client may send a request on a connection that the server is just closing.
+    let keep_alive = HeaderValue::try_from(format!("timeout={}", idle.as_secs()));
+    let keep_alive = keep_alive.expect("a valid header, because it has only ASCII letters, digits and `=`");
+    let router = TowerToHyperService::new(router);
+    let service = service_fn(move |request: Request<Incoming>| {
+        let keep_alive = keep_alive.clone();
+        router.call(request).map_ok(|mut response| {
+            response.headers_mut().insert(KEEP_ALIVE, keep_alive);
+            response
+        })
+    });
+
     let connection = http1::Builder::new()
         .timer(TokioTimer::new())
         .header_read_timeout(idle)
         .max_buf_size(API_BUFFER_BYTES_MAX)
-        .serve_connection(TokioIo::new(Box::pin(stream)), TowerToHyperService::new(router));
+        .serve_connection(TokioIo::new(Box::pin(stream)), service);
     if let Err(error) = connection.await {
         events.emit(LogEvent::ApiDisconnected { why: error.to_string() });
     }
@@ -208,12 +224,14 @@ mod tests {
         let silent = send(&path, "").await;
         let answered = send(&path, "GET / HTTP/1.1\r\nhost: x\r\n\r\n").await;
         assert_eq!(read_to_end(silent).await, "");
-        assert!(read_to_end(answered).await.ends_with("hello"));
+        let reply = read_to_end(answered).await;
+        assert!(reply.ends_with("hello") && reply.contains("keep-alive: timeout=1\r\n"), "{reply}");
 
         assert!(timeout(Duration::from_millis(50), waiting.read_u8()).await.is_err(), "a slow request stays");
         let mut earlier = idle.pop().unwrap();
         earlier.write_all(HELLO.as_bytes()).await.unwrap();
-        assert!(read_to_end(earlier).await.ends_with("hello"), "it has the usual timeout");
+        let reply = read_to_end(earlier).await;
+        assert!(reply.ends_with("hello") && reply.contains("keep-alive: timeout=30\r\n"), "{reply}");
     }
 
     #[tokio::test(start_paused = true)]

@@ -26,7 +26,7 @@ use super::{Api, budget};
 use crate::ops::keys::barrier;
 use crate::ops::services;
 use axum::extract::Request;
-use axum::http::{Method, Uri};
+use axum::http::{HeaderMap, Method, Uri};
 use axum::response::{IntoResponse, Response};
 use chinwag_api::precondition;
 use request::{Call, ConsulRequest};
@@ -56,11 +56,7 @@ async fn execute(api: &Api, request: Request) -> Result<Response, ConsulError> {
 
     let ConsulRequest { call, datacenter, block, is_consistent } =
         ConsulRequest::parse(&head.method, &head.uri, &body)?;
-    if let Some(header) =
-        precondition::refused_header(head.method.as_str(), |name| head.headers.contains_key(name))
-    {
-        return Err(ConsulError::refused(error::NO_TRANSACTIONS, header));
-    }
+    check_headers(&head.method, &head.headers)?;
 
     // The next step would wait for the join of an evicted machine, which revokes the token.
     if let Ok(Caller::Port(pass)) = &caller {
@@ -91,6 +87,22 @@ async fn execute(api: &Api, request: Request) -> Result<Response, ConsulError> {
         Call::ReportTtl { id, status, output } => services::report_ttl(state, &id, status, &output).await?,
     }
     Ok(().into_response())
+}
+
+/// Refuses a header that would change what Consul does, or what the body means.
+fn check_headers(method: &Method, headers: &HeaderMap) -> Result<(), ConsulError> {
+    for name in ["X-Consul-Namespace", "X-Consul-Partition"] {
+        if headers.get_all(name).iter().any(|value| !value.is_empty() && value != "default") {
+            return Err(ConsulError::refused(error::ONE_DATACENTER, name));
+        }
+    }
+    match precondition::refused_header(method.as_str(), |name| headers.contains_key(name)) {
+        Some(name) if precondition::CONDITIONS.contains(&name) => {
+            Err(ConsulError::refused(error::NO_TRANSACTIONS, name))
+        }
+        Some(name) => Err(precondition::failure(name).into()),
+        None => Ok(()),
+    }
 }
 
 /// Parses a request, for the fuzz target. Returns the text of the error response.

@@ -10,7 +10,9 @@
 use super::budget::{self, Body};
 use super::caller::Caller;
 use super::extract::{Daemon, Query, QueryParser, Segment};
-use super::response::{ApiResult, Json, LARGE_JSON_BYTES, json, offload, with_content_type, write_status};
+use super::response::{
+    ApiResult, Json, LARGE_JSON_BYTES, content_type_of, json, offload, with_content_type, write_status,
+};
 use super::{Api, sse};
 use crate::ops;
 use crate::ops::keys::write::Batch;
@@ -72,9 +74,7 @@ pub(super) async fn get_key(daemon: Daemon, caller: Caller, Segment(key): Segmen
     let _turn = caller.turn_to_read(&mut query.token, query.timeout_ms).await?;
     let (value, losers) =
         read::plain_value(&daemon, &key, &field, query).await.map_err(|why| caller.redact(why))?;
-    let content_type =
-        if value.as_text().is_some() { "text/plain; charset=utf-8" } else { "application/octet-stream" };
-    let mut response = with_content_type(content_type, value.as_bytes().to_vec());
+    let mut response = with_content_type(content_type_of(value.as_bytes()), value.as_bytes().to_vec());
     if losers > 0 {
         // Of concurrent values the body has only the winner, so a header shows how many there are.
         response.headers_mut().insert("chinwag-conflict", (losers + 1).into());

@@ -27,6 +27,11 @@ pub(super) fn with_content_type(content_type: &'static str, body: Vec<u8>) -> Re
     response
 }
 
+/// The type of a value that is sent as it is. Without the charset, clients would guess how to decode text.
+pub(super) fn content_type_of(value: &[u8]) -> &'static str {
+    if str::from_utf8(value).is_ok() { "text/plain; charset=utf-8" } else { "application/octet-stream" }
+}
+
 /// The extension of an error response: the kind of its failure, in the API whose format it has.
 #[derive(Clone, Copy)]
 pub(super) enum ErrorReply {

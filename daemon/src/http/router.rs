@@ -201,7 +201,7 @@ pub(super) async fn budget_and_log<F: Future<Output = Response>>(
     response
 }
 
-/// Refuses a write with `If-Match` or a similar header, before its route changes anything.
+/// Refuses a write with `If-Match`, `Content-Range` or a similar header, before its route changes anything.
 pub(super) async fn refuse_preconditions(request: Request, next: Next) -> Response {
     match precondition::refused_header(request.method().as_str(), |name| request.headers().contains_key(name))
     {

@@ -12,7 +12,7 @@ use crate::events::bus::encode;
 use crate::ops::keys::watch::{IDLE_INTERVAL, WatchLimits, Watcher, WatcherOutput};
 use axum::body::{Body, Bytes};
 use axum::extract::State;
-use axum::http::{HeaderMap, header};
+use axum::http::{HeaderMap, HeaderName, header};
 use axum::response::{IntoResponse, Response};
 use chinwag_api::event::{CELL, Level, Position, READY, RESET};
 use chinwag_api::{EventsQuery, Ready, Reset, WatchQuery};
@@ -91,7 +91,13 @@ pub(super) async fn events(daemon: Daemon, Query(query): Query<EventsQuery>) -> 
 }
 
 fn sse_response(frames: impl Stream<Item = Bytes> + Send + 'static) -> Response {
-    let head = [(header::CONTENT_TYPE, "text/event-stream"), (header::CACHE_CONTROL, "no-cache")];
+    let head = [
+        // Without a charset, Python's requests decodes text as Latin-1.
+        (header::CONTENT_TYPE, "text/event-stream; charset=utf-8"),
+        (header::CACHE_CONTROL, "no-cache"),
+        // By default nginx holds a response back until its buffer is full.
+        (HeaderName::from_static("x-accel-buffering"), "no"),
+    ];
     (head, Body::from_stream(frames.map(Ok::<_, Infallible>))).into_response()
 }
 

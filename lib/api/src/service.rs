@@ -82,7 +82,8 @@ impl CheckDefinition {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 pub enum Probe {
-    /// An HTTP request: 2xx is `passing`, 429 `warning`, and all else `critical`. Redirects are not followed.
+    /// An HTTP request: 2xx is `passing`, 429 `warning`, and all else `critical`.
+    /// Redirects are followed on the same host.
     Http {
         /// An `http://` URL.
         url: String,

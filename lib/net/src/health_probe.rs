@@ -9,7 +9,8 @@ use chinwag_base::address::Transport;
 use chinwag_base::limits::CHECK_TIMEOUT_MS;
 use chinwag_base::{HostAddress, HostName};
 use hyper::body::Body as _;
-use hyper::header::{ACCEPT, CONNECTION, HOST, HeaderValue, USER_AGENT};
+use hyper::header::{ACCEPT, CONNECTION, HOST, HeaderValue, LOCATION, USER_AGENT};
+use hyper::http::response::Parts;
 use hyper::http::uri::Authority;
 use hyper::{Request, StatusCode, Uri};
 use hyper_util::rt::TokioIo;
@@ -21,15 +22,31 @@ use std::pin::Pin;
 use std::time::Duration;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
+use url::Url;
 
 /// The time for the body of a response, which doesn't affect the status.
 const BODY_TIMEOUT: Duration = Duration::from_millis(100);
 
-/// A connection to open, and the request to send on it.
+/// The most requests of one HTTP check, as in Consul. Each but the first follows a redirect.
+const REQUESTS_MAX: usize = 10;
+
+/// One run of a check.
 pub struct HealthProbe {
-    target: Target,
-    request: Option<Request<String>>,
+    action: Action,
     timeout: Duration,
+}
+
+enum Action {
+    Connect(Target),
+    Request(HttpCheck),
+}
+
+/// The next request of an HTTP check.
+struct HttpCheck {
+    url: String,
+    method: String,
+    headers: BTreeMap<String, Vec<String>>,
+    body: String,
 }
 
 enum Target {
@@ -43,35 +60,39 @@ impl HealthProbe {
     /// # Errors
     /// Why the URL, the address, the method or a header is invalid.
     pub fn new(probe: &Probe, service: SocketAddr) -> Result<Option<Self>, String> {
-        let (target, request, timeout_ms) = match probe {
+        let (action, timeout_ms) = match probe {
             Probe::Ttl { .. } => return Ok(None),
             Probe::Tcp { address, timeout_ms, .. } if address.is_empty() => {
                 if service.port() == 0 {
                     return Err("a TCP check needs the service's port".into());
                 }
-                (Target::Ip(service), None, timeout_ms)
+                (Action::Connect(Target::Ip(service)), timeout_ms)
             }
             Probe::Tcp { address, timeout_ms, .. } => {
                 let target = address.parse::<Authority>().ok().and_then(|address| target(&address, None));
-                (target.ok_or("the address of a TCP check is HOST:PORT")?, None, timeout_ms)
+                (Action::Connect(target.ok_or("the address of a TCP check is HOST:PORT")?), timeout_ms)
             }
             Probe::Http { url, method, headers, body, timeout_ms, .. } => {
-                let (target, request) = http_request(url, method.as_deref().unwrap_or("GET"), headers, body)?;
-                (target, Some(request), timeout_ms)
+                let method = method.as_deref().unwrap_or("GET").to_owned();
+                let check =
+                    HttpCheck { url: url.clone(), method, headers: headers.clone(), body: body.clone() };
+                http_request(&check)?;
+                (Action::Request(check), timeout_ms)
             }
         };
         let timeout = Duration::from_millis(timeout_ms.unwrap_or(CHECK_TIMEOUT_MS));
-        Ok(Some(HealthProbe { target, request, timeout }))
+        Ok(Some(HealthProbe { action, timeout }))
     }
 
     /// Returns the status and the output.
     pub async fn run(self) -> (HealthStatus, String) {
-        let HealthProbe { target, request, timeout: limit } = self;
+        let HealthProbe { action, timeout: limit } = self;
         let probe = async move {
-            let stream = connect(target).await?;
-            match request {
-                Some(request) => send(stream, request).await,
-                None => Ok((HealthStatus::Passing, "connection opened".to_owned())),
+            match action {
+                Action::Request(check) => check.run().await,
+                Action::Connect(target) => {
+                    connect(target).await.map(|_| (HealthStatus::Passing, "connection opened".to_owned()))
+                }
             }
         };
         match timeout(limit, probe).await {
@@ -81,13 +102,48 @@ impl HealthProbe {
     }
 }
 
-fn http_request(
-    url: &str,
-    method: &str,
-    headers: &BTreeMap<String, Vec<String>>,
-    body: &str,
-) -> Result<(Target, Request<String>), String> {
+impl HttpCheck {
+    async fn run(mut self) -> Result<(HealthStatus, String), String> {
+        for _ in 0..REQUESTS_MAX {
+            let (target, request) = http_request(&self)?;
+            let response = send(connect(target).await?, request).await?;
+            let code = response.status;
+            let output = format!("HTTP {} {}", code.as_u16(), code.canonical_reason().unwrap_or_default());
+            match (code.as_u16(), response.headers.get(LOCATION)) {
+                (301..=303 | 307 | 308, Some(location)) => {
+                    self.follow(code, location).map_err(|why| format!("{output}: {why}"))?;
+                }
+                (200..=299, _) => return Ok((HealthStatus::Passing, output)),
+                (429, _) => return Ok((HealthStatus::Warning, output)),
+                _ => return Ok((HealthStatus::Critical, output)),
+            }
+        }
+        Err(format!("stopped after {REQUESTS_MAX} redirects"))
+    }
+
+    /// Changes the request as a redirect demands (RFC 9110, section 15.4).
+    fn follow(&mut self, code: StatusCode, location: &HeaderValue) -> Result<(), &'static str> {
+        const INVALID: &str = "the redirect has no valid location";
+        let from = Url::parse(&self.url).map_err(|_| INVALID)?;
+        let to = from.join(&String::from_utf8_lossy(location.as_bytes())).map_err(|_| INVALID)?;
+        // The headers may be secret, and a service must not make the daemon call other machines.
+        if to.scheme() != "http" || to.host() != from.host() {
+            return Err("a check follows no redirect to HTTPS or to another host");
+        }
+        self.url = to.into();
+
+        let repeats_request = matches!(code, StatusCode::TEMPORARY_REDIRECT | StatusCode::PERMANENT_REDIRECT);
+        if !repeats_request && self.method != "HEAD" {
+            "GET".clone_into(&mut self.method);
+            self.body.clear();
+        }
+        Ok(())
+    }
+}
+
+fn http_request(check: &HttpCheck) -> Result<(Target, Request<String>), String> {
     const INVALID: &str = "the URL of an HTTP check is http://HOST[:PORT]/PATH";
+    let HttpCheck { url, method, headers, body } = check;
     let url: Uri = url.parse().map_err(|_| INVALID)?;
     let authority = match (url.scheme_str(), url.authority()) {
         (Some("http"), Some(authority)) => authority,
@@ -97,7 +153,7 @@ fn http_request(
     let target = target(authority, Some(80)).ok_or(INVALID)?;
 
     let query = url.query().map(|query| format!("?{query}")).unwrap_or_default();
-    let mut request = Request::builder().method(method).uri(format!("{}{query}", url.path()));
+    let mut request = Request::builder().method(method.as_str()).uri(format!("{}{query}", url.path()));
     for (name, values) in headers {
         request = values.iter().fold(request, |request, value| request.header(name.as_str(), value.as_str()));
     }
@@ -144,7 +200,8 @@ async fn connect(target: Target) -> Result<TcpStream, String> {
     })
 }
 
-async fn send(stream: TcpStream, request: Request<String>) -> Result<(HealthStatus, String), String> {
+/// Returns the head of the response.
+async fn send(stream: TcpStream, request: Request<String>) -> Result<Parts, String> {
     let failed = |error: hyper::Error| format!("no HTTP response: {error}");
     let (mut sender, connection) =
         hyper::client::conn::http1::handshake::<_, String>(TokioIo::new(stream)).await.map_err(failed)?;
@@ -155,16 +212,10 @@ async fn send(stream: TcpStream, request: Request<String>) -> Result<(HealthStat
             while let Some(Ok(_)) = poll_fn(|cx| Pin::new(&mut body).poll_frame(cx)).await {}
         })
         .await;
-        Ok::<StatusCode, hyper::Error>(head.status)
+        Ok::<Parts, hyper::Error>(head)
     };
     // The connection ends with the exchange, and its errors also fail the exchange.
-    let code = tokio::join!(exchange, connection).0.map_err(failed)?;
-    let status = match code {
-        _ if code.is_success() => HealthStatus::Passing,
-        StatusCode::TOO_MANY_REQUESTS => HealthStatus::Warning,
-        _ => HealthStatus::Critical,
-    };
-    Ok((status, format!("HTTP {} {}", code.as_u16(), code.canonical_reason().unwrap_or_default())))
+    tokio::join!(exchange, connection).0.map_err(failed)
 }
 
 #[cfg(test)]
@@ -190,7 +241,7 @@ mod tests {
             ("HTTP/1.1 204 Fine\r\n\r\n", HealthStatus::Passing, "HTTP 204 No Content"),
             ("HTTP/1.0 200 OK\r\n\r\nsecret", HealthStatus::Passing, "HTTP 200 OK"),
             ("HTTP/1.1 429 Slow\r\n\r\n", HealthStatus::Warning, "HTTP 429 Too Many Requests"),
-            ("HTTP/1.1 302 Found\r\nlocation: /\r\n\r\n", HealthStatus::Critical, "HTTP 302 Found"),
+            ("HTTP/1.1 302 Found\r\n\r\n", HealthStatus::Critical, "HTTP 302 Found"),
             ("SSH-2.0-OpenSSH\r\n", HealthStatus::Critical, "no HTTP response"),
             ("", HealthStatus::Critical, "no HTTP response"),
         ] {
@@ -212,6 +263,51 @@ mod tests {
             assert!(request.contains("accept: */*\r\n"), "{request}");
             assert!(request.starts_with("GET /?full=1 HTTP/1.1\r\n"), "{request}");
             assert!(request.contains(&format!("host: {address}\r\n")) && request.contains("x-token: secret"));
+        }
+    }
+
+    /// Runs a `POST` against a server that sends these responses in turn, and the last one from then on.
+    /// Returns the result, and the first line of each request.
+    async fn post_to(responses: &[&str]) -> ((HealthStatus, String), Vec<String>) {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let mut probe = http(&format!("http://{}/app/health", listener.local_addr().unwrap()), 60_000);
+        let Probe::Http { method, .. } = &mut probe else { unreachable!() };
+        *method = Some("POST".into());
+
+        let mut lines = Vec::new();
+        let server = async {
+            for response in responses.iter().chain(responses[responses.len() - 1..].iter().cycle()) {
+                let mut stream = listener.accept().await.unwrap().0;
+                let mut request = Vec::new();
+                while !request.ends_with(b"\r\n\r\n") {
+                    request.push(stream.read_u8().await.unwrap());
+                }
+                lines.push(String::from_utf8(request).unwrap().split(" HTTP/").next().unwrap().to_owned());
+                stream.write_all(format!("HTTP/1.1 {response}\r\n\r\n").as_bytes()).await.unwrap();
+            }
+        };
+        let result = tokio::select! {
+            result = prepare(&probe).unwrap().unwrap().run() => result,
+            () = server => unreachable!("the server has no last response"),
+        };
+        (result, lines)
+    }
+
+    #[tokio::test]
+    async fn an_http_check_follows_a_few_redirects_on_its_own_host() {
+        let (result, requests) =
+            post_to(&["307 X\r\nlocation: ready?a=1", "302 X\r\nlocation: ../ok#top", "200 OK"]).await;
+        assert_eq!(result, (HealthStatus::Passing, "HTTP 200 OK".to_owned()));
+        assert_eq!(requests, ["POST /app/health", "POST /app/ready?a=1", "GET /ok"]);
+
+        let (result, requests) = post_to(&["301 X\r\nlocation: /again"]).await;
+        assert_eq!(result, (HealthStatus::Critical, "stopped after 10 redirects".to_owned()));
+        assert_eq!(requests.len(), REQUESTS_MAX);
+
+        for location in ["https://127.0.0.1:1/secret", "//127.0.0.2:1/secret"] {
+            let ((status, output), _) = post_to(&[&format!("302 X\r\nlocation: {location}")]).await;
+            assert_eq!(status, HealthStatus::Critical);
+            assert_eq!(output, "HTTP 302 Found: a check follows no redirect to HTTPS or to another host");
         }
     }
 

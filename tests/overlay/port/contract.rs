@@ -147,8 +147,13 @@ impl Port {
         }
         assert_eq!(self.writer.send("DELETE /v1/keys/KEY?undo", "").await.error(), REFUSED);
 
-        for header in ["If-Match: *", "If-None-Match: *", "If-Unmodified-Since: Sat, 1 Jan 2000 00:00:00 GMT"]
-        {
+        for header in [
+            "If-Match: *",
+            "If-None-Match: *",
+            "If-Unmodified-Since: Sat, 1 Jan 2000 00:00:00 GMT",
+            "Content-Range: bytes 5-5/10",
+            "Content-Encoding: gzip",
+        ] {
             for route in SERVED.into_iter().filter(|route| !route.starts_with("GET ")) {
                 let response = self.writer.with_header(header).send(route, BODY).await;
                 assert_eq!(response.error(), (400, Kind::BadRequest), "{route} with {header}");

@@ -42,7 +42,9 @@ async fn keys_need_a_token_and_no_token_can_invite_evict_or_run_a_command() {
         assert_eq!(stranger.get(target).await.status, 501, "{target}");
     }
     let rebound = HttpClient::new(stranger.address()).with_header("Host: evil.example");
-    assert_eq!(rebound.get("/v1/catalog/nodes").await.status, 403);
+    let refused = rebound.get("/v1/catalog/nodes").await;
+    assert!(refused.status == 403 && refused.body.contains("its header Host"), "{refused:?}");
+    assert!(!rebound.get("/v1/kv/password").await.body.contains("Host"), "keys need a token with any host");
 
     let read_token = token(&env, &alpha, "").await;
     let reader = rebound.with_header(&format!("Authorization: Bearer {read_token}"));
@@ -183,6 +185,35 @@ async fn keys_are_read_written_and_listed_and_bad_requests_change_nothing() {
     assert!(alpha.status().await.healthy);
 }
 
+/// The right values are those of Consul 1.7.3.
+#[tokio::test]
+async fn a_request_gets_the_answer_of_consul_or_is_refused() {
+    let env = TestEnv::new();
+    let [alpha] = env.overlay_with(["alpha"], &FLAGS).await;
+    let client = HttpClient::with_write_token(&env, &alpha).await;
+    let web = json!({ "Name": "web", "Tags": ["blue"], "Weights": { "Passing": 5 } });
+    client.put("/v1/agent/service/register", &web.to_string()).await;
+    let weights = client.get("/v1/health/service/web?tag=blue").await.column("/Service/Weights");
+    assert_eq!(weights, json!([{ "Passing": 5, "Warning": 0 }]));
+    for target in ["health/service/web?tag=", "catalog/service/web?tag=blue&tag", "catalog/nodes?node-meta="]
+    {
+        assert_eq!(client.get(&format!("/v1/{target}")).await.json(), json!([]), "{target}");
+    }
+
+    assert_eq!(client.send("PUT /v1/kv//k", "v").await.status, 400);
+    for (header, status) in [
+        ("X-Consul-Namespace: other", 501),
+        ("X-Consul-Partition: other", 501),
+        ("Content-Range: bytes 5-5/10", 400),
+        ("Content-Encoding: gzip", 400),
+    ] {
+        let refused = client.with_header(header).send("PUT /v1/kv/k", "v").await;
+        let name = header.split(':').next().unwrap();
+        assert!(refused.status == status && refused.body.contains(name), "{refused:?}");
+    }
+    assert_eq!(client.with_header("X-Consul-Namespace: default").get("/v1/kv/?keys").await.json(), json!([]));
+}
+
 #[tokio::test]
 async fn a_watch_ends_only_for_its_own_keys_and_continues_after_a_restart_and_at_another_daemon() {
     let env = TestEnv::new();
@@ -295,10 +326,12 @@ async fn a_daemon_answers_503_while_it_starts_and_after_its_eviction() {
     let env = TestEnv::new();
     let [alpha] = env.overlay_with(["alpha"], &FLAGS).await;
     alpha.write(vec![set("k", "v")]).await.unwrap();
-    let invite = env.path().join("invite");
+    // Beta's start waits for its inviter.
+    let invite = alpha.invite().await;
+    alpha.pause();
     // Only the warning about a listener beyond loopback shows its port before the daemon has started.
     let flags = ["--listen", "127.0.0.1:0", "--http", "0.0.0.0:0"];
-    let mut beta = env.spawn("beta", &flags, &["--join", &format!("@{}", invite.display())]);
+    let mut beta = env.spawn("beta", &flags, &["--join", &invite]);
     let exposed: SocketAddr =
         beta.wait_for_events("http.exposed", 1).await[0].field("address").parse().unwrap();
     let stranger = HttpClient::new(([127, 0, 0, 1], exposed.port()).into());
@@ -311,7 +344,7 @@ async fn a_daemon_answers_503_while_it_starts_and_after_its_eviction() {
     }
 
     let client = stranger.with_header(&format!("X-Consul-Token: {}", token(&env, &beta, "--write").await));
-    chinwag_os::fs::replace(&invite, alpha.invite().await.as_bytes()).unwrap();
+    alpha.resume();
     let first = eventually("beta has joined", async || {
         let response = client.get("/v1/kv/k?raw").await;
         ensure(response.status != 503, || response.body.clone()).map(|()| response)

@@ -12,6 +12,7 @@
 //! continue after a restart or at another daemon, and a write that doesn't change its answer doesn't wake it.
 //! The cost: indexes of unrelated reads have no order, and one change in 2³² goes unnoticed until the next.
 
+use crate::http::response::content_type_of;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 
@@ -33,7 +34,7 @@ impl Answer {
     }
 
     pub(super) fn raw(body: Vec<u8>) -> Self {
-        Self::new(StatusCode::OK, "text/plain", body)
+        Self::new(StatusCode::OK, content_type_of(&body), body)
     }
 
     /// A missing key or prefix. It has an index too, so that a client can wait for its creation.

@@ -17,15 +17,16 @@ impl Parameters {
         Ok(Parameters(parse_query(uri)?))
     }
 
-    /// Removes a parameter that may be repeated, and returns its values that aren't empty.
+    /// Removes a parameter that may be repeated, and returns its values. An empty one counts too: as in
+    /// Consul, `?tag=` matches no instance.
     pub(super) fn take_all(&mut self, name: &str) -> Vec<String> {
         let taken = self.0.extract_if(.., |(given, _)| given.as_str() == name);
-        taken.map(|(_, value)| value).filter(|value| !value.is_empty()).collect()
+        taken.map(|(_, value)| value).collect()
     }
 
     /// Removes a parameter, and returns its first value that isn't empty.
     pub(super) fn take(&mut self, name: &str) -> Option<String> {
-        self.take_all(name).into_iter().next()
+        self.take_all(name).into_iter().find(|value| !value.is_empty())
     }
 
     /// Removes a boolean parameter; `None` if it is absent. Without a value it is true.

@@ -13,6 +13,9 @@ use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
 use std::net::IpAddr;
 
+/// Consul's default timeout of an HTTP or TCP check.
+const CHECK_TIMEOUT_MS: u64 = 10_000;
+
 /// Returns the service's id and its registration. The operation validates their values.
 pub(super) fn parse(body: &[u8]) -> Result<(String, Registration), ConsulError> {
     let mut fields = Fields::parse(body)?;
@@ -62,16 +65,15 @@ pub(super) fn parse_check_update(body: &[u8]) -> Result<(HealthStatus, Option<St
 }
 
 fn parse_weights(mut fields: Fields) -> Result<Weights, ConsulError> {
-    let default = Weights::default();
-    let weights = match (fields.take("Passing")?, fields.take("Warning")?) {
-        (Some(0), Some(0)) => default,
-        (passing, warning) => Weights {
-            passing: passing.unwrap_or(default.passing),
-            warning: warning.unwrap_or(default.warning),
-        },
-    };
+    // As in Consul, a weight is 0 if only the other one is given.
+    let passing = fields.take("Passing")?.unwrap_or(0);
+    let warning = fields.take("Warning")?.unwrap_or(0);
     fields.finish()?;
-    Ok(weights)
+    match (passing, warning) {
+        (0, 0) => Ok(Weights::default()),
+        (0, _) => Err(ConsulError::invalid("`Weights` needs a `Passing` above 0")),
+        _ => Ok(Weights { passing, warning }),
+    }
 }
 
 fn parse_check(mut fields: Fields) -> Result<CheckDefinition, ConsulError> {
@@ -79,7 +81,7 @@ fn parse_check(mut fields: Fields) -> Result<CheckDefinition, ConsulError> {
     let address = fields.take("TCP")?;
     let ttl_ms = fields.take_ms("TTL")?;
     let interval_ms = fields.take_ms("Interval")?;
-    let timeout_ms = fields.take_ms("Timeout")?;
+    let timeout_ms = fields.take_ms("Timeout")?.or(Some(CHECK_TIMEOUT_MS));
     let method = fields.take("Method")?;
     let headers = fields.take("Header")?;
     let body = fields.take("Body")?;
@@ -145,8 +147,8 @@ impl Fields {
     fn finish(self) -> Result<(), ConsulError> {
         for (name, value) in self.0.iter().filter(|(_, value)| !is_zero(value)) {
             let reason = match normalize(name).as_str() {
-                // Checks use no TLS and follow no redirects anyway.
-                "tlsskipverify" | "disableredirects" => continue,
+                // Checks use no TLS anyway.
+                "tlsskipverify" => continue,
                 "namespace" | "partition" if value.as_str() == Some("default") => continue,
                 "namespace" | "partition" => error::ONE_DATACENTER,
                 "kind" | "connect" | "proxy" | "taggedaddresses" | "enabletagoverride" => error::NO_MESH,
@@ -195,7 +197,8 @@ mod tests {
             "Weights":{"Passing":1,"Warning":1},"Proxy":{"MeshGateway":{},"Port":0},"EnableTagOverride":false,
             "Checks":[{"TCP":"localhost:80","Interval":1500000000,"TTL":"0s","SuccessBeforePassing":0}]}"#;
         let (id, registration) = parse(python).unwrap();
-        let probe = Probe::Tcp { address: "localhost:80".into(), interval_ms: 1_500, timeout_ms: None };
+        let probe =
+            Probe::Tcp { address: "localhost:80".into(), interval_ms: 1_500, timeout_ms: Some(10_000) };
         assert_eq!(registration.checks, [CheckDefinition::new(probe)]);
         assert_eq!((id.as_str(), registration.port, registration.meta["Zone"].as_str()), ("web", 80, ""));
         assert_eq!(parse(go).unwrap(), (id, registration));
@@ -211,6 +214,10 @@ mod tests {
             (r#""enable_tag_override":true"#, error::NO_MESH),
             (r#""connect":{"sidecar_service":{}}"#, error::NO_MESH),
             (r#""Check":{"TTL":"1s","FailuresBeforeCritical":3}"#, error::NOT_IMPLEMENTED),
+            (
+                r#""Check":{"HTTP":"http://nas","Interval":"1s","DisableRedirects":true}"#,
+                error::NOT_IMPLEMENTED,
+            ),
         ] {
             let result = parse(format!(r#"{{"Name":"web",{fields}}}"#).as_bytes());
             assert!(
@@ -234,6 +241,7 @@ mod tests {
         for (fields, name) in [
             (r#""Port":65536"#, "`Port`"),
             (r#""Tags":"a""#, "`Tags`"),
+            (r#""Weights":{"Warning":2}"#, "`Passing`"),
             (r#""Address":"example.org""#, "`Address`"),
             (r#""Check":{"TTL":"-1s"}"#, "`TTL`"),
             (r#""Check":{"TTL":"86,400s"}"#, "`TTL`"),

@@ -124,6 +124,12 @@ impl ConsulRequest {
 }
 
 fn kv_call(method: &str, key: String, parameters: &mut Parameters) -> Result<Option<Call>, ConsulError> {
+    // Consul redirects such a path to another key. Doing that would let `DELETE /v1/kv//?recurse` delete all
+    // keys, and many clients repeat a redirected `PUT` without its body.
+    if key.starts_with('/') || key.contains("//") || key.split('/').any(|part| matches!(part, "." | "..")) {
+        let why = "in Consul's API a key doesn't begin with a slash, and has no `//` and no part `.` or `..`";
+        return Err(ConsulError::invalid(why));
+    }
     if let Some(reserved) = ReservedPrefix::of(&key).filter(|_| method != "GET") {
         let prefix = reserved.as_str();
         let command = reserved.command();
@@ -299,6 +305,11 @@ mod tests {
             "PUT kv",
             "DELETE kv/?recurse=false",
             "GET kv/%ff",
+            "PUT kv//a",
+            "GET kv/%2Fa",
+            "PUT kv/a//b",
+            "PUT kv/a/../b",
+            "DELETE kv//?recurse",
             "GET kv/k?index=-1",
             "GET kv/k?index=1&wait=5",
             "GET health/service/",
