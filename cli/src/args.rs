@@ -3,12 +3,13 @@
 mod hints;
 
 use crate::context::{Global, HEADING};
+use crate::daemon::config;
 use crate::invocation::Invocation;
 use crate::select::Selector;
 use crate::{commands, complete};
 use chinwag_api::{Failure, Kind, to_json};
 use clap::error::ErrorKind;
-use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
+use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand, ValueHint};
 use std::ffi::OsString;
 use std::io::{self, Write as _};
 use std::sync::OnceLock;
@@ -122,8 +123,14 @@ impl Cli {
             let line: Vec<String> = std::env::args_os().map(|word| word.display().to_string()).collect();
             let Selector { name, overlay, socket } = complete::typed_selector(&line);
             let invocation = Invocation::selecting(name, overlay, socket, Command::has_subcommand);
-            exit_with(&hints::with_hint(error, &invocation))
+            match config::variable_failure(&error) {
+                Some(failure) => exit_with_failure(&failure),
+                None => exit_with(&hints::with_hint(error, &invocation)),
+            }
         });
+        if let Err(failure) = config::check_directory_variables() {
+            exit_with_failure(&failure);
+        }
         let mut cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| exit_with(&error));
         cli.global.invocation = Invocation::new(&matches, Command::has_subcommand);
         cli
@@ -134,7 +141,7 @@ impl Cli {
         let is_brief = words.len() == 1 || words.iter().any(|word| word == "-h");
         let command = if is_brief { Cli::command_with_overview() } else { Cli::command_with_grouped_help() };
         let about = command.get_about().map(ToString::to_string).unwrap_or_default();
-        let error = match command.try_get_matches_from(words) {
+        let error = match with_common_parsing(command).try_get_matches_from(words) {
             Ok(matches) => return Ok(matches),
             Err(error) => error,
         };
@@ -172,6 +179,17 @@ impl Cli {
     }
 }
 
+/// Applies the rules that hold for each argument of each command: a word out of a list ignores letter case,
+/// and a path must not contain what only a shell expands.
+fn with_common_parsing(command: clap::Command) -> clap::Command {
+    let apply = |arg: clap::Arg| match arg.get_value_hint() {
+        _ if !arg.get_action().takes_values() => arg,
+        ValueHint::AnyPath => arg.value_parser(config::path_parser()),
+        _ => arg.ignore_case(true),
+    };
+    command.mut_args(apply).mut_subcommands(with_common_parsing)
+}
+
 /// A line for each of these subcommands, with its summary.
 fn list_commands(command: &clap::Command, names: &[&str]) -> String {
     let mut lines = String::new();
@@ -182,15 +200,23 @@ fn list_commands(command: &clap::Command, names: &[&str]) -> String {
     lines
 }
 
-/// Prints the help or a usage error, and ends the process.
 /// The parser stops at an error, so it may not have seen `--json`.
+fn wants_json() -> bool {
+    std::env::args_os().take_while(|word| word != "--").any(|word| word == "--json")
+}
+
+fn exit_with_failure(failure: &Failure) -> ! {
+    let text = if wants_json() { to_json(failure) } else { failure.report() };
+    let _ = writeln!(io::stderr(), "{text}");
+    std::process::exit(failure.exit().code().into())
+}
+
+/// Prints the help or a usage error, and ends the process.
 fn exit_with(error: &clap::Error) -> ! {
-    let is_json = std::env::args_os().take_while(|word| word != "--").any(|word| word == "--json");
     let text = error.to_string();
-    let Some(text) = text.strip_prefix("error: ").filter(|_| is_json) else { error.exit() };
+    let Some(text) = text.strip_prefix("error: ").filter(|_| wants_json()) else { error.exit() };
     let words: Vec<&str> = text.split("\n\n").take(1).flat_map(str::split_whitespace).collect();
-    let _ = writeln!(io::stderr(), "{}", to_json(&Failure::new(Kind::BadRequest, words.join(" "))));
-    std::process::exit(error.exit_code())
+    exit_with_failure(&Failure::new(Kind::BadRequest, words.join(" ")))
 }
 
 /// Removes `list` or `ls` after a command that is a plural, as in `members list`.
@@ -218,14 +244,14 @@ mod tests {
 
     fn parse(line: &str) -> Result<Cli, clap::Error> {
         let words = without_list(line.split_whitespace().map(OsString::from).collect());
-        without_variables(Cli::command_with_grouped_help())
+        without_variables(with_common_parsing(Cli::command_with_grouped_help()))
             .try_get_matches_from(words)
             .and_then(|m| Cli::from_arg_matches(&m))
     }
 
     #[test]
     fn the_clap_definition_is_valid() {
-        Cli::command_with_grouped_help().debug_assert();
+        with_common_parsing(Cli::command_with_grouped_help()).debug_assert();
     }
 
     #[test]
@@ -293,6 +319,21 @@ mod tests {
 
         let help = Cli::command_with_grouped_help().render_long_help().to_string();
         assert!(!help.contains("alias") && !help.contains("\n  version"), "{help}");
+    }
+
+    #[test]
+    fn words_and_units_ignore_letter_case() {
+        let command = |line: &str| format!("{:?}", parse(&format!("chinwag {line}")).unwrap().command);
+        for line in [
+            "logs --level WARN",
+            "members --state Down",
+            "invite --role ADMIN --expires 1H",
+            "set k v --wait ALL --if Absent",
+            "dht put k v --ttl Never",
+            "init home --autostart OFF",
+        ] {
+            assert_eq!(command(line), command(&line.to_ascii_lowercase()));
+        }
     }
 
     #[test]

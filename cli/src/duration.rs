@@ -11,22 +11,42 @@ const DAY: Duration = Duration::from_secs(86_400);
 /// The longest ttl of a DHT record; the daemon refuses more.
 const RECORD_TTL_MAX: Duration = Duration::from_secs(365 * 86_400);
 
-/// Parses a duration such as `90s`, `1h30m`, `3d00h` or `2.9 s`. A number without a unit means seconds.
+/// Parses a duration such as `90s`, `1h30m`, `3d00h`, `1.5d` or `2.9 s`, in any letter case. A number without
+/// a unit means seconds.
 pub(crate) fn parse(text: &str) -> Result<Duration, String> {
-    let seconds = |n: f64| Duration::try_from_secs_f64(n).ok();
-    let length_of = |span: Span| -> Option<Duration> {
-        let length: SignedDuration = span.to_duration(SpanRelativeTo::days_are_24_hours()).ok()?;
-        length.try_into().ok()
-    };
     let text = text.trim();
     if human::has_comma_in_number(text) {
         return Err("expected a number without a comma, such as 86400s or 1.5h".into());
     }
-    let parsed = match text.parse::<f64>() {
-        Ok(number) => seconds(number),
-        Err(_) => text.parse::<Span>().ok().and_then(length_of),
+    if may_mean_months(text) {
+        return Err("M may mean minutes or months; expected a duration such as 6m or 180d".into());
+    }
+
+    let text = text.to_ascii_lowercase();
+    let unit = text.trim_start_matches(|c: char| !c.is_ascii_alphabetic());
+    let number = text[..text.len() - unit.len()].trim_end().parse::<f64>();
+    let parsed = match (text.parse::<f64>(), number) {
+        (Ok(seconds), _) => Duration::try_from_secs_f64(seconds).ok(),
+        // jiff takes a fraction only of hours and shorter units.
+        (_, Ok(number)) if ["d", "day", "days", "w", "week", "weeks"].contains(&unit) => {
+            length_of(&format!("1{unit}"))
+                .and_then(|one| Duration::try_from_secs_f64(one.as_secs_f64() * number).ok())
+        }
+        _ => length_of(&text),
     };
     parsed.ok_or_else(|| "expected a duration such as 30s, 10m, 1h30m or 7d".into())
+}
+
+fn length_of(span: &str) -> Option<Duration> {
+    let span: Span = span.parse().ok()?;
+    let length: SignedDuration = span.to_duration(SpanRelativeTo::days_are_24_hours()).ok()?;
+    length.try_into().ok()
+}
+
+/// Whether the first unit is `M`, which systemd and others read as months. After another unit, as in `1H30M`
+/// or ISO 8601's `PT6M`, it can only mean minutes.
+fn may_mean_months(text: &str) -> bool {
+    text.split(|c: char| !c.is_ascii_alphabetic()).find(|unit| !unit.is_empty()) == Some("M")
 }
 
 /// Parses a duration for which no unit is the obvious one, so that a number alone is refused.
@@ -76,19 +96,21 @@ fn moment_before(now: &ZonedDateTime, text: &str) -> Option<Timestamp> {
 fn with_date(now: &ZonedDateTime, text: &str) -> Option<String> {
     let today = now.date();
     let yesterday = today.yesterday().ok()?;
-    // Text with a dash has its own date. A time such as 9:00 needs its leading zero.
+    // Text with a dash has its own date.
     if !text.contains('-')
-        && let Ok(time) = format!("{text:0>5}").parse::<Time>()
+        && let Ok(time) = with_leading_zero(text).parse::<Time>()
     {
         let date = if time <= now.time() { today } else { yesterday };
         return Some(format!("{date} {time}"));
     }
     let (day, time) = text.split_at(text.find(' ').unwrap_or(text.len()));
-    Some(match named_day(today, day) {
-        Some(date) if time.is_empty() => date.to_string(),
-        Some(date) => format!("{date} {:0>5}", time.trim()),
-        None => text.to_owned(),
-    })
+    let date = named_day(today, day).map_or_else(|| day.to_owned(), |date| date.to_string());
+    Some(if time.is_empty() { date } else { format!("{date} {}", with_leading_zero(time.trim())) })
+}
+
+/// Turns `9:00` into `09:00`, as ISO 8601 demands.
+fn with_leading_zero(time: &str) -> String {
+    if time.find(':') == Some(1) { format!("0{time}") } else { time.to_owned() }
 }
 
 /// The date of `today`, `yesterday`, or a weekday such as `friday` or `Fri`. On a Friday, `friday` is a week
@@ -158,6 +180,13 @@ mod tests {
             ("2w", 1_209_600_000),
             ("1 day 2 hours", 93_600_000),
             ("0", 0),
+            ("1H", 3_600_000),
+            ("1H30M", 5_400_000),
+            ("250MS", 250),
+            ("6 Min", 360_000),
+            ("PT6M", 360_000),
+            ("1.5d", 129_600_000),
+            ("0.5 Weeks", 302_400_000),
         ] {
             assert_eq!(parse(text), Ok(Duration::from_millis(ms)), "{text}");
         }
@@ -165,6 +194,13 @@ mod tests {
             ["", "m", "soon", "-1", "-1d", "1d ago", "1 month", "1y", "inf", "nan", "1e400", "5 apples"]
         {
             assert!(parse(bad).is_err(), "{bad}");
+        }
+    }
+
+    #[test]
+    fn a_capital_m_is_refused_where_it_may_mean_months() {
+        for text in ["6M", "6 M", "1.5M", "6M2D"] {
+            assert!(parse(text).unwrap_err().contains("minutes or months"), "{text}");
         }
     }
 
@@ -220,6 +256,10 @@ mod tests {
             ("Fri 9:30", "25 08:30"),
             ("thursday", "23 23:00"),
             ("2026-12-24 18:00", "24 17:00"),
+            ("2026-12-24 9:00", "24 08:00"),
+            ("2026-12-24 9:00:30", "24 08:00"),
+            ("9:30:00", "31 08:30"),
+            ("1.5D", "29 21:00"),
             ("2026-12-24", "23 23:00"),
             ("2026-12-24T18:00:00Z", "24 18:00"),
         ] {
@@ -230,7 +270,7 @@ mod tests {
             );
         }
 
-        for text in ["", "soon", "25:00", "t", "mondays", "monday noon", "2027-01-01", "-1h"] {
+        for text in ["", "soon", "25:00", "t", "mondays", "monday noon", "2027-01-01", "-1h", "6M"] {
             assert_eq!(moment_before(&now, text), None, "{text}");
         }
         for number in ["9", "0", "1.5", "090000", "20261224", "1798700000", "86,400", "86,400s"] {

@@ -8,6 +8,8 @@
 //! command for another machine stands in backticks, and a user's text in the quotes of [`quote`]; both stay
 //! as they are.
 
+mod dashes;
+
 use crate::daemon::{self, DaemonArgs};
 use chinwag_api::Wait;
 use chinwag_api::runtime::Runtime;
@@ -130,7 +132,8 @@ impl Invocation {
 
     /// Inserts the program's path and the daemon's flags into each command of a hint.
     pub(crate) fn localize_hint(&self, text: &str) -> String {
-        let words = split_words(text);
+        let text = self.protect_dashes(text);
+        let words = split_words(&text);
         let mut localized: Vec<String> = words.iter().map(ToString::to_string).collect();
         let starts: Vec<usize> = (0..words.len()).filter(|at| self.starts_command(&words, *at)).collect();
         for (number, &start) in starts.iter().enumerate() {
@@ -146,6 +149,22 @@ impl Invocation {
             }
         }
         localized.join(" ")
+    }
+
+    /// Applies [`dashes::protect`] to each command of a hint.
+    fn protect_dashes(&self, text: &str) -> String {
+        let words = split_words(text);
+        let mut protected = Vec::new();
+        let mut at = 0;
+        while at < words.len() {
+            let (replacement, len) = match self.starts_command(&words, at) {
+                true => dashes::protect(&words[at..]),
+                false => (vec![words[at].to_owned()], 1),
+            };
+            protected.extend(replacement);
+            at += len;
+        }
+        protected.join(" ")
     }
 
     /// Returns the flags to insert before the subcommand `command`, and the flags to insert after it.
@@ -189,7 +208,9 @@ impl Invocation {
 
 /// A flag with its value, after a space. Empty without a value.
 fn flag(name: &str, value: Option<impl AsRef<OsStr>>) -> String {
-    value.map(|value| format!(" {name} {}", quote(value))).unwrap_or_default()
+    let Some(value) = value else { return String::new() };
+    let separator = if value.as_ref().as_encoded_bytes().starts_with(b"-") { '=' } else { ' ' };
+    format!(" {name}{separator}{}", quote(value))
 }
 
 /// Splits `text` at each space outside quotes and backticks.

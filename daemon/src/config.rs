@@ -16,7 +16,10 @@ pub(crate) mod file;
 pub(crate) mod launch;
 pub(crate) mod log_filter;
 mod origin;
+mod path;
 mod server_address;
+mod variables;
+mod word;
 
 pub use address::{Announce, GATEWAY_PORT, Listen};
 pub use args::{DaemonArgs, InviteSource, Overrides, parse_invite, setting_names};
@@ -24,7 +27,9 @@ pub use change::{Change, SettingFlags};
 pub use chinwag_net::PORT;
 pub use edit::{Edit, edit};
 pub use origin::{Origin, file_path};
+pub use path::{check_expanded, path_parser};
 pub use server_address::ServerAddress;
+pub use variables::{check_directory_variables, variable_failure};
 
 use crate::data_dir;
 use chinwag_api::runtime::Runtime;
@@ -75,12 +80,15 @@ pub struct Config {
     pub announce: Vec<Announce>,
     /// Find members on the local network by multicast DNS
     #[arg(long, default_value = "on")]
+    #[serde(deserialize_with = "word::switch")]
     pub mdns: bool,
     /// Relay for members that can't connect to each other
     #[arg(long, default_value = "on")]
+    #[serde(deserialize_with = "word::switch")]
     pub relay: bool,
     /// Ask the router to forward a port (PCP or NAT-PMP) when a member has no direct connection
     #[arg(long, default_value = "on")]
+    #[serde(deserialize_with = "word::switch")]
     pub port_mapping: bool,
     /// Store at most this many bytes of files here, such as 20GiB; 0 stores none [default:
     /// a tenth of the disk]
@@ -94,9 +102,11 @@ pub struct Config {
     /// Keys, and your own puts and gets, still work. But it takes about 30 s to notice that this machine is
     /// down or cut off, so ephemeral keys, services and `members --first` follow that much later
     #[arg(long, default_value = "off")]
+    #[serde(deserialize_with = "word::switch")]
     pub metered: bool,
     /// The timing of failure detection
     #[arg(long, value_enum, value_name = "PROFILE", default_value_t, help_heading = TUNING)]
+    #[serde(deserialize_with = "word::one_of")]
     pub profile: ProfileName,
     /// Tag this member, for example role=db,zone=a; adds to the tags in config.toml
     #[arg(long, value_name = "NAME=VALUE,…", value_parser = parse_tags, default_value = "", hide_default_value = true)]
@@ -109,17 +119,20 @@ pub struct Config {
     #[arg(long, value_name = "OVERLAY", help_heading = UNATTENDED)]
     pub init: Option<OverlayName>,
     /// Keep an invite in this file, renewed every half hour, for daemons that start with --join @FILE
-    #[arg(long, value_name = "FILE", help_heading = UNATTENDED)]
+    #[arg(long, value_name = "FILE", value_parser = path_parser(), help_heading = UNATTENDED)]
     pub invite_to: Option<PathBuf>,
     /// On TERM or Ctrl-C, leave the overlay permanently, like `chinwag leave`:
     /// for a container without a volume
     #[arg(long, default_value = "off", help_heading = UNATTENDED)]
+    #[serde(deserialize_with = "word::switch")]
     pub leave_on_terminate: bool,
     /// Take a snapshot of all keys once a day, for `chinwag data restore`
     #[arg(long, default_value = "on", help_heading = TUNING)]
+    #[serde(deserialize_with = "word::switch")]
     pub snapshots: bool,
     /// Keep the earlier values of keys, for `chinwag history`; off erases them
     #[arg(long, default_value = "on", help_heading = TUNING)]
+    #[serde(deserialize_with = "word::switch")]
     pub past: bool,
     /// Keep this many bytes of writes for offline members; one that has missed more gets a state transfer.
     /// K, M and G are powers of 1000; KiB, MiB and GiB of 1024
@@ -142,6 +155,7 @@ pub struct Config {
     pub log: String,
     /// The format of the log
     #[arg(long, value_enum, value_name = "FORMAT", default_value_t, help_heading = TUNING)]
+    #[serde(deserialize_with = "word::one_of")]
     pub log_format: LogFormat,
 
     /// Accept `POST /v1/lab/cut`, which partitions this daemon from others. For `chinwag lab` only
@@ -188,7 +202,7 @@ pub struct Config {
 }
 
 /// The timing profile of the failure detector.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, ValueEnum, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, ValueEnum, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum ProfileName {
     /// One wired network.
@@ -201,7 +215,7 @@ pub enum ProfileName {
 }
 
 /// The format of the log.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, ValueEnum, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, ValueEnum, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum LogFormat {
     /// One line of text per event.
@@ -255,6 +269,9 @@ impl Config {
         // A relative path is resolved against the file's directory, because a daemon in the background has
         // another working directory.
         config.invite_to = config.invite_to.map(|file| path.parent().unwrap_or(&path).join(file));
+        if let Some(invite_to) = &config.invite_to {
+            check_expanded(invite_to).map_err(|why| file::invalid_value("invite_to", &why))?;
+        }
         config.saved.extend(setting_names().into_iter().filter(|s| origin.source(s) == SettingSource::File));
         config.origin = Some(origin);
 

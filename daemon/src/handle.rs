@@ -11,7 +11,7 @@ use crate::events::{EventSink, LogEvent, node_span};
 use crate::http::{self, TcpServer};
 use crate::ops;
 use crate::ops::overlay::join::StartupJoin;
-use crate::tasks::{self, unattended};
+use crate::tasks::{self, JoinProgress, unattended};
 use chinwag_api::runtime::{Claim, Runtime};
 use chinwag_api::{Counts, Failure, Kind};
 use chinwag_base::Name;
@@ -33,8 +33,7 @@ const BIND_INTERVAL: Duration = Duration::from_secs(5);
 pub(crate) struct Handle {
     state: Arc<State>,
     tasks: Arc<Supervisor>,
-    /// The error of a `--join` that has failed for good after the start.
-    refusal: watch::Receiver<Option<Failure>>,
+    join: watch::Receiver<JoinProgress>,
 }
 
 impl Handle {
@@ -124,15 +123,18 @@ impl Handle {
             }
         };
 
-        let (refused, refusal) = watch::channel(None);
-        let tasks = Arc::new(tasks::spawn_all(&state, hook, joined, refused));
+        let (progress, join) = watch::channel(match joined {
+            StartupJoin::Waiting(_) => JoinProgress::Waiting,
+            _ => JoinProgress::Attempted,
+        });
+        let tasks = Arc::new(tasks::spawn_all(&state, hook, joined, progress));
         serve_addresses(&state, &tasks, tcp_server, dns_server).await;
         if listener.is_some() {
             // The API task restarts after a panic, because clients could not learn of the panic otherwise.
             let state = state.clone();
             tasks.spawn_restarting("api", move || http::serve(state.clone(), listener.take()));
         }
-        Ok(Handle { state, tasks, refusal })
+        Ok(Handle { state, tasks, join })
     }
 
     /// The state on which the operations work.
@@ -157,16 +159,28 @@ impl Handle {
         Ok(self.state.engine().await?.credentials().cloned())
     }
 
-    /// Waits until the sockets for peers are open, and the daemon is listed in the runtime directory.
+    /// Waits until the invite of `--join @FILE` has been tried, the sockets for peers are open, and the
+    /// daemon is listed in the runtime directory.
     ///
     /// # Errors
     /// Only if the daemon is stopping.
     pub(crate) async fn opened(&self) -> Result<(), Failure> {
+        let _ = self.join.clone().wait_for(|join| !matches!(join, JoinProgress::Waiting)).await;
+        if let Some(failure) = self.join_refusal() {
+            return Err(failure);
+        }
         if self.state.engine().await?.credentials().is_some() {
             self.state.wait_for_listen_addresses().await;
         }
         self.state.publish().await;
         Ok(())
+    }
+
+    fn join_refusal(&self) -> Option<Failure> {
+        match &*self.join.borrow() {
+            JoinProgress::Refused(failure) => Some(failure.clone()),
+            JoinProgress::Waiting | JoinProgress::Attempted => None,
+        }
     }
 
     /// Returns the member counts and the problems, for the service manager's status line and watchdog.
@@ -192,9 +206,10 @@ impl Handle {
     /// # Errors
     /// The failure that has stopped the node, such as a disk error, or the refusal of a pending `--join`.
     pub(crate) async fn stopped(&self) -> Result<StopMode, Failure> {
-        let mut refusal = self.refusal.clone();
-        let refused =
-            async { refusal.wait_for(Option::is_some).await.ok().and_then(|failure| failure.clone()) };
+        let refused = async {
+            let _ = self.join.clone().wait_for(|join| matches!(join, JoinProgress::Refused(_))).await;
+            self.join_refusal()
+        };
         let reason = tokio::select! {
             biased;
             reason = self.state.stopped() => reason,

@@ -16,20 +16,21 @@ mod snapshots;
 pub(crate) mod unattended;
 mod unsent;
 
+pub(crate) use pending_join::JoinProgress;
+
 use crate::engine::{State, Supervisor};
 use crate::events::bus::Subscription;
 use crate::ops::overlay::join::StartupJoin;
-use chinwag_api::Failure;
 use std::sync::Arc;
 use tokio::sync::watch;
 
 /// Spawns the tasks that the daemon's settings ask for. `hook` is the command of `--on-member`, with its
-/// events. `refusal` receives the error of a `--join` that fails for good after the start.
+/// events. `progress` follows a `--join` that continues after the start.
 pub(crate) fn spawn_all(
     state: &Arc<State>,
     hook: Option<(String, Subscription)>,
     joined: StartupJoin,
-    refusal: watch::Sender<Option<Failure>>,
+    progress: watch::Sender<JoinProgress>,
 ) -> Supervisor {
     let config = state.config();
     let tasks = state.new_supervisor();
@@ -63,15 +64,11 @@ pub(crate) fn spawn_all(
 
     if let Some(join) = config.join.clone() {
         // Reported before the API is served, so that the first client sees it.
-        if let StartupJoin::Pending(failure) = &joined {
-            pending_join::report(state, failure);
-        }
+        pending_join::report_start(state, &joined);
         let state = state.clone();
         tasks.spawn("follow-invite", async move {
-            if let StartupJoin::Pending(first) = &joined
-                && let Err(failure) = pending_join::retry(&state, &join, first.clone()).await
-            {
-                refusal.send_replace(Some(failure));
+            if let Err(failure) = pending_join::complete(&state, &join, &joined, &progress).await {
+                progress.send_replace(JoinProgress::Refused(failure));
                 return;
             }
             unattended::follow_invite(state, join, joined).await;

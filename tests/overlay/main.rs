@@ -30,6 +30,7 @@ mod daemon {
     mod service_managers;
     mod settings;
     mod shutdown;
+    mod typed_input;
 }
 
 /// Damaged and lost files of the data directory, and their repair.

@@ -27,7 +27,7 @@ const SHELLS: [&str; 3] = ["bash", "zsh", "fish"];
 impl CompletionsArgs {
     pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
         let called = std::env::args_os().next().unwrap_or_default();
-        let script = script(&self.shell, &program_to_run(&called.to_string_lossy()))?;
+        let script = script(&self.shell.to_ascii_lowercase(), &program_to_run(&called.to_string_lossy()))?;
         context.out.raw(&script)?;
         Ok(Exit::Yes)
     }

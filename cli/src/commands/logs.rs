@@ -74,8 +74,9 @@ pub(crate) struct LogsArgs {
 }
 
 fn level_parser() -> impl TypedValueParser<Value = Level> {
-    PossibleValuesParser::new(Level::ALL.map(Level::as_str))
-        .try_map(|name| Level::ALL.into_iter().find(|level| level.as_str() == name).ok_or("no such level"))
+    PossibleValuesParser::new(Level::ALL.map(Level::as_str)).try_map(|name| {
+        Level::ALL.into_iter().find(|level| level.as_str().eq_ignore_ascii_case(&name)).ok_or("no such level")
+    })
 }
 
 impl LogsArgs {

@@ -197,7 +197,7 @@ impl AddArgs {
 
     fn into_registration(self) -> Registration {
         let interval_ms = duration::to_ms(self.every);
-        let probe = |check: String| match check.as_str() {
+        let probe = |check: String| match check.to_ascii_lowercase().as_str() {
             "tcp" => Probe::Tcp { address: String::new(), interval_ms, timeout_ms: None },
             _ => Probe::Http {
                 url: check,

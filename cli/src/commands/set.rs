@@ -2,7 +2,7 @@ use super::write::{self, ExpiryArgs, IfArgs, TargetArgs, WaitArgs};
 use crate::context::Context;
 use crate::exit::Abort;
 use crate::input;
-use chinwag_api::{Exit, Failure, Kind, Operation, WriteOp};
+use chinwag_api::{Exit, Failure, Kind, Operation, WriteOp, human};
 
 /// Set a key to a value
 #[derive(Debug, clap::Args)]
@@ -43,12 +43,14 @@ impl SetArgs {
 }
 
 fn flag_operation(target: TargetArgs, value: &str, expiry: ExpiryArgs) -> Result<Operation, Failure> {
-    match value {
-        "on" => Ok(expiry.apply(target.write(|key| WriteOp::Enable { key }))),
-        "off" if expiry.is_set() => Err(Failure::new(Kind::BadRequest, "a flag that is off cannot expire")
-            .because("off deletes the key, so --ttl and --ephemeral apply only to on")),
-        "off" => Ok(target.write(|key| WriteOp::Disable { key })),
-        _ => Err(Failure::new(Kind::BadRequest, "the value of a flag is on or off")
+    match human::parse_switch(value) {
+        Ok(true) => Ok(expiry.apply(target.write(|key| WriteOp::Enable { key }))),
+        Ok(false) if expiry.is_set() => {
+            Err(Failure::new(Kind::BadRequest, "a flag that is off cannot expire")
+                .because("off deletes the key, so --ttl and --ephemeral apply only to on"))
+        }
+        Ok(false) => Ok(target.write(|key| WriteOp::Disable { key })),
+        Err(_) => Err(Failure::new(Kind::BadRequest, "the value of a flag is on or off")
             .hint("omit --flag to store any other value")),
     }
 }

@@ -9,6 +9,7 @@ use chinwag_api::status::{INCOMPLETE_PROBLEM, JOINING_PROBLEM};
 use chinwag_api::{Exit, Failure, Kind, Schema, Status};
 use chinwag_base::key::printable;
 use chinwag_base::{Name, OverlayName};
+use clap::builder::NonEmptyStringValueParser;
 use serde::Serialize;
 use std::path::PathBuf;
 
@@ -42,6 +43,7 @@ pub(crate) struct UpArgs {
         value_name = "INVITE",
         env = "CHINWAG_JOIN",
         hide_env_values = true,
+        value_parser = NonEmptyStringValueParser::new(),
         conflicts_with = "init"
     )]
     join: Option<String>,
@@ -69,8 +71,8 @@ impl Schema for Up {
     const SCHEMA: &'static str = "chinwag.up/1";
 }
 
-/// The error of `up --join` if the daemon runs, but has not reached the inviter.
-fn not_joined_failure(status: &Status) -> Failure {
+/// The error of `up --join` if the daemon runs, but has not reached the inviter. `join` is the flag's value.
+fn not_joined_failure(status: &Status, join: &str) -> Failure {
     let failure = Failure::new(
         Kind::InviterUnreachable,
         format!("{} runs, but belongs to no overlay yet", status.name),
@@ -84,7 +86,13 @@ fn not_joined_failure(status: &Status) -> Failure {
             failure.hint(format!("chinwag -n {} status", status.name))
         }
         // With autostart, the service manager has started the daemon again, without the invite.
-        None => failure.because("the inviter could not be reached").hint("chinwag join TOKEN"),
+        None => {
+            let why = match join.strip_prefix('@') {
+                Some(file) => format!("{file} has no invite, or the inviter could not be reached"),
+                None => "the inviter could not be reached".to_owned(),
+            };
+            failure.because(why).hint("chinwag join TOKEN")
+        }
     }
 }
 
@@ -157,8 +165,8 @@ impl UpArgs {
             started.was_running = false;
         }
 
-        if args.join.is_some() {
-            check_joined(&started).await?;
+        if let Some(join) = &args.join {
+            check_joined(&started, join).await?;
         }
 
         let entry = &started.entry;
@@ -214,7 +222,7 @@ impl UpArgs {
 }
 
 /// Fails unless --join has made the daemon a member.
-async fn check_joined(started: &Started) -> Result<(), Abort> {
+async fn check_joined(started: &Started, join: &str) -> Result<(), Abort> {
     // A former member starts, so that its keys can be exported. But with --join, the command was meant to
     // make it a member.
     if let Some(failure) = started.exclusion.clone() {
@@ -226,7 +234,7 @@ async fn check_joined(started: &Started) -> Result<(), Abort> {
     if started.entry.overlay.is_none() {
         let status = started.client().status().await?;
         if status.overlay.is_none() {
-            return Err(not_joined_failure(&status).into());
+            return Err(not_joined_failure(&status, join).into());
         }
     }
     Ok(())

@@ -51,6 +51,25 @@ fn a_suggestion_repeats_the_flags_that_chose_the_daemon() {
 }
 
 #[test]
+#[cfg(unix)]
+fn a_suggestion_works_with_a_name_that_begins_with_a_dash() {
+    let beta = invocation("chinwag -n beta status");
+    for (hint, expected) in [
+        ("get '-x' --siblings", "get --siblings -- '-x'"),
+        ("get k --field '-y' --back N", "get k --field='-y' --back N"),
+        ("set '-x' --field f VALUE", "set --field f -- '-x' VALUE"),
+        ("keys -l '-x'", "keys -l -- '-x'"),
+        ("get '-x' > FILE", "get -- '-x' > FILE"),
+        ("file get '-x' -o '-x'    replaces it", "file get -o='-x' -- '-x'    replaces it"),
+        ("file put - --as '-x' < PATH", "file put - --as='-x' < PATH"),
+    ] {
+        let localized = beta.localize_hint(&format!("chinwag {hint}"));
+        assert_eq!(localized, format!("chinwag -n beta {expected}"));
+        assert_eq!(beta.localize_hint(&localized), localized, "a second pass changes nothing");
+    }
+}
+
+#[test]
 fn a_suggestion_names_the_stopped_daemon_whose_directory_was_given() {
     let data = tempfile::tempdir().unwrap();
     std::fs::write(data.path().join("config.toml"), "name = \"work\"").unwrap();

@@ -68,7 +68,7 @@ async fn del_lists_the_keys_of_a_pattern_on_a_terminal_and_halves_a_write_that_i
 #[tokio::test]
 async fn a_flag_key_accepts_on_or_off_and_a_ttl_only_with_on() {
     let env = TestEnv::with_daemon(|_| FakeResponse::ok(&keys(&[])));
-    assert_eq!(env.chinwag(&["set", "k", "yes", "--flag"]).await.exit, "2");
+    assert_eq!(env.chinwag(&["set", "k", "maybe", "--flag"]).await.exit, "2");
     assert_eq!(env.chinwag(&["set", "k", "off", "--flag", "--ttl", "1m"]).await.exit, "2");
     assert!(env.fakes[0].requests().is_empty());
 }

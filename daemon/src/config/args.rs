@@ -1,8 +1,10 @@
 //! The command line and the environment.
 
-use super::Config;
+use super::{Config, check_expanded, variable_failure};
+use chinwag_api::human::parse_switch;
 use chinwag_api::{Failure, Kind};
 use chinwag_base::{Invite, InviteError, Name, OverlayName};
+use clap::builder::NonEmptyStringValueParser;
 use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches};
 use std::path::PathBuf;
@@ -23,6 +25,7 @@ pub struct DaemonArgs {
         value_name = "INVITE",
         env = "CHINWAG_JOIN",
         hide_env_values = true,
+        value_parser = NonEmptyStringValueParser::new(),
         conflicts_with = "init"
     )]
     pub join: Option<String>,
@@ -62,8 +65,12 @@ impl DaemonArgs {
         let command = DaemonArgs::augment_args(Command::new("daemon")).mut_arg("join", |join| join.env(None));
         let matches = command.try_get_matches_from(words.into_iter().flatten());
         matches.and_then(|matches| DaemonArgs::from_arg_matches(&matches)).map_err(|error| {
-            Failure::new(Kind::BadRequest, "a CHINWAG_ environment variable has an invalid value")
-                .because(error.to_string().lines().next().unwrap_or_default().trim_start_matches("error: "))
+            variable_failure(&error).unwrap_or_else(|| {
+                Failure::new(Kind::BadRequest, "a CHINWAG_ environment variable has an invalid value")
+                    .because(
+                        error.to_string().lines().next().unwrap_or_default().trim_start_matches("error: "),
+                    )
+            })
         })
     }
 }
@@ -146,7 +153,7 @@ pub(super) fn setting_flags() -> impl Iterator<Item = Arg> {
 }
 
 /// The flags of [`Config`], without environment variables.
-/// A `bool` takes `on` or `off`, and a list takes commas.
+/// A `bool` takes `on` or `off`, a list takes commas, and the words of an enum ignore case.
 pub(super) fn flags() -> Vec<Arg> {
     let uniform = |flag: Arg| match flag.get_action() {
         ArgAction::SetTrue if !flag.is_hide_set() => flag
@@ -157,19 +164,11 @@ pub(super) fn flags() -> Vec<Arg> {
             .default_missing_value("on")
             .hide_possible_values(true),
         ArgAction::Append => flag.value_delimiter(','),
+        ArgAction::Set => flag.ignore_case(true),
         _ => flag,
     };
     let command = Config::augment_args(Command::new("config"));
     command.get_arguments().map(|flag| uniform(flag.clone().display_order(None))).collect()
-}
-
-/// Parses `on` or `off`. It also accepts the file's spelling, `true` or `false`.
-fn parse_switch(text: &str) -> Result<bool, &'static str> {
-    match text {
-        "on" | "true" => Ok(true),
-        "off" | "false" => Ok(false),
-        _ => Err("expected on or off"),
-    }
 }
 
 /// The flags' default values, with a placeholder for the name.
@@ -194,7 +193,10 @@ pub enum InviteSource {
 impl InviteSource {
     pub(super) fn parse(text: &str) -> Result<Self, Failure> {
         match text.strip_prefix('@') {
-            Some(file) => Ok(InviteSource::File(file.into())),
+            Some(file) => match check_expanded(file.as_ref()) {
+                Ok(()) => Ok(InviteSource::File(file.into())),
+                Err(why) => Err(Failure::new(Kind::BadRequest, "invalid file for --join").because(why)),
+            },
             None => parse_invite(text).map(InviteSource::Invite),
         }
     }

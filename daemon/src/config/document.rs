@@ -1,8 +1,9 @@
 //! Applies a [`Change`] to the text of `config.toml`, and keeps all comments, also those of a removed key.
 
 use super::change::{Action, Change, TAGS};
-use super::file::FORMER_KEYS;
-use toml_edit::{Decor, DocumentMut, InlineTable, Item, RawString, Table, TableLike, TomlError, Value};
+use super::file::{FORMER_KEYS, setting_of};
+use super::setting_names;
+use toml_edit::{Decor, DocumentMut, InlineTable, Item, Key, RawString, Table, TableLike, TomlError, Value};
 
 /// Returns `text` with the change applied.
 ///
@@ -65,6 +66,13 @@ fn set_tag(document: &mut DocumentMut, name: &str, value: &str) {
         set(document.as_table_mut(), TAGS, InlineTable::new().into());
     }
     let tags = &mut document[TAGS];
+    // Below `[tags]`, the name of a setting means a tag only in quotes.
+    if let Some(table) = tags.as_table_mut().filter(|table| !table.contains_key(name))
+        && setting_names().iter().any(|setting| setting == setting_of(name))
+        && let Ok(quoted) = format!("\"{name}\"").parse::<Key>()
+    {
+        table.insert_formatted(&quoted, toml_edit::value(value));
+    }
     set(tags.as_table_like_mut().expect("a table, because it was just made one"), name, value.into());
     tidy(tags);
 }
@@ -189,6 +197,7 @@ mod tests {
         assert_eq!(set("[tags]\n# why\na = '1'\n", "tags.b", "2"), "[tags]\n# why\na = '1'\nb = \"2\"\n");
         assert_eq!(set("[tags]\n# why\na = '1'\n", "tags", "b=2"), "[tags]\n# why\nb = \"2\"\n");
         assert_eq!(set("tags = { a = '1' }\n", "tags.b.c", "2"), "tags = { a = '1', \"b.c\" = \"2\" }\n");
+        assert_eq!(set("[tags]\n", "tags.profile", "web"), "[tags]\n\"profile\" = \"web\"\n");
         assert_eq!(unset("tags = { a = '1', b = '2' } # c\n", "tags.b"), "tags = { a = '1' } # c\n");
     }
 }

@@ -1,6 +1,7 @@
 //! Reading `config.toml`. Errors have a line, a column and the setting's name,
 //! or the nearest name for an unknown key.
 
+use super::change::TAGS;
 use super::{Config, setting_names};
 use crate::data_dir;
 use chinwag_api::{Failure, Kind, text_file};
@@ -60,9 +61,8 @@ fn read_failure(path: &Path, error: &std::io::Error) -> Failure {
 
 /// Parses the text of the file, with defaults for the settings that it omits. `path` is for error messages.
 pub(crate) fn parse(text: &str, path: &Path) -> Result<Config, Failure> {
-    toml::from_str(text).map_err(|error| {
-        let (line, column) = line_and_column(text, offset_of(&error));
-        let mut failure = describe(text, &error);
+    parse_text(text).map_err(|(offset, mut failure)| {
+        let (line, column) = line_and_column(text, offset);
         failure.message = format!("{}:{line}:{column}: {}", path.display(), failure.message);
         failure
     })
@@ -70,14 +70,35 @@ pub(crate) fn parse(text: &str, path: &Path) -> Result<Config, Failure> {
 
 /// Checks a text that is not in a file yet, so the error has no position.
 pub(super) fn check(text: &str) -> Result<(), Failure> {
-    toml::from_str::<Config>(text).map(drop).map_err(|error| describe(text, &error))
+    parse_text(text).map(drop).map_err(|(_, failure)| failure)
+}
+
+/// An error comes with its offset in `text`.
+fn parse_text(text: &str) -> Result<Config, (usize, Failure)> {
+    if let Some((offset, name)) = setting_below_tags(text) {
+        let failure = Failure::new(Kind::BadRequest, format!("the setting `{name}` is below [tags]"))
+            .because("every line below [tags] is a tag")
+            .hint("move the line above [tags]")
+            .hint(format!("\"{name}\" = …    with these quotes, if you mean a tag"));
+        return Err((offset, failure));
+    }
+    toml::from_str(text).map_err(|error| (offset_of(&error), describe(text, &error)))
+}
+
+/// Finds a setting that was added at the end of a file whose last table is `[tags]`, and its offset.
+fn setting_below_tags(text: &str) -> Option<(usize, String)> {
+    let document = Document::parse(text).ok()?;
+    let tags = document.get(TAGS)?.as_table().filter(|tags| !tags.is_dotted())?;
+    let settings = setting_names();
+    let mut spans = tags.iter().filter_map(|(name, _)| tags.key(name)?.span());
+    let span = spans.find(|span| settings.iter().any(|name| name == setting_of(&text[span.clone()])))?;
+    Some((span.start, text[span].to_owned()))
 }
 
 fn describe(text: &str, error: &toml::de::Error) -> Failure {
     let message = printable(error.message().lines().next().unwrap_or_default());
-    let message = message.replace("expected a boolean", "expected true or false");
     match key_at(text, offset_of(error)) {
-        None => Failure::new(Kind::BadRequest, message),
+        None => Failure::new(Kind::BadRequest, message.into_owned()),
         Some(key) if setting_names().iter().any(|name| name == setting_of(&key)) => {
             invalid_value(&key, &message)
         }

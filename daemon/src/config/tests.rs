@@ -155,7 +155,7 @@ fn an_unknown_config_key_is_reported_with_its_line_and_the_most_similar_key() {
 #[test]
 fn an_invalid_config_value_is_reported_with_its_line_and_column() {
     for (text, expected) in [
-        ("profile = 'quick'", "c.toml:1:11: invalid value for `profile`: unknown variant"),
+        ("profile = 'quick'", "c.toml:1:11: invalid value for `profile`: expected one of fast, lan, wan"),
         ("name = 'a b'", "c.toml:1:8: invalid value for `name`: a name has"),
         ("name = ", "c.toml:1:8: "),
         ("listen = ['nowhere']", "c.toml:1:10: invalid value for `listen`: expected PORT, IP"),
@@ -221,4 +221,26 @@ fn a_file_may_have_the_former_key_of_a_setting() {
 
     let error = parse_file("history_max = 1").unwrap_err().to_string();
     assert!(error.contains("invalid value for `history_max`: expected 64KiB"), "{error}");
+}
+
+#[test]
+fn words_ignore_case_in_the_file_and_in_flags() {
+    let file = "mdns = 'Off'\nmetered = 'TRUE'\nprofile = 'WAN'\nlog_format = 'Json'\nlog = 'WARN'";
+    for config in [load(file, ""), load("", "--mdns OFF --metered True --profile WAN --log-format JSON")] {
+        let config = config.unwrap();
+        assert!(!config.mdns && config.metered);
+        assert_eq!((config.profile, config.log_format), (ProfileName::Wan, LogFormat::Json));
+    }
+    assert!(parse_file("mdns = 'maybe'").unwrap_err().contains("`mdns`: expected true or false"));
+}
+
+#[test]
+fn a_setting_below_the_table_of_tags_is_refused() {
+    for line in ["profile = 'wan'", "mdns = false", "history_max = '1M'"] {
+        let error = parse_file(&format!("[tags]\nrole = 'db'\n{line}")).unwrap_err();
+        assert!(error.starts_with("c.toml:3:1: the setting `") && error.contains("above [tags]"), "{error}");
+    }
+    for tag in ["[tags]\n\"profile\" = 'web'", "tags.profile = 'web'", "tags = { profile = 'web' }"] {
+        assert_eq!(parse_file(tag).unwrap().tags["profile"], "web");
+    }
 }

@@ -6,6 +6,7 @@ use crate::config::{Config, DaemonArgs, InviteSource};
 use crate::data_dir::{check_utf8, create_checked, lock_holder, socket_not_found_failure, store_failure};
 use crate::engine::authorizer::stored_exclusion;
 use crate::ops::overlay::has_overlay_failure;
+use crate::ops::overlay::join::read_invite;
 use chinwag_api::runtime::{Entry, Runtime};
 use chinwag_api::{Failure, Kind};
 use chinwag_base::Name;
@@ -22,6 +23,7 @@ const START_TIMEOUT: Duration = Duration::from_secs(20);
 /// The time that a daemon may lock its data directory without a runtime entry.
 /// That happens during its start, and for up to five seconds after its runtime directory was deleted.
 const MISSING_ENTRY_TIMEOUT: Duration = Duration::from_secs(7);
+const INVITE_FILE_TIMEOUT: Duration = Duration::from_secs(5);
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// Bytes of the log that are searched for the error of a failed start.
 const ERROR_BYTES_MAX: u64 = 16 * 1024;
@@ -74,6 +76,7 @@ impl Background {
     /// # Errors
     /// The daemon's own error if it exits, or `timeout`.
     pub fn spawn(&self) -> Result<Entry, Failure> {
+        self.wait_for_invite_file();
         let path = log_file(&self.config.data);
         let unwritable = os_failure("cannot write the log");
         let mut log =
@@ -105,6 +108,17 @@ impl Background {
         }
         Err(Failure::new(Kind::Timeout, "the daemon does not answer yet")
             .because(format!("see {}", path.display())))
+    }
+
+    /// Gives the file of `--join @FILE` a moment to appear, because a script may just have started the
+    /// inviter. After that the daemon does the waiting, and reports a file that it can't use.
+    fn wait_for_invite_file(&self) {
+        let Some(InviteSource::File(path)) = &self.config.join else { return };
+        let is_new = matches!(DataDir::unlocked(&self.config.data).credentials(), Ok(None));
+        let deadline = Instant::now() + INVITE_FILE_TIMEOUT;
+        while is_new && matches!(read_invite(path), Ok(None)) && Instant::now() < deadline {
+            std::thread::sleep(POLL_INTERVAL);
+        }
     }
 
     /// Why the node is no longer a member of its overlay, according to its data directory.

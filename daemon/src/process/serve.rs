@@ -38,7 +38,7 @@ pub(super) async fn serve(
     let start = crate::tasks::memory::release_at_once_during(start);
     let started = tokio::select! {
         daemon = start => Some(daemon?),
-        // A signal must be able to interrupt the start, because the wait for an invite file has no timeout.
+        // A signal must be able to interrupt the start, because a join or a large store may take long.
         _ = stop.recv() => None,
         () = hangup.recv(), if is_on_terminal => None,
     };

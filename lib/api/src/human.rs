@@ -1,4 +1,4 @@
-//! Sizes and durations as text, for the CLI's output and the daemon's messages.
+//! Sizes, durations and switches as text, for the CLI and the daemon.
 
 use std::time::Duration;
 
@@ -40,6 +40,18 @@ pub fn has_comma_in_number(text: &str) -> bool {
     text.as_bytes().windows(3).any(|it| it[0].is_ascii_digit() && it[1] == b',' && it[2].is_ascii_digit())
 }
 
+/// Parses a switch in a flag, a variable, `config.toml` or a query. Letter case doesn't matter.
+///
+/// # Errors
+/// A description of the valid values.
+pub fn parse_switch(text: &str) -> Result<bool, &'static str> {
+    match text.trim().to_ascii_lowercase().as_str() {
+        "on" | "true" | "yes" | "1" => Ok(true),
+        "off" | "false" | "no" | "0" => Ok(false),
+        _ => Err("expected on or off"),
+    }
+}
+
 /// Joins the hints that follow `try: ` in a line that is indented by `indent` columns, and escapes them.
 /// If that line would be too long, each hint gets its own.
 pub fn alternatives(hints: &[String], indent: usize) -> String {
@@ -55,6 +67,13 @@ pub fn alternatives(hints: &[String], indent: usize) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_switch_has_its_usual_spellings_in_any_case() {
+        assert_eq!(["on", "ON", "True", "yes", "1", "on\r"].map(parse_switch), [Ok(true); 6]);
+        assert_eq!(["off", "Off", "FALSE", "no", "0"].map(parse_switch), [Ok(false); 5]);
+        assert_eq!(["", "maybe", "2"].map(parse_switch), [Err("expected on or off"); 3]);
+    }
 
     #[test]
     fn long_hints_get_a_line_each() {

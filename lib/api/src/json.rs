@@ -11,7 +11,13 @@ use serde_json::error::Category;
 /// # Errors
 /// A [`Kind::BadRequest`] that names the invalid part.
 pub fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, Failure> {
-    serde_json::from_slice(body).map_err(|error| invalid_body(explain(&error)))
+    serde_json::from_slice(without_bom(body)).map_err(|error| invalid_body(explain(&error)))
+}
+
+/// A body may be a file of an editor that writes a byte order mark, which a parser may ignore (RFC 8259,
+/// section 8.1).
+pub(crate) fn without_bom(body: &[u8]) -> &[u8] {
+    body.strip_prefix(crate::text_file::BOM).unwrap_or(body)
 }
 
 /// The error for an invalid request body.

@@ -198,15 +198,20 @@ fn join(parameters: &[String]) -> String {
 /// A description of the valid values.
 pub fn parse_flag(value: &str) -> Result<bool, &'static str> {
     match value {
-        "" | "1" | "true" | "yes" => Ok(true),
-        "0" | "false" | "no" => Ok(false),
-        _ => Err("expected a flag: nothing, true or false"),
+        "" => Ok(true),
+        _ => crate::human::parse_switch(value).map_err(|_| "expected a flag: nothing, true or false"),
     }
 }
 
 /// [`parse_flag`] for serde's `deserialize_with`.
 pub(crate) fn flag<'de, D: Deserializer<'de>>(d: D) -> Result<bool, D::Error> {
     parse_flag(&String::deserialize(d)?).map_err(serde::de::Error::custom)
+}
+
+/// For serde's `deserialize_with`: an optional parameter that names a variant of `T`, in any letter case.
+pub(crate) fn word<'de, D: Deserializer<'de>, T: Deserialize<'de>>(d: D) -> Result<Option<T>, D::Error> {
+    let Some(word) = Option::<String>::deserialize(d)? else { return Ok(None) };
+    T::deserialize(serde::de::value::StringDeserializer::new(word.to_ascii_lowercase())).map(Some)
 }
 
 #[cfg(test)]

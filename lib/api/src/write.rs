@@ -43,7 +43,7 @@ impl WriteRequest {
         const EXAMPLE: &str = r#"{"ops":[{"op":"set","key":"greeting","value":"hello"}]}"#;
         /// As a tree, JSON can take 70 times its size in memory.
         const TREE_BODY_BYTES_MAX: usize = 512 * 1024;
-        let body = body.strip_prefix(crate::text_file::BOM).unwrap_or(body);
+        let body = json::without_bom(body);
         serde_json::from_slice(body).or_else(|error| {
             if body.len() > TREE_BODY_BYTES_MAX {
                 return Err(json::invalid_body(json::explain(&error)).hint(EXAMPLE));
@@ -362,7 +362,7 @@ impl FromStr for Condition {
     type Err = String;
     fn from_str(text: &str) -> Result<Self, String> {
         match text.split_once('=') {
-            None if text == "absent" => Ok(Condition::Absent),
+            None if text.eq_ignore_ascii_case("absent") => Ok(Condition::Absent),
             Some(("value", value)) => Ok(Condition::Value(value.into())),
             Some(("version", version)) => version.parse().map(Condition::Version).map_err(|_| {
                 "a version has 32 hexadecimal digits: it is the field `version` of `chinwag get --json`"
@@ -396,7 +396,7 @@ pub struct WaitError;
 impl FromStr for Wait {
     type Err = WaitError;
     fn from_str(s: &str) -> Result<Self, WaitError> {
-        match s {
+        match s.to_ascii_lowercase().as_str() {
             "majority" => Ok(Wait::Majority),
             "all" => Ok(Wait::All),
             "online" => Ok(Wait::Online),

@@ -95,7 +95,8 @@ pub fn add_to_path(dir: &Path) -> String {
     format!("export PATH=\"{dir}:$PATH\"")
 }
 
-/// Quotes an argument, if necessary.
+/// Quotes an argument, if necessary. A word that begins with a dash is quoted too, so that the command line
+/// can tell it from the options of a hint.
 pub fn quote(word: impl AsRef<OsStr>) -> String {
     let word = word.as_ref().to_string_lossy();
     if cfg!(windows) { quote_for_windows(&word) } else { quote_for_posix(&word) }
@@ -109,7 +110,10 @@ pub fn quote_program(program: &Path) -> String {
 }
 
 fn is_plain(word: &str, punctuation: &str) -> bool {
-    !word.is_empty() && word.chars().all(|c| c.is_alphanumeric() || punctuation.contains(c))
+    let looks_like_option = word.len() > 1 && word.starts_with('-');
+    !word.is_empty()
+        && !looks_like_option
+        && word.chars().all(|c| c.is_alphanumeric() || punctuation.contains(c))
 }
 
 fn quote_for_posix(word: &str) -> String {
@@ -149,6 +153,7 @@ mod tests {
         assert_eq!(quote_for_posix("a b"), "'a b'");
         assert_eq!(quote_for_posix("it's"), r"'it'\''s'");
         assert_eq!(quote_for_posix(""), "''");
+        assert_eq!(["-x", "-", "a-x"].map(quote_for_posix), ["'-x'", "-", "a-x"]);
         assert_eq!(["~root", "=ls", "pi~q7Vf"].map(quote_for_posix), ["'~root'", "'=ls'", "pi~q7Vf"]);
     }
 

@@ -223,6 +223,7 @@ async fn daemon_waits_for_its_invite_file() {
     let start = env.start_with("beta", &flags, &[]);
     let (mut beta, ()) = tokio::join!(start, write);
     wait_converged(&[&alpha, &beta]).await;
+    beta.wait_for_problem(None).await;
 
     // A daemon that is already a member ignores `--join`, even if the file is missing.
     std::fs::remove_file(&file).unwrap();

@@ -324,15 +324,15 @@ async fn the_join_flag_does_not_replace_a_member_whose_disk_is_mounted_while_it_
     let env = TestEnv::new();
     let credentials = unmount_member(&env).await;
     let mut pi = env.spawn("pi", &["--listen", "127.0.0.1:0"], &["--join", "@invite"]);
-    pi.wait_for_events("join.waiting", 1).await;
+    pi.expect_ready().await;
     mount_member(&env, &pi);
     let there = TestEnv::new();
     let alpha = there.start_founder("alpha").await;
     fs::write(env.path().join("invite"), alpha.invite().await + "\n").unwrap();
 
-    assert_eq!(pi.wait_exit().await.code(), Some(4));
-    assert!(pi.log().contains("already has a member of overlay home"), "{}", pi.log());
+    env.wait_for_output("-n pi status", "already has a member of overlay home").await;
     assert_eq!(fs::read(pi.data.join("overlay.toml")).unwrap(), credentials);
+    pi.shut_down().await;
     pi.restart().await;
     assert_eq!(pi.get("lunch").await, Ok(register("pizza")));
 }

@@ -6,14 +6,13 @@ use crate::exit::Abort;
 use crate::{daemon, start};
 use chinwag_api::{Client, Failure, human};
 use chinwag_os::autostart::Autostart;
-use clap::builder::BoolishValueParser;
 use std::path::Path;
 
 #[derive(Debug, clap::Args)]
 pub(in crate::commands) struct AutostartFlag {
     /// Start the daemon at each login [default: ask on a terminal, else off]
     #[arg(long, value_name = "on|off", num_args = 0..=1, default_missing_value = "on")]
-    #[arg(value_parser = BoolishValueParser::new(), hide_possible_values = true)]
+    #[arg(value_parser = human::parse_switch)]
     autostart: Option<bool>,
 }
 

@@ -23,7 +23,9 @@ pub(super) struct ShowArgs {
 impl ShowArgs {
     pub(super) async fn run(self, context: &mut Context, target: Target<'_>) -> Result<Exit, Abort> {
         let mut listing = target.settings().await?;
-        listing.settings.retain(|setting| self.setting.as_ref().is_none_or(|name| *name == setting.name));
+        listing.settings.retain(|setting| {
+            self.setting.as_ref().is_none_or(|name| name.eq_ignore_ascii_case(&setting.name))
+        });
         if context.out.json(&listing)? {
             return Ok(Exit::Yes);
         }

@@ -102,7 +102,7 @@ impl Ttl {
 /// Parses `--ttl`: a duration up to a year, or `never`.
 pub(super) fn parse_ttl(text: &str) -> Result<Ttl, String> {
     match text {
-        "never" => Ok(Ttl(None)),
+        _ if text.eq_ignore_ascii_case("never") => Ok(Ttl(None)),
         ttl => duration::record_ttl(ttl).map(|ttl| Ttl(Some(ttl))).map_err(|e| format!("{e}, or never")),
     }
 }

@@ -14,6 +14,7 @@ const INPUT_BYTES_MAX: u64 = 4_096;
 pub(super) fn read(words: &[String]) -> Result<String, Failure> {
     let argument = words.join(" ");
     if let Some(path) = argument.strip_prefix('@') {
+        daemon::config::check_expanded(Path::new(path)).map_err(|why| Failure::new(Kind::BadRequest, why))?;
         // A planted invite would make this machine a member of another user's overlay.
         let text = daemon::read_checked(Path::new(path))
             .map_err(|refusal| refusal.hint("if you trust that invite, pipe it into `chinwag join -`"))?;

@@ -27,7 +27,7 @@ use chinwag_node::Node;
 use chinwag_os::hints::quote;
 use chinwag_store::{Credentials, DataDir, FileGroup, unsent};
 use redeem::{RedeemedInvite, identify_inviter, redeem};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
@@ -38,7 +38,6 @@ const REDEEM_TIMEOUT: Duration = Duration::from_secs(15);
 const SYNC_TIMEOUT: Duration = Duration::from_secs(10);
 const ADOPTION_TIMEOUT: Duration = Duration::from_secs(2);
 const SYNC_POLL_INTERVAL: Duration = Duration::from_millis(10);
-const INVITE_FILE_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Joins the invite's overlay. A member only reconnects through the inviter.
 pub(crate) async fn join(state: &Arc<State>, request: JoinRequest) -> Result<JoinReply, Failure> {
@@ -237,6 +236,8 @@ pub(crate) enum StartupJoin {
     /// The inviter is unreachable or busy. The daemon starts without an overlay,
     /// and tries again in the background.
     Pending(Failure),
+    /// This file has no invite yet. The daemon starts without an overlay, and waits in the background.
+    Waiting(PathBuf),
 }
 
 impl StartupJoin {
@@ -263,7 +264,13 @@ pub(crate) async fn join_at_startup(
 ) -> Result<StartupJoin, Failure> {
     let credentials = data_dir.credentials().map_err(store_failure)?;
     let invite = match (join, &credentials) {
-        (InviteSource::File(path), None) => wait_for_invite(path, events).await?,
+        (InviteSource::File(path), None) => match read_invite(path)? {
+            Some(invite) => invite,
+            None => {
+                events.emit(LogEvent::JoinWaiting { file: path.clone() });
+                return Ok(StartupJoin::Waiting(path.clone()));
+            }
+        },
         (InviteSource::File(_), Some(_)) => return Ok(StartupJoin::WasMember),
         (InviteSource::Invite(invite), Some(credentials)) if stored_exclusion(data_dir).is_none() => {
             return match invite.is_to(credentials.overlay()) {
@@ -294,25 +301,19 @@ fn joined_event(credentials: &Credentials) -> LogEvent {
     LogEvent::SelfJoined { overlay: credentials.name.to_string(), role: credentials.grant.role() }
 }
 
-async fn wait_for_invite(path: &Path, events: &EventSink) -> Result<Invite, Failure> {
-    events.emit(LogEvent::JoinWaiting { file: path.to_owned() });
-    loop {
-        // A planted invite would make this machine a member of the other user's overlay.
-        let other_way = "if you trust that invite, put its text into the variable CHINWAG_JOIN";
-        match read_checked(path).map_err(|refusal| refusal.hint(other_way))? {
-            // A file without a final newline is complete if it parses, because an invite has a checksum.
-            Ok(text) if text.ends_with('\n') || parse_invite(text.trim()).is_ok() => {
-                return parse_invite(text.trim());
-            }
-            Ok(_) => {}
-            Err(e) if e.kind() == std::io::ErrorKind::NotFound => {}
-            Err(e) => {
-                return Err(
-                    Failure::new(Kind::Permission, format!("cannot read {}", path.display())).caused_by(e)
-                );
-            }
-        }
-        sleep(INVITE_FILE_POLL_INTERVAL).await;
+/// Reads the file of `--join @FILE`. `None` while it is missing or incomplete.
+///
+/// # Errors
+/// If the file is unreadable, has something else than an invite, or another user could have written it.
+pub(crate) fn read_invite(path: &Path) -> Result<Option<Invite>, Failure> {
+    // A planted invite would make this machine a member of the other user's overlay.
+    let other_way = "if you trust that invite, put its text into the variable CHINWAG_JOIN";
+    match read_checked(path).map_err(|refusal| refusal.hint(other_way))? {
+        Ok(text) if text.ends_with('\n') => parse_invite(text.trim()).map(Some),
+        // A file without a final newline is complete if it parses, because an invite has a checksum.
+        Ok(text) => Ok(parse_invite(text.trim()).ok()),
+        Err(e) if e.kind() == std::io::ErrorKind::NotFound => Ok(None),
+        Err(e) => Err(Failure::new(Kind::Permission, format!("cannot read {}", path.display())).caused_by(e)),
     }
 }
 
