@@ -157,7 +157,11 @@ fn all_known_line(status: &Status) -> Option<String> {
         return None;
     }
     let offline = Vec::from_iter(status.offline.iter().map(|member| member.name.clone()));
-    Some(format!("         {}; {} may have written since", text::format_all_known(of), text::names(&offline)))
+    let all = text::format_all_members(of);
+    Some(format!(
+        "         every known write has reached {all}; {} may have written since",
+        text::names(&offline)
+    ))
 }
 
 fn dht_line(dht: &DhtStatus) -> String {

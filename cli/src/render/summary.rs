@@ -6,7 +6,7 @@
 
 mod attention;
 
-use super::text::{count, format_unreplicated_writes, list, thousands};
+use super::text::{count, format_all_members, format_unreplicated_writes, list, thousands};
 use chinwag_api::english::by_number;
 use chinwag_api::{NoRoom, Problem, Receiving, human};
 use chinwag_base::{HealthKind, MemberHealth};
@@ -289,7 +289,33 @@ impl<'a> MembersByHealth<'a> {
             line.push(self.format_silent_members());
         }
         line.extend(self.details());
+        let absent = [&down[..], unreachable, stopped].concat();
+        if self.is_all_known(&absent) {
+            line.push(format!("{} may have written since.", self.names(&absent)));
+            let known = format!("Every known write has reached {}", format_all_members(*all as u64));
+            return Summary::new(format!("{heading}. {known}."), line.join(" "));
+        }
+        line.extend(self.format_unconfirmed(absent));
         Summary::new(format!("{heading}."), line.join(" "))
+    }
+
+    /// Whether the online members agree, and the `absent` ones are known to have had all their writes.
+    fn is_all_known(&self, absent: &[&MemberView]) -> bool {
+        self.agreed + absent.len() == self.all
+            && self.view.only_here == 0
+            && absent.iter().all(|member| member.behind == Some(0))
+    }
+
+    /// `bob is not known to have 2 writes.`
+    fn format_unconfirmed(&self, mut absent: Vec<&MemberView>) -> Option<String> {
+        absent.retain(|member| member.behind > Some(0));
+        let writes = count(absent.iter().filter_map(|member| member.behind).max()?, "write");
+        let bound = if absent.iter().all(|member| member.behind == absent[0].behind) { "" } else { "up to " };
+        Some(format!(
+            "{} {} not known to have {bound}{writes}.",
+            self.names(&absent),
+            self.verb_to_be(&absent)
+        ))
     }
 
     /// Summarises an overlay in which some members don't respond to this daemon, but are not suspected.

@@ -142,10 +142,9 @@ pub(crate) fn says(witness: &Option<String>) -> String {
     witness.as_deref().map(|name| format!(", says {}", printable(name))).unwrap_or_default()
 }
 
-/// `every known write has reached all 3 members`.
-pub(crate) fn format_all_known(members: u64) -> String {
-    let all = if members == 2 { "both members".to_owned() } else { format!("all {members} members") };
-    format!("every known write has reached {all}")
+/// `all 3 members`.
+pub(crate) fn format_all_members(members: u64) -> String {
+    if members == 2 { "both members".to_owned() } else { format!("all {members} members") }
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 import { h, isolated, time } from "./draw.js";
 import { observerSwitch } from "./lab.js";
 import { literal } from "./server.js";
-import { brief, count, dated, day, duration, thousands, value } from "./text.js";
+import { brief, count, dated, day, duration, says, thousands, value } from "./text.js";
 import { command, reason, screenHead, suggestion } from "./view.js";
 
 /** Without a change the keys are read this often, because leases expire. */
@@ -155,7 +155,7 @@ const PATHS = {
   silent: () => "does not answer",
   unconnected: () => "not connected",
   offline: () => "offline, and has not confirmed it",
-  offline_holds: () => "offline, but has it",
+  offline_holds: ({ reported_by }) => `offline, but had it when last seen${says(reported_by)}`,
 };
 
 /** Asks again after a new write, and while a member has not confirmed the last one. */

@@ -3,7 +3,7 @@ import { h, isolated, time } from "./draw.js";
 import { stateOf } from "./history.js";
 import { phiChart } from "./phi.js";
 import { axis, backToNow, frame, bars, faultsAsText } from "./strip.js";
-import { brief, count, dated, duration, list } from "./text.js";
+import { brief, count, dated, duration, list, says } from "./text.js";
 import { healthNow, screenHead } from "./view.js";
 
 /** Entries of the two lists. */
@@ -155,9 +155,10 @@ function conclusion(page, member, health) {
   return page.at == null ? heading : `At ${dated(page.at * 1000)} ${heading}`;
 }
 
-function detail({ self, heard_ms, last_seen_unix_ms, down_in_ms }) {
+function detail({ self, heard_ms, last_seen_unix_ms, seen_by, down_in_ms }) {
   if (self) return "It is the daemon that this page asks.";
-  if (last_seen_unix_ms != null) return `Last seen ${duration(Math.max(0, Date.now() - last_seen_unix_ms))} ago.`;
+  if (last_seen_unix_ms != null)
+    return `Last seen ${duration(Math.max(0, Date.now() - last_seen_unix_ms))} ago${says(seen_by)}.`;
   const heard = heard_ms == null ? "This daemon is not connected to it." : `Last seen ${duration(heard_ms)} ago.`;
   const down =
     down_in_ms == null ? "" : ` It will be declared down in ${Math.ceil(down_in_ms / 1000)} s unless it answers.`;

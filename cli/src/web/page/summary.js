@@ -147,7 +147,23 @@ class MembersByHealth {
       line.push(`${isRest ? `The other ${agreed}` : `${agreed} of ${all} members`} ${tense.agree}.`);
     } else if (offline && !unreachable.length) line.push(`${all - offline} of ${all} online.`);
     if (silent.length) line.push(this.cannotHear());
-    return result(`${parts.join(", and ")}.`, [...line, ...this.details()].join(" "));
+    line.push(...this.details());
+    const heading = `${parts.join(", and ")}.`;
+    const absent = [...down, ...unreachable, ...stopped];
+    if (agreed + offline === all && !this.view.only_here && absent.every((member) => member.behind === 0)) {
+      const known = `Every known write has reached ${all === 2 ? "both" : `all ${all}`} members.`;
+      return result(`${heading} ${known}`, [...line, `${this.names(absent)} may have written since.`].join(" "));
+    }
+    return result(heading, [...line, ...this.unconfirmed(absent)].join(" "));
+  }
+
+  /** `bob is not known to have 2 writes.`, if that holds of any of these offline members. */
+  unconfirmed(absent) {
+    const members = absent.filter((member) => member.behind > 0);
+    if (!members.length) return [];
+    const most = Math.max(...members.map((member) => member.behind));
+    const bound = members.every((member) => member.behind === most) ? "" : "up to ";
+    return [`${this.names(members)} ${this.are(members)} not known to have ${bound}${count(most, "write")}.`];
   }
 
   /** Members are silent, and alive by the member list. */

@@ -66,3 +66,6 @@ export function value(item) {
   if (base64 == null) return String(item.value ?? "");
   return count((base64.length / 4) * 3 - (base64.match(/=*$/)?.[0].length ?? 0), "byte");
 }
+
+/** `, says pi`, after a fact that the daemon has from another member. */
+export const says = (witness) => (witness ? `, says ${witness}` : "");
