@@ -252,7 +252,10 @@ impl Agreement {
     pub(crate) fn has_report(&self, state: &State, now: Moment) -> bool {
         let is_due = match self.status {
             Status::Converged => true,
-            Status::Partial => self.partial_from <= now,
+            // A connection precedes the news that its member is alive.
+            Status::Partial => {
+                self.partial_from <= now && !state.members().offline().any(|id| state.is_returning(id))
+            }
             Status::Alone | Status::Differing { .. } => false,
         };
         is_due && self.has_news && !state.members().has_doubtful_member()

@@ -519,6 +519,8 @@ impl Gossip {
             if may_have_returned {
                 self.on_member_reachable();
                 self.anti_entropy.plan_confirmation(&self.cx, &self.state, node);
+            } else if !after.is_online() && before.is_some_and(|before| before.is_online()) {
+                self.roll_call.outdate();
             }
         }
 

@@ -2,8 +2,8 @@
 //!
 //! Suppose that ada loses her Wi-Fi and makes a write, and that bob reconnects a moment later. pi still has
 //! ada's last summary (see the [terms](crate#terms)), and bob's equals it, so all seem to agree. After a
-//! write that can't happen, because no earlier summary has the new state. So when a member has returned or
-//! was removed, and the local state hasn't changed since, the event waits until each online member has
+//! write that can't happen, because no earlier summary has the new state. So when a member has returned,
+//! gone or been removed, and the local state hasn't changed since, the event waits until each online member has
 //! answered a new question.
 //!
 //! All members see a return at about the same time. If each asked all others, a return would cost the square
@@ -49,6 +49,8 @@ pub(crate) struct RollCall {
     requests: BTreeMap<NodeId, Request>,
     next_call: Moment,
     due: Option<Moment>,
+    /// Number of requests to call all members. The driver limits the time that a peer can use up with them.
+    received: u64,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -83,7 +85,7 @@ pub(crate) type Roll = (NodeId, u64, AgreementBitmap);
 
 /// Changes of the local state and of the members.
 impl RollCall {
-    /// Call this when a member has connected, is alive again, or was removed.
+    /// Call this when a member has connected, is alive again, has gone offline, or was removed.
     pub(crate) fn outdate(&mut self) {
         self.own = Some(Need { after: self.number, stage: Stage::Waiting });
     }
@@ -103,6 +105,10 @@ impl RollCall {
         self.own.is_none()
     }
 
+    pub(crate) fn received_request_count(&self) -> u64 {
+        self.received
+    }
+
     pub(crate) fn next_deadline(&self) -> Option<Moment> {
         self.due
     }
@@ -112,6 +118,7 @@ impl RollCall {
 impl RollCall {
     /// Makes this node the caller for a peer whose bitmaps have this `subject`.
     pub(crate) fn on_request(&mut self, cx: &Context, from: NodeId, number: u64, subject: Digest) {
+        self.received += 1;
         let until = cx.now() + ANSWER_TIMEOUT;
         self.requests.insert(from, Request { number, subject, after: self.number, until });
     }

@@ -71,15 +71,17 @@ impl Stability {
         }
 
         let absent = Vec::from_iter(state.absent_members());
-        let of_absent = common_writes(state, &absent).without(&self.reported);
-        self.may_grow = state.has_matrix() && !of_absent.is_empty();
+        // The row of a member that is alive can grow without a change of the members or of the matrix.
+        let silent = Vec::from_iter(absent.iter().copied().filter(|member| !state.is_alive(*member)));
+        let have_news = silent.is_empty() || !self.reported.contains_all(&common_writes(state, &silent));
+        self.may_grow = state.has_matrix() && !absent.is_empty() && have_news;
         if !self.may_grow || !state.members().are_known() || !state.members().has_own_role() {
             return;
         }
 
         let others = Vec::from_iter(state.members().others().map(|member| member.node));
         let writes =
-            of_absent.intersection(state.replica().clock()).intersection(&common_writes(state, &others));
+            common_writes(state, &others).intersection(state.replica().clock()).without(&self.reported);
         if writes.is_empty() {
             return;
         }

@@ -66,10 +66,10 @@ impl Gossip {
 
     /// Records the peers that were alive at the last reading of the wall clock, and still are at this one.
     pub(super) fn record_sightings(&mut self, wall: WallTime) {
-        let Some(last) = self.cx.last_wall_reading() else { return };
-        if wall.unix_ms().abs_diff(last.unix_ms()) > WALL_GAP_MS_MAX {
-            return;
-        }
+        let is_recent = |last: &WallTime| wall.unix_ms().abs_diff(last.unix_ms()) <= WALL_GAP_MS_MAX;
+        let Some(last) = self.cx.last_wall_reading().filter(is_recent) else {
+            return self.state.forget_sightings_after(wall);
+        };
         // After a pause, the frames that have waited in a connection make its peer seem alive.
         let resumed = self.agreement.resumed_at();
         let is_seen = |peer: &NodeId| {

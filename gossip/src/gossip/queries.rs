@@ -250,6 +250,7 @@ impl Gossip {
     pub fn unproductive_messages(&self) -> u64 {
         let requests = self.anti_entropy.received_request_count()
             + self.cell_server.received_request_count()
+            + self.roll_call.received_request_count()
             + self.matrix_exchange.received_message_count();
         requests + self.broadcast.unproductive_message_count() + self.echo.unproductive_message_count()
     }

@@ -84,10 +84,11 @@ impl State {
         has_met.then(|| self.with_bits(member, self.acknowledged_clock(member)))
     }
 
-    /// Call this after each message of the peer `from`.
+    /// Call this after each message of the peer `from`. That of an offline member has waited in a connection,
+    /// and may be older than the peers' rows.
     pub(crate) fn record_own_word(&mut self, from: NodeId) {
         if self.peers.get(&from).is_some_and(|peer| peer.is_clock_known())
-            && let Some(member) = self.members.get(from)
+            && let Some(member) = self.members.get(from).filter(|member| member.state.is_online())
         {
             self.matrix.on_own_word(from, member.generation);
         }
@@ -97,13 +98,23 @@ impl State {
         self.matrix.on_seen(member, at);
     }
 
-    /// The members that are offline, or that a peer has called so while this node still dials them.
+    pub(crate) fn forget_sightings_after(&mut self, now: WallTime) {
+        self.matrix.forget_sightings_after(now);
+    }
+
+    /// The members that don't answer, by this node's list or by a peer's row. After a start or a sleep, this
+    /// node's own verdict on them takes seconds.
     pub(crate) fn absent_members(&self) -> impl Iterator<Item = NodeId> {
-        let absent = self.members.others().filter(|member| match member.state {
-            MemberState::Connecting => self.matrix.hearsay(member.node).is_some(),
-            state => !state.is_online(),
+        let absent = self.members.others().filter(|member| {
+            member.state != MemberState::Alive
+                || self.matrix.hearsay(member.node).is_some() && !self.is_returning(member.node)
         });
         absent.map(|member| member.node)
+    }
+
+    /// Whether `member` has connected, and its clock hasn't arrived yet.
+    pub(crate) fn is_returning(&self, member: NodeId) -> bool {
+        self.peers.get(&member).is_some_and(|peer| !peer.is_clock_known())
     }
 }
 

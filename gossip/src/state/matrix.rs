@@ -95,6 +95,14 @@ impl Matrix {
         self.changed.remove(&member);
     }
 
+    /// Forgets the times that a wrong clock has put into the future, because no true one could replace them.
+    pub(crate) fn forget_sightings_after(&mut self, now: WallTime) {
+        let reported = self.hearsay.values_mut().map(|hearsay| &mut hearsay.row.sighting);
+        for sighting in self.own.values_mut().chain(reported) {
+            sighting.at.take_if(|at| *at > now.plus_ms(LATER_SIGHTING_MS_MIN));
+        }
+    }
+
     /// Drops all rows of peers, because they would no longer be kept up to date.
     pub(crate) fn forget_hearsay(&mut self) {
         self.hearsay.clear();

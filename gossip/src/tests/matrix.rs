@@ -128,6 +128,19 @@ fn a_sighting_is_passed_on_by_its_age_whatever_the_clocks_show() {
 }
 
 #[test]
+fn a_sighting_that_a_wrong_clock_has_dated_is_corrected_with_that_clock() {
+    let mut world = after_bobs_turn();
+    for skew_ms in [86_400_000, 0] {
+        world.nodes[ADA].skew_ms = skew_ms;
+        open(&mut world, ADA);
+        let ada = world.gossip(ADA);
+        let unseen_ms = ada.wall().unix_ms().checked_sub(ada.reported_sighting(id(BOB)).unwrap().unix_ms());
+        assert!(unseen_ms.is_some_and(|ms| ms < 60_000), "{unseen_ms:?}");
+        world.shut_down(ADA);
+    }
+}
+
+#[test]
 fn an_answer_that_waits_for_a_sleeping_member_makes_no_sighting_recent() {
     let mut world = after_bobs_turn();
     let gone_ms = world.gossip(PI).wall().unix_ms();

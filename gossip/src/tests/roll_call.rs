@@ -43,6 +43,28 @@ fn a_return_reports_no_agreement_while_a_member_holds_an_unsent_write() {
     }
 }
 
+/// Node 2 hangs, so the agreement on the first write is reported only after the verdict on it.
+#[test]
+fn a_verdict_reports_no_agreement_while_a_member_holds_an_unsent_write() {
+    let mut world = World::new(3, 1);
+    world.run(3 * SECOND);
+    world.events.clear();
+    world.stop(2);
+    world.write(0, vec![set("first", "v")]);
+    world.run(2 * SECOND);
+
+    world.conditions.detours.insert((1, 0), 5 * SECOND);
+    world.write(1, vec![set("unsent", "v")]);
+    world.run(100 * MS);
+    world.crash(2);
+    world.run(4 * SECOND);
+    assert_eq!(agreements(&world), 0);
+
+    world.conditions.detours.clear();
+    world.run(20 * SECOND);
+    assert_eq!(agreements(&world), 2);
+}
+
 #[test]
 fn a_return_is_confirmed_with_a_few_frames_for_each_member() {
     const NODES: usize = 30;

@@ -535,6 +535,8 @@ pub struct SyncView {
     pub offline: Vec<Host>,
     /// The running peers that have the node's state, and a working connection to it.
     pub in_sync: Vec<Host>,
+    /// The members to which it has a working connection.
+    pub connected: Vec<Host>,
 }
 
 /// A node's event about a key. The deliveries of one host are in the order of that host's events.

@@ -3,7 +3,8 @@
 //! The checker keeps an ideal matrix clock. When two nodes have the same state and a working connection, each
 //! can know that the other has that state, and all that the other can know of the members that it shows as
 //! offline. A sync counts only if it lasts for those two seconds, and a crash or damage may erase all that a
-//! node has known. So a real node may know more, but never less.
+//! node has known. A meeting without such a sync may erase what is known of a member that has restarted,
+//! because a row of a higher generation replaces the old one. So a real node may know more, but never less.
 //!
 //! A report is due while the node or its peer shows a member as offline, or all members have the node's state.
 
@@ -11,7 +12,7 @@ use super::Checker;
 use crate::observation::{Fact, Host, Observation, Stop, SyncView};
 use chinwag_base::Moment;
 use chinwag_crdt::Clock;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 const REPORT_TIME_MAX: Duration = Duration::from_secs(2);
@@ -23,6 +24,10 @@ pub(super) struct Knowable {
     syncs: BTreeMap<(Host, Host), Option<Moment>>,
     /// The writes that the first host can know the second one to have had.
     matrix: BTreeMap<(Host, Host), Clock>,
+    /// The hosts that have stopped at some time.
+    restarted: BTreeSet<Host>,
+    /// The hosts and peers whose sync has counted on their present connection.
+    synced: BTreeSet<(Host, Host)>,
     reported: BTreeMap<Host, Clock>,
     /// The writes that each host had to report so far.
     demanded: BTreeMap<Host, Clock>,
@@ -47,6 +52,9 @@ impl Checker for Knowable {
             violations.extend(self.check(host, peer));
         }
 
+        if let Fact::Stopped { host, .. } = observation.fact {
+            self.restarted.insert(host);
+        }
         match &observation.fact {
             Fact::SyncChanged { host, view } => self.on_view(now, *host, view),
             Fact::WritesReported { host, writes, .. } => {
@@ -71,6 +79,11 @@ impl Checker for Knowable {
 impl Knowable {
     fn on_view(&mut self, now: Moment, host: Host, view: &SyncView) {
         let old = self.views.insert(host, view.clone()).unwrap_or_default();
+        for peer in old.connected.iter().filter(|peer| !view.connected.contains(peer)) {
+            if !self.synced.remove(&(host, *peer)) && self.restarted.contains(peer) {
+                self.matrix.retain(|(_, member), _| member != peer);
+            }
+        }
         let has_other_news = old.clock != view.clock || old.members != view.members;
         for (&peer, theirs) in &self.views {
             if !view.in_sync.contains(&peer) || !theirs.in_sync.contains(&host) {
@@ -91,6 +104,7 @@ impl Knowable {
     }
 
     fn learn(&mut self, host: Host, peer: Host) {
+        self.synced.insert((host, peer));
         let view = &self.views[&host];
         self.matrix.entry((host, peer)).or_default().merge(&view.clock);
         for member in self.views[&peer].offline.iter().filter(|member| view.members.contains(member)) {
@@ -146,6 +160,7 @@ mod tests {
                 members: vec![peer, absent],
                 offline: vec![absent],
                 in_sync: vec![peer],
+                connected: vec![peer],
             };
             (at_ms, Fact::SyncChanged { host, view })
         })

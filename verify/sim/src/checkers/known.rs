@@ -2,7 +2,7 @@
 //!
 //! - `Known` names only writes that the disk of each member in the node's list has had. A hostile member may
 //!   falsify that, so the world reports no lacking member in a run with one.
-//! - `Known` appears only while a member isn't alive.
+//! - `Known` appears only while a member isn't alive, or can't be reached.
 //! - It names no write that the same process has reported before. In a plan in shifts, that also holds across
 //!   a clean restart.
 //! - An agreement that follows a member's return includes each write that an online member had at that return.

@@ -32,7 +32,12 @@ impl World {
     /// Handles a report that `writes` are on all members. A hostile member may falsify it.
     pub(super) fn on_writes_report(&mut self, host: Host, node: &Node, writes: Clock, is_known: bool) {
         let members = self.members_of(node);
-        let are_all_alive = members.iter().all(|(_, state)| *state == MemberState::Alive);
+        // After a pause, a node may learn of an absence from a row before it suspects that member.
+        let are_all_alive = members.iter().all(|(member, state)| {
+            *state == MemberState::Alive
+                && self.serving_node(*member).is_some()
+                && self.has_open_link(host, *member)
+        });
         let mut lacking = Vec::new();
         if is_known && self.plan.hostile.is_empty() {
             lacking.extend(members.iter().map(|(member, _)| *member).chain([host]));
@@ -87,6 +92,7 @@ impl World {
         }
         for (member, state) in self.members_of(node) {
             view.members.push(member);
+            view.connected.extend(self.has_open_link(host, member).then_some(member));
             let has_state = self.serving_node(member).is_some_and(|peer| digests(peer) == digests(node));
             if !state.is_online() {
                 view.offline.push(member);
