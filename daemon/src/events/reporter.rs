@@ -177,8 +177,8 @@ impl Reporter {
             }
             Event::Gossip(gossip) => {
                 let mut line = self.describe(at, event, node);
-                if let LogEvent::Converged { apart_ms, .. } = line.event_mut() {
-                    *apart_ms = self.separation.take();
+                if let LogEvent::Converged { apart_ms, took_ms, .. } = line.event_mut() {
+                    *apart_ms = self.separation.take(at, *took_ms);
                     self.known.on_converged();
                 }
                 self.writes.event((now, at), gossip, line, replica, &self.names);

@@ -25,6 +25,8 @@ const BUSY_SAVE_INTERVAL: Duration = Duration::from_secs(5);
 /// second, and the cost of a save grows with the file.
 const SAVE_INTERVAL_PER_MEMBER: Duration = Duration::from_millis(250);
 const CONTACT_AGE_MAX: Duration = Duration::from_secs(3);
+/// The time around the end of a pause in which the daemon reads the frames that have waited for it.
+const BACKLOG_TIME: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 struct Times {
@@ -47,6 +49,8 @@ pub(crate) struct LastSeen {
     path: Option<PathBuf>,
     times: Times,
     sampled: Moment,
+    /// The first sample after the last pause of this process.
+    resumed: Option<Moment>,
     /// The time of the last save, and the members that were alive then.
     saved: (Moment, Vec<NodeId>),
     has_write_since_save: bool,
@@ -106,7 +110,14 @@ impl LastSeen {
 
     /// Dates the frames since the last call, and saves the file if that is due. Call this once a second.
     pub(crate) fn sample(&mut self, now: Moment, wall: WallTime, membership: &Membership) {
-        let elapsed = now.since(std::mem::replace(&mut self.sampled, now));
+        let previous = std::mem::replace(&mut self.sampled, now);
+        let elapsed = now.since(previous);
+        if previous != Moment::ZERO && elapsed > CONTACT_AGE_MAX {
+            self.resumed = Some(now);
+        }
+        // Such a frame may be as old as the pause, and its sender may have gone since.
+        let since_pause = self.resumed.map(|resumed| now.since(resumed));
+        let has_waited = |age: Duration| since_pause.is_some_and(|since| since.abs_diff(age) <= BACKLOG_TIME);
         for record in membership.records() {
             self.times.first_listed.entry(record.id()).or_insert(wall.unix_ms());
         }
@@ -121,7 +132,7 @@ impl LastSeen {
             // Other members watch it. After a sleep, their verdict is only known once one of them is heard.
             let is_watched = is_alive && !member.connected && !member.observed && is_in_contact;
             let heard = if is_watched { Some(Duration::ZERO) } else { member.heard };
-            if let Some(age) = heard.filter(|age| *age <= elapsed) {
+            if let Some(age) = heard.filter(|age| *age <= elapsed && !has_waited(*age)) {
                 self.times.last_seen.insert(member.id, wall.unix_ms().saturating_sub(age.as_millis() as u64));
             }
         }

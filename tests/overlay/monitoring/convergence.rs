@@ -63,6 +63,22 @@ async fn a_laptop_learns_from_a_third_member_that_its_write_has_reached_the_othe
 }
 
 #[tokio::test]
+async fn a_write_that_has_waited_in_a_connection_is_no_sighting_of_its_writer() {
+    let env = TestEnv::new();
+    let [pi, ada, bob] = env.overlay(["pi", "ada", "bob"]).await;
+    wait_converged(&[&pi, &ada, &bob]).await;
+    bob.pause();
+    env.run("-n ada set todo milk --wait 2").await.exits(0);
+    close_lid(&ada, &pi).await;
+    bob.resume();
+    bob.wait_for_state("ada", MemberState::Down).await;
+
+    let last_seen = async |daemon: &Daemon| daemon.member("ada").await.unwrap().last_seen_unix_ms.unwrap();
+    let [by_bob, by_pi] = [last_seen(&bob).await, last_seen(&pi).await];
+    assert!(by_bob < by_pi + 2_000, "{by_bob} is after {by_pi}");
+}
+
+#[tokio::test]
 async fn no_member_logs_an_agreement_with_a_laptop_that_has_written_without_its_network() {
     const ADA: usize = 1;
     const BOB: usize = 2;

@@ -57,7 +57,7 @@ impl KnownLog {
         let writes = if by_clients.is_empty() { known.writes } else { &by_clients };
 
         let authors = BTreeSet::from_iter(writes.replicas().map(|writer| names.label(&writer.node)));
-        let (keys, lists) = targets(writes, gossip.replica()).unwrap_or_default();
+        let (keys, lists) = targets(writes, gossip.replica(), names).unwrap_or_default();
         // Only a line without a member that is behind names the absent ones.
         let absent = if known.behind.is_empty() { known.absent } else { &[] };
         let sightings = absent.iter().map(|member| Some(last_seen.by_any_member(member, gossip)?.unix_ms));
@@ -70,7 +70,7 @@ impl KnownLog {
             after_ms: oldest_unix_ms(writes, gossip.replica()).and_then(|written| age(at, written)),
             behind: MemberNames::from_iter(known.behind.iter().map(|(member, _)| names.label(member))),
             unconfirmed: known.behind.iter().map(|(_, writes)| *writes).max().unwrap_or(0),
-            missing: names.labels(absent),
+            offline: names.labels(absent),
             // An unknown sighting is the least, and so hides the others.
             unseen_ms: sightings.min().flatten().and_then(|seen| age(at, seen)),
         };
@@ -91,13 +91,16 @@ fn age(now: WallTime, unix_ms: u64) -> Option<Duration> {
 /// has them all, or they are too many.
 ///
 /// No file is named, because its write says nothing about its chunks.
-fn targets(writes: &Clock, replica: &Replica) -> Option<(Vec<String>, Vec<&'static str>)> {
+fn targets(writes: &Clock, replica: &Replica, names: &Names) -> Option<(Vec<String>, Vec<&'static str>)> {
     if count(writes) > NAMED_WRITES_MAX {
         return None;
     }
     let mut keys = Subjects::default();
     let mut lists = BTreeSet::new();
-    for (writer, counters) in writes.minus(&Clock::new()) {
+    // A reader pairs the keys with the authors, so both have one order.
+    let mut runs = Vec::from_iter(writes.minus(&Clock::new()));
+    runs.sort_by_cached_key(|(writer, _)| names.label(&writer.node));
+    for (writer, counters) in runs {
         for counter in counters {
             let key = &replica.entry(Dot::new(writer, counter))?.key;
             match ReservedPrefix::of(key.as_str()) {

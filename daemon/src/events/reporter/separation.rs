@@ -33,9 +33,12 @@ impl Separation {
         self.unix_ms.take_if(|(_, ended)| at.unix_ms().abs_diff(*ended) > REPORT_DELAY_MS_MAX);
     }
 
-    pub(super) fn take(&mut self) -> Option<Duration> {
+    /// The time apart for a `converged` whose sync `took` this long. `None` unless that sync has followed the
+    /// last return: an eviction, too, makes the remaining members agree.
+    pub(super) fn take(&mut self, at: WallTime, took: Duration) -> Option<Duration> {
         let (began, ended) = self.unix_ms.take()?;
-        ended.checked_sub(began).map(Duration::from_millis)
+        let is_recent = at.unix_ms().abs_diff(ended) <= took.as_millis() as u64 + REPORT_DELAY_MS_MAX;
+        ended.checked_sub(began).filter(|_| is_recent).map(Duration::from_millis)
     }
 }
 
@@ -57,6 +60,13 @@ mod tests {
         separation.on_return(hour(12), 2 * HOUR);
         separation.on_return(hour(13), 2 * HOUR);
         separation.on_agreeing(hour(13));
-        assert_eq!([separation.take(), separation.take()], [Some(3 * HOUR), None]);
+        assert_eq!([0, 1].map(|_| separation.take(hour(14), HOUR)), [Some(3 * HOUR), None]);
+    }
+
+    #[test]
+    fn an_agreement_long_after_the_last_return_has_no_time_apart() {
+        let mut separation = Separation::default();
+        separation.on_return(hour(12), HOUR);
+        assert_eq!(separation.take(hour(14), ABSENCE_MIN), None);
     }
 }

@@ -320,9 +320,9 @@ events! {
     };
     /// Each of the `members` has had these `writes` on its disk, although some member is offline now. The
     /// writes are `from` these members, to these `keys` and to the `lists` of files or services, and the oldest
-    /// was made `after` this time, as far as this daemon still knows. The members `behind` aren't known to
-    /// have up to `unconfirmed` other writes. If there are none, the `missing` members are offline, and
-    /// `unseen` for up to this time. `debug` after a mere expiry.
+    /// has taken up to `after`, by its writer's clock, as far as this daemon still knows. The members `behind`
+    /// aren't known to have up to `unconfirmed` other writes. If there are none, the line has the members that
+    /// are `offline`, and `unseen` for up to this time. `debug` after a mere expiry.
     ConvergedKnown = "converged.known", Gossip, Info | Debug, Shared {
         shared members: usize,
         shared writes: u64,
@@ -332,7 +332,7 @@ events! {
         shared after_ms: Option<Duration>,
         shared behind: MemberNames,
         shared unconfirmed: u64 [IfSet],
-        shared missing: MemberNames,
+        shared offline: MemberNames,
         shared unseen_ms: Option<Duration>,
     };
     /// A difference with a connected member has made no progress for a minute.

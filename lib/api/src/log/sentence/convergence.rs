@@ -59,14 +59,14 @@ fn still_missing(fact: &Fact) -> String {
             writes.unwrap_or("all others".to_owned())
         );
     }
-    let Some(missing) = fact.names("missing") else { return String::new() };
+    let Some(offline) = fact.names("offline") else { return String::new() };
     // `unseen` is the longest time among these members.
-    let unseen = match missing.is_plural() {
+    let unseen = match offline.is_plural() {
         true => fact.exact_duration("unseen_ms").map(|unseen| format!("at most {unseen}")),
         false => fact.duration("unseen_ms"),
     };
     let unseen = unseen.map(|unseen| format!(", last seen {unseen} before,")).unwrap_or_default();
-    format!(". No known write is missing; {missing}{unseen} may have written since")
+    format!(". No known write is missing; {offline}{unseen} may have written since")
 }
 
 pub(super) fn converged_online(fact: &Fact) -> String {

@@ -68,7 +68,7 @@ impl Scene {
         match field.name() {
             "key" | "name" => json!(self.subjects[0]),
             "keys" if kind == EventKind::Converged => json!(self.subjects.len()),
-            "keys" | "more" | "missing" | "also" | "found" | "behind" => json!(self.subjects),
+            "keys" | "more" | "missing" | "also" | "found" | "behind" | "offline" => json!(self.subjects),
             "lost" | "gained" => json!(["192.0.2.1"]),
             "peer" if matches!(kind, EventKind::SyncDone | EventKind::RecordLookup) => json!(self.subjects),
             "from" if matches!(kind, EventKind::Writes | EventKind::ConvergedKnown) => json!(self.subjects),
@@ -113,7 +113,7 @@ fn subsets(fields: &[Field]) -> impl Iterator<Item = Vec<&Field>> {
 /// Checks that a sentence is whole, has its subject, and claims nothing without the field that says it.
 fn check(event: &NodeEvent, reporters: &Reporters) {
     const CLAIMS: [(&str, &[&str]); 13] = [
-        ("No known write is missing", &["missing"]),
+        ("No known write is missing", &["offline"]),
         ("hadn't seen", &["survives"]),
         ("changes nothing", &["unchanged"]),
         ("later write", &["overwritten"]),
