@@ -298,7 +298,8 @@ async fn the_command_that_a_batch_prints_restores_what_it_has_deleted() {
         std::fs::write(env.path().join("batch"), lines.join("\n")).unwrap();
         let notes = env.run("data batch batch").await.exits(0).err;
         assert_ne!(contents().await, before);
-        let (_, undo) = notes.trim_end().split_once("to restore the deleted values: ").expect(&notes);
+        let (advice, undo) = notes.trim_end().split_once(": ").expect(&notes);
+        assert_eq!(advice.contains("in place of all later ones"), undo.ends_with("overwrite"), "{notes}");
         env.cli(&words(undo)[1..]).await.exits(0);
         assert_eq!(contents().await, before, "{lines:?}");
     }
@@ -322,6 +323,11 @@ async fn the_command_that_dht_del_prints_restores_the_record_with_its_expiry() {
     let damaged = std::fs::read_to_string(undo[3]).unwrap().replace("old", "odd");
     std::fs::write(env.path().join("damaged"), damaged).unwrap();
     env.run("dht restore damaged").await.exits(2).assert_stderr("not an intact undo file");
+    env.cli(["data", "import", undo[3]]).await.exits(2).assert_stderr("chinwag dht restore ");
+    env.run("set key v").await.exits(0);
+    let of_key = env.run("del key --json").await.exits(0).json();
+    let restored = env.cli(["dht", "restore", of_key["undo_file"].as_str().unwrap()]).await;
+    restored.exits(2).assert_stderr("chinwag data import ");
 
     env.cli(&undo[1..]).await.exits(0);
     let restored = read().await;

@@ -94,7 +94,7 @@ async fn restore_reverts_keys_to_a_snapshot() {
         other deleted · on 1 of 1 member after [..]
         ! undo: chinwag data import [..]
         $ chinwag data restore latest 'cfg/*' --dry-run
-        cfg/mail: deleted → "smtp.example.org"
+        cfg/mail: absent → "smtp.example.org"
         cfg/theme: "dark" → "light"
         2 keys would be restored from [..] · 1 unchanged
         $ chinwag data restore latest 'cfg/*'

@@ -84,8 +84,7 @@ impl BatchArgs {
             context.out.line(&summary)?;
         }
         if let Some(file) = &reply.undo_file {
-            let command = undo_command(&context.out, file, &ops);
-            context.out.note(&format!("to restore the deleted values: {command}"))?;
+            context.out.note(&format_undo(&context.out, file, &ops))?;
         }
         self.wait.check_met(&reply)?;
         Ok(Exit::Yes)
@@ -128,16 +127,17 @@ fn is_delete(operation: &Operation) -> bool {
     matches!(operation.op, WriteOp::Del { .. })
 }
 
-/// The command that restores the values in `file`, which `ops` have deleted.
-fn undo_command(out: &Output, file: &Path, ops: &[Operation]) -> String {
+/// Says how to restore the values in `file`, which `ops` have deleted.
+fn format_undo(out: &Output, file: &Path, ops: &[Operation]) -> String {
     let mut deleted = BTreeSet::new();
     for operation in ops {
         if is_delete(operation) {
             deleted.insert(operation.op.key());
         } else if deleted.contains(operation.op.key()) {
             // The batch has written the key again, so the usual command would skip it.
-            return undo::format_import(out, file, "overwrite");
+            let command = undo::format_import(out, file, "overwrite");
+            return format!("to restore the deleted values, in place of all later ones: {command}");
         }
     }
-    undo::format_command(out, file)
+    format!("to restore the deleted values: {}", undo::format_command(out, file))
 }

@@ -1,6 +1,8 @@
+use crate::commands::del::undo;
 use crate::commands::document::Format;
 use crate::commands::write::WaitArgs;
 use crate::context::Context;
+use crate::daemon::undo::RECORD_PREFIX;
 use crate::duration::to_ms;
 use crate::exit::Abort;
 use crate::input;
@@ -91,6 +93,10 @@ enum ExistingArg {
 
 impl ImportArgs {
     pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
+        if let Some(file) = self.file.as_deref().filter(|file| undo::has_prefix(file, RECORD_PREFIX)) {
+            let failure = Failure::new(Kind::BadRequest, "this undo file has a record of the DHT, not keys");
+            return Err(failure.hint(format!("chinwag dht restore {}", text::argument(file))).into());
+        }
         let client = context.client()?;
         let existing = match self.existing {
             ExistingArg::Fail => Existing::Fail,
@@ -213,7 +219,7 @@ pub(super) async fn report(
 
 fn print_changes(out: &mut Output, done: &Imported) -> Result<(), Abort> {
     for change in &done.changes {
-        let present = change.present.as_ref().map_or_else(|| "deleted".to_owned(), summary);
+        let present = change.present.as_ref().map_or_else(|| "absent".to_owned(), summary);
         out.line(&format!("{}: {present} → {}", printable(&change.key), summary(&change.wanted)))?;
     }
     let unlisted = done.imported.saturating_sub(done.changes.len() as u64);

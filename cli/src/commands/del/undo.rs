@@ -70,6 +70,11 @@ pub(super) fn first_cells(path: &Path, count: usize) -> Vec<Cell> {
     lines.take(count).map_while(|line| from_json(&line.ok()?).ok()).collect()
 }
 
+/// Whether the name of `file` begins with `prefix`. The undo files of keys and of records differ only in that.
+pub(in crate::commands) fn has_prefix(file: &Path, prefix: &str) -> bool {
+    file.file_name().is_some_and(|name| name.to_string_lossy().starts_with(prefix))
+}
+
 /// The command that restores the keys in `file`.
 pub(in crate::commands) fn format_command(out: &Output, file: &Path) -> String {
     let existing = if undo::is_one_type(file) { "add-type" } else { "skip" };

@@ -1,11 +1,13 @@
 use super::common::{WaitArgs, print_written};
+use crate::commands::del::undo;
 use crate::context::Context;
+use crate::daemon::undo::RECORD_PREFIX;
 use crate::exit::Abort;
 use crate::input;
 use crate::render::output::Output;
 use crate::render::text;
 use crate::render::time::now_unix_ms;
-use chinwag_api::export::{Damage, Verifier};
+use chinwag_api::export::{Damage, UNDO_PREFIX, Verifier};
 use chinwag_api::{Cell, Content, DhtCellQuery, DhtOp, DhtWrite, Exit, Failure, Kind, from_json};
 use chinwag_base::key::printable;
 use chinwag_base::limits::API_BODY_BYTES_MAX;
@@ -57,6 +59,10 @@ impl RestoreArgs {
 
 /// Reads the only line of an undo file, and verifies its checksum.
 fn read_cell(path: &Path, out: &mut Output) -> Result<Cell, Failure> {
+    if undo::has_prefix(path, UNDO_PREFIX) && !undo::has_prefix(path, RECORD_PREFIX) {
+        let failure = not_an_undo_file(path).because("it has keys, not a record");
+        return Err(failure.hint(format!("chinwag data import {} --existing skip", text::argument(path))));
+    }
     let mut lines = input::lines(Some(path), API_BODY_BYTES_MAX, out)?;
     let line = lines.next_line()?.ok_or_else(|| not_an_undo_file(path))?;
     if lines.next_line()?.is_some() {

@@ -20,7 +20,8 @@ use std::time::SystemTime;
 
 /// The start of the name of a delete's undo file.
 pub const DELETE_PREFIX: &str = "replaced-by-del-";
-const RECORD_PREFIX: &str = "replaced-by-dht-del-";
+/// The same for a delete in the DHT.
+pub const RECORD_PREFIX: &str = "replaced-by-dht-del-";
 const RESTORE_PREFIX: &str = "replaced-by-restore-";
 const SUFFIX: &str = ".jsonl";
 const ONE_TYPE_SUFFIX: &str = "-type.jsonl";
