@@ -264,7 +264,9 @@ impl Gossip {
                     cx.reply_to_write(request, Err(error));
                 }
             }
-            Input::Barrier { request, until } => self.barriers.add(cx, request, until),
+            Input::Barrier { request, until } => {
+                self.barriers.add(cx, request, until, self.commits.backlog().dots)
+            }
             Input::CompareAll { since } => {
                 self.anti_entropy.compare_all(cx, state, since);
                 self.verify_all_bits();
@@ -323,7 +325,8 @@ impl Gossip {
         self.update_agreement(has_changed);
 
         let Gossip { cx, state, .. } = self;
-        self.barriers.update(cx, state, |peer| self.anti_entropy.is_current(peer));
+        self.barriers
+            .update(cx, state, self.commits.backlog().dots, |peer| self.anti_entropy.is_current(peer));
         self.anti_entropy.refresh(cx, state, self.barriers.awaited());
 
         self.checkpoints.write_due(cx, state.replica_mut(), self.anti_entropy.is_fetching_log());

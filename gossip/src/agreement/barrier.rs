@@ -11,21 +11,31 @@
 //!    writes arrive as pushes, so the barrier costs no message. A member that falls silent isn't awaited.
 //! 2. **A member that may be about to connect**, for three seconds after a start or a pause.
 //!
+//! It also waits for the entries that have arrived before it, and are on their way to the local disk.
+//!
 //! So a node that reaches no member passes the barrier, and decides alone. A barrier is no lock: it doesn't
 //! see a write that another member makes at the same moment.
 
 use crate::context::Context;
+use crate::spans::Spans;
 use crate::state::State;
 use crate::{BarrierError, Member, Reply, RequestId};
 use chinwag_base::limits::{MEMBER_WAIT_MS, WAITS_MAX};
 use chinwag_base::{MemberState, Moment, NodeId};
-use std::collections::BTreeMap;
+use chinwag_crdt::Dot;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
+
+#[derive(Debug)]
+struct Client {
+    until: Moment,
+    /// The last dot of each run of entries that were received before the barrier, and aren't durable yet.
+    queued: Vec<Dot>,
+}
 
 #[derive(Debug, Default)]
 pub(crate) struct Barriers {
-    /// The waiting clients, with their deadlines.
-    waiting: BTreeMap<RequestId, Moment>,
+    waiting: BTreeMap<RequestId, Client>,
     /// The members that they wait for.
     awaited: Vec<NodeId>,
     /// Until this time, a member may be reconnecting after a pause of this process. Membership shows that as
@@ -34,11 +44,12 @@ pub(crate) struct Barriers {
 }
 
 impl Barriers {
-    pub(crate) fn add(&mut self, cx: &mut Context, request: RequestId, until: Moment) {
+    pub(crate) fn add(&mut self, cx: &mut Context, request: RequestId, until: Moment, backlog: &Spans) {
         if self.waiting.len() >= WAITS_MAX {
             return cx.reply(request, Reply::Barrier(Err(BarrierError::TooManyWaits)));
         }
-        self.waiting.insert(request, until);
+        let queued = backlog.iter().map(|(replica, _, last)| Dot::new(replica, last)).collect();
+        self.waiting.insert(request, Client { until, queued });
     }
 
     pub(crate) fn cancel(&mut self, request: RequestId) {
@@ -55,13 +66,19 @@ impl Barriers {
     }
 
     pub(crate) fn next_deadline(&self) -> Option<Moment> {
-        let until = self.waiting.values().copied().min()?;
+        let until = self.waiting.values().map(|client| client.until).min()?;
         Moment::earliest(&[Some(until), self.reconnects_until])
     }
 
     /// Answers the clients whose wait is over. `is_current` says whether this node has fetched the writes of
     /// a member since it could last miss any.
-    pub(crate) fn update(&mut self, cx: &mut Context, state: &State, is_current: impl Fn(NodeId) -> bool) {
+    pub(crate) fn update(
+        &mut self,
+        cx: &mut Context,
+        state: &State,
+        backlog: &Spans,
+        is_current: impl Fn(NodeId) -> bool,
+    ) {
         let now = cx.now();
         self.reconnects_until.take_if(|until| *until <= now);
         self.awaited.clear();
@@ -75,11 +92,14 @@ impl Barriers {
             }
         }
 
-        self.waiting.retain(|request, until| {
-            let result = if self.awaited.is_empty() {
+        self.waiting.retain(|request, Client { until, queued }| {
+            queued.retain(|dot| backlog.contains(*dot));
+            let result = if self.awaited.is_empty() && queued.is_empty() {
                 Ok(())
             } else if *until <= now {
-                Err(BarrierError::TimedOut { awaited: self.awaited.clone() })
+                let writers = queued.iter().map(|dot| dot.replica.node);
+                let awaited = BTreeSet::from_iter(self.awaited.iter().copied().chain(writers));
+                Err(BarrierError::TimedOut { awaited: awaited.into_iter().collect() })
             } else {
                 return true;
             };

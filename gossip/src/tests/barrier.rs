@@ -40,6 +40,18 @@ fn a_member_that_has_missed_nothing_passes_at_once() {
 }
 
 #[test]
+fn a_barrier_waits_for_a_write_that_has_arrived_and_is_not_durable_yet() {
+    let mut world = pair();
+    world.conditions.fsync_us = 200_000..=200_000;
+    world.write(ADA, vec![set("theme", "dark")]);
+    world.run_until(TIMEOUT, "the write has arrived", |w| !w.gossip(BOB).is_idle());
+    assert!(world.read(BOB, "theme").is_none());
+    let request = world.barrier(BOB, TIMEOUT);
+    assert_eq!(await_answer(&mut world, request), Ok(()));
+    assert!(world.read(BOB, "theme").is_some());
+}
+
+#[test]
 fn a_barrier_waits_for_a_connecting_member_and_then_for_its_writes() {
     let mut world = pair();
     world.cut(ADA, BOB);
