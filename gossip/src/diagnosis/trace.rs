@@ -114,6 +114,10 @@ impl Traces {
         Some(TracedWrite { key: key.clone(), dot, hlc })
     }
 
+    pub(crate) fn key_and_time(&self, dot: Dot) -> Option<(&Key, Hlc)> {
+        self.records.get(&counter_first(dot))?.write.as_ref().map(|(key, hlc)| (key, *hlc))
+    }
+
     /// `applied` is the replica's clock.
     pub(crate) fn delivery(&self, dot: Dot, applied: &Clock) -> Delivery {
         match self.records.get(&counter_first(dot)) {

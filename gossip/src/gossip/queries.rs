@@ -10,7 +10,7 @@ use crate::anti_entropy::transfer::TransferProgress;
 use crate::diagnosis::diff;
 use crate::{Delivery, Diff, PeerView, StoredMatrix, TracedWrite};
 use chinwag_base::{Key, Moment, NodeId, WallTime};
-use chinwag_crdt::{Clock, Dot, Replica};
+use chinwag_crdt::{Clock, Dot, Hlc, Replica};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -93,6 +93,13 @@ impl Gossip {
     /// The last write to a key or to any field of it, if it is among the latest writes since the start.
     pub fn latest_write_to(&self, key: &Key) -> Option<TracedWrite> {
         self.traces.latest_write_to(key)
+    }
+
+    /// The key of the write `dot` and its time, if the log has it or it is among the latest writes since the
+    /// start. The log may drop a write as soon as all members have it.
+    pub fn key_and_time(&self, dot: Dot) -> Option<(&Key, Hlc)> {
+        let logged = self.replica().entry(dot).map(|entry| (&entry.key, entry.hlc));
+        logged.or_else(|| self.traces.key_and_time(dot))
     }
 
     /// Whether, how and when the write `dot` has reached this node.

@@ -5,7 +5,7 @@ use crate::events::{LogEvent, LogLine};
 use crate::roster::{LastSeen, Names};
 use chinwag_api::event::{Level, MemberNames};
 use chinwag_base::{NodeId, ReservedPrefix, WallTime};
-use chinwag_crdt::{Clock, Dot, Replica};
+use chinwag_crdt::{Clock, Dot};
 use chinwag_gossip::Gossip;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -57,7 +57,7 @@ impl KnownLog {
         let writes = if by_clients.is_empty() { known.writes } else { &by_clients };
 
         let authors = BTreeSet::from_iter(writes.replicas().map(|writer| names.label(&writer.node)));
-        let (keys, lists) = targets(writes, gossip.replica(), names).unwrap_or_default();
+        let (keys, lists) = targets(writes, gossip, names).unwrap_or_default();
         // Only a line without a member that is behind names the absent ones.
         let absent = if known.behind.is_empty() { known.absent } else { &[] };
         let sightings = absent.iter().map(|member| Some(last_seen.by_any_member(member, gossip)?.unix_ms));
@@ -67,7 +67,7 @@ impl KnownLog {
             from: if authors.len() <= AUTHORS_MAX { authors.into_iter().collect() } else { Vec::new() },
             keys,
             lists,
-            after_ms: oldest_unix_ms(writes, gossip.replica()).and_then(|written| age(at, written)),
+            after_ms: oldest_unix_ms(writes, gossip).and_then(|written| age(at, written)),
             behind: MemberNames::from_iter(known.behind.iter().map(|(member, _)| names.label(member))),
             unconfirmed: known.behind.iter().map(|(_, writes)| *writes).max().unwrap_or(0),
             offline: names.labels(absent),
@@ -87,11 +87,11 @@ fn age(now: WallTime, unix_ms: u64) -> Option<Duration> {
     now.unix_ms().checked_sub(unix_ms).map(Duration::from_millis)
 }
 
-/// The keys of the `writes`, and the lists of files or services that they change. `None` if the log no longer
-/// has them all, or they are too many.
+/// The keys of the `writes`, and the lists of files or services that they change. `None` if the node no longer
+/// knows them all, or they are too many.
 ///
 /// No file is named, because its write says nothing about its chunks.
-fn targets(writes: &Clock, replica: &Replica, names: &Names) -> Option<(Vec<String>, Vec<&'static str>)> {
+fn targets(writes: &Clock, gossip: &Gossip, names: &Names) -> Option<(Vec<String>, Vec<&'static str>)> {
     if count(writes) > NAMED_WRITES_MAX {
         return None;
     }
@@ -102,7 +102,7 @@ fn targets(writes: &Clock, replica: &Replica, names: &Names) -> Option<(Vec<Stri
     runs.sort_by_cached_key(|(writer, _)| names.label(&writer.node));
     for (writer, counters) in runs {
         for counter in counters {
-            let key = &replica.entry(Dot::new(writer, counter))?.key;
+            let (key, _) = gossip.key_and_time(Dot::new(writer, counter))?;
             match ReservedPrefix::of(key.as_str()) {
                 Some(ReservedPrefix::Files) => _ = lists.insert("files"),
                 Some(ReservedPrefix::Services) => _ = lists.insert("services"),
@@ -113,11 +113,12 @@ fn targets(writes: &Clock, replica: &Replica, names: &Names) -> Option<(Vec<Stri
     Some((keys.into_list(), lists.into_iter().collect()))
 }
 
-/// The time of the oldest write, by its writer's clock; `None` if the log no longer has it.
-fn oldest_unix_ms(writes: &Clock, replica: &Replica) -> Option<u64> {
+/// The time of the oldest write, by its writer's clock; `None` if the node no longer knows it.
+fn oldest_unix_ms(writes: &Clock, gossip: &Gossip) -> Option<u64> {
     let mut oldest = u64::MAX;
     for (writer, counters) in writes.minus(&Clock::new()) {
-        oldest = oldest.min(replica.entry(Dot::new(writer, *counters.start()))?.hlc.millis());
+        let (_, written) = gossip.key_and_time(Dot::new(writer, *counters.start()))?;
+        oldest = oldest.min(written.millis());
     }
     Some(oldest)
 }
