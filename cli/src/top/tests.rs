@@ -420,7 +420,10 @@ fn a_verdict_that_no_other_member_has_confirmed_accuses_no_member() {
         ("ada", lost.clone(), samples(&faults)),
         ("cleo", lost, samples(&faults)),
     ]);
-    assert_eq!(model(replies.clone()).summary().heading, "bob can't reach ada and cleo.");
+    assert_eq!(
+        model(replies.clone()).summary().heading,
+        "bob can't reach ada and cleo. Every known write has reached all 3 members."
+    );
     assert_eq!(
         incident_rows(replies),
         ["bob couldn't reach ada and cleo 16 s", "bob can't reach ada and cleo 2h00m"]

@@ -65,7 +65,7 @@ async fn invalid_setting_is_reported_with_line_and_column() {
     for (text, at, expected) in [
         ("# mine\nlog = \"info\"\n  nmae = \"ada\"\n", "3:3", "there is no setting `nmae`"),
         ("profile = 3\n", "1:11", ""),
-        ("profile = \"quick\"\n", "1:11", "unknown variant `quick`"),
+        ("profile = \"quick\"\n", "1:11", "expected one of fast, lan, wan"),
         ("name = \"a b\"\n", "1:8", "a name has"),
         ("listen = [\"nowhere\"]\n", "1:10", "expected PORT, IP"),
         ("name = \"x\nlisten = []\n", "1:10", ""),

@@ -326,7 +326,7 @@ async fn the_command_that_dht_del_prints_restores_the_record_with_its_expiry() {
     env.cli(["data", "import", undo[3]]).await.exits(2).assert_stderr("chinwag dht restore ");
     env.run("set key v").await.exits(0);
     let of_key = env.run("del key --json").await.exits(0).json();
-    let restored = env.cli(["dht", "restore", of_key["undo_file"].as_str().unwrap()]).await;
+    let restored = env.cli(["dht", "restore", words(of_key["undo"].as_str().unwrap())[3]]).await;
     restored.exits(2).assert_stderr("chinwag data import ");
 
     env.cli(&undo[1..]).await.exits(0);

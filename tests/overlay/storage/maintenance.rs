@@ -360,9 +360,11 @@ async fn top_exit_code_shows_convergence() {
     let frame = eventually("all members converge", async || top(0).await).await;
     assert!(frame.contains("\nAll 3 members agree.\n"), "{frame}");
     gamma.kill_9();
+    let summary = "\ngamma is down. Every known write has reached all 3 members.\n\
+                   The other 2 agree. gamma may have written since.\n";
     let down = eventually("gamma is missed", async || {
         let frame = top(1).await?;
-        ensure(frame.contains("\ngamma is down.\nThe other 2 agree.\n"), || frame.clone()).map(|()| frame)
+        ensure(frame.contains(summary), || frame.clone()).map(|()| frame)
     });
     let frame = down.await;
     assert!(frame.lines().any(|line| line.starts_with("gamma ") && line.contains(" down ")), "{frame}");

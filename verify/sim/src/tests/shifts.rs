@@ -83,7 +83,7 @@ fn a_member_that_lies_about_an_absent_one_ends_no_wait() {
         run(&Plan { hostile: vec![Hostile { host: PI, attacks: vec![Attack::Vouch] }], seed: 2, ..day() });
     assert!(outcome.failed.is_empty(), "{:#?}", outcome.failed);
     assert!(outcome.checked["reports of known writes"] > 3, "ada has believed the lie");
-    assert_eq!(outcome.checked["waits compared with all members"], 0);
+    assert_eq!(outcome.checked["waits compared with all members"], 1, "only the local write is confirmed");
 }
 
 #[test]
