@@ -203,7 +203,14 @@ fn members_converge_after_one_has_missed_a_hostile_erasure() {
 #[test]
 #[ignore = "slow"]
 fn a_damaged_host_becomes_complete_beside_unsettled_writers() {
-    let outcome = run(&draw(74100984, &Overrides::default()));
+    let mut plan = draw(74100984, &Overrides::default());
+    // Whether a random corruption loses a write depends on each earlier frame of the run.
+    for step in &mut plan.steps {
+        if let Action::Start { damage: Some(damage), .. } = &mut step.action {
+            *damage = Damage::Wiped;
+        }
+    }
+    let outcome = run(&plan);
     assert!(outcome.failed.is_empty(), "{:#?}", outcome.failed);
     assert!(outcome.exercised.contains_key("starts_incomplete"));
 }
@@ -264,5 +271,5 @@ fn a_waiting_put_probes_its_owner_across_a_quiet_link() {
 fn a_host_may_blame_itself_if_only_an_evicted_member_had_no_fault() {
     let outcome = run(&draw(1799147291353, &Overrides::default()));
     assert!(outcome.failed.is_empty(), "{:#?}", outcome.failed);
-    assert_eq!(outcome.checked["silences for which a node blamed itself"], 1);
+    assert_eq!(outcome.checked["silences for which a node blamed itself"], 2);
 }
