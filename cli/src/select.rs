@@ -15,6 +15,18 @@
 //!
 //! [`Selection::choose`] is that rule, and running.md describes it for users. Once a command has reached a
 //! daemon, it returns only to the same user, data directory and [overlay](same_overlay).
+//!
+//! Only these three accounts count, because they are trusted already, while any other user could run a daemon
+//! under any name. A daemon can write any name and data directory into its runtime file, so a command that
+//! reconnects compares the owner of the runtime directory too.
+//!
+//! A member that has left still counts, because a repeated `chinwag leave` would otherwise leave the user's
+//! other overlay too. A new member of root would hide the service, so `up`, `init` and `join` create none
+//! without `--data`. A daemon without a runtime file may still be running, so a member counts as stopped only
+//! if no process holds the lock of its data directory.
+//!
+//! `sudo` doesn't pass on the caller's `XDG_DATA_HOME`, so a member in such a directory is found only while
+//! it runs. So is one whose directory only `CHINWAG_DATA` names, for a command without that variable.
 
 mod failures;
 mod same_overlay;

@@ -3,6 +3,14 @@
 //! The CLI serves the page, never a daemon, and only while the command runs. [`Server`] binds `127.0.0.1`.
 //! [`guard`] refuses requests from other websites and from other users of the machine.
 //! Accepted requests reach the page's files, the API paths that [`proxy`] allows, or a lab's own routes.
+//!
+//! A browser can't connect to the daemon's socket, and every user of the machine can reach a TCP port. If the
+//! daemon served the page, that port would be open all day, for a page that is looked at for minutes.
+//!
+//! The page shows texts that other members have chosen, which may contain a script. So it inserts them only
+//! as text nodes, and its content security policy allows only its own files. It has no framework and no build
+//! step, so Cargo alone builds all of chinwag. `chinwag top` shows the same summary, so that is written in
+//! Rust and in JavaScript, and both are tested with the same cases.
 
 mod connections;
 mod guard;

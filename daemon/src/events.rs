@@ -12,6 +12,11 @@
 //!
 //! A daemon has one [`EventSink`], which outlives its engines.
 //! No other type passes a named event to `tracing`. `lib/api/src/event/table.rs` declares all events.
+//!
+//! Each thing that happens is described once, so that an alert from the metrics can't count a failure that
+//! the log doesn't have. Watches bypass the sink, because they need the values, which the log must not have.
+//! A client receives an event as a name and a map of fields, so that it can also show the events of a newer
+//! release.
 
 mod backlog;
 pub(crate) mod bus;

@@ -1,4 +1,14 @@
 //! The daemon as a process: signals, restarts, and the start in the background.
+//!
+//! All tasks share one thread. One write passes through three tasks, each step is short, and tokio would wake
+//! a second worker at most of them. Little parallelism is lost, because one task owns the state of the
+//! protocols anyway, but one core must encrypt all traffic. A program that embeds the library chooses its
+//! runtime itself.
+//!
+//! A task that blocks delays the answers to pings, so the other members may suspect this one. Work that may
+//! take longer than a few milliseconds therefore runs on other threads: that of both databases, the writing
+//! of other files, the encoding of large JSON, and the checks of signatures and hashes in messages above
+//! 4 KiB. Each new call to the disk needs `spawn_blocking` (`lib/os/src/task.rs`).
 
 mod background;
 mod serve;

@@ -1,4 +1,19 @@
 //! Reports the node's events: as log events to the [`EventSink`].
+//!
+//! The default log says which members came and went, what was written, what conflicted, and when all agreed.
+//! It also has each change of security or settings, each warning, and its end. Work that the daemon does by
+//! itself and that needs no action is at `debug`. So are the totals of a sync, which would repeat the lines
+//! about its writes.
+//!
+//! A line for each of a thousand writes a second would hide a member that has gone down. So beyond
+//! `LOG_LINES_PER_SECOND_MAX`, one line counts the further writes and names their keys, up to a second late.
+//! Records and files share this limit. All chunks of one file make one line, once none has arrived for a
+//! second.
+//!
+//! The log has keys, but no values, because more people read a log than the database. It has no hash of a
+//! value either, because a reader could find a short value, such as a PIN, by hashing all candidates. The
+//! digest of the state is therefore hashed together with the overlay's id, which no log contains. Tests that
+//! need the values use the hidden flag `--log-private`.
 
 mod absences;
 mod describe;

@@ -1,4 +1,9 @@
 //! Periodic health checks, and the tag `health` that shows their result to other members.
+//!
+//! `/healthz`, `status`, `doctor`, the service manager and the metrics all read one list of problems, so that
+//! they can't disagree. Errors alone can't fill that list, because a disk that hangs returns none. So the
+//! threads of the disk and the tasks of the node and the network record when their current step began, and a
+//! step that takes too long is a problem too.
 
 use crate::data_dir::disk;
 use crate::doctor::clocks;

@@ -9,6 +9,10 @@
 //!
 //! The node answers neither. It queues the queries of its peers, and lets its driver (see the
 //! [terms](crate#terms)) answer at most one in [`PEER_QUERY_SPACING_MS`].
+//!
+//! A cursor names an event by its time, because a running number would begin again when bob's daemon
+//! restarts. A page has only the shared events and fields, and none from before bob joined this overlay.
+//! ada's daemon applies that filter again, because it doesn't trust the answer.
 
 use chinwag_base::limits::{
     ANSWER_TEXT_BYTES_MAX, CONNECTIONS_ON_DEMAND_MAX, LOG_PAGE_BYTES_MAX, PEER_QUERY_SPACING_MS,

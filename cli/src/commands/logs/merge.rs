@@ -3,6 +3,19 @@
 //! An event is released once every other member has a later one waiting, or had none when it was asked. A
 //! member that is absent or slow holds back no other; its events then come late.
 //! Each member's own order is kept.
+//!
+//! The command polls each member twice a second, so a line is up to two seconds late. Replicated logs would
+//! cost traffic and disk space all day, and a subscription would keep the members sending after the command
+//! has been killed. Members don't search their logs, so `--key` fetches them whole too.
+//!
+//! Each answer has the member's current time, by which the asking daemon shifts its events to the local
+//! clock. That says nothing about the events from before a correction of the member's clock, so these are
+//! placed between their neighbours, and their time is marked as a guess.
+//!
+//! When a cut heals, the other side's members return one by one, and time would run backwards for each of
+//! them. So a followed log waits three seconds after a return, and then prints their past together, without
+//! the suspicions and partial agreements that no longer hold. `--unfold` and `--json` have those, and don't
+//! wait.
 
 use chinwag_api::{LogPage, NodeEvent};
 use chinwag_base::NodeId;

@@ -10,6 +10,11 @@
 //! no more than the fields do. Any field may be private or missing, so each has a clause of its own, or a
 //! general word in its place. A field may also come from a hostile member, so sentences read fields only
 //! through [`Fact`], which quotes, escapes and bounds them.
+//!
+//! People get sentences because fields mislead: `shown=cleo` reads as if the value were "cleo". JSON and the
+//! daemon's log file keep the fields. A verdict that no other member has confirmed reads "bob can't reach
+//! ada", because the fault may be bob's. After a reunion the time apart comes first, because a reader retells
+//! the first figure.
 
 mod convergence;
 mod fact;
