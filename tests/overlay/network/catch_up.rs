@@ -82,7 +82,7 @@ async fn assert_catches_up(peer_count: usize, absence: Absence) {
 }
 
 async fn assert_catches_up_from_any_number_of_peers(absence: Absence) {
-    // With six peers, runs vary from 1.23 to 1.32 times the bytes, so 1.3 holds only in virtual time.
+    // With six peers, runs vary around 1.3 times the bytes, so that bound holds only in virtual time.
     let with_six_peers = Absence { copies_max: 1.4, ..absence };
     tokio::join!(
         assert_catches_up(1, absence),
