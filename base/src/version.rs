@@ -1,4 +1,5 @@
-//! The versions of this program and of its wire protocol. To change them, see `docs/src/releases.md`.
+//! The versions of this program and of its wire protocol. `CONTRIBUTING.md` says how to change the first,
+//! and `docs/src/reference/formats.md` the second.
 
 use serde::{Deserialize, Serialize};
 
