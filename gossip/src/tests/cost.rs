@@ -1,7 +1,7 @@
 //! What the order of writes costs, in bytes and in time.
 //!
-//! The figures named "unordered" were measured with the same scenes when pushes had no lists, and were
-//! applied in any order.
+//! The figures named "unordered" are the baseline: the cost of the same scenes if pushes have no lists, and
+//! are applied in any order.
 
 use super::world::*;
 use std::time::Duration;

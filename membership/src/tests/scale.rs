@@ -201,8 +201,8 @@ fn a_join_of_128_members_through_one_seed_completes_in_seconds() {
     assert!((0..128).all(|n| network.accusations(n).is_empty()));
 }
 
-/// Found by `chinwag-sim --seed 1 --nodes 1000 --writes 20 --duration 20s`: a report was lost because both of
-/// its return paths were closed as unused.
+/// A report is lost if both of its return paths are closed as unused. The simulator has this scene in
+/// `chinwag-sim --seed 1 --nodes 1000 --writes 20 --duration 20s`.
 #[test]
 fn unused_connections_stay_open_during_a_reach_query() {
     let mut network = Network::new(Profile::Lan, 4);

@@ -122,8 +122,7 @@ impl WatchedReplica {
     }
 }
 
-/// Regression test: the delete and the add are both converted after the commit,
-/// when the set already has the new element.
+/// The delete and the add are both converted after the commit, when the set already has the new element.
 #[test]
 fn a_set_deleted_and_recreated_in_one_commit_has_only_its_new_elements() {
     let key: Key = "k".parse().unwrap();
