@@ -57,7 +57,7 @@
 //! as an [`io::Error`](std::io::Error), that is its [`source`](std::error::Error::source).
 //! The repository's `examples/` has six complete programs.
 //!
-//! **The Rust API may change before 1.0**, in any release. The book's page *What stays stable* lists what
+//! **The Rust API may change before 1.0**, in any release. The book's page *Data and formats* lists what
 //! does not. An enum or a struct that a release may extend is `#[non_exhaustive]`, so a `match` on it needs a
 //! wildcard arm, and a pattern needs `..`.
 

@@ -1,26 +1,28 @@
-//! Checks that each guarantee in the book names a test, and that each named test exists.
+//! Checks that each guarantee in the book has a test, and that each of these tests exists.
 //!
-//! A page names tests in a sentence of its own: "Test: `name`." or "Tests: `one`, `other`."
+//! `guarantees.toml` has a table for each page. A key is a phrase of that page, and its value names the tests.
 
 use crate::{repo_root, tree};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-/// Each page with guarantees, and the heading of the list in which each item must name a test.
-const PAGES: [(&str, &str); 2] = [
-    ("docs/src/operating/limits.md", "## Guarantees"),
-    ("docs/src/operating/security.md", "## What is protected"),
-];
+/// Each page with guarantees, and the heading of the list in which each item must have a test.
+const PAGES: [(&str, &str); 2] =
+    [("docs/src/limits.md", "## Guarantees"), ("docs/src/security.md", "## What is protected")];
 
-/// The tests that a text of the book names.
-fn named_tests(text: &str) -> Vec<&str> {
-    let mut names = Vec::new();
-    for marker in ["Test: ", "Tests: "] {
-        for rest in text.split(marker).skip(1) {
-            let (sentence, _) = rest.split_once('.').expect("a sentence ends with a full stop");
-            names.extend(sentence.split(',').map(|name| name.trim().trim_matches('`')));
-        }
-    }
-    names
+/// The names of tests, by the phrase that they check.
+type Tests = BTreeMap<String, Vec<String>>;
+
+fn read(path: &str) -> String {
+    std::fs::read_to_string(repo_root().join(path)).expect("the file exists")
+}
+
+fn tests_by_page() -> BTreeMap<String, Tests> {
+    toml::from_str(&read("tests/layout/guarantees.toml")).expect("each value is a list of names")
+}
+
+/// Joins the lines of a text, so that a phrase is found wherever they break.
+fn one_line(text: &str) -> String {
+    Vec::from_iter(text.split_whitespace()).join(" ")
 }
 
 /// The test functions of a Rust source.
@@ -38,33 +40,36 @@ fn defined_tests(source: &str) -> Vec<&str> {
     names
 }
 
-fn read(page: &str) -> String {
-    std::fs::read_to_string(repo_root().join(page)).expect("the page exists")
-}
-
 #[test]
-fn each_guarantee_names_a_test() {
+fn each_guarantee_has_a_test() {
+    let tests = tests_by_page();
     for (page, heading) in PAGES {
         let text = read(page);
         let (_, rest) = text.split_once(heading).expect("the page has the heading");
         let (section, _) = rest.split_once("\n## ").expect("another section follows");
 
-        let guarantees: Vec<&str> = section.split("\n- ").skip(1).collect();
+        let guarantees: Vec<String> = section.split("\n- ").skip(1).map(one_line).collect();
         assert!(!guarantees.is_empty(), "{page} has no list under {heading}");
         for guarantee in guarantees {
-            assert!(!named_tests(guarantee).is_empty(), "{page} names no test for: {guarantee}");
+            let has_test = tests[page].keys().any(|phrase| guarantee.starts_with(phrase));
+            assert!(has_test, "guarantees.toml lacks the first words of: {guarantee}");
         }
     }
 }
 
 #[test]
-fn each_test_that_a_guarantee_names_exists() {
+fn each_phrase_is_in_its_page_and_its_tests_exist() {
     let sources = tree::sources(&repo_root());
     let defined: BTreeSet<&str> = sources.iter().flat_map(|(_, source)| defined_tests(source)).collect();
 
-    for (page, _) in PAGES {
-        for name in named_tests(&read(page)) {
-            assert!(defined.contains(name), "{page} names the test {name}, which doesn't exist");
+    for (page, tests) in tests_by_page() {
+        let text = one_line(&read(&page));
+        for (phrase, names) in tests {
+            assert_eq!(text.matches(&phrase).count(), 1, "{page} must say once: {phrase}");
+            assert!(!names.is_empty(), "guarantees.toml names no test for: {phrase}");
+            for name in names {
+                assert!(defined.contains(name.as_str()), "guarantees.toml names {name}, which is no test");
+            }
         }
     }
 }
@@ -73,5 +78,4 @@ fn each_test_that_a_guarantee_names_exists() {
 fn only_a_function_with_a_test_attribute_counts_as_a_test() {
     let source = "#[tokio::test]\n#[ignore]\nasync fn one() {}\nfn helper() {}\n#[test]\nfn other() {}";
     assert_eq!(defined_tests(source), ["one", "other"]);
-    assert_eq!(named_tests("`set` is durable. Tests: `one`,\n  `other`. So is `del`."), ["one", "other"]);
 }

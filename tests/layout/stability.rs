@@ -10,9 +10,9 @@ fn read(page: &str) -> String {
 
 /// The rows of the table under a heading of the page, each as the cells after its label.
 fn table(heading: &str) -> Vec<Vec<String>> {
-    let page = read("stability.md");
-    let (_, rest) = page.split_once(&format!("\n## {heading}\n")).expect("the page has the heading");
-    let (section, _) = rest.split_once("\n## ").expect("another section follows");
+    let page = read("formats.md");
+    let (_, rest) = page.split_once(&format!("\n### {heading}\n")).expect("the page has the heading");
+    let (section, _) = rest.split_once("\n#").expect("another section follows");
 
     // The first two lines of a table are its head.
     let lines = section.lines().filter(|line| line.starts_with('|')).skip(2);

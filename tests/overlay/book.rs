@@ -1,13 +1,15 @@
 //! Runs every console block of docs/ with real daemons, and compares the output.
 //!
 //! `CHINWAG_BLESS=1 cargo test-overlay book` writes the actual output into the pages instead, and
-//! regenerates the references of commands and events. Review the diff before you commit it.
+//! regenerates the references of commands, settings, events and limits. Review the diff before you commit it.
 
-use chinwag_api::event::{EventKind, EventRule, Field, Sharing};
-use chinwag_harness::book::{BookPage, Mode, Runner, is_blessing, run_page};
+mod generated;
+mod limits;
+
+use chinwag_harness::book::{BookPage, Mode, Runner, run_page};
 use chinwag_harness::lan::Lan;
+use chinwag_harness::repository;
 use chinwag_harness::settings::has_programs;
-use chinwag_harness::{process, program, repository};
 use regex_lite::Regex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -15,19 +17,14 @@ use std::sync::LazyLock;
 
 /// Each reason for which a console block is skipped, with the expected number of such blocks.
 /// Update it when you add one.
-const NOT_RUN: [(&str, usize); 14] = [
-    ("not run: it builds the program that all other transcripts run", 1),
-    ("not run: it is what runs this", 1),
+const NOT_RUN: [(&str, usize); 9] = [
     ("not run: it needs a DNS name", 1),
     ("not run: it needs a public address", 1),
     ("not run: it needs docker", 4),
     ("not run: it needs several networks", 1),
     ("not run: it needs systemd", 2),
-    ("not run: it teaches the reader's own shell", 1),
     ("not run: it would need a malicious member", 1),
     ("not run: it would need a member that goes", 2),
-    ("not run: the book plays the like of it", 1),
-    ("not run: the simulator is a program of its own", 5),
     ("not run: the tour has a test of its own", 1),
     ("not run: what it finds depends on the machine", 4),
 ];
@@ -47,29 +44,25 @@ macro_rules! pages {
                 run_page(&repository().join($path), Runner::new());
             }
         })*
-        const TESTED_PAGES: &[&str] = &[README, TWO_MACHINES, RECIPES, $($path),*];
+        const TESTED_PAGES: &[&str] = &[README, SERVICES, PROGRAMS, $($path),*];
     };
 }
 
 pages! {
     first_overlay => "docs/src/first-overlay.md",
-    several_laptops => "docs/src/several-laptops.md",
-    working => "docs/src/working.md",
-    questions => "docs/src/questions.md",
+    keys => "docs/src/keys.md",
     sharing_files => "docs/src/files.md" with "rsync",
-    on_the_road => "docs/src/on-the-road.md",
-    new_laptop => "docs/src/new-laptop.md",
-    raspberry_pi => "docs/src/raspberry-pi.md",
-    services => "docs/src/services.md",
-    running => "docs/src/operating/running.md",
-    watching => "docs/src/operating/watching.md" with "curl",
-    live => "docs/src/operating/live.md",
-    troubleshooting => "docs/src/operating/troubleshooting.md",
-    membership => "docs/src/protocols/membership.md",
-    state => "docs/src/protocols/state.md",
-    anti_entropy => "docs/src/protocols/anti-entropy.md",
-    dht => "docs/src/protocols/dht.md",
-    admission => "docs/src/protocols/admission.md",
+    networks => "docs/src/networks.md",
+    running => "docs/src/running.md",
+    monitoring => "docs/src/monitoring.md" with "curl",
+    members => "docs/src/members.md",
+    troubleshooting => "docs/src/troubleshooting.md",
+    settings => "docs/src/reference/settings.md",
+    design_membership => "docs/src/design/membership.md",
+    design_state => "docs/src/design/state.md",
+    design_replication => "docs/src/design/replication.md",
+    design_dht => "docs/src/design/dht.md",
+    design_connections => "docs/src/design/connections.md",
     http => "docs/src/reference/http.md" with "curl",
 }
 
@@ -77,18 +70,18 @@ pages! {
 const README: &str = "README.md";
 
 /// The pages whose machines need networks of their own, and programs beside chinwag.
-const TWO_MACHINES: &str = "docs/src/two-machines.md";
-const RECIPES: &str = "docs/src/recipes.md";
+const SERVICES: &str = "docs/src/services.md";
+const PROGRAMS: &str = "docs/src/programs.md";
 
 #[test]
 #[ignore = "slow"]
 fn two_machines() {
-    run_page_on_a_lan(TWO_MACHINES, &["curl", "dig", "haproxy", "prometheus", "python3"]);
+    run_page_on_a_lan(SERVICES, &["curl", "dig", "haproxy", "prometheus", "python3"]);
 }
 
 #[test]
-fn recipes() {
-    run_page_on_a_lan(RECIPES, &["age", "curl", "node", "python3", "ssh"]);
+fn programs() {
+    run_page_on_a_lan(PROGRAMS, &["age", "curl", "node", "python3", "ssh"]);
 }
 
 fn run_page_on_a_lan(page: &str, programs: &[&str]) {
@@ -108,13 +101,23 @@ fn pages() -> Vec<PathBuf> {
     files(&book_source_dir(), "md")
 }
 
-/// The book's pages, the README, and the pages for contributors.
+/// The Markdown files outside the book.
+const GUIDES: [&str; 9] = [
+    "README.md",
+    "ARCHITECTURE.md",
+    "CHANGELOG.md",
+    "CONTRIBUTING.md",
+    "SECURITY.md",
+    "examples/lesson.md",
+    "verify/README.md",
+    "verify/bench/README.md",
+    "verify/sim/README.md",
+];
+
+/// The book's pages and the guides.
 fn pages_with_guides() -> Vec<PathBuf> {
     let mut all = pages();
-    all.extend(
-        ["README.md", "ARCHITECTURE.md", "CONTRIBUTING.md", "verify/README.md"]
-            .map(|name| repository().join(name)),
-    );
+    all.extend(GUIDES.map(|name| repository().join(name)));
     all
 }
 
@@ -228,7 +231,7 @@ fn readme_has_at_most_900_words_outside_code_blocks() {
 
 #[test]
 fn dead_links_are_detected() {
-    let page = book_source_dir().join("introduction.md");
+    let page = book_source_dir().join("install.md");
     assert_eq!(link_error(&page, "# A b\n", "#a-b"), None);
     assert!(link_error(&page, "# A b\n", "#a-c").is_some());
     assert_eq!(link_error(&page, "", "SUMMARY.md"), None);
@@ -291,7 +294,7 @@ fn book_lists_all_routes_files_and_errors() {
     }
 
     let data_dir = read("lib/store/src/data_dir.rs");
-    missing("files", all(&data_dir, r"//! \| `([\w.]+)` \|"), "docs/src/reference/data-directory.md", 7);
+    missing("files", all(&data_dir, r"//! \| `([\w.]+)` \|"), "docs/src/reference/formats.md", 7);
 
     // Each error kind must have a table row with its exit code and its HTTP status.
     for (kind, exit, status) in chinwag_api::Kind::TABLE {
@@ -302,108 +305,4 @@ fn book_lists_all_routes_files_and_errors() {
         let row = format!("| `{name}` | {} | {} |", status, exit.code());
         assert!(text.contains(&row), "docs/src/reference/http.md lacks the row {row}");
     }
-}
-
-#[test]
-fn events_reference_matches_the_table_of_events() {
-    let page = std::fs::read_to_string(book_source_dir().join("reference/events.md")).unwrap();
-    let (introduction, _) = page.split_once("| event |").unwrap();
-    let rows: String = EventKind::ALL.iter().copied().map(event_row).collect();
-    let head =
-        "| event | area | level | when | shared fields | private fields |\n|---|---|---|---|---|---|\n";
-    check_generated_page("reference/events.md", &format!("{introduction}{head}{rows}"));
-}
-
-fn event_row(kind: EventKind) -> String {
-    let row = kind.declaration();
-    let area = row.area.target().trim_start_matches("chinwag::");
-    let levels = Vec::from_iter(row.levels.iter().map(|level| level.as_str())).join(", ");
-    let mut when = row.doc.trim().to_owned();
-    let ended = Vec::from_iter(kind.ends().map(|warning| format!("`{warning}`")));
-    if !ended.is_empty() {
-        when += &format!(" It ends {}.", ended.join(" or "));
-    }
-    if kind.has(EventRule::RunsHook) {
-        when += " It runs `--on-member`.";
-    }
-    let names =
-        |fields: Vec<&Field>| Vec::from_iter(fields.iter().map(|it| format!("`{}`", it.name()))).join(" ");
-    let (shared, private) = row.fields.iter().partition(|field| field.is_shared());
-    let shared = if row.sharing == Sharing::Private { "not shared".to_owned() } else { names(shared) };
-    format!("| `{kind}` | {area} | {levels} | {when} | {shared} | {} |\n", names(private))
-}
-
-#[test]
-fn cli_reference_matches_the_help_output() {
-    check_generated_page("reference/cli.md", &generate_cli_reference());
-}
-
-fn check_generated_page(page: &str, reference: &str) {
-    let path = book_source_dir().join(page);
-    if is_blessing() {
-        std::fs::write(&path, reference).unwrap();
-        return;
-    }
-    let page = std::fs::read_to_string(&path).unwrap();
-    let first = page.lines().zip(reference.lines()).find(|(page, output)| page != output);
-    assert!(
-        page == reference,
-        "{} is out of date: CHINWAG_BLESS=1 cargo test-overlay book\n{first:#?}",
-        path.display()
-    );
-}
-
-/// Generates the command reference page from the help of every command.
-fn generate_cli_reference() -> String {
-    let mut page =
-        "# Commands\n\nThis page is generated from `--help`. The global options are listed once, under `chinwag`.\n".to_owned();
-    let mut waiting = vec![vec!["chinwag".to_owned()]];
-    while let Some(words) = waiting.pop() {
-        let help = help_text(&words);
-        let help = help.replace("  -h, --help\n          Print help (see a summary with '-h')\n\n", "");
-        let help = help.replace("Options:\nExamples:", "Examples:");
-        page += &format!("\n## {}\n\n```text\n{}\n```\n", words.join(" "), help.trim_end());
-        let commands = parse_subcommands(&help).into_iter().rev();
-        waiting.extend(commands.map(|name| words.iter().cloned().chain([name]).collect()));
-    }
-    page
-}
-
-/// The output of a command's `--help`.
-fn help_text(words: &[String]) -> String {
-    let mut command = process::command(program());
-    command.args(&words[1..]).arg("--help");
-    let output = command.output().unwrap();
-    assert!(output.status.success(), "{words:?}: {output:?}");
-    let text = String::from_utf8(output.stdout).unwrap();
-    text.lines().map(str::trim_end).collect::<Vec<_>>().join("\n")
-}
-
-/// The subcommands in a help text: the indented names under any heading that lists commands.
-fn parse_subcommands(help: &str) -> Vec<String> {
-    let mut found = Vec::new();
-    let mut in_command_list = false;
-    for line in help.lines() {
-        if let Some(title) = line.strip_suffix(':').filter(|t| !t.starts_with(' ')) {
-            in_command_list =
-                !["Options", "Global options", "Arguments", "Usage", "Examples"].contains(&title);
-        } else if let Some(name) =
-            line.strip_prefix("  ").filter(|_| in_command_list).and_then(|l| l.split(' ').next())
-        {
-            // Skips continuation lines and examples.
-            if name.starts_with(|c: char| c.is_ascii_lowercase()) && name != "help" {
-                found.push(name.to_owned());
-            }
-        }
-    }
-    found
-}
-
-#[test]
-fn subcommands_are_parsed_from_help_output() {
-    let help = "About\n\nUsage: x [OPTIONS] <COMMAND>\n\nRun:\n  up       Run\n           on\n  lab      Lab\n\nOptions:\n  -n, --name <NAME>\n";
-    assert_eq!(parse_subcommands(help), ["up", "lab"]);
-    let nested =
-        "Usage: x dht <COMMAND>\n\nCommands:\n  put   Put\n  help  Print\n\nArguments:\n  <KEY>  K\n";
-    assert_eq!(parse_subcommands(nested), ["put"]);
 }

@@ -85,8 +85,16 @@ fn files(path: &Path) -> Vec<PathBuf> {
 #[test]
 fn every_command_that_the_book_or_a_hint_quotes_exists() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
-    let places =
-        ["README.md", "ARCHITECTURE.md", "SECURITY.md", "docs/src", "lib/api/src", "cli/src", "daemon/src"];
+    let places = [
+        "README.md",
+        "ARCHITECTURE.md",
+        "SECURITY.md",
+        "examples/lesson.md",
+        "docs/src",
+        "lib/api/src",
+        "cli/src",
+        "daemon/src",
+    ];
     let mut parser = with_any_values(Cli::command());
     let mut unknown = Vec::new();
     for path in places.iter().flat_map(|place| files(&root.join(place))) {

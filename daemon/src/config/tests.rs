@@ -49,13 +49,10 @@ fn each_setting_has_a_key_a_flag_and_a_variable_of_the_same_name() {
 }
 
 #[test]
-fn the_docs_and_the_packaged_config_file_list_each_setting() {
-    let read =
-        |path: &str| std::fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join(path)).unwrap();
-    let book = read("../docs/src/operating/running.md");
-    let packaged = read("../packaging/config.toml");
+fn the_packaged_config_file_lists_each_setting() {
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../packaging/config.toml");
+    let packaged = std::fs::read_to_string(path).unwrap();
     for key in keys() {
-        assert!(book.contains(&format!("| `{key}` |")), "{key} is not in the book");
         assert!(packaged.contains(&format!("# {key} = ")), "{key} is not in packaging/config.toml");
     }
 }

@@ -1,5 +1,5 @@
 //! Golden JSON of each reply and request. Changing these samples changes the API, so those of the routes in
-//! `docs/src/reference/stability.md` may only gain fields.
+//! `docs/src/reference/formats.md` may only gain fields.
 
 use crate::*;
 

@@ -7,7 +7,7 @@
 //! # JSON conventions
 //! - Every reply is one object whose `"schema"` is `chinwag.NAME/VERSION` ([`Schema`]). Fields may be added
 //!   within a version, so clients ignore unknown fields.
-//! - The routes in `docs/src/reference/stability.md` never lose a field or change its meaning. The others may
+//! - The routes in `docs/src/reference/formats.md` never lose a field or change its meaning. The others may
 //!   change before 1.0.
 //! - Keys are `snake_case` with their unit last: `uptime_ms`, `expires_unix_ms`.
 //! - Ids, digests and generations are text: they have more digits than a JSON number keeps in most languages.

@@ -269,7 +269,7 @@ fn job_in(env: &TestEnv, name: &str) -> Job {
 fn watch_unit(env: &TestEnv) -> String {
     fs::create_dir_all(env.path().join(".cargo/bin")).unwrap();
     symlink(program(), env.path().join(".cargo/bin/chinwag")).unwrap();
-    let (_, rest) = include_str!("../../../docs/src/operating/autostart.md").split_once("```ini\n").unwrap();
+    let (_, rest) = include_str!("../../../docs/src/programs.md").split_once("```ini\n").unwrap();
     rest.split_once("```").unwrap().0.to_owned()
 }
 

@@ -236,7 +236,7 @@ async fn lost_store_is_refilled_from_peers() {
 
 #[tokio::test]
 async fn a_member_that_is_restored_from_the_books_backup_denies_no_key() {
-    let book = fs::read_to_string(repository().join("docs/src/operating/running.md")).unwrap();
+    let book = fs::read_to_string(repository().join("docs/src/running.md")).unwrap();
     let (_, command) = book.split_once("for file in ").unwrap();
     let (backup, _) = command.split_once(';').unwrap();
 

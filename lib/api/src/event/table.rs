@@ -33,7 +33,7 @@ events! {
     DaemonFailed = "daemon.failed", Daemon, Error, Redacted { private why: String };
     /// The daemon has closed its store.
     DaemonStopped = "daemon.stopped", Daemon, Info, Shared;
-    /// The daemon cannot do its work: see [health](../operating/watching.md#health).
+    /// The daemon cannot do its work: see [health](../monitoring.md#health).
     DaemonUnhealthy = "daemon.unhealthy", Daemon, Warn, Redacted {
         shared kinds: Vec<Word>,
         private problems: String,
@@ -137,7 +137,7 @@ events! {
         shared by: String,
     };
     /// The node `name` is a member although `by` has evicted it: [evict or pardon
-    /// it](../operating/stolen.md#an-eviction-has-no-effect).
+    /// it](../members.md#an-eviction-has-no-effect).
     EvictionUnsettled = "eviction.unsettled", Membership, Warn, Shared {
         shared name: String [Subject],
         shared by: String,
@@ -377,7 +377,7 @@ events! {
     };
     /// A state transfer from this peer has deleted `keys` keys here, and given `overwritten` others a new
     /// value (`info` if that is all); `file` has their former content ([Keys have
-    /// disappeared](../operating/troubleshooting.md#keys-have-disappeared)).
+    /// disappeared](../troubleshooting.md#keys-have-disappeared)).
     StateReplaced = "state.replaced", Gossip, Warn | Info, Shared {
         shared peer: String,
         shared keys: usize,
@@ -385,7 +385,7 @@ events! {
         private file: String,
     };
     /// This daemon has lost writes to unknown keys (`lost`), and [refuses to read
-    /// keys](../operating/troubleshooting.md#a-store-is-lost-or-damaged).
+    /// keys](../troubleshooting.md#a-store-is-lost-or-damaged).
     StateIncomplete = "state.incomplete", Gossip, Error, Shared { shared lost: Word };
     /// The incomplete state was ended `by` `peers` or `accept-loss`.
     StateComplete = "state.complete", Gossip, Info, Shared [Ends(StateIncomplete)] {
@@ -446,7 +446,7 @@ events! {
         shared name: String [Subject, Keys],
         shared bytes: u64,
     };
-    /// This daemon has [adopted](edge-cases.md#chunks-without-an-index) `blobs` of a file.
+    /// This daemon has [adopted](../files.md#chunks-without-an-index) `blobs` of a file.
     FileAdopted = "file.adopted", Dht, Info, Shared {
         shared name: String [Subject, Keys],
         shared blobs: u64,

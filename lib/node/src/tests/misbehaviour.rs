@@ -249,7 +249,7 @@ fn a_relay_cannot_swap_the_grant_in_another_members_record() {
     }
 }
 
-/// A state transfer has no signatures. `docs/src/operating/security.md` lists this forgery among the attacks
+/// A state transfer has no signatures. `docs/src/security.md` lists this forgery among the attacks
 /// that aren't prevented.
 #[test]
 fn a_state_transfer_can_contain_a_value_in_another_members_name() {
