@@ -90,13 +90,16 @@ impl Quic {
         })
     }
 
-    /// The endpoint from which to dial `target`.
+    /// The endpoint from which to dial `target`. Fails if that should be a listener's, and there is no route.
     fn endpoint_for(&mut self, target: IpAddr, port_use: PortUse) -> io::Result<Endpoint> {
         // Loopback has no firewall to open.
         if port_use == PortUse::New || target.is_loopback() {
             return self.config.dialling_endpoint(target);
         }
-        if let Some(listener) = self.listener_for(target) {
+        // A dial repeats its packets for seconds. If the network returned meanwhile, a dial from another port
+        // would succeed, and the peer would report that port as the one at which to dial this node.
+        let source = source_for(target).ok_or(io::ErrorKind::NetworkUnreachable)?;
+        if let Some(listener) = self.listener_for(source) {
             return Ok(listener.endpoint().clone());
         }
 
@@ -107,10 +110,9 @@ impl Quic {
         }
     }
 
-    /// The listener whose packets reach `target`. Of several equally good ones it is always the first, so
-    /// that the peer, which dials all our ports, meets our dial at that one.
-    fn listener_for(&self, target: IpAddr) -> Option<&Listener> {
-        let source = source_for(target)?;
+    /// The listener that can send where the system sends from `source`. Of several equally good ones it is
+    /// always the first, so that the peer, which dials all our ports, meets our dial at that one.
+    fn listener_for(&self, source: IpAddr) -> Option<&Listener> {
         let fitting = self.listeners.iter().filter_map(|it| Some((fit(it.ip(), source)?, it)));
         // A listener stays open when the machine loses its address.
         let usable = fitting.filter(|(_, listener)| UdpSocket::bind((listener.ip(), 0)).is_ok());
