@@ -35,6 +35,7 @@ pub(super) fn announced_addresses(config: &Config) -> ExternalAddresses {
 /// Starts the tasks that add to the external addresses. Returns the port mapper, if one runs.
 pub(super) fn start_address_tasks(
     config: &Config,
+    keypair: &Keypair,
     external_addresses: &Arc<Mutex<ExternalAddresses>>,
     events: &EventSink,
     tasks: &Supervisor,
@@ -47,7 +48,7 @@ pub(super) fn start_address_tasks(
     if !config.port_mapping || config.lab {
         return None;
     }
-    let (mapper, task) = Mapper::new(external_addresses.clone(), notifier(events));
+    let (mapper, task) = Mapper::new(keypair.clone(), external_addresses.clone(), notifier(events));
     tasks.spawn("port-mapper", task);
     Some(mapper)
 }

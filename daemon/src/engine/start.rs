@@ -266,9 +266,9 @@ impl<'a> Startup<'a> {
 
         let external = Arc::new(Mutex::new(listen::announced_addresses(config)));
         let network = sockets.transport.as_ref().map(|(network, _)| network.clone());
-        let mapper = network
-            .as_ref()
-            .and_then(|_| listen::start_address_tasks(config, &external, state.events(), &tasks));
+        let mapper = network.as_ref().and_then(|_| {
+            listen::start_address_tasks(config, &self.keypair, &external, state.events(), &tasks)
+        });
 
         let past = stores.past;
         tasks.spawn("past", past.clone().persist());

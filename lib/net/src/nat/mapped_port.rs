@@ -3,11 +3,11 @@
 //! Each answer of the router is one small datagram. UPnP is left out on purpose: its answers are XML
 //! documents from any machine on the network, and 30 kB of them can take 400 MB to parse.
 
-use chinwag_base::Address;
 use chinwag_base::address::Transport;
+use chinwag_base::{Address, Digest, Keypair};
 use crab_nat::{
     InternetProtocol, MappingFailure, PortMapping, PortMappingOptions, PortMappingType, TimeoutConfig,
-    natpmp, pcp,
+    VersionCode, natpmp, pcp,
 };
 use std::net::{Ipv4Addr, SocketAddr};
 use std::num::NonZeroU16;
@@ -46,7 +46,11 @@ pub(super) struct MappedPort {
 impl MappedPort {
     /// Asks `router` to forward a port to `internal`, preferably from the same external port number.
     /// It uses PCP, or NAT-PMP if the router answers that it knows only that.
-    pub(super) async fn request(router: Ipv4Addr, internal: Address) -> Result<Self, Error> {
+    pub(super) async fn request(
+        keypair: &Keypair,
+        router: Ipv4Addr,
+        internal: Address,
+    ) -> Result<Self, Error> {
         let port = NonZeroU16::try_from(internal.socket.port())?;
         let protocol = match internal.transport {
             Transport::Tcp => InternetProtocol::Tcp,
@@ -57,7 +61,16 @@ impl MappedPort {
             lifetime_seconds: Some(LIFETIME_S),
             timeout_config: Some(RETRIES),
         };
-        let mapping = PortMapping::new(router.into(), internal.socket.ip(), protocol, port, options).await?;
+
+        let request = pcp::BaseMapRequest::new(router.into(), internal.socket.ip(), protocol, port);
+        let nonce = nonce(keypair, router, port.get());
+        let mapping = match pcp::port_mapping(request, Some(nonce), None, options).await {
+            Err(pcp::Failure::UnsupportedVersion(VersionCode::NatPmp)) => {
+                let mapped = natpmp::port_mapping(router.into(), protocol, port, options).await;
+                mapped.map_err(MappingFailure::from)?
+            }
+            mapped => mapped.map_err(MappingFailure::from)?,
+        };
         Ok(MappedPort { internal, external: external_socket_of(&mapping).await?, mapping })
     }
 
@@ -94,6 +107,15 @@ impl MappedPort {
     }
 }
 
+/// The nonce of a PCP mapping. Until the mapping expires, the router refuses requests for its port that have
+/// another nonce (RFC 6887, section 11.3). So the nonce must be the same after a dropout of the Wi-Fi or a
+/// crash, and other machines must not be able to guess it.
+fn nonce(keypair: &Keypair, router: Ipv4Addr, port: u16) -> pcp::Nonce {
+    let input = [&keypair.secret()[..], &router.octets(), &port.to_be_bytes()].concat();
+    let bits = u128::from_be_bytes(Digest::of("chinwag pcp nonce", &input).to_bytes());
+    [bits as u32, (bits >> 32) as u32, (bits >> 64) as u32]
+}
+
 async fn external_socket_of(mapping: &PortMapping) -> Result<SocketAddr, Error> {
     let ip = match mapping.mapping_type() {
         PortMappingType::Pcp { external_ip, .. } => external_ip.to_canonical(),
@@ -120,12 +142,22 @@ mod tests {
         u32::from_be_bytes(lifetime.try_into().unwrap())
     }
 
+    #[test]
+    fn the_nonce_depends_on_the_secret_key_the_router_and_the_port() {
+        let of = |secret, router, port| {
+            nonce(&Keypair::from_secret([secret; 32]), Ipv4Addr::new(192, 168, 1, router), port)
+        };
+        assert_eq!(of(1, 1, 7171), of(1, 1, 7171));
+        assert!(![of(2, 1, 7171), of(1, 2, 7171), of(1, 1, 443)].contains(&of(1, 1, 7171)));
+    }
+
     #[tokio::test]
     async fn a_port_is_mapped_renewed_and_deleted_by_pcp() {
         let router = UdpSocket::bind((Ipv4Addr::LOCALHOST, 5351)).await.unwrap();
         let internal = Address::new(Transport::Quic, (Ipv4Addr::LOCALHOST, 7171).into());
+        let keypair = Keypair::from_secret([1; 32]);
         let (mapped, lifetime) =
-            tokio::join!(MappedPort::request(Ipv4Addr::LOCALHOST, internal), answer_pcp(&router));
+            tokio::join!(MappedPort::request(&keypair, Ipv4Addr::LOCALHOST, internal), answer_pcp(&router));
         let mut mapped = mapped.unwrap();
         assert_eq!((mapped.protocol(), lifetime), ("PCP", LIFETIME_S));
         assert_eq!(mapped.external().socket, SocketAddr::new(IpAddr::from([203, 0, 113, 1]), 443));

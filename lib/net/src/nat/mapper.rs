@@ -8,7 +8,7 @@ use super::external_addresses::{ExternalAddresses, Mapping};
 use super::mapped_port::{MappedPort, is_offered};
 use crate::transport::source_for;
 use crate::{Notification, Notifier};
-use chinwag_base::{Address, Moment};
+use chinwag_base::{Address, Keypair, Moment};
 use chinwag_membership::{Membership, Route};
 use chinwag_os::net::default_gateway;
 use chinwag_os::task::spawn_blocking;
@@ -40,8 +40,9 @@ pub struct Mapper {
 
 impl Mapper {
     /// Returns the handle and the task, which the caller spawns. The task stores its results in
-    /// `external_addresses`.
+    /// `external_addresses`. `keypair` is the node's key, by which the router recognises its requests.
     pub fn new(
+        keypair: Keypair,
         external_addresses: Arc<Mutex<ExternalAddresses>>,
         notify: Notifier,
     ) -> (Self, impl Future<Output = ()>) {
@@ -49,6 +50,7 @@ impl Mapper {
         let (stop, mut stopped) = watch::channel(());
         let moved = Arc::new(Notify::new());
         let mut task = Task {
+            keypair,
             external_addresses,
             notify,
             is_wanted,
@@ -125,6 +127,7 @@ impl NoPort {
 }
 
 struct Task {
+    keypair: Keypair,
     external_addresses: Arc<Mutex<ExternalAddresses>>,
     notify: Notifier,
     is_wanted: watch::Receiver<bool>,
@@ -201,7 +204,8 @@ impl Task {
         internal.retain(|own| self.ports.iter().all(|port| port.internal() != *own));
 
         let mut refusal = NoPort::unasked("the daemon doesn't listen on the router's network");
-        for result in join_all(internal.into_iter().map(|own| MappedPort::request(router, own))).await {
+        let requests = internal.into_iter().map(|own| MappedPort::request(&self.keypair, router, own));
+        for result in join_all(requests).await {
             match result {
                 Ok(port) => {
                     (self.notify)(Notification::PortMapped {

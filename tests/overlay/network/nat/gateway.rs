@@ -17,12 +17,19 @@ pub(super) struct Gateway {
     external: Ipv4Addr,
     /// For each transport: the nftables rule of its mapping, and how often the mapping was requested.
     rules: Mutex<BTreeMap<&'static str, (String, usize)>>,
+    /// The nonce of each PCP mapping, by its protocol and internal port.
+    nonces: Mutex<BTreeMap<[u8; 3], Vec<u8>>>,
 }
 
 impl Gateway {
     /// Serves one protocol, `PCP` or `NAT-PMP`, until the test's runtime ends.
     pub(super) fn start(router: &Arc<Namespace>, external: Ipv4Addr, protocol: &str) -> Arc<Self> {
-        let gateway = Arc::new(Gateway { router: router.clone(), external, rules: Mutex::default() });
+        let gateway = Arc::new(Gateway {
+            router: router.clone(),
+            external,
+            rules: Mutex::default(),
+            nonces: Mutex::default(),
+        });
         let udp = router.call_inside(|| std::net::UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 5351)).unwrap());
         udp.set_nonblocking(true).unwrap();
         let answer = if protocol == "PCP" { Self::pcp } else { Self::nat_pmp };
@@ -65,8 +72,15 @@ impl Gateway {
         if is_wanted { (PORT.to_be_bytes(), LIFETIME_S.to_be_bytes()) } else { Default::default() }
     }
 
-    /// Answers a PCP request (RFC 6887, sections 7.2 and 11.1).
+    /// Answers a PCP request (RFC 6887, sections 7.2, 11.1 and 11.3).
     fn pcp(&self, client: IpAddr, request: &[u8]) -> Vec<u8> {
+        const NOT_AUTHORIZED: u8 = 2;
+        let nonce = &request[24..36];
+        let mut nonces = self.nonces.lock().unwrap();
+        if nonces.entry([request[36], request[40], request[41]]).or_insert(nonce.to_vec()) != nonce {
+            return [&[2, 0x81, 0, NOT_AUTHORIZED][..], &[0; 20], &request[24..60]].concat();
+        }
+
         let (port, lifetime) = self.grant(request[36] == 17, client, &request[40..42], &request[4..8]);
         let ip = self.external.to_ipv6_mapped().octets();
         [&[2, 0x81, 0, 0][..], &lifetime, &[0; 16], &request[24..42], &port, &ip].concat()
