@@ -17,7 +17,7 @@ use chinwag_api::{CheckDefinition, Failure, HealthStatus, Instance, Kind, Regist
 use chinwag_base::limits::CATALOG_INSTANCES_MAX;
 use chinwag_net::HealthProbe;
 use futures::future::join_all;
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::SocketAddr;
 use tokio::time::Instant;
 
 /// A check with the status and the output that a probe or a client has reported.
@@ -182,10 +182,7 @@ pub(crate) async fn local(state: &State) -> Result<Vec<Service>, Failure> {
 /// Runs one HTTP or TCP check. Returns `None` for a TTL check.
 pub(crate) async fn probe(state: &State, due: DueProbe) -> Option<CheckResult> {
     let DueProbe { check, address, port } = due;
-    let ip = match address {
-        Some(ip) => ip,
-        None => catalog::own_address(state).await.unwrap_or(Ipv4Addr::LOCALHOST.into()),
-    };
+    let ip = address.unwrap_or_else(|| catalog::own_address(state));
     let probe = HealthProbe::new(&check.probe, SocketAddr::new(ip, port)).ok()??;
     let (status, output) = probe.run().await;
     Some((check, status, output))

@@ -72,10 +72,9 @@ pub(super) async fn current_or_partial(state: &State) -> Result<Arc<Catalog>, Fa
     }
 }
 
-/// The address of this member's services that have no registered one.
-pub(super) async fn own_address(state: &State) -> Option<IpAddr> {
-    let catalog = current_or_partial(state).await.ok()?;
-    catalog.members.iter().find(|member| member.is_self).map(|member| member.address)
+/// The address at which this machine reaches its own services that have no registered one.
+pub(super) fn own_address(state: &State) -> IpAddr {
+    MemberAddress::of_self(&state.addresses()).socket().ip()
 }
 
 /// A member with its unparsed services.
@@ -102,8 +101,9 @@ async fn derive(state: &State) -> Result<Catalog, Failure> {
 async fn assemble(state: &State) -> Result<(Catalog, bool), Failure> {
     let engine = state.member_engine().await?;
     let gauges = engine.gauges();
-    let read =
-        engine.query(move |node, names, now| (publishers(node, names, now, &gauges), is_loading(node)));
+    let local = MemberAddress::of_self(&state.addresses());
+    let read = engine
+        .query(move |node, names, now| (publishers(node, names, now, &gauges, local), is_loading(node)));
     let (mut publishers, is_loading) = read.await?;
     publishers.sort_by(|a, b| a.member.name.cmp(&b.member.name));
     let mut instances: Vec<Instance> =
@@ -126,7 +126,14 @@ fn is_loading(node: &Node) -> bool {
 }
 
 /// Copies what the catalog needs from the node. Values are parsed later, because this blocks the driver.
-fn publishers(node: &Node, names: &Names, now: Moment, gauges: &Gauges) -> Vec<Publisher> {
+/// `local` is the address of this member.
+fn publishers(
+    node: &Node,
+    names: &Names,
+    now: Moment,
+    gauges: &Gauges,
+    local: MemberAddress,
+) -> Vec<Publisher> {
     let membership = node.membership();
     let own = &membership.record().statement().addresses;
     let publisher = |mut member: chinwag_membership::Member| {
@@ -135,7 +142,7 @@ fn publishers(node: &Node, names: &Names, now: Moment, gauges: &Gauges) -> Vec<P
         let state = member.state;
         let is_self = id == membership.me();
         let address = if is_self {
-            MemberAddress::of_self(own)
+            local
         } else {
             MemberAddress::of_peer(&member.addresses, own, gauges.connections.get(&id))
         };

@@ -6,7 +6,7 @@ use super::testbed::Site::{EasyNat, HardNat, Server, UdpBlocked};
 use super::{DIRECT, report_time, under_load, wait_connected, wait_for_reach_status};
 use chinwag_harness::{ensure, eventually};
 use std::io::ErrorKind;
-use std::net::{Ipv4Addr, UdpSocket};
+use std::net::{Ipv4Addr, TcpListener, UdpSocket};
 use std::time::{Duration, Instant};
 
 #[tokio::test]
@@ -29,6 +29,55 @@ async fn port_mapping_connects_hard_nats_and_is_removed_on_stop() {
         eventually("both ports are renewed", is_renewed).await;
         bob.run("down").await.exits(0);
         assert_eq!(gateway.requests(), [0; 0], "{protocol}");
+    }
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn a_router_maps_the_port_again_after_a_dropout_and_after_a_crash() {
+    let Some(net) = Internet::new(&[Server, HardNat]) else { return };
+    let _gateway = Gateway::start(net.site(1), Internet::address(1), "PCP");
+    let mut ada = net.init("ada", 0, &[]).await;
+    let mut bob = net.join("bob", 1, &ada, &[]).await;
+    wait_connected(&[&ada, &bob], &[DIRECT]).await;
+    // Without a connection to the member in the other network, bob asks his router for a port.
+    ada.kill_9();
+    wait_for_reach_status(&bob, "port mapped by PCP").await;
+
+    bob.unplug();
+    eventually("bob forgets the mapping", async || {
+        let status = bob.run("status").await.out;
+        ensure(!status.contains("port mapped"), || status)
+    })
+    .await;
+    tokio::time::sleep(Duration::from_secs(3)).await;
+    net.plug(&bob, 1);
+    wait_for_reach_status(&bob, "port mapped by PCP").await;
+
+    bob.kill_9();
+    bob.restart().await;
+    wait_for_reach_status(&bob, "port mapped by PCP").await;
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn a_service_behind_a_forwarded_port_is_checked_and_listed_at_its_lan_address() {
+    let Some(net) = Internet::new(&[EasyNat, EasyNat]) else { return };
+    net.forward(0, 7171, "192.168.1.10:7171");
+    let pi = net.init("pi", 0, &["--announce", "203.0.113.1"]).await;
+    let neighbour = net.join("ada", 0, &pi, &[]).await;
+    let elsewhere = net.join("bob", 1, &pi, &[]).await;
+    let _web = pi.machine().call_inside(|| TcpListener::bind((Ipv4Addr::UNSPECIFIED, 8080)).unwrap());
+
+    pi.run("services add web --port 8080 --check tcp").await.exits(0);
+    for (host, address) in [(&pi, "192.168.1.10"), (&neighbour, "192.168.1.10"), (&elsewhere, "203.0.113.1")]
+    {
+        eventually(&format!("{} lists the service at {address}", host.name), async || {
+            let listed = host.run("services web").await;
+            ensure(listed.code == 0 && listed.out.contains(&format!(" {address}:8080 ")), || listed.out)
+        })
+        .await;
+        assert_eq!(host.run("ip pi").await.exits(0).out.trim(), address);
     }
 }
 
@@ -72,8 +121,7 @@ async fn members_on_one_lan_request_no_port_mapping() {
 #[ignore = "slow"]
 async fn a_member_that_announces_a_forwarded_port_invites_and_relays() {
     let Some(net) = Internet::new(&[HardNat, HardNat, UdpBlocked]) else { return };
-    let forward = "nft add rule router mapped iifname wan meta l4proto { tcp, udp } th dport 443 dnat to 192.168.1.10:7171";
-    net.site(0).run(forward).unwrap();
+    net.forward(0, 443, "192.168.1.10:7171");
     let ada = net.init("ada", 0, &["--announce", "203.0.113.1:443"]).await;
     let bob = net.join("bob", 1, &ada, &[]).await;
     let dan = net.join("dan", 2, &ada, &[]).await;

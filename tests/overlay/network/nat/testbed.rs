@@ -17,6 +17,7 @@ use std::time::Duration;
 
 /// One-way delay between a router and the backbone.
 const ACCESS_DELAY: Duration = Duration::from_millis(15);
+const HOME_SUBNET: &str = "192.168.1";
 
 /// The kind of device that has a site's public address.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -128,7 +129,7 @@ impl Internet {
             (Site::Server, server) => server.clone(),
             (_, router) => {
                 let laptop = Namespace::new(name).unwrap();
-                connect(&laptop, number, router).unwrap();
+                connect(&laptop, HOME_SUBNET, number, router).unwrap();
                 Arc::new(laptop)
             }
         };
@@ -146,8 +147,25 @@ impl Internet {
 
     /// Connects a laptop to another router, where it gets the same private address.
     pub(super) fn move_to(&self, laptop: &Host, to: usize) {
-        laptop.machine.run("ip link del eth0").unwrap();
-        connect(&laptop.machine, laptop.number, self.site(to)).unwrap();
+        laptop.unplug();
+        self.plug(laptop, to);
+    }
+
+    /// Connects a laptop without a network to a router, where it gets its first private address again.
+    pub(super) fn plug(&self, laptop: &Host, site: usize) {
+        self.plug_with_subnet(laptop, site, HOME_SUBNET);
+    }
+
+    /// Like [`Internet::plug`], in the /24 that has these first three bytes.
+    pub(super) fn plug_with_subnet(&self, laptop: &Host, site: usize, subnet: &str) {
+        connect(&laptop.machine, subnet, laptop.number, self.site(site)).unwrap();
+    }
+
+    /// Makes a router forward TCP and UDP from its public `port` to this socket in its LAN. Like most routers,
+    /// it forwards no packets that come from the LAN.
+    pub(super) fn forward(&self, site: usize, port: u16, to: &str) {
+        let rule = format!("iifname wan meta l4proto {{ tcp, udp }} th dport {port} dnat to {to}");
+        self.site(site).run(&format!("nft add rule router mapped {rule}")).unwrap();
     }
 }
 
@@ -169,17 +187,27 @@ fn make_router(router: &Namespace, kind: Site) -> Result<(), String> {
     ))
 }
 
-fn connect(laptop: &Namespace, number: u8, router: &Namespace) -> Result<(), String> {
+fn connect(laptop: &Namespace, subnet: &str, number: u8, router: &Namespace) -> Result<(), String> {
+    router.run(&format!("ip address replace {subnet}.1/24 dev lan"))?;
     router.run(&format!(
         "ip link add port{number} master lan up type veth peer name eth0 netns {}",
         laptop.name()
     ))?;
     laptop.run("ip link set eth0 up")?;
-    laptop.run(&format!("ip address add 192.168.1.{number}/24 dev eth0"))?;
-    laptop.run("ip route add default via 192.168.1.1")
+    laptop.run(&format!("ip address add {subnet}.{number}/24 dev eth0"))?;
+    laptop.run(&format!("ip route add default via {subnet}.1"))
 }
 
 impl Host {
+    pub(super) fn machine(&self) -> &Namespace {
+        &self.machine
+    }
+
+    /// Takes a laptop's network away.
+    pub(super) fn unplug(&self) {
+        self.machine.run("ip link del eth0").unwrap();
+    }
+
     /// Runs `chinwag` on this machine.
     pub(super) async fn run(&self, line: &str) -> CmdOutput {
         self.env.run(line).await

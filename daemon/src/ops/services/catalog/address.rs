@@ -2,6 +2,9 @@
 //!
 //! Only a TCP address counts. A member behind a NAT also announces a QUIC address of its router, where the
 //! ports of its services are closed.
+//!
+//! The TCP address of `--announce` or of a port mapping is a router's too, and few routers forward a
+//! connection from their own LAN. So the member itself and its neighbours use its address on that LAN.
 
 use chinwag_base::address::{self, Address, Network, Transport};
 use chinwag_net::transport::Path;
@@ -22,9 +25,9 @@ enum Location {
 }
 
 impl MemberAddress {
-    /// The address of this daemon, which announces `own`. Until it listens, that is the loopback address.
-    pub(super) fn of_self(own: &[Address]) -> Self {
-        let socket = best(own, own).unwrap_or((Ipv4Addr::LOCALHOST, 0).into());
+    /// The address of this daemon, which listens on `listening`. Until it does, that is the loopback address.
+    pub(super) fn of_self(listening: &[Address]) -> Self {
+        let socket = best(listening, listening).unwrap_or((Ipv4Addr::LOCALHOST, 0).into());
         MemberAddress { socket, location: Location::ThisMachine }
     }
 
@@ -117,7 +120,7 @@ fn ipv4_instead_of(peer: Address, announced: &[Address], own: &[Address]) -> Opt
         .filter(|at| at.network() <= Network::Shared && own_ips().all(|ip| ip != at.socket.ip()))
         .filter(|at| at.is_open() || (is_neighbour(&peer) && is_neighbour(at)))
         // A VPN's address comes first, because the homes at its ends often have the same subnet.
-        .min_by_key(|at| (at.network() != Network::Shared, is_home(at.socket.ip())))
+        .min_by_key(|at| (at.is_open(), at.network() != Network::Shared, is_home(at.socket.ip())))
         .map(|at| at.socket)
 }
 
@@ -129,11 +132,12 @@ fn other_address(peer: Address, announced: &[Address], own: &[Address]) -> Optio
     let is_neighbour = |at: &Address| own.iter().any(|own| is_beside(own, at));
     tcp(announced)
         .filter(|at| at.network() < Network::Bridge && !address::is_here(&[**at], own))
-        .find(|at| {
+        .filter(|at| {
             at.is_open()
                 || is_beside(at, &peer)
                 || !peer.is_public() && is_neighbour(&peer) && is_neighbour(at)
         })
+        .min_by_key(|at| at.is_open())
         .map(|at| at.socket)
 }
 
@@ -227,6 +231,19 @@ mod tests {
         // Another home with the same subnet, and a router within this one.
         assert_choice(seen_from_home(&tcp_at(&["192.168.1.50"]), direct("192.0.2.8")), "192.168.1.50", false);
         assert_choice(seen_from_home(&tcp_at(&["192.168.8.2"]), direct("192.168.1.2")), "192.168.8.2", false);
+    }
+
+    #[test]
+    fn a_forwarded_address_is_only_for_members_outside_the_lan() {
+        let pi = tcp_at(&["203.0.113.21", "192.168.1.9", "2001:db8:1::9"]);
+        let neighbour = tcp_at(&["192.168.1.10", "2001:db8:1::10"]);
+        for connection in [direct("192.168.1.9"), direct("192.168.1.77"), direct("2001:db8:1::9"), None] {
+            assert_choice(MemberAddress::of_peer(&pi, &neighbour, connection.as_ref()), "192.168.1.9", true);
+        }
+        let elsewhere = tcp_at(&["10.20.0.10", "2001:db8:2::10"]);
+        for connection in [direct("203.0.113.21"), direct("2001:db8:1::9"), None] {
+            assert_choice(MemberAddress::of_peer(&pi, &elsewhere, connection.as_ref()), "203.0.113.21", true);
+        }
     }
 
     #[test]
