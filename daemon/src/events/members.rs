@@ -10,6 +10,7 @@ use crate::roster::Names;
 use chinwag_base::limits::EVENTS_KEPT_MAX;
 use chinwag_base::{NodeId, Role, Tags};
 use chinwag_membership::Event;
+use std::net::IpAddr;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::sync::broadcast;
@@ -95,6 +96,17 @@ pub enum MemberEvent {
         /// All its tags now.
         tags: Tags,
     },
+    /// A member, or this node, has had other IP addresses for two seconds. After a move of this node, it may
+    /// reach each member at another address.
+    #[non_exhaustive]
+    Moved {
+        /// The member's id.
+        id: NodeId,
+        /// The member's name.
+        name: String,
+        /// All its IP addresses now, with that of its router if peers have seen it.
+        ips: Vec<IpAddr>,
+    },
     /// A member, or this node, has been granted another role.
     #[non_exhaustive]
     RoleChanged {
@@ -128,6 +140,7 @@ impl MemberEvent {
             | MemberEvent::Left { id, name }
             | MemberEvent::Evicted { id, name, .. }
             | MemberEvent::TagsChanged { id, name, .. }
+            | MemberEvent::Moved { id, name, .. }
             | MemberEvent::RoleChanged { id, name, .. } => (*id, name.as_str()),
         }
     }

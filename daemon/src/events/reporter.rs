@@ -19,6 +19,7 @@ mod absences;
 mod describe;
 mod effect;
 mod known;
+mod moves;
 mod probes;
 mod records;
 mod routes;
@@ -46,6 +47,7 @@ use chinwag_node::{Event, Node};
 use chinwag_os::clock;
 use describe::Describer;
 use known::{Known, KnownLog};
+use moves::Moves;
 use records::RecordLog;
 use routes::RouteLog;
 use separation::Separation;
@@ -69,6 +71,7 @@ pub(crate) struct Reporter {
     separation: Separation,
     records: RecordLog,
     routes: RouteLog,
+    moves: Moves,
     join_time: JoinTime,
     /// Whether events include values and generations, which the history checkers of tests need.
     /// A generation would help an attacker to guess a short value from two digests.
@@ -92,6 +95,7 @@ impl Reporter {
             separation: Separation::default(),
             records: RecordLog::default(),
             routes: RouteLog::default(),
+            moves: Moves::default(),
             join_time: JoinTime::default(),
             is_private,
         }
@@ -309,7 +313,7 @@ impl Reporter {
         }
     }
 
-    /// Logs unreached members, conflicts of records and files, ends of warnings, and changes of routes.
+    /// Logs unreached members, conflicts of records and files, ends of warnings, changes of routes, and moves.
     pub(crate) fn on_second(&mut self, now: Moment, at: WallTime, node: &Node) {
         self.last_seen.sample(now, at, node.membership());
         if node.gossip().is_converged() {
@@ -327,8 +331,18 @@ impl Reporter {
         for line in self.routes.lines(node.membership(), &self.names) {
             self.events.emit_at(at, line);
         }
+        self.log_moves(at, node);
         let lines = self.records.flush((Some(now), at), node, &self.names);
         lines.into_iter().for_each(|line| self.writes.log((now, at), line));
+    }
+
+    fn log_moves(&mut self, at: WallTime, node: &Node) {
+        for (id, ips) in self.moves.sample(node.membership()) {
+            let name = self.name(&id);
+            let addresses = ips.iter().map(ToString::to_string).collect();
+            self.events.emit_at(at, LogEvent::MemberMoved { name: name.clone(), addresses, id });
+            self.events.bus().member_channel().send(MemberEvent::Moved { id, name, ips });
+        }
     }
 
     /// Logs the deferred lines that are due. Call it after the node's outputs, and at

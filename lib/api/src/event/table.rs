@@ -71,6 +71,12 @@ events! {
         private tags: String,
         private id: NodeId [Id],
     };
+    /// A member, or this daemon, has had other IP addresses for two seconds.
+    MemberMoved = "member.moved", Membership, Info, Private [RunsHook, CommonFact] {
+        private name: String [Subject],
+        private addresses: Vec<String>,
+        private id: NodeId [Id],
+    };
     /// A member is suspected: `by` this member, with this phi; `debug`, like its end, while the link is
     /// `unstable`.
     MemberSuspect = "member.suspect", Membership, Info | Debug, Shared [RunsHook, CommonFact] {

@@ -35,6 +35,7 @@ pub(super) fn words(event: &NodeEvent, reporters: &Reporters, upper_bounds: bool
         EventKind::MemberJoined => member_joined(fact),
         EventKind::MemberAlive => member_alive(fact),
         EventKind::MemberUnreached => member_unreached(fact),
+        EventKind::MemberMoved => member_moved(fact),
         EventKind::MemberSuspect => member_suspect(fact),
         EventKind::MemberDown => member_down(fact),
         EventKind::MemberStopped => member_stopped(fact),
@@ -141,6 +142,11 @@ fn evidence(fact: &Fact) -> String {
     let accuser = fact.name("by").filter(|_| !fact.is_reporter("by"));
     let whose = accuser.map_or_else(String::new, |accuser| format!("{accuser}'s "));
     notes([refused, fact.phi().map(|phi| unbroken(&format!("{whose}phi {phi:.1}")))])
+}
+
+fn member_moved(fact: &Fact) -> String {
+    let place = fact.names("addresses").map_or("another address".to_owned(), |names| addresses(&names));
+    format!("{} {} at {place} now", fact.reporters_do("see"), fact.members())
 }
 
 fn member_stopped(fact: &Fact) -> String {
