@@ -115,7 +115,7 @@ pub(super) fn connections_finding(peers: &[Peer], gauges: &Gauges) -> Finding {
         let more = if more == 0 { String::new() } else { format!("; and {more} more") };
         let message = format!("no other member is connected; tried {}{more}", tried.join("; "));
         return Finding::info("members", message, "check that their daemons run, and this machine's network")
-            .hint("if all of their addresses have changed: `chinwag invite` on one of them, and chinwag join TOKEN here");
+            .hint("if one of them has another address now: chinwag connect ADDRESS");
     }
 
     let count_of = |transport| {

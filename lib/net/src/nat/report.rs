@@ -5,6 +5,7 @@ use crate::PORT;
 use chinwag_api::english;
 use chinwag_api::english::by_number;
 use chinwag_api::{Finding, ReachKind, Reachability};
+use chinwag_base::address::{self, Network};
 use chinwag_base::{Address, MemberState, Moment, NodeId};
 use chinwag_membership::Route;
 use chinwag_node::Node;
@@ -12,7 +13,8 @@ use std::collections::BTreeMap;
 
 /// Maximum number of names in one list.
 const LISTED_NAMES_MAX: usize = 3;
-const SERVER_HINT: &str = "run one member on a host with a public address, without --relay off";
+const SERVER_HINT: &str = "let the members meet at a server with a public address: chinwag relay add HOST";
+const STRANDED_HINT: &str = "meet at a server with a public address, by this command here and on another member: chinwag relay add HOST";
 const LAN_HINT: &str =
     "for direct connections, check the Wi-Fi's client isolation, the firewalls and the VPN";
 
@@ -29,6 +31,12 @@ pub struct NatReport {
     remote_down: Vec<String>,
     /// Whether a live member has a public address that needs no hole punching.
     has_open_member: bool,
+    /// Whether a member, online or not, has such an address or a DNS name.
+    has_fixed_address: bool,
+    /// The offline members that have no address in a subnet of this machine.
+    elsewhere: Vec<String>,
+    /// Whether a member on another machine is down, and none is connected.
+    is_alone: bool,
 }
 
 impl NatReport {
@@ -45,13 +53,30 @@ impl NatReport {
             has_remote_unconnected: false,
             remote_down: Vec::new(),
             has_open_member: false,
+            has_fixed_address: false,
+            elsewhere: Vec::new(),
+            is_alone: false,
         };
 
         let membership = node.membership();
+        let mut is_any_down = false;
+        let mut is_any_connected = false;
         for member in membership.members(now).filter(|member| member.id != membership.me()) {
             let name = name_of(&member.id);
-            report.has_open_member |=
-                member.state.is_online() && member.addresses.iter().any(Address::is_open);
+            let is_open = member.addresses.iter().any(Address::is_open);
+            report.has_open_member |= member.state.is_online() && is_open;
+            report.has_fixed_address |= is_open || member.host.is_some();
+
+            let listening = report.external_addresses.listening();
+            if !address::is_here(&member.addresses, listening) {
+                is_any_down |= member.state == MemberState::Down;
+                is_any_connected |= member.connected && member.state.is_online();
+                let is_offline = matches!(member.state, MemberState::Down | MemberState::Stopped);
+                if is_offline && !shares_subnet(&member.addresses, listening) {
+                    report.elsewhere.push(name.clone());
+                }
+            }
+
             let is_remote = report.external_addresses.is_remote(&member.addresses);
             // A mesh fills lazily, and a partial one never does, so a missing connection alone is no fault.
             let has_failed =
@@ -69,12 +94,39 @@ impl NatReport {
                 _ => {}
             }
         }
+        report.is_alone = is_any_down && !is_any_connected;
         report
+    }
+
+    /// What is missing if offline members may be awake in another network, where no dial reaches them.
+    fn missing_meeting_point(&self) -> Option<String> {
+        // A machine without a network has another problem.
+        let has_network = self.external_addresses.listening().iter().any(|at| at.network() < Network::Bridge);
+        if !has_network || self.has_fixed_address || self.external_addresses.kind() != ReachKind::Local {
+            return None;
+        }
+        if !self.elsewhere.is_empty() {
+            let seem = by_number(self.elsewhere.len(), "seems", "seem");
+            let names = format_names(&self.elsewhere);
+            return Some(format!(
+                "{names} {seem} to be in another network, and no member has a public address"
+            ));
+        }
+        // Many homes have the same subnet, so the addresses don't prove that the members are here.
+        self.is_alone.then(|| "no member answers in it, and none has a public address".to_owned())
     }
 
     /// Describes how other members can reach this machine. `None` for a daemon that has no address but
     /// loopback, unless it lacks a connection.
     pub fn reachability(&self) -> Option<Reachability> {
+        let mut reachability = self.describe()?;
+        if self.missing_meeting_point().is_some() {
+            reachability.message += "; `chinwag relay add HOST` connects different networks";
+        }
+        Some(reachability)
+    }
+
+    fn describe(&self) -> Option<Reachability> {
         if self.external_addresses.listening().iter().all(Address::is_loopback) && self.unconnected.is_empty()
         {
             return None;
@@ -94,6 +146,7 @@ impl NatReport {
         if !self.unconnected.is_empty() {
             parts.push(format!("no connection to {}", format_names(&self.unconnected)));
         }
+        parts.extend(self.missing_meeting_point());
         Some(Reachability { kind: self.external_addresses.kind(), message: parts.join(" · ") })
     }
 
@@ -116,18 +169,28 @@ impl NatReport {
             }
             ReachKind::HardNat => "behind a hard NAT, which changes ports".into(),
             ReachKind::NoUdp => "TCP only: UDP may be blocked here or at the other end".into(),
-            ReachKind::Local if self.relayed.is_empty() && self.unconnected.is_empty() => {
+            ReachKind::Local if self.is_lan_enough() => {
                 "local network, which is enough for members in it".into()
             }
             ReachKind::Local => "local network".into(),
         }
     }
 
+    /// Whether nothing suggests that a member is outside this machine's network.
+    fn is_lan_enough(&self) -> bool {
+        self.relayed.is_empty() && self.unconnected.is_empty() && self.elsewhere.is_empty() && !self.is_alone
+    }
+
     pub fn finding(&self) -> Option<Finding> {
-        let Reachability { kind, message } = self.reachability()?;
+        let Reachability { kind, message } = self.describe()?;
         let has_open_address = self.has_open_member || self.external_addresses.open_address().is_some();
         let finding = if !self.unconnected.is_empty() {
             self.unconnected_finding(&message)
+        } else if self.missing_meeting_point().is_some() {
+            let finding = Finding::info("reach", message, STRANDED_HINT);
+            return Some(
+                finding.hint("if a VPN or a forwarded port leads to a member: chinwag connect ADDRESS"),
+            );
         } else if !self.remote_down.is_empty() && !has_open_address {
             // Such a member is far more often asleep than awake behind a NAT.
             let down = format_names(&self.remote_down);
@@ -173,6 +236,13 @@ impl NatReport {
     }
 }
 
+/// Whether one of a member's addresses is in a subnet of this machine. All machines share their bridges' one.
+fn shares_subnet(addresses: &[Address], listening: &[Address]) -> bool {
+    let mut own =
+        listening.iter().filter(|own| !matches!(own.network(), Network::Loopback | Network::Bridge));
+    own.any(|own| addresses.iter().any(|at| address::is_same_subnet(own.socket.ip(), at.socket.ip())))
+}
+
 fn format_names(names: &[String]) -> String {
     let mut names = names.to_vec();
     names.sort();
@@ -199,6 +269,29 @@ mod tests {
             has_remote_unconnected: false,
             remote_down: Vec::new(),
             has_open_member: false,
+            has_fixed_address: false,
+            elsewhere: Vec::new(),
+            is_alone: false,
+        }
+    }
+
+    #[test]
+    fn a_laptop_that_may_have_left_its_members_is_told_how_to_meet_them() {
+        for (report, expected) in [
+            (NatReport { elsewhere: vec!["pi".into()], ..seen_at(&[]) }, "pi seems to be in another network"),
+            (NatReport { is_alone: true, ..seen_at(&[]) }, "no member answers in it"),
+        ] {
+            let message = report.reachability().unwrap().message;
+            assert!(message.starts_with(&format!("local network · {expected}")), "{message}");
+            assert!(message.contains("chinwag relay add HOST"), "{message}");
+            let tries = report.finding().unwrap().tries;
+            assert!(
+                tries[0].ends_with("relay add HOST") && tries[1].ends_with("connect ADDRESS"),
+                "{tries:?}"
+            );
+
+            let with_a_server = NatReport { has_fixed_address: true, ..report };
+            assert_eq!(with_a_server.reachability().unwrap().message, "local network");
         }
     }
 

@@ -66,7 +66,11 @@ pub(super) async fn identify_inviter(
     timeout: Duration,
 ) -> Result<(NodeId, Address), Failure> {
     let identified = transport::identify(keypair, invite, timeout).await;
-    identified.map_err(|e| redeem_failure(&e, &invite.addresses, invite.host.as_ref()))
+    identified.map_err(|error| {
+        redeem_failure(&error, &invite.addresses, invite.host.as_ref()).hint(
+            "this machine is a member, so it needs no invite if you know an address: chinwag connect ADDRESS",
+        )
+    })
 }
 
 fn redeem_failure(error: &RedeemError, tried: &[Address], host: Option<&HostAddress>) -> Failure {
@@ -115,10 +119,19 @@ fn redeem_failure(error: &RedeemError, tried: &[Address], host: Option<&HostAddr
                     "check there that its daemon runs and that no firewall drops {} by TCP and UDP",
                     format_ports(tried, host)
                 ))
-                .hint("check that this machine is on a network that reaches it")
+                .hint(network_hint(tried, host))
                 .hint("if its address has changed, create a new invite there: `chinwag invite`")
         }
     }
+}
+
+/// The hint for a machine that may be in another network than its inviter.
+fn network_hint(tried: &[Address], host: Option<&HostAddress>) -> &'static str {
+    if host.is_some() || tried.iter().any(Address::is_open) || tried.iter().all(Address::is_loopback) {
+        return "check that this machine is on a network that reaches it";
+    }
+    "this invite works only in the inviter's network; for other networks, run `chinwag relay add HOST` there, \
+     and create a new invite"
 }
 
 /// Formats the distinct ports of `addresses`, as in `port 7171`.
@@ -150,6 +163,15 @@ mod tests {
         assert_eq!(failure.kind, Kind::InviterUnreachable);
         assert!(failure.message.ends_with("reached at 10.0.0.1:7171 and [fd00::2]:9"), "{failure}");
         assert!(failure.to_string().contains("no answer in time"), "{failure}");
+    }
+
+    #[test]
+    fn a_failed_join_suggests_a_relay_only_if_the_invite_is_private() {
+        for (ip, is_suggested) in [("192.168.1.9", true), ("203.0.113.9", false), ("127.0.0.1", false)] {
+            let tried = [format!("/ip4/{ip}/tcp/7171").parse().unwrap()];
+            let tries = redeem_failure(&DialFailure::TimedOut.into(), &tried, None).tries;
+            assert_eq!(tries.iter().any(|hint| hint.contains("relay add HOST")), is_suggested, "{ip}");
+        }
     }
 
     #[test]
