@@ -61,6 +61,7 @@ pub(crate) enum Command {
     Init(commands::init::InitArgs),
     Invite(commands::invite::InviteArgs),
     Join(commands::join::JoinArgs),
+    Connect(commands::connect::ConnectArgs),
     Leave(commands::leave::LeaveArgs),
     Grant(commands::grant::GrantArgs),
     Evict(commands::evict::EvictArgs),
@@ -99,7 +100,7 @@ pub(crate) enum Command {
 /// A test checks that they cover [`Command`].
 const GROUPS: [(&str, &[&str]); 5] = [
     ("Keys and files", &["set", "get", "del", "keys", "watch", "history", "incr", "sadd", "srem", "file"]),
-    ("Overlay", &["init", "invite", "join", "leave", "grant", "evict"]),
+    ("Overlay", &["init", "invite", "join", "connect", "leave", "grant", "evict"]),
     ("Observe", &["status", "members", "ip", "logs", "top", "web", "wait", "explain", "doctor"]),
     ("Daemon", &["up", "down", "restart", "daemon", "autostart", "config", "lab"]),
     ("More", &["services", "dht", "data", "completions"]),

@@ -5,6 +5,7 @@ pub(crate) mod autostart;
 pub(crate) mod completions;
 pub(crate) mod config;
 mod conflicts;
+pub(crate) mod connect;
 pub(crate) mod daemon;
 pub(crate) mod data;
 pub(crate) mod del;

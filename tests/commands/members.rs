@@ -1,7 +1,9 @@
 //! The commands that change the members, and those that observe them.
 
+use chinwag_api::MemberState;
 use chinwag_harness::transcript::assert_transcript;
-use chinwag_harness::{TIMEOUT, TestEnv, ensure, eventually};
+use chinwag_harness::{Daemon, TIMEOUT, TestEnv, ensure, eventually};
+use std::net::SocketAddr;
 use std::process::Stdio;
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 
@@ -30,6 +32,36 @@ async fn a_member_joins_becomes_an_admin_and_is_evicted() {
 
     env.run("-n ada evict bob --yes").await.exits(0);
     wait_for_success(&env, "-n ada set k v --wait all", "on 1 of 1 member").await;
+}
+
+#[tokio::test]
+async fn connect_finds_a_member_at_a_new_address_and_greets_no_stranger() {
+    // Daemons that share a runtime directory find each other there.
+    let [here, there, next_door] = [(); 3].map(|()| TestEnv::new());
+    let mut ada = here.start_founder("ada").await;
+    let mut bob = there.start_with("bob", &[], &["--join", &ada.invite().await]).await;
+    let stranger = next_door.start_founder("eve").await;
+    chinwag_harness::wait_converged(&[&ada, &bob]).await;
+    let address_of = async |daemon: &Daemon| daemon.status().await.addresses[0].socket;
+    let connect = async |address: SocketAddr| here.run(&format!("connect {address}")).await;
+
+    connect(address_of(&ada).await).await.exits(2).assert_stderr("is an address of this daemon");
+    connect(address_of(&stranger).await).await.exits(1).assert_stderr("is no member that this one knows");
+    assert!(!stranger.log().contains(&ada.status().await.id.to_string()), "{}", stranger.log());
+    assert!(stranger.events("grant.refused").is_empty(), "{}", stranger.log());
+    here.run(&format!("connect {}", ada.invite().await)).await.exits(2).assert_stderr("chinwag join TOKEN");
+
+    // Each start takes a random port, so both know only addresses that are out of date.
+    ada.shut_down().await;
+    bob.shut_down().await;
+    ada.restart().await;
+    bob.restart().await;
+    let address = address_of(&bob).await;
+    assert_eq!(connect(address).await.exits(0).out, format!("✓ connected to bob at {address}\n"));
+    assert_eq!(ada.member("bob").await.unwrap().state, MemberState::Alive);
+
+    let again = here.run(&format!("connect localhost:{} --json", address.port())).await.exits(0).json();
+    assert_eq!((&again["name"], &again["announced"]), (&"bob".into(), &true.into()));
 }
 
 #[tokio::test]

@@ -16,7 +16,8 @@ const COMMANDS: &Guesses = &[
     (&["root"], "chinwag config root-code"),
     (&["create", "new"], "chinwag init NAME"),
     (&["token"], "chinwag invite"),
-    (&["connect", "pair", "link", "login"], "chinwag join TOKEN"),
+    (&["pair", "link", "login"], "chinwag join TOKEN"),
+    (&["dial", "reconnect"], "chinwag connect ADDRESS"),
     (
         &["rename", "name", "hostname"],
         "chinwag config set name NAME && chinwag restart    renames this member",

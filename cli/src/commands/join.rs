@@ -29,7 +29,7 @@ const CATCH_UP_IDLE_TIMEOUT: Duration = Duration::from_secs(3);
 /// Starts the daemon in the background, unless it is already running, and offers to start it at each login.
 /// A new member has the name of its machine, or that of `-n NAME`.
 ///
-/// A member can also use an invite to find the others again after all their addresses have changed.
+/// On a member it only dials the inviter, as `chinwag connect` does.
 ///
 /// A machine that was evicted, or has lost its credentials, takes the overlay's keys.
 /// Its own keys that the overlay doesn't have are saved to a file for `chinwag data import`.

@@ -7,7 +7,7 @@ use super::{Api, metrics, sse};
 use crate::doctor;
 use crate::events::LogEvent;
 use crate::ops::data::{snapshots, store};
-use crate::ops::members::{explain, reach};
+use crate::ops::members::{connect, explain, reach};
 use crate::ops::monitoring::{convergence, diff, status, timeline};
 use crate::ops::overlay::{evict, grants, invite, join, leave};
 use crate::ops::{self, dht, lab, members, overlay};
@@ -75,6 +75,7 @@ fn member_routes() -> Router<Api> {
         .route(paths::INIT, post(async |d: Daemon, b: Body| json(overlay::init(&d, parse(&b)?).await)))
         .route(paths::INVITE, post(async |d: Daemon, b: Body| json(invite::invite(&d, parse(&b)?).await)))
         .route(paths::JOIN, post(async |d: Daemon, b: Body| json(join::join(&d, parse(&b)?).await)))
+        .route(paths::CONNECT, post(async |d: Daemon, b: Body| json(connect::connect(&d, parse(&b)?).await)))
         .route(paths::LEAVE, get(async |d: Daemon| json(leave::pending_handoff(&d).await)).post(leave))
         .route(paths::GRANTS, get(async |d: Daemon| json(grants::list(&d).await)))
         .route(paths::GRANTS, post(async |d: Daemon, b: Body| json(grants::grant(&d, parse(&b)?).await)))

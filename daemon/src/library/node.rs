@@ -8,7 +8,9 @@ use super::{
 use crate::engine::{State, StopMode};
 use crate::handle::Handle;
 use crate::ops;
-use chinwag_api::{CellsQuery, ConvergenceQuery, JoinRequest, KeysQuery, MembersQuery, WriteOp};
+use chinwag_api::{
+    CellsQuery, ConnectRequest, ConvergenceQuery, JoinRequest, KeysQuery, MembersQuery, WriteOp,
+};
 use std::fmt;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -310,6 +312,17 @@ impl Node {
         let request = JoinRequest { token: invite.into(), timeout_ms: None };
         ops::overlay::join::join(self.state(), request).await?;
         self.opened().await
+    }
+
+    /// Dials a member at an address that this node doesn't know, like `chinwag connect`, and returns its id.
+    /// `address` is an IP address or a DNS name, with or without a port.
+    ///
+    /// # Errors
+    /// [`ErrorKind::CheckFailed`] if no node answers there, and [`ErrorKind::NoSuchMember`] if that node is no
+    /// known member.
+    pub async fn connect(&self, address: impl Into<String>) -> Result<NodeId> {
+        let request = ConnectRequest { address: address.into() };
+        Ok(ops::members::connect::connect(self.state(), request).await?.id)
     }
 
     /// Waits for the sockets, and on a new member for the overlay's keys.

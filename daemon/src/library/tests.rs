@@ -410,6 +410,7 @@ async fn the_library_and_http_refuse_an_evicted_node() {
             paths::GRANTS => r#"{"member":"ada","role":"admin"}"#,
             paths::EVICT => r#"{"member":"ada"}"#,
             paths::LAB_CUT => r#"{"ids":[]}"#,
+            paths::CONNECT => r#"{"address":"127.0.0.1:0"}"#,
             _ => "{}",
         };
         let error = http_error(&bob, method, &path.replace("HASH", &hash.to_string()), body).await;

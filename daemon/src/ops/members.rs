@@ -1,9 +1,11 @@
 //! Lists the members and their states.
 //!
 //! - [`explain`] gives the evidence for one member's state, and [`reach`] asks all which others they reach.
+//! - [`connect`] dials a member at an address that a client has named.
 //! - [`member_name`] resolves a name that a client has typed, and [`namesakes`] finds the old identities of
 //!   reinstalled machines.
 
+pub(crate) mod connect;
 pub(crate) mod explain;
 pub(super) mod member_name;
 pub(crate) mod namesakes;

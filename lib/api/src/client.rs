@@ -228,6 +228,16 @@ impl Client {
             .await
     }
 
+    /// Makes the daemon dial a member at an address that it doesn't know.
+    ///
+    /// # Errors
+    /// `check_failed` if no daemon answers there, and `no_such_member` if that daemon is no known member.
+    pub async fn connect(&self, request: &crate::ConnectRequest) -> Result<crate::ConnectReply, Failure> {
+        // The daemon itself limits the lookup of a name and both dials, to 40 s in all.
+        const DIALS_MS: u64 = 45_000;
+        self.post(paths::CONNECT, request, self.timeout_for(Some(DIALS_MS))).await
+    }
+
     /// Makes the daemon hand over its data to other members, leave the overlay and exit; the daemon replies
     /// before it exits. Dropping the future cancels the handoff.
     ///

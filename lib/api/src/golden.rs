@@ -59,6 +59,7 @@ const REPLIES: &str = r#"{"schema":"chinwag.index/1","endpoints":[{"method":"GET
 {"schema":"chinwag.log/1","events":[{"at_unix_ms":9,"level":"info","event":"daemon.stopped","fields":{}}],"cursor":"9.0","more":false,"gap":true,"ahead_ms":-3}
 {"schema":"chinwag.init/1","overlay":{"name":"home","id":"0123456789abcdef0123456789abcdef"},"name":"ada","id":"12D3KooWAHoEkEqnKzM5PXFygh2movVBCSX3k8tDsT2cneU68Gyt","root":"cwroot-7QX4"}
 {"schema":"chinwag.invite/1","token":"cw2home-X","overlay":{"name":"home","id":"0123456789abcdef0123456789abcdef"},"uses":1,"role":"member","expires_unix_ms":600000,"expires_in_s":600,"addresses":[]}
+{"schema":"chinwag.connect/1","name":"pi","id":"12D3KooWAHoEkEqnKzM5PXFygh2movVBCSX3k8tDsT2cneU68Gyt","address":"/ip4/100.64.0.7/tcp/7171","announced":true}
 {"schema":"chinwag.join/1","overlay":{"name":"home","id":"0123456789abcdef0123456789abcdef"},"inviter":{"name":"ada","address":"/ip4/192.168.1.20/tcp/7171"},"after_ms":400,"members":2,"keys":14}
 {"schema":"chinwag.lab_cut/1","ids":["12D3KooWAHoEkEqnKzM5PXFygh2movVBCSX3k8tDsT2cneU68Gyt"]}
 {"schema":"chinwag.leave/1","name":"ada","pid":7,"confirmed":true,"lost_writes":0,"lost_records":0,"archive":"/d/left-q7Vf"}

@@ -70,6 +70,7 @@ const ENDPOINTS: &[(&str, &str, &str, &str)] = &[
     ("POST", paths::INIT, "", "creates an overlay"),
     ("POST", paths::INVITE, "", "creates an invite"),
     ("POST", paths::JOIN, "", "joins an overlay"),
+    ("POST", paths::CONNECT, "", "dials a member at another address"),
     ("GET", paths::LEAVE, "", "the progress of a leave"),
     ("POST", paths::LEAVE, "", "hands over, leaves the overlay permanently, and stops the daemon"),
     ("GET", paths::GRANTS, "", "lists the roles of the members"),

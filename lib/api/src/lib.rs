@@ -41,6 +41,7 @@
 //! | `POST /v1/init` [`InitRequest`] | [`InitReply`] |
 //! | `POST /v1/invite` [`InviteRequest`] | [`InviteReply`] |
 //! | `POST /v1/join` [`JoinRequest`] | [`JoinReply`] |
+//! | `POST /v1/connect` [`ConnectRequest`] | [`ConnectReply`] |
 //! | `GET /v1/leave` | [`PendingHandoff`] |
 //! | `POST /v1/leave` [`LeaveRequest`] | [`LeaveReply`] |
 //! | `POST /v1/stop` [`StopRequest`] | [`StopReply`] |
@@ -171,8 +172,8 @@ pub use log::{LogPage, LogQuery};
 pub use loss::{AcceptLossQuery, LossAccepted, SavedFile};
 pub use member::{FormerMember, Member, MemberState, Members, MembersQuery, RemovalReason, Via};
 pub use overlay::{
-    InitReply, InitRequest, InviteReply, InviteRequest, Inviter, JoinReply, JoinRequest, Overlay, StopReply,
-    StopRequest, Unsent, UnsentOrigin,
+    ConnectReply, ConnectRequest, InitReply, InitRequest, InviteReply, InviteRequest, Inviter, JoinReply,
+    JoinRequest, Overlay, StopReply, StopRequest, Unsent, UnsentOrigin,
 };
 pub use past::{FileChange, KeyChange, KeyChanges, KeyChangesQuery, Past, PastCleared, PastWrite};
 pub use reach::{Reach, ReachAnswer, ReachFailure, ReachMember, UnreachableMember};

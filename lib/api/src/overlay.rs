@@ -181,6 +181,27 @@ pub struct Inviter {
     pub address: Option<Address>,
 }
 
+/// `POST /v1/connect`: dials a member at an address that the daemon doesn't know.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct ConnectRequest {
+    /// An IP address or a DNS name, with or without a port; or a multiaddr.
+    pub address: String,
+}
+
+/// The reply to `POST /v1/connect`, sent once the member has answered on a direct connection.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ConnectReply {
+    /// The member's name.
+    pub name: String,
+    /// The member's id.
+    pub id: NodeId,
+    /// The address at which the member was found.
+    pub address: Address,
+    /// Whether the member announces that address. If not, the daemon won't dial it again by itself.
+    pub announced: bool,
+}
+
 /// `POST /v1/stop`: ends the daemon's process. The node stays a member of its overlay.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]

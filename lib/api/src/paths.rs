@@ -52,6 +52,8 @@ pub const INIT: &str = "/v1/init";
 pub const INVITE: &str = "/v1/invite";
 /// `POST`: [`JoinReply`](crate::JoinReply).
 pub const JOIN: &str = "/v1/join";
+/// `POST`: [`ConnectReply`](crate::ConnectReply).
+pub const CONNECT: &str = "/v1/connect";
 /// `GET`: [`PendingHandoff`](crate::PendingHandoff). `POST`: [`LeaveReply`](crate::LeaveReply).
 pub const LEAVE: &str = "/v1/leave";
 /// `POST`: [`StopReply`](crate::StopReply).

@@ -129,6 +129,7 @@ schemas! {
     crate::InitReply => "chinwag.init/1",
     crate::InviteReply => "chinwag.invite/1",
     crate::JoinReply => "chinwag.join/1",
+    crate::ConnectReply => "chinwag.connect/1",
     crate::LabCut => "chinwag.lab_cut/1",
     crate::LeaveReply => "chinwag.leave/1",
     crate::PendingHandoff => "chinwag.handoff/1",

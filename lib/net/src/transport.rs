@@ -35,7 +35,7 @@ mod task;
 mod tests;
 
 pub use admission::clocks::{ClockOffset, PeerClocks};
-pub use admission::redeem::{RedeemError, Redeemed, identify, redeem};
+pub use admission::redeem::{RedeemError, Redeemed, identify, identify_at, redeem};
 pub use event::{DialFailure, DisconnectReason, NetEvent, Path};
 pub use lanes::inbox::Inbox;
 pub use quic::wait_until_released;

@@ -11,6 +11,7 @@ mod direct;
 mod gateway;
 mod mapped;
 mod metered;
+mod moving;
 mod relayed;
 mod testbed;
 

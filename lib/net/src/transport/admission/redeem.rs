@@ -184,10 +184,22 @@ pub async fn identify(
     limit: Duration,
 ) -> Result<(NodeId, Address), RedeemError> {
     at_addresses_or_host(invite, limit, |addresses, limit| async move {
-        let request = |node, connection| close(connection).map(move |()| Ok(node)).boxed();
-        first_answer(keypair, &addresses, limit, request).await
+        identify_at(keypair, &addresses, limit).await
     })
     .await
+}
+
+/// Like [`identify`], at these addresses. The node there learns only the public key of `keypair`.
+///
+/// # Errors
+/// [`RedeemError::Failed`] or [`RedeemError::Network`].
+pub async fn identify_at(
+    keypair: &Keypair,
+    addresses: &[Address],
+    limit: Duration,
+) -> Result<(NodeId, Address), RedeemError> {
+    let request = |node, connection| close(connection).map(move |()| Ok(node)).boxed();
+    first_answer(keypair, addresses, limit, request).await
 }
 
 async fn close(mut connection: Unadmitted) {
