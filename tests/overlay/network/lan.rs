@@ -119,11 +119,11 @@ async fn new_invite_reconnects_moved_members_without_mdns() {
     let alpha = here.start_under(&lan.command_prefix(0), "alpha", &["--mdns=off"], &[]).await;
     let beta = there.start_under(&lan.command_prefix(1), "beta", &["--mdns=off"], &[]).await;
 
-    // `doctor` lists the addresses that were tried, and suggests a new invite.
+    // `doctor` lists the addresses that were tried, and suggests `connect`. An invite has the address too.
     let report = beta.client.doctor().await.unwrap();
     let finding = report.findings.iter().find(|finding| finding.check == "members").unwrap();
     assert!(finding.message.contains("alpha at 10.73.0.1:"), "{finding:?}");
-    assert!(finding.tries.iter().any(|hint| hint.contains("`chinwag invite` on one of them")), "{finding:?}");
+    assert!(finding.tries.iter().any(|hint| hint.ends_with("chinwag connect ADDRESS")), "{finding:?}");
     there.run(&format!("join {}", alpha.invite().await)).await.exits(0);
     wait_converged(&[&alpha, &beta]).await;
 }
