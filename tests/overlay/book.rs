@@ -21,7 +21,7 @@ const NOT_RUN: [(&str, usize); 9] = [
     ("not run: it needs a DNS name", 1),
     ("not run: it needs a public address", 1),
     ("not run: it needs docker", 4),
-    ("not run: it needs several networks", 1),
+    ("not run: it needs several networks", 2),
     ("not run: it needs systemd", 2),
     ("not run: it would need a malicious member", 1),
     ("not run: it would need a member that goes", 2),
