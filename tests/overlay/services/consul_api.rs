@@ -536,3 +536,22 @@ async fn a_repeated_registration_keeps_a_failing_check_unless_it_replaces_the_ch
     client.put("/v1/agent/service/register?replace-existing-checks=true", tagged).await;
     assert_eq!(client.get("/v1/health/service/web?passing").await.column("/Service/ID"), json!(["web"]));
 }
+
+#[tokio::test]
+async fn a_list_never_leaves_out_a_key_with_a_conflict_of_types() {
+    let env = TestEnv::new();
+    let [mut alpha, mut beta] = env.overlay_with(["alpha", "beta"], &FLAGS).await;
+    alpha.kill_9();
+    beta.write(vec![incr("app/port", 1), set("app/host", "a")]).await.unwrap();
+    beta.kill_9();
+    alpha.restart().await;
+    alpha.write(vec![set("app/port", "80")]).await.unwrap();
+    beta.restart().await;
+    wait_converged(&[&alpha, &beta]).await;
+
+    let client = HttpClient::with_write_token(&env, &alpha).await;
+    assert_eq!(client.get("/v1/kv/app/?keys").await.json(), json!(["app/host", "app/port"]));
+    let pairs = client.get("/v1/kv/app/?recurse").await;
+    assert!(pairs.status == 409 && pairs.body.contains("app/port was written concurrently"), "{pairs:?}");
+    assert_eq!(client.status("/v1/kv/app/host?recurse").await, 200);
+}

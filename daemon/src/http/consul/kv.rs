@@ -12,9 +12,7 @@ use crate::ops::keys::write::Batch;
 use axum::response::{IntoResponse, Response};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use chinwag_api::{
-    Cell, CellKind, CellsQuery, Content, Failure, KeysQuery, Kind, Pattern, WriteOp, WriteRequest,
-};
+use chinwag_api::{Cell, CellsQuery, Content, Failure, KeysQuery, Kind, Pattern, WriteOp, WriteRequest};
 use chinwag_base::ReservedPrefix;
 use chinwag_base::limits::{CONSUL_ANSWER_BYTES_MAX, CONSUL_LISTS_MAX};
 use serde_json::{Map, Value, json};
@@ -67,10 +65,7 @@ async fn read_key(state: &State, key: &str, is_raw: bool) -> Result<Answer, Cons
     let Some(cell) = read::find(state, key).await?.filter(|_| ReservedPrefix::of(key).is_none()) else {
         return Ok(Answer::missing());
     };
-    let value = value_of(&cell)?.ok_or_else(|| {
-        Failure::new(Kind::Conflict, format!("{key} was written concurrently with several types"))
-            .hint("chinwag keys --conflicts")
-    })?;
+    let value = value_of(&cell)?;
     let answer = if is_raw {
         check_size(value.len())?;
         Answer::raw(value)
@@ -90,9 +85,7 @@ async fn read_pairs(state: &State, prefix: &str) -> Result<Answer, ConsulError> 
         let query = CellsQuery { pattern: Some(pattern_of(prefix)), cursor, ..CellsQuery::default() };
         let page = read::cells(state, query).await?;
         for cell in page.cells.iter().filter(|cell| is_listed(prefix, &cell.key)) {
-            if let Some(value) = value_of(cell)? {
-                list.push(&pair(cell, &value))?;
-            }
+            list.push(&pair(cell, &value_of(cell)?))?;
         }
         cursor = page.next;
         if cursor.is_none() {
@@ -110,9 +103,7 @@ async fn read_keys(state: &State, prefix: &str, separator: Option<&str>) -> Resu
     loop {
         let query = KeysQuery { pattern: Some(pattern_of(prefix)), cursor, ..KeysQuery::default() };
         let page = read::keys(state, query).await?;
-        for row in
-            page.keys.iter().filter(|row| row.kind != CellKind::Conflict && is_listed(prefix, &row.key))
-        {
+        for row in page.keys.iter().filter(|row| is_listed(prefix, &row.key)) {
             let end = separator
                 .and_then(|separator| Some(row.key[prefix.len()..].find(separator)? + separator.len()));
             let name = end.map_or(row.key.as_str(), |end| &row.key[..prefix.len() + end]);
@@ -218,13 +209,21 @@ fn modify_index(cell: &Cell) -> u64 {
     first_index(&cell.version.map_or([0; 16], |version| version.to_bytes()))
 }
 
-/// The bytes that a client gets as the cell's value; `None` for a conflict of types.
-fn value_of(cell: &Cell) -> Result<Option<Vec<u8>>, ConsulError> {
+/// The bytes that a client gets as the cell's value.
+///
+/// # Errors
+/// A conflict of types has no value. It fails a list too, because a client would take a key that is left out
+/// for deleted.
+fn value_of(cell: &Cell) -> Result<Vec<u8>, ConsulError> {
     if let Some(value) = cell.content.value() {
-        return Ok(Some(value.as_bytes().to_vec()));
+        return Ok(value.as_bytes().to_vec());
     }
     check_size(cell.content.bytes())?;
-    Ok(plain_json(&cell.content).map(|json| json.to_string().into_bytes()))
+    let Some(json) = plain_json(&cell.content) else {
+        let message = format!("{} was written concurrently with several types", cell.key);
+        return Err(Failure::new(Kind::Conflict, message).hint("chinwag keys --conflicts").into());
+    };
+    Ok(json.to_string().into_bytes())
 }
 
 #[warn(clippy::wildcard_enum_match_arm)]
@@ -275,9 +274,8 @@ mod tests {
 
     #[test]
     fn other_types_than_registers_read_as_json_and_a_conflict_has_no_value() {
-        let text = |content| {
-            value_of(&Cell::new("k", content)).unwrap().map(|json| String::from_utf8(json).unwrap())
-        };
+        let text =
+            |content| value_of(&Cell::new("k", content)).ok().map(|json| String::from_utf8(json).unwrap());
         let map = |content| Content::Map { fields: [("name".to_owned(), content)].into() };
         assert_eq!(text(Content::Counter { count: Count(3) }).unwrap(), "3");
         assert_eq!(text(Content::Flag { on: true }).unwrap(), "true");
