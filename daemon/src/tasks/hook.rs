@@ -2,16 +2,18 @@
 //!
 //! The command gets the event in its environment (`CHINWAG_EVENT`, `CHINWAG_MEMBER`) and as JSON on standard
 //! input. `CHINWAG_NAME` is set, so that `chinwag` in the command selects this daemon. Commands run one at a
-//! time, in the order of the events. The daemon never waits for a command: the events wait in the
-//! subscription, which has room for an outage of all members.
+//! time, in the order of the events. The daemon never waits for a command: the events wait in a queue, which
+//! has room for an outage of all members. If a slow command lets it overflow, only the latest event of each
+//! member stays. So the command may skip steps, but always learns each member's present state.
 
 use crate::events::bus::{Missed, Subscription};
 use crate::events::{EventSink, LogEvent, LogLine};
 use chinwag_api::NodeEvent;
 use chinwag_api::event::{EventRule, FieldRole, Level};
 use chinwag_api::schema::to_json;
-use chinwag_base::limits::{HOOK_SPACING_MS, HOOK_TIMEOUT_MS};
+use chinwag_base::limits::{HOOK_QUEUE_MAX, HOOK_SPACING_MS, HOOK_TIMEOUT_MS};
 use chinwag_os::process::{self, DETACHED_ENV, ProcessGroup};
+use std::collections::{BTreeSet, VecDeque};
 use std::process::Stdio;
 use std::time::Duration;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -36,15 +38,26 @@ const STDERR_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// Runs `command` for each membership event, until the subscription ends.
 pub(crate) async fn run(command: String, name: String, mut subscription: Subscription, events: EventSink) {
-    while let Some(event) = subscription.next().await {
-        let event = match event {
-            Ok(event) => serde_json::from_str(event.json()).ok(),
-            Err(Missed(missed)) => {
-                events.emit(LogLine::from(LogEvent::HookDropped).with_suppressed(missed - 1));
-                continue;
+    let mut queue = VecDeque::new();
+    loop {
+        let mut arrived = if queue.is_empty() { subscription.next().await } else { subscription.try_next() };
+        if arrived.is_none() && queue.is_empty() {
+            return;
+        }
+        let mut dropped = 0;
+        while let Some(event) = arrived {
+            match event {
+                Ok(event) => queue.extend(serde_json::from_str(event.json()).ok().filter(runs_command)),
+                Err(Missed(missed)) => dropped += missed,
             }
-        };
-        let Some(event) = event.filter(runs_command) else { continue };
+            arrived = subscription.try_next();
+        }
+        dropped += shorten(&mut queue);
+        if dropped > 0 {
+            events.emit(LogLine::from(LogEvent::HookDropped).with_suppressed(dropped - 1));
+        }
+
+        let Some(event) = queue.pop_front() else { continue };
         let next = Instant::now() + Duration::from_millis(HOOK_SPACING_MS);
         let result = run_once(&command, &name, &event, Duration::from_millis(HOOK_TIMEOUT_MS)).await;
         if let Err(why) = result {
@@ -52,6 +65,21 @@ pub(crate) async fn run(command: String, name: String, mut subscription: Subscri
         }
         sleep_until(next).await;
     }
+}
+
+/// Keeps only the latest event of each member if the queue is too long. Returns the number of dropped events.
+fn shorten(queue: &mut VecDeque<NodeEvent>) -> u64 {
+    let len = queue.len();
+    if len <= HOOK_QUEUE_MAX {
+        return 0;
+    }
+    let mut members = BTreeSet::new();
+    for event in std::mem::take(queue).into_iter().rev() {
+        if members.insert(event.text(FieldRole::Subject).unwrap_or_default().to_owned()) {
+            queue.push_front(event);
+        }
+    }
+    (len - queue.len()) as u64
 }
 
 /// The command also runs for the suspicions of an unstable link, which the default log leaves out.
@@ -148,7 +176,6 @@ async fn communicate(child: &mut Child, event: &str) -> Result<(), String> {
 mod tests {
     use super::*;
     use crate::events::bus::{EncodedEvent, EventBus};
-    use chinwag_base::limits::HOOK_QUEUE_MAX;
     use serde_json::Map;
     use tokio::time::sleep;
 
@@ -257,6 +284,27 @@ mod tests {
         timeout(Duration::from_secs(30), hook).await.expect("it ends with its events").unwrap();
         assert_eq!(std::fs::read_to_string(file).unwrap(), "m0\nm1\nm2\nm3\nm4\n");
         assert!(begun.elapsed() >= Duration::from_millis(5 * HOOK_SPACING_MS), "{:?}", begun.elapsed());
+    }
+
+    #[tokio::test]
+    async fn a_slow_hook_learns_the_latest_state_of_each_member() {
+        let dir = tempfile::tempdir().unwrap();
+        let file = dir.path().join("output");
+        let bus = EventBus::new(1);
+        let command = format!("echo $CHINWAG_MEMBER $CHINWAG_EVENT >> {}", file.display());
+        let hook = tokio::spawn(run(command, "alpha".into(), bus.member_events(), EventSink::in_memory()));
+        let publish =
+            |name, member| bus.publish(Level::Info, &EncodedEvent::from_event(&event(name, member)));
+        publish("member.alive", "bob");
+        publish("member.down", "cleo");
+        // The first command runs, and the second event waits while bob's link flaps.
+        (2..HOOK_QUEUE_MAX).for_each(|_| publish("member.suspect", "bob"));
+        tokio::task::yield_now().await;
+        (0..HOOK_QUEUE_MAX).for_each(|_| publish("member.alive", "bob"));
+        drop(bus);
+        timeout(Duration::from_secs(30), hook).await.expect("it ends with its events").unwrap();
+        let output = std::fs::read_to_string(file).unwrap();
+        assert_eq!(output, "bob member.alive\ncleo member.down\nbob member.alive\n");
     }
 
     #[tokio::test]
