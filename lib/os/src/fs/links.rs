@@ -2,6 +2,8 @@
 //!
 //! - Root follows no link of another user. Only a directory on the way may be such a link, and only to a
 //!   directory of that user, such as a home on another disk.
+//! - macOS lets a user make a hard link to any file, and so does Linux without `fs.protected_hardlinks`. There
+//!   root opens no file with several names in a directory that another user than its owner can write.
 //! - On Unix, any user can plant a name in a sticky directory that all may write, such as `/tmp`. There no
 //!   user follows a link, or writes a file or a pipe, unless it belongs to that user, to root or to the
 //!   directory's owner. Linux has much the same rule in `fs.protected_symlinks` and `fs.protected_regular`.
@@ -12,7 +14,7 @@
 mod imp;
 
 #[cfg(unix)]
-pub(super) use imp::check_owner_in_shared_dir;
+pub(super) use imp::{check_hard_link, check_owner_in_shared_dir};
 
 use super::{Location, OpenDir};
 use std::ffi::OsStr;
@@ -160,6 +162,30 @@ mod tests {
             }
         });
         assert_eq!(fs::read(at("victim")).unwrap(), b"root's");
+    }
+
+    #[test]
+    #[ignore = "needs root"]
+    fn as_root_a_hard_link_is_foreign_where_another_user_could_have_made_it() {
+        let dir = tempfile::tempdir().unwrap();
+        let at = |name: &str| dir.path().join(name);
+        fs::create_dir(at("home")).unwrap();
+        fs::set_permissions(at("home"), fs::Permissions::from_mode(0o755)).unwrap();
+        fs::write(at("secret"), "root's").unwrap();
+        fs::write(at("home/single"), "root's").unwrap();
+        fs::hard_link(at("secret"), at("home/link")).unwrap();
+        let is_foreign = |name: &str| {
+            let location = Location::resolve(&at(name)).unwrap();
+            imp::may_be_foreign_link(&location, &File::open(at(name)).unwrap()).unwrap()
+        };
+        assert!(!is_foreign("home/link"), "only root can write the directory");
+
+        lchown(at("home"), OTHER_USER, None).unwrap();
+        assert_eq!(["home/link", "home/single"].map(is_foreign), [true, false]);
+        lchown(at("secret"), OTHER_USER, None).unwrap();
+        assert!(!is_foreign("home/link"), "the user's own file");
+        fs::set_permissions(at("home"), fs::Permissions::from_mode(0o775)).unwrap();
+        assert!(is_foreign("home/link"), "the group can write the directory too");
     }
 
     #[test]

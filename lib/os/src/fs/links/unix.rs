@@ -3,13 +3,14 @@
 use super::{LINKS_MAX, refusal, split, too_many_links};
 use crate::User;
 use crate::fs::{Location, OpenDir};
-use rustix::fs::OFlags;
+use rustix::fs::{AtFlags, OFlags};
 use std::ffi::OsString;
 use std::fs::File;
 use std::io::{self, ErrorKind};
 use std::os::unix::ffi::OsStringExt as _;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Component, Path, PathBuf};
+use std::sync::LazyLock;
 
 /// The mode bits of a directory like `/tmp`: it is sticky, and all users may write it.
 const SHARED: u32 = 0o1002;
@@ -23,7 +24,38 @@ pub(super) fn resolve(path: &Path) -> io::Result<Location> {
 }
 
 pub(super) fn open_input(path: &Path) -> io::Result<File> {
-    Ok(resolve(path)?.open(OFlags::RDONLY)?)
+    let at = resolve(path)?;
+    let file = at.open(OFlags::RDONLY)?;
+    check_hard_link(&at, file)
+}
+
+/// Returns `file`, which was opened at `at`, unless this process is root's and another user may have linked
+/// the file there.
+pub(in crate::fs) fn check_hard_link(at: &Location, file: File) -> io::Result<File> {
+    /// Whether the system lets a user link only files that the user may read and write. macOS doesn't.
+    static ARE_PROTECTED: LazyLock<bool> =
+        LazyLock::new(|| std::fs::read("/proc/sys/fs/protected_hardlinks").is_ok_and(|on| on == b"1\n"));
+
+    if !User::current().is_superuser() || *ARE_PROTECTED || !may_be_foreign_link(at, &file)? {
+        return Ok(file);
+    }
+    let why = format!("root follows no hard link that another user may have made: {}", at.path().display());
+    Err(io::Error::new(ErrorKind::PermissionDenied, why))
+}
+
+/// Whether `file` has several names, and a user other than its owner and root can write the directory of `at`.
+pub(super) fn may_be_foreign_link(at: &Location, file: &File) -> io::Result<bool> {
+    let opened = file.metadata()?;
+    let dir = at.dir().metadata()?;
+    let has_one_writer = dir.mode() & 0o022 == 0;
+    let is_dir_trusted =
+        has_one_writer && (dir.uid() == opened.uid() || User::from_uid(dir.uid()).is_superuser());
+    if is_dir_trusted || !opened.is_file() || at.is_descriptor() {
+        return Ok(false);
+    }
+    // One call must show both the file and its number of names, because the link may be removed meanwhile.
+    let named = rustix::fs::statat(at.dir(), at.name(), AtFlags::SYMLINK_NOFOLLOW)?;
+    Ok(named.st_ino != opened.ino() || named.st_nlink != 1)
 }
 
 /// Refuses an entry with this owner if it is in a directory like `/tmp`, and another user has put it there.
@@ -148,7 +180,7 @@ fn read_link(at: &Location) -> io::Result<Option<Link>> {
 /// Without a handle for a link, this looks before and after it reads the text. A rename changes the `ctime`.
 #[cfg(not(target_os = "linux"))]
 fn read_link(at: &Location) -> io::Result<Option<Link>> {
-    use rustix::fs::{AtFlags, FileType, Stat, readlinkat, statat};
+    use rustix::fs::{FileType, Stat, readlinkat, statat};
     let before = statat(at.dir(), at.name(), AtFlags::SYMLINK_NOFOLLOW)?;
     if FileType::from_raw_mode(before.st_mode) != FileType::Symlink {
         return Ok(None);

@@ -1,6 +1,6 @@
 use super::{Location, OpenDir};
 use crate::User;
-use crate::fs::links::check_owner_in_shared_dir;
+use crate::fs::links::{check_hard_link, check_owner_in_shared_dir};
 use crate::fs::sync_user_file;
 use cap_std::fs::MetadataExt as _;
 use rustix::fs::{Access, AtFlags, Mode, OFlags, RenameFlags};
@@ -79,11 +79,12 @@ pub(super) fn open_dir(at: &Location) -> io::Result<File> {
 }
 
 pub(super) fn open_to_read(at: &Location) -> io::Result<File> {
-    match at.open(OFlags::RDONLY | OFlags::NONBLOCK) {
+    let file = match at.open(OFlags::RDONLY | OFlags::NONBLOCK) {
         // A file server has a lease on this regular file, and gives it up for an open that waits.
-        Err(Errno::WOULDBLOCK) => Ok(at.open(OFlags::RDONLY)?),
-        opened => Ok(opened?),
-    }
+        Err(Errno::WOULDBLOCK) => at.open(OFlags::RDONLY)?,
+        opened => opened?,
+    };
+    check_hard_link(at, file)
 }
 
 pub(super) fn open_to_write(at: &Location) -> io::Result<File> {
@@ -93,11 +94,11 @@ pub(super) fn open_to_write(at: &Location) -> io::Result<File> {
     let append = if at.is_descriptor { OFlags::APPEND } else { OFlags::empty() };
     let file = at.open(OFlags::WRONLY | append)?;
     check_not_planted(at, &file)?;
-    Ok(file)
+    check_hard_link(at, file)
 }
 
 pub(super) fn open_to_read_and_write(at: &Location) -> io::Result<File> {
-    Ok(at.open(OFlags::RDWR)?)
+    check_hard_link(at, at.open(OFlags::RDWR)?)
 }
 
 pub(super) fn open_for_attributes(at: &Location) -> io::Result<File> {
