@@ -124,10 +124,16 @@ impl JoinArgs {
     }
 }
 
-/// Lists the keys, files and records of an earlier membership that the overlay lacks.
+/// Lists the keys, deletions, files and records of an earlier membership that the overlay lacks.
 fn print_left_behind(context: &mut Context, reply: &JoinReply) -> Result<(), Abort> {
     print_unsent(context, &reply.unsent)?;
     print_set_aside(context, &reply.set_aside)?;
+    if !reply.unsent_deletions.is_empty() {
+        let keys = text::names(&reply.unsent_deletions);
+        context.out.note(&format!(
+            "This machine had deleted these keys or parts of them, and the overlay still has them: {keys}"
+        ))?;
+    }
     for (name, hash) in &reply.unsent_files {
         let get = context.out.localize_hint(&format!("chinwag file get {hash}"));
         context.out.note(&format!(
@@ -138,6 +144,9 @@ fn print_left_behind(context: &mut Context, reply: &JoinReply) -> Result<(), Abo
     if !reply.unsent_records.is_empty() {
         let records = text::names(&reply.unsent_records);
         context.out.note(&format!("These DHT records of this machine are left behind: {records}"))?;
+    }
+    if let Some(file) = &reply.unsent_records_file {
+        context.out.note(&format!("Their values are in {}", file.display()))?;
     }
     Ok(())
 }

@@ -125,12 +125,18 @@ pub struct JoinReply {
     /// The files with keys from before an `init` or `join`, until they are imported or deleted.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unsent: Vec<Unsent>,
+    /// The keys that an earlier membership has deleted, wholly or in part, and that the overlay still has.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unsent_deletions: Vec<String>,
     /// The files of an earlier membership that the overlay lacks: their hashes, by name.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub unsent_files: BTreeMap<String, BlobHash>,
     /// The keys or hashes of the DHT records of an earlier membership that no owner has returned.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unsent_records: Vec<String>,
+    /// The path of an export with the values of those records.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unsent_records_file: Option<PathBuf>,
     /// The directories with the services, snapshots and undo files of other overlays, until they are deleted.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub set_aside: Vec<PathBuf>,

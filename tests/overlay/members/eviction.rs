@@ -302,9 +302,11 @@ async fn evicted_daemon_refuses_overlay_queries() {
 async fn a_rejoining_machine_takes_the_overlays_state_and_saves_its_unsent_writes() {
     let env = TestEnv::new();
     let [mut alpha, mut beta] = env.overlay(["alpha", "beta"]).await;
-    beta.write_everywhere(vec![set("sent", "1"), set("kept", "good")]).await;
+    beta.write_everywhere(vec![set("sent", "1"), set("kept", "good"), set("changed", "1")]).await;
     alpha.kill_9();
-    beta.write(vec![set("unsent", "2"), del("kept")]).await.unwrap();
+    beta.write(vec![set("unsent", "2"), del("kept"), set("changed", "2")]).await.unwrap();
+    env.wait_for_output("-n beta members", "down").await;
+    env.run("-n beta dht put motto onwards").await.exits(0);
     beta.kill_9();
     alpha.restart().await;
     alpha.client.evict(&evict_request("beta")).await.unwrap();
@@ -312,12 +314,18 @@ async fn a_rejoining_machine_takes_the_overlays_state_and_saves_its_unsent_write
 
     let invite = env.run("-n alpha invite --json").await.exits(0).json();
     let joined = env.cli(["-n", "beta", "--json", "join", invite["token"].as_str().unwrap()]).await;
-    let unsent = joined.exits(0).json()["unsent"][0].clone();
+    let joined = joined.exits(0).json();
+    let unsent = joined["unsent"][0].clone();
+    assert_eq!(joined["unsent_deletions"], serde_json::json!(["kept"]));
+    let records = std::fs::read_to_string(joined["unsent_records_file"].as_str().unwrap()).unwrap();
+    assert!(records.contains(r#""key":"motto""#) && records.contains("onwards"), "{records}");
     wait_converged(&[&alpha, &beta]).await;
     assert_eq!(beta.get("kept").await, Ok(register("good")));
     assert_eq!(alpha.get("unsent").await.unwrap_err().kind, Kind::NoSuchKey);
-    assert_eq!(unsent["keys"], 1);
-    env.cli(["-n", "alpha", "data", "import", unsent["file"].as_str().unwrap()]).await.exits(0);
+    assert_eq!(unsent["keys"], 2);
+    let file = unsent["file"].as_str().unwrap();
+    env.cli(["-n", "alpha", "data", "import", file, "--existing", "overwrite"]).await.exits(0);
+    assert_eq!(alpha.get("changed").await, Ok(register("2")));
     assert_eq!(alpha.get("unsent").await, Ok(register("2")));
 }
 

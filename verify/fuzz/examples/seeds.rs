@@ -579,7 +579,9 @@ fn write_json_seeds() {
     let joined = chinwag_api::JoinReply {
         unsent: Vec::new(),
         unsent_files: Default::default(),
+        unsent_deletions: Vec::new(),
         unsent_records: Vec::new(),
+        unsent_records_file: None,
         set_aside: Vec::new(),
         overlay: chinwag_api::Overlay { name: "home".parse().expect("a name"), id: samples::overlay() },
         inviter: chinwag_api::Inviter { name: "ada".into(), address: Some(samples::address(2)) },

@@ -207,9 +207,11 @@ async fn list_files_of_earlier_memberships(state: &State) -> Result<Vec<FileVers
     let engine = state.engine().await?;
     let known = engine.query(|node, _, _| reader::unchecked(node).applied_or_removed()).await?;
     let dir = DataDir::unlocked(state.data_dir().path());
-    let read = spawn_blocking(move || dir.read_old(&known)).await;
-    let (mut earlier, _) =
-        read.map_err(|panic| Failure::new(Kind::Internal, panic.to_string()))?.map_err(store_failure)?;
+    let read = spawn_blocking(move || {
+        let replicas = dir.read_old_replicas().map_err(store_failure)?;
+        Ok::<_, Failure>(Vec::from_iter(replicas.iter().flat_map(|old| files::list_unsent(old, &known))))
+    });
+    let mut earlier = read.await.map_err(|panic| Failure::new(Kind::Internal, panic.to_string()))??;
 
     let named = engine.query(|node, _, _| files::list_stored(reader::unchecked(node), false)).await?;
     earlier.retain(|file| named.iter().all(|named| named.hash != file.hash));

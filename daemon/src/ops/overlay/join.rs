@@ -136,7 +136,7 @@ impl Join<'_> {
         let _ = tokio::time::timeout(ADOPTION_TIMEOUT, crate::ops::files::adopt(self.state)).await;
 
         let unsent = review_unsent(self.state).await?;
-        let (unsent_files, unsent_records) = find_left_behind(self.state).await?;
+        let left_behind = find_left_behind(self.state).await?;
 
         let stats = NodeStats::query(&engine).await?;
         let name = engine.query(move |_, names, _| names.label(&inviter)).await?;
@@ -147,8 +147,10 @@ impl Join<'_> {
             members: stats.in_sync.of,
             keys: stats.keys,
             unsent,
-            unsent_files,
-            unsent_records,
+            unsent_deletions: left_behind.deletions,
+            unsent_files: left_behind.files,
+            unsent_records: left_behind.records,
+            unsent_records_file: left_behind.records_file,
             set_aside: self.state.data_dir().list(FileGroup::OldOverlays),
         })
     }

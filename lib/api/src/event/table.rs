@@ -437,7 +437,8 @@ events! {
     };
     /// The `--on-member` command failed, with the first line of its standard error.
     HookFailed = "hook.failed", Daemon, Warn, Redacted { private of: String, private why: String };
-    /// An event came faster than the command could run, and `suppressed` more.
+    /// The command is too slow, so it skips an event, and `suppressed` more. It still gets the latest of each
+    /// member.
     HookDropped = "hook.dropped", Daemon, Warn, Redacted;
     /// A file has a name here; `from` another member if it was put there.
     FilePut = "file.put", Dht, Info, Shared [LoggedByAuthor] {
@@ -769,6 +770,9 @@ events! {
     };
     /// The same for a record of the DHT; the first 100 are logged.
     RecordUnsent = "record.unsent", Dht, Warn, Redacted { private key: String [Subject, Keys] };
+    /// At a join: this machine had deleted this key or a part of it, and the overlay still has that; the first
+    /// 100 are logged.
+    DeletionUnsent = "deletion.unsent", Gossip, Warn, Redacted { private key: String [Subject, Keys] };
     /// A client's request, and the status of its reply.
     ApiCall = "api.call", Daemon, Debug, Private { private call: String, private status: u16 };
     /// A client's connection ended before its reply did.

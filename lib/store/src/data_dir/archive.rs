@@ -15,11 +15,11 @@ use crate::error::{ErrorKind, StoreError};
 use crate::layout::{DataFile, FileGroup, OLD_OVERLAY, REPLACED_PREFIX, journal_path};
 use crate::state::{confirmed, read_replica, salvaged};
 use crate::unsent;
-use chinwag_api::UnsentOrigin;
-use chinwag_base::{Keypair, Name, OverlayId, WallTime};
-use chinwag_crdt::Clock;
+use chinwag_api::export::encode;
+use chinwag_api::{Cell, UnsentOrigin};
+use chinwag_base::{Digest, Keypair, Name, OverlayId, WallTime};
+use chinwag_crdt::{Clock, Replica};
 use chinwag_dht::IndexEntry;
-use chinwag_node::files::{FileVersion, list_unsent};
 use chinwag_os::clock;
 use chinwag_os::fs::{create_private_dir, sync_dir};
 use std::fs;
@@ -196,18 +196,28 @@ impl DataDir {
         Ok(())
     }
 
-    /// Reads the databases that [`DataDir::begin_membership`] has set aside. Returns the shared files whose
-    /// writes the clock of the `overlay` doesn't cover, and all DHT records.
-    pub fn read_old(&self, overlay: &Clock) -> Result<(Vec<FileVersion>, Vec<IndexEntry>), StoreError> {
-        let mut files = Vec::new();
+    /// Reads the replicas that [`DataDir::begin_membership`] has set aside.
+    pub fn read_old_replicas(&self) -> Result<Vec<Replica>, StoreError> {
+        self.old_databases(OLD_STORE).map(|path| read_replica(&path)).collect()
+    }
+
+    /// Reads the DHT records that [`DataDir::begin_membership`] has set aside.
+    pub fn read_old_records(&self) -> Result<Vec<IndexEntry>, StoreError> {
         let mut records = Vec::new();
-        for path in self.old_databases(OLD_STORE) {
-            files.extend(list_unsent(&read_replica(&path)?, overlay));
-        }
         for path in self.old_databases(OLD_RECORDS) {
             records.extend(read_entries(&path)?);
         }
-        Ok((files, records))
+        Ok(records)
+    }
+
+    /// Durably saves the values of such records as an export, for a person to review. The file's name depends
+    /// on its content, so a repetition replaces no other values.
+    pub fn save_old_records(&self, cells: &[Cell]) -> Result<PathBuf, StoreError> {
+        let export = encode(cells);
+        let digest = Digest::of("chinwag old records", export.as_bytes()).to_string();
+        let name = format!("{OLD_RECORDS}-{digest:.8}.jsonl");
+        self.write(&name, export.as_bytes())?;
+        Ok(self.path().join(name))
     }
 
     fn old_databases(&self, prefix: &'static str) -> impl Iterator<Item = PathBuf> {
