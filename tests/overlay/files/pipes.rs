@@ -87,3 +87,25 @@ async fn a_pipe_displaces_a_removed_file_only_if_it_fits() {
     .await;
     env.assert_gets("bob", "dump", &dump).await;
 }
+
+#[tokio::test]
+async fn a_new_version_beyond_the_room_displaces_a_removed_file_only_if_its_new_chunks_fit() {
+    let env = TestEnv::new();
+    let [_ada] = env.overlay_with(["ada"], &["--listen", "127.0.0.1:0", "--storage-max", "8MiB"]).await;
+    let film = random_bytes(2_000_000, 1);
+    let dump = random_bytes(5_000_000, 2);
+    write(&env, "film", &film);
+    write(&env, "dump", &dump);
+    env.run_all("ada", &["file put film", "file put dump", "file rm film", "wait"]).await;
+
+    write(&env, "dump", random_bytes(5_000_000, 3));
+    env.run("-n ada file put dump").await.exits(4).assert_stderr("dump does not fit");
+    env.run_all("ada", &["file restore film"]).await;
+    env.assert_gets("ada", "film", &film).await;
+
+    env.run_all("ada", &["file rm film", "wait"]).await;
+    let longer = [dump, random_bytes(2_000_000, 4)].concat();
+    write(&env, "dump", &longer);
+    env.run_all("ada", &["file put dump"]).await;
+    env.assert_gets("ada", "dump", &longer).await;
+}

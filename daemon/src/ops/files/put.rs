@@ -3,14 +3,13 @@
 use super::blobs::{self, StoreResult};
 use super::pipeline::Pipeline;
 use super::room::{self, FreeBytes};
-use super::spool::{self, Spool};
+use super::spool::Spool;
 use super::{NAME_TIMEOUT, parse_name};
 use crate::engine::{Engine, State};
 use crate::ops::dht::owners::Owners;
 use crate::ops::keys::reader;
 use crate::ops::keys::write::{commit, no_change, summarize_members};
 use crate::ops::secrets;
-use chinwag_api::file::CHUNK_BYTES;
 use chinwag_api::file::cut::{Cuts, Cutter};
 use chinwag_api::file::manifest::{Child, ManifestError};
 use chinwag_api::file::tree::TreeBuilder;
@@ -25,7 +24,6 @@ use chinwag_os::clock;
 use std::collections::BTreeSet;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
-use tokio::io::AsyncReadExt as _;
 use tokio::time::Instant;
 
 /// The pause before an abort that the disk has refused is written again.
@@ -49,7 +47,7 @@ pub(crate) struct Put {
     pin: PinGuard,
     /// Whether the name was put before, so that the owners may have most chunks.
     is_repeat: bool,
-    /// Only for a stream of unknown length, while removed files are at risk.
+    /// Only for a file that may not fit, while removed files are at risk.
     spool: Option<Spool>,
     cutter: Cutter,
     tree: TreeBuilder,
@@ -115,7 +113,7 @@ impl Put {
         })
     }
 
-    /// Checks the length of the file before its first byte. An unknown length is checked as the bytes arrive.
+    /// Checks the length of the file before its first byte. A file that may not fit is checked as it arrives.
     ///
     /// # Errors
     /// `storage` if the online members plainly lack the room.
@@ -124,15 +122,26 @@ impl Put {
         let Some(free) = engine.query(|node, _, now| FreeBytes::of_online_members(node, now)).await? else {
             return Ok(());
         };
-        if let Some(len) = len {
-            return check_fits(&self.state, &self.name, &free, len).await;
+        if len.is_some_and(|len| free.may_fit(len)) {
+            return Ok(());
         }
-        let dir = self.state.data_dir().path().to_owned();
-        let spool = engine.query(move |node, _, _| {
-            let direct_bytes = free.without_displacing(node)?;
-            Some(Spool::new(&dir, free, direct_bytes))
-        });
-        self.spool = spool.await?;
+
+        let name = self.name.clone();
+        let room = free.clone();
+        let found = engine
+            .query(move |node, _, _| (room::similar_files(node, &name, len), room.without_displacing(node)));
+        let (similar, direct_bytes) = found.await?;
+        let shared_bytes_max = similar.iter().map(|file| file.size).max().unwrap_or(0);
+        if let Some(len) = len
+            && !free.may_fit(len.saturating_sub(shared_bytes_max))
+        {
+            return Err(room::refusal(&self.state, &self.name, &free, len).await?);
+        }
+
+        if let Some(direct_bytes) = direct_bytes {
+            let stored = room::blobs_of(&self.state, &similar).await;
+            self.spool = Some(Spool::new(self.state.data_dir().path(), free, direct_bytes, stored));
+        }
         Ok(())
     }
 
@@ -140,31 +149,7 @@ impl Put {
     ///
     /// # Errors
     /// `storage` if the members are full, or another failure of an earlier chunk. The put is over then.
-    pub(crate) async fn write(&mut self, bytes: &[u8]) -> Result<(), Failure> {
-        if let Some(spool) = &mut self.spool
-            && spool.hold(bytes).await?
-        {
-            let checked = check_fits(&self.state, &self.name, spool.free(), spool.stream_bytes()).await;
-            // A repetition would not fit either.
-            self.pin.keeps_chunks &= checked.is_ok();
-            return checked;
-        }
-        self.cut_and_store(bytes).await
-    }
-
-    async fn store_spooled_bytes(&mut self) -> Result<(), Failure> {
-        let Some(spool) = self.spool.take() else { return Ok(()) };
-        let Some(mut held) = spool.into_held()? else { return Ok(()) };
-        let mut buffer = vec![0; CHUNK_BYTES];
-        loop {
-            match held.read(&mut buffer).await.map_err(spool::failure)? {
-                0 => return Ok(()),
-                count => self.cut_and_store(&buffer[..count]).await?,
-            }
-        }
-    }
-
-    async fn cut_and_store(&mut self, mut bytes: &[u8]) -> Result<(), Failure> {
+    pub(crate) async fn write(&mut self, mut bytes: &[u8]) -> Result<(), Failure> {
         while let Some(chunk) = self.cutter.cut(&mut bytes) {
             self.add_new_chunk(chunk).await?;
         }
@@ -188,6 +173,17 @@ impl Put {
     }
 
     async fn store(&mut self, blob: Blob) -> Result<(), Failure> {
+        if let Some(spool) = &mut self.spool
+            && spool.hold(&blob).await?
+        {
+            if spool.free().may_fit(spool.new_bytes()) {
+                return Ok(());
+            }
+            // A repetition would not fit either.
+            self.pin.keeps_chunks = false;
+            return Err(room::refusal(&self.state, &self.name, spool.free(), spool.new_bytes()).await?);
+        }
+
         while !self.stores.has_room_for(blob.len()) {
             self.await_oldest().await?;
         }
@@ -330,7 +326,6 @@ impl Put {
 
     /// Stores the last chunk and the manifests, and returns the root of the file's tree.
     async fn store_remaining_blobs(&mut self) -> Result<Child, Failure> {
-        self.store_spooled_bytes().await?;
         if let Some(chunk) = self.cutter.finish() {
             self.add_new_chunk(chunk).await?;
         }
@@ -338,21 +333,15 @@ impl Put {
         for manifest in manifests {
             self.store(manifest).await?;
         }
+        if let Some(mut spool) = self.spool.take() {
+            while let Some(blob) = spool.release().await? {
+                self.store(blob).await?;
+            }
+        }
         // A member that sees the name may read the file at once, so all blobs must be stored first.
         while self.await_oldest().await? {}
         Ok(root)
     }
-}
-
-async fn check_fits(state: &State, name: &FileName, free: &FreeBytes, len: u64) -> Result<(), Failure> {
-    if free.may_fit(len) {
-        return Ok(());
-    }
-    let engine = state.member_engine().await?;
-    let name = name.clone();
-    let free = free.clone();
-    let refusal = engine.query(move |node, names, now| room::refusal(node, names, now, &free, &name, len));
-    refusal.await?.map_or(Ok(()), Err)
 }
 
 fn invalid_tree(why: ManifestError) -> Failure {

@@ -1,22 +1,28 @@
 //! Refuses a file that plainly can't fit, before its chunks displace those of removed files, which could
 //! still be restored.
 //!
-//! The estimate is generous, and a file that passes may still be refused when the room ends.
-//! A file of unknown length is checked as it arrives, and may wait in a [spool](super::spool).
+//! A file of unknown length, or one that fits only if it shares chunks with an earlier version, is checked as
+//! it arrives, and may wait in a [spool](super::spool). No member can reserve room on the others, so a file
+//! that passes may still be refused when the room ends.
 
+use super::blobs::{FileLabel, FileSource};
 use crate::data_dir::disk;
 use crate::engine::{Engine, State};
 use crate::ops::dht::room::{no_room, room_of, with_reasons};
 use crate::ops::keys::reader;
 use crate::roster::Names;
 use chinwag_api::file::CHUNK_BYTES;
-use chinwag_api::{Failure, Kind, NoRoom, Room, human};
+use chinwag_api::{BlobHash, Failure, Kind, NoRoom, Room, human};
 use chinwag_base::DiskErrorKind;
 use chinwag_base::{FileName, Moment, NodeId};
 use chinwag_dht::OWNERS_DEFAULT;
+use chinwag_node::files::FileVersion;
 use chinwag_node::{Node, files};
 use chinwag_os::hints::quote;
 use std::collections::{BTreeMap, BTreeSet};
+
+/// The files whose chunks a put may share, and whose manifests it therefore reads.
+const SIMILAR_FILES_MAX: usize = 4;
 
 /// The room of each online member, which includes that of removed files.
 #[derive(Clone)]
@@ -58,35 +64,67 @@ impl FreeBytes {
     }
 }
 
-/// The error for a file of `len` bytes that exceeds the room of the online members; `None` if it may fit.
-pub(super) fn refusal(
+/// The earlier versions of a file of `len` bytes, and what may be copies of it. They may have most of its
+/// chunks, and those need no room.
+pub(super) fn similar_files(node: &Node, name: &FileName, len: Option<u64>) -> Vec<FileVersion> {
+    let replica = reader::unchecked(node);
+    let mut similar = files::versions(replica, name);
+    if let Some(len) = len {
+        similar
+            .extend(files::list(replica).into_iter().filter(|file| file.size == len && file.name != *name));
+    }
+    similar.truncate(SIMILAR_FILES_MAX);
+    similar
+}
+
+/// The manifests and chunks of `files`. If no online member has a manifest, its chunks are left out.
+pub(super) async fn blobs_of(state: &State, files: &[FileVersion]) -> BTreeSet<BlobHash> {
+    let mut blobs = BTreeSet::new();
+    let mut unread: Vec<BlobHash> = files.iter().map(|file| file.hash).collect();
+    while let Some(hash) = unread.pop() {
+        if !blobs.insert(hash) {
+            continue;
+        }
+        let source = FileSource::new(hash, FileLabel::Hash, None);
+        let Ok(manifest) = source.manifest(state, hash).await else { continue };
+        let children = manifest.children().iter().map(|child| child.hash);
+        match manifest.height() {
+            0 => blobs.extend(children),
+            _ => unread.extend(children),
+        }
+    }
+    blobs
+}
+
+/// The error for a file of which `len` bytes exceed the room of the online members.
+pub(super) async fn refusal(
+    state: &State,
+    name: &FileName,
+    free: &FreeBytes,
+    len: u64,
+) -> Result<Failure, Failure> {
+    let engine = state.member_engine().await?;
+    let name = name.clone();
+    let free = free.clone();
+    Ok(engine.query(move |node, names, now| describe_refusal(node, names, now, &free, &name, len)).await?)
+}
+
+fn describe_refusal(
     node: &Node,
     names: &Names,
     now: Moment,
     FreeBytes(free): &FreeBytes,
     name: &FileName,
     len: u64,
-) -> Option<Failure> {
-    let room: Vec<u64> = free.iter().map(|(_, bytes)| *bytes).collect();
-    let excess = len.checked_sub(largest_file_bytes(&room))?;
-
-    // An earlier version or a copy of the file may have most of its chunks, and those need no room.
-    let named = files::list(reader::unchecked(node));
-    let similar = named.iter().filter(|file| file.name == *name || file.size == len);
-    if excess <= similar.map(|file| file.size).max().unwrap_or(0) {
-        return None;
-    }
-
+) -> Failure {
     let mut members: Vec<String> =
         free.iter().map(|(id, bytes)| format!("{} ({})", names.label(id), human::size(*bytes))).collect();
     members.sort();
     if node.dht().store().is_blob_disk_absent() {
         let failure = Failure::new(Kind::Storage, format!("{name} does not fit on the other members"));
-        return Some(
-            failure
-                .because("the disk with this member's chunks is absent")
-                .hint(disk::hint(DiskErrorKind::Absent)),
-        );
+        return failure
+            .because("the disk with this member's chunks is absent")
+            .hint(disk::hint(DiskErrorKind::Absent));
     }
 
     let piped = format!("chinwag file put - --as {} < PATH", quote(name.as_str()));
@@ -101,12 +139,9 @@ pub(super) fn refusal(
     let reasons = NoRoom(full.chain(no_room(node, names, now).0).collect());
     let failure = with_reasons(failure, &reasons, &names.label(&node.membership().me()));
     if !files::list_removed(reader::unchecked(node)).is_empty() {
-        return Some(failure);
+        return failure;
     }
-    Some(
-        failure
-            .hint(format!("{piped}    skips this check, if most of its chunks repeat or are stored already")),
-    )
+    failure.hint(format!("{piped}    skips this check, if most of its chunks repeat or are stored already"))
 }
 
 /// The error for a put whose chunk the members in `refusing` had no room for, after `len` bytes.

@@ -1,64 +1,109 @@
-//! Holds back the part of a stream that could displace removed files, until the stream's length is known.
+//! Holds back the new chunks of a put that could displace removed files, until the file is known to fit.
 //!
 //! For example, the members have room for 4 GiB, of which a removed film takes 3. A pipe's first gibibyte is
 //! stored as it arrives, and the rest waits in a file without a name in the data directory. If the pipe ends
 //! in time, that rest is stored, and displaces the film. If it exceeds the room or breaks off, the film can
 //! still be restored.
+//!
+//! The same holds for a new version of a file that fits only if it shares chunks with the present one. The
+//! shared chunks take no room, so they never wait.
 
 use super::room::FreeBytes;
-use chinwag_api::{Failure, Kind};
+use chinwag_api::{BlobHash, Failure, Kind};
+use chinwag_base::Blob;
 use chinwag_os::fs::{disk_space, open_private};
 use chinwag_os::task::spawn_blocking;
+use std::collections::{BTreeSet, VecDeque};
 use std::fs::{self, File};
-use std::io::{self, Seek as _, Write as _};
+use std::io::{self, Read as _, Seek as _, SeekFrom, Write as _};
 use std::path::{Path, PathBuf};
 
 pub(super) struct Spool {
     dir: PathBuf,
     /// The members' room before the put. Later announcements count an unknown part of its chunks.
     free: FreeBytes,
-    /// The bytes at the start of the stream that needn't wait.
+    /// The bytes of the first new blobs, which needn't wait.
     direct_bytes: u64,
-    /// The bytes of the stream so far.
-    len: u64,
+    /// The blobs that need no further room: those of the earlier version, and those stored by this put.
+    stored: BTreeSet<BlobHash>,
+    /// The bytes of all other blobs so far.
+    new_bytes: u64,
+    held: BTreeSet<BlobHash>,
+    /// The lengths of the blobs in `file`, and the offset of the first.
+    lengths: VecDeque<usize>,
+    offset: u64,
     file: Option<File>,
 }
 
 impl Spool {
-    pub(super) fn new(dir: &Path, free: FreeBytes, direct_bytes: u64) -> Self {
-        Spool { dir: dir.to_owned(), free, direct_bytes, len: 0, file: None }
+    pub(super) fn new(dir: &Path, free: FreeBytes, direct_bytes: u64, stored: BTreeSet<BlobHash>) -> Self {
+        Spool {
+            dir: dir.to_owned(),
+            free,
+            direct_bytes,
+            stored,
+            new_bytes: 0,
+            held: BTreeSet::new(),
+            lengths: VecDeque::new(),
+            offset: 0,
+            file: None,
+        }
     }
 
     pub(super) fn free(&self) -> &FreeBytes {
         &self.free
     }
 
-    pub(super) fn stream_bytes(&self) -> u64 {
-        self.len
+    pub(super) fn new_bytes(&self) -> u64 {
+        self.new_bytes
     }
 
-    /// Takes the next bytes of the stream. Returns false if the caller may store them at once.
+    /// Takes the next blob of the file. Returns false if the caller may store it at once.
     ///
     /// # Errors
-    /// `storage` if the disk has no room for them.
-    pub(super) async fn hold(&mut self, bytes: &[u8]) -> Result<bool, Failure> {
-        self.len += bytes.len() as u64;
-        if self.len <= self.direct_bytes {
+    /// `storage` if the disk has no room for it.
+    pub(super) async fn hold(&mut self, blob: &Blob) -> Result<bool, Failure> {
+        let hash = blob.hash();
+        if self.stored.contains(&hash) {
             return Ok(false);
         }
+        if self.held.contains(&hash) {
+            return Ok(true);
+        }
+        self.new_bytes += blob.len() as u64;
+        if self.new_bytes <= self.direct_bytes {
+            self.stored.insert(hash);
+            return Ok(false);
+        }
+
         let dir = self.dir.clone();
         let file = self.file.take();
-        let bytes = bytes.to_vec();
+        let bytes = blob.clone();
         let appended = spawn_blocking(move || append(&dir, file, &bytes)).await;
         self.file = Some(appended.unwrap_or_else(|panic| Err(panic.into())).map_err(failure)?);
+        self.held.insert(hash);
+        self.lengths.push_back(blob.len());
         Ok(true)
     }
 
-    /// The bytes that were held back, if any.
-    pub(super) fn into_held(self) -> Result<Option<tokio::fs::File>, Failure> {
-        let Some(mut file) = self.file else { return Ok(None) };
-        file.rewind().map_err(failure)?;
-        Ok(Some(tokio::fs::File::from_std(file)))
+    /// Returns the next blob that was held back. No further one may be added then.
+    pub(super) async fn release(&mut self) -> Result<Option<Blob>, Failure> {
+        let Some((mut file, len)) = self.file.take().zip(self.lengths.pop_front()) else { return Ok(None) };
+        let offset = self.offset;
+        let read = spawn_blocking(move || {
+            let mut bytes = vec![0; len];
+            file.seek(SeekFrom::Start(offset))?;
+            file.read_exact(&mut bytes)?;
+            io::Result::Ok((file, Blob::new(bytes)))
+        });
+        let (file, blob) = read.await.unwrap_or_else(|panic| Err(panic.into())).map_err(failure)?;
+        // The manifests list the hashes from before the disk had the bytes.
+        if !self.held.contains(&blob.hash()) {
+            return Err(failure(io::Error::other("the disk has returned other bytes")));
+        }
+        self.file = Some(file);
+        self.offset += len as u64;
+        Ok(Some(blob))
     }
 }
 
@@ -83,9 +128,10 @@ fn append(dir: &Path, file: Option<File>, bytes: &[u8]) -> io::Result<File> {
     Ok(file)
 }
 
-pub(super) fn failure(error: io::Error) -> Failure {
-    Failure::new(Kind::Storage, "cannot keep the input until its length is known; no file was stored")
+fn failure(error: io::Error) -> Failure {
+    Failure::new(Kind::Storage, "cannot keep the input until it is known to fit; no file was stored")
         .caused_by(error)
         .because("storing it at once could displace removed files, although it may not fit")
-        .hint("chinwag file put PATH    needs no such copy")
+        .hint("chinwag file put PATH    needs no such copy if the whole file fits")
+        .hint("chinwag file ls --removed    lists the files at risk")
 }
