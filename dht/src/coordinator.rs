@@ -31,6 +31,7 @@ mod steps;
 mod work;
 mod writer;
 
+pub(crate) use operation::FIND_EXTRA_MEMBERS;
 pub(crate) use steps::LocalRequest;
 
 use crate::context::{AttemptId, Context, PinRequest};

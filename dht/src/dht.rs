@@ -12,6 +12,7 @@
 use crate::context::{Context, LoadPurpose, PinRequest};
 use crate::coordinator::{Coordinator, LocalRequest};
 
+use crate::census::{self, Censuses};
 use crate::config::Config;
 use crate::handoff::{Comparison, Handoff};
 use crate::handoff_check::{self, HandoffCheck};
@@ -38,6 +39,7 @@ pub struct Dht {
     owner: Owner,
     handoff: Handoff,
     check: HandoffCheck,
+    censuses: Censuses,
     announcer: SpaceAnnouncer,
     receptions: Receptions,
 }
@@ -66,6 +68,7 @@ impl Dht {
             owner: Owner::new(&cx, records, scrub_at),
             handoff: Handoff::new(compare_at),
             check: HandoffCheck::default(),
+            censuses: Censuses::default(),
             announcer: SpaceAnnouncer::default(),
             receptions: Receptions::default(),
             cx,
@@ -238,6 +241,7 @@ impl Core for Dht {
                 send_space(cx, members, [peer]);
                 handoff.on_peer_up(cx, members, peer);
                 coordinator.on_peer_up(cx, members, peer);
+                self.censuses.on_connected(cx, peer);
             }
             // The peer is still the same process, so its requests and its leave remain valid.
             Input::ConnectionReplaced { peer } => {
@@ -245,6 +249,7 @@ impl Core for Dht {
                     send_space(cx, members, [peer]);
                     handoff.on_connection_replaced(cx, members, peer);
                     coordinator.on_connection_replaced(cx, members, peer);
+                    self.censuses.on_connected(cx, peer);
                 }
             }
             Input::PeerDown { peer } => self.on_peer_down(peer),
@@ -309,7 +314,13 @@ impl Core for Dht {
             Input::Request { request, op, until } => {
                 coordinator.on_request(cx, members, owner.store(), request, op, until);
             }
-            Input::Cancel { request } => coordinator.cancel(request),
+            Input::Census { request, blobs, until } => {
+                self.censuses.start(cx, members, owner.store(), request, &blobs, until);
+            }
+            Input::Cancel { request } => {
+                coordinator.cancel(request);
+                self.censuses.cancel(request);
+            }
             Input::Persisted { batch } => self.on_persisted(batch),
             Input::PersistFailed { batch, why } => self.on_persist_failed(batch, &why),
             Input::Measured { load, len } => self.on_measured(load, len),
@@ -319,6 +330,7 @@ impl Core for Dht {
         self.handoff.report_ended_sessions(&mut self.cx);
         self.run_coordinator();
         self.start_repairs();
+        self.censuses.finish(&mut self.cx, &self.members);
         // After the coordinator, so that its puts to this node's own copy get into the same batch.
         self.owner.commit(&mut self.cx);
         self.announce_space();
@@ -333,6 +345,7 @@ impl Core for Dht {
             self.coordinator.next_deadline(),
             self.handoff.next_deadline(&self.cx, &self.members),
             self.owner.next_deadline(&self.cx),
+            self.censuses.next_deadline(),
         ];
         Moment::earliest(&deadlines)
     }
@@ -480,6 +493,11 @@ impl Dht {
                     cx.send(from, Message::HandoffReport(report));
                 }
             }
+            Message::Census { rpc, blobs } => {
+                let held = census::answer(cx, owner.store(), &blobs);
+                cx.send(from, Message::CensusReply { rpc, held });
+            }
+            Message::CensusReply { rpc, held } => self.censuses.on_reply(from, rpc, &held),
             Message::HandoffReport(report) => self.check.on_report(cx, members, from, report),
         }
     }

@@ -37,6 +37,18 @@ impl Id {
         &self.0
     }
 
+    /// The first eight bytes, which stand for the id where it would take too much room.
+    pub(crate) fn prefix(&self) -> u64 {
+        u64::from_be_bytes(*self.0.first_chunk().expect("eight bytes, because an id has 32"))
+    }
+
+    /// The lowest id with this [`Id::prefix`].
+    pub(crate) fn first_with_prefix(prefix: u64) -> Self {
+        let mut bytes = [0; 32];
+        bytes[..8].copy_from_slice(&prefix.to_be_bytes());
+        Id(bytes)
+    }
+
     /// The XOR distance, as a big-endian number.
     pub(crate) fn distance(&self, other: &Id) -> [u8; 32] {
         std::array::from_fn(|at| self.0[at] ^ other.0[at])

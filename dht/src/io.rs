@@ -10,6 +10,7 @@
 //! of a connection that carries large messages.
 
 use crate::cell::{CellError, Edit};
+use crate::census::BlobCopies;
 use crate::distance::Id;
 use crate::event::Event;
 use crate::index_entry::IndexEntry;
@@ -160,6 +161,13 @@ pub enum Input {
         op: RecordOp,
         /// Latest time of the reply. For a chunk, the same timeout restarts whenever bytes cross the link to
         /// a member whose answer is missing.
+        until: Moment,
+    },
+    /// A client asks for the holders of these blobs, at most `CENSUS_BLOBS_MAX`.
+    /// Answered by [`Outcome::Counted`], at the latest at `until`.
+    Census {
+        request: RequestId,
+        blobs: Vec<BlobHash>,
         until: Moment,
     },
     /// The client disconnected.
@@ -314,6 +322,8 @@ pub enum Outcome {
     /// A search for the record's holders has finished.
     /// [`Reply::trace`] lists the members that have the record.
     Traced,
+    /// The copies of each blob of an [`Input::Census`], in its order.
+    Counted(Vec<BlobCopies>),
 }
 
 /// The request of an operation to one member, and its result.

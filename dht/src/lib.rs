@@ -83,6 +83,7 @@
 //! | · `Session` | offers and records on their way to one owner | | `handoff/session.rs` |
 //! | · `Offers` | the offers of peers, and the records requested from each | | `handoff/offers.rs` |
 //! | `HandoffCheck` | for clients that wait, the members that have finished their handoffs | | `handoff_check.rs` |
+//! | `Censuses` | for clients that count copies, the holders of many blobs | | `census.rs` |
 //! | `SpaceAnnouncer` | the last announcement of this node's room for blobs | whether the next is due | `space.rs` |
 //! | `Receptions` | the file that each connected member is receiving | | `receptions.rs` |
 //!
@@ -99,6 +100,7 @@
 //! - Time is an argument. There is no I/O here, and iteration order depends on the ids alone.
 
 mod cell;
+mod census;
 mod config;
 mod context;
 mod coordinator;
@@ -121,6 +123,7 @@ mod record;
 mod space;
 
 pub use cell::{CausalContext, Cell, CellError, Edit};
+pub use census::BlobCopies;
 pub use chinwag_base::{Blob, BlobHash};
 pub use config::{Config, StoreLimits};
 pub use dht::Dht;

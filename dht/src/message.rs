@@ -8,6 +8,7 @@
 //! | read a record | `Get` | `GetReply` |
 //! | find out whether two owners differ | `Compare` | `Compare`, if they do |
 //! | find the records that an owner lacks | `Offer` | `Missing`, perhaps after `OfferDeferred` |
+//! | find the holders of many blobs | `Census` | `CensusReply` |
 //! | wait until all records are on their owners | `HandoffQuery` | `HandoffReport` |
 //!
 //! `Space`, `Receiving`, `Progress`, `PauseHandoff` and `ResumeHandoff` have no answer. The
@@ -132,6 +133,18 @@ pub enum Message {
     PauseHandoff,
     /// Withdraws a [`Message::PauseHandoff`].
     ResumeHandoff,
+    /// Asks which of these blobs the receiver has.
+    Census {
+        /// Repeated in the reply.
+        rpc: RpcId,
+        /// The first eight bytes of each blob's id.
+        blobs: Vec<u64>,
+    },
+    CensusReply {
+        rpc: RpcId,
+        /// In the order of the question.
+        held: Vec<bool>,
+    },
 }
 
 impl Message {

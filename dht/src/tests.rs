@@ -1,5 +1,6 @@
 //! Several DHT nodes in virtual time.
 
+mod census;
 mod departures;
 mod disks;
 mod expiry;

@@ -99,6 +99,11 @@ pub const SCAN_RECORDS_MAX: usize = 256;
 /// Records in one offer: a message that lists local records,
 /// so that another owner can ask for those that it lacks.
 pub const OFFER_RECORDS_MAX: usize = 1_024;
+/// Blobs in one census, which asks for their holders. Choosing the members to ask then takes a few
+/// milliseconds, and the message to one of them has 36 kB at most.
+pub const CENSUS_BLOBS_MAX: usize = 4_096;
+/// Open censuses. Each client that counts the copies of files has one.
+pub const CENSUSES_MAX: usize = 64;
 /// Blobs that the Kademlia interface requests from the overlay at the same time.
 pub const KAD_FETCHES_MAX: usize = 16;
 /// Fetched blobs that the Kademlia interface caches in memory for further requests: 8 MiB.

@@ -134,7 +134,7 @@ fn findings(
         let message = if is_only_member {
             "each file has one copy, on the only member"
         } else {
-            "each file has at least two copies online, by a sample of its chunks"
+            "each file has at least two copies online"
         };
         findings.push(Finding::good(CHECK, message));
         findings.extend(no_room.iter().map(|(reason, hint)| Finding::info("room", reason, hint)));

@@ -72,26 +72,18 @@ pub(crate) async fn list(state: &State, query: FilesQuery) -> Result<Files, Fail
 }
 
 /// Lists all named files with their copies, and names those of the `full` members that lack a chunk. That may
-/// take `timeout`, or as long as for [`list`]. If the names are unknown by then, so are the copies.
+/// take `timeout`, or as long as for [`list`].
 pub(crate) async fn check_copies(
     state: &State,
     full: &[String],
     timeout: Duration,
 ) -> Result<(Vec<FileInfo>, Vec<String>), Failure> {
-    let timeout = timeout.max(copies::TIMEOUT);
-    let began = tokio::time::Instant::now();
     let mut files = list(state, FilesQuery::default()).await?.files;
-    copies::count(state, &mut files, timeout).await;
-    if full.is_empty() || files.iter().any(|file| file.copies.unwrap_or(0) == 0) {
-        return Ok((files, Vec::new()));
-    }
-
-    let left = timeout.saturating_sub(began.elapsed());
-    if let Ok(Ok(lacking)) = tokio::time::timeout(left, copies::find_lacking(state, &files, full)).await {
-        return Ok((files, lacking));
-    }
-    files.iter_mut().for_each(|file| file.copies = None);
-    Ok((files, Vec::new()))
+    let lacking = copies::count(state, &mut files, timeout.max(copies::TIMEOUT)).await;
+    // All owners lack the chunks of a file that is unavailable, whatever their room.
+    let are_available = files.iter().all(|file| file.copies.is_some_and(|copies| copies > 0));
+    let lacking = full.iter().filter(|name| are_available && lacking.contains(*name)).cloned().collect();
+    Ok((files, lacking))
 }
 
 /// Lists the files of one name, newest first; at least one.

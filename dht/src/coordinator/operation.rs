@@ -39,7 +39,7 @@ use std::time::Duration;
 const STAND_INS_MAX: usize = 4;
 /// Number of members ranked after the owners that a find also asks,
 /// because they may have been owners recently.
-const FIND_EXTRA_MEMBERS: usize = 2;
+pub(crate) const FIND_EXTRA_MEMBERS: usize = 2;
 
 /// The receiver of an operation's result.
 #[derive(Debug)]

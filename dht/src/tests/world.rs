@@ -265,6 +265,23 @@ impl World {
         request
     }
 
+    /// Asks node `n` for the holders of `blobs`, for a second at most. Also returns the time that it took.
+    pub(super) fn census(
+        &mut self,
+        n: u8,
+        blobs: Vec<crate::BlobHash>,
+    ) -> (Vec<crate::BlobCopies>, Duration) {
+        self.requests += 1;
+        let request = RequestId(self.requests);
+        let until = self.now() + ms(1_000);
+        self.handle(host(n), Input::Census { request, blobs, until });
+        let took = self.run_until(ms(2_000), "a reply", |world| world.replies.contains_key(&request));
+        match self.take_reply(request).unwrap().result {
+            Ok(Outcome::Counted(copies)) => (copies, took),
+            other => panic!("{other:?}"),
+        }
+    }
+
     pub(super) fn cancel(&mut self, n: u8, request: RequestId) {
         self.handle(host(n), Input::Cancel { request });
     }
@@ -471,5 +488,7 @@ fn kind(message: &Message) -> &'static str {
         Message::Staged { .. } => "staged",
         Message::PauseHandoff => "pause",
         Message::ResumeHandoff => "resume",
+        Message::Census { .. } => "census",
+        Message::CensusReply { .. } => "census reply",
     }
 }

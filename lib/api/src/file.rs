@@ -175,10 +175,10 @@ pub struct FileInfo {
     /// Whether it is a folder, and the mode and the time of the original.
     #[serde(flatten)]
     pub attributes: FileAttributes,
-    /// The fewest copies on online members of any chunk in a sample.
+    /// The fewest copies on online members of any chunk.
     /// Null if they weren't counted, or not in time.
     pub copies: Option<u64>,
-    /// The names of the online members that hold any chunk of that sample.
+    /// The names of the online members that hold any chunk.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub held_by: Vec<String>,
     /// The name of the member that put the file.

@@ -128,6 +128,42 @@ async fn a_file_is_put_replaced_removed_and_restored_by_name() {
 }
 
 #[tokio::test]
+async fn one_lost_chunk_among_many_leaves_a_file_without_a_copy() {
+    let env = TestEnv::new();
+    let [mut ada] = env.overlay(["ada"]).await;
+    let film = local_file(&env, "film", 40, 1);
+    local_file(&env, "note", 1, 2);
+    env.run_all("ada", &["file put film note"]).await;
+    ada.shut_down().await;
+    let second_chunk = &film[CHUNK_BYTES..2 * CHUNK_BYTES];
+    let lost = blobs(&ada).into_iter().find(|blob| fs::read(blob).unwrap() == second_chunk);
+    fs::remove_file(lost.unwrap()).unwrap();
+    ada.restart().await;
+
+    let listed = ada.client.files(&FilesQuery { copies: true, ..FilesQuery::default() }).await.unwrap();
+    let copies = Vec::from_iter(listed.files.iter().map(|file| (file.name.as_str(), file.copies)));
+    assert_eq!(copies, [("film", Some(0)), ("note", Some(1))]);
+    env.run("wait").await.exits(1).assert_stderr("film");
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn the_copies_of_ten_thousand_files_are_all_counted() {
+    let env = TestEnv::new();
+    let [ada, _bob] = env.overlay(["ada", "bob"]).await;
+    let put = async |first: usize| {
+        for n in first..first + 2_500 {
+            let content = std::io::Cursor::new(n.to_string());
+            ada.client.put_file(&format!("f{n}"), content, &FilePutQuery::default(), drop).await.unwrap();
+        }
+    };
+    tokio::join!(put(0), put(2_500), put(5_000), put(7_500));
+    env.run_all("bob", &["wait --timeout 120"]).await;
+    let listed = ada.client.files(&FilesQuery { copies: true, ..FilesQuery::default() }).await.unwrap();
+    assert_eq!(listed.files.iter().filter(|file| file.copies == Some(2)).count(), 10_000);
+}
+
+#[tokio::test]
 async fn concurrent_puts_keep_both_files_and_an_offline_holder_is_named() {
     let env = TestEnv::new();
     let [mut ada, mut bob] = env.overlay(["ada", "bob"]).await;

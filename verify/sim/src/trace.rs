@@ -156,6 +156,8 @@ fn describe_frame(hosts: &HostsById, frame: &Frame) -> String {
             Dht::Staged { .. } => "staged",
             Dht::PauseHandoff => "pause the handoff",
             Dht::ResumeHandoff => "resume the handoff",
+            Dht::Census { .. } => "census",
+            Dht::CensusReply { .. } => "census reply",
             Dht::Receiving(_) => "receiving a file",
         }
         .to_owned(),

@@ -9,7 +9,7 @@ use chinwag_base::key::printable;
 
 /// List the files
 ///
-/// COPIES is the fewest copies on online members of any chunk in a sample; ? if the members didn't answer in
+/// COPIES is the fewest copies on online members of any chunk; ? if the members didn't answer in
 /// time. A name that was put concurrently has several rows.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:

@@ -25,7 +25,7 @@ function summary(page, files, offline = []) {
     const subject = few.length > 1 ? `${count(few.length, "file")} have` : `${brief(few[0].name)} has`;
     return [`${subject} ${words}.`, `${all} ${away}`];
   }
-  return [all, away || "Copies and holders are those of a sample of each file's chunks."];
+  return [all, away || "A file has as many copies as its rarest chunk."];
 }
 
 function row({ name, hash, bytes, by, copies, held_by = [] }, isConcurrent) {
@@ -54,7 +54,9 @@ function table(files) {
 export const files = {
   reads: () => ({ files: "/v1/files" }),
   poll(page) {
-    if (Date.now() - (page.replies.holders?.at ?? 0) > HOLDERS_MS) page.call("holders", "/v1/files?copies");
+    // A count asks the members for each chunk, so large files are counted less often.
+    const gibibytes = (page.reply("holders")?.files ?? []).reduce((sum, file) => sum + file.bytes, 0) / 2 ** 30;
+    if (Date.now() - (page.replies.holders?.at ?? 0) > HOLDERS_MS * Math.max(1, gibibytes)) page.call("holders", "/v1/files?copies");
   },
   draw(page) {
     const reply = page.replies.files?.reply;

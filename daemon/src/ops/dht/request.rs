@@ -166,22 +166,6 @@ impl OwnerReplies {
         })
     }
 
-    /// The names of the members that have answered a find with the record.
-    ///
-    /// # Errors
-    /// If a connected member hasn't answered: on a busy link, a member that has the record can be late too.
-    pub(in crate::ops) fn holders(&self) -> Result<Vec<String>, Failure> {
-        if self.trace.iter().any(|asked| matches!(asked.response, DhtResponse::Waiting | DhtResponse::Late)) {
-            return Err(Failure::new(Kind::Timeout, "an owner has not answered in time"));
-        }
-        // A member that isn't connected is no source.
-        if !matches!(self.result, Err(DhtError::Timeout { .. })) {
-            self.outcome()?;
-        }
-        let holders = self.trace.iter().filter(|asked| asked.response.holds());
-        Ok(holders.map(|asked| asked.name.clone()).collect())
-    }
-
     /// The names of the members that have refused for this reason. An empty text in it stands for any.
     pub(in crate::ops) fn refusers(&self, why: &Refusal) -> Vec<String> {
         let why = why.to_string();
@@ -332,19 +316,6 @@ mod tests {
             after_ms: 0.0,
             lookup: None,
         }
-    }
-
-    #[test]
-    fn holders_are_unknown_while_a_connected_owner_has_not_answered() {
-        let holders = |bob| {
-            let trace = [("ada", DhtResponse::Holds, None), ("bob", bob, None)];
-            replies(Ok(Outcome::Traced), &trace).holders().map_err(|failure| failure.kind)
-        };
-        assert_eq!(holders(DhtResponse::Holds).unwrap(), ["ada", "bob"]);
-        assert_eq!(holders(DhtResponse::Absent).unwrap(), ["ada"]);
-        assert_eq!(holders(DhtResponse::Unreachable).unwrap(), ["ada"]);
-        assert_eq!(holders(DhtResponse::Waiting), Err(Kind::Timeout));
-        assert_eq!(holders(DhtResponse::Late), Err(Kind::Timeout));
     }
 
     #[test]

@@ -6,7 +6,7 @@ use crate::ops::dht::owners::Owners;
 use crate::ops::dht::request::{OwnerReplies, ask_owners};
 use crate::ops::keys::reader;
 use chinwag_api::file::CHUNK_TIMEOUT_MS;
-use chinwag_api::file::manifest::{Child, ManifestError};
+use chinwag_api::file::manifest::{Child, Manifest, ManifestError};
 use chinwag_api::file::tree::{Seek, TreeCursor};
 use chinwag_api::{BlobHash, Failure, FilePutQuery, Kind, human};
 use chinwag_base::{Blob, DiskErrorKind};
@@ -14,6 +14,7 @@ use chinwag_crdt::Dot;
 use chinwag_dht::{Content, DhtError, Input, Outcome, Record, RecordKey, RecordOp, Refusal, Text};
 use chinwag_node::{Node, files};
 use chinwag_os::task::spawn_blocking;
+use chinwag_store::Storage;
 use std::collections::BTreeSet;
 use std::pin::pin;
 use std::time::{Duration, Instant};
@@ -139,8 +140,13 @@ fn explain_timeout(mut failure: Failure, replies: &OwnerReplies, timeout_ms: Opt
 /// Reads a blob from this member's disk, indexed or not; `None` if it is missing or damaged.
 pub(super) async fn read_local(engine: &Engine, hash: BlobHash) -> Result<Option<Blob>, Failure> {
     let storage = engine.storage().clone();
-    let read = spawn_blocking(move || storage.blob(&RecordKey::Blob(hash).id())).await;
-    let read = read.map_err(|panic| Failure::new(Kind::Internal, panic.to_string()))?;
+    let read = spawn_blocking(move || read_from_disk(&storage, hash)).await;
+    read.map_err(|panic| Failure::new(Kind::Internal, panic.to_string()))?
+}
+
+/// Like [`read_local`], but blocks.
+pub(super) fn read_from_disk(storage: &Storage, hash: BlobHash) -> Result<Option<Blob>, Failure> {
+    let read = storage.blob(&RecordKey::Blob(hash).id());
     let blob = read.map_err(|why| disk::failure("cannot read a chunk", why))?;
     Ok(blob.filter(|blob| blob.hash() == hash))
 }
@@ -175,12 +181,6 @@ pub(crate) async fn repair(engine: &Engine, damaged: &[BlobHash]) -> Result<Vec<
         }
     }
     Ok(repaired)
-}
-
-/// The names of the online members that hold a blob.
-pub(super) async fn holders(engine: &Engine, hash: BlobHash) -> Result<Vec<String>, Failure> {
-    let key = RecordKey::Blob(hash);
-    ask_owners(engine, RecordOp::Find { key: key.clone() }, key, None).await?.holders()
 }
 
 /// Like [`ask_repeatedly`], while it holds a `slot` of the daemon's limit for chunks in flight.
@@ -278,6 +278,11 @@ impl FileSource {
                 .hint("put it again from the original")
                 .hint(format!("chinwag dht find {hash} --trace"))
         })
+    }
+
+    /// Like [`blob`](Self::blob), and decodes it.
+    pub(super) async fn manifest(&self, state: &State, hash: BlobHash) -> Result<Manifest, Failure> {
+        Manifest::from_blob(&self.blob(state, hash).await?).map_err(|why| self.invalid(&why))
     }
 
     /// Like [`blob`](Self::blob), and checks the length that the manifest lists.

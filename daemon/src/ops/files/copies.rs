@@ -1,98 +1,218 @@
-//! Estimates the number of copies of files.
+//! Counts the copies of files.
 //!
-//! A file has as many copies as its rarest blob. Asking for every blob would take minutes for a large file,
-//! so the root and an even sample of chunks stand for all. The sample shows an absent owner for certain if
-//! all members own all chunks, and a running handoff or a full member almost certainly.
-//! It can miss a single lost chunk, so [`find_lacking`] asks for all of them.
+//! A file has as many copies as its rarest blob. So this reads the manifests of all files, many in one step,
+//! and asks the members for the blobs of a step in one census (`dht/src/census.rs`). The small files come
+//! first, so that only the largest stay uncounted if the time ends.
 
-use super::blobs::{FileLabel, FileSource, Tree, holders};
+use super::blobs::{FileLabel, FileSource, read_from_disk};
 use crate::engine::{Engine, State};
 use chinwag_api::file::CHUNK_BYTES;
+use chinwag_api::file::manifest::{Child, Manifest};
 use chinwag_api::{BlobHash, Failure, FileInfo, Kind};
-use chinwag_dht::RecordKey;
-use futures::future::try_join_all;
+use chinwag_base::NodeId;
+use chinwag_base::limits::CENSUS_BLOBS_MAX;
+use chinwag_dht::{BlobCopies, Input, Outcome};
+use chinwag_node::Reply;
+use chinwag_os::clock;
+use chinwag_os::task::spawn_blocking;
 use futures::{StreamExt as _, stream};
-use std::collections::BTreeSet;
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tokio::time::timeout;
 
-const SAMPLE_CHUNKS: u64 = 16;
-const CONCURRENT_FILES: usize = 8;
-const CONCURRENT_CHUNKS: usize = 64;
 /// The time for all files of a list. It is below the client's timeout.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(5);
+/// The time for which a census awaits a member, and the further time for each blob on a slow link.
+const CENSUS_TIMEOUT: Duration = Duration::from_secs(1);
+const CENSUS_TIMEOUT_PER_BLOB: Duration = Duration::from_micros(500);
+/// The manifests in one step, all of which are in memory.
+const STEP_MANIFESTS_MAX: usize = 1_024;
+/// The manifests that are fetched from other members at once.
+const CONCURRENT_FETCHES: usize = 16;
 
 /// Sets the copies and holders of the files whose owners answer in time.
-pub(super) async fn count(state: &State, files: &mut [FileInfo], time: Duration) {
-    let counts: Vec<_> = files.iter_mut().map(|file| set_copies(state, file)).collect();
-    let _ = timeout(time, stream::iter(counts).buffer_unordered(CONCURRENT_FILES).count()).await;
-}
+/// Returns the names of the members that lack a blob of these files, although they own it.
+pub(super) async fn count(state: &State, files: &mut [FileInfo], time: Duration) -> BTreeSet<String> {
+    let mut count = Count::new(files);
+    // After an error or a timeout, the files that are finished keep their results.
+    let _ = timeout(time, count.run(state)).await;
 
-async fn set_copies(state: &State, file: &mut FileInfo) {
-    file.copies = match sample_holders(state, file.hash).await {
-        Ok(sample) => {
-            file.held_by = BTreeSet::from_iter(sample.concat()).into_iter().collect();
-            sample.iter().map(|holders| holders.len() as u64).min()
+    let members: BTreeSet<NodeId> =
+        count.files.iter().flat_map(|file| &file.holders).chain(&count.lacking).copied().collect();
+    let Ok(names) = names_of(state, members).await else { return BTreeSet::new() };
+    let named = |ids: &BTreeSet<NodeId>| BTreeSet::from_iter(ids.iter().map(|id| names[id].clone()));
+    for (file, tally) in files.iter_mut().zip(&count.files) {
+        file.copies = tally.copies();
+        if file.copies.is_some() {
+            file.held_by = named(&tally.holders).into_iter().collect();
         }
-        Err(Failure { kind: Kind::NoSuchKey | Kind::Inconclusive, .. }) => Some(0),
-        Err(_) => None,
-    };
-}
-
-/// The holders of each blob in the sample.
-async fn sample_holders(state: &State, root: BlobHash) -> Result<Vec<Vec<String>>, Failure> {
-    let engine = state.member_engine().await?;
-    let mut tree = Tree::open(state, FileSource::new(root, FileLabel::Hash, None)).await?;
-    let last_chunk = tree.file_bytes().saturating_sub(1) / CHUNK_BYTES as u64;
-    let mut sample = vec![root];
-    for step in 0..SAMPLE_CHUNKS {
-        let offset = last_chunk * step / (SAMPLE_CHUNKS - 1) * CHUNK_BYTES as u64;
-        sample.extend(tree.chunk_at(state, offset).await?.map(|(_, chunk)| chunk.hash));
     }
-    sample.dedup();
-    let finds: Vec<_> = sample.into_iter().map(|hash| holders(&engine, hash)).collect();
-    try_join_all(finds).await
+    named(&count.lacking)
 }
 
-/// Returns those of `members` that lack the root or a chunk of one of the `files`, although they own it.
-pub(super) async fn find_lacking(
-    state: &State,
-    files: &[FileInfo],
-    members: &[String],
-) -> Result<Vec<String>, Failure> {
+async fn names_of(state: &State, members: BTreeSet<NodeId>) -> Result<BTreeMap<NodeId, String>, Failure> {
     let engine = state.member_engine().await?;
-    let mut lacking = BTreeSet::new();
-    for file in files {
-        let mut tree = Tree::open(state, FileSource::new(file.hash, FileLabel::Hash, None)).await?;
-        let mut hashes = vec![file.hash];
-        let mut offset = 0;
-        loop {
-            while hashes.len() < CONCURRENT_CHUNKS
-                && let Some((start, chunk)) = tree.chunk_at(state, offset).await?
-            {
-                hashes.push(chunk.hash);
-                offset = start + chunk.len.max(1);
+    Ok(engine.query(move |_, names, _| members.iter().map(|id| (*id, names.label(id))).collect()).await?)
+}
+
+/// A count in progress.
+struct Count {
+    files: Vec<Tally>,
+    /// The manifests to read, the next one last.
+    unread: Vec<Branch>,
+    lacking: BTreeSet<NodeId>,
+}
+
+/// A manifest, and the position of its file in [`Count::files`].
+#[derive(Clone, Copy)]
+struct Branch {
+    file: usize,
+    manifest: Child,
+}
+
+/// The result for one file so far.
+#[derive(Default)]
+struct Tally {
+    /// The manifests whose blobs aren't counted yet.
+    open: usize,
+    fewest: Option<u64>,
+    holders: BTreeSet<NodeId>,
+    is_uncertain: bool,
+}
+
+impl Tally {
+    fn add(&mut self, copies: &BlobCopies) {
+        self.is_uncertain |= copies.is_uncertain;
+        if !copies.is_uncertain {
+            let count = copies.holders.len() as u64;
+            self.fewest = Some(self.fewest.map_or(count, |fewest| fewest.min(count)));
+            self.holders.extend(&copies.holders);
+        }
+    }
+
+    fn copies(&self) -> Option<u64> {
+        let is_complete = self.open == 0 && !self.is_uncertain;
+        self.fewest.filter(|fewest| is_complete || *fewest == 0)
+    }
+}
+
+impl Count {
+    fn new(files: &[FileInfo]) -> Self {
+        let root = |(file, info): (usize, &FileInfo)| Branch {
+            file,
+            manifest: Child { hash: info.hash, len: info.bytes },
+        };
+        let mut unread: Vec<Branch> = files.iter().enumerate().map(root).collect();
+        unread.sort_by_key(|branch| Reverse(branch.manifest.len));
+        let files = files.iter().map(|_| Tally { open: 1, ..Tally::default() }).collect();
+        Count { files, unread, lacking: BTreeSet::new() }
+    }
+
+    async fn run(&mut self, state: &State) -> Result<(), Failure> {
+        let engine = state.member_engine().await?;
+        while !self.unread.is_empty() {
+            let step = self.next_step();
+            let manifests = read_manifests(state, &engine, &step).await?;
+            let mut blobs = Vec::new();
+            for (branch, manifest) in step.iter().zip(manifests) {
+                self.add_manifest(*branch, manifest, &mut blobs);
             }
-            if hashes.is_empty() {
+
+            for part in blobs.chunks(CENSUS_BLOBS_MAX) {
+                let found = census(&engine, part.iter().map(|(_, hash)| *hash).collect()).await?;
+                for ((file, _), copies) in part.iter().zip(found) {
+                    self.files[*file].add(&copies);
+                    if !copies.is_uncertain {
+                        self.lacking.extend(copies.lacking);
+                    }
+                }
+            }
+            for branch in step {
+                self.files[branch.file].open -= 1;
+            }
+        }
+        Ok(())
+    }
+
+    /// Takes manifests until their blobs fill a census.
+    fn next_step(&mut self) -> Vec<Branch> {
+        let mut step = Vec::new();
+        let mut blobs = 0;
+        while step.len() < STEP_MANIFESTS_MAX
+            && let Some(branch) = self.unread.last().copied()
+        {
+            blobs += 1 + branch.manifest.len.div_ceil(CHUNK_BYTES as u64);
+            if blobs > CENSUS_BLOBS_MAX as u64 && !step.is_empty() {
                 break;
             }
-            let finds: Vec<_> = hashes.drain(..).map(|hash| owners_without(&engine, hash)).collect();
-            let owners = try_join_all(finds).await?.concat();
-            lacking.extend(owners.into_iter().filter(|owner| members.contains(owner)));
-            if lacking.len() == members.len() {
-                return Ok(members.to_vec());
+            step.push(branch);
+            self.unread.pop();
+        }
+        step
+    }
+
+    /// Appends the manifest and its chunks to `blobs`, and notes the manifests below it as unread.
+    fn add_manifest(
+        &mut self,
+        branch: Branch,
+        manifest: Result<Manifest, Failure>,
+        blobs: &mut Vec<(usize, BlobHash)>,
+    ) {
+        let file = branch.file;
+        let manifest = match manifest {
+            Ok(manifest) => manifest,
+            Err(Failure { kind: Kind::NoSuchKey | Kind::Inconclusive, .. }) => {
+                self.files[file].fewest = Some(0);
+                return;
             }
+            Err(_) => {
+                self.files[file].is_uncertain = true;
+                return;
+            }
+        };
+        blobs.push((file, branch.manifest.hash));
+        let children = manifest.children().iter();
+        if manifest.height() == 0 {
+            blobs.extend(children.map(|chunk| (file, chunk.hash)));
+        } else {
+            self.files[file].open += children.len();
+            self.unread.extend(children.map(|child| Branch { file, manifest: *child }));
         }
     }
-    Ok(lacking.into_iter().collect())
 }
 
-/// The names of the owners of a blob that don't hold it.
-async fn owners_without(engine: &Engine, hash: BlobHash) -> Result<Vec<String>, Failure> {
-    let holders = holders(engine, hash).await?;
-    let owners = engine.query(move |node, names, _| {
-        let owners = node.dht().owners_of(&RecordKey::Blob(hash));
-        owners.iter().map(|id| names.label(id)).filter(|name| !holders.contains(name)).collect()
+/// Reads the manifests of a step from this member's disk, and fetches those that it lacks.
+async fn read_manifests(
+    state: &State,
+    engine: &Engine,
+    step: &[Branch],
+) -> Result<Vec<Result<Manifest, Failure>>, Failure> {
+    let storage = engine.storage().clone();
+    let hashes: Vec<BlobHash> = step.iter().map(|branch| branch.manifest.hash).collect();
+    let read = spawn_blocking(move || {
+        let read = |hash| Manifest::from_blob(&read_from_disk(&storage, hash).ok()??).ok();
+        Vec::from_iter(hashes.into_iter().map(|hash| (hash, read(hash))))
     });
-    Ok(owners.await?)
+    let local = read.await.map_err(|panic| Failure::new(Kind::Internal, panic.to_string()))?;
+
+    let fetches = local.into_iter().map(|(hash, local)| async move {
+        match local {
+            Some(manifest) => Ok(manifest),
+            None => FileSource::new(hash, FileLabel::Hash, None).manifest(state, hash).await,
+        }
+    });
+    Ok(stream::iter(Vec::from_iter(fetches)).buffered(CONCURRENT_FETCHES).collect().await)
+}
+
+async fn census(engine: &Engine, blobs: Vec<BlobHash>) -> Result<Vec<BlobCopies>, Failure> {
+    let until = clock::now() + CENSUS_TIMEOUT + CENSUS_TIMEOUT_PER_BLOB * blobs.len() as u32;
+    let Reply::Dht(reply) = engine.call(move |request| Input::Census { request, blobs, until }).await? else {
+        unreachable!("the DHT has one reply")
+    };
+    match reply.result {
+        Ok(Outcome::Counted(copies)) => Ok(copies),
+        Ok(_) => unreachable!("a census counts"),
+        Err(why) => Err(Failure::new(Kind::Busy, "the copies cannot be counted now").caused_by(why)),
+    }
 }

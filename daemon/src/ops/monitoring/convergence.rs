@@ -91,7 +91,7 @@ async fn add_missing_copies(
     for (name, room) in &reply.no_room.0 {
         let is_blocking = match room {
             Room::StoresNothing => false,
-            // It doesn't compare its records, and asking it for each chunk would cost its network.
+            // It doesn't compare its records, so it may lack any.
             Room::Metered => has_records || !files.is_empty(),
             Room::Full => refusing.0.contains_key(name) || lacking.contains(name),
             _ => refusing.0.contains_key(name) || !files.is_empty(),

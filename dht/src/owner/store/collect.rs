@@ -20,8 +20,8 @@ use crate::index_entry::IndexEntry;
 use crate::pins::{CollectionMode, PinState, PinStates};
 use crate::record::RecordKey;
 use crate::space::BlobDisk;
-use chinwag_base::BlobHash;
 use chinwag_base::limits::{BLOB_PINS_MAX, SCAN_RECORDS_MAX};
+use chinwag_base::{BlobHash, WallTime};
 use chinwag_crdt::Dot;
 
 /// The changes of the store in one step of collection.
@@ -107,6 +107,13 @@ impl Store {
     /// Whether the index has this blob.
     pub fn has_blob(&self, hash: BlobHash) -> bool {
         self.rows.contains_key(&RecordKey::Blob(hash).id())
+    }
+
+    /// Whether a reader finds a blob whose id has this [`Id::prefix`].
+    pub(crate) fn has_blob_with_prefix(&self, prefix: u64, now: WallTime) -> bool {
+        let rows = self.rows.range(Id::first_with_prefix(prefix)..);
+        rows.take_while(|(id, _)| id.prefix() == prefix)
+            .any(|(_, row)| row.entry.is_blob() && !row.entry.has_expired(now))
     }
 
     /// Whether the durable blob `id` has this pin.

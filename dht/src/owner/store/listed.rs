@@ -44,7 +44,7 @@ impl ListedBlobs {
 
     /// The pins of the files that list this blob.
     pub(super) fn pins_of(&self, id: &Id) -> impl Iterator<Item = Dot> + '_ {
-        self.stored.pins_of(prefix(id)).chain(self.absent.pins_of(prefix(id)))
+        self.stored.pins_of(id.prefix()).chain(self.absent.pins_of(id.prefix()))
     }
 
     pub(super) fn retain(&mut self, is_kept: impl Fn(Dot) -> bool) {
@@ -62,16 +62,12 @@ struct Listings {
     blobs: BTreeSet<(u64, Option<Arc<Dot>>)>,
 }
 
-fn prefix(id: &Id) -> u64 {
-    u64::from_be_bytes(*id.as_bytes().first_chunk().expect("eight bytes, because an id has 32"))
-}
-
 impl Listings {
     fn insert(&mut self, id: &Id, pin: Dot) {
         if !self.pins.contains(&pin) {
             self.pins.insert(Arc::new(pin));
         }
-        self.blobs.insert((prefix(id), self.pins.get(&pin).cloned()));
+        self.blobs.insert((id.prefix(), self.pins.get(&pin).cloned()));
     }
 
     fn pins_of(&self, prefix: u64) -> impl Iterator<Item = Dot> + '_ {
