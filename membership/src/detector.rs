@@ -77,8 +77,8 @@ pub(crate) struct Detector {
     investigations: InvestigationTable,
     indirect_probes: IndirectProbes,
     isolation: IsolationMonitor,
-    /// The end of the last stall.
-    last_stall: Option<Moment>,
+    /// The last stall, and its end.
+    last_stall: Option<(Stall, Moment)>,
     /// The time at which a member has last come online or gone offline.
     rings_changed: Moment,
 }
@@ -434,7 +434,7 @@ impl Detector {
     }
 
     fn end_stall(&mut self, cx: &mut Context, view: &View, stall: Stall) {
-        self.last_stall = Some(cx.now());
+        self.last_stall = Some((stall, cx.now()));
         self.isolation.on_stalled(cx, view, &self.links, stall.unreported());
         if stall.is_sleep() {
             self.isolation.on_network_changed(cx);

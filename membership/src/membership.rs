@@ -439,7 +439,7 @@ impl Membership {
         self.local.on_stalled(cx, view, stall, is_due_to_growth);
 
         let floor = cx.config().profile.stall_floor();
-        if stall.unreported() < floor {
+        if stall.unhandled() < floor {
             return;
         }
         let verdict_time = cx.config().usual_curve().silence_at(cx.config().phi_down);

@@ -23,6 +23,8 @@ pub(crate) struct Stall {
     /// The part that late timers haven't revealed already.
     unreported: Duration,
     is_suspend: bool,
+    /// Whether the stall before this one was a sleep.
+    follows_sleep: bool,
 }
 
 impl Stall {
@@ -31,13 +33,13 @@ impl Stall {
         if lag < TIMER_LAG_MIN {
             return None;
         }
-        Some(Stall { lasted: lag, unreported: lag, is_suspend: false })
+        Some(Stall { lasted: lag, unreported: lag, is_suspend: false, follows_sleep: false })
     }
 
-    /// Creates a stall from the driver's measurement, which may overlap the one that ended at `last_stall`.
+    /// Creates a stall from the driver's measurement, which may overlap `last_stall`, given with its end.
     pub(super) fn from_measurement(
         now: Moment,
-        last_stall: Option<Moment>,
+        last_stall: Option<(Stall, Moment)>,
         lasted: Duration,
         is_suspend: bool,
     ) -> Option<Self> {
@@ -45,14 +47,21 @@ impl Stall {
             return None;
         }
         let unreported = match last_stall {
-            Some(ended) => lasted.min(now.since(ended)),
+            Some((_, ended)) => lasted.min(now.since(ended)),
             None => lasted,
         };
-        Some(Stall { lasted, unreported, is_suspend })
+        let follows_sleep = last_stall.is_some_and(|(last, _)| last.is_sleep());
+        Some(Stall { lasted, unreported, is_suspend, follows_sleep })
     }
 
     pub(crate) fn unreported(self) -> Duration {
         self.unreported
+    }
+
+    /// The part on which this node hasn't acted yet. Late timers take a short suspend for a stall, which keeps
+    /// the connections, so its measurement counts in full.
+    pub(crate) fn unhandled(self) -> Duration {
+        if self.is_sleep() && !self.follows_sleep { self.lasted } else { self.unreported }
     }
 
     pub(crate) fn lasted(self) -> Duration {

@@ -53,6 +53,15 @@ fn repeated_short_suspends_leave_detection_as_it_was() {
 }
 
 #[test]
+fn a_short_suspend_replaces_the_connections_although_late_timers_have_shown_the_pause() {
+    let mut network = Network::converged(Profile::Lan, 1, 3, s(10));
+    network.handle(1, Input::Stalled { lasted: s(10) });
+    assert_eq!(network.state(1, 0), Some(MemberState::Alive));
+    network.handle(1, Input::Suspended { lasted: s(10) });
+    assert_eq!(network.state(1, 0), Some(MemberState::Connecting));
+}
+
+#[test]
 fn an_observer_that_stalls_for_a_moment_every_second_still_reaches_its_verdict() {
     let mut network = Network::converged(Profile::Lan, 1, 2, s(10));
     network.unplug(1);

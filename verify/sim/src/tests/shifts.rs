@@ -127,6 +127,7 @@ fn seeds_in_shifts_that_have_failed_pass() {
         (1799176000389, "the same with a member that had stopped during a cut"),
         (1799176000285, "a member whose clock had not arrived yet still counted as absent"),
         (1799176000919, "the old row of a returning member ended the search for further writes"),
+        (1799176001569, "late timers had taken a short suspend for a stall, so old frames counted as new"),
         (1799176001744, "the checker kept a row that a brief meeting with a later process had replaced"),
     ] {
         let outcome = run(&draw(seed, &Overrides { shifts: true, ..Default::default() }));
