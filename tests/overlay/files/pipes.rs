@@ -1,6 +1,7 @@
 //! Content from standard input, which has no length and no mode.
 
 use super::repeated_puts::{shell, write};
+use chinwag_harness::disk::Tmpfs;
 use chinwag_harness::random::random_bytes;
 use chinwag_harness::{TestEnv, ensure, eventually};
 use std::fs;
@@ -105,6 +106,22 @@ async fn a_new_version_beyond_the_room_displaces_a_removed_file_only_if_its_new_
 
     env.run_all("ada", &["file rm film", "wait"]).await;
     let longer = [dump, random_bytes(2_000_000, 4)].concat();
+    write(&env, "dump", &longer);
+    env.run_all("ada", &["file put dump"]).await;
+    env.assert_gets("ada", "dump", &longer).await;
+}
+
+#[tokio::test]
+async fn a_longer_version_displaces_a_removed_file_on_a_disk_without_room_for_a_spool() {
+    let env = TestEnv::new();
+    let Some(_disk) = Tmpfs::mount(&env.data_dir("ada"), "64m") else { return };
+    let [_ada] = env.overlay_with(["ada"], &["--listen", "127.0.0.1:0", "--storage-max", "1GiB"]).await;
+    let dump = random_bytes(28_000_000, 2);
+    write(&env, "film", random_bytes(12_000_000, 1));
+    write(&env, "dump", &dump);
+    env.run_all("ada", &["file put film", "file put dump", "file rm film", "wait"]).await;
+
+    let longer = [dump, random_bytes(12_000_000, 3)].concat();
     write(&env, "dump", &longer);
     env.run_all("ada", &["file put dump"]).await;
     env.assert_gets("ada", "dump", &longer).await;

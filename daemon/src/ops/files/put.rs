@@ -140,7 +140,7 @@ impl Put {
 
         if let Some(direct_bytes) = direct_bytes {
             let stored = room::blobs_of(&self.state, &similar).await;
-            self.spool = Some(Spool::new(self.state.data_dir().path(), free, direct_bytes, stored));
+            self.spool = Some(Spool::new(self.state.data_dir().path(), free, len, direct_bytes, stored));
         }
         Ok(())
     }
@@ -163,6 +163,9 @@ impl Put {
 
     pub(super) async fn add_chunk(&mut self, chunk: Blob) -> Result<(), Failure> {
         let child = Child { hash: chunk.hash(), len: chunk.len() as u64 };
+        if self.spool.as_ref().is_some_and(|spool| spool.does_rest_fit(self.len)) {
+            self.store_spooled_blobs().await?;
+        }
         self.len += child.len;
         let manifests = self.tree.push(child).map_err(invalid_tree)?;
         self.store(chunk).await?;
@@ -200,6 +203,15 @@ impl Put {
             blobs::store(&state, slot, blob, pin, is_repeat, query).await
         });
         self.pin.keeps_chunks = true;
+        Ok(())
+    }
+
+    /// Ends the spool, because the file is known to fit.
+    async fn store_spooled_blobs(&mut self) -> Result<(), Failure> {
+        let Some(mut spool) = self.spool.take() else { return Ok(()) };
+        while let Some(blob) = spool.release().await? {
+            self.store(blob).await?;
+        }
         Ok(())
     }
 
@@ -333,11 +345,7 @@ impl Put {
         for manifest in manifests {
             self.store(manifest).await?;
         }
-        if let Some(mut spool) = self.spool.take() {
-            while let Some(blob) = spool.release().await? {
-                self.store(blob).await?;
-            }
-        }
+        self.store_spooled_blobs().await?;
         // A member that sees the name may read the file at once, so all blobs must be stored first.
         while self.await_oldest().await? {}
         Ok(root)

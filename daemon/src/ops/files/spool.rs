@@ -6,7 +6,7 @@
 //! still be restored.
 //!
 //! The same holds for a new version of a file that fits only if it shares chunks with the present one. The
-//! shared chunks take no room, so they never wait.
+//! shared chunks take no room, so they never wait. Nor does any chunk once the rest of the file would fit.
 
 use super::room::FreeBytes;
 use chinwag_api::{BlobHash, Failure, Kind};
@@ -22,6 +22,8 @@ pub(super) struct Spool {
     dir: PathBuf,
     /// The members' room before the put. Later announcements count an unknown part of its chunks.
     free: FreeBytes,
+    /// The length of the file, if it is known.
+    len: Option<u64>,
     /// The bytes of the first new blobs, which needn't wait.
     direct_bytes: u64,
     /// The blobs that need no further room: those of the earlier version, and those stored by this put.
@@ -36,10 +38,17 @@ pub(super) struct Spool {
 }
 
 impl Spool {
-    pub(super) fn new(dir: &Path, free: FreeBytes, direct_bytes: u64, stored: BTreeSet<BlobHash>) -> Self {
+    pub(super) fn new(
+        dir: &Path,
+        free: FreeBytes,
+        len: Option<u64>,
+        direct_bytes: u64,
+        stored: BTreeSet<BlobHash>,
+    ) -> Self {
         Spool {
             dir: dir.to_owned(),
             free,
+            len,
             direct_bytes,
             stored,
             new_bytes: 0,
@@ -56,6 +65,12 @@ impl Spool {
 
     pub(super) fn new_bytes(&self) -> u64 {
         self.new_bytes
+    }
+
+    /// Whether the file fits even if all bytes after its first `read_bytes` are new.
+    pub(super) fn does_rest_fit(&self, read_bytes: u64) -> bool {
+        let rest = self.len.and_then(|len| len.checked_sub(read_bytes));
+        rest.is_some_and(|rest| self.free.may_fit(self.new_bytes + rest))
     }
 
     /// Takes the next blob of the file. Returns false if the caller may store it at once.
@@ -80,7 +95,11 @@ impl Spool {
         let file = self.file.take();
         let bytes = blob.clone();
         let appended = spawn_blocking(move || append(&dir, file, &bytes)).await;
-        self.file = Some(appended.unwrap_or_else(|panic| Err(panic.into())).map_err(failure)?);
+        let failed = |error| match self.len {
+            Some(_) => failure(error),
+            None => failure(error).hint("chinwag file put PATH    needs no such copy if the whole file fits"),
+        };
+        self.file = Some(appended.unwrap_or_else(|panic| Err(panic.into())).map_err(failed)?);
         self.held.insert(hash);
         self.lengths.push_back(blob.len());
         Ok(true)
@@ -132,6 +151,5 @@ fn failure(error: io::Error) -> Failure {
     Failure::new(Kind::Storage, "cannot keep the input until it is known to fit; no file was stored")
         .caused_by(error)
         .because("storing it at once could displace removed files, although it may not fit")
-        .hint("chinwag file put PATH    needs no such copy if the whole file fits")
-        .hint("chinwag file ls --removed    lists the files at risk")
+        .hint("chinwag file ls --removed    lists them; purge those that you no longer need")
 }
