@@ -23,7 +23,7 @@ pub struct BlobCopies {
     pub holders: Vec<NodeId>,
     /// The owners that are no holders.
     pub lacking: Vec<NodeId>,
-    /// Whether a connected member hasn't answered. On a busy link, a member that has the blob is late too.
+    /// Whether an online member hasn't answered. On a busy link, a member that has the blob is late too.
     pub is_uncertain: bool,
 }
 
@@ -142,10 +142,10 @@ impl Census {
         }
     }
 
-    /// A member that isn't connected is no source, so its silence leaves no doubt.
+    /// A suspect that is silent and not connected is no source, so it leaves no doubt.
     fn into_copies(mut self, members: &Members) -> Vec<BlobCopies> {
         for (member, positions) in &self.unanswered {
-            if members.is_connected(member) && members.can_own(member) {
+            if members.is_awaited(member) || (members.is_connected(member) && members.can_own(member)) {
                 for position in positions {
                     self.copies[*position].is_uncertain = true;
                 }

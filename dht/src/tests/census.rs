@@ -3,6 +3,7 @@
 use super::world::*;
 use crate::testing::node;
 use crate::{Blob, BlobDisk, BlobHash, RecordKey, RecordOp};
+use chinwag_base::MemberState;
 use std::collections::BTreeSet;
 
 fn hash(n: u8) -> BlobHash {
@@ -32,11 +33,14 @@ fn a_census_finds_all_holders_in_one_round_trip() {
 }
 
 #[test]
-fn a_late_member_leaves_a_doubt_and_one_without_its_disk_or_a_connection_has_no_copy() {
+fn a_late_member_leaves_a_doubt_and_an_offline_one_or_one_without_its_disk_has_no_copy() {
     let mut world = world_with_blobs(4, 1);
     world.set_blob_disk(2, BlobDisk::Absent);
     world.link(1, 3, false);
     world.run(ms(100));
+    assert!(world.census(1, vec![hash(0)]).0[0].is_uncertain, "its dial may only be slow");
+
+    world.set_state(1, 3, MemberState::Down, false);
     let (copies, _) = world.census(1, vec![hash(0)]);
     assert_eq!(copies[0].holders, [node(1), node(4)]);
     assert!(!copies[0].is_uncertain);

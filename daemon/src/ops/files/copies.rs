@@ -9,8 +9,8 @@ use crate::engine::{Engine, State};
 use chinwag_api::file::CHUNK_BYTES;
 use chinwag_api::file::manifest::{Child, Manifest};
 use chinwag_api::{BlobHash, Failure, FileInfo, Kind};
-use chinwag_base::NodeId;
 use chinwag_base::limits::CENSUS_BLOBS_MAX;
+use chinwag_base::{Moment, NodeId};
 use chinwag_dht::{BlobCopies, Input, Outcome};
 use chinwag_node::Reply;
 use chinwag_os::clock;
@@ -23,10 +23,12 @@ use tokio::time::timeout;
 
 /// The time for all files of a list. It is below the client's timeout.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(5);
-/// The time for which a census awaits a member, and the further time for each blob on a slow link.
-const CENSUS_TIMEOUT: Duration = Duration::from_secs(1);
-const CENSUS_TIMEOUT_PER_BLOB: Duration = Duration::from_micros(500);
-/// The manifests in one step, all of which are in memory.
+/// A census ends this long before the count does, so that its certain results still count.
+const CENSUS_MARGIN: Duration = Duration::from_millis(100);
+/// The manifests in the first step. Their number doubles, so that a member that must fetch them on a slow link
+/// counts at least some files.
+const STEP_MANIFESTS_MIN: usize = 64;
+/// The manifests of a step are all in memory.
 const STEP_MANIFESTS_MAX: usize = 1_024;
 /// The manifests that are fetched from other members at once.
 const CONCURRENT_FETCHES: usize = 16;
@@ -36,7 +38,7 @@ const CONCURRENT_FETCHES: usize = 16;
 pub(super) async fn count(state: &State, files: &mut [FileInfo], time: Duration) -> BTreeSet<String> {
     let mut count = Count::new(files);
     // After an error or a timeout, the files that are finished keep their results.
-    let _ = timeout(time, count.run(state)).await;
+    let _ = timeout(time, count.run(state, clock::now() + time.saturating_sub(CENSUS_MARGIN))).await;
 
     let members: BTreeSet<NodeId> =
         count.files.iter().flat_map(|file| &file.holders).chain(&count.lacking).copied().collect();
@@ -109,10 +111,12 @@ impl Count {
         Count { files, unread, lacking: BTreeSet::new() }
     }
 
-    async fn run(&mut self, state: &State) -> Result<(), Failure> {
+    async fn run(&mut self, state: &State, until: Moment) -> Result<(), Failure> {
         let engine = state.member_engine().await?;
+        let mut step_len = STEP_MANIFESTS_MIN;
         while !self.unread.is_empty() {
-            let step = self.next_step();
+            let step = self.next_step(step_len);
+            step_len = (2 * step_len).min(STEP_MANIFESTS_MAX);
             let manifests = read_manifests(state, &engine, &step).await?;
             let mut blobs = Vec::new();
             for (branch, manifest) in step.iter().zip(manifests) {
@@ -120,7 +124,7 @@ impl Count {
             }
 
             for part in blobs.chunks(CENSUS_BLOBS_MAX) {
-                let found = census(&engine, part.iter().map(|(_, hash)| *hash).collect()).await?;
+                let found = census(&engine, part.iter().map(|(_, hash)| *hash).collect(), until).await?;
                 for ((file, _), copies) in part.iter().zip(found) {
                     self.files[*file].add(&copies);
                     if !copies.is_uncertain {
@@ -135,11 +139,11 @@ impl Count {
         Ok(())
     }
 
-    /// Takes manifests until their blobs fill a census.
-    fn next_step(&mut self) -> Vec<Branch> {
+    /// Takes up to `len` manifests, until their blobs fill a census.
+    fn next_step(&mut self, len: usize) -> Vec<Branch> {
         let mut step = Vec::new();
         let mut blobs = 0;
-        while step.len() < STEP_MANIFESTS_MAX
+        while step.len() < len
             && let Some(branch) = self.unread.last().copied()
         {
             blobs += 1 + branch.manifest.len.div_ceil(CHUNK_BYTES as u64);
@@ -205,8 +209,7 @@ async fn read_manifests(
     Ok(stream::iter(Vec::from_iter(fetches)).buffered(CONCURRENT_FETCHES).collect().await)
 }
 
-async fn census(engine: &Engine, blobs: Vec<BlobHash>) -> Result<Vec<BlobCopies>, Failure> {
-    let until = clock::now() + CENSUS_TIMEOUT + CENSUS_TIMEOUT_PER_BLOB * blobs.len() as u32;
+async fn census(engine: &Engine, blobs: Vec<BlobHash>, until: Moment) -> Result<Vec<BlobCopies>, Failure> {
     let Reply::Dht(reply) = engine.call(move |request| Input::Census { request, blobs, until }).await? else {
         unreachable!("the DHT has one reply")
     };
