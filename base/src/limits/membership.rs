@@ -57,7 +57,7 @@ pub const REACH_QUERIES_SEEN_MAX: usize = 256;
 /// Unresponsive members listed in one report of `chinwag doctor --reach`. Further ones are only counted.
 pub const REACH_SILENT_MAX: usize = 64;
 /// Events waiting for the `on-member` command: a suspicion, a verdict and a return of each member. Beyond
-/// that only the latest of each member stays.
+/// that only a member's latest event of each kind stays.
 pub const HOOK_QUEUE_MAX: usize = 3 * MEMBERS_MAX;
 /// Milliseconds between the starts of two `on-member` commands, so that many events don't start many
 /// processes at once.

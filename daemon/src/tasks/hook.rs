@@ -3,8 +3,8 @@
 //! The command gets the event in its environment (`CHINWAG_EVENT`, `CHINWAG_MEMBER`) and as JSON on standard
 //! input. `CHINWAG_NAME` is set, so that `chinwag` in the command selects this daemon. Commands run one at a
 //! time, in the order of the events. The daemon never waits for a command: the events wait in a queue, which
-//! has room for an outage of all members. If a slow command lets it overflow, only the latest event of each
-//! member stays. So the command may skip steps, but always learns each member's present state.
+//! has room for an outage of all members. If a slow command lets it overflow, only a member's latest
+//! event of each kind stays. So the command may skip steps, but always learns each member's present state.
 
 use crate::events::bus::{Missed, Subscription};
 use crate::events::{EventSink, LogEvent, LogLine};
@@ -67,15 +67,17 @@ pub(crate) async fn run(command: String, name: String, mut subscription: Subscri
     }
 }
 
-/// Keeps only the latest event of each member if the queue is too long. Returns the number of dropped events.
+/// Keeps only each member's latest event of each kind if the queue is too long. Returns the number of the
+/// others.
 fn shorten(queue: &mut VecDeque<NodeEvent>) -> u64 {
     let len = queue.len();
     if len <= HOOK_QUEUE_MAX {
         return 0;
     }
-    let mut members = BTreeSet::new();
+    let mut kept = BTreeSet::new();
     for event in std::mem::take(queue).into_iter().rev() {
-        if members.insert(event.text(FieldRole::Subject).unwrap_or_default().to_owned()) {
+        let member = event.text(FieldRole::Subject).unwrap_or_default().to_owned();
+        if kept.insert((member, event.event.clone())) {
             queue.push_front(event);
         }
     }
@@ -300,11 +302,19 @@ mod tests {
         // The first command runs, and the second event waits while bob's link flaps.
         (2..HOOK_QUEUE_MAX).for_each(|_| publish("member.suspect", "bob"));
         tokio::task::yield_now().await;
-        (0..HOOK_QUEUE_MAX).for_each(|_| publish("member.alive", "bob"));
+        (1..HOOK_QUEUE_MAX).for_each(|_| publish("member.alive", "bob"));
+        publish("member.moved", "bob");
         drop(bus);
         timeout(Duration::from_secs(30), hook).await.expect("it ends with its events").unwrap();
         let output = std::fs::read_to_string(file).unwrap();
-        assert_eq!(output, "bob member.alive\ncleo member.down\nbob member.alive\n");
+        let expected = [
+            "bob member.alive",
+            "cleo member.down",
+            "bob member.suspect",
+            "bob member.alive",
+            "bob member.moved",
+        ];
+        assert_eq!(Vec::from_iter(output.lines()), expected);
     }
 
     #[tokio::test]
