@@ -32,8 +32,8 @@ const LISTED_KEYS_MAX: usize = 20;
 ///
 /// `chinwag data snapshots` lists recent deletes, each with its undo.
 ///
-/// The name of a key that exists means only that key, even with * or ? in it. Once that key is gone, it is a
-/// pattern again, so in a script write 'why\?'.
+/// The name of a key that exists means only that key, even with * or ? in it. While `chinwag history` has
+/// that key, the name deletes no others. In a script, write 'why\?'.
 ///
 /// A key that doesn't exist is not an error. Many keys are deleted in several writes; after an error, the
 /// same command continues.

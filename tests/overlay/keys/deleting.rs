@@ -177,6 +177,7 @@ async fn the_name_of_a_key_that_exists_means_only_that_key() {
         ",
     )
     .await;
+    env.cli(["del", "why?"]).await.exits(4).assert_stderr("why? was the name of a key");
     env.cli(["del", r"a\*"]).await.exits(0);
     assert_eq!(env.run("keys").await.out, "a*\nab\nwhys\n");
     env.cli(["del", "a*", "w*"]).await.exits(0);

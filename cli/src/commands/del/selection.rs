@@ -86,16 +86,27 @@ impl Selection {
 }
 
 /// If `arg` contains `*` or `?` and is the name of a key, returns the pattern that matches only that key.
+///
+/// # Errors
+/// If it was the name of a key, and now matches others: a repeated command would delete those.
 pub(super) async fn as_existing_name(client: &Client, arg: &Pattern) -> Result<Option<Pattern>, Failure> {
     let name = arg.as_str();
     let escaped = Pattern::escape(name);
     if escaped == name || name.parse::<Key>().is_err() {
         return Ok(None);
     }
-    if first_match(client, name).await?.is_none_or(|first| first.key != name) {
-        return Ok(None);
+    if first_match(client, name).await?.is_some_and(|first| first.key == name) {
+        return Ok(Some(escaped.parse().expect("a pattern has room for a key with every character escaped")));
     }
-    Ok(Some(escaped.parse().expect("a pattern has room for a key with every character escaped")))
+    let was_key = client.past(name, &[]).await.is_ok_and(|past| !past.writes.is_empty());
+    if was_key && !list(client, name).await?.is_empty() {
+        let message =
+            format!("{} was the name of a key, and as a pattern it matches others", printable(name));
+        return Err(Failure::new(Kind::Refused, message)
+            .because("nothing was deleted")
+            .hint(format!("chinwag history {} --clear    makes it a pattern again", text::argument(name))));
+    }
+    Ok(None)
 }
 
 async fn list(client: &Client, pattern: &str) -> Result<Vec<KeyRow>, Failure> {
