@@ -93,13 +93,7 @@ impl GetArgs {
         let cells = cells.map_err(|failure| with_key_hint(failure, "chinwag keys"))?;
         let rendered = format.render(&cells, "")?;
         document::note_conflicts(context, &cells)?;
-        match output {
-            Some(path) => {
-                let wrote = document::describe_write(path, rendered.as_bytes(), &cells);
-                update_file(context, path, rendered.as_bytes(), &wrote)?;
-            }
-            None => document::print(context, &rendered)?,
-        }
+        output_document(context, output, &rendered, &cells)?;
         Ok(Exit::Yes)
     }
 
@@ -143,6 +137,22 @@ fn write_to(context: &mut Context, cell: &Cell, path: &Path) -> Result<(), Abort
         note_versions(context, "get", &key_arguments(&cell.key, &cell.field), siblings.len())?;
     }
     update_file(context, path, value, &describe_write(path, cell))
+}
+
+/// Writes the `rendered` document of `cells` to the file `output`, or prints it.
+pub(super) fn output_document(
+    context: &mut Context,
+    output: Option<&Path>,
+    rendered: &str,
+    cells: &[Cell],
+) -> Result<(), Abort> {
+    match output.filter(|path| *path != Path::new("-")) {
+        Some(path) => {
+            let wrote = document::describe_write(path, rendered.as_bytes(), cells);
+            update_file(context, path, rendered.as_bytes(), &wrote)
+        }
+        None => Ok(document::print(context, rendered)?),
+    }
 }
 
 /// Prints `wrote` as a note, unless the file had these bytes.

@@ -1,5 +1,6 @@
 use super::after::AfterArgs;
 use super::document::{self, Format};
+use super::get::output_document;
 use super::pattern::PatternArg;
 use crate::context::Context;
 use crate::exit::Abort;
@@ -11,6 +12,7 @@ use chinwag_api::{
     Cell, Cells, CellsQuery, Client, Content, Exit, Failure, KeyRow, Keys, KeysQuery, Sibling,
 };
 use chinwag_base::key::printable;
+use std::path::{Path, PathBuf};
 
 /// The widest that the column of keys gets. A longer key overflows it.
 const KEY_WIDTH_MAX: usize = 40;
@@ -22,7 +24,7 @@ const KEY_WIDTH_MAX: usize = 40;
   chinwag keys -l cfg/  # all keys below cfg/, with their values
   chinwag keys '*/port'
   chinwag keys cfg/ --format json | jq .port
-  chinwag keys cfg/ --format env > app.env")]
+  chinwag keys cfg/ --format env -o app.env")]
 pub(crate) struct KeysArgs {
     #[command(flatten)]
     pattern: PatternArg,
@@ -44,6 +46,11 @@ pub(crate) struct KeysArgs {
     /// pattern matches no key.
     #[arg(long, value_enum, ignore_case = true, conflicts_with_all = ["long", "conflicts", "limit", "json"])]
     format: Option<Format>,
+    /// Write the document to this file, atomically; after a refusal, or without a key, it is unchanged
+    ///
+    /// A new file gets the mode 600, so only you can read it. An existing file keeps its mode.
+    #[arg(short, long, value_name = "FILE", requires = "format")]
+    output: Option<PathBuf>,
     #[command(flatten)]
     after: AfterArgs,
 }
@@ -57,7 +64,7 @@ impl KeysArgs {
 
         if let Some(format) = self.format {
             let query = CellsQuery { pattern, token, timeout_ms, ..CellsQuery::default() };
-            return print_document(context, &client, query, format).await;
+            return print_document(context, &client, query, format, self.output.as_deref()).await;
         }
         if self.long {
             let query =
@@ -119,15 +126,19 @@ async fn print_document(
     client: &Client,
     query: CellsQuery,
     format: Format,
+    output: Option<&Path>,
 ) -> Result<Exit, Abort> {
     let pattern = query.pattern.clone();
     let cells = document::read_matching(client, query).await?;
     let text = format.render(&cells, &document::prefix_of(pattern.as_deref()))?;
     document::note_conflicts(context, &cells)?;
-    document::print(context, &text)?;
 
     // A program must not start without its settings because of a mistyped pattern.
-    if cells.is_empty() && pattern.is_some() {
+    let is_unmatched = cells.is_empty() && pattern.is_some();
+    if !is_unmatched || output.is_none() {
+        output_document(context, output, &text, &cells)?;
+    }
+    if is_unmatched {
         context.out.note(&document::no_match_message(pattern.as_deref()))?;
         return Ok(Exit::No);
     }

@@ -110,3 +110,18 @@ async fn a_file_that_is_mounted_by_itself_is_written_in_place() {
     let kept = "grep -q longer ada/.config.toml.*~ && grep -q longer .f.*~";
     run(&env, &["sh"], kept).await;
 }
+
+#[tokio::test]
+async fn a_document_of_keys_is_private_and_stays_after_a_refusal() {
+    let env = TestEnv::new();
+    let ada = env.start_founder("ada").await;
+    let file = env.path().join("app.env");
+    ada.write(vec![chinwag_harness::set("cfg/password", "hunter2")]).await.unwrap();
+    env.run("keys cfg/ --format env -o app.env").await.exits(0);
+    assert_eq!(std::os::unix::fs::MetadataExt::mode(&file.metadata().unwrap()) & 0o777, 0o600);
+
+    ada.write(vec![chinwag_harness::set("cfg/path", "/tmp")]).await.unwrap();
+    env.run("keys cfg/ --format env -o app.env").await.exits(1).assert_stderr("cfg/path");
+    env.run("keys mistyped/ --format env -o app.env").await.exits(1);
+    assert_eq!(std::fs::read_to_string(file).unwrap(), "PASSWORD=\"hunter2\"\n");
+}
