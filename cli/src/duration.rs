@@ -103,7 +103,9 @@ fn with_date(now: &ZonedDateTime, text: &str) -> Option<String> {
         let date = if time <= now.time() { today } else { yesterday };
         return Some(format!("{date} {time}"));
     }
-    let (day, time) = text.split_at(text.find(' ').unwrap_or(text.len()));
+    // A weekday may have a T too, but no dash.
+    let separators: &[char] = if text.contains('-') { &[' ', 'T', 't'] } else { &[' '] };
+    let (day, time) = text.split_once(separators).unwrap_or((text, ""));
     let date = named_day(today, day).map_or_else(|| day.to_owned(), |date| date.to_string());
     Some(if time.is_empty() { date } else { format!("{date} {}", with_leading_zero(time.trim())) })
 }
@@ -257,6 +259,7 @@ mod tests {
             ("thursday", "23 23:00"),
             ("2026-12-24 18:00", "24 17:00"),
             ("2026-12-24 9:00", "24 08:00"),
+            ("2026-12-24T9:00", "24 08:00"),
             ("2026-12-24 9:00:30", "24 08:00"),
             ("9:30:00", "31 08:30"),
             ("1.5D", "29 21:00"),

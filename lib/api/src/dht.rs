@@ -328,7 +328,11 @@ pub struct DhtRecordsQuery {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub contains: Option<String>,
     /// Only records of this type.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(
+        default,
+        deserialize_with = "crate::paths::optional_word",
+        skip_serializing_if = "Option::is_none"
+    )]
     pub kind: Option<DhtKind>,
     /// The page size, capped at [`DHT_PAGE_MAX`].
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -62,7 +62,11 @@ pub struct WatchQuery {
 #[serde(deny_unknown_fields)]
 pub struct EventsQuery {
     /// The lowest level to send; all levels if absent.
-    #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "crate::paths::word")]
+    #[serde(
+        default,
+        skip_serializing_if = "Option::is_none",
+        deserialize_with = "crate::paths::optional_word"
+    )]
     pub level: Option<Level>,
     /// First send the stored events since this time, by the daemon's clock.
     /// No past events are sent if absent.

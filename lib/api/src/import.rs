@@ -15,12 +15,14 @@ pub struct ImportQuery {
     /// Read this snapshot of the daemon instead of a body: `latest`, `yesterday`, or the start of its name.
     pub snapshot: Option<String>,
     /// The body is a document in this format. It is never guessed.
+    #[serde(deserialize_with = "crate::paths::optional_word")]
     pub format: Option<ImportFormat>,
     /// Write a document's names below this prefix, whose final slash is optional.
     pub prefix: Option<String>,
     /// Import only the keys that match one of these patterns, which are separated by newlines.
     pub pattern: Option<String>,
     /// What to do with a key that exists.
+    #[serde(deserialize_with = "crate::paths::word")]
     pub existing: Existing,
     /// Accept an export with missing lines.
     #[serde(deserialize_with = "crate::paths::flag", skip_serializing_if = "Not::not")]

@@ -210,10 +210,20 @@ pub(crate) fn flag<'de, D: Deserializer<'de>>(d: D) -> Result<bool, D::Error> {
     parse_flag(&String::deserialize(d)?).map_err(serde::de::Error::custom)
 }
 
-/// For serde's `deserialize_with`: an optional parameter that names a variant of `T`, in any letter case.
-pub(crate) fn word<'de, D: Deserializer<'de>, T: Deserialize<'de>>(d: D) -> Result<Option<T>, D::Error> {
-    let Some(word) = Option::<String>::deserialize(d)? else { return Ok(None) };
-    T::deserialize(serde::de::value::StringDeserializer::new(word.to_ascii_lowercase())).map(Some)
+/// For serde's `deserialize_with`: a parameter that names a variant of `T`, in any letter case.
+pub(crate) fn word<'de, D: Deserializer<'de>, T: Deserialize<'de>>(d: D) -> Result<T, D::Error> {
+    variant_named(&String::deserialize(d)?)
+}
+
+/// Like [`word`], for an optional parameter.
+pub(crate) fn optional_word<'de, D: Deserializer<'de>, T: Deserialize<'de>>(
+    d: D,
+) -> Result<Option<T>, D::Error> {
+    Option::<String>::deserialize(d)?.as_deref().map(variant_named).transpose()
+}
+
+fn variant_named<'de, T: Deserialize<'de>, E: serde::de::Error>(word: &str) -> Result<T, E> {
+    T::deserialize(serde::de::value::StringDeserializer::new(word.to_ascii_lowercase()))
 }
 
 #[cfg(test)]
@@ -234,6 +244,15 @@ mod tests {
         for bad in ["%", "%2", "%zz", "%ff"] {
             assert_eq!(unescape(bad), None, "{bad}");
         }
+    }
+
+    #[test]
+    fn the_words_of_a_query_may_have_any_letter_case() {
+        let import: crate::ImportQuery =
+            serde_json::from_str(r#"{"existing":"SKIP","format":"Env"}"#).unwrap();
+        assert_eq!((import.existing, import.format), (crate::Existing::Skip, Some(crate::ImportFormat::Env)));
+        let records: crate::DhtRecordsQuery = serde_json::from_str(r#"{"kind":"BLOB"}"#).unwrap();
+        assert_eq!(records.kind, Some(crate::DhtKind::Blob));
     }
 
     #[test]

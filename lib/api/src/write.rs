@@ -363,11 +363,13 @@ impl FromStr for Condition {
     fn from_str(text: &str) -> Result<Self, String> {
         match text.split_once('=') {
             None if text.eq_ignore_ascii_case("absent") => Ok(Condition::Absent),
-            Some(("value", value)) => Ok(Condition::Value(value.into())),
-            Some(("version", version)) => version.parse().map(Condition::Version).map_err(|_| {
-                "a version has 32 hexadecimal digits: it is the field `version` of `chinwag get --json`"
-                    .into()
-            }),
+            Some((name, value)) if name.eq_ignore_ascii_case("value") => Ok(Condition::Value(value.into())),
+            Some((name, version)) if name.eq_ignore_ascii_case("version") => {
+                version.parse().map(Condition::Version).map_err(|_| {
+                    "a version has 32 hexadecimal digits: it is the field `version` of `chinwag get --json`"
+                        .into()
+                })
+            }
             _ => Err("expected absent, value=TEXT or version=VERSION".into()),
         }
     }
@@ -677,6 +679,7 @@ mod tests {
 
         let typed = |text: &str| text.parse::<Condition>();
         assert_eq!(typed("absent"), Ok(Condition::Absent));
+        assert_eq!(typed("VALUE=V"), Ok(Condition::Value("V".into())));
         assert_eq!(typed("value="), Ok(Condition::Value("".into())));
         assert_eq!(typed("value=a=b"), Ok(Condition::Value("a=b".into())));
         assert_eq!(typed(&format!("version={version}")), Ok(Condition::Version(version.parse().unwrap())));
