@@ -10,7 +10,7 @@ permissions:
   contents: read
 env:
   # Each release of Rust brings new lints, and warnings are errors here. Raise this in a commit that fixes them.
-  # release.yml reads the next line, to build its archives with the same Rust.
+  # long.yml and release.yml read the next line, to use the same Rust.
   RUST_VERSION: 1.95.0
 jobs:
   gate:

@@ -28,7 +28,11 @@ jobs:
     timeout-minutes: 60
     steps:
       - uses: actions/checkout@v4
-      - run: rustup toolchain install stable --profile minimal --no-self-update
+      - name: Install the Rust that the gate tests
+        run: |
+          version=$(sed -n 's/^  RUST_VERSION: //p' .github/workflows/ci.yml)
+          rustup toolchain install "${version:?}" --profile minimal --no-self-update
+          rustup default "$version"
       - uses: taiki-e/install-action@v2
         with: { tool: cargo-nextest }
       - name: Allow user namespaces without root, which a test needs
@@ -43,5 +47,9 @@ jobs:
       - uses: actions/checkout@v4
         # With the whole history, because the script builds an earlier commit.
         with: { fetch-depth: 0 }
-      - run: rustup toolchain install stable --profile minimal --no-self-update
+      - name: Install the Rust that the gate tests
+        run: |
+          version=$(sed -n 's/^  RUST_VERSION: //p' .github/workflows/ci.yml)
+          rustup toolchain install "${version:?}" --profile minimal --no-self-update
+          rustup default "$version"
       - run: .ci/upgrade
