@@ -261,3 +261,31 @@ async fn a_user_who_exchanges_each_name_steers_no_command_of_root() {
         commands.iter().filter_map(|(line, names)| machine.attack(line, names, &ALL_DECOYS, 200)).collect();
     assert!(harms.is_empty(), "{harms:#?}");
 }
+
+#[tokio::test]
+async fn root_uses_no_hard_link_of_another_user_where_the_system_allows_such_links() {
+    if !can_run("unshare --mount true") {
+        return;
+    }
+    let env = TestEnv::new();
+    let ada = env.start_founder("ada").await;
+    ada.write(vec![set("key", "value")]).await.unwrap();
+    let at = |name: &str| env.path().join(name);
+    fs::write(at("off"), "0\n").unwrap();
+    fs::write(at("vault"), "secret").unwrap();
+    fs::create_dir(at("home")).unwrap();
+    fs::hard_link(at("vault"), at("home/link")).unwrap();
+    chown(at("home"), Some(USER), None).unwrap();
+
+    for command in ["file put home", "file put home/link", "get key -o home/link"] {
+        // Only this command sees the setting of macOS.
+        let script = format!("mount --bind off /proc/sys/fs/protected_hardlinks && chinwag {command}");
+        let output = super::repeated_puts::shell(&env, &format!("unshare --mount sh -c '{script}'")).await;
+        assert!(
+            output.code != 0 && output.err.contains("root follows no hard link"),
+            "{command}: {output:?}"
+        );
+    }
+    assert_eq!(fs::read_to_string(at("vault")).unwrap(), "secret");
+    assert!(ada.client.files(&Default::default()).await.unwrap().files.is_empty());
+}
