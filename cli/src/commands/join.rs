@@ -7,7 +7,7 @@ use crate::daemon::{self, DaemonArgs, SettingFlags};
 use crate::exit::Abort;
 use crate::render::text;
 use crate::{namesakes, progress, start};
-use chinwag_api::{Client, Exit, Failure, JoinReply, JoinRequest, Status, Unsent};
+use chinwag_api::{Client, Exit, Failure, JoinReply, JoinRequest, Status, Unsent, UnsentDeletion};
 use chinwag_base::key::printable;
 use indicatif::ProgressBar;
 use std::path::PathBuf;
@@ -129,9 +129,10 @@ fn print_left_behind(context: &mut Context, reply: &JoinReply) -> Result<(), Abo
     print_unsent(context, &reply.unsent)?;
     print_set_aside(context, &reply.set_aside)?;
     if !reply.unsent_deletions.is_empty() {
-        let keys = text::names(&reply.unsent_deletions);
+        let deletions = reply.unsent_deletions.iter().map(UnsentDeletion::parts);
+        let names = text::names(&Vec::from_iter(deletions.map(|(of, name)| format!("{of} {name}"))));
         context.out.note(&format!(
-            "This machine had deleted these keys or parts of them, and the overlay still has them: {keys}"
+            "These deletions of this machine have reached no member, and are undone: {names}"
         ))?;
     }
     for (name, hash) in &reply.unsent_files {
@@ -146,7 +147,8 @@ fn print_left_behind(context: &mut Context, reply: &JoinReply) -> Result<(), Abo
         context.out.note(&format!("These DHT records of this machine are left behind: {records}"))?;
     }
     if let Some(file) = &reply.unsent_records_file {
-        context.out.note(&format!("Their values are in {}", file.display()))?;
+        let put = context.out.localize_hint("chinwag dht put KEY VALUE");
+        context.out.note(&format!("Their values are in {}. To keep one:\n  {put}", file.display()))?;
     }
     Ok(())
 }

@@ -173,7 +173,7 @@ pub use loss::{AcceptLossQuery, LossAccepted, SavedFile};
 pub use member::{FormerMember, Member, MemberState, Members, MembersQuery, RemovalReason, Via};
 pub use overlay::{
     ConnectReply, ConnectRequest, InitReply, InitRequest, InviteReply, InviteRequest, Inviter, JoinReply,
-    JoinRequest, Overlay, StopReply, StopRequest, Unsent, UnsentOrigin,
+    JoinRequest, Overlay, StopReply, StopRequest, Unsent, UnsentDeletion, UnsentOrigin,
 };
 pub use past::{FileChange, KeyChange, KeyChanges, KeyChangesQuery, Past, PastCleared, PastWrite};
 pub use reach::{Reach, ReachAnswer, ReachFailure, ReachMember, UnreachableMember};

@@ -125,9 +125,9 @@ pub struct JoinReply {
     /// The files with keys from before an `init` or `join`, until they are imported or deleted.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unsent: Vec<Unsent>,
-    /// The keys that an earlier membership has deleted, wholly or in part, and that the overlay still has.
+    /// What an earlier membership has deleted, and the overlay still has.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub unsent_deletions: Vec<String>,
+    pub unsent_deletions: Vec<UnsentDeletion>,
     /// The files of an earlier membership that the overlay lacks: their hashes, by name.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub unsent_files: BTreeMap<String, BlobHash>,
@@ -152,6 +152,29 @@ pub struct Unsent {
     pub file: String,
     /// Why the keys were saved.
     pub origin: UnsentOrigin,
+}
+
+/// A deletion from before a join that has reached no member.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum UnsentDeletion {
+    /// Of this key, or of some of its elements or fields.
+    Key(String),
+    /// Of the file with this name.
+    File(String),
+    /// Of the DHT record with this key.
+    Record(String),
+}
+
+impl UnsentDeletion {
+    /// The word for what was deleted, and its name.
+    pub fn parts(&self) -> (&'static str, &str) {
+        match self {
+            UnsentDeletion::Key(key) => ("key", key),
+            UnsentDeletion::File(name) => ("file", name),
+            UnsentDeletion::Record(key) => ("record", key),
+        }
+    }
 }
 
 /// The source of the keys in a file of unsent keys.

@@ -97,6 +97,19 @@ pub fn list_unsent(replica: &Replica, known: &Clock) -> Vec<FileVersion> {
     shown(replica, PREFIX, false).into_iter().filter(is_unsent).map(StoredVersion::into_file).collect()
 }
 
+/// The names of the `present` files that the `old` replica has seen, and has removed without a replacement.
+pub fn list_removed_by(old: &Replica, present: &Replica) -> BTreeSet<FileName> {
+    let was_seen =
+        |version: &StoredVersion| present.writes_in(version.key()).all(|dot| old.clock().covers(dot));
+    let seen =
+        shown(present, PREFIX, false).into_iter().filter(was_seen).map(|version| version.into_file().name);
+    let mut names = BTreeSet::from_iter(seen);
+    for kept in list_stored(old, false) {
+        names.remove(&kept.name);
+    }
+    names
+}
+
 /// The named files in the `saved` state of a damaged store that the overlay lacks, by name and the newest
 /// first. A file whose content was put again is not among them.
 pub fn list_lost(saved: &Replica, present: &Replica) -> Vec<FileVersion> {

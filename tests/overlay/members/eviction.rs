@@ -303,10 +303,15 @@ async fn a_rejoining_machine_takes_the_overlays_state_and_saves_its_unsent_write
     let env = TestEnv::new();
     let [mut alpha, mut beta] = env.overlay(["alpha", "beta"]).await;
     beta.write_everywhere(vec![set("sent", "1"), set("kept", "good"), set("changed", "1")]).await;
+    std::fs::write(env.path().join("note"), "text").unwrap();
+    let puts =
+        ["file put note", "file put note --as purged", "file put note --as stays", "dht put old 1", "wait"];
+    env.run_all("beta", &puts).await;
     alpha.kill_9();
     beta.write(vec![set("unsent", "2"), del("kept"), set("changed", "2")]).await.unwrap();
     env.wait_for_output("-n beta members", "down").await;
-    env.run("-n beta dht put motto onwards").await.exits(0);
+    env.run_all("beta", &["dht put motto onwards", "dht del old", "file rm note", "file rm purged --purge"])
+        .await;
     beta.kill_9();
     alpha.restart().await;
     alpha.client.evict(&evict_request("beta")).await.unwrap();
@@ -316,7 +321,9 @@ async fn a_rejoining_machine_takes_the_overlays_state_and_saves_its_unsent_write
     let joined = env.cli(["-n", "beta", "--json", "join", invite["token"].as_str().unwrap()]).await;
     let joined = joined.exits(0).json();
     let unsent = joined["unsent"][0].clone();
-    assert_eq!(joined["unsent_deletions"], serde_json::json!(["kept"]));
+    let deletions =
+        serde_json::json!([{"key": "kept"}, {"file": "note"}, {"file": "purged"}, {"record": "old"}]);
+    assert_eq!(joined["unsent_deletions"], deletions);
     let records = std::fs::read_to_string(joined["unsent_records_file"].as_str().unwrap()).unwrap();
     assert!(records.contains(r#""key":"motto""#) && records.contains("onwards"), "{records}");
     wait_converged(&[&alpha, &beta]).await;

@@ -437,8 +437,8 @@ events! {
     };
     /// The `--on-member` command failed, with the first line of its standard error.
     HookFailed = "hook.failed", Daemon, Warn, Redacted { private of: String, private why: String };
-    /// The command is too slow, so it skips an event, and `suppressed` more. It still gets the latest of each
-    /// member.
+    /// The command is too slow, so it skips an event, and `suppressed` more. It still gets each member's
+    /// latest event of each kind.
     HookDropped = "hook.dropped", Daemon, Warn, Redacted;
     /// A file has a name here; `from` another member if it was put there.
     FilePut = "file.put", Dht, Info, Shared [LoggedByAuthor] {
@@ -770,9 +770,12 @@ events! {
     };
     /// The same for a record of the DHT; the first 100 are logged.
     RecordUnsent = "record.unsent", Dht, Warn, Redacted { private key: String [Subject, Keys] };
-    /// At a join: this machine had deleted this key or a part of it, and the overlay still has that; the first
-    /// 100 are logged.
-    DeletionUnsent = "deletion.unsent", Gossip, Warn, Redacted { private key: String [Subject, Keys] };
+    /// At a join: this machine had deleted this key, file or record, or a part of the key, and the overlay
+    /// still has that; the first 100 are logged.
+    DeletionUnsent = "deletion.unsent", Gossip, Warn, Redacted {
+        private name: String [Subject, Keys],
+        private of: String,
+    };
     /// A client's request, and the status of its reply.
     ApiCall = "api.call", Daemon, Debug, Private { private call: String, private status: u16 };
     /// A client's connection ended before its reply did.

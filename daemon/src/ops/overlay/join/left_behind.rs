@@ -8,11 +8,11 @@ use crate::events::LogEvent;
 use crate::ops::dht::request::{ask_owners, record_name};
 use crate::ops::keys::reader;
 use chinwag_api::convert::content;
-use chinwag_api::{BlobHash, Cell, Failure};
+use chinwag_api::{BlobHash, Cell, Failure, UnsentDeletion};
 use chinwag_base::{Key, ReservedPrefix, WallTime};
 use chinwag_crdt::{Clock, Dot, Replica};
-use chinwag_dht::{IndexEntry, Outcome, RecordOp};
-use chinwag_node::files::list_unsent;
+use chinwag_dht::{IndexEntry, Outcome, Record, RecordOp};
+use chinwag_node::files::{list_removed_by, list_unsent};
 use chinwag_os::clock;
 use chinwag_store::{DataDir, StoreError};
 use std::collections::{BTreeMap, BTreeSet};
@@ -29,8 +29,7 @@ const LOGGED_MAX: usize = 100;
 const STEP_KEYS_MAX: usize = 1_024;
 
 pub(crate) struct LeftBehind {
-    /// The keys that the overlay still has, or has more of, than this machine had left.
-    pub(super) deletions: Vec<String>,
+    pub(super) deletions: Vec<UnsentDeletion>,
     pub(super) files: BTreeMap<String, BlobHash>,
     pub(super) records: Vec<String>,
     /// The export with the values of the records, if any has one.
@@ -53,12 +52,15 @@ pub(crate) async fn find_left_behind(state: &Arc<State>) -> Result<LeftBehind, F
         }
         deletions.extend(find_unsent_deletions(&engine, old, &known).await?);
     }
-    for key in deletions.iter().take(LOGGED_MAX) {
-        events.emit(LogEvent::DeletionUnsent { key: key.clone() });
-    }
 
     let old_records = on_disk(state, DataDir::read_old_records).await.unwrap_or_default();
-    let entries = find_unsent_records(&engine, old_records).await;
+    let (tombstones, entries): (Vec<_>, Vec<_>) =
+        find_unsent_records(&engine, old_records).await.into_iter().partition(IndexEntry::is_tombstone);
+    deletions.extend(tombstones.iter().map(|entry| UnsentDeletion::Record(record_name(&entry.key))));
+    for (of, name) in deletions.iter().take(LOGGED_MAX).map(UnsentDeletion::parts) {
+        events.emit(LogEvent::DeletionUnsent { name: name.to_owned(), of: of.to_owned() });
+    }
+
     let records: Vec<String> = entries.iter().map(|entry| record_name(&entry.key)).collect();
     for key in records.iter().take(LOGGED_MAX) {
         events.emit(LogEvent::RecordUnsent { key: key.clone() });
@@ -81,18 +83,22 @@ async fn on_disk<T: Send + 'static>(
     result.inspect_err(log).ok()
 }
 
-/// The overlay's keys from which the `old` replica has removed something. Its clock `known` lacks those writes.
+/// The overlay's files and keys that the `old` replica has removed, with writes that the overlay's clock
+/// `known` lacks.
 async fn find_unsent_deletions(
     engine: &Engine,
     old: Replica,
     known: &Arc<Clock>,
-) -> Result<Vec<String>, Failure> {
+) -> Result<Vec<UnsentDeletion>, Failure> {
     // An incomplete replica lacks keys that it has never deleted.
     if known.contains_all(old.clock()) || !old.integrity().may_read_all() {
         return Ok(Vec::new());
     }
     let old = Arc::new(old);
-    let mut deletions = Vec::new();
+    let earlier = old.clone();
+    let files = engine.query(move |node, _, _| list_removed_by(&earlier, reader::unchecked(node))).await?;
+    let mut deletions = Vec::from_iter(files.into_iter().map(|name| UnsentDeletion::File(name.into())));
+
     let mut last = Some(String::new());
     while let Some(after) = last {
         let old = old.clone();
@@ -104,7 +110,7 @@ async fn find_unsent_deletions(
             (Vec::from_iter(deleted.map(Key::to_string)), keys.last().map(Key::to_string))
         });
         let (deleted, end) = step.await?;
-        deletions.extend(deleted);
+        deletions.extend(deleted.into_iter().map(UnsentDeletion::Key));
         last = end;
     }
     Ok(deletions)
@@ -119,26 +125,35 @@ fn has_unsent_deletion(old: &Replica, new: &Replica, known: &Clock, key: &Key) -
         && new.writes_in(key).any(|dot| old.clock().covers(dot) && !kept.contains(&dot))
 }
 
-/// The live records that no owner returns, without the chunks of files.
+/// The live records that no owner returns, without the chunks of files, and the tombstones of values that the
+/// owners do return.
 async fn find_unsent_records(engine: &Engine, mut entries: Vec<IndexEntry>) -> Vec<IndexEntry> {
-    entries.retain(|entry| {
-        entry.pins.is_empty() && !entry.is_tombstone() && entry.expiry().is_none_or(|end| end > clock::wall())
-    });
+    entries.retain(|entry| entry.pins.is_empty() && entry.expiry().is_none_or(|end| end > clock::wall()));
     let deadline = Instant::now() + TIMEOUT;
     let mut unsent = Vec::new();
     for entry in entries {
-        if Instant::now() >= deadline || timeout_at(deadline, owners_have(engine, &entry)).await != Ok(true) {
+        let theirs = match Instant::now() < deadline {
+            true => timeout_at(deadline, read_record(engine, &entry)).await.unwrap_or_default(),
+            false => None,
+        };
+        let is_unsent = match theirs.as_ref().map(|theirs| theirs.content.cell().zip(entry.cell())) {
+            None => !entry.is_tombstone(),
+            Some(Some((theirs, ours))) if entry.is_tombstone() => ours.includes(theirs),
+            Some(cells) => cells.is_some_and(|(theirs, ours)| !theirs.includes(ours)),
+        };
+        if is_unsent {
             unsent.push(entry);
         }
     }
     unsent
 }
 
-async fn owners_have(engine: &Engine, entry: &IndexEntry) -> bool {
+async fn read_record(engine: &Engine, entry: &IndexEntry) -> Option<Record> {
     let get = RecordOp::Get { key: entry.key.clone(), quorum: None };
-    let replies = ask_owners(engine, get, entry.key.clone(), None).await;
-    let Ok(Ok(Outcome::Found(Some(found)))) = replies.map(|replies| replies.result) else { return false };
-    found.content.cell().zip(entry.cell()).is_none_or(|(theirs, ours)| theirs.includes(ours))
+    match ask_owners(engine, get, entry.key.clone(), None).await.ok()?.result {
+        Ok(Outcome::Found(found)) => found,
+        _ => None,
+    }
 }
 
 /// `None` for a blob, whose bytes stay on the disk.
