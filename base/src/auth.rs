@@ -6,6 +6,7 @@
 //! A [`pardon`] ends the warning about an eviction that has no effect.
 
 pub mod access_list;
+pub(crate) mod code;
 pub mod grant;
 pub mod invite;
 pub mod pardon;

@@ -23,6 +23,7 @@ pub mod member_health;
 pub mod member_state;
 pub mod name;
 pub mod pattern;
+pub mod relay;
 pub mod reserved;
 pub mod rings;
 pub mod rtt;

@@ -13,8 +13,8 @@ pub enum ReservedPrefix {
     Services,
     /// `_files/NAME/NONCE`: the versions of the shared files.
     Files,
-    /// `_chinwag/`: for the keys of later releases, because an older member replicates these keys and leaves
-    /// them alone.
+    /// `_chinwag/`: the relay servers, and the keys of later releases. An older member replicates these keys
+    /// and leaves them alone.
     Extensions,
 }
 

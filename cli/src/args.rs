@@ -62,6 +62,8 @@ pub(crate) enum Command {
     Invite(commands::invite::InviteArgs),
     Join(commands::join::JoinArgs),
     Connect(commands::connect::ConnectArgs),
+    #[command(alias = "relays")]
+    Relay(commands::relay::RelayArgs),
     Leave(commands::leave::LeaveArgs),
     Grant(commands::grant::GrantArgs),
     Evict(commands::evict::EvictArgs),
@@ -100,7 +102,7 @@ pub(crate) enum Command {
 /// A test checks that they cover [`Command`].
 const GROUPS: [(&str, &[&str]); 5] = [
     ("Keys and files", &["set", "get", "del", "keys", "watch", "history", "incr", "sadd", "srem", "file"]),
-    ("Overlay", &["init", "invite", "join", "connect", "leave", "grant", "evict"]),
+    ("Overlay", &["init", "invite", "join", "connect", "relay", "leave", "grant", "evict"]),
     ("Observe", &["status", "members", "ip", "logs", "top", "web", "wait", "explain", "doctor"]),
     ("Daemon", &["up", "down", "restart", "daemon", "autostart", "config", "lab"]),
     ("More", &["services", "dht", "data", "completions"]),

@@ -31,6 +31,7 @@ pub(crate) mod logs;
 pub(crate) mod man;
 pub(crate) mod members;
 mod pattern;
+pub(crate) mod relay;
 pub(crate) mod restart;
 pub(crate) mod sadd;
 pub(crate) mod services;

@@ -13,7 +13,8 @@ pub(crate) use chinwag_daemon::data_dir::{
 pub(crate) use chinwag_daemon::doctor::check_data_dir;
 pub(crate) use chinwag_daemon::log::stored_events;
 pub(crate) use chinwag_daemon::{
-    Background, DaemonArgs, check_supported, failure_in_log, last_failure, log_file, program, run,
+    Background, DaemonArgs, RelayArgs, check_supported, failure_in_log, last_failure, log_file, program, run,
+    serve_relay,
 };
 pub(crate) use chinwag_daemon::{snapshots, undo};
 

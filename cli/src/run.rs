@@ -66,6 +66,7 @@ pub(crate) async fn dispatch(command: Command, context: &mut Context) -> Result<
         Command::Invite(args) => args.run(context).await,
         Command::Join(args) => args.run(context).await,
         Command::Connect(args) => args.run(context).await,
+        Command::Relay(args) => args.run(context).await,
         Command::Leave(args) => args.run(context).await,
         Command::Status(args) => args.run(context).await,
         Command::Logs(args) => until_output_closed(context.out.closed(), args.run(context)).await,

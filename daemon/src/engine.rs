@@ -26,7 +26,7 @@ mod supervisor;
 pub(crate) use command::{Command, EngineError, KeyReader, ReplicaSummary, StopMode, StopReason, stopping};
 pub(crate) use deferred::DeferredAddresses;
 pub(crate) use hidden_files::HiddenFiles;
-pub(crate) use listen::{unusual_port, usual_port_hint};
+pub(crate) use listen::{addresses_to_bind, unusual_port, usual_port_hint};
 pub(crate) use recovery::{check_files, check_grant};
 pub(crate) use slots::Slots;
 pub(crate) use start::RunningDrivers;
@@ -273,7 +273,18 @@ impl Engine {
         uses: u32,
         not_after: WallTime,
     ) -> Result<bool, DiskError> {
-        self.storage.add_invite(secret, role, uses, not_after, self.authorizer.evictions()).await
+        let is_added =
+            self.storage.add_invite(secret, role, uses, not_after, self.authorizer.evictions()).await?;
+        self.publish_tickets().await;
+        Ok(is_added)
+    }
+
+    /// Passes the tickets of the stored invites to the node, for the relay servers.
+    async fn publish_tickets(&self) {
+        if let Some(tickets) = self.storage.tickets().await.filter(|tickets| !tickets.is_empty()) {
+            let input = chinwag_membership::Input::Tickets(tickets);
+            let _stopped = self.commands.send(Command::Input(input.into())).await;
+        }
     }
 
     /// Waits until the members and the access list are durable.
@@ -377,6 +388,11 @@ impl Engine {
         let sender = address.socket.ip();
         let input = chinwag_membership::Input::Discovered { sender, peer, addresses: vec![address] };
         let _full = self.send(Command::Input(input.into()));
+    }
+
+    /// Connects to the relay server through which an invite has led to a member.
+    pub(crate) fn use_invited_relay(&self, relay: chinwag_base::relay::RelayAddress) {
+        let _full = self.send(Command::Input(Input::InvitedThrough(relay)));
     }
 
     /// A snapshot of this node's listening and public addresses.

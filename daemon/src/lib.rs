@@ -24,6 +24,7 @@
 //! | `http` | the HTTP API: routes to `ops`, event streams, metrics; the server of `--http`, with its tokens, the routes for keys and Consul's API |
 //! | `handle` | starting and stopping a daemon |
 //! | `library` | the interface to `ops` for other programs: [`library::Node`] |
+//! | `relay` | a relay server: the network without a node |
 //! | `process` | the daemon as a process: signals, detaching, the service manager |
 //!
 //! # Features that span layers
@@ -33,6 +34,7 @@
 //! | admission | `chinwag_net::transport::admission`, `engine::authorizer` |
 //! | joining, and its retries | `ops::overlay::join`, `chinwag_net::transport::redeem`, `tasks::pending_join` |
 //! | discovery on a local network | `chinwag_net::mdns::discovery`, `tasks::discovery` |
+//! | relay servers | `relay`, `ops::relays`, `chinwag_node::relays`, `chinwag_membership::RelayServer`, `chinwag_net::transport::admission::guest` |
 //! | files | `ops::files`, `chinwag_store::dht::blob_files` |
 //! | services and the catalog | `tasks::services`, `ops::services` |
 //! | health | `engine::health`, `tasks::health`, `doctor` |
@@ -53,6 +55,7 @@ mod http;
 pub mod library;
 mod ops;
 mod process;
+mod relay;
 mod roster;
 mod shown_digest;
 mod tasks;
@@ -64,4 +67,4 @@ pub use data_dir::check_supported;
 pub use events::log;
 pub use ops::data::{snapshots, undo};
 pub use ops::overlay::init_overlay;
-pub use process::{Background, failure_in_log, last_failure, log_file, program, run};
+pub use process::{Background, RelayArgs, failure_in_log, last_failure, log_file, program, run, serve_relay};

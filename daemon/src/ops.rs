@@ -38,5 +38,6 @@ pub(crate) mod lab;
 pub(crate) mod members;
 pub(crate) mod monitoring;
 pub(crate) mod overlay;
+pub(crate) mod relays;
 mod secrets;
 pub(crate) mod services;

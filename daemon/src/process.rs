@@ -11,11 +11,13 @@
 //! 4 KiB. Each new call to the disk needs `spawn_blocking` (`lib/os/src/task.rs`).
 
 mod background;
+mod relay;
 mod serve;
 mod service;
 
 pub use crate::config::launch::program;
 pub use background::{Background, failure_in_log, last_failure, log_file};
+pub use relay::{RelayArgs, serve_relay};
 
 use crate::config::launch::{self, Launch};
 use crate::config::{Config, DaemonArgs};

@@ -289,6 +289,24 @@ impl Detector {
     }
 }
 
+/// Relay servers. Their links are measured, but they are never accused.
+impl Detector {
+    pub(crate) fn on_server_connected(&mut self, cx: &mut Context, server: NodeId) {
+        self.links.on_connected(server);
+        self.links.on_frame(cx, server);
+    }
+
+    pub(crate) fn on_pong(&mut self, cx: &mut Context, server: NodeId, sequence: u64) {
+        self.links.on_frame(cx, server);
+        self.links.on_ack(cx, server, sequence);
+    }
+
+    pub(crate) fn on_server_disconnected(&mut self, cx: &mut Context, server: NodeId) {
+        cx.cancel_timer(Timer::PingTimeout(server));
+        self.links.remove(&server);
+    }
+}
+
 /// Indirect probes.
 impl Detector {
     pub(crate) fn dial_probers(&self, cx: &mut Context, subject: NodeId) {

@@ -8,6 +8,7 @@
 
 use crate::detector::phi::SilenceSummary;
 use crate::view::record::RecordError;
+use chinwag_base::relay::RelayAddress;
 use chinwag_base::{Address, Digest, Generation, Incarnation, Name, NodeId, Role, Tags};
 use std::time::Duration;
 
@@ -122,6 +123,10 @@ pub enum Event {
     FrameRefused { from: NodeId, why: &'static str },
     /// This node has asked a member without a direct connection to dial it.
     HolePunchRequested { peer: NodeId },
+    /// A relay server is connected: for the first time, or after [`Event::RelayLost`].
+    RelayConnected { id: NodeId, address: RelayAddress },
+    /// A dial of a relay server has failed. Reported once, until it is connected again.
+    RelayLost { id: NodeId, address: RelayAddress },
     /// A machine on the local network has announced a peer that isn't connected. Nothing of it is verified.
     Discovered { peer: NodeId, address: Address, is_member: bool },
     /// A peer refused to admit this node.

@@ -10,7 +10,9 @@
 use crate::connect::connections::Route;
 use crate::event::Event;
 use crate::message::{Message, ReachReport};
+use crate::relay::{FromRelay, ToRelay};
 use crate::view::stored::StoredMembers;
+use chinwag_base::relay::{RelayAddress, Ticket};
 use chinwag_base::{AccessChange, Address, Lane, Moment, NodeId, RequestId, Tags};
 use core::net::IpAddr;
 use std::collections::BTreeSet;
@@ -58,6 +60,17 @@ pub enum Input {
         /// They are used only if the node isn't in the view.
         addresses: Vec<Address>,
     },
+    /// The relay servers to stay connected to, in place of the earlier ones.
+    Relays(Vec<RelayAddress>),
+    /// The tickets of this node's invites, for the relay servers.
+    Tickets(Vec<Ticket>),
+    /// A client needs the relay servers, so the unconnected ones are dialled now.
+    RelaysWanted,
+    /// The dial of [`Output::DialRelay`] has succeeded. `Route`, `ConnectionReplaced` and `Disconnected` follow
+    /// as for a member.
+    RelayConnected { relay: NodeId },
+    /// A frame from a relay server; `None` if it is no [`FromRelay`].
+    RelayMessage { from: NodeId, message: Option<FromRelay> },
     /// Our listen addresses changed.
     Addresses(Vec<Address>),
     /// Our tags changed.
@@ -192,9 +205,14 @@ pub enum Output {
     /// connection. Answered by `Connected`, or not at all.
     DialThrough {
         peer: NodeId,
-        /// Directly connected members, best first.
+        /// Directly connected members and relay servers, best first.
         relays: Vec<NodeId>,
     },
+    /// Open a direct connection to a relay server, which has no grant. Answered by `RelayConnected` or
+    /// `DialFailed`.
+    DialRelay { relay: NodeId, address: RelayAddress },
+    /// Send a frame to a connected relay server.
+    SendToRelay { relay: NodeId, message: ToRelay },
     /// Close all connections to a member that is down, is removed, or isn't needed.
     Close { peer: NodeId },
     /// Store this snapshot atomically in place of the previous one, then answer with `Stored`.

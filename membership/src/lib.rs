@@ -51,6 +51,7 @@
 //!   (`absent`), or when a client wants it. On reconnecting it learns of the verdict and refutes it.
 //! - A silent connection is replaced, or closed if only its path is cut (`recovery`).
 //! - A member behind a NAT or a cut path is reached by hole punching or through a relay (`nat`).
+//! - A relay is another member, or a [`RelayServer`] that is no member (`relay/`).
 //! - An operator's reach query asks every member which others it hears (`reach`).
 //!
 //! # Components
@@ -75,6 +76,7 @@
 //! | `Announcements` | the addresses that mDNS has found, for 20 s | `connect/announcements.rs` |
 //! | `Mesh` | connections on demand in a partial mesh | `connect/mesh.rs` |
 //! | `NatTraversal` | hole punching, the choice of relays | `connect/nat.rs` |
+//! | `RelayClient` | the dials and pings of relay servers | `relay/client.rs` |
 //! | `Recovery` | the checks of silent connections | `connect/recovery.rs` |
 //! | `ReachQueries` | the queries of `chinwag doctor --reach` | `connect/reach.rs` |
 //!
@@ -129,6 +131,7 @@ mod membership;
 mod message;
 mod priority_map;
 mod quiet;
+mod relay;
 mod timers;
 mod view;
 
@@ -149,6 +152,7 @@ pub use quiet::{
     QUIC_IDLE_TIMEOUT, QUIET_DIAL_INTERVAL, QUIET_QUIC_IDLE_TIMEOUT, QUIET_QUIC_KEEP_ALIVE,
     QUIET_VERDICT_DELAY,
 };
+pub use relay::{FromRelay, RelayServer, RelayState, RelayStatus, ServerInput, ServerOutput, ToRelay};
 pub use view::member::{Liveness, Member};
 pub use view::pool::RecordPool;
 pub use view::record::{AnnouncedState, INCARNATION_MAX, Record, RecordError, Statement};

@@ -11,6 +11,7 @@
 //! incarnation, state) that one node holds for another.
 
 mod queries;
+mod relay_servers;
 
 use crate::config::{Config, Identity};
 use crate::connect::announcements::Announcements;
@@ -32,6 +33,7 @@ use crate::evidence::Evidence;
 use crate::io::{DialFailure, DisconnectCause, Input, Output};
 use crate::message::{Ack, Hello, Message, PIGGYBACK_BYTES_MAX, Ping, Purpose, Update};
 use crate::quiet;
+use crate::relay::client::RelayClient;
 use crate::timers::Timer;
 use crate::view::access::Access;
 use crate::view::entry::Entry;
@@ -66,6 +68,7 @@ pub struct Membership {
     announcements: Announcements,
     mesh: Mesh,
     nat: NatTraversal,
+    relays: RelayClient,
     recovery: Recovery,
     reach: ReachQueries,
 }
@@ -95,6 +98,7 @@ impl Membership {
             announcements: Announcements::default(),
             mesh: Mesh::default(),
             nat: NatTraversal::default(),
+            relays: RelayClient::default(),
             recovery: Recovery::default(),
             reach: ReachQueries::default(),
         };
@@ -139,6 +143,23 @@ impl Core for Membership {
                 if cx.connections().is_stale(&peer) => {}
             Input::Message { from, message } => self.on_message(from, message),
             Input::FrameReceived { peer } => self.on_frame(peer),
+            Input::Relays(addresses) => self.relays.set_servers(cx, addresses),
+            Input::Tickets(tickets) => self.relays.set_tickets(cx, tickets),
+            Input::RelaysWanted => self.relays.dial_now(cx, view),
+            Input::RelayConnected { relay } => self.on_server_connected(relay),
+            Input::RelayMessage { from, message } => self.on_server_message(from, message),
+            Input::Disconnected { peer, .. } if cx.connections().is_server(&peer) => {
+                self.on_server_disconnected(peer);
+            }
+            Input::DialFailed { peer, .. } if self.relays.contains(&peer) => {
+                self.relays.on_dial_failed(cx, view, peer);
+            }
+            Input::Route { peer, route } if cx.connections().is_server(&peer) => {
+                cx.connections_mut().set_server(peer, route);
+            }
+            Input::ConnectionReplaced { peer } if cx.connections().is_server(&peer) => {
+                self.relays.greet(cx, view, peer);
+            }
             Input::Connected { peer } => self.on_connected(peer),
             Input::Disconnected { peer, reason } => self.on_disconnected(peer, reason),
             Input::DialFailed { peer, why } => self.on_dial_failed(peer, why),
@@ -161,6 +182,7 @@ impl Core for Membership {
             Input::NetworkChanged => {
                 self.detector.on_network_changed(cx);
                 self.nat.reset();
+                self.relays.on_network_changed(cx, view);
                 self.dialer.on_network_changed(cx, view, self.detector.links());
             }
             Input::Seed { peer, addresses } => self.dialer.add_seed(cx, view, peer, addresses),
@@ -184,6 +206,8 @@ impl Core for Membership {
             }
             Input::Tags(tags) => {
                 self.local.set_tags(cx, view, tags);
+                let is_metered = view.is_metered(&cx.me());
+                cx.connections_mut().set_servers_quiet(is_metered);
                 for peer in cx.peers() {
                     quiet::update_connection(cx, view, peer);
                 }
@@ -286,6 +310,8 @@ impl Membership {
                 self.nat.attempt(cx, view, detector.links(), peer, self.dialer.is_running(&peer));
             }
             Timer::CheckRelays => self.nat.check_relays(cx, view, detector.links()),
+            Timer::RelayServer(id) => self.relays.on_timer(cx, view, id),
+            Timer::RelaySilence(id) => self.relays.on_silence(cx, detector.links(), id),
             Timer::Push => {
                 let pending_claim = |id: &NodeId| detector.pending_claim(view, id);
                 self.broadcasts.push(cx, view, |id| detector.is_investigating(id), pending_claim);
@@ -337,6 +363,10 @@ impl Membership {
     fn apply(&mut self, effect: Effect) {
         let Membership { cx, view, detector, dialer, .. } = self;
         match effect {
+            Effect::Probe(id, _) | Effect::Ping(id) if cx.connections().is_server(&id) => {
+                let sequence = detector.on_ping_sent(cx, id);
+                self.relays.ping(cx, detector.links(), id, sequence);
+            }
             Effect::Probe(peer, purpose) if cx.is_connected(&peer) => self.ping(peer, purpose, None),
             Effect::Probe(peer, _) | Effect::Dial(peer) => dialer.dial_now(cx, view, detector.links(), peer),
             Effect::Ping(peer) => self.ping(peer, Purpose::Check, None),
@@ -388,7 +418,13 @@ impl Membership {
                 detector.on_removed(cx, id);
                 dialer.drop_plan(&id);
             }
-            Effect::OwnAccessChanged => self.local.update_grant(cx, view),
+            Effect::OwnAccessChanged => {
+                self.local.update_grant(cx, view);
+                // A node that has been readmitted was dialling the servers slowly.
+                if view.access().own_removal().is_none() {
+                    self.relays.dial_now(cx, view);
+                }
+            }
             Effect::ViewCompleted => {
                 // The stored list is still marked as partial, which would block all waits after a restart.
                 self.snapshots.on_changed(cx, true);
@@ -470,7 +506,12 @@ impl Membership {
             cx.output(Output::Close { peer });
         }
 
+        for server in Vec::from_iter(cx.connections().servers()) {
+            cx.output(Output::Close { peer: server });
+        }
+
         self.announcements.clear();
+        self.relays.on_network_changed(cx, view);
         self.dialer.on_network_changed(cx, view, self.detector.links());
     }
 

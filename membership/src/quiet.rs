@@ -91,9 +91,14 @@ pub(crate) fn next_ping(cx: &Context, view: &View, subject: &NodeId) -> Option<M
     if !view.is_metered(&cx.me()) {
         return Some(cx.now() + SILENCE_MAX);
     }
-    // The times follow from the clock, so that all subjects are pinged together and the radio wakes once.
+    Some(next_common_ping(cx))
+}
+
+/// The next of the times, [`PING_INTERVAL`] apart, at which relay servers and a metered node's subjects are
+/// pinged. They follow from the clock, so that the radio wakes once for all.
+pub(crate) fn next_common_ping(cx: &Context) -> Moment {
     let interval_ms = PING_INTERVAL.as_millis() as u64;
-    Some(Moment::from_millis((cx.now().as_millis() / interval_ms + 1) * interval_ms))
+    Moment::from_millis((cx.now().as_millis() / interval_ms + 1) * interval_ms)
 }
 
 /// The timeout of a ping to `peer`, if its round trips call for `measured`.
@@ -108,13 +113,15 @@ pub(crate) fn curve(cx: &Context, view: &View, peer: &NodeId, learned: PhiCurve)
 
 /// Whether this node leaves out a due dial of an absent member.
 ///
-/// A connected member that isn't metered keeps dialling it, and gossips its return. Without such a peer this
-/// node must dial, or a laptop that was cut off would find its overlay only after ten minutes.
+/// A connected member that isn't metered keeps dialling it, and gossips its return. And through a connected
+/// relay server the returning member dials this node. Without either this node must dial, or a laptop that was
+/// cut off would find its overlay only after ten minutes.
 pub(crate) fn spares_dial(cx: &Context, view: &View, links: &Links, absent: &NodeId) -> bool {
     let was_dialled =
         links.failed_dial(absent).is_some_and(|(at, _)| cx.now().since(*at) < QUIET_DIAL_INTERVAL);
     let can_report = |peer: NodeId| view.is_alive(&peer) && !view.is_metered(&peer);
-    view.is_metered(&cx.me()) && was_dialled && cx.connections().peers().any(can_report)
+    let has_server = cx.connections().servers().next().is_some();
+    view.is_metered(&cx.me()) && was_dialled && (has_server || cx.connections().peers().any(can_report))
 }
 
 /// The observers that ping this node across quiet links, each with the time of its last ping. They get no

@@ -43,6 +43,10 @@ pub(crate) enum Timer {
     NatTraversal(NodeId),
     /// Ping the relays in use, and replace those that fail.
     CheckRelays,
+    /// Dial this relay server, end its dial, or ping it.
+    RelayServer(NodeId),
+    /// A ping to this relay server has been unanswered for too long.
+    RelaySilence(NodeId),
     /// Gossip the queued updates about members.
     Push,
     /// Compare our member list with that of a peer whose list differs.

@@ -45,6 +45,7 @@ const LAYERS: [(&str, &[&str]); 3] = [
             "http",
             "handle",
             "library",
+            "relay",
             "process",
             "fuzzing",
         ],

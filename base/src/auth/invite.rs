@@ -7,7 +7,8 @@
 //! `cw2`, the overlay's name, and 32 characters or more in Crockford's base 32, which has no I, L, O or U.
 //! They hold a one-time secret of 80 bits, 16 bits of the overlay's id, the inviter's addresses, and a
 //! checksum of 20 bits. Case, spaces and the dashes between groups do not matter.
-//! If the inviter has a DNS name, it follows the addresses.
+//! If the inviter has a DNS name, it follows the addresses. A token that also names a relay server begins with
+//! `cw3`.
 //!
 //! The token has neither the inviter's key nor its own expiry. The inviter knows the expiry, and the secret
 //! authenticates the inviter: both sides of a join send a keyed hash over their two public keys
@@ -21,6 +22,7 @@ use crate::host::HostAddress;
 use crate::identity::{NodeId, OverlayId};
 use crate::limits::ADDRESSES_MAX;
 use crate::name::OverlayName;
+use crate::relay::RelayAddress;
 use core::net::{IpAddr, Ipv4Addr, SocketAddr};
 use data_encoding::{Encoding, Specification};
 use serde::{Deserialize, Serialize};
@@ -28,6 +30,7 @@ use std::fmt;
 use std::str::FromStr;
 
 const PREFIX: &str = "cw2";
+const PREFIX_WITH_RELAY: &str = "cw3";
 /// The command that `chinwag invite` prints before the token.
 /// People may paste the command along with the token.
 const COMMAND: &str = "chinwagjoin";
@@ -82,6 +85,11 @@ impl InviteKey {
         self.proof(b"inviter", joiner, inviter)
     }
 
+    /// The proof that a joiner shows a relay server, to be connected to the inviter. It redeems nothing.
+    pub fn relay_proof(&self) -> InviteProof {
+        InviteProof(*blake3::keyed_hash(&self.0, b"relay").as_bytes())
+    }
+
     fn proof(&self, side: &[u8], joiner: &NodeId, inviter: &NodeId) -> InviteProof {
         let text = [joiner.as_bytes(), inviter.as_bytes(), side].concat();
         InviteProof(*blake3::keyed_hash(&self.0, &text).as_bytes())
@@ -124,6 +132,8 @@ pub struct Invite {
     pub addresses: Vec<Address>,
     /// The inviter's DNS name, which the joiner resolves.
     pub host: Option<HostAddress>,
+    /// A relay server to which the inviter stays connected.
+    pub relay: Option<RelayAddress>,
 }
 
 impl Invite {
@@ -134,9 +144,9 @@ impl Invite {
     }
 
     /// The addresses at which to dial the inviter once it has `answered` at one,
-    /// which may be an address of its DNS name.
-    pub fn addresses_with(&self, answered: Address) -> Vec<Address> {
-        let new = Some(answered).filter(|address| !self.addresses.contains(address));
+    /// which may be an address of its DNS name; `None` if it has answered through the relay.
+    pub fn addresses_with(&self, answered: Option<Address>) -> Vec<Address> {
+        let new = answered.filter(|address| !self.addresses.contains(address));
         new.into_iter().chain(self.addresses.iter().copied()).collect()
     }
 }
@@ -219,7 +229,7 @@ impl Endpoints {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum InviteError {
     /// The text does not look like an invite token.
-    #[error("not an invite: a token starts with {PREFIX} and the overlay's name")]
+    #[error("not an invite: a token starts with {PREFIX} or {PREFIX_WITH_RELAY}, and the overlay's name")]
     NotAToken,
     /// The token has a format version that this build can't read.
     #[error("this invite was made by another version of chinwag, and this one cannot read it")]
@@ -235,10 +245,14 @@ impl fmt::Display for Invite {
             Payload { secret: self.secret, overlay: self.overlay, endpoints: Endpoints::of(&self.addresses) };
         // An `Option` would make every token longer.
         let mut bytes = codec::encode(&payload);
-        bytes.extend(self.host.iter().flat_map(codec::encode));
+        match &self.relay {
+            Some(relay) => codec::encode_into(&(&self.host, relay), &mut bytes),
+            None => bytes.extend(self.host.iter().flat_map(codec::encode)),
+        }
+        let prefix = if self.relay.is_some() { PREFIX_WITH_RELAY } else { PREFIX };
         let mut text = base32(&bytes);
         text.push_str(&checksum(self.overlay_name.as_str(), &text));
-        write!(f, "{PREFIX}{}", self.overlay_name)?;
+        write!(f, "{prefix}{}", self.overlay_name)?;
         text.as_bytes()
             .chunks(4)
             .try_for_each(|group| write!(f, "-{}", std::str::from_utf8(group).unwrap_or_default()))
@@ -255,7 +269,7 @@ impl FromStr for Invite {
         let text = clean_up(s);
         // Dashes are ignored, except the first, which ends the overlay's name.
         let (head, body) = text.split_once('-').unwrap_or((&text, ""));
-        let Some(name) = head.strip_prefix(PREFIX) else {
+        let Some(name) = head.strip_prefix(PREFIX).or(head.strip_prefix(PREFIX_WITH_RELAY)) else {
             return Err(if has_version(head) { InviteError::Version } else { InviteError::NotAToken });
         };
         if body.is_empty() {
@@ -274,18 +288,27 @@ impl FromStr for Invite {
         }
 
         let bytes = unbase32(text).ok_or(InviteError::Mistyped)?;
-        let with_host = || codec::decode::<TOKEN_BYTES_MAX, (Payload, HostAddress)>(&bytes);
-        let (Payload { secret, overlay, endpoints }, host) =
-            codec::decode::<TOKEN_BYTES_MAX, Payload>(&bytes)
-                .map(|payload| (payload, None))
-                .or_else(|_| with_host().map(|(payload, host)| (payload, Some(host))))
-                .map_err(|_| InviteError::Mistyped)?;
+        let (Payload { secret, overlay, endpoints }, host, relay) =
+            decode(&bytes, head.starts_with(PREFIX_WITH_RELAY)).ok_or(InviteError::Mistyped)?;
 
         // A token may list a socket twice. Merging them, as `Display` does,
         // makes the invite equal to its printed form.
         let addresses = endpoints.addresses().and_then(|listed| Endpoints::of(&listed).addresses());
-        Ok(Invite { overlay_name, overlay, secret, addresses: addresses.ok_or(InviteError::Mistyped)?, host })
+        let addresses = addresses.ok_or(InviteError::Mistyped)?;
+        Ok(Invite { overlay_name, overlay, secret, addresses, host, relay })
     }
+}
+
+fn decode(bytes: &[u8], has_relay: bool) -> Option<(Payload, Option<HostAddress>, Option<RelayAddress>)> {
+    if has_relay {
+        let (payload, host, relay) = codec::decode::<TOKEN_BYTES_MAX, _>(bytes).ok()?;
+        return Some((payload, host, Some(relay)));
+    }
+    if let Ok(payload) = codec::decode::<TOKEN_BYTES_MAX, _>(bytes) {
+        return Some((payload, None, None));
+    }
+    let (payload, host) = codec::decode::<TOKEN_BYTES_MAX, _>(bytes).ok()?;
+    Some((payload, Some(host), None))
 }
 
 /// The token in lower case, without the additions of terminals, mail programs and chats: line breaks,
@@ -350,6 +373,7 @@ mod tests {
             secret: Secret::from_bytes([5; 10]),
             addresses: parse_addresses(&["/ip4/192.168.1.20/tcp/7171", "/ip4/192.168.1.20/udp/7171/quic-v1"]),
             host: None,
+            relay: None,
         }
     }
 
@@ -359,6 +383,18 @@ mod tests {
 
     fn parse_addresses(addresses: &[&str]) -> Vec<Address> {
         addresses.iter().map(|address| address.parse().unwrap()).collect()
+    }
+
+    #[test]
+    fn a_token_with_a_relay_has_its_own_prefix() {
+        let host = Some(HostAddress { name: "ada.example.org".parse().unwrap(), port: 7171 });
+        for (relay, host) in [("203.0.113.10", None), ("relay.example.org:443", host)] {
+            let invite = Invite { relay: relay.parse().ok(), host, ..invite() };
+            let token = invite.to_string();
+            assert!(token.starts_with("cw3home-"), "{token}");
+            assert_eq!(token.parse(), Ok(invite));
+            assert_eq!(token.replacen("cw3", "cw2", 1).parse::<Invite>(), Err(InviteError::Mistyped));
+        }
     }
 
     #[test]
@@ -470,7 +506,7 @@ mod tests {
         assert_eq!("".parse::<Invite>(), Err(InviteError::NotAToken));
         assert_eq!(token.replace('-', "").parse::<Invite>(), Err(InviteError::Mistyped));
         assert_eq!("CW2".parse::<Invite>(), Err(InviteError::Mistyped));
-        assert_eq!(token.replacen("cw2", "cw3", 1).parse::<Invite>(), Err(InviteError::Version));
+        assert_eq!(token.replacen("cw2", "cw4", 1).parse::<Invite>(), Err(InviteError::Version));
         assert_eq!(token[..token.len() - 1].parse::<Invite>(), Err(InviteError::Mistyped));
         assert_eq!("cw2home-ÄÖÜÄÖÜ".parse::<Invite>(), Err(InviteError::Mistyped));
         assert_eq!(token.replacen("home", "hone", 1).parse::<Invite>(), Err(InviteError::Mistyped));

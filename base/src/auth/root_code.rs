@@ -2,7 +2,7 @@
 //!
 //! `cwroot`, then 14 groups of four characters: the secret in Crockford's base32 and a checksum.
 
-use super::invite::{CHECKSUM_CHARS, base32, checksum, normalize, unbase32};
+use super::code::{self, CodeError};
 use crate::identity::Keypair;
 use std::fmt;
 use std::str::FromStr;
@@ -26,29 +26,17 @@ pub enum RootCodeError {
 
 impl fmt::Display for RootCode {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let mut text = base32(&self.0.secret());
-        text.push_str(&checksum(PREFIX, &text));
-        f.write_str(PREFIX)?;
-        text.as_bytes()
-            .chunks(4)
-            .try_for_each(|group| write!(f, "-{}", std::str::from_utf8(group).unwrap_or_default()))
+        code::write(f, PREFIX, &self.0.secret())
     }
 }
 
 impl FromStr for RootCode {
     type Err = RootCodeError;
     fn from_str(s: &str) -> Result<Self, RootCodeError> {
-        let text: String = s.chars().filter(|c| !c.is_whitespace() && *c != '-').collect();
-        let (head, body) = text.split_at_checked(PREFIX.len()).ok_or(RootCodeError::NotACode)?;
-        if !head.eq_ignore_ascii_case(PREFIX) || !body.is_ascii() || body.len() <= CHECKSUM_CHARS {
-            return Err(RootCodeError::NotACode);
-        }
-        let body: String = body.chars().map(normalize).collect();
-        let (secret, sum) = body.split_at(body.len() - CHECKSUM_CHARS);
-        if checksum(PREFIX, secret) != sum {
-            return Err(RootCodeError::Mistyped);
-        }
-        let bytes = unbase32(secret).ok_or(RootCodeError::Mistyped)?;
+        let bytes = code::parse(PREFIX, s).map_err(|error| match error {
+            CodeError::NotACode => RootCodeError::NotACode,
+            CodeError::Mistyped => RootCodeError::Mistyped,
+        })?;
         let secret = <[u8; 32]>::try_from(bytes).map_err(|_| RootCodeError::Mistyped)?;
         Ok(RootCode(Keypair::from_secret(secret)))
     }

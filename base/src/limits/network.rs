@@ -59,6 +59,12 @@ pub const CIRCUITS_PER_QUIC_MAX: usize = 32;
 /// Circuits that each end may open on one TCP connection. Fewer, because each substream that Yamux allows
 /// lets the peer fill 256 KiB. A connection that uses half of them moves to QUIC.
 pub const CIRCUITS_PER_TCP_MAX: usize = 8;
+/// Relay servers of an overlay. Each member stays connected to all of them.
+pub const RELAYS_MAX: usize = 4;
+/// Joiners that a relay server connects to their inviters at a time. Each needs a few round trips.
+pub const GUESTS_MAX: usize = 8;
+/// Time after which a relay server ends a joiner's connection. Its bytes are bounded by `UNADMITTED_BYTES_MAX`.
+pub const GUEST_MS_MAX: u64 = 30_000;
 /// Gossip frames queued for a slow peer. When the queue is full, its oldest frame is dropped.
 pub const GOSSIP_QUEUE_FRAMES_MAX: usize = 256;
 /// Bytes of gossip frames queued for a slow peer.

@@ -134,8 +134,10 @@ impl EvictArgs {
 
     fn print_result(&self, context: &mut Context, evicted: &Evicted) -> Result<(), Abort> {
         // With --yes, no question has shown the side effects.
-        let has_side_effects =
-            !evicted.renewed.is_empty() || !evicted.unknown.is_empty() || admin_warning(evicted).is_some();
+        let has_side_effects = !evicted.relays.is_empty()
+            || !evicted.renewed.is_empty()
+            || !evicted.unknown.is_empty()
+            || admin_warning(evicted).is_some();
         if self.yes && has_side_effects {
             context.out.note(&describe_eviction(evicted, &context.out))?;
         }
@@ -188,6 +190,12 @@ fn describe_eviction(plan: &Evicted, out: &Output) -> String {
         if !names.is_empty() {
             text += &format!("\n{name} {what}: {}", text::all_names(&names));
         }
+    }
+    if !plan.relays.is_empty() {
+        let relays = text::all_names(&plan.relays);
+        let list = out.localize_hint("chinwag relay list");
+        text +=
+            &format!("\n{name} has added relays, which stay until you remove them: {relays}. Next: {list}");
     }
     for warning in plan.unknown.iter().map(|node| unknown_warning(plan, node)).chain(admin_warning(plan)) {
         text += &format!("\n{}", out.localize_hint(&warning));

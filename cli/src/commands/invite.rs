@@ -2,7 +2,7 @@ use crate::context::Context;
 use crate::duration::invite_ttl;
 use crate::exit::Abort;
 use crate::render::output::{Output, Tone};
-use chinwag_api::{Exit, Failure, InviteReply, InviteRequest, Kind, human};
+use chinwag_api::{Exit, Failure, InviteReply, InviteRequest, Kind, RelayState, human};
 use chinwag_base::Role;
 use chinwag_base::key::printable;
 use chinwag_base::limits::INVITE_USES_MAX;
@@ -87,18 +87,29 @@ impl InviteArgs {
     }
 }
 
-/// Says from where the invite can be used, unless it works everywhere.
+/// Says from where the invite can be used, unless it has a public address.
 fn print_reach(context: &mut Context, reply: &InviteReply) -> Result<(), Abort> {
-    if let Some(host) = &reply.host {
+    if let Some(relay) = &reply.relay {
+        let address = printable(&relay.address);
+        context.out.note(&match relay.state {
+            RelayState::Connected => {
+                format!("Works from anywhere through {address}, while this machine is awake.")
+            }
+            _ => format!(
+                "! The relay {address} is not connected, so the invite may not work elsewhere yet. Next: {}",
+                context.out.localize_hint("chinwag doctor")
+            ),
+        })?;
+    } else if let Some(host) = &reply.host {
         context.out.note(&format!("Works wherever {} leads to this machine.", printable(host)))?;
     } else if reply.addresses.iter().all(|a| a.is_loopback()) {
         context.out.note("This daemon listens on loopback only, so only this machine can use the invite.")?;
     } else if !reply.addresses.iter().any(|a| a.is_public()) {
-        let admin = reply.open_admins.first().map_or("an admin with a public address", String::as_str);
-        context.out.note(&format!(
-            "Works on this network only. For elsewhere, run `chinwag invite` on {}.",
-            printable(admin)
-        ))?;
+        let remedy = match reply.open_admins.first() {
+            Some(admin) => format!("run `chinwag invite` on {}", printable(admin)),
+            None => "add a relay first: `chinwag relay add HOST`".to_owned(),
+        };
+        context.out.note(&format!("Works on this network only. For elsewhere, {remedy}."))?;
     }
     Ok(())
 }

@@ -42,7 +42,7 @@ const CATCH_UP_IDLE_TIMEOUT: Duration = Duration::from_secs(3);
   chinwag join @invite.txt
   chinwag join cw2home-7QX4-M2KD-9ZTA-8FJ2-C0A8-0114-0G3B-N5WR")]
 pub(crate) struct JoinArgs {
-    /// The invite, which starts with cw2; or @FILE that has it; or - for standard input
+    /// The invite, which starts with cw2 or cw3; or @FILE that has it; or - for standard input
     #[arg(value_name = "TOKEN")]
     words: Vec<String>,
     /// The data directory of the daemon
@@ -244,7 +244,8 @@ impl TransferBar {
 fn summary(reply: &JoinReply, was_member: bool) -> String {
     let verb = if was_member { "already a member of" } else { "joined" };
     let how = if was_member { ", reconnected" } else { "" };
-    let address = reply.inviter.address.map(|a| format!(" ({})", a.socket.ip())).unwrap_or_default();
+    let place = reply.inviter.address.map(|at| at.socket.ip().to_string()).or(reply.inviter.relay.clone());
+    let address = place.map(|place| format!(" ({})", printable(&place))).unwrap_or_default();
     format!(
         "{verb} {}{how} through {}{address} in {:.1} s: {}, {}",
         reply.overlay.name,

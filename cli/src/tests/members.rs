@@ -238,6 +238,7 @@ async fn evict_names_all_invitees_and_all_members_that_are_offline_or_have_not_c
         unknown: Vec::new(),
         offline: names("offline"),
         unconfirmed: names("silent"),
+        relays: Vec::new(),
         informed: 0,
         connected: 20,
         after_ms: 1_000,

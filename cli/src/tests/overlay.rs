@@ -24,6 +24,7 @@ async fn invite_prints_a_join_command() {
         expires_in_s: 600,
         addresses: vec!["/ip4/192.168.1.20/tcp/7171".parse().unwrap()],
         open_admins: vec!["ada".into()],
+        relay: None,
         host: None,
     };
     let env = TestEnv::with_daemon(move |_| FakeResponse::ok(&reply));

@@ -80,7 +80,7 @@ fn parse_literally(filter: &str) -> Result<Targets, String> {
     })
 }
 
-pub(super) fn check(filter: &str) -> Result<String, String> {
+pub(crate) fn check(filter: &str) -> Result<String, String> {
     parse(filter).map(|_| filter.to_owned())
 }
 

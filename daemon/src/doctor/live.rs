@@ -4,6 +4,7 @@ mod hosts;
 mod mdns;
 mod members;
 mod ports;
+mod relays;
 
 use super::clocks;
 use crate::engine::problem::ProblemKind;
@@ -49,13 +50,23 @@ struct Peer {
 /// # Errors
 /// Only if the daemon is stopping or overloaded.
 pub(super) async fn examine(state: &State) -> Result<Vec<Finding>, Failure> {
-    // Concurrently, because both may wait for the network.
-    let (findings, hosts) = tokio::join!(examine_node(state), examine_hosts(state));
+    // Concurrently, because all may wait for the network.
+    let (findings, hosts, relays) =
+        tokio::join!(examine_node(state), examine_hosts(state), examine_relays(state));
     let findings = findings?;
     if findings.iter().any(is_removal) {
         return Ok(findings);
     }
-    Ok([findings, hosts?].concat())
+    Ok([findings, hosts?, relays?].concat())
+}
+
+async fn examine_relays(state: &State) -> Result<Vec<Finding>, Failure> {
+    let engine = state.engine().await?;
+    if engine.check_responsive().is_err() {
+        return Ok(Vec::new());
+    }
+    crate::ops::relays::dial(&engine).await?;
+    Ok(crate::ops::relays::examine(&engine).await?.iter().map(relays::finding).collect())
 }
 
 /// Whether `finding` says that this node is a former member.

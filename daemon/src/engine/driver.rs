@@ -23,6 +23,7 @@ use crate::watch::WatchFeed;
 use catalog::CatalogNotifier;
 use chinwag_base::DiskError;
 use chinwag_base::limits::TASK_STUCK_MS;
+use chinwag_base::relay::RelayAddress;
 use chinwag_base::{Core, Generation, Lane, Moment, NodeId, RequestId};
 use chinwag_gossip::Input as Gossip;
 use chinwag_membership::Input as Membership;
@@ -35,7 +36,7 @@ use disks::DiskEvent;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{mpsc, oneshot, watch};
 
 /// The shortest pause that counts as a stall: well above a scheduler's delay, well below a probe's timeout.
 const STALL_MIN: Duration = Duration::from_millis(100);
@@ -67,6 +68,8 @@ pub(super) struct DriverResources {
     pub(super) recorder: Recorder,
     pub(super) past: Past,
     pub(super) hidden_files: super::HiddenFiles,
+    /// Takes the list of relay servers to its file.
+    pub(super) relays_file: watch::Sender<Vec<RelayAddress>>,
     pub(super) key_reader: KeyReader,
     pub(super) events: EventSink,
     pub(super) gauges: Arc<Mutex<Gauges>>,
@@ -90,6 +93,7 @@ pub(super) async fn run(parts: DriverResources) -> (StopReason, Option<Node>) {
         recorder: parts.recorder,
         past: parts.past,
         hidden_files: parts.hidden_files,
+        relays_file: parts.relays_file,
         key_reader: parts.key_reader,
         events: parts.events,
         gauges: parts.gauges,
@@ -115,6 +119,7 @@ struct Driver {
     recorder: Recorder,
     past: Past,
     hidden_files: super::HiddenFiles,
+    relays_file: watch::Sender<Vec<RelayAddress>>,
     key_reader: KeyReader,
     events: EventSink,
     gauges: Arc<Mutex<Gauges>>,
@@ -267,6 +272,7 @@ impl Driver {
             self.handle(now, ping);
         }
         self.connections.update_quiet_peers(self.node.membership());
+        self.connections.forget_removed_relays(self.node.membership());
 
         // A member's addresses can change without an event.
         self.connections.mark_contacts_stale();
@@ -435,6 +441,12 @@ impl Driver {
             lock(&self.gauges).refused_versions.insert(peer, versions);
         }
 
+        if let NetEvent::DialFailed { peer, why } = &event
+            && self.node.membership().is_relay(peer)
+        {
+            self.reporter.set_relay_failure(why.describe_for_relay());
+        }
+
         let affects_addresses = matches!(
             event,
             NetEvent::Connected { .. }
@@ -561,6 +573,16 @@ impl Driver {
                 if let Some(network) = self.connections.network() {
                     network.dial_through(peer, relays);
                 }
+            }
+            Output::DialRelay { relay, address } => {
+                if let Some(network) = self.connections.network() {
+                    network.dial_relay(relay, address);
+                }
+            }
+            Output::StoreRelays(relays) => {
+                self.relays_file.send_replace(relays);
+                // An invite names a relay server.
+                self.connections.renew_invite_file();
             }
             Output::Close { peer } => {
                 if let Some(network) = self.connections.network() {

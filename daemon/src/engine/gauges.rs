@@ -2,7 +2,7 @@
 
 use super::problem::Problem;
 use chinwag_base::{DiskError, DiskErrorKind, Moment, NodeId};
-use chinwag_net::transport::Path;
+use chinwag_net::transport::{DialFailure, Path};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -37,6 +37,8 @@ pub(crate) struct Gauges {
     pub(crate) rates: Option<Rates>,
     /// The route and address of each peer's connection.
     pub(crate) connections: BTreeMap<NodeId, Path>,
+    /// For each relay server in use, its connection or the failure of its last dial.
+    pub(crate) relays: BTreeMap<NodeId, Result<Path, DialFailure>>,
     /// Anti-entropy exchanges that timed out on the present connection since the last complete one, by peer.
     /// Bounded by the number of members.
     pub(crate) stuck_exchanges: BTreeMap<NodeId, u32>,

@@ -203,7 +203,7 @@ fn is_optional(config: &Config, address: Address) -> bool {
 
 /// Returns the addresses to bind for one `--listen`: TCP and QUIC on the same port,
 /// unless a multiaddr names one transport.
-pub(super) fn addresses_to_bind(listen: Listen) -> Vec<Address> {
+pub(crate) fn addresses_to_bind(listen: Listen) -> Vec<Address> {
     match listen {
         Listen::Socket(mut socket) => {
             if socket.port() == 0 {

@@ -17,7 +17,8 @@ use crate::roster::join_time::JoinTime;
 use crate::roster::timeline::Recorder;
 use chinwag_api::{Failure, Kind};
 use chinwag_base::limits::API_QUEUE_MAX;
-use chinwag_base::{Address, DiskError, Generation, Grant, Keypair};
+use chinwag_base::relay::RelayAddress;
+use chinwag_base::{Address, DiskError, Generation, Grant, Keypair, OverlayId};
 use chinwag_crdt::Verifier;
 use chinwag_gossip::Gossip;
 use chinwag_membership::StoredMembers;
@@ -26,7 +27,7 @@ use chinwag_net::transport::{Inbox, Network};
 use chinwag_node::{Identity, Node, Recovered};
 use chinwag_os::task::spawn_blocking;
 use chinwag_os::{Progress, clock, lock};
-use chinwag_store::{Credentials, DataFile, Loader, Past, Storage};
+use chinwag_store::{Credentials, DataDir, DataFile, Loader, Past, Storage};
 use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 use tokio::sync::{mpsc, oneshot, watch};
@@ -76,6 +77,7 @@ impl Engine {
             engine.stop(StopMode::Stop).await;
             return Err(failure);
         }
+        engine.publish_tickets().await;
         Ok(engine)
     }
 
@@ -274,6 +276,12 @@ impl<'a> Startup<'a> {
         tasks.spawn("past", past.clone().persist());
         let hidden_files = HiddenFiles::open(data_dir, credentials.as_ref());
 
+        let relays_file = watch::Sender::default();
+        if let Some(credentials) = &credentials {
+            let dir = DataDir::unlocked(data_dir.path());
+            tasks.spawn("relays-file", save_relays(dir, credentials.overlay(), relays_file.subscribe()));
+        }
+
         let driver_progress = Progress::default();
         let resources = DriverResources {
             node,
@@ -293,6 +301,7 @@ impl<'a> Startup<'a> {
             recorder: Recorder::new(state.timeline().clone(), clock::now()),
             past: past.clone(),
             hidden_files: hidden_files.clone(),
+            relays_file,
             events: state.events().clone(),
             gauges: gauges.clone(),
             services: state.services().clone(),
@@ -325,6 +334,18 @@ impl<'a> Startup<'a> {
             threads: Mutex::new(stores.threads),
             kad_gateway: sockets.gateway,
             shutdown: shutdown.into(),
+        }
+    }
+}
+
+/// Writes each new list of relay servers to its file. After a failure, the next start finds the file outdated.
+async fn save_relays(dir: DataDir, overlay: OverlayId, mut lists: watch::Receiver<Vec<RelayAddress>>) {
+    let dir = Arc::new(dir);
+    while lists.changed().await.is_ok() {
+        let relays = lists.borrow_and_update().clone();
+        let dir = dir.clone();
+        if let Ok(Err(error)) = spawn_blocking(move || dir.save_relays(overlay, &relays)).await {
+            tracing::debug!(target: "chinwag::store", %error, "cannot save the list of relays");
         }
     }
 }

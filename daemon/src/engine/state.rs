@@ -82,6 +82,8 @@ pub(crate) struct OperationLocks {
     pub(crate) doctor: Arc<tokio::sync::Mutex<()>>,
     /// Held while the files of unsent keys are reduced, or a salvaged store is read or removed.
     pub(crate) unsent: tokio::sync::Mutex<()>,
+    /// Held while a relay is added, so that two requests cannot both take the last place.
+    pub(crate) relays: tokio::sync::Mutex<()>,
     /// Held while a snapshot is taken.
     pub(crate) snapshot: tokio::sync::Mutex<()>,
     /// One is held for each import or restore.

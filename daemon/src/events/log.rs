@@ -79,19 +79,23 @@ fn filter_of(config: &Config) -> Result<Targets, Failure> {
 /// # Errors
 /// If the filter doesn't parse.
 pub(crate) fn install(config: &Config, file: Option<PathBuf>) -> Result<Guard, Failure> {
-    let filter = filter_of(config)?;
+    Ok(install_with(filter_of(config)?, config.log_format, file))
+}
+
+/// Like [`install`], for a process without a daemon's settings.
+pub(crate) fn install_with(filter: Targets, format: LogFormat, file: Option<PathBuf>) -> Guard {
     let (writer, guard) = NonBlockingBuilder::default()
         .buffered_lines_limit(BUFFERED_LINES_MAX)
         .lossy(true)
         .thread_name("log")
         .finish(Stderr(file));
-    let log = Log { writer, format: Format::new(config.log_format) };
+    let log = Log { writer, format: Format::new(format) };
 
     let (filter, handle) = reload::Layer::new(filter);
     // A program that embeds a daemon may have a subscriber of its own, which then stays.
     let _ = tracing::subscriber::set_global_default(Registry::default().with(filter).with(log));
     let _ = FILTER.set(handle);
-    Ok(Guard { writer: guard })
+    Guard { writer: guard }
 }
 
 /// Standard error, with rotation if it is a file.

@@ -43,7 +43,7 @@ use chinwag_crdt::{Change, ChangeKind, Replica};
 use chinwag_gossip::{Event as Gossip, Gossip as Replication, Path};
 use chinwag_membership::Event as Membership;
 use chinwag_net::transport::admission::RefusalReason;
-use chinwag_node::{Event, Node};
+use chinwag_node::{Event, Node, relays};
 use chinwag_os::clock;
 use describe::Describer;
 use known::{Known, KnownLog};
@@ -53,7 +53,7 @@ use routes::RouteLog;
 use separation::Separation;
 use std::time::Duration;
 use warnings::WarningResolver;
-use writes::{WriteLog, attribution, service_line};
+use writes::{WriteLog, attribution, relay_line, service_line};
 
 /// Converts the node's events to log events, and publishes them. It keeps the members' display names and
 /// last sightings up to date, because its lines need them first.
@@ -73,6 +73,8 @@ pub(crate) struct Reporter {
     routes: RouteLog,
     moves: Moves,
     join_time: JoinTime,
+    /// The reason of the failed dial that the node is about to report. It gets only the kind of a failure.
+    relay_failure: Option<String>,
     /// Whether events include values and generations, which the history checkers of tests need.
     /// A generation would help an attacker to guess a short value from two digests.
     is_private: bool,
@@ -97,6 +99,7 @@ impl Reporter {
             routes: RouteLog::default(),
             moves: Moves::default(),
             join_time: JoinTime::default(),
+            relay_failure: None,
             is_private,
         }
     }
@@ -104,6 +107,10 @@ impl Reporter {
     /// Records the members that a starting node has stored, so that they aren't logged as new.
     pub(crate) fn start(&mut self, membership: &chinwag_membership::Membership) {
         self.absences = Absences::new(membership, &self.last_seen);
+    }
+
+    pub(crate) fn set_relay_failure(&mut self, why: String) {
+        self.relay_failure = Some(why);
     }
 
     pub(crate) fn set_join_time(&mut self, join_time: JoinTime) {
@@ -208,6 +215,17 @@ impl Reporter {
             Event::Membership(Membership::Denied { peer, why }) if !is_or_was_member(node, peer) => {
                 self.events.count_refusal(why);
             }
+            Event::Membership(Membership::RelayConnected { id, address }) => {
+                self.names.insert_relay(*id, address);
+                self.events.emit_at(at, self.describe(at, event, node));
+            }
+            Event::Membership(Membership::RelayLost { .. }) => {
+                let mut line = self.describe(at, event, node);
+                if let LogEvent::RelayLost { why, .. } = line.event_mut() {
+                    *why = self.relay_failure.take();
+                }
+                self.events.emit_at(at, line);
+            }
             Event::Membership(membership) => self.on_membership_event(now, at, membership, node),
             Event::Dht(record) => {
                 self.records.on_event((now, at), record, node);
@@ -235,11 +253,14 @@ impl Reporter {
             return;
         }
 
-        // A file or a service is logged by its name, and not by its key.
+        // A file, a service or a relay is logged by its name, and not by its key.
         let writer = || attribution(change, path, &self.names);
         let line = match ReservedPrefix::of(change.key.as_str()) {
             Some(ReservedPrefix::Files) => self.records.on_applied(change, path, writer(), replica),
             Some(ReservedPrefix::Services) => service_line(change, writer()),
+            Some(ReservedPrefix::Extensions) if relays::address_in(&change.key).is_some() => {
+                relay_line(change, writer())
+            }
             _ => return self.writes.on_applied(now, change, (path, age_ms), replica, &self.names),
         };
         if let Some(line) = line {

@@ -51,6 +51,18 @@ impl EventSink {
         EventSink { bus, inner, new_deadline: Arc::default(), file, span: Span::none(), name: Arc::default() }
     }
 
+    /// A sink that stores no events on disk.
+    pub(crate) fn in_memory() -> Self {
+        EventSink {
+            bus: EventBus::new(1),
+            inner: Arc::default(),
+            new_deadline: Arc::default(),
+            file: None,
+            span: Span::none(),
+            name: Arc::default(),
+        }
+    }
+
     /// Logs all events in `span`, which [`trace::node_span`] has opened.
     pub(crate) fn in_span(self, span: Span) -> Self {
         EventSink { span, ..self }
@@ -206,17 +218,6 @@ impl EventSink {
 
 #[cfg(test)]
 impl EventSink {
-    pub(crate) fn in_memory() -> Self {
-        EventSink {
-            bus: EventBus::new(1),
-            inner: Arc::default(),
-            new_deadline: Arc::default(),
-            file: None,
-            span: Span::none(),
-            name: Arc::default(),
-        }
-    }
-
     /// The backlog from `level` up.
     pub(crate) fn backlog(&self, level: Level) -> Vec<chinwag_api::NodeEvent> {
         let (past, _) = self.subscribe(level, Some(WallTime::default()));

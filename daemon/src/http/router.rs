@@ -10,7 +10,7 @@ use crate::ops::data::{snapshots, store};
 use crate::ops::members::{connect, explain, reach};
 use crate::ops::monitoring::{convergence, diff, status, timeline};
 use crate::ops::overlay::{evict, grants, invite, join, leave};
-use crate::ops::{self, dht, lab, members, overlay};
+use crate::ops::{self, dht, lab, members, overlay, relays};
 use axum::Router;
 use axum::extract::{Request, State};
 use axum::http::{StatusCode, Uri, header};
@@ -80,6 +80,12 @@ fn member_routes() -> Router<Api> {
         .route(paths::GRANTS, get(async |d: Daemon| json(grants::list(&d).await)))
         .route(paths::GRANTS, post(async |d: Daemon, b: Body| json(grants::grant(&d, parse(&b)?).await)))
         .route(paths::EVICT, post(async |d: Daemon, b: Body| json(evict::evict(&d, parse(&b)?).await)))
+        .route(paths::RELAYS, get(async |d: Daemon| json(relays::list(&d).await)))
+        .route(
+            &format!("{}/{{*address}}", paths::RELAYS),
+            axum::routing::put(async |d: Daemon, Segment(at): Segment| json(relays::add(&d, &at).await))
+                .delete(async |d: Daemon, Segment(at): Segment| json(relays::remove(&d, &at).await)),
+        )
         .route(paths::MEMBERS, get(list_members))
         .route(paths::REACH, get(async |d: Daemon| json(reach::reach(&d).await)))
         .route(paths::TIMELINE, get(async |d: Daemon, Query(q)| json(timeline::samples(&d, q).await)))

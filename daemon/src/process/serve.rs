@@ -123,7 +123,7 @@ async fn log_started(daemon: &Handle) {
 }
 
 /// A channel with one message for each TERM or INT, and optionally one when standard input closes.
-fn stop_requests(on_stdin_close: bool) -> Result<mpsc::Receiver<()>, Failure> {
+pub(super) fn stop_requests(on_stdin_close: bool) -> Result<mpsc::Receiver<()>, Failure> {
     let (sender, requests) = mpsc::channel(2);
     let mut signals = listen_for_signals(&[ProcessSignal::Terminate, ProcessSignal::Interrupt])?;
     if on_stdin_close {

@@ -7,6 +7,7 @@
 use chinwag_api::convert::{ID_SUFFIX_CHARS, id_suffix};
 use chinwag_api::event::MemberNames;
 use chinwag_api::{Failure, Kind};
+use chinwag_base::relay::RelayAddress;
 use chinwag_base::{Key, Name, NodeId, OverlayId, Pattern};
 use chinwag_os::hints::quote;
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,6 +18,8 @@ const ID_PART_CHARS_MIN: usize = ID_SUFFIX_CHARS;
 const ID_PREFIX: &str = "12D3KooW";
 /// Maximum number of candidates that the error for an ambiguous name lists.
 const LISTED_CANDIDATES_MAX: usize = 8;
+/// The relay servers whose addresses are remembered: those in use, and many that have been removed.
+const RELAYS_REMEMBERED_MAX: usize = 64;
 
 /// The names of all known nodes. A removed node keeps its name, because its writes remain.
 #[derive(Debug, Default)]
@@ -27,6 +30,8 @@ pub(crate) struct Names {
     /// The same, with removed nodes.
     all_by_name: BTreeMap<Name, BTreeSet<NodeId>>,
     overlay: Option<OverlayId>,
+    /// The addresses of relay servers, which are their labels. The latest is first.
+    relays: Vec<(NodeId, String)>,
 }
 
 impl Names {
@@ -46,6 +51,12 @@ impl Names {
         self.members_by_name.entry(name.clone()).or_default().insert(id);
     }
 
+    pub(crate) fn insert_relay(&mut self, id: NodeId, address: &RelayAddress) {
+        self.relays.retain(|(other, _)| *other != id);
+        self.relays.insert(0, (id, address.to_string()));
+        self.relays.truncate(RELAYS_REMEMBERED_MAX);
+    }
+
     /// Records that a node is no longer a member, so that a remaining member of the same name needs no id
     /// suffix.
     pub(crate) fn mark_removed(&mut self, id: &NodeId) {
@@ -61,6 +72,9 @@ impl Names {
     /// that has it, or else to the only former one. A short id if the name is unknown.
     pub(crate) fn label(&self, id: &NodeId) -> String {
         let Some(name) = self.by_id.get(id) else {
+            if let Some((_, address)) = self.relays.iter().find(|(relay, _)| relay == id) {
+                return address.clone();
+            }
             let is_root = self.overlay == Some(OverlayId::of_root(id));
             return if is_root { "root".to_owned() } else { id.short() };
         };

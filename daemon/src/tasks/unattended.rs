@@ -200,7 +200,7 @@ struct InviteFollower {
     text: String,
     /// The invite in `text`, if it is to our overlay.
     invite: Option<Invite>,
-    inviter: Option<(NodeId, Address)>,
+    inviter: Option<(NodeId, Option<Address>)>,
     /// The time of the next attempt to identify the inviter.
     next_attempt: Instant,
     backoff: Duration,
@@ -228,8 +228,10 @@ impl InviteFollower {
             self.inviter = inviter.ok();
             self.next_attempt = Instant::now() + self.backoff;
             self.backoff = (2 * self.backoff).min(BACKOFF_MAX);
-            if let Some((inviter, address)) = self.inviter {
-                engine.dial_unverified(inviter, address);
+            match (self.inviter, &invite.relay) {
+                (Some((inviter, Some(address))), _) => engine.dial_unverified(inviter, address),
+                (Some((_, None)), Some(relay)) => engine.use_invited_relay(relay.clone()),
+                _ => {}
             }
         }
 

@@ -5,6 +5,7 @@
 
 mod dht;
 mod file;
+mod relay;
 mod request;
 mod service;
 pub mod sse;

@@ -101,6 +101,9 @@ pub struct Evicted {
     /// The members that are alive, but have not confirmed the eviction either. Empty in a dry run.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unconfirmed: Vec<String>,
+    /// The relays that the node has added. They stay in use until a member removes them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub relays: Vec<String>,
     /// Number of connected members that have stored the eviction.
     pub informed: usize,
     /// Number of connected members.

@@ -42,6 +42,8 @@
 //! | `POST /v1/invite` [`InviteRequest`] | [`InviteReply`] |
 //! | `POST /v1/join` [`JoinRequest`] | [`JoinReply`] |
 //! | `POST /v1/connect` [`ConnectRequest`] | [`ConnectReply`] |
+//! | `GET /v1/relays` | [`Relays`] |
+//! | `PUT /v1/relays/ADDRESS`, `DELETE /v1/relays/ADDRESS` | [`Relay`] |
 //! | `GET /v1/leave` | [`PendingHandoff`] |
 //! | `POST /v1/leave` [`LeaveRequest`] | [`LeaveReply`] |
 //! | `POST /v1/stop` [`StopRequest`] | [`StopReply`] |
@@ -117,6 +119,7 @@ pub mod past;
 pub mod paths;
 pub mod precondition;
 pub mod reach;
+pub mod relay;
 pub mod room;
 pub mod runtime;
 pub mod schema;
@@ -177,6 +180,7 @@ pub use overlay::{
 };
 pub use past::{FileChange, KeyChange, KeyChanges, KeyChangesQuery, Past, PastCleared, PastWrite};
 pub use reach::{Reach, ReachAnswer, ReachFailure, ReachMember, UnreachableMember};
+pub use relay::{Relay, RelayState, Relays};
 pub use room::{NoRoom, Room};
 pub use schema::{Schema, escape_unprintable, from_json, to_json, to_printable_json};
 pub use service::{

@@ -96,6 +96,9 @@ pub struct InviteReply {
     /// Live admins with a public address, whose invites work from anywhere.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub open_admins: Vec<String>,
+    /// The relay in the token, through which the invite works from anywhere while it is connected.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub relay: Option<crate::Relay>,
 }
 
 /// `POST /v1/join`: joins an overlay with an invite.
@@ -208,6 +211,9 @@ pub struct Inviter {
     pub name: String,
     /// The address at which the inviter was reached.
     pub address: Option<Address>,
+    /// The relay through which the inviter was reached instead.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub relay: Option<String>,
 }
 
 /// `POST /v1/connect`: dials a member at an address that the daemon doesn't know.

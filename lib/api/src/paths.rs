@@ -70,6 +70,8 @@ pub const CHECK: &str = "/v1/check";
 pub const GRANTS: &str = "/v1/grants";
 /// `POST`: [`Evicted`](crate::Evicted).
 pub const EVICT: &str = "/v1/evict";
+/// `GET`: [`Relays`](crate::Relays). `PUT` and `DELETE` with `/ADDRESS`: [`Relay`](crate::Relay).
+pub const RELAYS: &str = "/v1/relays";
 /// `GET`, followed by a slash and the escaped name or id of a member: [`Diff`](crate::Diff).
 pub const DIFF: &str = "/v1/diff";
 /// `GET`, followed by a slash and the key: [`Trace`](crate::Trace).

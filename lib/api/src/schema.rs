@@ -88,6 +88,8 @@ macro_rules! schemas {
 
 schemas! {
     crate::Index => "chinwag.index/1",
+    crate::Relays => "chinwag.relays/1",
+    crate::Relay => "chinwag.relay/1",
     crate::Version => "chinwag.version/1",
     crate::Status => "chinwag.status/1",
     crate::Settings => "chinwag.config/1",

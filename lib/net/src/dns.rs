@@ -6,7 +6,9 @@
 //! thread, and a lookup counts against [`DNS_LOOKUPS_MAX`] until the call returns,
 //! even after its caller's timeout.
 
+use chinwag_base::address::Transport;
 use chinwag_base::limits::DNS_LOOKUPS_MAX;
+use chinwag_base::relay::RelayAddress;
 use chinwag_base::{Address, HostAddress, HostName};
 use chinwag_os::lock;
 use std::collections::BTreeMap;
@@ -39,6 +41,19 @@ pub async fn resolve(host: &HostAddress, limit: Duration) -> Result<Vec<Address>
     let system =
         |name: &HostName| Ok((name.as_str(), 0).to_socket_addrs()?.map(|socket| socket.ip()).collect());
     LOOKUPS.resolve(host, limit, system).await
+}
+
+/// The addresses of a relay server: TCP and QUIC at its IP address, or at those of its name.
+pub(crate) async fn resolve_relay(
+    relay: &RelayAddress,
+    limit: Duration,
+) -> Result<Vec<Address>, LookupError> {
+    match relay {
+        RelayAddress::Ip(socket) => {
+            Ok([Transport::Tcp, Transport::Quic].map(|it| Address::new(it, *socket)).into())
+        }
+        RelayAddress::Host(host) => resolve(host, limit).await,
+    }
 }
 
 /// The answer to a lookup; `None` while it is running.

@@ -51,6 +51,7 @@ use crate::kad::{Contacts, KBucket, KadStats, Lookup, LookupRequest};
 use admission::Admission;
 use admission::auth::Shared;
 use chinwag_base::limits::{CONNECTIONS_INBOUND_MAX, KAD_LOOKUPS_MAX};
+use chinwag_base::relay::RelayAddress;
 use chinwag_base::{Address, Keypair, Lane, NodeId};
 use chinwag_crdt::Verifier;
 use chinwag_os::Progress;
@@ -217,9 +218,26 @@ impl Network {
 
     /// Dials `peer` through each of `relays` in turn; success is reported as [`NetEvent::Connected`], failure
     /// not at all. An existing connection is closed first if it uses an unlisted relay; otherwise it stays,
-    /// and nothing is dialled.
+    /// and nothing is dialled. A running dial of this kind tries `relays` next.
     pub fn dial_through(&self, peer: NodeId, relays: Vec<NodeId>) {
         let _full = self.commands.try_send(Command::DialThrough(peer, relays));
+    }
+
+    /// Dials a relay server, which needs no grant, after the lookup of its name. The result is one
+    /// [`NetEvent::RelayConnected`] or [`NetEvent::DialFailed`]. Has no effect while it is connected.
+    pub fn dial_relay(&self, relay: NodeId, address: RelayAddress) {
+        let commands = self.commands.downgrade();
+        spawn_detached(async move {
+            let addresses = crate::dns::resolve_relay(&address, crate::dns::LOOKUP_TIMEOUT).await;
+            if let Some(commands) = commands.upgrade() {
+                let _stopped = commands.send(Command::DialRelay(relay, addresses)).await;
+            }
+        });
+    }
+
+    /// The bytes that this node has copied between the ends of circuits.
+    pub fn relayed_bytes(&self) -> u64 {
+        self.shared.relay().bytes()
     }
 
     /// Closes the connection to a peer after all queued frames and a goodbye are written, or after half a
@@ -312,11 +330,19 @@ impl Network {
 pub async fn start(config: NetworkConfig) -> Result<(Network, Inbox), NetworkError> {
     let (events, frames, inbox) = lanes::inbox::inbox(config.verifier.clone(), config.admission.overlay());
     let connected_peers = ConnectedPeers::default();
-    let shared = Shared::new(config.admission.clone(), rand::random(), &events);
+    let (relay, circuits) = relay::new(&connected_peers, config.admission.clone(), config.relays);
+    let shared = Shared::new(config.admission.clone(), relay, rand::random(), &events);
     let kad_stats = Arc::<Mutex<KadStats>>::default();
-    let task =
-        Task::bind(&config, shared.clone(), connected_peers.clone(), events, frames, kad_stats.clone())
-            .await?;
+    let task = Task::bind(
+        &config,
+        shared.clone(),
+        circuits,
+        connected_peers.clone(),
+        events,
+        frames,
+        kad_stats.clone(),
+    )
+    .await?;
     let (commands, commands_out) = mpsc::channel(COMMANDS_MAX);
     let progress = Progress::default();
     spawn_detached(task.run(commands_out, progress.clone()).in_current_span());

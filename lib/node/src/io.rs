@@ -8,6 +8,7 @@
 use crate::event::Event;
 use crate::leave::{LeaveError, Left};
 use crate::queries::{EventPage, KeyQuestion, KeyReport, PageStart, TooManyQueries};
+use chinwag_base::relay::RelayAddress;
 use chinwag_base::{Address, Grant, Lane, Moment, NodeId, RequestId, WallTime};
 use chinwag_crdt::{Checkpoint, Dot, Replaced, Row, Verifier};
 use chinwag_gossip::BatchId;
@@ -41,6 +42,8 @@ pub struct Recovered {
     pub records: Vec<chinwag_dht::IndexEntry>,
     /// The last stored [`Node::ages`](crate::Node::ages).
     pub ages: Ages,
+    /// The last [`Output::StoreRelays`], or the relay server of the invite.
+    pub relays: Vec<RelayAddress>,
 }
 
 /// The ages of the values that expire, summed over all processes of this node.
@@ -77,6 +80,11 @@ pub enum Input {
         /// long as the peer is connected.
         grant: Box<Grant>,
     },
+    /// The dial of [`Output::DialRelay`] has succeeded. The other inputs about this connection are those of a
+    /// peer, but none of its frames reaches a protocol of members.
+    RelayConnected { relay: NodeId },
+    /// An invite has led to a member through this relay server, which is then used until its key has arrived.
+    InvitedThrough(RelayAddress),
     /// A new connection to a connected peer has replaced the one in use. The frames that were in flight may
     /// be lost, or arrive seconds later, so the node repeats them as after a reconnection.
     ConnectionReplaced { peer: NodeId },
@@ -170,9 +178,14 @@ pub enum Output {
     /// relayed connection. Answered by `Connected`, or not at all.
     DialThrough {
         peer: NodeId,
-        /// Directly connected members, best first.
+        /// Directly connected members and relay servers, best first.
         relays: Vec<NodeId>,
     },
+    /// Open a direct connection to a relay server. Answered by `RelayConnected` or the membership's
+    /// `DialFailed`.
+    DialRelay { relay: NodeId, address: RelayAddress },
+    /// Store this list outside the replicated state, for [`Recovered::relays`]. It needs no answer.
+    StoreRelays(Vec<RelayAddress>),
     /// Close all connections to a peer.
     Close { peer: NodeId },
     /// Write these log rows durably and atomically, then answer gossip with `Persisted` or `PersistFailed`.

@@ -34,6 +34,7 @@ mod member_feed;
 mod node;
 mod pending_reads;
 pub mod queries;
+pub mod relays;
 pub mod wire;
 
 pub use event::{Event, FrameError};

@@ -17,15 +17,17 @@ use crate::leave::{Leave, LeaveError, Left, SoleCopies, Step};
 use crate::member_feed::MemberFeed;
 use crate::pending_reads::PendingReads;
 use crate::queries::{self, Queries, Question, ReceivedQuery, TooManyQueries};
-use crate::wire::{self, DHT_SLOT, Frame, QUERY_SLOT};
+use crate::relays::{self, RelayList};
+use crate::wire::{self, DHT_SLOT, Frame, QUERY_SLOT, RELAY_SLOT};
 use chinwag_base::limits::BAD_FRAMES_MAX;
+use chinwag_base::relay::RelayAddress;
 use chinwag_base::{
     AccessChange, Core, Grant, Lane, Moment, NodeId, OverlayId, ReplicaId, RequestId, Tags, WallTime, tag,
 };
 use chinwag_crdt::{Signer, Verifier};
 use chinwag_dht::Dht;
 use chinwag_gossip::{AbandonReason, Gossip, Message, Wait};
-use chinwag_membership::Membership;
+use chinwag_membership::{FromRelay, Membership};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
@@ -37,6 +39,9 @@ pub struct Node {
     dht: Dht,
     outputs: VecDeque<Output>,
     admitted: AdmittedPeers,
+    relays: RelayList,
+    /// The connected relay servers, including those that have been removed from the list meanwhile.
+    relay_connections: BTreeSet<NodeId>,
     pending_reads: PendingReads,
     queries: Queries,
     feed: MemberFeed,
@@ -69,6 +74,13 @@ const GOSSIP_SEED_MASK: u64 = 0x9e37_79b9_7f4a_7c15;
 impl Node {
     /// A node with the state recovered from disk. `me.generation` must be new and durable.
     pub fn new(config: Config, me: Identity, recovered: Recovered, seed: u64, now: Moment) -> Self {
+        let mut node = Node::assemble(config, me, recovered, seed, now);
+        node.update_relays(now);
+        node.drain(now);
+        node
+    }
+
+    fn assemble(config: Config, me: Identity, recovered: Recovered, seed: u64, now: Moment) -> Self {
         let replica = ReplicaId { node: me.keypair.id(), generation: me.generation };
         let overlay = me.grant.overlay();
         let signer = Signer::new(me.keypair.clone(), overlay);
@@ -91,6 +103,8 @@ impl Node {
                 .with_ages(recovered.ages.records),
             outputs: VecDeque::new(),
             admitted: AdmittedPeers::default(),
+            relays: RelayList::new(recovered.relays),
+            relay_connections: BTreeSet::new(),
             pending_reads: PendingReads::default(),
             queries: Queries::default(),
             feed: MemberFeed::new(),
@@ -127,10 +141,12 @@ impl Node {
         let settings = config.gossip.clone();
         let signer = Signer::new(me.keypair.clone(), me.grant.overlay());
         let ages = recovered.ages.leases.clone();
-        let node = Node {
+        let mut node = Node {
             peers_before_recovery: Some(BTreeMap::new()),
-            ..Node::new(config, me, recovered, seed, now)
+            ..Node::assemble(config, me, recovered, seed, now)
         };
+        node.update_relays(now);
+        node.drain(now);
         let replica = node.gossip.replica().me();
         let build_gossip = move |state| {
             Gossip::new(settings, replica, signer, state, seed ^ GOSSIP_SEED_MASK, now).with_lease_ages(&ages)
@@ -149,6 +165,7 @@ impl Node {
         self.gossip = gossip;
         self.pins.start(self.gossip.replica(), &self.dht);
         self.pass_members(now);
+        self.update_relays(now);
         self.gossip.handle(now, chinwag_gossip::Input::Wall(wall));
         for (peer, compare) in waiting {
             if !self.admitted.contains(&peer) {
@@ -179,6 +196,28 @@ impl Core for Node {
                 self.answer_query_if_due(now);
                 self.probe_awaited_members(now);
             }
+            Input::Frame { from, bytes, .. } if self.relay_connections.contains(&from) => {
+                let message = FromRelay::decode(&bytes);
+                self.membership.handle(now, chinwag_membership::Input::RelayMessage { from, message });
+            }
+            Input::DecodedFrame { from, .. } if self.relay_connections.contains(&from) => {
+                self.membership.handle(now, chinwag_membership::Input::RelayMessage { from, message: None });
+            }
+            Input::RelayConnected { relay } => {
+                self.relay_connections.insert(relay);
+                self.membership.handle(now, chinwag_membership::Input::RelayConnected { relay });
+            }
+            Input::ConnectionReplaced { peer } if self.relay_connections.contains(&peer) => {
+                self.membership.handle(now, chinwag_membership::Input::ConnectionReplaced { peer });
+            }
+            Input::Disconnected { peer, reason } if self.relay_connections.contains(&peer) => {
+                self.relay_connections.remove(&peer);
+                self.membership.handle(now, chinwag_membership::Input::Disconnected { peer, reason });
+            }
+            Input::InvitedThrough(address) => {
+                self.relays.add_invited(now, address);
+                self.update_relays(now);
+            }
             Input::Frame { from, lane, bytes } => {
                 self.on_frame(now, from, lane, wire::decode(lane, &bytes).map_err(FrameError::from))
             }
@@ -200,6 +239,8 @@ impl Core for Node {
             Input::SendRefused { to, lane: Lane::Bulk, slot: DHT_SLOT } => {
                 self.dht.handle(now, chinwag_dht::Input::SendRefused { to });
             }
+            // A relay server that reads nothing is closed for its silence.
+            Input::SendRefused { to, .. } if self.relay_connections.contains(&to) => {}
             // The client's request times out.
             Input::SendRefused { lane: Lane::Bulk, slot: QUERY_SLOT, .. } => {}
             Input::SendRefused { to, lane, .. } => {
@@ -208,6 +249,8 @@ impl Core for Node {
             Input::Wall(wall) => {
                 self.gossip.handle(now, chinwag_gossip::Input::Wall(wall));
                 self.dht.handle(now, chinwag_dht::Input::Wall(wall));
+                // The replica may have become complete, or the time of a removed server may have ended.
+                self.update_relays(now);
                 // Before the recovery the replica is empty, so it shows no pins. The review continues during
                 // the handoff of a leave, or this node would offer the chunks of a purged file.
                 if self.is_recovered() && !self.has_sent_leave() {
@@ -305,6 +348,11 @@ impl Node {
 
     pub fn dht(&self) -> &Dht {
         &self.dht
+    }
+
+    /// The relay servers of the last complete replica, or of the invite: see [`relays`].
+    pub fn remembered_relays(&self) -> &[RelayAddress] {
+        self.relays.copy()
     }
 
     /// Counts the data that no other member is known to have.
@@ -735,6 +783,10 @@ impl Node {
             }
             From::Redial { peer, addresses } => Output::Redial { peer, addresses },
             From::DialThrough { peer, relays } => Output::DialThrough { peer, relays },
+            From::DialRelay { relay, address } => Output::DialRelay { relay, address },
+            From::SendToRelay { relay, message } => {
+                Output::Send { to: relay, lane: message.lane(), slot: RELAY_SLOT, bytes: message.encode() }
+            }
             From::Close { peer } => Output::Close { peer },
             From::Store { serial, members } => Output::Store { serial, members },
             From::AccessChanged => Output::AccessChanged,
@@ -783,6 +835,11 @@ impl Node {
                 {
                     self.membership.handle(now, chinwag_membership::Input::Measure { peer });
                 }
+                if let chinwag_gossip::Event::Applied { change, .. } = &event
+                    && relays::address_in(&change.key).is_some()
+                {
+                    self.update_relays(now);
+                }
                 Output::Event(Event::Gossip(event))
             }
         };
@@ -815,6 +872,15 @@ impl Node {
         let copies = std::iter::repeat_n(wire::encode(frame), peers.as_ref().len());
         for (&to, bytes) in peers.as_ref().iter().zip(copies) {
             self.outputs.push_back(Output::Send { to, lane, slot: frame.slot(), bytes });
+        }
+    }
+
+    fn update_relays(&mut self, now: Moment) {
+        let replica = self.is_recovered().then(|| self.gossip.replica());
+        let changes = self.relays.update(now, replica);
+        self.outputs.extend(changes.copy.map(Output::StoreRelays));
+        if let Some(used) = changes.used {
+            self.membership.handle(now, chinwag_membership::Input::Relays(used));
         }
     }
 

@@ -45,6 +45,8 @@ pub(crate) const GOSSIP_SLOT: u8 = 0;
 pub(crate) const DHT_SLOT: u8 = 1;
 /// The send-queue slot number that marks a frame as a query for a log or a key, or as its answer.
 pub(crate) const QUERY_SLOT: u8 = u8::MAX;
+/// The send-queue slot number of all frames to a relay server.
+pub(crate) const RELAY_SLOT: u8 = u8::MAX - 1;
 
 const VERSION: u8 = PROTOCOL_VERSION as u8;
 

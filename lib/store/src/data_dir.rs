@@ -33,6 +33,7 @@
 //! | `name` | the name under which the member joined | 0600 |
 //! | `joining` | marks a join, until the new store records that it awaits the keys | 0600 |
 //! | `first-sync` | the files that were removed before the join, and the members that were online then | 0600 |
+//! | `relays` | a copy of the overlay's relay servers, for a start without the keys | 0600 |
 //! | `port` | the ports that the daemon has chosen: see `data_dir/ports.rs` | 0600 |
 //! | `other-directories` | the CLI's list of the user's other data directories | 0600 |
 //! | `superseded` | the node's id, if a copy of this directory has taken its place | 0600 |
@@ -54,6 +55,7 @@ mod leave;
 mod locking;
 pub(crate) mod missing;
 mod ports;
+mod relays;
 
 pub use credentials::Credentials;
 pub use group_access::restrict_to_owner;

@@ -133,6 +133,12 @@ impl Storage {
         self.state.redeem(JoinerProof { proof, joiner, inviter: self.me, evictions }, now).await
     }
 
+    /// The tickets with which relay servers connect the holders of this node's invites to it; `None` if the
+    /// invites can't be read.
+    pub async fn tickets(&self) -> Option<Vec<chinwag_base::relay::Ticket>> {
+        self.state.tickets().await
+    }
+
     /// Reads a durable record of the DHT, with its bytes if it is a blob. It may have expired, and its bytes
     /// may be damaged. Blocks.
     pub fn record(&self, id: &Id) -> Result<Option<StoredRecord>, DiskError> {

@@ -15,7 +15,7 @@ pub enum Route {
     Local,
     /// Direct, to a public address.
     Internet,
-    /// Through this member.
+    /// Through this member or relay server.
     Relay(NodeId),
 }
 
@@ -38,6 +38,10 @@ pub(crate) struct Connections {
     /// All routes except [`Route::Local`], so the map is usually empty on one LAN.
     /// A route outlives its connection, because the next connection is likely to take the same route.
     routes: BTreeMap<NodeId, Route>,
+    /// The connected [relay servers](crate::relay). They are no peers, so they receive no message of members.
+    servers: BTreeMap<NodeId, Route>,
+    /// Whether the links to those servers are quiet, because this node is metered.
+    are_servers_quiet: bool,
 }
 
 impl Connections {
@@ -73,7 +77,10 @@ impl Connections {
 
     /// Whether `peer` is connected across a [`quiet`](crate::quiet) link.
     pub(crate) fn is_quiet(&self, peer: &NodeId) -> bool {
-        self.open.get(peer).is_some_and(|connection| connection.is_quiet)
+        match self.open.get(peer) {
+            Some(connection) => connection.is_quiet,
+            None => self.are_servers_quiet && self.is_server(peer),
+        }
     }
 
     pub(crate) fn quiet_peers(&self) -> impl Iterator<Item = NodeId> + '_ {
@@ -151,17 +158,50 @@ impl Connections {
     }
 
     /// The peers whose open or last connection is relayed, each with its relay.
-    pub(super) fn relayed(&self) -> impl Iterator<Item = (NodeId, NodeId)> + '_ {
+    pub(crate) fn relayed(&self) -> impl Iterator<Item = (NodeId, NodeId)> + '_ {
         self.routes.keys().filter_map(|peer| Some((*peer, self.last_relay(peer)?)))
     }
 
     /// Whether an online member was connected through `relay`, and has found no other route.
-    pub(super) fn is_needed_as_relay(&self, relay: &NodeId, is_online: impl Fn(&NodeId) -> bool) -> bool {
+    pub(crate) fn is_needed_as_relay(&self, relay: &NodeId, is_online: impl Fn(&NodeId) -> bool) -> bool {
         self.relayed().any(|(peer, through)| through == *relay && is_online(&peer) && !self.contains(&peer))
     }
 
-    /// Whether no member has been connected across the internet.
+    /// Whether no member has been connected across the internet, and no relay server is connected.
     pub(super) fn are_all_local(&self) -> bool {
-        !self.routes.values().any(|route| *route == Route::Internet)
+        self.servers.is_empty() && !self.routes.values().any(|route| *route == Route::Internet)
+    }
+}
+
+/// Relay servers.
+impl Connections {
+    pub(crate) fn set_server(&mut self, server: NodeId, route: Route) {
+        self.servers.insert(server, route);
+    }
+
+    pub(crate) fn remove_server(&mut self, server: &NodeId) {
+        self.servers.remove(server);
+    }
+
+    pub(crate) fn set_servers_quiet(&mut self, are_quiet: bool) {
+        self.are_servers_quiet = are_quiet;
+    }
+
+    /// Whether `id` is a connected relay server.
+    pub(crate) fn is_server(&self, id: &NodeId) -> bool {
+        self.servers.contains_key(id)
+    }
+
+    pub(crate) fn servers(&self) -> impl Iterator<Item = NodeId> + '_ {
+        self.servers.keys().copied()
+    }
+
+    pub(crate) fn server_route(&self, server: &NodeId) -> Option<Route> {
+        self.servers.get(server).copied()
+    }
+
+    /// Whether a member or a server is connected so that it can carry circuits.
+    pub(crate) fn can_relay(&self, id: &NodeId) -> bool {
+        self.is_direct(id) || self.is_server(id)
     }
 }

@@ -347,7 +347,12 @@ impl Dialer {
             addresses = fallback;
         }
         if addresses.is_empty() {
-            return; // The peer has to dial us.
+            // The peer has to dial us, or be connected to a relay server.
+            let has_server = cx.connections().servers().next().is_some();
+            if has_server && self.should_retry(view, &peer) {
+                cx.effect(Effect::TraverseNat(peer));
+            }
+            return;
         }
 
         cx.output(Output::Dial { peer, addresses });
@@ -418,6 +423,16 @@ impl Dialer {
     /// The peers that are being dialled.
     pub(crate) fn running(&self) -> BTreeSet<NodeId> {
         self.running.keys().copied().collect()
+    }
+
+    /// The members and seeds that this node should be connected to, and is not. The online ones come first.
+    pub(crate) fn missing_peers(&self, cx: &Context, view: &View) -> Vec<NodeId> {
+        let members = view.ids().filter(|id| view.should_dial(id));
+        let seeds = self.seeds.keys().copied().filter(|id| !view.contains(id));
+        let mut peers = Vec::from_iter(members.chain(seeds));
+        peers.retain(|id| *id != cx.me() && !cx.is_connected(id));
+        peers.sort_by_key(|id| view.is_offline(id));
+        peers
     }
 
     pub(crate) fn is_running(&self, peer: &NodeId) -> bool {

@@ -7,8 +7,8 @@
 //!
 //! - Sends a *hole-punch request* through other members.
 //!   The peer then dials the addresses in our signed record.
-//! - Dials through a *relay*, a member that is directly connected to both. Hole punching goes on at growing
-//!   intervals, and a direct connection replaces the relayed one.
+//! - Dials through a *relay*, a member or a [server](crate::relay) that is directly connected to both. Hole
+//!   punching goes on at growing intervals, and a direct connection replaces the relayed one.
 //!
 //! Members of a LAN relay too, for example between the isolated clients of a Wi-Fi, but only once the direct
 //! path has failed. A dial that is merely slow there means a busy machine.
@@ -18,7 +18,7 @@
 //! it: see `indirect_probe`.
 
 use crate::connect::connections::Route;
-use crate::connect::relays::choose_relays;
+use crate::connect::relays::{choose_relays, is_common_relay};
 use crate::context::{Context, Effect};
 use crate::detector::links::Links;
 use crate::event::Event;
@@ -45,6 +45,11 @@ const RELAY_TIMEOUT: Duration = Duration::from_secs(1);
 /// If no other relay has reached a peer for this long, the failure of the peer's last relay no longer
 /// explains the peer's silence.
 const FAILOVER_TIMEOUT: Duration = Duration::from_secs(5);
+/// The circuits that are requested together from a relay server that has just connected. Twice as many fit on
+/// a TCP connection.
+const ARRIVAL_CIRCUITS: usize = 4;
+/// The time between two such batches. The server refuses a circuit to an absent member in two round trips.
+const ARRIVAL_INTERVAL: Duration = Duration::from_millis(250);
 /// Seconds between hole-punch requests to one peer. The last interval repeats.
 const PUNCH_INTERVALS_S: [u64; 4] = [5, 30, 120, 600];
 /// The window of the rate limits for dials that peers can trigger. A NAT mapping stays open for longer than
@@ -153,6 +158,26 @@ impl NatTraversal {
         }
     }
 
+    /// Dials the `missing` peers through relays, because a relay server has connected.
+    pub(crate) fn on_server_connected(
+        &self,
+        cx: &mut Context,
+        view: &View,
+        server: NodeId,
+        missing: &[NodeId],
+    ) {
+        if cx.connections().is_needed_as_relay(&server, |id| view.is_online(id)) {
+            cx.effect(Effect::RelayRestored);
+        }
+        let mut due = cx.now();
+        for batch in missing.chunks(ARRIVAL_CIRCUITS) {
+            for peer in batch {
+                cx.set_timer_earlier(Timer::NatTraversal(*peer), due);
+            }
+            due += ARRIVAL_INTERVAL;
+        }
+    }
+
     /// Schedules NAT traversal beside a direct dial: at once if the last connection needed a relay.
     pub(crate) fn schedule(&self, cx: &mut Context, peer: NodeId) {
         if cx.connections().last_relay(&peer).is_some() {
@@ -195,7 +220,10 @@ impl NatTraversal {
     }
 
     pub(crate) fn on_disconnected(&self, cx: &mut Context, view: &View, peer: NodeId) {
-        if self.needs_relay(cx, &peer) && view.is_online(&peer) && view.should_dial(&peer) {
+        let is_missed = self.needs_relay(cx, &peer) && view.is_online(&peer);
+        // A member that seems down may only have another address, which a relay server knows.
+        let may_have_moved = view.is_down(&peer) && cx.connections().servers().next().is_some();
+        if (is_missed || may_have_moved) && view.should_dial(&peer) {
             self.schedule(cx, peer);
         }
     }
@@ -245,7 +273,16 @@ impl NatTraversal {
             self.replace_failed_relay(cx, view, peer, &relays);
         }
         if view.is_online(&peer) {
-            self.punch(cx, view, peer, &relays);
+            // A server forwards no hole-punch request, so that waits for the circuit. But the server may have
+            // been idle, and a ping shows whether it can still carry one.
+            let (servers, members): (Vec<NodeId>, Vec<NodeId>) =
+                relays.iter().partition(|id| cx.connections().is_server(id));
+            if !members.is_empty() {
+                self.punch(cx, view, peer, &members);
+            }
+            for server in servers {
+                ping_if_idle(cx, links, server);
+            }
         }
         cx.output(Output::DialThrough { peer, relays });
     }
@@ -259,7 +296,7 @@ impl NatTraversal {
             return;
         }
         // A publicly reachable member that is known to relay would reach the peer if it were alive.
-        let Some(&best) = relays.iter().find(|id| view.is_publicly_reachable(id)) else { return };
+        let Some(&best) = relays.iter().find(|id| is_common_relay(cx, view, id)) else { return };
         let is_relaying = cx.connections().relayed().any(|(id, relay)| relay == best && cx.is_connected(&id));
         if is_relaying {
             self.set_route(cx, peer, Route::Relay(best));
@@ -292,11 +329,7 @@ impl NatTraversal {
         let relays_in_use: BTreeSet<NodeId> = relayed.iter().map(|(_, relay)| *relay).collect();
         for relay in relays_in_use {
             cx.effect(Effect::KeepConnected(relay));
-            let is_idle =
-                links.last_heard(&relay).is_none_or(|heard| cx.now().since(heard) >= RELAY_IDLE_MAX);
-            if is_idle && !cx.connections().is_quiet(&relay) {
-                cx.effect(Effect::Ping(relay));
-            }
+            ping_if_idle(cx, links, relay);
         }
 
         for (peer, relay) in relayed {
@@ -308,7 +341,7 @@ impl NatTraversal {
                 let mut relays = choose_relays(cx, view, links, peer, false);
                 // Dialling through another relay closes the current connection, so use only relays that the
                 // peer can reach too.
-                relays.retain(|other| *other != relay && view.is_publicly_reachable(other));
+                relays.retain(|other| *other != relay && is_common_relay(cx, view, other));
                 if !relays.is_empty() {
                     cx.output(Output::DialThrough { peer, relays });
                 }
@@ -329,6 +362,13 @@ impl NatTraversal {
 
     fn traversal(&mut self, peer: NodeId) -> &mut Traversal {
         self.peers.entry(peer).or_default()
+    }
+}
+
+fn ping_if_idle(cx: &mut Context, links: &Links, relay: NodeId) {
+    let is_idle = links.last_heard(&relay).is_none_or(|heard| cx.now().since(heard) >= RELAY_IDLE_MAX);
+    if is_idle && !cx.connections().is_quiet(&relay) {
+        cx.effect(Effect::Ping(relay));
     }
 }
 

@@ -1,4 +1,5 @@
-//! The choice of relays: members that forward the frames between two others which have no direct path.
+//! The choice of relays: members and [relay servers](crate::relay) that forward the frames between two members
+//! which have no direct path.
 //!
 //! For example, ada and bob are at home behind their routers, and both are connected to a server. ada doesn't
 //! know to whom bob is connected, so she ranks her own peers by how likely they are to reach him. The server
@@ -17,7 +18,7 @@ use std::time::Duration;
 const RELAYS: usize = 2;
 
 /// A group of possible relays. Groups are tried in their sort order, in which `false` comes first.
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct RelayGroup {
     /// Whether the relay pays for its traffic.
     is_metered: bool,
@@ -25,7 +26,7 @@ struct RelayGroup {
     is_across_our_router: bool,
 }
 
-/// The members to ask to relay a connection to `peer`, best first. Members of this LAN are asked only
+/// The servers and members to ask to relay a connection to `peer`, best first. Members of this LAN are asked only
 /// `with_local`.
 pub(super) fn choose_relays(
     cx: &mut Context,
@@ -52,8 +53,15 @@ pub(super) fn choose_relays(
         }
     }
 
+    // A server is outside, and leads that group, because all members are connected to it.
+    let group_of_servers = RelayGroup { is_metered: false, is_across_our_router: !is_peer_outside };
+    groups.entry(group_of_servers).or_default();
+
     let mut relays = Vec::new();
-    for mut members in groups.into_values() {
+    for (group, mut members) in groups {
+        if group == group_of_servers {
+            relays.extend(answering_servers(cx, links, &peer));
+        }
         // Assigned relays come first, then publicly reachable ones, and among equals the nearest.
         members.sort_by_cached_key(|id| {
             let round_trip = links.round_trip(id).unwrap_or(Duration::MAX);
@@ -65,6 +73,20 @@ pub(super) fn choose_relays(
         relays.extend(cx.sample(others, 1));
     }
     relays
+}
+
+/// The relay servers that answer their pings, the nearest first. The one that has just carried a connection to
+/// `peer` comes last, because it may be the reason for the end of that connection.
+fn answering_servers(cx: &Context, links: &Links, peer: &NodeId) -> Vec<NodeId> {
+    let last = cx.connections().last_relay(peer);
+    let mut servers = Vec::from_iter(cx.connections().servers().filter(|id| !links.is_overdue(id)));
+    servers.sort_by_key(|id| (Some(*id) == last, links.round_trip(id).unwrap_or(Duration::MAX)));
+    servers
+}
+
+/// Whether each member that is online can be expected to have a connection to `relay`.
+pub(super) fn is_common_relay(cx: &Context, view: &View, relay: &NodeId) -> bool {
+    view.is_publicly_reachable(relay) || cx.connections().is_server(relay)
 }
 
 /// Connects to the relays that are assigned to `member`, and returns them.

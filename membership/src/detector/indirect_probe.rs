@@ -124,7 +124,7 @@ impl IndirectProbes {
         for request in expired {
             let does_path_work = match cx.connections().last_relay(&subject) {
                 Some(relay) => {
-                    cx.connections().is_direct(&relay) && links.has_acked(&relay, request.received)
+                    cx.connections().can_relay(&relay) && links.has_acked(&relay, request.received)
                 }
                 None => true,
             };

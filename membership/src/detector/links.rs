@@ -102,13 +102,16 @@ impl Links {
         } else {
             link.rtt.back_off();
         }
-        // Pings and acks keep their order, so older pings that are overdue were lost.
-        for older in link.unanswered.range(..acked) {
-            if now.since(older.sent) > rto * 2 {
-                self.loss.sample(true);
+        // A relay server could delay all verdicts by withholding its answers.
+        if !cx.connections().is_server(&from) {
+            // Pings and acks keep their order, so older pings that are overdue were lost.
+            for older in link.unanswered.range(..acked) {
+                if now.since(older.sent) > rto * 2 {
+                    self.loss.sample(true);
+                }
             }
+            self.loss.sample(false);
         }
-        self.loss.sample(false);
         link.unanswered.drain(..=acked);
         let next_timeout = link.unanswered.front().map(|oldest| oldest.sent + rto);
         cx.update_timer(Timer::PingTimeout(from), next_timeout);

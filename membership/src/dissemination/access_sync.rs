@@ -1,7 +1,7 @@
 //! Replication of the access list: the signed evictions, leaves and grants that decide the membership.
 //!
-//! A member sends each access change that is new to it to all connected peers. Members that were away get the
-//! whole list when they connect ([`Hello`](crate::Hello)), and digests on pings reveal a lost frame.
+//! A member sends each access change that is new to it to all connected peers and relay servers. Members
+//! that were away get the whole list when they connect ([`Hello`](crate::Hello)), and digests on pings reveal a lost frame.
 //!
 //! A change is forwarded before it is stored, so a forwarded change confirms nothing.
 //! A member that must know what a peer has stored asks for a *receipt*.
@@ -13,6 +13,7 @@
 use crate::context::{Context, Effect};
 use crate::io::Output;
 use crate::message::Message;
+use crate::relay::client::send_access_changes;
 use crate::view::{View, access_changes};
 use chinwag_base::limits::ACCESS_CHANGES_PER_FRAME_MAX;
 use chinwag_base::{AccessChange, Digest, Lane, Moment, NodeId};
@@ -44,6 +45,9 @@ impl AccessSync {
         let forward = |cx: &mut Context, new: &[Arc<AccessChange>]| {
             for peer in cx.peers() {
                 send(cx, peer, Lane::Gossip, new);
+            }
+            for server in Vec::from_iter(cx.connections().servers()) {
+                send_access_changes(cx, server, new);
             }
         };
         let Some(new) = access_changes::apply(cx, view, &changes, forward) else {

@@ -12,6 +12,7 @@ use crate::detector::isolation::Isolation;
 use crate::detector::phi::SilenceSummary;
 use crate::evidence::LoggedEvidence;
 use crate::io::DialFailure;
+use crate::relay::RelayStatus;
 use crate::timers::Timer;
 use crate::view::entry::Entry;
 use crate::view::member::{Liveness, Member};
@@ -191,9 +192,24 @@ impl Membership {
         self.nat.has_direct_path_failed(peer)
     }
 
-    /// The route of the open connection to a peer.
+    /// The relay servers that this node stays connected to.
+    pub fn relays(&self) -> impl Iterator<Item = RelayStatus> + '_ {
+        self.relays.statuses()
+    }
+
+    /// Whether `id` is one of [`Membership::relays`].
+    pub fn is_relay(&self, id: &NodeId) -> bool {
+        self.relays.contains(id)
+    }
+
+    /// The connected relay servers whose links are quiet, because this node is metered.
+    pub fn quiet_relays(&self) -> impl Iterator<Item = NodeId> + '_ {
+        self.cx.connections().servers().filter(|id| self.cx.connections().is_quiet(id))
+    }
+
+    /// The route of the open connection to a peer or to a relay server.
     pub fn route(&self, peer: &NodeId) -> Option<Route> {
-        self.cx.connections().route(peer)
+        self.cx.connections().route(peer).or(self.cx.connections().server_route(peer))
     }
 
     /// The smoothed round-trip time to a peer, if one was measured.

@@ -584,7 +584,7 @@ fn write_json_seeds() {
         unsent_records_file: None,
         set_aside: Vec::new(),
         overlay: chinwag_api::Overlay { name: "home".parse().expect("a name"), id: samples::overlay() },
-        inviter: chinwag_api::Inviter { name: "ada".into(), address: Some(samples::address(2)) },
+        inviter: chinwag_api::Inviter { name: "ada".into(), address: Some(samples::address(2)), relay: None },
         after_ms: 4,
         members: 2,
         keys: 0,

@@ -159,5 +159,6 @@ pub fn invite() -> Invite {
             "/ip6/fd00::2/udp/7171/quic-v1".parse().expect("an address"),
         ],
         host: None,
+        relay: None,
     }
 }

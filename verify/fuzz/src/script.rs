@@ -468,6 +468,7 @@ impl World {
                 Some(Input::LogRead { peer, number, page: Default::default() })
             }
             Output::DialDiscovered { .. } | Output::Redial { .. } | Output::DialThrough { .. } => None,
+            Output::DialRelay { .. } | Output::StoreRelays(_) => None,
             Output::Close { peer } => {
                 let closed = self.links.remove(&peer);
                 closed.then_some(Input::Disconnected { peer, reason: DisconnectCause::Local })

@@ -31,6 +31,8 @@ pub(in crate::engine) struct Connections {
     mapper: Option<Mapper>,
     budgets: Budgets,
     reroutes: Reroutes,
+    /// The connected relay servers.
+    relay_servers: BTreeSet<NodeId>,
     listen_addresses: watch::Sender<Vec<Address>>,
     external_addresses: Arc<Mutex<ExternalAddresses>>,
     gauges: Arc<Mutex<Gauges>>,
@@ -52,6 +54,7 @@ impl Connections {
             mapper,
             budgets: Budgets::default(),
             reroutes: Reroutes::default(),
+            relay_servers: BTreeSet::new(),
             listen_addresses,
             external_addresses,
             gauges,
@@ -124,6 +127,14 @@ impl Connections {
                 // The order matters: membership takes a route only for a connected peer.
                 return vec![Input::Connected { peer, grant }, self.on_path(peer, path)];
             }
+            NetEvent::RelayConnected { relay, path } => {
+                self.relay_servers.insert(relay);
+                return vec![Input::RelayConnected { relay }, self.on_path(relay, path)];
+            }
+            NetEvent::DialFailed { peer, why } if node.membership().is_relay(&peer) => {
+                lock(&self.gauges).relays.insert(peer, Err(why.clone()));
+                return vec![Membership::DialFailed { peer, why: dial_failure(why) }.into()];
+            }
             NetEvent::Rerouted { peer, path } => {
                 let (address, relay) = address_and_relay(path, reporter);
                 reporter.emit(LogEvent::ConnectionReplaced {
@@ -173,6 +184,7 @@ impl Connections {
 
     fn on_disconnected(&mut self, peer: NodeId, reason: DisconnectReason, reporter: &Reporter) -> Input {
         self.reroutes.remove(&peer);
+        self.relay_servers.remove(&peer);
         let path = lock(&self.gauges).connections.remove(&peer);
         reporter.emit(LogEvent::ConnectionClosed { peer: reporter.name(&peer), reason: reason.to_string() });
         // A closed relay circuit is no evidence against the peer,
@@ -187,7 +199,11 @@ impl Connections {
 
     fn on_path(&mut self, peer: NodeId, path: Path) -> Input {
         let source = path.address.and_then(|to| chinwag_net::transport::source_for(to.socket.ip()));
-        lock(&self.gauges).connections.insert(peer, path);
+        if self.relay_servers.contains(&peer) {
+            lock(&self.gauges).relays.insert(peer, Ok(path));
+        } else {
+            lock(&self.gauges).connections.insert(peer, path);
+        }
         // The timeouts of an earlier connection say nothing about this one.
         lock(&self.gauges).stuck_exchanges.remove(&peer);
         self.reroutes.on_path(peer, path);
@@ -218,8 +234,12 @@ impl Connections {
     /// Passes on which links are quiet, so that the transport spares them its keep-alives.
     pub(super) fn update_quiet_peers(&self, membership: &chinwag_membership::Membership) {
         if let Some(network) = self.network() {
-            network.set_quiet_peers(membership.quiet_peers());
+            network.set_quiet_peers(membership.quiet_peers().chain(membership.quiet_relays()));
         }
+    }
+
+    pub(super) fn forget_removed_relays(&self, membership: &chinwag_membership::Membership) {
+        lock(&self.gauges).relays.retain(|relay, _| membership.is_relay(relay));
     }
 
     /// Updates and returns the addresses that belong in our member record.
@@ -405,6 +425,6 @@ fn dial_failure(why: DialFailure) -> chinwag_membership::DialFailure {
         // A live peer also resets when its handshake queue is full, so only the next dial can show a crash.
         DialFailure::Reset => To::Busy,
         DialFailure::WrongPeer(_) => To::WrongPeer,
-        DialFailure::NoAddress | DialFailure::Other(_) => To::Other,
+        DialFailure::NoAddress | DialFailure::Unresolved(_) | DialFailure::Other(_) => To::Other,
     }
 }

@@ -33,6 +33,8 @@ struct PathSearch {
     attempts: usize,
     due: Moment,
     is_tcp: bool,
+    /// The address in use, as QUIC. A relay server has no record that would list it.
+    as_quic: Option<Address>,
     is_crowded: bool,
     is_busy: bool,
     /// Whether a move to QUIC was left out because the connection was busy.
@@ -60,6 +62,7 @@ impl Reroutes {
         }
         search.is_provisional = !path.is_direct();
         search.is_tcp = path.address.is_some_and(|at| at.transport == Transport::Tcp);
+        search.as_quic = path.address.map(|at| Address::new(Transport::Quic, at.socket));
         search.pings = 0;
     }
 
@@ -80,7 +83,11 @@ impl Reroutes {
     pub(super) fn poll(&mut self, now: Moment, node: &Node, network: &Network) -> Vec<(NodeId, RerouteStep)> {
         let membership = node.membership();
         let steps = self.0.iter_mut().filter_map(|(peer, search)| {
-            let addresses = &membership.record_of(peer)?.statement().addresses;
+            let as_quic = search.as_quic;
+            let addresses = match membership.is_relay(peer) {
+                true => as_quic.as_slice(),
+                false => &membership.record_of(peer)?.statement().addresses[..],
+            };
             search.set_crowded(search.is_tcp && network.is_crowded(peer));
             let last_activity = node.dht().last_bulk_activity_with(peer);
             search.is_busy = last_activity.is_some_and(|at| now.since(at) < BUSY_TIME);

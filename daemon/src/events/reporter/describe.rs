@@ -178,6 +178,12 @@ impl<'a> Describer<'a> {
             Membership::FrameRefused { from, why } => {
                 LogEvent::FrameRefused { peer: self.name(from), lane: None, why: why.to_string() }
             }
+            Membership::RelayConnected { address, .. } => {
+                LogEvent::RelayConnected { address: address.to_string() }
+            }
+            Membership::RelayLost { address, .. } => {
+                LogEvent::RelayLost { address: address.to_string(), why: None }
+            }
             Membership::HolePunchRequested { peer } => LogEvent::HolepunchSent { peer: self.name(peer) },
             Membership::Discovered { peer, address, is_member } => {
                 LogEvent::LanFound { peer: *peer, address: address.to_string(), known: *is_member }

@@ -299,6 +299,16 @@ pub(super) fn service_line(change: &Change, (from, by): Attribution) -> Option<L
     Some(LogEvent::ServiceChanged { name, status, from, by })
 }
 
+/// The line for a write to the key of a relay server.
+pub(super) fn relay_line(change: &Change, (from, by): Attribution) -> Option<LogEvent> {
+    let address = chinwag_node::relays::address_in(&change.key)?.to_string();
+    match change.visible() {
+        ChangeKind::Set { .. } => Some(LogEvent::RelayAdded { address, from, by }),
+        ChangeKind::Deleted { survives: false, .. } => Some(LogEvent::RelayRemoved { address, from, by }),
+        _ => None,
+    }
+}
+
 /// The fields `key` and `field` of a line.
 pub(super) fn key_fields(key: &Key) -> (String, Vec<String>) {
     (key.root_str().to_owned(), key.fields().map(str::to_owned).collect())

@@ -61,6 +61,8 @@ pub(crate) async fn evict(state: &State, request: EvictRequest) -> Result<Evicte
     let role = unevicted_grant(&engine.authorizer().access_list(), &members, id).map(Grant::role);
     let was_admin = role == Some(Role::Admin);
 
+    let relays = crate::ops::relays::added_by(&engine, id).await?;
+
     let started = Instant::now();
     if !dry_run {
         engine.send(Command::Input(Input::AccessChanges(changes).into()))?;
@@ -93,7 +95,19 @@ pub(crate) async fn evict(state: &State, request: EvictRequest) -> Result<Evicte
             tracing::debug!(target: "chinwag::daemon", %id, %error, "cannot delete a member's services");
         }
     }
-    Ok(Evicted { name, id, was_admin, renewed, unknown, offline, unconfirmed, informed, connected, after_ms })
+    Ok(Evicted {
+        name,
+        id,
+        was_admin,
+        renewed,
+        unknown,
+        offline,
+        unconfirmed,
+        relays,
+        informed,
+        connected,
+        after_ms,
+    })
 }
 
 /// The names of the members that may still exchange writes with an evicted node.

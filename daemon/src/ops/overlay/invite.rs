@@ -7,7 +7,7 @@ use crate::data_dir::disk;
 use crate::engine::awaited::ACCEPT_LOSS_HINT;
 use crate::engine::{Engine, State};
 use crate::ops::keys::reader;
-use crate::ops::overlay;
+use crate::ops::{overlay, relays};
 use crate::roster::Names;
 use chinwag_api::{Failure, InviteReply, InviteRequest, Kind};
 use chinwag_base::auth::invite::{OverlayHint, Secret};
@@ -30,6 +30,8 @@ pub(crate) async fn invite(state: &State, request: InviteRequest) -> Result<Invi
     let invite = create(state, uses, ttl, role).await?;
     let engine = state.engine().await?;
     let open_admins = engine.query(reachable_admins).await?;
+    let mut relays = relays::examine(&engine).await?.into_iter();
+    let relay = relays.find(|examined| Some(&examined.address) == invite.relay.as_ref());
     Ok(InviteReply {
         token: invite.to_string(),
         overlay: overlay::describe(engine.require_overlay()?),
@@ -40,6 +42,7 @@ pub(crate) async fn invite(state: &State, request: InviteRequest) -> Result<Invi
         addresses: invite.addresses,
         host: invite.host.map(|host| host.to_string()),
         open_admins,
+        relay: relay.map(|examined| examined.relay),
     })
 }
 
@@ -66,7 +69,8 @@ pub(crate) async fn create(state: &State, uses: u32, ttl: Duration, role: Role) 
     }
 
     let mut addresses = state.wait_for_listen_addresses().await;
-    if addresses.is_empty() {
+    let relay = relays::choose_for_invite(&engine).await?.map(|examined| examined.address);
+    if addresses.is_empty() && relay.is_none() {
         return Err(
             Failure::new(Kind::Busy, "this daemon does not listen on any address yet").hint("chinwag status")
         );
@@ -84,6 +88,7 @@ pub(crate) async fn create(state: &State, uses: u32, ttl: Duration, role: Role) 
             secret,
             addresses: addresses::select(&addresses),
             host: state.config().host().cloned(),
+            relay,
         }),
         Ok(false) => {
             let message = format!("{INVITES_MAX} invites are still valid, which is the limit");

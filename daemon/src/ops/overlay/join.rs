@@ -21,7 +21,7 @@ use crate::ops::overlay;
 use crate::roster::Names;
 use chinwag_api::{Failure, Inviter, JoinReply, JoinRequest, Kind, Unsent};
 use chinwag_base::limits::DIAL_MS_MAX;
-use chinwag_base::{Address, Invite, Moment, Name, NodeId};
+use chinwag_base::{Address, Invite, Keypair, Moment, Name, NodeId};
 use chinwag_crdt::Clock;
 use chinwag_node::Node;
 use chinwag_os::hints::quote;
@@ -85,9 +85,8 @@ impl Join<'_> {
         let seed = (inviter, self.invite.addresses_with(address));
         let joined = joined_event(&credentials);
         let name = self.state.name().clone();
-        let begin = move |data_dir: &DataDir| {
-            data_dir.begin_membership(&name, &key, &credentials).map_err(store_failure)
-        };
+        let invite = self.invite.clone();
+        let begin = move |data_dir: &DataDir| begin_membership(data_dir, &name, &key, &credentials, &invite);
         self.state.restart(Some(seed), begin).await?;
         self.state.events().emit(joined);
         self.finish(inviter, address).await
@@ -106,15 +105,19 @@ impl Join<'_> {
             self.state.data_dir().save_credentials(engine.require_overlay()?).map_err(store_failure)?;
         }
         engine.seed(inviter, self.invite.addresses.clone());
-        if !self.invite.addresses.contains(&address) {
-            engine.dial_unverified(inviter, address);
+        match (address, &self.invite.relay) {
+            (Some(address), _) if !self.invite.addresses.contains(&address) => {
+                engine.dial_unverified(inviter, address)
+            }
+            (None, Some(relay)) => engine.use_invited_relay(relay.clone()),
+            _ => {}
         }
         self.finish(inviter, address).await
     }
 
     /// Waits until both members have stored each other, and for the inviter's keys.
     /// A slow sync doesn't fail the join.
-    async fn finish(&self, inviter: NodeId, address: Address) -> Result<JoinReply, Failure> {
+    async fn finish(&self, inviter: NodeId, address: Option<Address>) -> Result<JoinReply, Failure> {
         let engine = self.state.engine().await?;
 
         // The member's own connection and the receipt take about three times the round trips that the invite
@@ -140,9 +143,10 @@ impl Join<'_> {
 
         let stats = NodeStats::query(&engine).await?;
         let name = engine.query(move |_, names, _| names.label(&inviter)).await?;
+        let relay = self.invite.relay.as_ref().filter(|_| address.is_none()).map(ToString::to_string);
         Ok(JoinReply {
             overlay: overlay::describe(engine.require_overlay()?),
-            inviter: Inviter { name, address: Some(address) },
+            inviter: Inviter { name, address, relay },
             after_ms: self.started.elapsed().as_millis() as u64,
             members: stats.in_sync.of,
             keys: stats.keys,
@@ -233,8 +237,8 @@ pub(crate) enum StartupJoin {
     /// The data directory already belongs to an overlay, so that the same command line can restart the
     /// daemon.
     WasMember,
-    /// The invite was redeemed at this inviter and address.
-    Joined(Box<Invite>, NodeId, Address),
+    /// The invite was redeemed at this inviter and address; without one, through the invite's relay server.
+    Joined(Box<Invite>, NodeId, Option<Address>),
     /// The inviter is unreachable or busy. The daemon starts without an overlay,
     /// and tries again in the background.
     Pending(Failure),
@@ -285,7 +289,7 @@ pub(crate) async fn join_at_startup(
 
     match redeem(data_dir, credentials.as_ref(), &invite, REDEEM_TIMEOUT).await {
         Ok(RedeemedInvite { key, credentials, inviter, address }) => {
-            data_dir.begin_membership(name, &key, &credentials).map_err(store_failure)?;
+            begin_membership(data_dir, name, &key, &credentials, &invite)?;
             events.emit(joined_event(&credentials));
             Ok(StartupJoin::Joined(Box::new(invite), inviter, address))
         }
@@ -297,6 +301,20 @@ pub(crate) async fn join_at_startup(
         Err(failure) if failure.kind == Kind::InviterUnreachable => Ok(StartupJoin::Pending(failure)),
         Err(failure) => Err(failure),
     }
+}
+
+/// Stores a redeemed invite. Its relay server comes first, because the member may reach no other without it.
+fn begin_membership(
+    data_dir: &DataDir,
+    name: &Name,
+    key: &Keypair,
+    credentials: &Credentials,
+    invite: &Invite,
+) -> Result<(), Failure> {
+    if let Some(relay) = &invite.relay {
+        data_dir.save_relays(credentials.overlay(), std::slice::from_ref(relay)).map_err(store_failure)?;
+    }
+    data_dir.begin_membership(name, key, credentials).map_err(store_failure)
 }
 
 fn joined_event(credentials: &Credentials) -> LogEvent {

@@ -595,6 +595,43 @@ events! {
     ConnectionDirect = "connection.direct", Net, Debug, Private { private peer: String };
     /// A member without a direct connection was asked to dial this one.
     HolepunchSent = "holepunch.sent", Net, Debug, Private { private peer: String };
+    /// The relay at `address` is added for all members, here or `from` another member.
+    RelayAdded = "relay.added", Net, Info, Shared [LoggedByAuthor] {
+        shared address: String [Subject],
+        shared from: Option<String> [Author],
+        shared by: Option<Word> [Detour, Detail(1)],
+    };
+    /// That relay is removed.
+    RelayRemoved = "relay.removed", Net, Info, Shared [LoggedByAuthor] {
+        shared address: String [Subject],
+        shared from: Option<String> [Author],
+        shared by: Option<Word> [Detour, Detail(1)],
+    };
+    /// This daemon is connected to a relay: for the first time since its start, or after `relay.lost`.
+    RelayConnected = "relay.connected", Net, Info, Shared { shared address: String [Subject] };
+    /// A dial of a relay has failed, and why. Logged once, and the daemon keeps trying.
+    RelayLost = "relay.lost", Net, Info, Redacted {
+        shared address: String [Subject],
+        private why: Option<String>,
+    };
+    /// On a relay: it serves the members that know it at `address`.
+    RelayStarted = "relay.started", Net, Info, Private {
+        private address: String,
+        private listen: Vec<String>,
+        private release: Word,
+    };
+    /// On a relay: the machine with this `id` has connected from `address`.
+    RelayPeerConnected = "relay.peer_connected", Net, Info, Private {
+        private id: NodeId,
+        private address: Option<String>,
+    };
+    /// On a relay: that connection has ended, and why.
+    RelayPeerLeft = "relay.peer_left", Net, Info, Private { private id: NodeId, private why: String };
+    /// On a relay, each hour and at its stop: the `bytes` that it has forwarded since the last such line, and
+    /// the machines that are `connected`.
+    RelayTraffic = "relay.traffic", Net, Info, Private { private bytes: u64, private connected: usize };
+    /// On a relay: it has closed all connections.
+    RelayStopped = "relay.stopped", Net, Info, Private;
     /// This machine has `lost` or `gained` addresses; members are dialled anew. With `no_route`, it now has no
     /// default route, and no route to any member on another machine.
     NetworkChanged = "network.changed", Net, Info, Shared {

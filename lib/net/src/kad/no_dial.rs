@@ -66,6 +66,8 @@ pub(crate) struct NoDialKad {
     me: KBucketKey<PeerId>,
     /// Whether `chinwag lab` has partitioned this node from a peer, so that requests to it are dropped.
     is_cut: Box<dyn Fn(&PeerId) -> bool + Send>,
+    /// Whether a peer is no member, so that it must not learn the contacts.
+    is_ignored: Box<dyn Fn(&PeerId) -> bool + Send>,
     /// Whether a contact was added to a small table since the last poll, which schedules a bootstrap.
     may_bootstrap: bool,
     events: VecDeque<KadEvent>,
@@ -80,6 +82,7 @@ impl NoDialKad {
             kad,
             me: me.into(),
             is_cut: Box::new(|_| false),
+            is_ignored: Box::new(|_| false),
             may_bootstrap: false,
             events: VecDeque::new(),
         }
@@ -98,6 +101,11 @@ impl NoDialKad {
         let mut config = super::config();
         config.set_kbucket_size(bucket_size);
         NoDialKad { is_cut: Box::new(is_cut), ..NoDialKad::new(me, ReadOnlyStore::for_members(), config) }
+    }
+
+    /// Drops the requests and the answers of these peers.
+    pub(crate) fn ignoring(self, is_ignored: impl Fn(&PeerId) -> bool + Send + 'static) -> Self {
+        NoDialKad { is_ignored: Box::new(is_ignored), ..self }
     }
 
     /// The index of the k-bucket whose range has `peer`; `None` for this node.
@@ -242,6 +250,9 @@ impl NetworkBehaviour for NoDialKad {
         id: ConnectionId,
         mut event: THandlerOutEvent<Self>,
     ) {
+        if (self.is_ignored)(&peer) {
+            return;
+        }
         if let FromHandler::FindNodeRes { closer_peers, .. } = &mut event {
             // An honest answer has no more, and each peer in it may cost a dial.
             closer_peers.truncate(kad::K_VALUE.get());

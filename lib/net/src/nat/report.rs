@@ -7,7 +7,7 @@ use chinwag_api::english::by_number;
 use chinwag_api::{Finding, ReachKind, Reachability};
 use chinwag_base::address::{self, Network};
 use chinwag_base::{Address, MemberState, Moment, NodeId};
-use chinwag_membership::Route;
+use chinwag_membership::{RelayState, Route};
 use chinwag_node::Node;
 use std::collections::BTreeMap;
 
@@ -29,9 +29,11 @@ pub struct NatReport {
     has_remote_unconnected: bool,
     /// The members in other networks that are down.
     remote_down: Vec<String>,
-    /// Whether a live member has a public address that needs no hole punching.
+    /// The addresses of the relay servers whose last dial has failed.
+    unreachable_relays: Vec<String>,
+    /// Whether a live member has a public address that needs no hole punching, or the overlay has a relay server.
     has_open_member: bool,
-    /// Whether a member, online or not, has such an address or a DNS name.
+    /// Whether a member, online or not, has such an address or a DNS name, or the overlay has a relay server.
     has_fixed_address: bool,
     /// The offline members that have no address in a subnet of this machine.
     elsewhere: Vec<String>,
@@ -52,6 +54,7 @@ impl NatReport {
             unconnected: Vec::new(),
             has_remote_unconnected: false,
             remote_down: Vec::new(),
+            unreachable_relays: Vec::new(),
             has_open_member: false,
             has_fixed_address: false,
             elsewhere: Vec::new(),
@@ -59,6 +62,14 @@ impl NatReport {
         };
 
         let membership = node.membership();
+        for relay in membership.relays() {
+            report.has_open_member = true;
+            report.has_fixed_address = true;
+            if relay.state == RelayState::Unreachable {
+                report.unreachable_relays.push(relay.address.to_string());
+            }
+        }
+
         let mut is_any_down = false;
         let mut is_any_connected = false;
         for member in membership.members(now).filter(|member| member.id != membership.me()) {
@@ -127,8 +138,8 @@ impl NatReport {
     }
 
     fn describe(&self) -> Option<Reachability> {
-        if self.external_addresses.listening().iter().all(Address::is_loopback) && self.unconnected.is_empty()
-        {
+        let lacks_connection = !self.unconnected.is_empty() || !self.unreachable_relays.is_empty();
+        if self.external_addresses.listening().iter().all(Address::is_loopback) && !lacks_connection {
             return None;
         }
         let mut parts = vec![self.describe_kind()];
@@ -143,6 +154,7 @@ impl NatReport {
         parts.extend(
             self.relayed.iter().map(|(relay, names)| format!("{} through {relay}", format_names(names))),
         );
+        parts.extend(self.unreachable_relays.iter().map(|relay| format!("the relay {relay} is unreachable")));
         if !self.unconnected.is_empty() {
             parts.push(format!("no connection to {}", format_names(&self.unconnected)));
         }
@@ -268,6 +280,7 @@ mod tests {
             unconnected: Vec::new(),
             has_remote_unconnected: false,
             remote_down: Vec::new(),
+            unreachable_relays: Vec::new(),
             has_open_member: false,
             has_fixed_address: false,
             elsewhere: Vec::new(),

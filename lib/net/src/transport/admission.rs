@@ -16,13 +16,14 @@
 //! instead ([`chinwag_base::auth::invite`]).
 //!
 //! `auth` adds admission to a base transport, and [`exchange`] has its messages. Until then `queue` and `budget`
-//! limit a connection by its `source`. `redeem` is the joiner's side, and `clocks` keeps the time that a peer
-//! has stated.
+//! limit a connection by its `source`. `redeem` is the joiner's side, `guest` its way through a relay server,
+//! and `clocks` keeps the time that a peer has stated.
 
 pub(super) mod auth;
 pub(super) mod budget;
 pub(super) mod clocks;
 pub mod exchange;
+mod guest;
 pub(super) mod queue;
 pub(super) mod redeem;
 pub(super) mod source;
@@ -47,6 +48,8 @@ pub enum Admitted {
     /// A joiner, and the inviter's answer with the joiner's new grant. Such a connection ends after the
     /// exchange: the joiner connects again with its grant.
     Joiner(Box<Issued>),
+    /// On a relay server: a joiner that is connected to this inviter, and never to the swarm.
+    Guest(NodeId),
 }
 
 /// The inviter's answer to a joiner that redeems an invite.
@@ -138,4 +141,9 @@ pub trait Admission: Send + Sync + 'static {
         peer: NodeId,
         proof: AdmissionProof,
     ) -> BoxFuture<'static, Result<Admitted, RefusalReason>>;
+    /// Whether an admitted peer may be an end of a circuit through this node. A member has no reason to refuse,
+    /// because it closes the connections of an evicted node.
+    fn may_relay_for(&self, _peer: &NodeId) -> bool {
+        true
+    }
 }

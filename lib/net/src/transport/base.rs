@@ -5,6 +5,7 @@ pub(super) mod close_timeout;
 pub(super) mod first_answer;
 pub(super) mod multiplexer;
 pub(super) mod segments;
+mod single_stream;
 
 use super::admission::budget::Unadmitted;
 use super::dialling::on_tcp_accepted;
@@ -20,12 +21,14 @@ use chinwag_base::limits::{
 use first_answer::FirstAnswer;
 use futures::io::BufReader;
 use futures::{AsyncRead, AsyncWrite};
-use libp2p::core::muxing::StreamMuxerBox;
-use libp2p::core::transport::Boxed;
+use libp2p::core::Endpoint;
+use libp2p::core::muxing::{StreamMuxerBox, SubstreamBox};
+use libp2p::core::transport::{Boxed, DialOpts, PortUse};
 use libp2p::core::upgrade::Version;
-use libp2p::{PeerId, Transport, identity, noise};
+use libp2p::{Multiaddr, PeerId, Transport, identity, noise};
 use multiplexer::Multiplexer;
 use segments::SmallSegmentTcp;
+use single_stream::SingleStream;
 use std::error::Error;
 use std::io;
 use std::time::Duration;
@@ -103,6 +106,18 @@ pub(super) fn transport_with_circuits(
         .or_transport(tcp_and_quic(keypair, Limits::MEMBERS, ANSWER_TIMEOUT, quiet)?.map_err(IoErrorAsSource))
         .map(|either, _| either.into_inner())
         .boxed())
+}
+
+/// Encrypts and multiplexes an open stream as its dialler, like a circuit.
+pub(super) async fn secure_stream(keypair: &Keypair, stream: SubstreamBox) -> io::Result<Secured> {
+    let keypair = libp2p_keypair(keypair).map_err(io::Error::other)?;
+    let multiplexer = Multiplexer::new(STREAMS_MAX, UNADMITTED_BYTES_MAX);
+    let opts = DialOpts { role: Endpoint::Dialer, port_use: PortUse::New };
+    let dial = with_noise_and_yamux(SingleStream(Some(stream)), &keypair, multiplexer, ANSWER_TIMEOUT)
+        .map_err(io::Error::other)?
+        .dial(Multiaddr::empty(), opts)
+        .map_err(io::Error::other)?;
+    dial.await
 }
 
 /// Adds Noise encryption and Yamux multiplexing to a transport of byte streams.

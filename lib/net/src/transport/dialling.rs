@@ -86,7 +86,7 @@ pub(super) fn most_informative_failure(
             DialFailure::Refused => 2,
             DialFailure::Reset => 3,
             DialFailure::WrongPeer(_) => 4,
-            DialFailure::Other(_) => 5,
+            DialFailure::Unresolved(_) | DialFailure::Other(_) => 5,
             DialFailure::NoAddress => 6,
         }
     };

@@ -60,6 +60,9 @@ pub enum DialFailure {
     /// There is no address to try, or all of them are this node's own.
     #[error("there is no address to try")]
     NoAddress,
+    /// The DNS name of a relay server has no address, for this reason.
+    #[error("its name does not resolve: {0}")]
+    Unresolved(String),
     /// Any other error, as text.
     #[error("{0}")]
     Other(String),
@@ -72,6 +75,15 @@ impl DialFailure {
         match self {
             DialFailure::Denied(reason) => !reason.is_temporary(),
             other => matches!(other, DialFailure::Evicted(_)),
+        }
+    }
+
+    /// The failure in words, if the dialled node is a relay server.
+    pub fn describe_for_relay(&self) -> String {
+        match self {
+            DialFailure::Refused => "nothing listens on its port".to_owned(),
+            DialFailure::WrongPeer(_) => "a relay with another code, or a daemon, answers there".to_owned(),
+            other => other.to_string(),
         }
     }
 }
@@ -111,6 +123,9 @@ pub enum NetEvent {
         /// The grant that the peer has shown.
         grant: Box<Grant>,
     },
+    /// Like [`NetEvent::Connected`], after [`Network::dial_relay`](super::Network::dial_relay). The other events
+    /// about a relay server are those of a peer.
+    RelayConnected { relay: NodeId, path: Path },
     /// Another connection to an already connected peer now carries the frames.
     Rerouted {
         peer: NodeId,

@@ -1,4 +1,4 @@
-//! Circuits: connections between two members through a third one, the relay.
+//! Circuits: connections between two members through a *relay*, which is a third member or a relay server.
 //!
 //! ```text
 //! dialler                       relay                         target
@@ -15,9 +15,10 @@
 pub(super) mod stream;
 
 use super::address::{circuit_multiaddr, peer_of, relay_of, to_node};
+use super::admission::Admission;
 use super::{ANSWER_MS_MAX, ConnectedPeers};
 use chinwag_base::NodeId;
-use chinwag_base::limits::{ADMISSIONS_MAX, CIRCUITS_MAX};
+use chinwag_base::limits::{ADMISSIONS_MAX, CIRCUITS_MAX, GUESTS_MAX};
 use chinwag_os::lock;
 use futures::future::{BoxFuture, Ready, ready};
 use futures::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, FutureExt};
@@ -26,6 +27,7 @@ use libp2p::{Multiaddr, Transport};
 use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::{Context, Poll};
 use std::time::Duration;
 use stream::{RelayStream, RelayStreamKind};
@@ -44,7 +46,10 @@ const BUFFER_BYTES: usize = 64 * 1024;
 #[derive(Clone)]
 pub(super) struct Relay {
     connected_peers: ConnectedPeers,
+    admission: Arc<dyn Admission>,
     permits: Arc<Semaphore>,
+    guest_permits: Arc<Semaphore>,
+    bytes: Arc<AtomicU64>,
     incoming: mpsc::Sender<(NodeId, RelayStream)>,
 }
 
@@ -57,54 +62,102 @@ pub(super) struct Circuits {
 
 /// Creates the relay service and the circuit transport. If `relays` is false, this node uses other relays but
 /// refuses to be one.
-pub(super) fn new(connected_peers: &ConnectedPeers, relays: bool) -> (Relay, Circuits) {
+pub(super) fn new(
+    connected_peers: &ConnectedPeers,
+    admission: Arc<dyn Admission>,
+    relays: bool,
+) -> (Relay, Circuits) {
     let (sender, incoming) = mpsc::channel(ADMISSIONS_MAX);
-    let permits = Arc::new(Semaphore::new(if relays { CIRCUITS_MAX } else { 0 }));
-    let relay = Relay { connected_peers: connected_peers.clone(), permits, incoming: sender };
+    let relay = Relay {
+        connected_peers: connected_peers.clone(),
+        admission,
+        permits: Arc::new(Semaphore::new(if relays { CIRCUITS_MAX } else { 0 })),
+        guest_permits: Arc::new(Semaphore::new(GUESTS_MAX)),
+        bytes: Arc::default(),
+        incoming: sender,
+    };
     (relay, Circuits { connected_peers: connected_peers.clone(), listener: ListenerId::next(), incoming })
 }
 
 impl Relay {
+    /// A copy for a peer that may bring circuits to this node, but gets none through it.
+    pub(super) fn without_service(&self) -> Self {
+        Relay { permits: Arc::new(Semaphore::new(0)), ..self.clone() }
+    }
+
     /// Serves a relay stream that `peer` has opened, or drops it at the limit of circuits.
     pub(super) fn accept(&self, peer: NodeId, kind: RelayStreamKind, stream: RelayStream) {
         match kind {
             RelayStreamKind::ToTarget => drop(self.incoming.try_send((peer, stream))),
             RelayStreamKind::ToRelay => {
                 if let Ok(permit) = self.permits.clone().try_acquire_owned() {
-                    tokio::spawn(serve(self.connected_peers.clone(), stream, permit));
+                    tokio::spawn(self.clone().serve(peer, stream, permit));
                 }
             }
         }
     }
-}
 
-/// Runs the relay's side of a circuit: connects to the target,
-/// then copies bytes both ways until one end closes.
-async fn serve(
-    connected_peers: ConnectedPeers,
-    mut dialler: RelayStream,
-    _permit: OwnedSemaphorePermit,
-) -> io::Result<()> {
-    let mut id = [0; 32];
-    timeout(ROUND_TRIP_TIMEOUT, dialler.read_exact(&mut id)).await??;
-    let target = open(&connected_peers, NodeId::from_bytes(id), RelayStreamKind::ToTarget).await?;
-    timeout(STALL_MAX, send(&mut dialler, &[1])).await??;
-    let (from_dialler, to_dialler) = dialler.split();
-    let (from_target, to_target) = target.split();
-    tokio::select! {
-        ended = copy(from_dialler, to_target) => ended,
-        ended = copy(from_target, to_dialler) => ended,
+    pub(super) fn guest_permit(&self) -> Option<OwnedSemaphorePermit> {
+        self.guest_permits.clone().try_acquire_owned().ok()
     }
-}
 
-async fn copy(mut from: impl AsyncRead + Unpin, mut to: impl AsyncWrite + Unpin) -> io::Result<()> {
-    let mut buffer = vec![0; BUFFER_BYTES];
-    loop {
-        match from.read(&mut buffer).await? {
-            0 => return timeout(STALL_MAX, to.close()).await?,
-            len => timeout(STALL_MAX, send(&mut to, &buffer[..len])).await??,
+    /// The bytes that have been copied, in both directions.
+    pub(super) fn bytes(&self) -> u64 {
+        self.bytes.load(Ordering::Relaxed)
+    }
+
+    async fn serve(
+        self,
+        dialler: NodeId,
+        mut stream: RelayStream,
+        _permit: OwnedSemaphorePermit,
+    ) -> io::Result<()> {
+        let mut id = [0; 32];
+        timeout(ROUND_TRIP_TIMEOUT, stream.read_exact(&mut id)).await??;
+        let target = NodeId::from_bytes(id);
+        if !self.admission.may_relay_for(&dialler) || !self.admission.may_relay_for(&target) {
+            return Err(io::ErrorKind::PermissionDenied.into());
+        }
+        self.splice(stream, target).await
+    }
+
+    /// Runs the relay's side of a circuit: connects to the target, then copies bytes both ways until one end
+    /// closes.
+    pub(super) async fn splice(
+        &self,
+        mut dialler: impl AsyncRead + AsyncWrite + Unpin,
+        target: NodeId,
+    ) -> io::Result<()> {
+        let target = open(&self.connected_peers, target, RelayStreamKind::ToTarget).await?;
+        timeout(STALL_MAX, send(&mut dialler, &[1])).await??;
+        let (from_dialler, to_dialler) = dialler.split();
+        let (from_target, to_target) = target.split();
+        tokio::select! {
+            ended = self.copy(from_dialler, to_target) => ended,
+            ended = self.copy(from_target, to_dialler) => ended,
         }
     }
+
+    async fn copy(
+        &self,
+        mut from: impl AsyncRead + Unpin,
+        mut to: impl AsyncWrite + Unpin,
+    ) -> io::Result<()> {
+        let mut buffer = vec![0; BUFFER_BYTES];
+        loop {
+            let len = from.read(&mut buffer).await?;
+            if len == 0 {
+                return timeout(STALL_MAX, to.close()).await?;
+            }
+            timeout(STALL_MAX, send(&mut to, &buffer[..len])).await??;
+            self.bytes.fetch_add(len as u64, Ordering::Relaxed);
+        }
+    }
+}
+
+/// Waits for the byte with which the relay reports a circuit as open, after its own round trip to the target.
+pub(super) async fn wait_until_open(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<()> {
+    timeout(2 * ROUND_TRIP_TIMEOUT, stream.read_exact(&mut [0])).await?
 }
 
 async fn send(to: &mut (impl AsyncWrite + Unpin), bytes: &[u8]) -> io::Result<()> {
@@ -145,8 +198,7 @@ impl Transport for Circuits {
         let opening = async move {
             let mut stream = open(&connected_peers, relay, RelayStreamKind::ToRelay).await?;
             send(&mut stream, target.as_bytes()).await?;
-            // The relay answers after its own round trip to the target.
-            timeout(2 * ROUND_TRIP_TIMEOUT, stream.read_exact(&mut [0])).await??;
+            wait_until_open(&mut stream).await?;
             Ok(stream)
         };
         Ok(opening.boxed())

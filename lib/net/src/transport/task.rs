@@ -7,7 +7,9 @@ use super::dialling::connection_manager::ConnectionManager;
 use super::dialling::host::{Host, default_sources};
 use super::lanes::inbox::{EventSender, FrameSender};
 use super::listening::Listening;
-use super::{AGENT, CLOSE_MS_MAX, ConnectedPeers, NetEvent, NetworkConfig, NetworkError, STREAMS_MAX, relay};
+use super::relay::Circuits;
+use super::{AGENT, CLOSE_MS_MAX, ConnectedPeers, NetEvent, NetworkConfig, NetworkError, STREAMS_MAX};
+use crate::dns::LookupError;
 use crate::kad;
 use chinwag_base::address::Network;
 use chinwag_base::limits::{ADDRESSES_MAX, CIRCUITS_PER_QUIC_MAX, TASK_STUCK_MS};
@@ -39,6 +41,7 @@ pub(super) enum Command {
     DialDiscovered { peer: NodeId, addresses: Vec<Address>, timeout: Duration },
     Redial(NodeId, Vec<Address>),
     DialThrough(NodeId, Vec<NodeId>),
+    DialRelay(NodeId, Result<Vec<Address>, LookupError>),
     Reroute { peer: NodeId, addresses: Vec<Address>, prefers_quic: bool },
     Listen(Vec<Address>),
     SetContacts(kad::Contacts),
@@ -59,21 +62,23 @@ struct Behaviour {
 fn build_swarm(
     config: &NetworkConfig,
     shared: Arc<Shared>,
+    circuits: Circuits,
     connected_peers: &ConnectedPeers,
     frames: FrameSender,
 ) -> Result<Swarm<Behaviour>, NetworkError> {
     let keypair = libp2p_keypair(&config.keypair)?;
     let me = keypair.public().to_peer_id();
 
-    let (relay, circuits) = relay::new(connected_peers, config.relays);
     let connections =
-        ConnectionManager::new(config.keypair.id(), shared.clone(), connected_peers.clone(), frames, relay);
+        ConnectionManager::new(config.keypair.id(), shared.clone(), connected_peers.clone(), frames);
     let identify = identify::Config::new("/chinwag/1".to_owned(), keypair.public())
         .with_agent_version(AGENT.to_owned())
         .with_cache_size(0);
     let cuts = shared.clone();
     let is_cut = move |peer: &PeerId| to_node(peer).is_some_and(|node| cuts.is_cut(&node));
-    let kad = kad::NoDialKad::for_members(me, config.bucket_size, is_cut);
+    let servers = shared.clone();
+    let is_server = move |peer: &PeerId| to_node(peer).is_some_and(|node| servers.is_relay_server(&node));
+    let kad = kad::NoDialKad::for_members(me, config.bucket_size, is_cut).ignoring(is_server);
     let behaviour = Behaviour { connections, identify: identify::Behaviour::new(identify), kad };
 
     let base = transport_with_circuits(&config.keypair, circuits, shared.quiet_peers().clone())?;
@@ -114,12 +119,13 @@ impl Task {
     pub(super) async fn bind(
         config: &NetworkConfig,
         shared: Arc<Shared>,
+        circuits: Circuits,
         connected_peers: ConnectedPeers,
         events: EventSender,
         frames: FrameSender,
         kad_stats: Arc<Mutex<kad::KadStats>>,
     ) -> Result<Self, NetworkError> {
-        let mut swarm = build_swarm(config, shared, &connected_peers, frames)?;
+        let mut swarm = build_swarm(config, shared, circuits, &connected_peers, frames)?;
         let me = *swarm.local_peer_id();
 
         let bound = Listening::bind(&mut swarm, &config.listen).await;
@@ -236,6 +242,7 @@ impl Task {
             }
             Command::Redial(peer, addresses) => connections.redial(peer, &addresses),
             Command::DialThrough(peer, relays) => connections.dial_through(peer, &relays),
+            Command::DialRelay(relay, addresses) => connections.dial_relay(relay, addresses),
             Command::Reroute { peer, addresses, prefers_quic } => {
                 connections.reroute(peer, &addresses, prefers_quic, &mut self.host)
             }

@@ -184,6 +184,7 @@ impl DataDir {
         let identity = [
             http_secret::FILE,
             ports::FILE,
+            super::relays::FILE,
             "last-seen",
             JOINED,
             super::first_sync::FILE,

@@ -12,6 +12,7 @@ use crate::database::schema::INVITES;
 use crate::rows::Checksummed as _;
 use chinwag_base::auth::invite::{InviteKey, Secret};
 use chinwag_base::limits::INVITES_MAX;
+use chinwag_base::relay::Ticket;
 use chinwag_base::{Digest, InviteProof, NodeId, Role, WallTime};
 use redb::{ReadTransaction, ReadableTable, WriteTransaction};
 use serde::{Deserialize, Serialize};
@@ -39,6 +40,12 @@ impl OpenInvite {
         /// How far a time service may set the clock back without invalidating new invites.
         const CLOCK_STEP_BACK_MS_MAX: u64 = 60_000;
         self.created <= now.plus_ms(CLOCK_STEP_BACK_MS_MAX) && now <= self.not_after
+    }
+
+    /// For a day after its expiry an invite is reported as expired, later as unknown.
+    fn is_kept(&self, now: WallTime) -> bool {
+        const KEPT_MS: u64 = 24 * 3_600 * 1_000;
+        self.not_after.plus_ms(KEPT_MS) > now && self.created < now.plus_ms(KEPT_MS)
     }
 }
 
@@ -74,10 +81,7 @@ pub(super) fn add(
     now: WallTime,
 ) -> Result<bool, redb::Error> {
     let mut table = txn.open_table(INVITES)?;
-    // For a day after its expiry an invite is reported as expired, later as unknown.
-    const KEPT_MS: u64 = 24 * 3_600 * 1_000;
-    let is_kept = |i: OpenInvite| i.not_after.plus_ms(KEPT_MS) > now && i.created < now.plus_ms(KEPT_MS);
-    table.retain(|_, row| OpenInvite::from_row(row).is_ok_and(is_kept))?;
+    table.retain(|_, row| OpenInvite::from_row(row).is_ok_and(|invite| invite.is_kept(now)))?;
     let is_open = |i: OpenInvite| i.is_open(now) && i.evictions == invite.evictions;
     let mut open = 0;
     for row in table.iter()? {
@@ -88,6 +92,23 @@ pub(super) fn add(
     }
     table.insert(secret.key().as_bytes().as_slice(), invite.to_row().as_slice())?;
     Ok(true)
+}
+
+/// The tickets of the invites, at most [`INVITES_MAX`] with the latest expiry. An invite that is used up, revoked
+/// or has just expired has one too, so that its holder learns the reason from the inviter.
+pub(super) fn tickets(txn: &ReadTransaction, now: WallTime) -> Result<Vec<Ticket>, redb::Error> {
+    let mut tickets = Vec::new();
+    for row in txn.open_table(INVITES)?.iter()? {
+        let (key, invite) = row?;
+        if let Ok(key) = key.value().try_into()
+            && let Ok(invite) = OpenInvite::from_row(invite.value())
+            && invite.is_kept(now)
+        {
+            tickets.push((invite.not_after, Ticket::of(&InviteKey::from_bytes(key).relay_proof())));
+        }
+    }
+    tickets.sort();
+    Ok(tickets.into_iter().rev().take(INVITES_MAX).map(|(_, ticket)| ticket).collect())
 }
 
 /// Whether the invite that the proof was made with is stored, and not revoked.

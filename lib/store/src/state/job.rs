@@ -7,6 +7,7 @@ use super::acknowledged::Clocks;
 use super::examine::Snapshot;
 use super::invites::{JoinerProof, OpenInvite, RedeemOutcome};
 use chinwag_base::auth::invite::Secret;
+use chinwag_base::relay::Ticket;
 use chinwag_base::{DiskError, WallTime};
 use chinwag_crdt::{Checkpoint, Clock, Replaced, Row};
 use chinwag_gossip::BatchId;
@@ -41,6 +42,7 @@ pub(super) enum Job {
         added: bool,
         reply: oneshot::Sender<Result<bool, DiskError>>,
     },
+    Tickets(oneshot::Sender<Vec<Ticket>>),
     Redeem {
         proof: JoinerProof,
         now: WallTime,

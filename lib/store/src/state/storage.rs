@@ -134,6 +134,13 @@ impl StateStorage {
         result.await.unwrap_or_else(|_| Err(disk::other("the store is closed")))
     }
 
+    /// The tickets of the stored invites; `None` if they can't be read.
+    pub(crate) async fn tickets(&self) -> Option<Vec<chinwag_base::relay::Ticket>> {
+        let (reply, tickets) = oneshot::channel();
+        self.send(Job::Tickets(reply));
+        tickets.await.ok()
+    }
+
     /// Stops the writer thread after the queued jobs. Later jobs are refused.
     pub(crate) fn close(&self) {
         self.send(Job::Close);

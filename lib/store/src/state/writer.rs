@@ -121,6 +121,10 @@ impl Writer {
                 confirmed::write(&self.store.path, &clock);
                 self.progress.end();
             }
+            Job::Tickets(reply) => match self.read_tickets() {
+                Ok(tickets) => drop(reply.send(tickets)),
+                Err(error) => tracing::debug!(target: "chinwag::store", %error, "cannot read the invites"),
+            },
             job => return Some(job),
         }
         None
@@ -128,6 +132,10 @@ impl Writer {
 
     fn dir(&self) -> &Path {
         self.store.path.parent().expect("a directory, because the path is that of a file")
+    }
+
+    fn read_tickets(&self) -> Result<Vec<chinwag_base::relay::Ticket>, redb::Error> {
+        invites::tickets(&self.store.db()?.begin_read()?, clock::wall())
     }
 
     fn is_invite_known(&self, proof: &JoinerProof) -> Result<bool, redb::Error> {
@@ -195,7 +203,12 @@ impl Writer {
             Job::Redeem { redeemed, reply, .. } => {
                 let _ = reply.send(result.map(|()| redeemed));
             }
-            Job::Acknowledged(_) | Job::Confirmed(_) | Job::Close | Job::Snapshot | Job::Compact { .. } => {}
+            Job::Acknowledged(_)
+            | Job::Confirmed(_)
+            | Job::Tickets(_)
+            | Job::Close
+            | Job::Snapshot
+            | Job::Compact { .. } => {}
         }
     }
 
@@ -239,6 +252,7 @@ impl Writer {
                 // These jobs write nothing in the transaction: they are handled before or after it.
                 Job::Checkpoint { .. }
                 | Job::Confirmed(_)
+                | Job::Tickets(_)
                 | Job::Close
                 | Job::Snapshot
                 | Job::Compact { .. } => {}

@@ -167,6 +167,7 @@ impl Files {
             members: self.members,
             records: self.records.records,
             ages,
+            relays: overlay.map(|overlay| dir.relays(overlay)).unwrap_or_default(),
         };
 
         let [writing, reading] = records.progress();

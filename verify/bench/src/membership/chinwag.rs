@@ -236,6 +236,7 @@ impl chinwag_world::World for Chinwag {
             Output::Dial { peer, .. } => self.dial(n, peer),
             // These connections are like QUIC, and no experiment cuts only some paths of a member.
             Output::DialDiscovered { .. } | Output::Redial { .. } | Output::DialThrough { .. } => {}
+            Output::DialRelay { .. } | Output::SendToRelay { .. } => {}
             Output::Close { peer } => self.close(n, peer),
             Output::Event(event) => self.note(n, &event),
             Output::Store { .. } | Output::AccessChanged | Output::ShutdownReady | Output::Reply { .. } => {}

@@ -103,6 +103,7 @@ impl World {
             Output::DialDiscovered { .. } => unreachable!("the simulator has no mDNS"),
             Output::Redial { peer, addresses } => self.redial(host, peer, &addresses),
             Output::DialThrough { peer, relays } => self.dial_through(host, peer, &relays),
+            Output::DialRelay { .. } | Output::StoreRelays(_) => unreachable!("no plan has a relay server"),
             Output::Close { peer } => self.close(host, peer),
             Output::Persist { batch, first, rows, replaced } => {
                 self.track_replaced(host, &replaced);

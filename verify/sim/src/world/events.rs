@@ -106,6 +106,8 @@ impl World {
             }
             E::RecordRefused { .. } => self.count("member_records_refused"),
             E::FrameRefused { .. } => self.count("member_frames_refused"),
+            E::RelayConnected { .. } => self.count("relay servers connected"),
+            E::RelayLost { .. } => self.count("relay servers lost"),
             E::HolePunchRequested { .. } => self.count("hole punches"),
             E::Discovered { .. } => unreachable!("the simulator has no mDNS"),
             E::Denied { .. } => self.count("denied"),

@@ -123,6 +123,7 @@ impl World {
             members: (*machine.disk.members).clone(),
             records: machine.disk.records.values().cloned().collect(),
             ages: machine.disk.ages.clone(),
+            relays: Default::default(),
         };
         super::disk::assert_complete(&recovered.state);
 

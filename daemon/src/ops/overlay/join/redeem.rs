@@ -18,8 +18,8 @@ pub(super) struct RedeemedInvite {
     pub(super) key: Keypair,
     pub(super) credentials: Credentials,
     pub(super) inviter: NodeId,
-    /// The address at which the inviter has answered.
-    pub(super) address: Address,
+    /// The address at which the inviter has answered; `None` if that was through the relay server.
+    pub(super) address: Option<Address>,
 }
 
 /// Presents the invite to the inviter, and receives a grant for a node that has no valid credentials.
@@ -47,8 +47,7 @@ pub(super) async fn redeem(
         redeemed = transport::redeem(&key, invite, timeout).await;
     }
 
-    let Redeemed { grant, inviter, address } =
-        redeemed.map_err(|e| redeem_failure(&e, &invite.addresses, invite.host.as_ref()))?;
+    let Redeemed { grant, inviter, address } = redeemed.map_err(|e| failure_of(&e, invite))?;
     // The inviter may have taken many seconds to answer.
     check_no_unloaded_member(data_dir, loaded)?;
     Ok(RedeemedInvite {
@@ -64,13 +63,32 @@ pub(super) async fn identify_inviter(
     keypair: &Keypair,
     invite: &Invite,
     timeout: Duration,
-) -> Result<(NodeId, Address), Failure> {
+) -> Result<(NodeId, Option<Address>), Failure> {
     let identified = transport::identify(keypair, invite, timeout).await;
     identified.map_err(|error| {
-        redeem_failure(&error, &invite.addresses, invite.host.as_ref()).hint(
+        failure_of(&error, invite).hint(
             "this machine is a member, so it needs no invite if you know an address: chinwag connect ADDRESS",
         )
     })
+}
+
+fn failure_of(error: &RedeemError, invite: &Invite) -> Failure {
+    match (error, &invite.relay) {
+        (RedeemError::InviterAway, Some(relay)) => Failure::new(
+            Kind::InviterUnreachable,
+            format!("the inviter is not connected to the relay {relay}"),
+        )
+        .because("its machine may be asleep or offline, or the invite has expired more than a day ago")
+        .hint("wake that machine, check there with `chinwag relay list`, and join again"),
+        (RedeemError::RelayFailed(why), Some(relay)) => {
+            let message = format!("neither the inviter nor its relay {relay} could be reached");
+            Failure::new(Kind::InviterUnreachable, message)
+                .because(format!("the relay: {why}"))
+                .hint("check the relay on the inviter's machine: `chinwag doctor`")
+                .hint(format!("check that this network lets TCP or UDP port {} out", relay.port()))
+        }
+        _ => redeem_failure(error, &invite.addresses, invite.host.as_ref()),
+    }
 }
 
 fn redeem_failure(error: &RedeemError, tried: &[Address], host: Option<&HostAddress>) -> Failure {

@@ -6,6 +6,7 @@
 use super::budget::{OverBudget, Unadmitted};
 use super::clocks::PeerClocks;
 use super::exchange::{self, Handshake, Outcome};
+use super::guest;
 use super::queue::AdmissionQueue;
 use super::source::ConnectionSource;
 use super::{Admission, RefusalReason};
@@ -17,6 +18,7 @@ use crate::transport::dialling::{DialPlans, DialSlot};
 use crate::transport::event::AuthTransportError;
 use crate::transport::lanes::inbox::{EventSender, QueuedEvent};
 use crate::transport::quic::QuietPeers;
+use crate::transport::relay::Relay;
 use crate::transport::{ANSWER_MS_MAX, DialFailure, HANDSHAKE_MS_MAX, NetEvent, OPEN_LANES_MS_MAX};
 use chinwag_base::NodeId;
 use chinwag_base::limits::{
@@ -40,6 +42,9 @@ use tokio::sync::mpsc::WeakSender;
 use tokio::sync::{oneshot, watch};
 use tokio::time::timeout;
 
+/// The relay servers that are remembered: those in use, and many that have been removed.
+const RELAY_SERVERS_MAX: usize = 64;
+
 /// A connection to a member, as the swarm receives it.
 type Muxed = (PeerId, StreamMuxerBox);
 
@@ -62,6 +67,9 @@ impl From<io::Error> for DialFailure {
 /// State that the transport shares with the swarm behaviour and the `Network` handle.
 pub(in crate::transport) struct Shared {
     admission: Arc<dyn Admission>,
+    relay: Relay,
+    /// The nodes that have been dialled as relay servers, the latest last.
+    relay_servers: Mutex<VecDeque<NodeId>>,
     /// The random instance number that this process sends to a new peer, see
     /// [`Hello`](super::exchange::Hello).
     instance: u64,
@@ -89,11 +97,14 @@ type HandshakeKey = (PeerId, bool, Multiaddr);
 impl Shared {
     pub(in crate::transport) fn new(
         admission: Arc<dyn Admission>,
+        relay: Relay,
         instance: u64,
         events: &EventSender,
     ) -> Arc<Self> {
         Arc::new(Shared {
             admission,
+            relay,
+            relay_servers: Mutex::default(),
             instance,
             instances: Mutex::default(),
             connections: AtomicUsize::new(0),
@@ -110,6 +121,25 @@ impl Shared {
 
     pub(in crate::transport) fn quiet_peers(&self) -> &QuietPeers {
         &self.quiet_peers
+    }
+
+    pub(in crate::transport) fn relay(&self) -> &Relay {
+        &self.relay
+    }
+
+    pub(in crate::transport) fn add_relay_server(&self, server: NodeId) {
+        let mut servers = lock(&self.relay_servers);
+        servers.retain(|other| *other != server);
+        if servers.len() == RELAY_SERVERS_MAX {
+            servers.pop_front();
+        }
+        servers.push_back(server);
+    }
+
+    /// Whether `node` is a relay server. It is accepted only on a direct connection that this node has dialled,
+    /// and never as a member, because its key is no secret.
+    pub(in crate::transport) fn is_relay_server(&self, node: &NodeId) -> bool {
+        lock(&self.relay_servers).contains(node)
     }
 
     fn instance(&self, peer: &NodeId) -> u64 {
@@ -214,6 +244,11 @@ impl Shared {
             return Err(DialFailure::Denied(RefusalReason::Malformed));
         };
 
+        if self.is_relay_server(&node) {
+            self.report_refusal(&from, Some(node), RefusalReason::NotGranted);
+            return Err(DialFailure::Denied(RefusalReason::NotGranted));
+        }
+
         let full = self.connections() >= CONNECTIONS_INBOUND_MAX;
         let exchange = async {
             self.wait_while_cut(&node).await;
@@ -233,6 +268,10 @@ impl Shared {
             Ok(Ok((Outcome::Issued, stream))) => {
                 self.linger(&from, connection, stream);
                 return Err(DialFailure::Other("the invite was redeemed".to_owned()));
+            }
+            Ok(Ok((Outcome::Guest(inviter), stream))) => {
+                spawn_detached(guest::serve(self.relay.clone(), inviter, connection, stream));
+                return Err(DialFailure::Other("it is a guest".to_owned()));
             }
             Ok(Ok((Outcome::InvalidHello(why), _))) => why,
             Ok(Err(_)) if connection.has_exceeded_budget() => {
@@ -305,8 +344,14 @@ impl Shared {
             return Err(DialFailure::WrongPeer(node));
         }
 
-        let exchanged =
-            exchange::dial(connection.muxer(), node, &*self.admission, self.instance(&node)).await;
+        let instance = self.instance(&node);
+        let exchanged = if !self.is_relay_server(&node) {
+            exchange::dial(connection.muxer(), node, &*self.admission, instance).await
+        } else if relay_of(&to).is_none() {
+            exchange::dial_relay_server(connection.muxer(), &*self.admission, instance).await
+        } else {
+            Err(DialFailure::Denied(RefusalReason::NotGranted))
+        };
         if connection.has_exceeded_budget() {
             return Err(over_budget());
         }
@@ -322,7 +367,8 @@ fn over_budget() -> DialFailure {
 
 /// The time for the encryption handshake of a connection that comes `from` this address.
 fn handshake_timeout(from: &Multiaddr) -> Duration {
-    // A circuit arrives here a round trip before its dialler's first bytes. Only members can open one.
+    // A circuit arrives here a round trip before its dialler's first bytes. Only members and the
+    // holders of invites can open one.
     let round_trips = if relay_of(from).is_some() { 2 } else { 1 };
     Duration::from_millis(round_trips * HANDSHAKE_MS_MAX)
 }

@@ -72,7 +72,8 @@ pub(in crate::transport) struct Welcome {
 /// The result of a successful exchange with a member.
 #[derive(Debug, Clone)]
 pub(in crate::transport) struct Handshake {
-    pub(in crate::transport) grant: Box<Grant>,
+    /// The verified grant; `None` for a relay server.
+    pub(in crate::transport) grant: Option<Box<Grant>>,
     pub(in crate::transport) instance: u64,
     /// The instance number that this node has sent to the peer.
     pub(in crate::transport) own_instance: u64,
@@ -86,6 +87,8 @@ pub(in crate::transport) enum Outcome {
     Admitted(Handshake),
     /// A joiner received its grant. The connection is not needed any more.
     Issued,
+    /// A joiner is to be connected to this inviter.
+    Guest(NodeId),
     /// The peer was refused, and was sent the reason.
     Refused(RefusalReason),
     /// The peer sent no valid message and got no answer.
@@ -196,9 +199,18 @@ pub(in crate::transport) async fn send_hello(
     hello: &Hello,
 ) -> Result<Welcome, DialFailure> {
     let mut stream = open(muxer).await?;
+    send_hello_on(muxer, &mut stream, hello).await
+}
+
+/// Like [`send_hello`], on a substream that the caller keeps.
+pub(super) async fn send_hello_on(
+    muxer: &mut StreamMuxerBox,
+    stream: &mut SubstreamBox,
+    hello: &Hello,
+) -> Result<Welcome, DialFailure> {
     let answer = run_with_muxer(muxer, async {
-        write(&mut stream, hello).await?;
-        read::<Answer>(&mut stream).await
+        write(&mut *stream, hello).await?;
+        read::<Answer>(stream).await
     })
     .await?;
     match answer {
@@ -224,9 +236,20 @@ pub(in crate::transport) async fn dial(
     let clock = Some(ClockReading::round_trip(sent, wall, admission.now()));
     let admit = admission.admit(peer, AdmissionProof::Grant(*grant));
     match run_with_muxer(muxer, async { Ok(admit.await) }).await?.map_err(DialFailure::Denied)? {
-        Admitted::Member(grant) => Ok(Handshake { grant, instance, own_instance, clock }),
-        Admitted::Joiner(_) => Err(DialFailure::Denied(RefusalReason::Malformed)),
+        Admitted::Member(grant) => Ok(Handshake { grant: Some(grant), instance, own_instance, clock }),
+        Admitted::Joiner(_) | Admitted::Guest(_) => Err(DialFailure::Denied(RefusalReason::Malformed)),
     }
+}
+
+/// Like [`dial`], for a relay server. Its key is all that identifies it, so its grant and its clock are ignored.
+pub(super) async fn dial_relay_server(
+    muxer: &mut StreamMuxerBox,
+    admission: &dyn Admission,
+    own_instance: u64,
+) -> Result<Handshake, DialFailure> {
+    let hello = Hello::new(admission.overlay(), own_instance, AdmissionProof::Grant(admission.grant()));
+    let Welcome { instance, .. } = send_hello(muxer, &hello).await?;
+    Ok(Handshake { grant: None, instance, own_instance, clock: None })
 }
 
 /// The listener's side: reads and checks the peer's credential, and answers.
@@ -314,8 +337,10 @@ async fn decide_admission(
     let clock = hello.wall.map(|wall| ClockReading::one_way(wall, admission.now()));
     Ok(match admission.admit(peer, hello.proof.clone()).await? {
         Admitted::Member(grant) => {
-            (Outcome::Admitted(Handshake { grant, instance: hello.instance, own_instance, clock }), None)
+            let handshake = Handshake { grant: Some(grant), instance: hello.instance, own_instance, clock };
+            (Outcome::Admitted(handshake), None)
         }
+        Admitted::Guest(inviter) => (Outcome::Guest(inviter), None),
         Admitted::Joiner(issued) => (Outcome::Issued, Some(issued)),
     })
 }

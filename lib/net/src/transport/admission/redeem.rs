@@ -5,7 +5,7 @@
 use super::auth::connect;
 use super::budget::Unadmitted;
 use super::exchange::{self, Hello};
-use super::{AdmissionProof, Issued, RefusalReason};
+use super::{AdmissionProof, Issued, RefusalReason, guest};
 use crate::backoff::Backoff;
 use crate::dns::{self, LOOKUP_TIMEOUT};
 use crate::transport::address::{to_multiaddr, to_node};
@@ -13,6 +13,7 @@ use crate::transport::base::base_transport;
 use crate::transport::dialling::{DialSlot, dial_order, most_informative_failure, remote_quic};
 use crate::transport::{DialFailure, NetworkError};
 use chinwag_base::limits::ADMISSION_LINGER_MS;
+use chinwag_base::relay::RelayAddress;
 use chinwag_base::{Address, Grant, GrantError, HostAddress, HostName, Invite, Keypair, NodeId, OverlayId};
 use futures::FutureExt;
 use futures::future::{BoxFuture, Either, select};
@@ -33,6 +34,10 @@ const BUSY_DELAY_MIN: Duration = Duration::from_millis(200);
 const BUSY_DELAY_MAX: Duration = Duration::from_secs(2);
 /// Time for QUIC after TCP was refused, besides its round trips. It delays the error if no daemon runs there.
 const QUIC_AFTER_REFUSAL_TIMEOUT: Duration = Duration::from_millis(1_500);
+/// The time for which a relay server is asked again for the inviter. An inviter that is awake redials a
+/// restarted server within five seconds.
+const INVITER_WAIT: Duration = Duration::from_secs(6);
+const INVITER_POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Why redeeming an invite failed. The joiner can always try again: if the inviter's reply was lost, the same
 /// key gets its grant on the next attempt, as long as the invite hasn't expired.
@@ -52,6 +57,12 @@ pub enum RedeemError {
         /// The resolver's error.
         why: String,
     },
+    /// The invite's relay server answers, but has no connection to an inviter with this invite.
+    #[error("the relay has no connection to it")]
+    InviterAway,
+    /// The inviter's addresses have failed, and so has the invite's relay server, for this reason.
+    #[error("{0}")]
+    RelayFailed(String),
     /// Setting up the transport failed.
     #[error(transparent)]
     Network(#[from] NetworkError),
@@ -63,8 +74,8 @@ pub struct Redeemed {
     /// The joiner's grant, which names the overlay.
     pub grant: Grant,
     pub inviter: NodeId,
-    /// The address at which the inviter answered.
-    pub address: Address,
+    /// The address at which the inviter answered; `None` if it answered through the invite's relay server.
+    pub address: Option<Address>,
 }
 
 /// Proves knowledge of the invite's secret to the inviter, and returns the grant that it issues to `keypair`.
@@ -73,7 +84,95 @@ pub struct Redeemed {
 /// # Errors
 /// See [`RedeemError`].
 pub async fn redeem(keypair: &Keypair, invite: &Invite, limit: Duration) -> Result<Redeemed, RedeemError> {
-    at_addresses_or_host(invite, limit, |addresses, limit| redeem_at(keypair, invite, addresses, limit)).await
+    let direct =
+        at_addresses_or_host(invite, limit, |addresses, limit| redeem_at(keypair, invite, addresses, limit));
+    let Some(relay) = &invite.relay else { return direct.await };
+    let relayed = async {
+        let request = |inviter, connection| present_invite(keypair, invite, inviter, connection).boxed();
+        let (grant, inviter) = through_relay(keypair, invite, relay, limit, request).await?;
+        Ok(Redeemed { grant, inviter, address: None })
+    };
+    directly_or_relayed(direct, relayed, is_final).await
+}
+
+/// Whether an answer is known to come from the inviter.
+fn is_final<T>(answer: &Result<T, RedeemError>) -> bool {
+    match answer {
+        Ok(_) => true,
+        Err(error) => matches!(error, RedeemError::Failed(failure) if is_from_inviter(failure)),
+    }
+}
+
+/// Runs both attempts, so that neither a dead relay server nor a private address delays the other. A direct answer
+/// ends them only if it `is_conclusive`, because a machine of this network may have the inviter's address.
+async fn directly_or_relayed<T>(
+    direct: impl Future<Output = Result<T, RedeemError>>,
+    relayed: impl Future<Output = Result<T, RedeemError>>,
+    is_conclusive: impl Fn(&Result<T, RedeemError>) -> bool,
+) -> Result<T, RedeemError> {
+    let has_relay_failed = |answer: &Result<T, _>| matches!(answer, Err(RedeemError::RelayFailed(_)));
+    let (direct, relayed) = match select(pin!(direct), pin!(relayed)).await {
+        Either::Left((direct, _)) if is_conclusive(&direct) => return direct,
+        Either::Left((direct, relayed)) => (direct, relayed.await),
+        Either::Right((relayed, direct)) if has_relay_failed(&relayed) => (direct.await, relayed),
+        Either::Right((relayed, _)) => return relayed,
+    };
+    // Without a working server, a direct answer is the best guess.
+    let has_answered = matches!(direct, Ok(_) | Err(RedeemError::Failed(DialFailure::Denied(_))));
+    if has_answered && has_relay_failed(&relayed) { direct } else { relayed }
+}
+
+/// Sends `request` to the inviter through a circuit of the invite's relay server: see [`guest`].
+async fn through_relay<'a, T: Send + 'a>(
+    keypair: &Keypair,
+    invite: &Invite,
+    relay: &RelayAddress,
+    limit: Duration,
+    request: impl Fn(NodeId, Unadmitted) -> BoxFuture<'a, Result<T, RedeemError>> + Sync,
+) -> Result<T, RedeemError> {
+    let started = Instant::now();
+    let remaining = || limit.saturating_sub(started.elapsed());
+    let relay_failed = |failure: DialFailure| RedeemError::RelayFailed(failure.describe_for_relay());
+    let addresses = dns::resolve_relay(relay, limit.min(LOOKUP_TIMEOUT)).await;
+    let addresses = addresses.map_err(|why| relay_failed(DialFailure::Unresolved(why.to_string())))?;
+
+    let request = &request;
+    // The outer error is the server's, and the inner one the inviter's.
+    let as_guest = |_, mut server: Unadmitted| {
+        async move {
+            let circuit = guest::open_circuit(server.muxer(), invite.secret.key().relay_proof()).await?;
+            let mut answer = Err(RedeemError::InviterAway);
+            if let Some(circuit) = circuit {
+                let exchange = async {
+                    let (inviter, connection) = guest::secure(keypair, circuit).await?;
+                    Ok(request(inviter, connection).await)
+                };
+                answer =
+                    exchange::run_with_muxer(server.muxer(), exchange).await.map_err(DialFailure::from)?;
+            }
+            close(server).await;
+            Ok(answer)
+        }
+        .boxed()
+    };
+
+    loop {
+        let attempt_began = Instant::now();
+        let error = match first_answer(keypair, &addresses, remaining(), as_guest).await {
+            Ok((Err(RedeemError::Failed(failure)), _)) if may_be_busy(&failure) => failure.into(),
+            Ok((Err(RedeemError::InviterAway), _)) => RedeemError::InviterAway,
+            Ok((answer, _)) => return answer,
+            Err(RedeemError::Failed(failure)) if may_be_busy(&failure) => relay_failed(failure),
+            Err(RedeemError::Failed(failure)) => return Err(relay_failed(failure)),
+            Err(error) => return Err(error),
+        };
+        // An attempt takes five seconds if the inviter's connection has fallen silent, and two would be too long.
+        let next_ends = started.elapsed() + INVITER_POLL_INTERVAL + attempt_began.elapsed();
+        if next_ends >= limit.min(INVITER_WAIT) {
+            return Err(error);
+        }
+        sleep(INVITER_POLL_INTERVAL).await;
+    }
 }
 
 async fn redeem_at(
@@ -89,7 +188,9 @@ async fn redeem_at(
     loop {
         let delay = backoff.next_delay();
         match first_answer(keypair, &addresses, remaining(), request).await {
-            Ok(((grant, inviter), address)) => return Ok(Redeemed { grant, inviter, address }),
+            Ok(((grant, inviter), address)) => {
+                return Ok(Redeemed { grant, inviter, address: Some(address) });
+            }
             Err(RedeemError::Failed(failure)) if may_be_busy(&failure) && delay < remaining() => {
                 sleep(delay).await
             }
@@ -119,10 +220,6 @@ async fn at_addresses_or_host<T, F: Future<Output = Result<T, RedeemError>>>(
         attempt(addresses, deadline.saturating_duration_since(Instant::now())).await
     };
 
-    let is_final = |answer: &Result<T, RedeemError>| match answer {
-        Ok(_) => true,
-        Err(error) => matches!(error, RedeemError::Failed(failure) if is_from_inviter(failure)),
-    };
     let at_addresses = pin!(at_addresses);
     let at_host = pin!(at_host);
     let (at_addresses, at_host) = match select(at_addresses, at_host).await {
@@ -173,8 +270,8 @@ async fn present_invite(
     Ok((grant, inviter))
 }
 
-/// Returns the id of the node at the invite's addresses, and the address at which it answered.
-/// Only its key is verified, not its membership.
+/// Returns the id of the node at the invite's addresses, and the address at which it answered; `None` if
+/// that was through the invite's relay server. Only its key is verified, not its membership.
 ///
 /// # Errors
 /// Any [`RedeemError`] but `Invalid`.
@@ -182,11 +279,17 @@ pub async fn identify(
     keypair: &Keypair,
     invite: &Invite,
     limit: Duration,
-) -> Result<(NodeId, Address), RedeemError> {
-    at_addresses_or_host(invite, limit, |addresses, limit| async move {
-        identify_at(keypair, &addresses, limit).await
-    })
-    .await
+) -> Result<(NodeId, Option<Address>), RedeemError> {
+    let request = |node, connection| close(connection).map(move |()| Ok(node)).boxed();
+    let direct = at_addresses_or_host(invite, limit, |addresses, limit| async move {
+        let (node, address) = identify_at(keypair, &addresses, limit).await?;
+        Ok((node, Some(address)))
+    });
+    let Some(relay) = &invite.relay else { return direct.await };
+    let relayed = async { Ok((through_relay(keypair, invite, relay, limit, request).await?, None)) };
+    // In two homes, the inviter and this machine may have the same private address.
+    directly_or_relayed(direct, relayed, |answer| matches!(answer, Ok((node, _)) if *node != keypair.id()))
+        .await
 }
 
 /// Like [`identify`], at these addresses. The node there learns only the public key of `keypair`.

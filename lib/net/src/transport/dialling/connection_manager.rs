@@ -8,6 +8,7 @@ use super::host::Host;
 use super::links::{Link, Links};
 use super::reroute::{CurrentPath, better_addresses};
 use super::{DialHandle, DialLimit, dial_order, failure_of, near_tcp, refused_addresses, remote_quic};
+use crate::dns::LookupError;
 use crate::transport::address::{
     circuit_multiaddr, from_multiaddr, relay_of, source_for, to_multiaddr, to_node, to_peer,
 };
@@ -15,7 +16,6 @@ use crate::transport::admission::auth::Shared;
 use crate::transport::lanes::connection::Connection;
 use crate::transport::lanes::handler::{Handler, HandlerEvent};
 use crate::transport::lanes::inbox::{FrameSender, QueuedEvent};
-use crate::transport::relay::Relay;
 use crate::transport::{
     CONNECTIONS_INBOUND_MAX, ConnectedPeers, DialFailure, DisconnectReason, NetEvent, Path,
 };
@@ -71,7 +71,6 @@ pub(in crate::transport) struct ConnectionManager {
     shared: Arc<Shared>,
     connected_peers: ConnectedPeers,
     inbox: FrameSender,
-    relay: Relay,
     /// Our listening addresses, which are never dialled.
     own: Vec<Address>,
     peers: BTreeMap<NodeId, Links>,
@@ -94,14 +93,12 @@ impl ConnectionManager {
         shared: Arc<Shared>,
         connected_peers: ConnectedPeers,
         inbox: FrameSender,
-        relay: Relay,
     ) -> Self {
         ConnectionManager {
             me,
             shared,
             connected_peers,
             inbox,
-            relay,
             own: Vec::new(),
             peers: BTreeMap::new(),
             dials: BTreeMap::new(),
@@ -129,6 +126,22 @@ impl ConnectionManager {
         };
         let (id, handle) = self.start_direct_dial(peer_id, &order, None);
         self.dials.insert(peer, Dial::Running(id, order, handle));
+    }
+
+    /// See [`Network::dial_relay`](crate::transport::Network::dial_relay).
+    pub(in crate::transport) fn dial_relay(
+        &mut self,
+        relay: NodeId,
+        addresses: Result<Vec<Address>, LookupError>,
+    ) {
+        self.shared.add_relay_server(relay);
+        match addresses {
+            Ok(addresses) => self.dial(relay, &addresses),
+            Err(why) => {
+                self.dials.insert(relay, Dial::Failed(DialFailure::Unresolved(why.to_string())));
+                self.report_dial_failure(relay);
+            }
+        }
     }
 
     /// See [`Network::dial_discovered`](crate::transport::Network::dial_discovered).
@@ -228,6 +241,10 @@ impl ConnectionManager {
         {
             self.abandon_connections(peer, DisconnectReason::ClosedByUs, |link| link.path().route == route);
         }
+        // The running dial may have begun before one of these relays was connected.
+        if let Some((_, next)) = self.relay_dials.get_mut(&peer) {
+            *next = relays.to_vec();
+        }
         self.try_relays(peer, relays);
     }
 
@@ -326,6 +343,11 @@ impl ConnectionManager {
 
         let connection = Arc::new(Connection::default());
         let own_instance = handshake.own_instance;
+        // A relay server could otherwise find out which members are connected to this node.
+        let service = match handshake.grant {
+            Some(_) => self.shared.relay().clone(),
+            None => self.shared.relay().without_service(),
+        };
         let link = Link::new(id, connection.clone(), path, handshake);
         let ExtraDial { is_reroute, refused } = self.end_extra_dial(peer, id).unwrap_or_default();
         self.peers.entry(peer).or_default().add(link, is_reroute).map_err(ConnectionDenied::new)?;
@@ -339,7 +361,7 @@ impl ConnectionManager {
             self.start_extra_dial(peer, &tcp, ExtraDial { is_reroute: true, refused: Vec::new() });
         }
 
-        Ok(Handler::new(connection, self.inbox.clone(), self.relay.clone(), peer, path))
+        Ok(Handler::new(connection, self.inbox.clone(), service, peer, path))
     }
 
     /// Called when all lanes of a connection are open. Reports the peer as connected if this is its first

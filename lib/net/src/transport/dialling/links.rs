@@ -146,8 +146,11 @@ impl Links {
         let is_first = self.reported.is_none();
         let (shared, _) = self.reported.get_or_insert_with(|| (Peer::new(peer, is_cut), link.path));
         link.connection.attach(shared.clone());
-        let grant = link.handshake.grant.clone();
-        is_first.then(|| (NetEvent::Connected { peer, path: link.path, grant }, shared.clone()))
+        let event = match link.handshake.grant.clone() {
+            Some(grant) => NetEvent::Connected { peer, path: link.path, grant },
+            None => NetEvent::RelayConnected { relay: peer, path: link.path },
+        };
+        is_first.then(|| (event, shared.clone()))
     }
 
     /// Removes a connection. Returns `Disconnected` if it was the last open one.

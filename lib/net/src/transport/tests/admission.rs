@@ -69,6 +69,7 @@ fn invite(inviter: &Node, seed: u8) -> Invite {
         secret: secret(seed),
         addresses: inviter.addresses.clone(),
         host: None,
+        relay: None,
     }
 }
 
@@ -89,7 +90,7 @@ async fn an_invite_can_be_redeemed_repeatedly_but_only_by_its_first_key() {
         let redeemed = redeem(&key(2), &good, TIMEOUT).await.unwrap();
         let Redeemed { grant, inviter: found, address } = redeemed.clone();
         assert_eq!(grant.verify(inviter.admission.grant.overlay(), key(2).id()), Ok(Role::Member));
-        assert_eq!((found, address), (inviter.id, inviter.addresses[0]));
+        assert_eq!((found, address), (inviter.id, Some(inviter.addresses[0])));
         // The same key may redeem the invite again, in case the reply was lost. Another key may not.
         assert_eq!(redeem(&key(2), &good, TIMEOUT).await.unwrap(), redeemed);
         assert_eq!(refusal_reason(redeem(&key(3), &good, TIMEOUT).await), RefusalReason::InviteUsed);

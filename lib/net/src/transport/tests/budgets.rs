@@ -71,7 +71,8 @@ async fn a_stranger_that_sends_too_much_through_a_circuit_is_refused() {
     let mut accomplice = Node::start(3, &[]).await;
     connect(&mut accomplice, &mut relay).await;
 
-    let (_relay_service, circuits) = relay::new(&accomplice.network.connected_peers, false);
+    let (_relay_service, circuits) =
+        relay::new(&accomplice.network.connected_peers, accomplice.admission.clone(), false);
     let stranger = transport_with_circuits(&key(66), circuits, Default::default()).unwrap();
     let address = circuit_multiaddr(&relay.id).with(Protocol::P2p(to_peer(&target.id).unwrap()));
     assert_eq!(refusal_of_overspending(stranger, address, &mut target).await, RefusalReason::Malformed);

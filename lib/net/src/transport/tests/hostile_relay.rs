@@ -1,4 +1,4 @@
-//! A relay that reads or changes the bytes of a circuit.
+//! A relay that reads, changes or misdirects the bytes of a circuit.
 
 use super::harness::*;
 use crate::transport::NetEvent;
@@ -18,6 +18,15 @@ type Hook = Arc<dyn Fn(&mut [u8]) + Send + Sync>;
 
 /// Starts two nodes, and connects them through a relay that calls `hook`.
 async fn relayed_pair(hook: Hook) -> (Node, Node) {
+    let (mut dialler, mut target) = pair_at_a_relay(hook).await;
+    dialler.network.dial_through(target.id, vec![key(RELAY_SEED).id()]);
+    dialler.until_connected(target.id).await;
+    target.until_connected(dialler.id).await;
+    (dialler, target)
+}
+
+/// Starts two nodes, and a relay that leads the first one's circuit to the second, whichever it asks for.
+async fn pair_at_a_relay(hook: Hook) -> (Node, Node) {
     let relay = key(RELAY_SEED).id();
     let mut dialler = Node::start(1, &[TCP]).await;
     let mut target = Node::start(2, &[TCP]).await;
@@ -32,10 +41,6 @@ async fn relayed_pair(hook: Hook) -> (Node, Node) {
         let _lanes = lanes;
         let _closed = serve_circuit(to_dialler, to_target, hook).await;
     });
-
-    dialler.network.dial_through(target.id, vec![relay]);
-    dialler.until_connected(target.id).await;
-    target.until_connected(dialler.id).await;
     (dialler, target)
 }
 
@@ -106,4 +111,19 @@ async fn a_bit_that_a_relay_flips_ends_the_circuit_and_delivers_no_frame() {
         _ => None,
     });
     disconnected.await;
+}
+
+#[tokio::test]
+async fn a_circuit_that_a_relay_leads_to_another_member_fails() {
+    let (forwarded, mut messages) = tokio::sync::mpsc::unbounded_channel();
+    let (dialler, other) = pair_at_a_relay(Arc::new(move |_: &mut [u8]| _ = forwarded.send(()))).await;
+    dialler.network.dial_through(key(3).id(), vec![key(RELAY_SEED).id()]);
+
+    // The handshake begins, and the relay drops its hook when one end closes the circuit.
+    messages.recv().await.unwrap();
+    while messages.recv().await.is_some() {}
+    for mut node in [dialler, other] {
+        let events = node.collect_events_for(1).await;
+        assert!(!events.iter().any(|event| matches!(event, NetEvent::Connected { .. })), "{events:?}");
+    }
 }

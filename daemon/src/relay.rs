@@ -1,0 +1,224 @@
+//! Runs a relay server: a [`Network`] without a node and without a disk.
+//!
+//! The transport admits the overlay's machines and copies the bytes of their circuits, as it does for a
+//! relaying member. [`RelayServer`] has the rules, and this module passes it the connections and frames.
+
+use crate::config::Listen;
+use crate::engine::addresses_to_bind;
+use crate::events::{EventSink, LogEvent};
+use chinwag_api::{Failure, Kind};
+use chinwag_base::relay::{RelayCode, Ticket};
+use chinwag_base::{Address, Core, Grant, Moment, NodeId, OverlayId, Removal, Role, WallTime};
+use chinwag_membership::{RelayServer, ServerInput, ServerOutput, ToRelay};
+use chinwag_net::transport::admission::{Admission, AdmissionProof, Admitted, RefusalReason};
+use chinwag_net::transport::{self, Inbox, NetEvent, Network, NetworkConfig, NetworkError};
+use chinwag_os::clock::{self, Timer};
+use chinwag_os::lock;
+use chinwag_os::net::is_port_taken;
+use futures::FutureExt;
+use futures::future::BoxFuture;
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+const TRAFFIC_LOG_INTERVAL: Duration = Duration::from_secs(3_600);
+
+/// A running relay server.
+pub(crate) struct Server {
+    rules: Arc<Mutex<RelayServer>>,
+    network: Network,
+    inbox: Inbox,
+    events: EventSink,
+    /// The connections that the rules have closed, with the reason, until the transport reports their end.
+    closing: BTreeMap<NodeId, &'static str>,
+    logged_bytes: u64,
+}
+
+impl Server {
+    /// Binds the sockets. Without `listen` these are all interfaces, at the port of the code's address.
+    pub(crate) async fn start(
+        code: &RelayCode,
+        listen: &[Listen],
+        events: EventSink,
+    ) -> Result<Self, Failure> {
+        let default = [Listen::Port(code.address.port())];
+        let listen = if listen.is_empty() { &default } else { listen };
+        let listen = Vec::from_iter(listen.iter().copied().flat_map(addresses_to_bind));
+
+        let keypair = code.address.keypair(code.overlay);
+        let rules = Arc::new(Mutex::new(RelayServer::new(code.overlay)));
+        // The format of the answer demands a grant. Members ignore it, because they know the key.
+        let grant = Grant::by_root(&keypair, keypair.id(), Role::Member);
+        let config = NetworkConfig {
+            keypair,
+            listen: listen.clone(),
+            admission: Arc::new(ServerAdmission { overlay: code.overlay, grant, rules: rules.clone() }),
+            bucket_size: chinwag_net::kad::BUCKET_SIZE,
+            verifier: Default::default(),
+            relays: true,
+        };
+        let (network, inbox) = transport::start(config).await.map_err(start_failure)?;
+
+        events.emit(LogEvent::RelayStarted {
+            address: code.address.to_string(),
+            listen: listen.iter().map(Address::to_string).collect(),
+            release: env!("CARGO_PKG_VERSION"),
+        });
+        Ok(Server { rules, network, inbox, events, closing: BTreeMap::new(), logged_bytes: 0 })
+    }
+
+    /// Serves until the network's task fails. Cancel safe.
+    pub(crate) async fn run(&mut self) -> Failure {
+        let mut timer = Timer::new();
+        let mut next_traffic_line = clock::now() + TRAFFIC_LOG_INTERVAL;
+        loop {
+            let deadline = lock(&self.rules).next_deadline().unwrap_or(next_traffic_line);
+            tokio::select! {
+                // After a pause of this process, the waiting pings must come before the deadlines.
+                biased;
+                event = self.inbox.next() => match event {
+                    Some(event) => self.on_event(clock::now(), event),
+                    None => return Failure::new(Kind::Internal, "the network task has stopped"),
+                },
+                () = timer.until(deadline.min(next_traffic_line)) => {}
+            }
+
+            let now = clock::now();
+            if now >= deadline {
+                self.handle(now, ServerInput::Tick);
+            }
+            if now >= next_traffic_line {
+                self.log_traffic();
+                next_traffic_line = now + TRAFFIC_LOG_INTERVAL;
+            }
+            // The inbox doesn't yield by itself, and a flood of frames must not starve the circuits.
+            tokio::task::coop::consume_budget().await;
+        }
+    }
+
+    fn on_event(&mut self, now: Moment, event: NetEvent) {
+        match event {
+            NetEvent::Connected { peer, path, grant } => {
+                let address = path.address.map(|address| address.to_string());
+                self.events.emit(LogEvent::RelayPeerConnected { id: peer, address });
+                self.handle(now, ServerInput::Connected { peer, grant });
+                // Keep-alives would cost a metered laptop more than its own pings.
+                self.network.set_quiet_peers(lock(&self.rules).peers());
+            }
+            NetEvent::Disconnected { peer, reason } => {
+                let why = self.closing.remove(&peer).map_or_else(|| reason.to_string(), str::to_owned);
+                self.events.emit(LogEvent::RelayPeerLeft { id: peer, why });
+                self.handle(now, ServerInput::Disconnected { peer });
+            }
+            NetEvent::Frame { peer, bytes, .. } => {
+                self.handle(now, ServerInput::Message { from: peer, message: ToRelay::decode(&bytes) });
+                self.inbox.charge(&peer, now, clock::now().since(now));
+            }
+            NetEvent::DecodedFrame { peer, .. } => {
+                self.handle(now, ServerInput::Message { from: peer, message: None });
+            }
+            NetEvent::Refused { why, .. } => self.events.count_refusal(&why.to_string()),
+            NetEvent::ListenerFailed(why) => self.events.emit(LogEvent::ListenerFailed { why }),
+            // The other events are about dials and about this machine's addresses.
+            _ => {}
+        }
+    }
+
+    fn handle(&mut self, now: Moment, input: ServerInput) {
+        let mut rules = lock(&self.rules);
+        rules.handle(now, input);
+        while let Some(output) = rules.poll_output() {
+            match output {
+                ServerOutput::Send { to, message } => {
+                    // A peer that doesn't read its frames has no use for another.
+                    let _unsent = self.network.send(to, message.lane(), 0, message.encode());
+                }
+                ServerOutput::Close { peer, why } => {
+                    self.closing.insert(peer, why);
+                    self.network.close(peer);
+                }
+            }
+        }
+    }
+
+    fn log_traffic(&mut self) {
+        let total = self.network.relayed_bytes();
+        let bytes = total - std::mem::replace(&mut self.logged_bytes, total);
+        let connected = lock(&self.rules).peers().count();
+        self.events.emit(LogEvent::RelayTraffic { bytes, connected });
+    }
+
+    /// Closes all connections with a goodbye, so that the members turn to another relay at once.
+    pub(crate) async fn stop(mut self) {
+        self.log_traffic();
+        self.network.shutdown().await;
+        self.events.flush();
+        self.events.emit(LogEvent::RelayStopped);
+    }
+}
+
+fn start_failure(error: NetworkError) -> Failure {
+    let NetworkError::Listen { address, source } = &error else {
+        return Failure::new(Kind::Internal, error.to_string());
+    };
+    let message = format!("cannot listen on {}", address.socket);
+    if is_port_taken(source) {
+        Failure::new(Kind::Taken, message)
+            .because("another program has this port, such as a member's daemon on this machine")
+            .hint("choose another port with `chinwag relay add HOST:PORT` on a member, which prints its code")
+    } else if source.kind() == std::io::ErrorKind::PermissionDenied {
+        Failure::new(Kind::Permission, message)
+            .because("a port below 1024 needs a privilege")
+            .hint("run the relay as a system service, or forward that port to the one in --listen PORT")
+    } else {
+        Failure::new(Kind::BadRequest, message).because(source.to_string())
+    }
+}
+
+/// Admits the machines that have a grant of one overlay, and lets [`RelayServer`] decide what they may do.
+struct ServerAdmission {
+    overlay: OverlayId,
+    grant: Grant,
+    rules: Arc<Mutex<RelayServer>>,
+}
+
+impl Admission for ServerAdmission {
+    fn overlay(&self) -> OverlayId {
+        self.overlay
+    }
+
+    fn grant(&self) -> Grant {
+        self.grant.clone()
+    }
+
+    fn now(&self) -> WallTime {
+        clock::wall()
+    }
+
+    /// An evicted machine is admitted, and then gets its eviction in a frame.
+    fn eviction(&self, _: &Grant) -> Option<Box<Removal>> {
+        None
+    }
+
+    fn admit(
+        &self,
+        peer: NodeId,
+        proof: AdmissionProof,
+    ) -> BoxFuture<'static, Result<Admitted, RefusalReason>> {
+        let decision = match proof {
+            AdmissionProof::Grant(grant) => match grant.verify(self.overlay, peer) {
+                Ok(_) => Ok(Admitted::Member(Box::new(grant))),
+                Err(error) => Err(error.into()),
+            },
+            AdmissionProof::Invite(proof) => {
+                let inviter = lock(&self.rules).inviter(&Ticket::of(&proof));
+                inviter.map(Admitted::Guest).ok_or(RefusalReason::InviteUnknown)
+            }
+        };
+        std::future::ready(decision).boxed()
+    }
+
+    fn may_relay_for(&self, peer: &NodeId) -> bool {
+        lock(&self.rules).serves(peer)
+    }
+}

@@ -1,0 +1,55 @@
+//! Passes the connections and the frames of [relay servers](crate::relay) to the components.
+
+use super::Membership;
+use crate::connect::connections::Route;
+use crate::io::Output;
+use crate::relay::FromRelay;
+use chinwag_base::{AccessChange, NodeId};
+use std::sync::Arc;
+
+impl Membership {
+    pub(super) fn on_server_connected(&mut self, server: NodeId) {
+        let Membership { cx, view, .. } = self;
+        let is_metered = view.is_metered(&cx.me());
+        cx.connections_mut().set_servers_quiet(is_metered);
+        cx.connections_mut().set_server(server, Route::Local);
+        self.detector.on_server_connected(cx, server);
+
+        if self.relays.on_connected(cx, view, server) {
+            let missing = self.dialer.missing_peers(cx, view);
+            self.nat.on_server_connected(cx, view, server, &missing);
+        } else {
+            cx.output(Output::Close { peer: server });
+        }
+    }
+
+    pub(super) fn on_server_disconnected(&mut self, server: NodeId) {
+        let Membership { cx, view, .. } = self;
+        cx.connections_mut().remove_server(&server);
+        self.detector.on_server_disconnected(cx, server);
+        self.relays.on_disconnected(cx, view, server);
+    }
+
+    pub(super) fn on_server_message(&mut self, server: NodeId, message: Option<FromRelay>) {
+        if !self.cx.connections().is_server(&server) {
+            return;
+        }
+        match message {
+            Some(FromRelay::Pong { sequence }) => {
+                self.detector.on_pong(&mut self.cx, server, sequence);
+                self.relays.on_pong(&mut self.cx, server);
+            }
+            // A server is no member, so it can bring no change of the access list but this node's removal.
+            Some(FromRelay::Evicted(removal)) => {
+                let changes = vec![Arc::new(AccessChange::Removal(*removal))];
+                if self.would_be_removed_by(&changes) {
+                    self.access_sync.merge(&mut self.cx, &mut self.view, server, changes);
+                }
+            }
+            None => {
+                self.cx.refuse_frame(server, "a relay may not send this frame");
+                self.cx.output(Output::Close { peer: server });
+            }
+        }
+    }
+}

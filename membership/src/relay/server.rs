@@ -1,0 +1,320 @@
+//! The rules of a relay server, as a state machine without I/O.
+//!
+//! The transport admits each machine that has a grant of the overlay, and copies the bytes of circuits. It
+//! asks [`RelayServer`] which machines may have one:
+//!
+//! 1. The server merges the access changes that its peers send. It has none at its start.
+//! 2. A peer whose grant is void is *barred*: it gets its signed eviction, and neither circuits nor guests.
+//! 3. A barred peer may send access changes for [`BARRED_TIME`]. Otherwise a thief who evicts all others first
+//!    would keep the root's eviction of the thief from ever reaching the server.
+//! 4. When a change bars a peer or readmits it, the server closes its connection. That ends the circuits of
+//!    an evicted machine, and makes a readmitted one connect anew and dial the other members.
+//! 5. A joiner has no grant. It is connected as a *guest* to the peer that has left its [`Ticket`].
+
+use super::message::{FromRelay, ToRelay};
+use chinwag_base::limits::{ACCESS_CHANGES_PER_FRAME_MAX, INVITES_MAX};
+use chinwag_base::relay::Ticket;
+use chinwag_base::{AccessChange, AccessList, Core, Grant, Moment, NodeId, OverlayId};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
+use std::time::Duration;
+
+const BARRED_TIME: Duration = Duration::from_secs(10);
+/// Barred peers at a time; a further one displaces the oldest. An evicted admin can sign any number of void
+/// grants, which must not take the connections that members need.
+const BARRED_PEERS_MAX: usize = 8;
+/// The silence after which a connection is closed: three pings. TCP would keep that of a sleeping laptop for
+/// ever.
+const SILENCE_MAX: Duration = Duration::from_secs(70);
+
+#[derive(Debug, Clone, PartialEq)]
+pub enum ServerInput {
+    Tick,
+    /// A machine has connected with this verified grant of the overlay.
+    Connected {
+        peer: NodeId,
+        grant: Box<Grant>,
+    },
+    Disconnected {
+        peer: NodeId,
+    },
+    /// A frame has arrived; `None` if it is no [`ToRelay`].
+    Message {
+        from: NodeId,
+        message: Option<ToRelay>,
+    },
+}
+
+#[derive(Debug, Clone, PartialEq)]
+pub enum ServerOutput {
+    Send {
+        to: NodeId,
+        message: FromRelay,
+    },
+    /// Close the connection and its circuits, after the queued frames.
+    Close {
+        peer: NodeId,
+        why: &'static str,
+    },
+}
+
+#[derive(Debug)]
+pub struct RelayServer {
+    overlay: OverlayId,
+    access_list: AccessList,
+    /// The transport bounds the number of connections.
+    peers: BTreeMap<NodeId, Peer>,
+    outputs: VecDeque<ServerOutput>,
+}
+
+#[derive(Debug)]
+struct Peer {
+    grant: Box<Grant>,
+    is_barred: bool,
+    tickets: BTreeSet<Ticket>,
+    /// The time at which the connection is closed.
+    deadline: Moment,
+}
+
+impl RelayServer {
+    pub fn new(overlay: OverlayId) -> Self {
+        let access_list = AccessList::default();
+        RelayServer { overlay, access_list, peers: BTreeMap::new(), outputs: VecDeque::new() }
+    }
+
+    /// Whether `peer` is connected, and may be an end of a circuit.
+    pub fn serves(&self, peer: &NodeId) -> bool {
+        self.peers.get(peer).is_some_and(|peer| !peer.is_barred)
+    }
+
+    /// The peer to which a guest with this ticket is connected.
+    pub fn inviter(&self, ticket: &Ticket) -> Option<NodeId> {
+        let (id, _) = self.peers.iter().find(|(_, peer)| !peer.is_barred && peer.tickets.contains(ticket))?;
+        Some(*id)
+    }
+
+    pub fn peers(&self) -> impl Iterator<Item = NodeId> + '_ {
+        self.peers.keys().copied()
+    }
+
+    fn on_connected(&mut self, now: Moment, id: NodeId, grant: Box<Grant>) {
+        let is_barred = self.send_eviction(id, &grant);
+        if is_barred {
+            self.make_room_for_barred_peer();
+        }
+        let deadline = now + if is_barred { BARRED_TIME } else { SILENCE_MAX };
+        self.peers.insert(id, Peer { grant, is_barred, tickets: BTreeSet::new(), deadline });
+    }
+
+    /// Sends a peer the removal that voids its grant. Returns whether there is one.
+    fn send_eviction(&mut self, to: NodeId, grant: &Grant) -> bool {
+        let Err(removal) = self.access_list.grant(grant) else { return false };
+        let message = FromRelay::Evicted(Box::new(removal.clone()));
+        self.outputs.push_back(ServerOutput::Send { to, message });
+        true
+    }
+
+    fn make_room_for_barred_peer(&mut self) {
+        let barred = self.peers.iter().filter(|(_, peer)| peer.is_barred);
+        if barred.clone().count() >= BARRED_PEERS_MAX
+            && let Some((&oldest, _)) = barred.min_by_key(|(_, peer)| peer.deadline)
+        {
+            self.close(oldest, "it is no member any more");
+        }
+    }
+
+    fn on_message(&mut self, now: Moment, from: NodeId, message: Option<ToRelay>) {
+        let Some(peer) = self.peers.get_mut(&from) else { return };
+        if !peer.is_barred {
+            peer.deadline = now + SILENCE_MAX;
+        }
+        match message {
+            Some(ToRelay::Ping { sequence }) => {
+                self.outputs
+                    .push_back(ServerOutput::Send { to: from, message: FromRelay::Pong { sequence } });
+            }
+            Some(ToRelay::Tickets(tickets)) if tickets.len() <= INVITES_MAX => {
+                peer.tickets = BTreeSet::from_iter(tickets);
+            }
+            Some(ToRelay::AccessChanges(changes)) if changes.len() <= ACCESS_CHANGES_PER_FRAME_MAX => {
+                self.merge(from, changes);
+            }
+            _ => self.close(from, "it has sent an invalid frame"),
+        }
+    }
+
+    fn merge(&mut self, from: NodeId, changes: Vec<Arc<AccessChange>>) {
+        match self.access_list.merge(self.overlay, changes) {
+            Err(_) => self.close(from, "it has sent an access change that no admin has signed"),
+            Ok(new) if new.is_empty() => {}
+            Ok(_) => self.review_peers(),
+        }
+    }
+
+    /// Applies rule 4.
+    fn review_peers(&mut self) {
+        let mut changed = Vec::new();
+        for (id, peer) in &self.peers {
+            if self.access_list.admits(&peer.grant) == peer.is_barred {
+                changed.push((*id, peer.grant.clone()));
+            }
+        }
+        for (id, grant) in changed {
+            let is_barred = self.send_eviction(id, &grant);
+            self.close(id, if is_barred { "it is no member any more" } else { "it is a member again" });
+        }
+    }
+
+    fn close_overdue(&mut self, now: Moment) {
+        let overdue = self.peers.iter().filter(|(_, peer)| peer.deadline <= now);
+        for (id, is_barred) in Vec::from_iter(overdue.map(|(id, peer)| (*id, peer.is_barred))) {
+            self.close(id, if is_barred { "it is no member any more" } else { "it is silent" });
+        }
+    }
+
+    fn close(&mut self, peer: NodeId, why: &'static str) {
+        self.peers.remove(&peer);
+        self.outputs.push_back(ServerOutput::Close { peer, why });
+    }
+}
+
+impl Core for RelayServer {
+    type Input = ServerInput;
+    type Output = ServerOutput;
+    const TICK: ServerInput = ServerInput::Tick;
+
+    fn handle(&mut self, now: Moment, input: ServerInput) {
+        match input {
+            ServerInput::Tick => self.close_overdue(now),
+            ServerInput::Connected { peer, grant } => self.on_connected(now, peer, grant),
+            ServerInput::Disconnected { peer } => drop(self.peers.remove(&peer)),
+            ServerInput::Message { from, message } => self.on_message(now, from, message),
+        }
+    }
+
+    fn poll_output(&mut self) -> Option<ServerOutput> {
+        self.outputs.pop_front()
+    }
+
+    fn next_deadline(&self) -> Option<Moment> {
+        self.peers.values().map(|peer| peer.deadline).min()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use chinwag_base::auth::invite::Secret;
+    use chinwag_base::{Keypair, Removal, Role, WallTime};
+
+    const ROOT: u8 = 255;
+    /// The only admin.
+    const ADA: u8 = 1;
+    const BOB: u8 = 2;
+
+    fn key(seed: u8) -> Keypair {
+        Keypair::from_secret([seed; 32])
+    }
+
+    fn grant(seed: u8) -> Grant {
+        Grant::by_root(&key(ROOT), key(seed).id(), if seed == ADA { Role::Admin } else { Role::Member })
+    }
+
+    fn eviction(signer: u8, evicted: u8) -> Removal {
+        let name = "name".parse().unwrap();
+        let at = WallTime::from_unix_ms(1);
+        match signer {
+            ADA => Removal::by_admin(&key(ADA), grant(ADA), key(evicted).id(), name, at).unwrap(),
+            root => Removal::by_root(&key(root), key(evicted).id(), name, at),
+        }
+    }
+
+    fn handle(server: &mut RelayServer, now: Moment, input: ServerInput) -> Vec<ServerOutput> {
+        server.handle(now, input);
+        Vec::from_iter(std::iter::from_fn(|| server.poll_output()))
+    }
+
+    fn connect(server: &mut RelayServer, seed: u8) -> Vec<ServerOutput> {
+        let connected = ServerInput::Connected { peer: key(seed).id(), grant: Box::new(grant(seed)) };
+        handle(server, Moment::ZERO, connected)
+    }
+
+    fn send(server: &mut RelayServer, from: u8, message: ToRelay) -> Vec<ServerOutput> {
+        handle(server, Moment::ZERO, ServerInput::Message { from: key(from).id(), message: Some(message) })
+    }
+
+    fn hand_in(server: &mut RelayServer, from: u8, removal: Removal) -> Vec<ServerOutput> {
+        send(server, from, ToRelay::AccessChanges(vec![Arc::new(AccessChange::Removal(removal))]))
+    }
+
+    fn server_of_ada_and_bob() -> RelayServer {
+        let mut server = RelayServer::new(OverlayId::of_root(&key(ROOT).id()));
+        assert_eq!([connect(&mut server, ADA), connect(&mut server, BOB)], [[], []]);
+        server
+    }
+
+    fn closed(outputs: &[ServerOutput]) -> BTreeSet<NodeId> {
+        let peer_of = |output: &ServerOutput| match output {
+            ServerOutput::Close { peer, .. } => Some(*peer),
+            ServerOutput::Send { .. } => None,
+        };
+        outputs.iter().filter_map(peer_of).collect()
+    }
+
+    #[test]
+    fn an_evicted_machine_gets_its_eviction_and_neither_circuits_nor_guests() {
+        let mut server = server_of_ada_and_bob();
+        let bob = key(BOB).id();
+        let ticket = Ticket::of(&Secret::from_bytes([1; 10]).key().relay_proof());
+        send(&mut server, BOB, ToRelay::Tickets(vec![ticket]));
+        assert_eq!((server.serves(&bob), server.inviter(&ticket)), (true, Some(bob)));
+
+        let told = ServerOutput::Send { to: bob, message: FromRelay::Evicted(Box::new(eviction(ADA, BOB))) };
+        let outputs = hand_in(&mut server, ADA, eviction(ADA, BOB));
+        assert_eq!((&outputs[0], closed(&outputs)), (&told, [bob].into()));
+
+        assert_eq!(connect(&mut server, BOB), [told]);
+        send(&mut server, BOB, ToRelay::Tickets(vec![ticket]));
+        assert_eq!((server.serves(&bob), server.inviter(&ticket)), (false, None));
+        assert_eq!(closed(&handle(&mut server, Moment::ZERO + BARRED_TIME, ServerInput::Tick)), [bob].into());
+    }
+
+    #[test]
+    fn a_barred_machine_can_hand_in_the_eviction_of_the_admin_that_has_evicted_it() {
+        let mut server = server_of_ada_and_bob();
+        hand_in(&mut server, ADA, eviction(ADA, BOB));
+        connect(&mut server, BOB);
+
+        let outputs = hand_in(&mut server, BOB, eviction(ROOT, ADA));
+        assert_eq!(closed(&outputs), [key(ADA).id(), key(BOB).id()].into());
+        connect(&mut server, ADA);
+        connect(&mut server, BOB);
+        assert_eq!([ADA, BOB].map(|seed| server.serves(&key(seed).id())), [false, true]);
+    }
+
+    #[test]
+    fn a_forged_eviction_closes_the_connection_of_its_sender() {
+        let mut server = server_of_ada_and_bob();
+        assert_eq!(closed(&hand_in(&mut server, BOB, eviction(BOB, ADA))), [key(BOB).id()].into());
+        assert!(server.serves(&key(ADA).id()));
+    }
+
+    #[test]
+    fn barred_machines_take_few_connections() {
+        let mut server = server_of_ada_and_bob();
+        for seed in 10..30 {
+            hand_in(&mut server, ADA, eviction(ADA, seed));
+            connect(&mut server, seed);
+        }
+        assert_eq!(server.peers().count(), 2 + BARRED_PEERS_MAX);
+    }
+
+    #[test]
+    fn a_silent_connection_is_closed() {
+        let mut server = server_of_ada_and_bob();
+        let ping = ServerInput::Message { from: key(ADA).id(), message: Some(ToRelay::Ping { sequence: 1 }) };
+        handle(&mut server, Moment::ZERO + Duration::from_secs(20), ping);
+        let deadline = server.next_deadline().unwrap();
+        assert_eq!(closed(&handle(&mut server, deadline, ServerInput::Tick)), [key(BOB).id()].into());
+    }
+}
