@@ -26,8 +26,10 @@ fn readme_matches_its_transcripts() {
 fn untested_commands(reference: &str) -> Vec<&str> {
     let files = fs::read_dir(repository().join("tests/commands")).unwrap();
     let sources: String = files.map(|file| fs::read_to_string(file.unwrap().path()).unwrap()).collect();
-    let call = regex_lite::Regex::new(r#"(?:\$ chinwag |\.run\("|\(&env, ")(?:-n \w+ |--json )*([a-z -]+)"#)
-        .unwrap();
+    let call = regex_lite::Regex::new(
+        r#"(?:\$ chinwag |\.run\((?:&format!\()?"|\(&env, ")(?:-n \w+ |--json )*([a-z -]+)"#,
+    )
+    .unwrap();
     let lines: Vec<String> = call.captures_iter(&sources).map(|found| format!("{} ", &found[1])).collect();
     let commands = reference.lines().filter_map(|line| line.strip_prefix("## chinwag "));
     commands.filter(|command| !lines.iter().any(|line| line.starts_with(&format!("{command} ")))).collect()

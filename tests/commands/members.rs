@@ -2,7 +2,7 @@
 
 use chinwag_api::MemberState;
 use chinwag_harness::transcript::assert_transcript;
-use chinwag_harness::{Daemon, TIMEOUT, TestEnv, ensure, eventually};
+use chinwag_harness::{Daemon, LOOPBACK, TIMEOUT, TestEnv, ensure, eventually};
 use std::net::SocketAddr;
 use std::process::Stdio;
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
@@ -62,6 +62,32 @@ async fn connect_finds_a_member_at_a_new_address_and_greets_no_stranger() {
 
     let again = here.run(&format!("connect localhost:{} --json", address.port())).await.exits(0).json();
     assert_eq!((&again["name"], &again["announced"]), (&"bob".into(), &true.into()));
+}
+
+#[tokio::test]
+async fn a_machine_joins_through_a_relay() {
+    let env = TestEnv::new();
+    let ada = env.start_founder("ada").await;
+    let _bob = env.start("bob").await;
+    let address = std::net::TcpListener::bind(LOOPBACK).unwrap().local_addr().unwrap().to_string();
+
+    let added = env.run(&format!("-n ada relay add {address}")).await.exits(0).out;
+    env.run("-n ada relay add 0.0.0.0").await.exits(2);
+    let code = added.trim().strip_prefix("chinwag relay serve ").unwrap();
+    assert_eq!(env.add_relay("ada", &address).await, code);
+    env.run("-n ada relay list").await.exits(1);
+    env.run("relay serve cwrelay-7QX4-M2KD").await.exits(2).assert_stderr("mistyped");
+    let mut relay = env.start_relay(&[], "relay", &[code, "--listen", &address]).await;
+    wait_for_success(&env, "-n ada relay list", "connected by").await;
+
+    let invite = ada.invite_without_addresses().await;
+    let join = format!("$ chinwag -n bob join {invite}\n✓ joined home through ada ({address})[..]\n...");
+    assert_transcript(&env, &join).await;
+
+    env.run("-n bob relay remove relay.example.org").await.exits(1);
+    env.cli(["-n", "bob", "relay", "remove", &address]).await.exits(0);
+    env.wait_for_output("-n ada relay list", "No relays yet").await;
+    assert!(relay.shut_down().await.success());
 }
 
 #[tokio::test]

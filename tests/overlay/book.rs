@@ -20,9 +20,9 @@ use std::sync::LazyLock;
 const NOT_RUN: [(&str, usize); 9] = [
     ("not run: it needs a DNS name", 1),
     ("not run: it needs a public address", 1),
-    ("not run: it needs docker", 4),
+    ("not run: it needs docker", 5),
     ("not run: it needs several networks", 2),
-    ("not run: it needs systemd", 2),
+    ("not run: it needs systemd", 3),
     ("not run: it would need a malicious member", 1),
     ("not run: it would need a member that goes", 2),
     ("not run: the tour has a test of its own", 1),

@@ -119,6 +119,7 @@ mod network {
     mod keys_first;
     mod lan;
     mod nat;
+    mod relay;
     mod server_and_laptops;
     mod slow_files;
     mod slow_links_and_vpns;

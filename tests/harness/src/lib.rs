@@ -25,6 +25,7 @@ pub mod lan;
 pub mod namespace;
 pub mod process;
 pub mod random;
+mod relay;
 pub mod settings;
 pub mod transcript;
 

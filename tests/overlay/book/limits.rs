@@ -87,6 +87,9 @@ const MEMBERS: &[Limit] = limits! {
         and `status` [warns](members.md#an-eviction-has-no-effect); invites are refused as above, but only valid ones count",
     CONNECTIONS_MAX: "connections" => "unneeded ones are closed",
     CIRCUITS_MAX: "circuits of one relay" => "another relay is tried",
+    RELAYS_MAX: "relays of an overlay that are no members" => "refused; after concurrent additions, the first four are used",
+    GUESTS_MAX: "machines that join through one relay at a time" => "the join fails, and can be repeated",
+    GUEST_MS_MAX: "redeeming an invite through a relay" => "closed",
     DIAL_MS_MAX: "a dial that gets an answer; one without fails after 5 s" => "it fails, and is repeated later",
     UNADMITTED_BYTES_MAX: "what a peer sends before its admission" => "closed",
 };

@@ -2,7 +2,7 @@
 //! so only a dial connects them.
 
 use chinwag_api::CheckStatus;
-use chinwag_base::{HostAddress, Invite};
+use chinwag_base::HostAddress;
 use chinwag_harness::{Daemon, TestEnv, ensure, eventually, wait_converged};
 use std::net::SocketAddr;
 use tokio::net::{TcpListener, TcpStream};
@@ -44,11 +44,6 @@ async fn start_announcing(env: &TestEnv, host: &str) -> Daemon {
     alpha
 }
 
-/// An invite of `daemon` without its IP addresses, as for a joiner that can't reach them.
-async fn invite_by_name_only(daemon: &Daemon) -> Invite {
-    Invite { addresses: Vec::new(), ..daemon.invite().await.parse().unwrap() }
-}
-
 /// Stops both daemons, and starts them on new ports. Their members files are written by then.
 async fn move_both(router: &Router, alpha: &mut Daemon, beta: &mut Daemon) {
     for daemon in [&mut *beta, &mut *alpha] {
@@ -79,7 +74,7 @@ async fn a_member_joins_and_reconnects_by_a_dns_name() {
     let host = format!("localhost:{}", router.port);
     let mut alpha = start_announcing(&here, &host).await;
     router.forward_to(&alpha).await;
-    let token = invite_by_name_only(&alpha).await.to_string();
+    let token = alpha.invite_without_addresses().await.to_string();
     let mut beta = there.start_with("beta", &FLAGS, &["--join", &token]).await;
     wait_converged(&[&alpha, &beta]).await;
     assert_eq!(beta.member("alpha").await.unwrap().host, Some(host));
@@ -95,7 +90,7 @@ async fn a_name_that_does_not_resolve_is_reported_and_blocks_no_ip_address() {
     let there = TestEnv::new();
     let alpha = start_announcing(&here, "nowhere.invalid").await;
     let beta = there.start("beta").await;
-    let invite = invite_by_name_only(&alpha).await;
+    let invite = alpha.invite_without_addresses().await;
     assert_eq!(invite.host, Some(HostAddress { name: "nowhere.invalid".parse().unwrap(), port: 7171 }));
     let join = |token, timeout_ms| chinwag_api::JoinRequest { token, timeout_ms };
     let failure = beta.client.join(&join(invite.to_string(), Some(100))).await.unwrap_err();

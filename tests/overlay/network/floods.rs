@@ -201,6 +201,37 @@ async fn a_flood_of_tiny_frames_over_tcp_takes_little_memory() {
 
 #[tokio::test]
 #[ignore = "slow"]
+async fn floods_of_a_relay_take_little_memory_and_keep_no_member_out() {
+    let env = TestEnv::new();
+    let mut ada = env.start_founder("ada").await;
+    let localhost = std::net::Ipv4Addr::LOCALHOST.into();
+    let socket = std::net::SocketAddr::new(localhost, chinwag_net::transport::free_port(localhost).unwrap());
+    let code = env.add_relay("ada", &socket.to_string()).await;
+    let relay = env.start_relay(&[], "relay", &[&code, "--listen", &socket.to_string()]).await;
+    let idle_kib = relay.resident_kib().unwrap();
+
+    let first_packets = [UNPROVEN, FAST, LARGE, PROVEN].map(|it| (Flood::FirstPackets(it), Transport::Quic));
+    let unread_data = [Transport::Quic, Transport::Tcp].map(|transport| (Flood::UnreadData, transport));
+    for (flood, transport) in first_packets.into_iter().chain(unread_data) {
+        ada.shut_down().await;
+        let running = RunningFlood::start(flood, Address::new(transport, socket));
+        sleep(FLOOD_TIME / 4).await;
+
+        let started = Instant::now();
+        ada.restart().await;
+        env.wait_for_output("-n ada relay list", "connected by").await;
+        let took = started.elapsed();
+        assert!(took <= CONNECT_TIME_DURING_FLOOD || !is_machine_idle(), "{took:?}");
+        assert!(running.stop().await > 0);
+    }
+
+    let peak_kib = relay.peak_resident_kib().unwrap();
+    eprintln!("the relay had {idle_kib} KiB when it was idle, and at most {peak_kib} KiB");
+    assert!(peak_kib <= idle_kib + GROWTH_KIB_MAX);
+}
+
+#[tokio::test]
+#[ignore = "slow"]
 async fn floods_of_the_gateway_take_little_memory_and_keep_no_member_out() {
     let mut members = Members::start(&["--listen", ONLY_QUIC, "--open", ONLY_QUIC]).await;
     let gateway = members.ada.status().await.gateway.unwrap();

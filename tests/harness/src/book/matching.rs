@@ -15,7 +15,7 @@ const PLACEHOLDERS: [(&str, &str); 39] = [
     (r"\b\d{4}-\d\d-\d\d-\d{6}\b", "<snapshot>"),
     // A time of day, with a date unless it is today.
     (r"\b(\d{1,2} [A-Z][a-z]{2} (\d{4} )?)?\d\d:\d\d(:\d\d(\.\d{3})?)?\b", "<clock>"),
-    (r"\bcw2([a-z0-9]+)-[0-9A-Z…-]+", "cw2$1-<secret>"),
+    (r"\bcw([23][a-z0-9]+|relay)-[0-9A-Z…-]+", "cw$1-<secret>"),
     (r"\bcwroot-[0-9A-Z…-]+", "cwroot-<secret>"),
     (r"12D3(KooW|…)\w+", "<id>"),
     // A dot: node, generation and counter.

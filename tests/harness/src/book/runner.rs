@@ -52,7 +52,7 @@ const LOOPBACK_WARNING: &str =
 const INVITE_PROMPT: &str = "Invite: ";
 /// Patterns of secrets in a command line: an invite, and a write token.
 static SECRETS: LazyLock<[Regex; 2]> = LazyLock::new(|| {
-    [r"\bcw2[a-z0-9]+(-[0-9A-Z…]+){2,}", r"\b[0-9a-f]{40,200}\b"].map(|p| Regex::new(p).unwrap())
+    [r"\bcw[23][a-z0-9]+(-[0-9A-Z…]+){2,}", r"\b[0-9a-f]{40,200}\b"].map(|p| Regex::new(p).unwrap())
 });
 
 /// The machines of one page and their running commands.

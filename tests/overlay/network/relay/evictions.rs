@@ -1,0 +1,54 @@
+//! A relay enforces the evictions that members have sent to it.
+
+use super::{Apart, OTHER_RELAY, RELAY, wait_for_relay, wait_relayed};
+use chinwag_api::{EvictRequest, MemberState};
+use chinwag_harness::{ensure, eventually, evict_request, set, wait_converged};
+
+#[tokio::test]
+async fn an_evicted_machine_reaches_no_member_that_has_missed_the_eviction() {
+    let Some(apart) = Apart::new() else { return };
+    let (relay, [mut ada, mut bob, mut cleo]) = apart.overlay(["ada", "bob", "cleo"]).await;
+    apart.env.add_relay("bob", OTHER_RELAY).await;
+    wait_converged(&[&ada, &bob, &cleo]).await;
+    cleo.shut_down().await;
+    bob.shut_down().await;
+
+    let evicted = apart.env.run("-n ada evict bob --yes").await.exits(0);
+    evicted.assert_stderr(&format!("bob has added relays, which stay until you remove them: {OTHER_RELAY}"));
+    ada.shut_down().await;
+
+    cleo.restart().await;
+    wait_for_relay(&cleo, RELAY).await;
+    cleo.write(vec![set("password", "changed")]).await.unwrap();
+    bob.restart().await;
+    bob.wait_for_problem(Some("evicted")).await;
+
+    let is_barred = async || {
+        let left = relay.events("relay.peer_left");
+        let is_barred = left.iter().any(|event| event.field("why") == "it is no member any more");
+        ensure(is_barred, || format!("{left:?}"))
+    };
+    eventually("the relay has closed bob's connection", is_barred).await;
+    let seen = cleo.member("bob").await.expect("cleo doesn't know of the eviction");
+    assert!(seen.via.is_none() && seen.state != MemberState::Alive, "{seen:?}");
+    assert!(bob.get("password").await.is_err());
+}
+
+#[tokio::test]
+async fn the_root_code_restores_the_members_that_a_stolen_founder_has_evicted() {
+    let Some(apart) = Apart::new() else { return };
+    let (_relay, [stolen, bob, cleo]) = apart.overlay(["ada", "bob", "cleo"]).await;
+    for victim in [&bob, &cleo] {
+        stolen.client.evict(&evict_request(&victim.name)).await.unwrap();
+        victim.wait_for_problem(Some("evicted")).await;
+    }
+
+    let root = std::fs::read_to_string(apart.env.path().join("root-code")).ok();
+    let readmit = vec![cleo.status().await.id];
+    bob.client.evict(&EvictRequest { root, readmit, ..evict_request("ada") }).await.unwrap();
+
+    stolen.wait_for_problem(Some("evicted")).await;
+    wait_relayed(&bob, "cleo", RELAY).await;
+    wait_converged(&[&bob, &cleo]).await;
+    cleo.write_everywhere(vec![set("note", "hello")]).await;
+}
