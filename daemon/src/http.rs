@@ -64,6 +64,7 @@ struct ApiInner {
     /// Held while Consul's API changes a service, so that the CLI waits for at most one such change.
     registering: Slots<1>,
     refusals: consul::RefusalLog,
+    kv_reads: consul::KvReads,
 }
 
 impl Api {
@@ -76,6 +77,7 @@ impl Api {
             waiting_watches: Slots::default(),
             rendering: Slots::default(),
             registering: Slots::default(),
+            kv_reads: consul::KvReads::default(),
             refusals: consul::RefusalLog::default(),
         }))
     }

@@ -16,7 +16,9 @@ mod kv;
 mod parameters;
 mod registration;
 mod request;
+mod shared_reads;
 
+pub(super) use blocking::KvReads;
 pub(super) use catalog::current_catalog;
 pub(super) use error::{ConsulError, RefusalLog};
 pub(super) use request::KV_PATH;

@@ -15,15 +15,17 @@
 use crate::http::response::content_type_of;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
+use bytes::Bytes;
 
 /// The last step before it wraps to 1. An index then has at most 53 bits, and is exact in JavaScript.
 const STEP_MAX: u64 = (1 << 21) - 1;
 
 /// The result of a read, and its hash.
+#[derive(Clone)]
 pub(super) struct Answer {
     status: StatusCode,
     content_type: &'static str,
-    body: Vec<u8>,
+    body: Bytes,
     hash: u32,
 }
 
@@ -43,7 +45,7 @@ impl Answer {
     }
 
     fn new(status: StatusCode, content_type: &'static str, body: Vec<u8>) -> Self {
-        Answer { status, content_type, hash: hash(&body), body }
+        Answer { status, content_type, hash: hash(&body), body: body.into() }
     }
 
     /// Replaces the hash of the body by that of `index`.

@@ -5,12 +5,17 @@ use super::catalog::{self, current_catalog};
 use super::error::ConsulError;
 use super::kv;
 use super::request::{Block, Read};
+use super::shared_reads::SharedReads;
 use crate::events::bus::Subscription;
 use crate::http::Api;
 use crate::ops;
 use axum::response::Response;
 use std::time::Duration;
 use tokio::time::{Instant, sleep_until};
+
+/// The reads of keys that are in progress.
+#[derive(Default)]
+pub(in crate::http) struct KvReads(SharedReads<kv::KvRead, Answer>);
 
 /// Answers `read`, at once or when `block` ends.
 pub(super) async fn read(api: &Api, read: &Read, block: Option<Block>) -> Result<Response, ConsulError> {
@@ -48,7 +53,7 @@ pub(super) async fn read(api: &Api, read: &Read, block: Option<Block>) -> Result
 async fn current_answer(api: &Api, read: &Read) -> Result<Answer, ConsulError> {
     current_catalog(&api.state).await?;
     match read {
-        Read::Kv(read) => kv::read(&api.state, read).await,
+        Read::Kv(read) => api.kv_reads.0.get(read, kv::read(&api.state, read)).await,
         Read::Catalog(read, filter) => catalog::read(api, read.clone(), filter.clone()).await,
     }
 }

@@ -25,7 +25,7 @@ const DELETE_BATCH_KEYS: usize = 256;
 static LISTS: Semaphore = Semaphore::const_new(CONSUL_LISTS_MAX);
 
 /// A `GET` of keys.
-#[derive(Debug, PartialEq)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum KvRead {
     Key {
         key: String,
