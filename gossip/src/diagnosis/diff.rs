@@ -22,8 +22,8 @@ pub struct Diff {
     pub digest: Option<Digest>,
     /// Number of writes that this node has and the peer is not known to have.
     pub they_lack: u64,
-    /// The keys of the missing writes that are still in our log, each with the number of writes.
-    pub keys: BTreeMap<Key, u64>,
+    /// The key of each missing write that is still in our log.
+    pub logged: Vec<Key>,
     /// Number of missing writes that are no longer in our log; the peer will need a state transfer.
     pub beyond_log: u64,
     /// Number of writes that the peer has and this node lacks, by author.
@@ -31,6 +31,18 @@ pub struct Diff {
     /// Whether the peer's clock exceeded the size limit, so that this node may lack more than `we_lack`
     /// shows.
     pub is_truncated: bool,
+}
+
+impl Diff {
+    /// The keys of `logged`, each with its number of writes. Sorting those of a whole log takes too long for
+    /// the node's thread.
+    pub fn keys(&self) -> BTreeMap<&Key, u64> {
+        let mut keys = BTreeMap::new();
+        for key in &self.logged {
+            *keys.entry(key).or_default() += 1;
+        }
+        keys
+    }
 }
 
 /// The number of writes that an offline member isn't known to have; `None` if no member has reported its clock.
@@ -94,16 +106,8 @@ fn diff_to_peer(state: &State, id: NodeId, peer: &Peer) -> Diff {
 
 /// Adds the keys of the logged writes that the member doesn't hold.
 fn with_keys(mut diff: Diff, replica: &Replica, holds: impl Fn(Dot) -> bool) -> Diff {
-    let mut logged = 0;
-    for (_, dot) in replica.logged_after(0) {
-        if holds(dot) || replica.bundle(dot).is_none() {
-            continue;
-        }
-        logged += 1;
-        if let Some(entry) = replica.entry(dot) {
-            *diff.keys.entry(entry.key.clone()).or_default() += 1;
-        }
-    }
-    diff.beyond_log = diff.they_lack.saturating_sub(logged);
+    let entries = replica.bundles_after(0).flat_map(|(_, bundle)| bundle.entries());
+    diff.logged = entries.filter(|entry| !holds(entry.dot)).map(|entry| entry.key.clone()).collect();
+    diff.beyond_log = diff.they_lack.saturating_sub(diff.logged.len() as u64);
     diff
 }

@@ -85,7 +85,7 @@ fn each_member_reports_a_write_once_that_has_reached_all_in_turn() {
     assert_eq!(ada.unconfirmed_by(id(BOB)), Some(1));
     assert_eq!(ada.witness_of_write(id(BOB), todo), Some(id(PI)));
     assert_eq!(ada.witness_of_write(id(BOB), dot(ADA, 1, 1)), None, "she has seen that herself");
-    assert_eq!(Vec::from_iter(ada.diff(id(BOB)).unwrap().keys.keys().map(|key| key.as_str())), ["later"]);
+    assert_eq!(Vec::from_iter(ada.diff(id(BOB)).unwrap().keys().keys().map(|key| key.as_str())), ["later"]);
 
     // A restart neither forgets that nor repeats it.
     world.events.clear();

@@ -115,7 +115,7 @@ fn a_diff_shows_what_each_side_lacks() {
     world.write(0, vec![set("a", "2")]);
     world.run(100 * MS);
     let found = diff(&world, 1).unwrap();
-    let keys: Vec<(&str, u64)> = found.keys.iter().map(|(key, n)| (key.as_str(), *n)).collect();
+    let keys: Vec<(&str, u64)> = found.keys().into_iter().map(|(key, n)| (key.as_str(), n)).collect();
     assert_eq!((found.they_lack, keys, found.beyond_log), (3, vec![("a", 2), ("b", 1)], 0));
     assert!(!found.in_sync && found.has_reported && found.we_lack.is_empty());
 }
@@ -146,7 +146,7 @@ fn a_diff_counts_the_missing_writes_that_are_no_longer_in_the_log() {
     }
     let found = world.gossip(0).diff(id(1)).unwrap();
     let logged = world.gossip(0).replica().log_len() as u64;
-    assert!(logged > 0 && found.keys.len() as u64 == logged, "{found:?}");
+    assert!(logged > 0 && found.keys().len() as u64 == logged, "{found:?}");
     assert_eq!((found.they_lack, found.beyond_log), (50, 50 - logged));
 }
 

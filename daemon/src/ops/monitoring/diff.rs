@@ -1,6 +1,6 @@
 //! Compares this node's vector clock with a member's, and lists the writes that each side lacks.
 
-use crate::engine::State;
+use crate::engine::{EngineError, State};
 use crate::ops::keys::reader;
 use crate::ops::members::member_name::resolve;
 use crate::roster::Names;
@@ -8,6 +8,7 @@ use crate::shown_digest::shown_digest;
 use chinwag_api::{Diff, DiffKey, DiffWriter, Failure, Kind, ReachMember};
 use chinwag_base::Moment;
 use chinwag_node::Node;
+use chinwag_os::task::spawn_blocking;
 
 /// The maximum number of keys that a reply lists. Further keys are only counted.
 const KEYS_MAX: usize = 1_000;
@@ -21,31 +22,39 @@ pub(crate) async fn diff(state: &State, name: String) -> Result<Diff, Failure> {
         }
         let Some(diff) = node.gossip().diff(member.id) else { return Err(not_connected_failure(&member)) };
 
-        let more_keys = diff.keys.len().saturating_sub(KEYS_MAX) as u64;
-        let keys = diff.keys.iter().take(KEYS_MAX);
         let writers = diff.we_lack.iter().map(|(id, writes)| DiffWriter {
             name: names.label(id),
             id: *id,
             writes: *writes,
         });
-        Ok(Diff {
+        let reply = Diff {
             in_sync: diff.in_sync,
             clock_known: diff.has_reported,
             digest: shown_digest(node, reader::unchecked(node).digest()),
             their_digest: diff.digest.map(|digest| shown_digest(node, digest)),
             they_lack: diff.they_lack,
             reported_by: node.gossip().witness(member.id).map(|witness| names.label(&witness)),
-            keys: keys.map(|(key, writes)| DiffKey { key: key.to_string(), writes: *writes }).collect(),
-            more_keys,
+            keys: Vec::new(),
+            more_keys: 0,
             beyond_log: diff.beyond_log,
             we_lack: writers.collect(),
             we_may_lack_more: diff.is_truncated,
             name: member.name,
             id: member.id,
             state: member.state,
-        })
+        };
+        Ok((reply, diff))
     };
-    state.member_engine().await?.query(compare).await?
+    let (reply, diff) = state.member_engine().await?.query(compare).await??;
+
+    let with_keys = spawn_blocking(move || {
+        let keys = diff.keys();
+        let more_keys = keys.len().saturating_sub(KEYS_MAX) as u64;
+        let listed =
+            keys.into_iter().take(KEYS_MAX).map(|(key, writes)| DiffKey { key: key.to_string(), writes });
+        Diff { keys: listed.collect(), more_keys, ..reply }
+    });
+    Ok(with_keys.await.map_err(|_| EngineError::Stopping)?)
 }
 
 /// The error for a member that is not connected.
