@@ -10,8 +10,9 @@ use std::ops::{Add, AddAssign, Sub, SubAssign};
 use std::str::FromStr;
 
 /// A 128-bit digest of a set of items. Equal digests mean equal sets (up to a collision of 128-bit hashes).
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, derive_more::Debug)]
-#[debug("Digest({self:#})")]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
+// Each cell has a digest, and the alignment of a `u128` would pad it by another eight bytes.
+#[repr(Rust, packed(8))]
 pub struct Digest(u128);
 
 impl Digest {
@@ -78,10 +79,16 @@ impl SubAssign for Digest {
     }
 }
 
+impl fmt::Debug for Digest {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Digest({self:#})")
+    }
+}
+
 /// All 32 hexadecimal digits. `{:#}` prints the first eight, the one short form that people see: `9c1fa07e`.
 impl fmt::Display for Digest {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if f.alternate() { write!(f, "{:08x}", self.0 >> 96) } else { write!(f, "{:032x}", self.0) }
+        if f.alternate() { write!(f, "{:08x}", self.0 >> 96) } else { write!(f, "{:032x}", { self.0 }) }
     }
 }
 
@@ -94,7 +101,7 @@ impl FromStr for Digest {
 
 impl Serialize for Digest {
     fn serialize<S: Serializer>(&self, s: S) -> Result<S::Ok, S::Error> {
-        hex::serialize(s, self, &self.0)
+        hex::serialize(s, self, &{ self.0 })
     }
 }
 

@@ -11,15 +11,17 @@
 //!
 //! A state transfer merges whole cells by the same rule, in `transfer/join.rs`.
 
+mod other_kinds;
+
 use crate::delta::CellDelta;
-use crate::lease::Leases;
+use crate::lease::Shown;
 use crate::read::{KeyContent, Sibling};
 use crate::types::counter::{Counter, Share};
-use crate::types::flag::Flag;
 use crate::types::register::Register;
 use crate::types::set::Set;
 use crate::{ChangeKind, Dot, Dots, Effect, Entry, Kind, Lease, Part, PartId};
 use chinwag_base::{Digest, Key, Value};
+use other_kinds::OtherKinds;
 
 /// The content of one key. Its kinds (register, set, …) are those of its live dots.
 /// A cell without live dots is invisible to readers, but may still hold a counter's reset baselines.
@@ -34,41 +36,19 @@ pub struct Cell {
     pub(crate) is_dirty: bool,
 }
 
-/// The content of a cell besides a register.
-#[derive(Debug, Clone, Default)]
-struct OtherKinds {
-    set: Set,
-    counter: Counter,
-    flag: Flag,
-    leases: Leases,
-}
-
-impl OtherKinds {
-    fn is_empty(&self) -> bool {
-        self.set.is_empty() && self.is_only_set()
-    }
-
-    fn is_only_set(&self) -> bool {
-        self.counter.is_empty() && !self.flag.is_live() && self.leases.is_empty()
-    }
-}
-
 impl Cell {
     /// The cell of a key without content.
     pub(crate) const EMPTY: Cell =
-        Cell { register: Register::Empty, rest: None, sum: Digest::EMPTY, is_dirty: false };
+        Cell { register: Register::EMPTY, rest: None, sum: Digest::EMPTY, is_dirty: false };
 
-    /// The value that readers see; `None` if nothing is live.
+    /// The stored value, including what a lease hides; `None` if nothing is live.
     pub fn read(&self) -> Option<KeyContent> {
-        let mut reads = Kind::ALL.into_iter().filter_map(|kind| self.read_kind(kind));
-        let first = reads.next()?;
-        let Some(second) = reads.next() else { return Some(first) };
-        Some(KeyContent::Conflict([first, second].into_iter().chain(reads).collect()))
+        Shown::stored(self).read()
     }
 
     /// The kinds that are live: one, or several in conflict, or none.
     pub fn kinds(&self) -> impl Iterator<Item = Kind> + '_ {
-        Kind::ALL.into_iter().filter(|&kind| self.is_live_as(kind))
+        Shown::stored(self).kinds()
     }
 
     /// Whether the cell has a live value of any kind.
@@ -78,13 +58,13 @@ impl Cell {
             return true;
         }
         let Some(rest) = &self.rest else { return false };
-        !rest.set.is_empty() || rest.flag.is_live() || rest.counter.is_live()
+        !rest.set().is_empty() || rest.flag.is_live() || rest.counter.is_live()
     }
 
-    /// Whether concurrent writes have left several values or several kinds.
+    /// Whether concurrent writes have left different values or several kinds.
     pub(crate) fn has_conflict(&self) -> bool {
         let has_several_kinds = self.rest.is_some() && self.kinds().count() > 1;
-        self.register.has_siblings() || has_several_kinds
+        self.register.has_different_values() || has_several_kinds
     }
 
     /// The dot of the value if the cell is a register with one value and without a lease.
@@ -101,7 +81,7 @@ impl Cell {
     }
 
     pub(crate) fn set(&self) -> Option<&Set> {
-        self.rest.as_ref().map(|rest| &rest.set).filter(|set| !set.is_empty())
+        self.rest.as_ref().map(|rest| rest.set()).filter(|set| !set.is_empty())
     }
 
     pub(crate) fn counter(&self) -> Option<&Counter> {
@@ -128,10 +108,6 @@ impl Cell {
         self.rest.iter().flat_map(|rest| rest.flag.dots())
     }
 
-    pub(crate) fn leases(&self) -> impl Iterator<Item = (Dot, Lease)> + '_ {
-        self.rest.iter().flat_map(|rest| rest.leases.iter())
-    }
-
     fn other_kinds_mut(&mut self) -> &mut OtherKinds {
         self.rest.get_or_insert_default()
     }
@@ -152,9 +128,8 @@ impl Cell {
 
     /// The register's values without a lease for whose dot `is_removed` is true, the winner last.
     pub(crate) fn unleased_siblings(&self, is_removed: impl Fn(Dot) -> bool) -> Vec<Sibling> {
-        let has_lease = |dot| self.rest.as_ref().is_some_and(|rest| rest.leases.contains(dot));
         let stored = self.register.stored().iter();
-        let removed = stored.filter(|stored| is_removed(stored.dot()) && !has_lease(stored.dot()));
+        let removed = stored.filter(|stored| is_removed(stored.dot()) && self.lease(stored.dot()).is_none());
         let mut siblings: Vec<Sibling> = removed.map(|stored| stored.sibling()).collect();
         siblings.sort_by_key(|sibling| (sibling.hlc, sibling.dot));
         siblings
@@ -175,14 +150,7 @@ impl Cell {
 
     /// The live dots of a kind.
     pub(crate) fn dots(&self, kind: Kind) -> Dots {
-        match kind {
-            Kind::Register => self.register.dots().collect(),
-            Kind::Set => self.set().into_iter().flat_map(|set| set.dots()).collect(),
-            Kind::Flag => self.flag_dots().collect(),
-            // Counters have per-replica sums and reset baselines instead of dots;
-            // maps consist of other cells.
-            Kind::Counter | Kind::Map => Dots::new(),
-        }
+        Shown::stored(self).dots(kind)
     }
 
     /// Merges a write: removes the dots that its entry names, then adds its content. Returns the change that
@@ -194,7 +162,7 @@ impl Cell {
         let removed = self.remove(&entry.removed, delta);
         if let Effect::Leased { content, lease } = &entry.effect {
             if !is_removed {
-                self.other_kinds_mut().leases.insert(entry.dot, *lease, delta);
+                self.other_kinds_mut().insert_lease(entry.dot, *lease, delta);
             }
             return self.add_content(&content.effect(), removed, entry, is_removed, delta);
         }
@@ -221,7 +189,7 @@ impl Cell {
                 }
             }
             Effect::Add { element } if !is_removed => {
-                let was_absent = self.other_kinds_mut().set.insert(entry.dot, element.clone(), delta);
+                let was_absent = self.other_kinds_mut().insert_element(entry.dot, element, delta);
                 // Adding an element again replaces its dots, so this entry may just have removed it.
                 let is_new = was_absent && !removed.elements.contains(element);
                 if is_new { ChangeKind::Added { element: element.clone() } } else { ChangeKind::NoEffect }
@@ -245,20 +213,22 @@ impl Cell {
     fn remove(&mut self, dots: &Dots, delta: &mut CellDelta<'_>) -> RemovedValues {
         let mut removed = RemovedValues::default();
         // A deleted set is dropped at once, without two searches and a hash per element.
-        let is_all = |rest: &mut Box<OtherKinds>| rest.is_only_set() && rest.set.dots().eq(dots.iter());
+        let is_all = |rest: &mut Box<OtherKinds>| rest.is_only_set() && rest.set().dots().eq(dots.iter());
         if !self.register.is_live()
             && !dots.is_empty()
+            && delta.were_shown.is_none()
             && let Some(rest) = self.rest.take_if(is_all)
         {
-            delta.subtract_all(rest.set.bytes());
-            return RemovedValues { elements: rest.set.into_elements(), ..removed };
+            delta.subtract_all(rest.set().bytes());
+            let elements = rest.set().sorted().map(|(element, _)| element.clone()).collect();
+            return RemovedValues { elements, ..removed };
         }
         for dot in dots.iter() {
             removed.values.extend(self.register.remove(dot, self.rest.is_none(), delta));
             if let Some(rest) = &mut self.rest {
-                removed.elements.extend(rest.set.remove(dot, delta));
+                removed.elements.extend(rest.remove_element(dot, delta));
                 removed.flag |= rest.flag.remove(dot, delta);
-                rest.leases.remove(dot, delta);
+                rest.remove_lease(dot, delta);
             }
         }
         self.shrink();
@@ -323,26 +293,6 @@ impl Cell {
         }
     }
 
-    fn is_live_as(&self, kind: Kind) -> bool {
-        match kind {
-            Kind::Register => self.register.is_live(),
-            Kind::Counter => self.counter().is_some_and(Counter::is_live),
-            Kind::Set => self.set().is_some(),
-            Kind::Flag => self.is_on(),
-            Kind::Map => false,
-        }
-    }
-
-    fn read_kind(&self, kind: Kind) -> Option<KeyContent> {
-        match kind {
-            Kind::Register => self.register.read(),
-            Kind::Counter => self.counter().and_then(Counter::read),
-            Kind::Set => self.set().and_then(Set::read),
-            Kind::Flag => self.is_on().then_some(KeyContent::Flag),
-            Kind::Map => None,
-        }
-    }
-
     /// The cell's parts, in ascending order of id.
     pub(crate) fn parts(&self) -> impl Iterator<Item = Part> + '_ {
         self.parts_after(None)
@@ -382,12 +332,14 @@ impl Cell {
     pub(crate) fn insert(&mut self, part: Part, delta: &mut CellDelta<'_>) {
         match part {
             Part::Sibling { dot, hlc, value } => self.register.insert(Sibling { value, hlc, dot }, delta),
-            Part::Element { dot, element } => drop(self.other_kinds_mut().set.insert(dot, element, delta)),
+            Part::Element { dot, element } => {
+                self.other_kinds_mut().insert_element(dot, &element, delta);
+            }
             Part::Share { replica, run, baseline } => {
                 self.other_kinds_mut().counter.join(replica, Share { run, baseline }, delta);
             }
             Part::Flag { dot } => self.other_kinds_mut().flag.insert(dot, delta),
-            Part::Lease { dot, lease } => self.other_kinds_mut().leases.insert(dot, lease, delta),
+            Part::Lease { dot, lease } => self.other_kinds_mut().insert_lease(dot, lease, delta),
         }
         self.shrink();
     }
@@ -397,26 +349,82 @@ impl Cell {
         match (part, &mut self.rest) {
             (Part::Sibling { dot, .. }, rest) => drop(self.register.remove(*dot, rest.is_none(), delta)),
             (_, None) => {}
-            (Part::Element { dot, .. }, Some(rest)) => drop(rest.set.remove(*dot, delta)),
+            (Part::Element { dot, .. }, Some(rest)) => drop(rest.remove_element(*dot, delta)),
             (Part::Share { replica, .. }, Some(rest)) => rest.counter.forget(*replica, delta),
             (Part::Flag { dot }, Some(rest)) => drop(rest.flag.remove(*dot, delta)),
-            (Part::Lease { dot, .. }, Some(rest)) => rest.leases.remove(*dot, delta),
+            (Part::Lease { dot, .. }, Some(rest)) => rest.remove_lease(*dot, delta),
         }
         self.shrink();
     }
 
     /// Recomputes the cell's digest from its content.
     pub(crate) fn digest(&self, key: &Key) -> Digest {
-        let mut sum = self.register.digest(key);
+        self.digest_of(key, |_| true)
+    }
+
+    /// The digest that the cell would have with only the `included` dots.
+    pub(crate) fn digest_of(&self, key: &Key, included: impl Fn(Dot) -> bool) -> Digest {
+        let mut sum = self.register.digest(key, &included);
         if let Some(rest) = &self.rest {
-            sum += rest.set.digest(key);
+            sum += rest.set().digest(key, &included);
             sum += rest.counter.digest(key);
-            sum += rest.flag.digest(key);
-            for (dot, lease) in rest.leases.iter() {
+            sum += rest.flag.digest(key, &included);
+            for (dot, lease) in rest.leases().iter().filter(|(dot, _)| included(*dot)) {
                 sum += lease.term(key, dot);
             }
         }
         sum
+    }
+}
+
+/// The leases, and their [marks](crate::lease::marks).
+impl Cell {
+    pub(crate) fn leases(&self) -> impl Iterator<Item = (Dot, Lease)> + '_ {
+        self.rest.iter().flat_map(|rest| rest.leases().iter())
+    }
+
+    pub(crate) fn has_leases(&self) -> bool {
+        self.rest.as_ref().is_some_and(|rest| !rest.leases().is_empty())
+    }
+
+    pub(crate) fn lease_count(&self) -> usize {
+        self.rest.as_ref().map_or(0, |rest| rest.leases().count())
+    }
+
+    pub(crate) fn lease(&self, dot: Dot) -> Option<Lease> {
+        self.rest.as_ref()?.leases().get(dot)
+    }
+
+    pub(crate) fn is_marked_hidden(&self, dot: Dot) -> bool {
+        self.rest.as_ref().is_some_and(|rest| rest.leases().is_hidden(dot))
+    }
+
+    /// Number of marked dots.
+    pub(crate) fn hidden_dots(&self) -> usize {
+        self.rest.as_ref().map_or(0, |rest| rest.leases().hidden())
+    }
+
+    /// Number of the set's elements that have only marked dots.
+    pub(crate) fn hidden_elements(&self) -> usize {
+        self.rest.as_ref().map_or(0, |rest| rest.hidden_elements())
+    }
+
+    /// Does nothing if the dot has no lease.
+    pub(crate) fn mark(&mut self, dot: Dot, is_hidden: bool, delta: &mut CellDelta<'_>) {
+        if let Some(rest) = &mut self.rest {
+            rest.mark(dot, is_hidden, delta);
+        }
+    }
+
+    /// The version of the lease index at which all marks were last known to be right.
+    pub(crate) fn marks_version(&self) -> u64 {
+        self.rest.as_ref().map_or(0, |rest| rest.marks_version)
+    }
+
+    pub(crate) fn set_marks_version(&mut self, version: u64) {
+        if let Some(rest) = &mut self.rest {
+            rest.marks_version = version;
+        }
     }
 }
 
@@ -443,16 +451,12 @@ mod tests {
         let text = size_of::<Value>();
         assert_eq!(size_of::<CompactDot>(), 16, "the dot");
         assert_eq!(size_of::<StoredValue>(), size_of::<CompactDot>() + size_of::<crate::Hlc>() + text);
-        assert_eq!(
-            size_of::<Register>(),
-            size_of::<StoredValue>() + 8,
-            "and whether it is one value, or several"
-        );
+        assert_eq!(size_of::<Register>(), size_of::<StoredValue>());
         let rest = size_of::<Option<Box<OtherKinds>>>();
         assert_eq!(rest, 8);
         // The last 8 bytes are one flag and its padding.
         assert_eq!(size_of::<Cell>(), size_of::<Register>() + rest + size_of::<Digest>() + 8);
-        assert_eq!(size_of::<(Key, Cell)>(), 96);
+        assert_eq!(size_of::<(Key, Cell)>(), 88);
 
         let mut replica = Replica::new(replica_id(1));
         replica.stage_local(&[set("k", "v")], NOON).unwrap();

@@ -7,6 +7,7 @@
 
 use crate::{Dot, Effect, Hlc, Kind, Sibling};
 use chinwag_base::{Key, Value};
+use std::collections::BTreeMap;
 
 /// The effect of one write or transferred cell on what readers see, which may be no effect.
 ///
@@ -38,6 +39,77 @@ pub struct Change {
     pub local: bool,
     /// Whether the write has only removed values that had expired already.
     pub is_expiry: bool,
+    /// `what` describes the stored cell. If that has hidden values, watchers see something else.
+    pub leases: Option<Box<LeaseEffects>>,
+}
+
+/// What watchers see of a change to a cell with values whose [lease](crate::lease) is over.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct LeaseEffects {
+    /// The effects of leases that had ended or become valid again before the write, and weren't reported yet.
+    pub before: Vec<Change>,
+    /// What the write has done to the shown values; `None` if the change itself says that.
+    pub instead: Option<Vec<Change>>,
+    /// The disappearance of written values whose lease was over when they arrived.
+    pub after: Vec<Change>,
+}
+
+impl LeaseEffects {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.before.is_empty() && self.instead.is_none() && self.after.is_empty()
+    }
+
+    pub(crate) fn changes_mut(&mut self) -> impl Iterator<Item = &mut Change> {
+        self.before.iter_mut().chain(self.instead.iter_mut().flatten()).chain(&mut self.after)
+    }
+
+    /// Adds these effects to the change of the entry that has had them.
+    pub(crate) fn attach_to_write(mut self, change: &mut Change) {
+        if self.is_empty() {
+            return;
+        }
+        if let Some(instead) = &mut self.instead {
+            let is_by_writer = change.overwritten.is_none() && !change.is_expiry;
+            for shown in instead.iter_mut().filter(|_| is_by_writer) {
+                shown.credit_to(change);
+            }
+            instead.extend(change.is_of_counter().then(|| change.clone()));
+        }
+        change.leases = Some(Box::new(self));
+    }
+
+    /// Adds these effects to the `changes` of one transferred cell. A transfer may hide or show a value without
+    /// any other change, for example by bringing its lease. It then gets a change of its own.
+    pub(crate) fn attach_to_transfer(mut self, key: &Key, changes: &mut Vec<Change>) {
+        if self.is_empty() {
+            return;
+        }
+        if let Some(instead) = &mut self.instead {
+            let by_value = BTreeMap::from_iter(changes.iter().filter_map(|it| Some((it.what.added()?, it))));
+            for shown in instead.iter_mut() {
+                if let Some(stored) = shown.what.added().and_then(|added| by_value.get(&added).copied()) {
+                    shown.credit_to(stored);
+                }
+            }
+            instead.extend(changes.iter().filter(|change| change.is_of_counter()).cloned());
+            for change in changes.iter_mut() {
+                change.leases.get_or_insert_default().instead = Some(Vec::new());
+            }
+        }
+
+        let LeaseEffects { before, instead, after } = self;
+        if changes.is_empty() {
+            let all = Vec::from_iter(before.into_iter().chain(instead.into_iter().flatten()).chain(after));
+            if !all.is_empty() {
+                let leases = Some(Box::new(LeaseEffects { before: all, ..LeaseEffects::default() }));
+                changes.push(Change { leases, ..Change::new(key.clone(), ChangeKind::NoEffect) });
+            }
+            return;
+        }
+        changes[0].leases = Some(Box::new(LeaseEffects { before, instead, after: Vec::new() }));
+        let last = changes.len() - 1;
+        changes[last].leases.get_or_insert_default().after = after;
+    }
 }
 
 impl Change {
@@ -55,7 +127,23 @@ impl Change {
             kinds: Vec::new(),
             local: false,
             is_expiry: false,
+            leases: None,
         }
+    }
+
+    /// Whether the change consists only of [`LeaseEffects::before`], and no write is known to have caused it.
+    pub fn is_only_of_leases(&self) -> bool {
+        self.operation.is_none() && self.what == ChangeKind::NoEffect
+    }
+
+    fn is_of_counter(&self) -> bool {
+        matches!(self.what, ChangeKind::Incremented { .. } | ChangeKind::Reset { .. })
+    }
+
+    fn credit_to(&mut self, write: &Change) {
+        self.dot = write.dot;
+        self.hlc = write.hlc;
+        self.local = write.local;
     }
 
     /// What readers see of the change.
@@ -158,4 +246,16 @@ pub enum ChangeKind {
     Enabled,
     /// No visible change: the entry's content had already been replaced, removed or counted.
     NoEffect,
+}
+
+impl ChangeKind {
+    /// The kind and the value that the change has added. A flag has no value.
+    fn added(&self) -> Option<(Kind, Option<Value>)> {
+        match self {
+            ChangeKind::Set { value, .. } => Some((Kind::Register, Some(value.clone()))),
+            ChangeKind::Added { element } => Some((Kind::Set, Some(element.clone()))),
+            ChangeKind::Enabled => Some((Kind::Flag, None)),
+            _ => None,
+        }
+    }
 }

@@ -6,7 +6,6 @@
 
 use crate::Dot;
 use chinwag_base::ReplicaId;
-use std::borrow::Borrow;
 use std::cmp::Ordering;
 use std::sync::Arc;
 
@@ -40,12 +39,6 @@ impl PartialEq for Writer {
 }
 
 impl Eq for Writer {}
-
-impl Borrow<ReplicaId> for Writer {
-    fn borrow(&self) -> &ReplicaId {
-        &self.0
-    }
-}
 
 /// A dot whose replica id is shared with other dots.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]

@@ -10,7 +10,8 @@
 //! true, and both writes stand, as concurrent values. A stronger guarantee would need a quorum, and a
 //! minority couldn't write.
 
-use crate::{Cell, KeyContent, Kind, OpError, Sibling};
+use crate::lease::Shown;
+use crate::{KeyContent, Kind, OpError, Sibling};
 use chinwag_base::{Digest, Key, Value};
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -52,12 +53,11 @@ impl Condition {
     ///
     /// # Errors
     /// [`OpError::Unmet`], with the actual content.
-    pub(crate) fn check(&self, key: &Key, subtree: &Subtree) -> Result<(), OpError> {
+    pub(crate) fn check(&self, key: &Key, subtree: &Subtree<'_>) -> Result<(), OpError> {
         let holds = match self {
             Condition::Absent => subtree.kinds().is_empty(),
             Condition::Value(value) => {
-                let stored = subtree.cell.register.stored();
-                subtree.kinds() == [Kind::Register] && stored.iter().all(|it| it.value == *value)
+                subtree.kinds() == [Kind::Register] && subtree.cell.values().all(|it| it.value == *value)
             }
             Condition::Version(version) => subtree.version(key) == Some(*version),
         };
@@ -69,11 +69,11 @@ impl Condition {
 }
 
 impl ActualContent {
-    fn in_cell(cell: &Cell) -> Self {
+    fn in_cell(cell: Shown<'_>) -> Self {
         let mut kinds = cell.kinds();
         match (kinds.next(), kinds.next()) {
             (None, _) => ActualContent::Nothing,
-            (Some(Kind::Set), None) => ActualContent::Set(cell.set().map_or(0, |set| set.len())),
+            (Some(Kind::Set), None) => ActualContent::Set(cell.set_len()),
             (Some(_), None) => match cell.read() {
                 Some(KeyContent::Register { siblings, .. }) => {
                     ActualContent::Register(Sibling::distinct(&siblings).len())
@@ -108,14 +108,14 @@ impl fmt::Display for ActualContent {
 ///
 /// Each field of a map is a cell of its own, so a key's own cell can't decide a condition. For example, if
 /// `user` has the field `name`, its own cell is empty, but "`user` is absent" must be false.
-pub(crate) struct Subtree {
-    cell: Cell,
+pub(crate) struct Subtree<'a> {
+    cell: Shown<'a>,
     /// The visible cells of the key's fields.
-    beneath: Vec<(Key, Cell)>,
+    beneath: Vec<(Key, Shown<'a>)>,
 }
 
-impl Subtree {
-    pub(crate) fn new(cell: Cell, beneath: Vec<(Key, Cell)>) -> Self {
+impl<'a> Subtree<'a> {
+    pub(crate) fn new(cell: Shown<'a>, beneath: Vec<(Key, Shown<'a>)>) -> Self {
         Subtree { cell, beneath }
     }
 
@@ -129,14 +129,13 @@ impl Subtree {
 
     /// The sum of the digests of the live cells, as in [`Replica::version`](crate::Replica::version).
     fn version(&self, key: &Key) -> Option<Digest> {
-        let cells =
-            std::iter::once((key, &self.cell)).chain(self.beneath.iter().map(|(key, cell)| (key, cell)));
-        cells.filter(|(_, cell)| cell.is_live()).map(|(key, cell)| cell.digest(key)).reduce(Digest::add)
+        let fields = self.beneath.iter().filter_map(|(key, cell)| cell.version(key));
+        fields.chain(self.cell.version(key)).reduce(Digest::add)
     }
 
     fn found(&self) -> ActualContent {
         if self.beneath.is_empty() {
-            ActualContent::in_cell(&self.cell)
+            ActualContent::in_cell(self.cell)
         } else if self.cell.is_live() {
             ActualContent::Conflict
         } else {

@@ -10,7 +10,8 @@
 use crate::compact_dot::{CompactDot, Writer, Writers};
 use crate::lease::LeaseChange;
 use crate::{Dot, IncrementRun};
-use chinwag_base::{Digest, Key, ReplicaId};
+use chinwag_base::{Digest, Key, ReplicaId, Value};
+use std::collections::BTreeMap;
 
 /// Builds the bytes that are hashed into one term of a digest. Variable-length fields are length-prefixed, so
 /// different items never have the same bytes.
@@ -74,6 +75,9 @@ pub(crate) struct CellDelta<'a> {
     pub(crate) bytes_less: usize,
     /// Leases added or removed.
     pub(crate) leases: Vec<LeaseChange>,
+    /// The elements whose dots have changed, and whether watchers saw each of them before. `None` unless they
+    /// are needed (`lease/marks.rs`).
+    pub(crate) were_shown: Option<BTreeMap<Value, bool>>,
 }
 
 impl<'a> CellDelta<'a> {
@@ -92,6 +96,7 @@ impl<'a> CellDelta<'a> {
             bytes_more: 0,
             bytes_less: 0,
             leases: Vec::new(),
+            were_shown: None,
         }
     }
 

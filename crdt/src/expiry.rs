@@ -3,8 +3,8 @@
 //! For example, a value that was set with a ttl of a minute has a [lease](crate::lease), and
 //! [`Replica::expiries`](crate::Replica::expiries) returns an [`Expiry`] with its end.
 
-use crate::lease::LeaseIndex;
-use crate::{Cell, Dot, Kind, Lease};
+use crate::lease::{LeaseIndex, Shown};
+use crate::{Kind, Lease};
 use chinwag_base::{Key, Value};
 use std::collections::BTreeMap;
 
@@ -21,26 +21,23 @@ pub struct Expiry {
     pub lease: Lease,
 }
 
-/// Lists the leased values of one cell. The caller must have removed the cell's dots whose lease is over.
-pub(crate) fn of_cell(key: &Key, cell: &Cell, lease_index: &LeaseIndex) -> Vec<Expiry> {
-    let leases: BTreeMap<Dot, Lease> =
-        cell.leases().map(|(dot, lease)| (dot, lease_index.by_local_clock(dot, lease))).collect();
-    if leases.is_empty() {
+/// Lists the leased values of one cell.
+pub(crate) fn of_cell(key: &Key, cell: Shown<'_>, lease_index: &LeaseIndex) -> Vec<Expiry> {
+    if !cell.has_leases() || !cell.is_live() {
         return Vec::new();
     }
 
-    let shown = cell.register.winner().map(|winner| &winner.value);
-    let values = cell.register.stored().iter().filter(|stored| Some(&stored.value) == shown);
+    let shown = cell.winner().map(|winner| &winner.value);
+    let values = cell.values().filter(|stored| Some(&stored.value) == shown);
     let values = values.map(|stored| ((Kind::Register, None), stored.dot()));
-    let elements = cell.set().into_iter().flat_map(|set| set.iter());
-    let elements = elements.map(|(dot, element)| ((Kind::Set, Some(element)), dot));
+    let elements = cell.elements().map(|(element, dot)| ((Kind::Set, Some(element)), dot));
     let flags = cell.flag_dots().map(|dot| ((Kind::Flag, None), dot));
 
     // After concurrent writes a value, an element or a flag has several dots, and lasts until the last of
     // them ends.
     let mut longest: BTreeMap<(Kind, Option<&Value>), Option<Lease>> = BTreeMap::new();
     for (part, dot) in values.chain(elements).chain(flags) {
-        let lease = leases.get(&dot).copied();
+        let lease = cell.lease(dot).map(|lease| lease_index.by_local_clock(dot, lease));
         let so_far = longest.entry(part).or_insert(lease);
         *so_far = longer_lease(*so_far, lease);
     }

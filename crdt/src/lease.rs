@@ -20,6 +20,12 @@
 //!
 //! If the writer's clock is behind, other replicas hide its lease early: it looks like one that arrived late.
 //!
+//! # Readers and watchers
+//!
+//! Readers stop seeing a dot at the moment its lease is over (`shown`). Watchers need a change for each such
+//! dot, and a million leases may end at once. So the index queues them, and the caller takes their changes in
+//! steps. Each cell marks the leases whose end watchers have received (`marks`).
+//!
 //! # Hidden dots and new writes
 //!
 //! A write also removes the hidden dots of its key, so that a hidden value can't reappear beside the new one.
@@ -27,10 +33,13 @@
 //! The other elements of a set stay: their writer may still be present for other readers.
 
 mod index;
+pub(crate) mod marks;
+mod shown;
 mod store;
 
 pub use index::LeaseAges;
 pub(crate) use index::LeaseIndex;
+pub(crate) use shown::Shown;
 pub(crate) use store::Leases;
 
 use crate::{Dot, Dots, Effect};
@@ -107,17 +116,6 @@ pub(crate) struct LeaseChange {
 const LEASE_EXPIRED_DOTS_PER_WRITE_MAX: usize = 4_096;
 
 /// Truncates a set of dots with expired leases to the number that one write may remove.
-pub(crate) fn cap_lease_expired_dots(dots: Dots) -> Dots {
-    if dots.len() <= LEASE_EXPIRED_DOTS_PER_WRITE_MAX {
-        dots
-    } else {
-        dots.iter().take(LEASE_EXPIRED_DOTS_PER_WRITE_MAX).collect()
-    }
-}
-
-/// Like [`cap_lease_expired_dots`], but always includes `dot`.
-pub(crate) fn cap_lease_expired_dots_including(dots: Dots, dot: Dot) -> Dots {
-    let mut dots = cap_lease_expired_dots(dots);
-    dots.insert(dot);
-    dots
+pub(crate) fn cap_lease_expired_dots(dots: impl Iterator<Item = Dot>) -> Dots {
+    dots.take(LEASE_EXPIRED_DOTS_PER_WRITE_MAX).collect()
 }

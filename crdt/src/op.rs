@@ -9,7 +9,8 @@ mod error;
 
 pub use error::OpError;
 
-use crate::{Cell, Condition, Dot, Dots, Effect, KeyContent, Kind, LeaseDuration, Sibling};
+use crate::lease::Shown;
+use crate::{Condition, Dot, Dots, Effect, KeyContent, Kind, LeaseDuration, Sibling};
 use chinwag_base::limits::{ELEMENT_BYTES_MAX, RESTORED_VALUES_MAX, SET_ELEMENTS_MAX};
 use chinwag_base::{Key, Value};
 use serde::{Deserialize, Serialize};
@@ -144,7 +145,7 @@ impl Op {
 
     /// The effect of this operation on `cell` when written as `dot`, and the dots that it removes.
     /// Not for deletes ([`plan_delete`]).
-    pub(crate) fn plan(&self, cell: &Cell, dot: Dot) -> Result<Plan, OpError> {
+    pub(crate) fn plan(&self, cell: Shown<'_>, dot: Dot) -> Result<Plan, OpError> {
         let op = self.bare();
         let is_concurrent = self.is_concurrent();
         if !is_concurrent && let Some(wanted) = op.kind() {
@@ -152,7 +153,7 @@ impl Op {
         }
 
         match op {
-            Op::Set { key, .. } if is_concurrent && cell.register.stored().len() >= RESTORED_VALUES_MAX => {
+            Op::Set { key, .. } if is_concurrent && cell.values().count() >= RESTORED_VALUES_MAX => {
                 Err(OpError::RegisterFull { key: key.clone() })
             }
             Op::Set { value, .. } => {
@@ -167,7 +168,7 @@ impl Op {
             }
             Op::Add { key, element } => plan_add(key, element, cell),
             Op::Remove { key, element } => {
-                let removed: Dots = cell.set().into_iter().flat_map(|set| set.dots_of(element)).collect();
+                let removed: Dots = cell.dots_of(element).collect();
                 if removed.is_empty() {
                     return Err(OpError::NoSuchElement { key: key.clone(), element: element.clone() });
                 }
@@ -189,19 +190,18 @@ impl Op {
     }
 
     /// The outcome of this operation on `cell`, provided that [`Op::plan`] allows it.
-    pub(crate) fn outcome(&self, cell: &Cell) -> Outcome {
-        let len = cell.set().map_or(0, |set| set.len());
+    pub(crate) fn outcome(&self, cell: Shown<'_>) -> Outcome {
         match self {
             Op::Increment { by, .. } => {
                 let total = cell.counter().map_or(0, |counter| counter.total());
                 Outcome::Count(total.saturating_add(i128::from(*by)))
             }
             Op::Add { element, .. } => {
-                let changed = !cell.set().is_some_and(|set| set.contains(element));
-                Outcome::Elements { changed, len: len + usize::from(changed) }
+                let changed = !cell.contains(element);
+                Outcome::Elements { changed, len: cell.set_len() + usize::from(changed) }
             }
-            Op::Remove { .. } => Outcome::Elements { changed: true, len: len.saturating_sub(1) },
-            Op::Set { key, value } if cell.register.has_siblings() => outcome_of_set(key, value, cell),
+            Op::Remove { .. } => Outcome::Elements { changed: true, len: cell.set_len().saturating_sub(1) },
+            Op::Set { key, value } if cell.values().count() > 1 => outcome_of_set(key, value, cell),
             Op::Concurrent { op } if matches!(op.bare(), Op::Set { .. }) => Outcome::Done,
             Op::Set { .. } | Op::Delete { .. } | Op::Enable { .. } | Op::Disable { .. } => Outcome::Done,
             Op::If { op, .. } | Op::IfPresent { op } | Op::Leased { op, .. } | Op::Concurrent { op } => {
@@ -241,7 +241,7 @@ pub enum Outcome {
 pub(crate) type Plan = (Effect, Dots);
 
 /// The write that deletes a cell's content of one kind.
-pub(crate) fn plan_delete(kind: Kind, cell: &Cell) -> Plan {
+pub(crate) fn plan_delete(kind: Kind, cell: Shown<'_>) -> Plan {
     match (kind, cell.counter()) {
         (Kind::Counter, Some(counter)) => (Effect::Reset { baselines: counter.baselines() }, Dots::new()),
         _ => (Effect::Delete, cell.dots(kind)),
@@ -249,8 +249,10 @@ pub(crate) fn plan_delete(kind: Kind, cell: &Cell) -> Plan {
 }
 
 /// The outcome of writing `value` to a register with several siblings.
-fn outcome_of_set(key: &Key, value: &Value, cell: &Cell) -> Outcome {
-    let Some(KeyContent::Register { siblings, .. }) = cell.register.read() else { return Outcome::Done };
+fn outcome_of_set(key: &Key, value: &Value, cell: Shown<'_>) -> Outcome {
+    let Some(KeyContent::Register { siblings, .. }) = cell.read_kind(Kind::Register) else {
+        return Outcome::Done;
+    };
     let conflict = Sibling::distinct(&siblings);
     if conflict.len() < 2 {
         return Outcome::Done;
@@ -259,23 +261,20 @@ fn outcome_of_set(key: &Key, value: &Value, cell: &Cell) -> Outcome {
     Outcome::Resolved { key: key.clone(), replaced }
 }
 
-fn plan_add(key: &Key, element: &Value, cell: &Cell) -> Result<Plan, OpError> {
+fn plan_add(key: &Key, element: &Value, cell: Shown<'_>) -> Result<Plan, OpError> {
     let len = element.as_bytes().len();
     if len > ELEMENT_BYTES_MAX {
         return Err(OpError::ElementTooLong { key: key.clone(), len });
     }
-    let removed: Dots = match cell.set() {
-        Some(set) if set.len() >= SET_ELEMENTS_MAX && !set.contains(element) => {
-            return Err(OpError::SetFull { key: key.clone() });
-        }
-        Some(set) => set.dots_of(element).collect(),
-        None => Dots::new(),
-    };
+    let removed: Dots = cell.dots_of(element).collect();
+    if removed.is_empty() && cell.set_len() >= SET_ELEMENTS_MAX {
+        return Err(OpError::SetFull { key: key.clone() });
+    }
     Ok((Effect::Add { element: element.clone() }, removed))
 }
 
 /// Checks that the cell is of the `wanted` kind or has no live value.
-fn expect_kind(key: &Key, cell: &Cell, wanted: Kind) -> Result<(), OpError> {
+fn expect_kind(key: &Key, cell: Shown<'_>, wanted: Kind) -> Result<(), OpError> {
     let kinds: Vec<Kind> = cell.kinds().collect();
     match kinds[..] {
         [] => Ok(()),

@@ -9,14 +9,13 @@
 //! which could otherwise reappear beside it.
 
 use crate::condition::Subtree;
-use crate::lease::cap_lease_expired_dots;
+use crate::lease::{Shown, cap_lease_expired_dots};
 use crate::op::{Plan, plan_delete};
 use crate::staging::Staging;
 use crate::store::CellStore;
-use crate::{Cell, Dot, Dots, Effect, Hlc, Kind, Lease, LeaseDuration, LeasedContent, Op, OpError, Outcome};
+use crate::{Dot, Dots, Effect, Hlc, Kind, Lease, LeaseDuration, LeasedContent, Op, OpError, Outcome};
 use chinwag_base::Key;
 use chinwag_base::limits::{BATCH_OPS_MAX, MAP_FIELDS_MAX, SET_ELEMENTS_MAX};
-use std::borrow::Cow;
 use std::collections::BTreeSet;
 
 /// The state as readers will see it once all staged entries are committed.
@@ -41,10 +40,9 @@ impl<'a> Preview<'a> {
         match self.plan_writes(op, dot, now) {
             Err(error) if error.is_absent() && op.allows_absent() => {
                 let outcome = match op.bare() {
-                    Op::Remove { key, .. } => Outcome::Elements {
-                        changed: false,
-                        len: self.shown(key).set().map_or(0, |set| set.len()),
-                    },
+                    Op::Remove { key, .. } => {
+                        Outcome::Elements { changed: false, len: self.shown(key).set_len() }
+                    }
                     _ => Outcome::Absent,
                 };
                 Ok((Vec::new(), outcome))
@@ -75,8 +73,8 @@ impl<'a> Preview<'a> {
         self.check_room_in_map(key)?;
 
         let shown = self.shown(key);
-        let (mut effect, mut removed) = op.plan(&shown, dot)?;
-        let outcome = op.outcome(&shown);
+        let (mut effect, mut removed) = op.plan(shown, dot)?;
+        let outcome = op.outcome(shown);
         if let Some(term) = term {
             effect = with_lease(key, &effect, term, now)?;
         }
@@ -87,36 +85,27 @@ impl<'a> Preview<'a> {
         Ok((plans, outcome))
     }
 
-    fn subtree(&mut self, key: &Key) -> Subtree {
-        let cell = self.shown(key).into_owned();
-        let mut beneath = Vec::new();
-        for key in self.keys_beneath(key) {
-            let cell = self.shown(&key);
-            if cell.is_live() {
-                let cell = cell.into_owned();
-                beneath.push((key, cell));
-            }
-        }
-        Subtree::new(cell, beneath)
+    fn subtree(&mut self, key: &Key) -> Subtree<'_> {
+        let mut fields = self.keys_beneath(key);
+        fields.retain(|field| self.shown(field).is_live());
+        self.staging.view(key, self.cells);
+
+        let shown = |key: &Key| Shown::new(self.staging.last_view(key, self.cells), self.cells.lease_index());
+        Subtree::new(shown(key), fields.iter().map(|field| (field.clone(), shown(field))).collect())
     }
 
     /// The cell of a key, as readers will see it.
-    pub(crate) fn shown(&mut self, key: &Key) -> Cow<'_, Cell> {
-        self.cells.lease_index().shown(key, self.staging.view(key, self.cells))
+    pub(crate) fn shown(&mut self, key: &Key) -> Shown<'_> {
+        Shown::new(self.staging.view(key, self.cells), self.cells.lease_index())
     }
 
-    /// The dots of a key that may be deleted along with `dot`, whose lease is permanently over.
-    pub(crate) fn deletable_leased_dots(&mut self, key: &Key, dot: Dot) -> Dots {
+    /// The dots of a key that are deleted along with `dot`; `None` unless its lease is permanently over.
+    pub(crate) fn deletable_leased_dots(&mut self, key: &Key, dot: Dot) -> Option<Dots> {
         self.cells.lease_index().deletable_leased_dots(self.staging.view(key, self.cells), dot)
     }
 
-    /// The dots of a key that will exist after the commit, but are hidden because their lease is over.
-    fn lease_expired_dots(&mut self, key: &Key) -> Dots {
-        self.cells.lease_index().lease_expired_dots(self.staging.view(key, self.cells))
-    }
-
     fn keys_beneath(&mut self, key: &Key) -> BTreeSet<Key> {
-        self.staging.sort(self.cells.pending_removals());
+        self.staging.sort(self.cells);
         let committed = self.cells.beneath(key).map(|(key, _)| key);
         committed.chain(self.staging.keys_beneath(key)).cloned().collect()
     }
@@ -182,12 +171,10 @@ impl<'a> Preview<'a> {
         let mut plans = Vec::new();
         let targets = if kind == Kind::Map { beneath } else { BTreeSet::from([key.clone()]) };
         for target in targets {
-            let cell = self.staging.view(&target, self.cells);
-            let lease_index = self.cells.lease_index();
-            let shown = lease_index.shown(&target, cell);
+            let shown = self.shown(&target);
             for live in shown.kinds().filter(|live| kind == Kind::Map || kind == *live) {
-                let (effect, mut removed) = plan_delete(live, &shown);
-                removed.extend(cap_lease_expired_dots(lease_index.lease_expired_dots(cell)).iter());
+                let (effect, mut removed) = plan_delete(live, shown);
+                removed.extend(cap_lease_expired_dots(shown.hidden_dots()).iter());
                 plans.push((target.clone(), (effect, removed)));
             }
         }
@@ -201,18 +188,16 @@ impl<'a> Preview<'a> {
     /// The dots with an ended lease that `op` must remove, so that they can't reappear beside its new value.
     fn conflicting_lease_expired_dots(&mut self, op: &Op) -> Dots {
         let cell = self.staging.view(op.key(), self.cells);
-        let hidden = self.cells.lease_index().lease_expired_dots(cell);
-        let (Op::Add { element, .. } | Op::Remove { element, .. }) = op else {
-            return cap_lease_expired_dots(hidden);
-        };
-        match cell.set() {
+        let shown = Shown::new(cell, self.cells.lease_index());
+        match (op, cell.set()) {
             // A set keeps its other hidden elements, which may still be visible on other replicas.
-            Some(set) if !hidden.is_empty() && set.len() < SET_ELEMENTS_MAX => {
-                let others: BTreeSet<Dot> =
-                    set.iter().filter(|(_, other)| *other != element).map(|(dot, _)| dot).collect();
-                cap_lease_expired_dots(hidden.iter().filter(|dot| !others.contains(dot)).collect())
+            (Op::Add { element, .. } | Op::Remove { element, .. }, Some(set))
+                if set.len() < SET_ELEMENTS_MAX =>
+            {
+                let dots = set.dots_of(element).chain(cell.register.dots()).chain(cell.flag_dots());
+                cap_lease_expired_dots(dots.filter(|dot| !shown.shows(*dot)))
             }
-            _ => cap_lease_expired_dots(hidden),
+            _ => cap_lease_expired_dots(shown.hidden_dots()),
         }
     }
 
@@ -223,7 +208,7 @@ impl<'a> Preview<'a> {
         keys.extend(key.parents());
         let mut plans = Vec::new();
         for key in keys {
-            let hidden = cap_lease_expired_dots(self.lease_expired_dots(&key));
+            let hidden = cap_lease_expired_dots(self.shown(&key).hidden_dots());
             if !hidden.is_empty() {
                 plans.push((key, (Effect::Delete, hidden)));
             }

@@ -41,7 +41,6 @@ mod views;
 
 pub use conflict::Conflict;
 
-use crate::lease::cap_lease_expired_dots_including;
 use crate::op::Plan;
 use crate::preview::Preview;
 use crate::staging::Staging;
@@ -255,11 +254,7 @@ impl Replica {
     /// Stages the deletion of a leased write whose ttl has elapsed or whose writer's generation has ended.
     /// Returns `None` if the write isn't deletable yet, is already removed, or has a staged removal.
     pub fn stage_expiry(&mut self, key: &Key, dot: Dot, wall: WallTime) -> Result<Option<Dot>, OpError> {
-        let over = self.preview().deletable_leased_dots(key, dot);
-        if !over.contains(dot) {
-            return Ok(None);
-        }
-        let over = cap_lease_expired_dots_including(over, dot);
+        let Some(over) = self.preview().deletable_leased_dots(key, dot) else { return Ok(None) };
         if self.staging.entries().len() >= STAGED_ENTRIES_MAX {
             return Err(OpError::Busy);
         }
@@ -331,6 +326,11 @@ impl Replica {
         self.staging.bytes()
     }
 
+    /// Number of dots that the staged entries remove.
+    pub fn staged_removals(&self) -> usize {
+        self.staging.removed()
+    }
+
     /// Commits all staged entries, in order. Returns one change per entry.
     /// Own entries that weren't [signed](Replica::sign) are not sent to other members.
     pub fn commit(&mut self) -> Vec<Change> {
@@ -342,7 +342,6 @@ impl Replica {
         let before = self.clock_digest.get().map(|&digest| digest - terms(&self.clock));
         let mut changes = Vec::with_capacity(entries.len());
         for entry in entries {
-            self.record_removal_of_other_kinds(&entry);
             changes.push(self.apply(&entry));
         }
         for bundle in bundles {
@@ -387,7 +386,7 @@ impl Replica {
         }
 
         change.is_expiry = self.removes_only_expired(entry);
-        self.cells.alter(&entry.key, |cell, delta| {
+        let ((), effects) = self.cells.alter(&entry.key, entry.effect.kind(), |cell, delta| {
             change.replaced = cell.unleased_siblings(|dot| entry.removed.contains(dot));
             change.what = cell.apply(entry, is_removed, delta);
             change.siblings = cell.siblings_after(&change.what);
@@ -400,6 +399,7 @@ impl Replica {
         if is_removed {
             change.mark_overwritten(&entry.effect);
         }
+        effects.attach_to_write(&mut change);
         change
     }
 }

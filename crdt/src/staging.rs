@@ -6,11 +6,11 @@
 
 use crate::delta::CellDelta;
 use crate::dot_counter_map::DotCounterMap;
-use crate::pending_removals::PendingRemovals;
+use crate::lease::marks;
 use crate::store::CellStore;
-use crate::{Bundle, Cell, Dot, Entry, Signer};
+use crate::{Bundle, Cell, Dot, Effect, Entry, Signer};
 use chinwag_base::limits::MAP_FIELDS_MAX;
-use chinwag_base::{Key, ReplicaId};
+use chinwag_base::{Digest, Key, ReplicaId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::sync::Arc;
@@ -48,13 +48,28 @@ struct StagedCell {
     cell: Cell,
     /// Dots that staged entries remove. An entry with such a dot that is staged later adds no content.
     removed: BTreeSet<Dot>,
+    /// The version of the lease index when the copy was made. Its marks are right only until that changes.
+    lease_version: u64,
 }
 
 impl StagedCell {
-    fn apply(&mut self, entry: &Entry, pending_removals: &PendingRemovals) {
+    fn new(key: &Key, cells: &CellStore) -> Self {
+        let mut cell = cells.cell(key).clone();
+        // Nothing updates the digest of a copy.
+        cell.sum = Digest::EMPTY;
+        marks::update(key, &mut cell, cells.lease_index());
+        StagedCell { cell, removed: BTreeSet::new(), lease_version: cells.lease_index().version() }
+    }
+
+    fn apply(&mut self, entry: &Entry, cells: &CellStore) {
         let is_removed =
-            pending_removals.contains(entry.dot, &entry.key) || self.removed.contains(&entry.dot);
-        self.cell.apply(entry, is_removed, &mut CellDelta::of_copy(&entry.key));
+            cells.pending_removals().contains(entry.dot, &entry.key) || self.removed.contains(&entry.dot);
+        let mut delta = CellDelta::of_copy(&entry.key);
+        self.cell.apply(entry, is_removed, &mut delta);
+        if let Effect::Leased { lease, .. } = entry.effect {
+            self.cell.mark(entry.dot, cells.lease_index().is_lease_over(entry.dot, lease), &mut delta);
+        }
+        self.cell.set_marks_version(self.lease_version);
         self.removed.extend(entry.removed.iter());
     }
 }
@@ -104,7 +119,7 @@ impl Staging {
         if self.has_capacity_until.get(root).is_some_and(|until| self.entries.len() < *until) {
             return false;
         }
-        self.sort(cells.pending_removals());
+        self.sort(cells);
         let remaining =
             MAP_FIELDS_MAX.saturating_sub(cells.beneath(root).count() + self.keys_beneath(root).count());
         self.has_capacity_until.insert(root.clone(), self.entries.len() + remaining);
@@ -138,13 +153,12 @@ impl Staging {
         self.entries.push(entry);
     }
 
-    /// Sorts the entries staged since the last call by key. `pending_removals` are the dots that committed
-    /// entries have removed.
-    pub(crate) fn sort(&mut self, pending_removals: &PendingRemovals) {
+    /// Sorts the entries staged since the last call by key.
+    pub(crate) fn sort(&mut self, cells: &CellStore) {
         for entry in &self.entries[self.sorted..] {
             let KeyEntries { entries, view } = self.by_key.entry(entry.key.clone()).or_default();
             if let Some(view) = view {
-                view.apply(entry, pending_removals);
+                view.apply(entry, cells);
             }
             entries.push(entry.clone());
         }
@@ -153,16 +167,23 @@ impl Staging {
 
     /// The cell of `key` with all staged entries applied.
     pub(crate) fn view<'a>(&'a mut self, key: &Key, cells: &'a CellStore) -> &'a Cell {
-        self.sort(cells.pending_removals());
+        self.sort(cells);
         let Some(KeyEntries { entries, view }) = self.by_key.get_mut(key) else { return cells.cell(key) };
+        view.take_if(|view| view.lease_version != cells.lease_index().version());
         let view = view.get_or_insert_with(|| {
-            let mut view = StagedCell { cell: cells.cell(key).clone(), removed: BTreeSet::new() };
+            let mut view = StagedCell::new(key, cells);
             for entry in entries.iter() {
-                view.apply(entry, cells.pending_removals());
+                view.apply(entry, cells);
             }
             view
         });
         &view.cell
+    }
+
+    /// The result of the last [`Staging::view`] of `key`, for a caller that needs several cells at once.
+    pub(crate) fn last_view<'a>(&'a self, key: &Key, cells: &'a CellStore) -> &'a Cell {
+        let view = self.by_key.get(key).and_then(|staged| staged.view.as_ref());
+        view.map_or_else(|| cells.cell(key), |view| &view.cell)
     }
 
     /// Removes the latest entries, which aren't in a bundle, until `len` are left.
@@ -241,7 +262,7 @@ mod tests {
                         }
                     }
                     Step::Truncate(len) => staging.truncate(len),
-                    Step::Sort => staging.sort(&PendingRemovals::default()),
+                    Step::Sort => staging.sort(&CellStore::default()),
                 }
 
                 let dots: BTreeSet<Dot> = staging.entries.iter().map(|entry| entry.dot).collect();

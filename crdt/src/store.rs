@@ -6,7 +6,7 @@
 //! next checkpoint on disk.
 //!
 //! Derived data is updated with each change, so its cost doesn't depend on the size of the state.
-//! `DerivedCellData::alter` is the only function that changes a cell, so none of it can be forgotten.
+//! `DerivedCellData::alter` is the only function that changes a cell's content, so none of it can be forgotten.
 
 mod builder;
 mod reads;
@@ -17,12 +17,11 @@ use crate::compact_dot::Writers;
 use crate::delta::CellDelta;
 use crate::dirty::DirtyKeys;
 use crate::index::CellIndex;
-use crate::lease::LeaseIndex;
+use crate::lease::{LeaseIndex, Shown, marks};
 use crate::pending_removals::PendingRemovals;
 use crate::view::Views;
-use crate::{Cell, Clock, Dot, Hlc, IncrementRun, Part, Sketch};
-use chinwag_base::{Digest, Key, ReplicaId};
-use std::borrow::Cow;
+use crate::{Cell, Change, Clock, Dot, Hlc, IncrementRun, Kind, LeaseEffects, Part, Sketch};
+use chinwag_base::{Digest, Key, ReplicaId, ReservedPrefix};
 use std::collections::btree_map::{Entry, Range};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Bound, RangeBounds};
@@ -38,11 +37,13 @@ pub(crate) struct CellStore {
     derived: DerivedCellData,
     /// Number of root keys with live content, in their own cell or in a field.
     live: usize,
+    /// Number of those that have a [`ReservedPrefix`].
+    reserved: usize,
     /// Dots that were removed before they arrived. They belong to keys, but are stored outside the cells.
     pending_removals: PendingRemovals,
     /// Keys whose cells have changed since the last checkpoint.
     dirty: DirtyKeys,
-    /// Keys with several values or kinds, including values whose lease is over.
+    /// Keys with different values or several kinds, including values whose lease is over.
     /// Live fields beneath a key count as a kind.
     conflicts: BTreeSet<Key>,
     /// A reader opens a view through a shared reference, because that changes no key.
@@ -77,15 +78,16 @@ impl DerivedCellData {
         &mut self,
         key: &Key,
         cell: &mut Cell,
+        kind: Option<Kind>,
         change: impl FnOnce(&mut Cell, &mut CellDelta<'_>) -> T,
-    ) -> T {
+    ) -> (T, LeaseEffects) {
         let before = cell.sum;
         let was_empty = cell.is_empty();
         let had_baselines = cell.has_baselines_without_run();
 
         let mut delta = CellDelta::new(key, before, &mut self.writers);
-        let result = change(cell, &mut delta);
-        let CellDelta { digest, bytes_more, bytes_less, leases, .. } = delta;
+        let result = marks::write(cell, kind, &mut self.lease_index, &mut delta, change);
+        let CellDelta { digest, bytes_more, bytes_less, .. } = delta;
 
         cell.sum += digest;
         self.digest += digest;
@@ -108,7 +110,6 @@ impl DerivedCellData {
             _ => {}
         }
 
-        self.lease_index.record(key, &leases);
         self.index.record(key, before, cell.sum);
         result
     }
@@ -136,8 +137,8 @@ impl CellStore {
     }
 
     /// A key's cell as readers see it: without the dots whose lease is over.
-    pub(crate) fn shown(&self, key: &Key) -> Cow<'_, Cell> {
-        self.derived.lease_index.shown(key, self.cell(key))
+    pub(crate) fn shown(&self, key: &Key) -> Shown<'_> {
+        Shown::new(self.cell(key), self.lease_index())
     }
 
     pub(crate) fn parts_of(&self, key: &Key) -> impl Iterator<Item = Part> + '_ {
@@ -162,6 +163,10 @@ impl CellStore {
     /// Number of root keys with live content, in their own cell or in a field.
     pub(crate) fn live(&self) -> usize {
         self.live
+    }
+
+    pub(crate) fn reserved(&self) -> usize {
+        self.reserved
     }
 
     /// The digest of all cells and pending removals.
@@ -205,7 +210,7 @@ impl CellStore {
         &self.pending_removals
     }
 
-    /// Keys with several values or kinds, including values whose lease is over.
+    /// Keys with different values or several kinds, including values whose lease is over.
     pub(crate) fn conflicts(&self) -> &BTreeSet<Key> {
         &self.conflicts
     }
@@ -227,11 +232,13 @@ impl CellStore {
 /// Changing cells and pending removals.
 impl CellStore {
     /// Changes the cell of a key. [`CellStore::settle`] must follow the last of several changes.
+    /// `kind` is the kind that an entry adds, if any.
     pub(crate) fn alter<T>(
         &mut self,
         key: &Key,
+        kind: Option<Kind>,
         change: impl FnOnce(&mut Cell, &mut CellDelta<'_>) -> T,
-    ) -> T {
+    ) -> (T, LeaseEffects) {
         self.views().before_change(key, |root| self.read(root));
 
         // The map holds no empty cells. So a new cell is changed outside of it, and inserted only if it has
@@ -248,7 +255,7 @@ impl CellStore {
 
         let was_live = cell.is_live();
         let had_conflict = cell.has_conflict();
-        let result = self.derived.alter(key, cell, change);
+        let (result, mut effects) = self.derived.alter(key, cell, kind, change);
         let is_live = cell.is_live();
         let is_empty = cell.is_empty();
         let has_conflict = cell.has_conflict();
@@ -270,6 +277,9 @@ impl CellStore {
         // A map counts as one key, so only its first and its last live cell change the count.
         if was_live != is_live && !self.is_live_except(&key.root(), key) {
             self.live = self.live + usize::from(is_live) - usize::from(was_live);
+            if ReservedPrefix::of(key.as_str()).is_some() {
+                self.reserved = self.reserved + usize::from(is_live) - usize::from(was_live);
+            }
         }
 
         let may_be_in_map = self.derived.fields > 0 || !self.conflicts.is_empty();
@@ -280,7 +290,36 @@ impl CellStore {
                 self.index_conflict(key);
             }
         }
-        result
+        if !effects.is_empty() {
+            self.add_map_kind(key, effects.changes_mut());
+        }
+        (result, effects)
+    }
+
+    /// Marks up to `max` of the queued leases in their cells. Returns the keys with a changed mark, each with
+    /// what watchers see of that.
+    pub(crate) fn mark_leases(&mut self, max: usize) -> Vec<(Key, Vec<Change>)> {
+        let mut changed = Vec::new();
+        for (key, toggles) in self.derived.lease_index.take_toggles(max) {
+            let Some(cell) = self.cells.get_mut(&key) else { continue };
+            let index = &mut self.derived.lease_index;
+            for &(dot, is_over) in &toggles {
+                if cell.lease(dot).is_some_and(|lease| index.is_lease_over(dot, lease) != is_over) {
+                    index.toggle_again(dot, !is_over);
+                }
+            }
+            if let Some(mut changes) = marks::set(&key, cell, &toggles) {
+                self.add_map_kind(&key, changes.iter_mut());
+                changed.push((key, changes));
+            }
+        }
+        changed
+    }
+
+    fn add_map_kind<'a>(&self, key: &Key, changes: impl Iterator<Item = &'a mut Change>) {
+        if self.has_live_field(key) {
+            changes.for_each(|change| change.kinds.push(Kind::Map));
+        }
     }
 
     /// Whether a key has a live field, even one whose lease is over.
@@ -367,7 +406,9 @@ impl CellStore {
         // Building a map from a sorted list needs no search per element.
         self.cells = cells.collect();
         self.derived.append(derived);
-        self.live = if self.derived.fields == 0 { live } else { self.count_live_root_keys() };
+        self.live = if self.derived.fields == 0 { live } else { self.count_live_root_keys("") };
+        self.reserved =
+            ReservedPrefix::ALL.iter().map(|prefix| self.count_live_root_keys(prefix.as_str())).sum();
         self.conflicts = self.find_conflicts();
         for (dot, key) in pending_removals {
             self.pending_removals.insert(*dot, key);
@@ -391,11 +432,14 @@ impl CellStore {
         conflicts
     }
 
-    /// Counts the live root keys. Fields directly follow their root.
-    fn count_live_root_keys(&self) -> usize {
+    /// Counts the live root keys with a prefix, which is empty or a valid key. Fields directly follow their
+    /// root.
+    fn count_live_root_keys(&self, prefix: &str) -> usize {
+        let from = prefix.parse::<Key>().map_or(Bound::Unbounded, Bound::Included);
+        let cells = self.cells.range((from, Bound::Unbounded));
         let mut count = 0;
         let mut previous_root = None;
-        for (key, cell) in &self.cells {
+        for (key, cell) in cells.take_while(|(key, _)| key.as_str().starts_with(prefix)) {
             if !cell.is_live() {
                 continue;
             }

@@ -1,5 +1,6 @@
 //! Laws and scenarios that involve several files.
 
+mod cost;
 mod hostile;
 pub(crate) mod laws;
 mod leases;

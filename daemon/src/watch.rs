@@ -1,16 +1,14 @@
 //! The changes that watching clients receive, and the latest writes that `top` and the web page list.
 //!
 //! The driver passes each event of the node to a [`WatchFeed`], and publishes the resulting changes on the
-//! event bus. `changes` converts a change of the replica, and `hidden` corrects it for the values that an
-//! expired lease hides. `latest` follows the newest writes until all members have them.
+//! event bus. `changes` converts a change of the replica, and `latest` follows the newest writes until all
+//! members have them.
 
 mod changes;
-mod hidden;
 mod latest;
 
 use crate::roster::Names;
 use crate::roster::join_time::JoinTime;
-use changes::ChangeFeed;
 use chinwag_api::{Change, Writes};
 use chinwag_base::{ReservedPrefix, WallTime};
 use chinwag_crdt::Replica;
@@ -19,7 +17,6 @@ use latest::LatestWrites;
 
 #[derive(Debug, Default)]
 pub(crate) struct WatchFeed {
-    changes: ChangeFeed,
     latest: LatestWrites,
 }
 
@@ -34,11 +31,11 @@ impl WatchFeed {
         join_time: &JoinTime,
     ) -> Vec<Change> {
         let chinwag_node::Event::Gossip(event) = event else { return Vec::new() };
-        if let Event::VisibilityChanged { key, stored } = event {
-            return self.changes.on_visibility_changed(at, key, stored, replica, names);
+        if let Event::VisibilityChanged { changes, .. } = event {
+            return changes::of_leases(at, changes, replica, names);
         }
         let Event::Applied { change, path, age_ms } = event else { return Vec::new() };
-        let changes = self.changes.on_applied(at, change, *path, *age_ms, replica, names);
+        let changes = changes::of_applied(at, change, *path, *age_ms, replica, names);
 
         // The latest writes are those of users, so the daemon's own keys are left out.
         if let Some(dot) = change.dot

@@ -14,7 +14,7 @@
 //! - [`waits`] has the clients that wait for other members.
 //! - [`deferred`] holds the messages back that arrive before the fsync of a write that they name has ended.
 //! - [`disk_retry`] offers received bundles again to a disk that was full.
-//! - [`expiry`] chooses the expired values that a commit deletes.
+//! - [`expiry`] chooses the expired values that a commit deletes, and [`lease_reports`] tells the watchers.
 //! - [`checkpoints`] decides when the changed cells are stored.
 
 pub(crate) mod backlog;
@@ -22,6 +22,7 @@ pub(crate) mod checkpoints;
 pub(crate) mod deferred;
 pub(crate) mod disk_retry;
 pub(crate) mod expiry;
+pub(crate) mod lease_reports;
 pub(crate) mod queue;
 mod waits;
 
@@ -40,6 +41,7 @@ use chinwag_base::limits::{
 };
 use chinwag_base::{Key, Moment, NodeId};
 use chinwag_crdt::{Bundle, Dot, Refusal, Replica, Row, Staged};
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -54,6 +56,9 @@ const REPLICATED_COMMIT_DELAY: Duration = Duration::from_millis(5);
 /// Delay before a process may write, if its node has more than [`UNTHROTTLED_GENERATIONS_MAX`] generations.
 /// Each generation that writes stays in every member's clock, so a crash loop would fill the clocks.
 const CRASH_LOOP_DELAY: Duration = Duration::from_secs(60);
+/// Expired values after which a commit takes no further deletions. One deletion may remove thousands of a set's
+/// elements, and each of them blocks every member for a few microseconds.
+const COMMIT_EXPIRED_DOTS_MAX: usize = 1_024;
 
 #[derive(Debug)]
 pub(crate) struct Commits {
@@ -66,7 +71,7 @@ pub(crate) struct Commits {
     has_dropped: bool,
     retry: DiskRetry,
     /// Expired values that this node should delete.
-    expired: Vec<(Key, Dot)>,
+    expired: VecDeque<(Key, Dot)>,
     in_flight: Option<Batch>,
     next_batch: u64,
     /// Whether the next writes are delayed for the clients of the previous batch.
@@ -90,7 +95,7 @@ impl Commits {
             refused: Vec::new(),
             has_dropped: false,
             retry: DiskRetry::Idle,
-            expired: Vec::new(),
+            expired: VecDeque::new(),
             in_flight: None,
             next_batch: 1,
             delay: None,
@@ -163,10 +168,9 @@ impl Commits {
         }
     }
 
-    /// Schedules the deletion of these expired values in the next batch. Values that don't fit are collected
-    /// again in the next round.
+    /// Schedules the deletion of these expired values in the next batches.
     pub(crate) fn delete_expired(&mut self, expired: Vec<(Key, Dot)>) {
-        self.expired = expired;
+        self.expired = expired.into();
     }
 
     /// Whether this node may schedule more deletions of expired values now.
@@ -367,11 +371,12 @@ impl Commits {
     }
 
     fn stage_expired(&mut self, cx: &Context, replica: &mut Replica) {
-        for (key, dot) in std::mem::take(&mut self.expired) {
-            let staged = replica.stage_expiry(&key, dot, cx.wall());
-            if staged.is_err() || replica.staged().len() >= COMMIT_ENTRIES_MAX {
+        while replica.staged_removals() < COMMIT_EXPIRED_DOTS_MAX
+            && let Some((key, dot)) = self.expired.pop_front()
+        {
+            if replica.stage_expiry(&key, dot, cx.wall()).is_err() {
                 // The next round collects the remaining values again.
-                break;
+                self.expired.clear();
             }
         }
     }

@@ -4,7 +4,7 @@
 //! later [`Event::Converged`]. The crate's documentation explains the [terms](crate#terms).
 
 use chinwag_base::{Digest, Key, NodeId};
-use chinwag_crdt::{Change, Clock, Dot, KeyContent};
+use chinwag_crdt::{Change, Clock, Dot};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
@@ -24,9 +24,8 @@ pub enum Event {
     /// down or came back.
     VisibilityChanged {
         key: Key,
-        /// The cell contents that a watcher may have inferred from earlier changes: see
-        /// [`chinwag_crdt::Replica::take_keys_hidden_or_shown_by_leases`].
-        stored: Vec<KeyContent>,
+        /// What watchers see of that, which may be nothing.
+        changes: Vec<Change>,
     },
     /// An anti-entropy exchange that this node started is complete:
     /// this node has every entry that the peer reported.

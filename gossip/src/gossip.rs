@@ -30,6 +30,7 @@ use crate::broadcast::push_pauses::PushPauses;
 use crate::broadcast::{Broadcast, acknowledge_bundles};
 use crate::commit::checkpoints::Checkpoints;
 use crate::commit::deferred::DeferredMessages;
+use crate::commit::lease_reports::LeaseReports;
 use crate::commit::queue::{Batch, Write};
 use crate::commit::{Commits, expiry};
 use crate::context::Context;
@@ -55,6 +56,7 @@ pub struct Gossip {
     state: State,
     commits: Commits,
     checkpoints: Checkpoints,
+    lease_reports: LeaseReports,
     broadcast: Broadcast,
     frontier: Frontier,
     held: HeldBundles,
@@ -109,6 +111,7 @@ impl Gossip {
         Gossip {
             commits: Commits::new(replica, now),
             checkpoints,
+            lease_reports: LeaseReports::default(),
             broadcast: Broadcast::default(),
             frontier: Frontier::new(replica, state.versions()),
             held: HeldBundles::default(),
@@ -170,6 +173,7 @@ impl Core for Gossip {
             self.stability.next_deadline(),
             self.barriers.next_deadline(),
             self.state.next_backoff_end(),
+            self.lease_reports.next_deadline(),
             expiry::next_deadline(&self.cx, &self.state),
         ];
         Moment::earliest(&deadlines)
@@ -196,6 +200,7 @@ impl Gossip {
         if self.cx.has_wall() {
             self.state.replica_mut().pass_time(self.cx.wall());
         }
+        self.lease_reports.step(&mut self.cx, self.state.replica_mut(), matches!(input, Input::Tick));
     }
 
     /// Passes an input to the components that it concerns.
@@ -331,19 +336,18 @@ impl Gossip {
 
         self.checkpoints.write_due(cx, state.replica_mut(), self.anti_entropy.is_fetching_log());
 
-        let by_leases = state.replica_mut().take_keys_hidden_or_shown_by_leases();
+        // The input may have been about the writer of ephemeral values.
+        self.lease_reports.step(cx, state.replica_mut(), false);
+        let have_leases_changed = self.lease_reports.take_has_stepped();
         // The rounds stay short while they have work. Besides comparing states, a round repeats the dials for
         // waiting clients, and deletes expired values.
         if has_changed
             || self.agreement.is_differing()
             || self.commits.open_waits() > 0
             || !state.integrity().may_read_all()
-            || !by_leases.is_empty()
+            || have_leases_changed
         {
             self.anti_entropy.on_activity(cx);
-        }
-        for (key, stored) in by_leases {
-            cx.event(Event::VisibilityChanged { key, stored });
         }
     }
 
@@ -625,6 +629,10 @@ impl Gossip {
     }
 
     fn on_change_applied(&mut self, change: Change, path: Path) {
+        if change.is_only_of_leases() {
+            let changes = change.leases.map(|leases| leases.before).unwrap_or_default();
+            return self.cx.event(Event::VisibilityChanged { key: change.key, changes });
+        }
         let wall = self.cx.wall();
         let age_ms = change.hlc.map_or(0, |hlc| wall.unix_ms().saturating_sub(hlc.millis()));
         let now = self.cx.now();

@@ -136,6 +136,7 @@
 //! | · `Waits` | the clients that wait for other members | | `commit/waits.rs` |
 //! | · `DiskRetry` | the received bundles that the disk has refused | | `commit/disk_retry.rs` |
 //! | `Checkpoints` | when to write a checkpoint | the replica: marks its cells as written | `commit/checkpoints.rs` |
+//! | `LeaseReports` | when to report the next ended leases | the replica: marks them as reported | `commit/lease_reports.rs` |
 //! | `DeferredMessages` | messages that name an own write whose fsync is running | | `commit/deferred.rs` |
 //!
 //! **Broadcast** (`broadcast/`): sends new writes to all members at once, and keeps their order.

@@ -7,16 +7,19 @@
 //! ([`LeaseIndex::pass_uptime`]), which hides the value too. Only then may it be deleted, because the wall
 //! clock may be wrong. An ephemeral lease is over while its writer is no live member
 //! ([`LeaseIndex::set_present`]).
+//!
+//! Each of these queues the affected dots, whose [marks](super::marks) in the cells are then outdated.
 
 mod ages;
 
 pub use ages::LeaseAges;
 
-use super::{Lease, LeaseChange};
-use crate::{Cell, Dot, Dots, KeyContent};
+use super::{Lease, LeaseChange, cap_lease_expired_dots};
+use crate::{Cell, Dot, Dots};
 use chinwag_base::{Generation, Key, NodeId, ReplicaId, Uptime, WallTime};
 use std::borrow::Cow;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::ops::{Bound, RangeInclusive};
 use std::time::Duration;
 
 /// All leases of a replica, with the current time and the live members,
@@ -34,14 +37,13 @@ pub(crate) struct LeaseIndex {
     until: BTreeSet<(u64, Dot)>,
     /// The leases of `ends` with their keys, sorted by when their ttl elapses.
     due: BTreeMap<(Uptime, Dot), Key>,
-    /// Leases whose ttl has elapsed. They are deleted soon,
-    /// so this set is smaller and quicker to search than `ends`.
-    elapsed: BTreeSet<Dot>,
     /// Ephemeral leases, with their keys.
     ephemeral: BTreeMap<Dot, Key>,
-    /// Keys whose values a lease may have hidden from readers or shown again, which no `Change` reports.
-    /// Each has the cell's contents from before any entry that removed hidden values.
-    hidden_or_shown: BTreeMap<Key, Vec<KeyContent>>,
+    /// The dots whose lease has ended (true) or become valid again, and whose cells don't know that yet; the
+    /// oldest first. The last item of a dot has its present state.
+    toggles: VecDeque<(Dot, bool)>,
+    /// Counts the changes of `now`, `uptime` and `present`.
+    version: u64,
 }
 
 /// The two deadlines of a lease on this replica: its writer's wall-clock time,
@@ -67,7 +69,6 @@ const CLOCK_JITTER_MS: u64 = 1_000;
 impl LeaseIndex {
     pub(crate) fn record(&mut self, key: &Key, changes: &[LeaseChange]) {
         for &LeaseChange { dot, lease, is_added } in changes {
-            let was_over = self.is_lease_over(dot, lease);
             match (lease, is_added) {
                 (Lease::Until { unix_ms: until, ttl_ms }, true) => {
                     self.insert(dot, key.clone(), LeaseExpiry { until, arrived: self.uptime, ttl_ms });
@@ -75,9 +76,6 @@ impl LeaseIndex {
                 (Lease::Until { .. }, false) => self.remove(dot),
                 (Lease::Ephemeral, true) => drop(self.ephemeral.insert(dot, key.clone())),
                 (Lease::Ephemeral, false) => drop(self.ephemeral.remove(&dot)),
-            }
-            if was_over || self.is_lease_over(dot, lease) {
-                self.mark_hidden_or_shown(key);
             }
         }
     }
@@ -88,16 +86,12 @@ impl LeaseIndex {
         self.ends.insert(dot, end);
         self.until.insert((end.until, dot));
         self.due.insert((end.due(), dot), key);
-        if end.due() <= self.uptime {
-            self.elapsed.insert(dot);
-        }
     }
 
     fn remove(&mut self, dot: Dot) {
         if let Some(end) = self.ends.remove(&dot) {
             self.until.remove(&(end.until, dot));
             self.due.remove(&(end.due(), dot));
-            self.elapsed.remove(&dot);
         }
     }
 
@@ -106,13 +100,18 @@ impl LeaseIndex {
         self.ends.extend(other.ends);
         self.until.extend(other.until);
         self.due.extend(other.due);
-        self.elapsed.extend(other.elapsed);
         self.ephemeral.extend(other.ephemeral);
-        self.hidden_or_shown.extend(other.hidden_or_shown);
+        // The other index knew no members, so its cells have marked all ephemeral leases.
+        for (node, generation) in self.present.clone() {
+            self.toggle_writer(ReplicaId { node, generation }, false);
+        }
     }
 
-    /// Sets the wall-clock time to `now`, and records the keys whose leases thereby end or become valid
-    /// again.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.ends.is_empty() && self.ephemeral.is_empty()
+    }
+
+    /// Sets the wall-clock time to `now`, and queues the leases that thereby end or become valid again.
     pub(crate) fn pass_time(&mut self, now: u64) {
         let is_jitter = now <= self.now && self.now - now <= CLOCK_JITTER_MS;
         if is_jitter {
@@ -123,25 +122,20 @@ impl LeaseIndex {
         let from = (self.now.min(now).saturating_add(1), LOWEST_DOT);
         let to = (self.now.max(now).saturating_add(1), LOWEST_DOT);
         for (_, dot) in self.until.range(from..to) {
-            if let Some(end) = self.ends.get(dot)
-                && let Some(key) = self.due.get(&(end.due(), *dot))
-            {
-                self.hidden_or_shown.entry(key.clone()).or_default();
-            }
+            let is_over = now > self.now || self.has_elapsed(*dot);
+            self.toggles.push_back((*dot, is_over));
         }
         self.now = now;
+        self.version += 1;
     }
 
     pub(crate) fn pass_uptime(&mut self, uptime: Uptime) {
         if uptime > self.uptime {
-            let elapsed =
-                self.due.range((self.uptime, LOWEST_DOT)..).take_while(|((due, _), _)| *due <= uptime);
-            for ((_, dot), key) in elapsed {
-                if self.elapsed.insert(*dot) {
-                    self.hidden_or_shown.entry(key.clone()).or_default();
-                }
-            }
+            let later = self.due.range((self.uptime + Duration::from_nanos(1), LOWEST_DOT)..);
+            let elapsed = later.take_while(|((due, _), _)| *due <= uptime);
+            self.toggles.extend(elapsed.map(|((_, dot), _)| (*dot, true)));
             self.uptime = uptime;
+            self.version += 1;
         }
     }
 
@@ -153,23 +147,67 @@ impl LeaseIndex {
         if before == current {
             return;
         }
-        // The values of the old generation are now hidden, and those of the new one are shown.
-        for generation in [before, current].into_iter().flatten() {
-            let writer = ReplicaId { node, generation };
-            for (_, key) in self.ephemeral.range(Dot::new(writer, 0)..=Dot::new(writer, u64::MAX)) {
-                self.hidden_or_shown.entry(key.clone()).or_default();
-            }
+        if let Some(generation) = current {
+            self.toggle_writer(ReplicaId { node, generation }, false);
+        }
+        if let Some(generation) = before {
+            self.toggle_writer(ReplicaId { node, generation }, true);
         }
     }
 
-    /// Records that a lease may have hidden values of `key` from readers, or shown them again.
-    /// Returns the list to which the caller can add the cell's earlier content.
-    pub(crate) fn mark_hidden_or_shown(&mut self, key: &Key) -> &mut Vec<KeyContent> {
-        self.hidden_or_shown.entry(key.clone()).or_default()
+    fn toggle_writer(&mut self, writer: ReplicaId, is_over: bool) {
+        let leases = self.ephemeral.range(dots_of(writer));
+        self.toggles.extend(leases.map(|(dot, _)| (*dot, is_over)));
+        self.version += 1;
     }
 
-    pub(crate) fn take_keys_hidden_or_shown_by_leases(&mut self) -> BTreeMap<Key, Vec<KeyContent>> {
-        std::mem::take(&mut self.hidden_or_shown)
+    /// Number of queued dots.
+    pub(crate) fn toggles(&self) -> usize {
+        self.toggles.len()
+    }
+
+    /// Takes up to `max` of the oldest queued dots, each with its new mark, by key.
+    ///
+    /// They all get the same mark. Otherwise a dot that was hidden and shown again would cause no change,
+    /// although a watcher may have read its key in between.
+    pub(crate) fn take_toggles(&mut self, max: usize) -> BTreeMap<Key, Vec<(Dot, bool)>> {
+        let first = self.toggles.front().map(|(_, is_over)| *is_over);
+        let len = self.toggles.iter().take(max).take_while(|(_, is_over)| Some(*is_over) == first).count();
+        let mut by_key: BTreeMap<Key, Vec<(Dot, bool)>> = BTreeMap::new();
+        for &(dot, is_over) in self.toggles.range(..len) {
+            // A write may have removed the dot meanwhile.
+            if let Some(key) = self.key_of(dot) {
+                by_key.entry(key.clone()).or_default().push((dot, is_over));
+            }
+        }
+        self.toggles.drain(..len);
+        if self.toggles.is_empty() {
+            self.toggles.shrink_to_fit();
+        }
+        by_key
+    }
+
+    /// Queues the present state of a lease again, after its cell has got the mark of an earlier one.
+    pub(crate) fn toggle_again(&mut self, dot: Dot, is_over: bool) {
+        self.toggles.push_back((dot, is_over));
+        self.version += 1;
+    }
+
+    fn key_of(&self, dot: Dot) -> Option<&Key> {
+        match self.ends.get(&dot) {
+            Some(end) => self.due.get(&(end.due(), dot)),
+            None => self.ephemeral.get(&dot),
+        }
+    }
+
+    /// Changes whenever a lease may have ended or become valid again.
+    pub(crate) fn version(&self) -> u64 {
+        self.version
+    }
+
+    /// Whether exactly those leases of a cell are marked that are over.
+    pub(crate) fn has_current_marks(&self, cell: &Cell) -> bool {
+        self.toggles.is_empty() || !cell.has_leases() || cell.marks_version() == self.version
     }
 
     /// Whether `writer` is the current generation of a live member.
@@ -179,26 +217,30 @@ impl LeaseIndex {
 
     pub(crate) fn is_lease_over(&self, dot: Dot, lease: Lease) -> bool {
         match lease {
-            Lease::Until { unix_ms, .. } => unix_ms <= self.now || self.elapsed.contains(&dot),
+            Lease::Until { unix_ms, .. } => unix_ms <= self.now || self.has_elapsed(dot),
             Lease::Ephemeral => !self.is_present(dot.replica),
         }
     }
 
-    /// The dots of a cell that readers don't see because their lease is over.
-    pub(crate) fn lease_expired_dots(&self, cell: &Cell) -> Dots {
-        cell.leases().filter(|(dot, lease)| self.is_lease_over(*dot, *lease)).map(|(dot, _)| dot).collect()
+    fn has_elapsed(&self, dot: Dot) -> bool {
+        self.ends.get(&dot).is_some_and(|end| end.due() <= self.uptime)
     }
 
-    /// The dots of a cell that one write may delete together with `dot`, whose lease is permanently over.
-    /// These are all dots with an elapsed ttl and, if `dot` is ephemeral and its writer is gone, that
-    /// writer's other ephemeral dots.
-    pub(crate) fn deletable_leased_dots(&self, cell: &Cell, dot: Dot) -> Dots {
+    /// The dots of a cell that one write deletes together with `dot`, whose lease is permanently over.
+    /// These are dots with an elapsed ttl and, if `dot` is ephemeral and its writer is gone, that writer's
+    /// other ephemeral dots. `None` if the cell lacks `dot`, or if that isn't deletable.
+    pub(crate) fn deletable_leased_dots(&self, cell: &Cell, dot: Dot) -> Option<Dots> {
         let is_writer_gone = self.ephemeral.contains_key(&dot) && !self.is_present(dot.replica);
         let is_deletable = |(other, lease): &(Dot, Lease)| match lease {
-            Lease::Until { .. } => self.elapsed.contains(other),
+            Lease::Until { .. } => self.has_elapsed(*other),
             Lease::Ephemeral => is_writer_gone && other.replica == dot.replica,
         };
-        cell.leases().filter(is_deletable).map(|(dot, _)| dot).collect()
+        if !is_deletable(&(dot, cell.lease(dot)?)) {
+            return None;
+        }
+        let mut dots = cap_lease_expired_dots(cell.leases().filter(is_deletable).map(|(dot, _)| dot));
+        dots.insert(dot);
+        Some(dots)
     }
 
     /// When the value of `dot` will be hidden, by this replica's wall clock: at `until`, or earlier if its
@@ -212,14 +254,12 @@ impl LeaseIndex {
         if is_time_known && is_clearly_earlier { elapses_at } else { until }
     }
 
-    /// A cell as readers see it: without the dots whose lease is over.
-    pub(crate) fn shown<'a>(&self, key: &Key, cell: &'a Cell) -> Cow<'a, Cell> {
-        without_leased(key, cell, |dot, lease| self.is_lease_over(dot, lease))
-    }
-
     /// A cell without its ephemeral values, and without the dots whose lease is over.
     pub(crate) fn shown_without_ephemeral<'a>(&self, key: &Key, cell: &'a Cell) -> Cow<'a, Cell> {
-        without_leased(key, cell, |dot, lease| lease == Lease::Ephemeral || self.is_lease_over(dot, lease))
+        let is_out =
+            |(dot, lease): &(Dot, Lease)| *lease == Lease::Ephemeral || self.is_lease_over(*dot, *lease);
+        let out: Dots = cell.leases().filter(is_out).map(|(dot, _)| dot).collect();
+        if out.is_empty() { Cow::Borrowed(cell) } else { Cow::Owned(cell.without(&out, key)) }
     }
 
     /// Returns `lease` with its end set to the time at which this replica will hide the value.
@@ -247,8 +287,17 @@ impl LeaseIndex {
         elapsed.map(|((due, dot), key)| (key, *dot, self.uptime.since(*due)))
     }
 
-    pub(crate) fn ephemeral_leases(&self) -> impl Iterator<Item = (&Key, Dot)> {
-        self.ephemeral.iter().map(|(dot, key)| (key, *dot))
+    /// The writers of ephemeral leases, ascending, with one search for each.
+    pub(crate) fn ephemeral_writers(&self) -> impl Iterator<Item = ReplicaId> {
+        let first = self.ephemeral.keys().next().map(|dot| dot.replica);
+        std::iter::successors(first, |writer| {
+            let later = (Bound::Excluded(Dot::new(*writer, u64::MAX)), Bound::Unbounded);
+            self.ephemeral.range(later).next().map(|(dot, _)| dot.replica)
+        })
+    }
+
+    pub(crate) fn ephemeral_leases(&self, writer: ReplicaId) -> impl Iterator<Item = (&Key, Dot)> {
+        self.ephemeral.range(dots_of(writer)).map(|(dot, key)| (key, *dot))
     }
 
     /// Whether the indexes of all leases agree with the cells.
@@ -265,16 +314,13 @@ impl LeaseIndex {
                 Lease::Ephemeral => drop(rebuilt.ephemeral.insert(dot, key.clone())),
             }
         }
-        let LeaseIndex { ends, until, due, elapsed, ephemeral, .. } = &rebuilt;
-        (ends, until, due, elapsed, ephemeral)
-            == (&self.ends, &self.until, &self.due, &self.elapsed, &self.ephemeral)
+        let LeaseIndex { ends, until, due, ephemeral, .. } = &rebuilt;
+        (ends, until, due, ephemeral) == (&self.ends, &self.until, &self.due, &self.ephemeral)
     }
 }
 
-/// A cell without the leased dots for which `is_out` returns true.
-fn without_leased<'a>(key: &Key, cell: &'a Cell, is_out: impl Fn(Dot, Lease) -> bool) -> Cow<'a, Cell> {
-    let out: Dots = cell.leases().filter(|(dot, lease)| is_out(*dot, *lease)).map(|(dot, _)| dot).collect();
-    if out.is_empty() { Cow::Borrowed(cell) } else { Cow::Owned(cell.without(&out, key)) }
+fn dots_of(writer: ReplicaId) -> RangeInclusive<Dot> {
+    Dot::new(writer, 0)..=Dot::new(writer, u64::MAX)
 }
 
 /// Sorts before every valid dot.

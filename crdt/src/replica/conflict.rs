@@ -3,7 +3,7 @@
 //! For example, ada sets `colour` to "green" while bob sets it to "blue". A read shows only the later value,
 //! and [`Replica::conflict`] returns both.
 //!
-//! A register may hold several values, and a key may hold several kinds, a map among them. Both last until
+//! A register may hold different values, and a key may hold several kinds, a map among them. Both last until
 //! the next write or delete of the key. The store indexes the keys that hold either, so that finding them
 //! doesn't cost a scan. The index ignores leases; this module checks what readers see.
 
@@ -39,15 +39,15 @@ impl Replica {
         None
     }
 
-    /// The root keys after `after` that have a conflict, on the key itself or on a field, sorted.
-    /// `after` needn't be a valid key.
+    /// The root keys after `after` that store a conflict, on the key itself or on a field, sorted. `after`
+    /// needn't be a valid key. Like [`Replica::keys_after`], this includes what leases hide.
     pub fn conflicts_after<'a>(&'a self, after: &'a str) -> impl Iterator<Item = Key> + 'a {
         let indexed = self.cells.conflicts();
         let keys = match after.parse::<Key>() {
             Ok(key) => indexed.range(key..),
             Err(_) => indexed.range::<Key, _>(..),
         };
-        let keys = keys.filter(move |key| key.root_str() > after && self.visible_conflict(key).is_some());
+        let keys = keys.filter(move |key| key.root_str() > after);
         // The fields of one map are adjacent, so comparing with the previous root lists each root once.
         let mut previous_root = None;
         let first_of_each_root = keys.filter(move |key| {
@@ -58,12 +58,20 @@ impl Replica {
         first_of_each_root.map(Key::root)
     }
 
+    /// Whether readers see a conflict on this root key or on one of its fields.
+    pub fn shows_conflict(&self, root: &Key) -> bool {
+        let indexed = self.cells.conflicts().range::<Key, _>(root..);
+        let mut own = indexed.take_while(|key| key.root_str() == root.as_str());
+        own.any(|key| self.visible_conflict(key).is_some())
+    }
+
     fn visible_conflict(&self, key: &Key) -> Option<Conflict> {
         let kinds = self.kinds(key);
         if kinds.len() > 1 {
             return Some(Conflict::Kinds(kinds));
         }
-        let crate::KeyContent::Register { siblings, .. } = self.cells.shown(key).register.read()? else {
+        let crate::KeyContent::Register { siblings, .. } = self.cells.shown(key).read_kind(Kind::Register)?
+        else {
             return None;
         };
         let values = Vec::from_iter(Sibling::distinct(&siblings).into_iter().cloned());

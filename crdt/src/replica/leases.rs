@@ -5,9 +5,8 @@
 //! [`Replica::stage_expiry`] deletes it.
 
 use super::Replica;
-use crate::{Dot, Effect, Entry, Expiry, KeyContent, Lease, LeaseAges};
-use chinwag_base::{Digest, Generation, Key, NodeId, Uptime, WallTime};
-use std::borrow::Cow;
+use crate::{Change, Dot, Effect, Entry, Expiry, Lease, LeaseAges};
+use chinwag_base::{Generation, Key, NodeId, ReplicaId, Uptime, WallTime};
 use std::time::Duration;
 
 /// Time and member liveness, which decide when leased values expire.
@@ -38,34 +37,19 @@ impl Replica {
         }
     }
 
-    /// Takes the keys whose values a lease has hidden from readers or shown again since the last call. A
-    /// value is hidden when its lease ends or its ephemeral writer stops being a live member, and shown again
-    /// when the wall clock is set back or the writer returns.
-    ///
-    /// No `Change` reports this, nor the removal of a hidden value, so a watcher must re-read these keys;
-    /// some may be unchanged. Each key comes with the contents that a watcher may have inferred from earlier
-    /// changes: the cell before each entry that removed values of another kind,
-    /// and the stored cell including hidden values.
-    pub fn take_keys_hidden_or_shown_by_leases(&mut self) -> Vec<(Key, Vec<KeyContent>)> {
-        let mut hidden_or_shown = self.cells.lease_index_mut().take_keys_hidden_or_shown_by_leases();
-        for (key, contents) in &mut hidden_or_shown {
-            contents.extend(self.cells.cell(key).read());
-        }
-        hidden_or_shown.into_iter().collect()
+    /// Number of leases that have ended or become valid again, and wait for [`Replica::take_lease_changes`].
+    /// Readers don't wait for that.
+    pub fn unreported_leases(&self) -> usize {
+        self.cells.lease_index().toggles()
     }
 
-    /// Saves the cell's content if `entry` may also remove leased values of another kind, which were hidden
-    /// from its writer. The entry's [`Change`] names only one kind, so watchers would miss that removal.
-    pub(super) fn record_removal_of_other_kinds(&mut self, entry: &Entry) {
-        if entry.removed.is_empty() {
-            return;
-        }
-        let cell = self.cells.cell(&entry.key);
-        let kind = entry.effect.kind().or_else(|| cell.kinds().next());
-        if cell.leases().next().is_some() && cell.kinds().any(|other| Some(other) != kind) {
-            let before = cell.read();
-            self.cells.lease_index_mut().mark_hidden_or_shown(&entry.key).extend(before);
-        }
+    /// Takes up to `max` of the oldest unreported leases. Returns the keys whose
+    /// values they have hidden or shown again, each with what watchers see of that, which may be nothing.
+    ///
+    /// A value is hidden when its lease ends or its ephemeral writer stops being a live member, and shown
+    /// again when the wall clock is set back or the writer returns.
+    pub fn take_lease_changes(&mut self, max: usize) -> Vec<(Key, Vec<Change>)> {
+        self.cells.mark_leases(max)
     }
 }
 
@@ -85,32 +69,19 @@ impl Replica {
         self.cells.lease_index().ages()
     }
 
-    /// The visible content of one cell, without the fields beneath it, and whether the cell also has values
-    /// whose lease is over.
-    pub fn visible_cell(&self, key: &Key) -> (Option<KeyContent>, bool) {
-        let shown = self.cells.shown(key);
-        // The cell is copied only if values had to be hidden.
-        (shown.read(), matches!(shown, Cow::Owned(_)))
-    }
-
-    /// The digest of one cell, including values that are hidden because their lease is over.
-    pub fn cell_digest(&self, key: &Key) -> Digest {
-        self.cells.cell(key).sum
-    }
-
     /// Whether `entry` deletes only values that have expired. An entry doesn't say why it deletes.
     pub(super) fn removes_only_expired(&self, entry: &Entry) -> bool {
         if !matches!(entry.effect, Effect::Delete) {
             return false;
         }
         let cell = self.cells.cell(&entry.key);
-        let is_over = |(dot, lease): &(Dot, Lease)| {
+        let is_over = |dot: Dot| {
+            let Some(lease) = cell.lease(dot) else { return false };
             // The deleter's clock counts too, because this replica's may be behind.
-            matches!(lease, Lease::Until { unix_ms, .. } if *unix_ms <= entry.hlc.millis())
-                || self.cells.lease_index().is_lease_over(*dot, *lease)
+            matches!(lease, Lease::Until { unix_ms, .. } if unix_ms <= entry.hlc.millis())
+                || self.cells.lease_index().is_lease_over(dot, lease)
         };
-        let expired = cell.leases().filter(|(dot, _)| entry.removed.contains(*dot)).filter(is_over).count();
-        expired > 0 && expired == entry.removed.iter().count()
+        !entry.removed.is_empty() && entry.removed.iter().all(is_over)
     }
 
     /// When the next lease ends by the wall clock.
@@ -128,8 +99,13 @@ impl Replica {
         self.cells.lease_index().expired()
     }
 
-    /// Writes with ephemeral leases, sorted by writer.
-    pub fn ephemeral_leases(&self) -> impl Iterator<Item = (&Key, Dot)> {
-        self.cells.lease_index().ephemeral_leases()
+    /// The writers that have ephemeral leases, ascending.
+    pub fn ephemeral_writers(&self) -> impl Iterator<Item = ReplicaId> {
+        self.cells.lease_index().ephemeral_writers()
+    }
+
+    /// The writes of `writer` that have ephemeral leases.
+    pub fn ephemeral_leases(&self, writer: ReplicaId) -> impl Iterator<Item = (&Key, Dot)> {
+        self.cells.lease_index().ephemeral_leases(writer)
     }
 }

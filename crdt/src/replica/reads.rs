@@ -5,9 +5,9 @@
 //! whose [lease](crate::lease) is over is hidden.
 
 use super::Replica;
-use crate::types::set::Set;
+use crate::lease::Shown;
 use crate::{Cell, Dot, KeyContent, Kind, Sibling};
-use chinwag_base::{Digest, Key, ReservedPrefix, Value};
+use chinwag_base::{Digest, Key, Value};
 use std::ops::Bound;
 
 /// Reading keys and maps.
@@ -20,7 +20,7 @@ impl Replica {
     /// The visible kinds of a key: one, several in conflict, or none.
     pub fn kinds(&self, key: &Key) -> Vec<Kind> {
         let mut kinds: Vec<Kind> = self.cells.shown(key).kinds().collect();
-        if self.cells.beneath(key).any(|(key, cell)| self.shows(key, cell)) {
+        if self.cells.beneath(key).any(|(_, cell)| self.shows(cell)) {
             kinds.push(Kind::Map);
         }
         kinds
@@ -41,35 +41,43 @@ impl Replica {
 
     /// Whether the set under a key has an element.
     pub fn contains(&self, key: &Key, element: &Value) -> bool {
-        self.cells.shown(key).set().is_some_and(|set| set.contains(element))
+        self.cells.shown(key).contains(element)
     }
 
     /// Number of elements in a key's set; 0 if there is no set.
     pub fn set_len(&self, key: &Key) -> usize {
-        self.cells.shown(key).set().map_or(0, Set::len)
+        self.cells.shown(key).set_len()
     }
 
     /// The keys with visible content, sorted, without fields.
     pub fn keys(&self) -> impl Iterator<Item = Key> + '_ {
-        self.roots(Bound::Unbounded, "")
+        self.keys_with_prefix("")
+    }
+
+    /// The number of hidden values that a read of this key skips, at most. They cost time like the others.
+    pub fn skipped_values(&self, key: &Key) -> usize {
+        self.cells.skipped_values(key)
     }
 
     /// The keys that start with `prefix` and sort after `after`, which needn't be a valid key.
+    ///
+    /// This includes keys whose values are all hidden. There may be millions of them in a row, so a caller
+    /// that works in steps must count them too.
     pub fn keys_after<'a>(&'a self, prefix: &'a str, after: &'a str) -> impl Iterator<Item = Key> + 'a {
         // The scan starts at `after` where possible, so later pages cost no more than the first.
         let from = match after.parse::<Key>() {
             Ok(after) if after.as_str() >= prefix => Some(Bound::Included(after.bound_after_root_fields())),
             _ => start_of_prefix(prefix),
         };
-        let keys = from.into_iter().flat_map(move |from| self.roots(from, prefix));
+        let keys = from.into_iter().flat_map(move |from| self.roots(from, prefix, Cell::is_live));
         keys.filter(move |key| key.as_str() > after)
     }
 
-    /// The keys with visible content that sort before the root of `key`, the nearest first, without fields.
+    /// Like [`Replica::keys_after`], for the keys that sort before the root of `key`, the nearest first.
     pub fn keys_before(&self, key: &Key) -> impl Iterator<Item = Key> + use<'_> {
         let previous = move |key: &Key| {
             // A new search for each key skips the other fields of a map.
-            let found = self.cells.range(..key.root()).rfind(|(key, cell)| self.shows(key, cell));
+            let found = self.cells.range(..key.root()).rfind(|(_, cell)| cell.is_live());
             found.map(|(key, _)| key.root())
         };
         std::iter::successors(previous(key), previous)
@@ -77,14 +85,14 @@ impl Replica {
 
     /// The keys with visible content that start with `prefix`, sorted, without fields.
     pub fn keys_with_prefix<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = Key> + 'a {
-        start_of_prefix(prefix).into_iter().flat_map(move |from| self.roots(from, prefix))
+        start_of_prefix(prefix)
+            .into_iter()
+            .flat_map(move |from| self.roots(from, prefix, |cell| self.shows(cell)))
     }
 
-    /// Like [`Replica::len`], without the keys that have a [`ReservedPrefix`].
+    /// Like [`Replica::len`], without the keys that have a [`ReservedPrefix`](chinwag_base::ReservedPrefix).
     pub fn unreserved_len(&self) -> usize {
-        let reserved =
-            ReservedPrefix::ALL.iter().map(|prefix| self.keys_with_prefix(prefix.as_str()).count());
-        self.len().saturating_sub(reserved.sum())
+        self.len() - self.cells.reserved()
     }
 
     /// The registers whose key starts with `prefix`, each with all its values, including those that a lease
@@ -100,12 +108,17 @@ impl Replica {
             .map(|(key, cell)| (key, cell.register.stored().iter().map(|stored| stored.sibling()).collect()))
     }
 
-    /// The root keys with visible content from a bound on, as long as they start with `prefix`.
-    fn roots<'a>(&'a self, from: Bound<Key>, prefix: &'a str) -> impl Iterator<Item = Key> + 'a {
+    /// The root keys with a cell that `is_listed`, from a bound on, as long as they start with `prefix`.
+    fn roots<'a>(
+        &'a self,
+        from: Bound<Key>,
+        prefix: &'a str,
+        is_listed: impl Fn(&Cell) -> bool + 'a,
+    ) -> impl Iterator<Item = Key> + 'a {
         let mut cells = self.cells.range((from, Bound::Unbounded)).peekable();
         std::iter::from_fn(move || {
             let mut matching = cells.by_ref().take_while(|(key, _)| key.as_str().starts_with(prefix));
-            let (key, _) = matching.find(|(key, cell)| self.shows(key, cell))?;
+            let (key, _) = matching.find(|(_, cell)| is_listed(cell))?;
             let root = key.root();
             // One search skips the other fields of a map.
             if cells.peek().is_some_and(|(next, _)| next.is_beneath(&root)) {
@@ -115,8 +128,8 @@ impl Replica {
         })
     }
 
-    fn shows(&self, key: &Key, cell: &Cell) -> bool {
-        self.cells.lease_index().shown(key, cell).is_live()
+    fn shows(&self, cell: &Cell) -> bool {
+        Shown::new(cell, self.cells.lease_index()).is_live()
     }
 }
 

@@ -72,7 +72,7 @@ fn the_audit_finds_a_resurrected_value() {
     before.write(0, set("k", "v")).unwrap();
     let old = before.replicas[0].cells.parts_of(&key("k")).next().unwrap();
     let found = faults(|replica| {
-        replica.cells.alter(&key("k"), |cell, delta| cell.insert(old, delta));
+        replica.cells.alter(&key("k"), None, |cell, delta| cell.insert(old, delta));
         replica.cells.settle();
     });
     let dot = |counter| Dot::new(replica_id(1), counter);

@@ -36,7 +36,7 @@ impl CellStoreBuilder {
     /// Each key may be added once, to one builder; fastest in key order.
     pub fn put(&mut self, key: Key, parts: impl IntoIterator<Item = Part>) {
         let mut cell = Cell::EMPTY;
-        self.derived.alter(&key, &mut cell, |cell, delta| {
+        self.derived.alter(&key, &mut cell, None, |cell, delta| {
             for part in parts {
                 if let Part::Sibling { hlc, .. } = &part {
                     self.newest = self.newest.max(*hlc);

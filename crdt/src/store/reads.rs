@@ -1,10 +1,10 @@
 //! Reads one key with its fields, as readers see it.
 
 use super::CellStore;
+use crate::lease::Shown;
 use crate::types::map;
 use crate::{Cell, Expiry, KeyContent, KeyRead, expiry};
 use chinwag_base::{Digest, Key};
-use std::borrow::Cow;
 use std::ops::Add as _;
 
 /// [`Replica`](crate::Replica) describes the results.
@@ -20,18 +20,21 @@ impl CellStore {
     }
 
     pub(crate) fn version(&self, key: &Key) -> Option<Digest> {
-        let version = |(key, cell)| match self.lease_index().shown(key, cell) {
-            Cow::Borrowed(stored) => stored.is_live().then_some(stored.sum),
-            // The stored digest includes the values that a lease hides, so it is computed again without them.
-            Cow::Owned(copy) => copy.is_live().then(|| copy.digest(key)),
-        };
+        let version = |(key, cell)| Shown::new(cell, self.lease_index()).version(key);
         self.with_fields(key).filter_map(version).reduce(Digest::add)
     }
 
     pub(crate) fn expiries(&self, key: &Key) -> Vec<Expiry> {
         let lease_index = self.lease_index();
-        let of_cell = |(key, cell)| expiry::of_cell(key, &lease_index.shown(key, cell), lease_index);
+        let of_cell = |(key, cell)| expiry::of_cell(key, Shown::new(cell, lease_index), lease_index);
         self.with_fields(key).flat_map(of_cell).collect()
+    }
+
+    pub(crate) fn skipped_values(&self, key: &Key) -> usize {
+        if self.lease_index().is_empty() {
+            return 0;
+        }
+        self.with_fields(key).map(|(_, cell)| Shown::new(cell, self.lease_index()).skipped_dots()).sum()
     }
 
     fn with_fields<'a>(&'a self, key: &'a Key) -> impl Iterator<Item = (&'a Key, &'a Cell)> {

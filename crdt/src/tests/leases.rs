@@ -1,5 +1,6 @@
 //! Leases combined with other writes, and with malicious entries.
 
+use super::laws::{every_kind, leased};
 use super::world::*;
 use crate::{
     Cursor, Dot, Entry, Extent, KeyContent, Lease, LeaseDuration, Part, PartId, Replica, Slice,
@@ -18,6 +19,18 @@ fn elements(replica: &Replica) -> Vec<String> {
         Some(KeyContent::Set(elements)) => elements.iter().map(|e| e.as_text().unwrap().to_owned()).collect(),
         None => Vec::new(),
         other => panic!("{other:?}"),
+    }
+}
+
+fn assert_shown_as_in_copies(replica: &Replica) {
+    let store = replica.store();
+    for (key, cell) in store.range(..) {
+        let over = cell.leases().filter(|(dot, lease)| store.lease_index().is_lease_over(*dot, *lease));
+        let copy = cell.without(&over.map(|(dot, _)| dot).collect(), key);
+        let shown = store.shown(key);
+        assert_eq!(shown.read(), copy.read());
+        assert_eq!(shown.set_len(), copy.set().map_or(0, |set| set.len()));
+        assert_eq!(shown.version(key), copy.is_live().then(|| copy.digest(key)));
     }
 }
 
@@ -131,6 +144,33 @@ fn expiry_deletes_only_elements_whose_ttl_has_elapsed() {
 }
 
 proptest! {
+    /// Reads are the same before and after the ended leases are marked, and equal those of a copy without them.
+    #[test]
+    fn a_read_leaves_out_exactly_the_leases_that_are_over(
+        steps in proptest::collection::vec(
+            (0_usize..3, prop_oneof![leased(), leased(), every_kind()], any::<u64>(), 0_u64..8, 0_usize..3),
+            1..30,
+        ),
+    ) {
+        let mut world = World::new(3);
+        for (at, op, bits, seconds, reported) in steps {
+            // Some random operations are invalid; their errors are ignored.
+            drop(world.write(at, op));
+            world.send(at, 0, |i| bits >> (i % 64) & 1 == 1);
+            let writer = world.replicas[at].me();
+            let replica = &mut world.replicas[0];
+            replica.set_present(writer.node, (bits % 2 == 0).then_some(writer.generation));
+            replica.pass_time(NOON.plus_ms(2_000 * seconds));
+            replica.take_lease_changes(reported);
+            assert_shown_as_in_copies(replica);
+        }
+        let replica = &mut world.replicas[0];
+        while replica.unreported_leases() > 0 {
+            replica.take_lease_changes(2);
+            assert_shown_as_in_copies(replica);
+        }
+    }
+
     /// However often the ages are stored and recovered, no ttl elapses early, and none much later.
     #[test]
     #[ignore = "slow"]

@@ -94,7 +94,8 @@ fn fingerprint(replica: &mut Replica) -> Digest {
         record(encode(&replica.version(key)));
     }
 
-    record(format!("{:?}", replica.ephemeral_leases().collect::<Vec<_>>()).into());
+    let ephemeral = replica.ephemeral_writers().flat_map(|writer| replica.ephemeral_leases(writer));
+    record(format!("{:?}", ephemeral.collect::<Vec<_>>()).into());
     record(format!("{:?}", replica.logged_after(0).collect::<Vec<_>>()).into());
     for writer in 1..=5 {
         record(encode(&replica.entries(replica_id(writer), 3..=40).collect::<Vec<_>>()));

@@ -325,8 +325,10 @@ pub(crate) fn leases_of(replica: &Replica, key: &Key) -> (Option<WallTime>, bool
     let lease_index = replica.store().lease_index();
     let mut ends = BTreeSet::new();
     let mut has_ephemeral = false;
-    for (key, cell) in std::iter::once((key, store.cell(key))).chain(store.beneath(key)) {
-        for (dot, lease) in lease_index.shown(key, cell).leases() {
+    for (_, cell) in std::iter::once((key, store.cell(key))).chain(store.beneath(key)) {
+        for (dot, lease) in
+            cell.leases().filter(|(dot, _)| crate::lease::Shown::new(cell, lease_index).shows(*dot))
+        {
             match lease_index.by_local_clock(dot, lease) {
                 Lease::Until { unix_ms, .. } => _ = ends.insert(WallTime::from_unix_ms(unix_ms)),
                 Lease::Ephemeral => has_ephemeral = true,

@@ -154,7 +154,7 @@ impl CellStore {
             return;
         }
         let before = CellBeforeMerge::of(self.cell(key), removed, new);
-        self.alter(key, |cell, delta| {
+        let ((), effects) = self.alter(key, None, |cell, delta| {
             for part in removed {
                 cell.take(part, delta);
             }
@@ -162,12 +162,10 @@ impl CellStore {
                 cell.insert(Part::clone(part), delta);
             }
         });
-        before.changes(key, removed, new, self.cell(key), self.has_live_field(key), changes);
-        // An element or a flag may have one dot whose lease is over and another that readers see.
-        // `changes` doesn't report the loss of either dot, so the key is marked for re-reading.
-        if !self.lease_index().lease_expired_dots(self.cell(key)).is_empty() {
-            self.lease_index_mut().mark_hidden_or_shown(key);
-        }
+        let mut of_cell = Vec::new();
+        before.changes(key, removed, new, self.cell(key), self.has_live_field(key), &mut of_cell);
+        effects.attach_to_transfer(key, &mut of_cell);
+        changes.append(&mut of_cell);
     }
 
     /// Drops the pending removals whose dots the local clock `ours` now covers.
@@ -183,11 +181,13 @@ impl CellStore {
     /// `is_over`. Returns the number of baselines dropped.
     pub(crate) fn drop_reset_baselines(&mut self, is_over: impl Fn(ReplicaId) -> bool) -> usize {
         let over = self.baselines_without_run().filter(|(_, replica, _)| is_over(*replica));
+        // This returns no changes, so it leaves out the cells whose leases have one to report.
+        let over = over.filter(|(key, ..)| self.lease_index().has_current_marks(self.cell(key)));
         let over: Vec<(Key, ReplicaId)> = over.map(|(key, replica, _)| (key.clone(), replica)).collect();
         for &(ref key, replica) in &over {
             // `take` identifies a share by its replica alone.
             let share = Part::Share { replica, run: None, baseline: None };
-            self.alter(key, |cell, delta| cell.take(&share, delta));
+            self.alter(key, None, |cell, delta| cell.take(&share, delta));
         }
         self.settle();
         over.len()

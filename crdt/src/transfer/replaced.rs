@@ -9,6 +9,7 @@
 //! caller can save them first.
 
 use crate::delta::CellDelta;
+use crate::lease::Shown;
 use crate::store::CellStore;
 use crate::transfer::{Extent, Session, Slice, TransferContext, keys_after};
 use crate::types::counter::Share;
@@ -140,7 +141,7 @@ impl CellStore {
             Some(read) => vec![read],
             None => Vec::new(),
         };
-        let all_expiries = expiry::of_cell(key, &before, self.lease_index());
+        let all_expiries = expiry::of_cell(key, Shown::stored(&before), self.lease_index());
         for was in reads {
             let expiries =
                 all_expiries.iter().filter(|expiry| was.kind() == Some(expiry.kind)).cloned().collect();

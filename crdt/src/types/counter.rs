@@ -18,13 +18,15 @@
 use crate::compact_dot::Writer;
 use crate::delta::{CellDelta, TermBuilder};
 use crate::read::KeyContent;
+use crate::sorted_list::SortedList;
 use crate::{Dot, IncrementRun};
 use chinwag_base::{Digest, Key, ReplicaId};
+use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Counter {
-    shares: BTreeMap<Writer, Share>,
+    shares: SortedList<(Writer, Share)>,
 }
 
 /// One replica's contribution to a counter: the running sum of its increments, and its reset baseline. Never
@@ -46,13 +48,13 @@ impl Counter {
 
     /// Whether some replica has increments that no reset has removed.
     pub(crate) fn is_live(&self) -> bool {
-        self.shares.values().any(|share| share.run.is_some())
+        self.shares.iter().any(|(_, share)| share.run.is_some())
     }
 
     /// The counter's value: the sum of all increments that no reset has removed.
     /// It can't overflow: each share is below 2^65, and there are far fewer than 2^62 shares.
     pub(crate) fn total(&self) -> i128 {
-        self.shares.values().map(Share::value).fold(0, i128::saturating_add)
+        self.shares.iter().map(|(_, share)| share.value()).fold(0, i128::saturating_add)
     }
 
     pub(crate) fn read(&self) -> Option<KeyContent> {
@@ -63,7 +65,7 @@ impl Counter {
     /// previous run was completely reset. `None` if the sum exceeds 64 bits.
     pub(crate) fn run_after_increment(&self, dot: Dot, by: i64) -> Option<IncrementRun> {
         let fresh = IncrementRun { start: dot.counter, last: dot.counter, plus: 0, minus: 0 };
-        let mut run = self.shares.get(&dot.replica).and_then(|share| share.run).unwrap_or(fresh);
+        let mut run = self.share(dot.replica).and_then(|share| share.run).unwrap_or(fresh);
         run.last = dot.counter;
         let sum = if by < 0 { &mut run.minus } else { &mut run.plus };
         *sum = sum.checked_add(by.unsigned_abs())?;
@@ -90,28 +92,28 @@ impl Counter {
 
     /// Each replica's contribution to the counter, ascending by replica.
     pub(crate) fn shares(&self) -> impl Iterator<Item = (ReplicaId, Share)> + '_ {
-        self.shares.iter().map(|(writer, &share)| (writer.id(), share))
+        self.shares.iter().map(|(writer, share)| (writer.id(), *share))
     }
 
     /// Whether some replica's share has a reset baseline but no increments above it.
     pub(crate) fn has_baselines_without_run(&self) -> bool {
-        self.shares.values().any(|share| share.run.is_none())
+        self.shares.iter().any(|(_, share)| share.run.is_none())
     }
 
     pub(crate) fn share(&self, replica: ReplicaId) -> Option<Share> {
-        self.shares.get(&replica).copied()
+        self.shares.get(order_by_writer(replica)).map(|(_, share)| *share)
     }
 
     /// Removes a replica's share. Use it only if the share no longer affects the total and no future entry
     /// can restore it.
     pub(crate) fn forget(&mut self, replica: ReplicaId, delta: &mut CellDelta<'_>) {
-        if let Some(share) = self.shares.remove(&replica) {
+        if let Some((_, share)) = self.shares.remove(order_by_writer(replica)) {
             delta.subtract(|key| share.term(key, replica), SHARE_BYTES);
         }
     }
 
     pub(crate) fn join(&mut self, replica: ReplicaId, other: Share, delta: &mut CellDelta<'_>) {
-        let before = self.shares.get(&replica).copied();
+        let before = self.share(replica);
         let after = before.unwrap_or_default().joined(other);
         if before == Some(after) {
             return;
@@ -120,13 +122,20 @@ impl Counter {
             delta.subtract(|key| before.term(key, replica), SHARE_BYTES);
         }
         delta.add(|key| after.term(key, replica), SHARE_BYTES);
-        self.shares.insert(delta.writer(replica), after);
+        match self.shares.get_mut(order_by_writer(replica)) {
+            Some((_, share)) => *share = after,
+            None => drop(self.shares.insert(order_by_writer(replica), (delta.writer(replica), after))),
+        }
     }
 
     /// Recomputes the counter's digest from all replicas' shares.
     pub(crate) fn digest(&self, key: &Key) -> Digest {
         self.shares.iter().fold(Digest::EMPTY, |sum, (writer, share)| sum + share.term(key, writer.id()))
     }
+}
+
+fn order_by_writer(replica: ReplicaId) -> impl Fn(&(Writer, Share)) -> Ordering {
+    move |(writer, _)| writer.id().cmp(&replica)
 }
 
 impl Share {

@@ -7,11 +7,12 @@
 use crate::Dot;
 use crate::compact_dot::CompactDot;
 use crate::delta::{CellDelta, TermBuilder};
+use crate::sorted_list::SortedList;
 use chinwag_base::{Digest, Key};
 
 /// The live dots that enabled a flag, sorted. There are several only after concurrent enables.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Flag(Vec<CompactDot>);
+pub(crate) struct Flag(SortedList<CompactDot>);
 
 impl Flag {
     pub(crate) fn is_live(&self) -> bool {
@@ -23,31 +24,23 @@ impl Flag {
     }
 
     pub(crate) fn insert(&mut self, dot: Dot, delta: &mut CellDelta<'_>) {
-        if let Err(at) = self.find(dot) {
+        if self.0.insert(|compact| compact.cmp_dot(&dot), delta.compact(dot)) {
             delta.add(|key| term(key, dot), size_of::<CompactDot>());
-            // A vector would allocate room for four dots, and most flags only ever have one.
-            if self.0.is_empty() {
-                self.0.reserve_exact(1);
-            }
-            self.0.insert(at, delta.compact(dot));
         }
     }
 
     /// Removes a dot. Returns whether it was present.
     pub(crate) fn remove(&mut self, dot: Dot, delta: &mut CellDelta<'_>) -> bool {
-        let Ok(at) = self.find(dot) else { return false };
-        self.0.remove(at);
+        if self.0.remove(|compact| compact.cmp_dot(&dot)).is_none() {
+            return false;
+        }
         delta.subtract(|key| term(key, dot), size_of::<CompactDot>());
         true
     }
 
-    fn find(&self, dot: Dot) -> Result<usize, usize> {
-        self.0.binary_search_by(|compact| compact.cmp_dot(&dot))
-    }
-
-    /// Recomputes the flag's digest from its dots.
-    pub(crate) fn digest(&self, key: &Key) -> Digest {
-        self.dots().fold(Digest::EMPTY, |sum, dot| sum + term(key, dot))
+    /// Recomputes the digest of the dots that are `included`.
+    pub(crate) fn digest(&self, key: &Key, included: impl Fn(Dot) -> bool) -> Digest {
+        self.dots().filter(|dot| included(*dot)).fold(Digest::EMPTY, |sum, dot| sum + term(key, dot))
     }
 }
 

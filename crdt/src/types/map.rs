@@ -13,7 +13,7 @@
 //!
 //! A key has one kind: a register with fields beneath is a conflict, which only concurrent writes can cause.
 
-use crate::lease::LeaseIndex;
+use crate::lease::{LeaseIndex, Shown};
 use crate::{Cell, KeyContent};
 use chinwag_base::Key;
 use std::iter::Peekable;
@@ -26,7 +26,7 @@ pub(crate) fn read<'a>(
     cell: &Cell,
     rest: &mut Peekable<impl Iterator<Item = (&'a Key, &'a Cell)>>,
 ) -> Option<KeyContent> {
-    let own = lease_index.shown(key, cell).read();
+    let own = Shown::new(cell, lease_index).read();
 
     let mut fields = Vec::new();
     while let Some(&(next, cell)) = rest.peek()

@@ -14,13 +14,20 @@ use chinwag_base::{Digest, Key, Value};
 use std::cmp::Reverse;
 
 /// A register's concurrent values. Usually there is a single value, which needs no allocation.
-#[derive(Debug, Clone, Default)]
+///
+/// A third variant for the empty register would make each cell eight bytes larger, and the nodes of the cells'
+/// map would then need the allocator's next size class, which is a quarter larger.
+#[derive(Debug, Clone)]
 pub(crate) enum Register {
-    #[default]
-    Empty,
     One(StoredValue),
-    /// Two or more concurrent values, sorted by dot.
-    Many(Vec<StoredValue>),
+    /// No value, or several concurrent ones, sorted by dot.
+    List(Vec<StoredValue>),
+}
+
+impl Default for Register {
+    fn default() -> Self {
+        Register::EMPTY
+    }
 }
 
 /// A value with its dot and timestamp.
@@ -60,6 +67,8 @@ impl StoredValue {
 }
 
 impl Register {
+    pub(crate) const EMPTY: Register = Register::List(Vec::new());
+
     pub(crate) fn is_live(&self) -> bool {
         !self.stored().is_empty()
     }
@@ -68,12 +77,15 @@ impl Register {
         self.stored().len() > 1
     }
 
+    pub(crate) fn has_different_values(&self) -> bool {
+        self.stored().windows(2).any(|pair| pair[0].value != pair[1].value)
+    }
+
     /// All values, by dot.
     pub(crate) fn stored(&self) -> &[StoredValue] {
         match self {
-            Register::Empty => &[],
             Register::One(one) => std::slice::from_ref(one),
-            Register::Many(many) => many,
+            Register::List(many) => many,
         }
     }
 
@@ -86,12 +98,12 @@ impl Register {
         let stored = StoredValue { value, hlc, compact: delta.compact(dot) };
         delta.add(|key| stored.term(key), stored.bytes());
         *self = match std::mem::take(self) {
-            Register::Empty => Register::One(stored),
-            Register::One(one) if at == 0 => Register::Many(vec![stored, one]),
-            Register::One(one) => Register::Many(vec![one, stored]),
-            Register::Many(mut many) => {
+            Register::List(none) if none.is_empty() => Register::One(stored),
+            Register::One(one) if at == 0 => Register::List(vec![stored, one]),
+            Register::One(one) => Register::List(vec![one, stored]),
+            Register::List(mut many) => {
                 many.insert(at, stored);
-                Register::Many(many)
+                Register::List(many)
             }
         };
     }
@@ -101,13 +113,12 @@ impl Register {
     pub(crate) fn remove(&mut self, dot: Dot, is_alone: bool, delta: &mut CellDelta<'_>) -> Option<Value> {
         let at = self.find(dot).ok()?;
         let removed = match std::mem::take(self) {
-            Register::Empty => return None,
             Register::One(one) => one,
-            Register::Many(mut many) => {
+            Register::List(mut many) => {
                 let removed = many.remove(at);
                 *self = match many.len() {
-                    1 => many.pop().map_or(Register::Empty, Register::One),
-                    _ => Register::Many(many),
+                    1 => Register::One(many.remove(0)),
+                    _ => Register::List(many),
                 };
                 removed
             }
@@ -121,24 +132,34 @@ impl Register {
         Some(removed.value)
     }
 
-    /// The value that readers see.
     pub(crate) fn winner(&self) -> Option<&StoredValue> {
-        self.stored().iter().max_by_key(|stored| stored.rank())
+        winner(self.stored().iter())
     }
 
     pub(crate) fn read(&self) -> Option<KeyContent> {
-        let mut stored: Vec<&StoredValue> = self.stored().iter().collect();
-        stored.sort_by_key(|stored| Reverse(stored.rank()));
-        let siblings: Vec<Sibling> = stored.into_iter().map(StoredValue::sibling).collect();
-        Some(KeyContent::Register { value: siblings.first()?.value.clone(), siblings })
+        read(self.stored().iter())
     }
 
-    /// Recomputes the register's digest from its values.
-    pub(crate) fn digest(&self, key: &Key) -> Digest {
-        self.stored().iter().fold(Digest::EMPTY, |sum, stored| sum + stored.term(key))
+    /// Recomputes the digest of the values whose dots are `included`.
+    pub(crate) fn digest(&self, key: &Key, included: impl Fn(Dot) -> bool) -> Digest {
+        let values = self.stored().iter().filter(|stored| included(stored.dot()));
+        values.fold(Digest::EMPTY, |sum, stored| sum + stored.term(key))
     }
 
     fn find(&self, dot: Dot) -> Result<usize, usize> {
         self.stored().binary_search_by(|stored| stored.compact.cmp_dot(&dot))
     }
+}
+
+/// The one of these concurrent values that readers see.
+pub(crate) fn winner<'a>(values: impl Iterator<Item = &'a StoredValue>) -> Option<&'a StoredValue> {
+    values.max_by_key(|stored| stored.rank())
+}
+
+/// A read of a register with these values.
+pub(crate) fn read<'a>(values: impl Iterator<Item = &'a StoredValue>) -> Option<KeyContent> {
+    let mut stored: Vec<&StoredValue> = values.collect();
+    stored.sort_by_key(|stored| Reverse(stored.rank()));
+    let siblings: Vec<Sibling> = stored.into_iter().map(StoredValue::sibling).collect();
+    Some(KeyContent::Register { value: siblings.first()?.value.clone(), siblings })
 }

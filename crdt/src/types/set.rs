@@ -8,54 +8,20 @@
 //! seen dots by a new one. So an element that is never removed has one dot, and a concurrent remove loses.
 
 use crate::Dot;
-use crate::compact_dot::{CompactDot, Writer};
+use crate::compact_dot::CompactDot;
 use crate::delta::{CellDelta, TermBuilder};
-use crate::read::KeyContent;
+use crate::sorted_list::SortedList;
 use chinwag_base::{Digest, Key, Value};
-use std::collections::BTreeMap;
-use std::collections::btree_map::Entry;
-use std::ops::Bound;
+use std::cmp::Ordering;
 
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Set {
-    /// The elements with their dots.
-    elements: BTreeMap<Value, ElementDots>,
-    /// The reverse index, because removals name dots: writers sorted by id, each with at least one counter.
-    dots: Vec<(Writer, BTreeMap<u64, Value>)>,
-}
-
-/// The dots of an element: more than one only after concurrent adds.
-#[derive(Debug, Clone)]
-enum ElementDots {
-    One(CompactDot),
-    Many(Vec<CompactDot>),
-}
-
-impl ElementDots {
-    fn as_slice(&self) -> &[CompactDot] {
-        match self {
-            ElementDots::One(one) => std::slice::from_ref(one),
-            ElementDots::Many(many) => many,
-        }
-    }
-
-    fn push(&mut self, compact: CompactDot) {
-        match self {
-            ElementDots::One(one) => *self = ElementDots::Many(vec![one.clone(), compact]),
-            ElementDots::Many(many) => many.push(compact),
-        }
-    }
-
-    /// Removes a dot. Returns true if it was the last one, and the caller must then drop the element.
-    fn remove(&mut self, dot: Dot) -> bool {
-        match self {
-            ElementDots::One(only) => only.dot() == dot,
-            ElementDots::Many(many) => {
-                many.retain(|compact| compact.dot() != dot);
-                many.is_empty()
-            }
-        }
-    }
+    /// The elements with their dots. An element has more than one only after concurrent adds.
+    by_element: SortedList<(Value, CompactDot)>,
+    /// The reverse index, because removals name dots.
+    by_dot: SortedList<(CompactDot, Value)>,
+    /// Number of different elements.
+    len: usize,
 }
 
 fn bytes_of(element: &Value) -> usize {
@@ -64,24 +30,24 @@ fn bytes_of(element: &Value) -> usize {
 
 impl Set {
     pub(crate) fn is_empty(&self) -> bool {
-        self.elements.is_empty()
+        self.len == 0
     }
 
     pub(crate) fn len(&self) -> usize {
-        self.elements.len()
+        self.len
     }
 
     pub(crate) fn contains(&self, element: &Value) -> bool {
-        self.elements.contains_key(element)
+        self.by_element.get(|(other, _)| other.cmp(element)).is_some()
     }
 
     pub(crate) fn bytes(&self) -> usize {
         self.iter().map(|(_, element)| bytes_of(element)).sum()
     }
 
-    /// The elements, ascending.
-    pub(crate) fn into_elements(self) -> Vec<Value> {
-        self.elements.into_keys().collect()
+    /// The elements, ascending, once for each of their dots.
+    pub(crate) fn sorted(&self) -> impl Iterator<Item = (&Value, Dot)> {
+        self.by_element.iter().map(|(element, compact)| (element, compact.dot()))
     }
 
     /// All live dots.
@@ -96,75 +62,53 @@ impl Set {
 
     /// The live dots after a given one, with their elements.
     pub(crate) fn iter_after(&self, after: Option<Dot>) -> impl Iterator<Item = (Dot, &Value)> {
-        let from =
-            after.map_or(0, |after| self.dots.partition_point(|(writer, _)| writer.id() < after.replica));
-        self.dots[from..].iter().flat_map(move |(writer, counters)| {
-            let replica = writer.id();
-            let from = match after {
-                Some(after) if after.replica == replica => Bound::Excluded(after.counter),
-                _ => Bound::Unbounded,
-            };
-            let dots = counters.range((from, Bound::Unbounded));
-            dots.map(move |(counter, element)| (Dot::new(replica, *counter), element))
-        })
+        let rest = self
+            .by_dot
+            .iter_from(move |(compact, _)| after.is_some_and(|after| compact.cmp_dot(&after).is_le()));
+        rest.map(|(compact, element)| (compact.dot(), element))
     }
 
     /// The live dots of one element.
-    pub(crate) fn dots_of(&self, element: &Value) -> impl Iterator<Item = Dot> + '_ {
-        self.elements.get(element).into_iter().flat_map(ElementDots::as_slice).map(CompactDot::dot)
+    pub(crate) fn dots_of<'a>(&'a self, element: &'a Value) -> impl Iterator<Item = Dot> + 'a {
+        let rest = self.by_element.iter_from(move |(other, _)| other < element);
+        rest.take_while(move |(other, _)| other == element).map(|(_, compact)| compact.dot())
+    }
+
+    pub(crate) fn element_of(&self, dot: Dot) -> Option<&Value> {
+        self.by_dot.get(|(compact, _)| compact.cmp_dot(&dot)).map(|(_, element)| element)
     }
 
     /// Adds a dot. Returns whether its element is new.
-    pub(crate) fn insert(&mut self, dot: Dot, element: Value, delta: &mut CellDelta<'_>) -> bool {
-        let at = self.find(dot).unwrap_or_else(|at| {
-            self.dots.insert(at, (delta.writer(dot.replica), BTreeMap::new()));
-            at
-        });
-        let (writer, counters) = &mut self.dots[at];
-        let Entry::Vacant(vacant) = counters.entry(dot.counter) else { return false };
-        vacant.insert(element.clone());
-        delta.add(|key| term(key, dot, &element), bytes_of(&element));
-        let compact = CompactDot::new(writer.clone(), dot.counter);
-        match self.elements.entry(element) {
-            Entry::Vacant(vacant) => {
-                vacant.insert(ElementDots::One(compact));
-                true
-            }
-            Entry::Occupied(mut compacts) => {
-                compacts.get_mut().push(compact);
-                false
-            }
+    pub(crate) fn insert(&mut self, dot: Dot, element: &Value, delta: &mut CellDelta<'_>) -> bool {
+        let compact = delta.compact(dot);
+        if !self.by_dot.insert(|(other, _)| other.cmp_dot(&dot), (compact.clone(), element.clone())) {
+            return false;
         }
+        delta.add(|key| term(key, dot, element), bytes_of(element));
+        let is_new = !self.contains(element);
+        self.len += usize::from(is_new);
+        self.by_element.insert(order_by_element(element, dot), (element.clone(), compact));
+        is_new
     }
 
     /// Removes a dot. Returns its element, which may have other dots.
     pub(crate) fn remove(&mut self, dot: Dot, delta: &mut CellDelta<'_>) -> Option<Value> {
-        let at = self.find(dot).ok()?;
-        let element = self.dots[at].1.remove(&dot.counter)?;
-        if self.dots[at].1.is_empty() {
-            self.dots.remove(at);
-        }
+        let (_, element) = self.by_dot.remove(|(compact, _)| compact.cmp_dot(&dot))?;
         delta.subtract(|key| term(key, dot, &element), bytes_of(&element));
-        if let Entry::Occupied(mut compacts) = self.elements.entry(element.clone())
-            && compacts.get_mut().remove(dot)
-        {
-            compacts.remove();
-        }
+        self.by_element.remove(order_by_element(&element, dot));
+        self.len -= usize::from(!self.contains(&element));
         Some(element)
     }
 
-    fn find(&self, dot: Dot) -> Result<usize, usize> {
-        self.dots.binary_search_by(|(writer, _)| writer.id().cmp(&dot.replica))
+    /// Recomputes the digest of the dots that are `included`, with their elements.
+    pub(crate) fn digest(&self, key: &Key, included: impl Fn(Dot) -> bool) -> Digest {
+        let dots = self.iter().filter(|(dot, _)| included(*dot));
+        dots.fold(Digest::EMPTY, |sum, (dot, element)| sum + term(key, dot, element))
     }
+}
 
-    pub(crate) fn read(&self) -> Option<KeyContent> {
-        (!self.is_empty()).then(|| KeyContent::Set(self.elements.keys().cloned().collect()))
-    }
-
-    /// Recomputes the set's digest from its elements and their dots.
-    pub(crate) fn digest(&self, key: &Key) -> Digest {
-        self.iter().fold(Digest::EMPTY, |sum, (dot, element)| sum + term(key, dot, element))
-    }
+fn order_by_element(element: &Value, dot: Dot) -> impl Fn(&(Value, CompactDot)) -> Ordering {
+    move |(other, compact)| other.cmp(element).then_with(|| compact.cmp_dot(&dot))
 }
 
 fn term(key: &Key, dot: Dot, element: &Value) -> Digest {

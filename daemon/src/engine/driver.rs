@@ -214,7 +214,8 @@ impl Driver {
             self.handle_results_and_commands();
 
             let now = clock::now();
-            if self.node.next_deadline().is_some_and(|deadline| deadline <= now) {
+            let is_due = self.node.next_deadline().is_some_and(|deadline| deadline <= now);
+            if is_due {
                 self.handle(now, Input::Tick);
             }
             self.finish_turn(now);
@@ -222,8 +223,8 @@ impl Driver {
             if let Some(reason) = self.exit.reason(now) {
                 return reason;
             }
-            if is_busy {
-                // The tasks that this turn has woken need this thread.
+            if is_busy || is_due {
+                // The tasks that this turn has woken need this thread, and the next tick may be due already.
                 tokio::task::yield_now().await;
             }
         }

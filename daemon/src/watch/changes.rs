@@ -1,51 +1,40 @@
 //! Converts changes of the replica into the changes that `GET /v1/watch` sends.
 
-use super::hidden::HiddenCells;
 use crate::roster::Names;
 use chinwag_api::convert::cell_kind;
 use chinwag_api::{AppliedOp, Bytes, CellKind, Change, Count};
 use chinwag_base::limits::CHANGE_OLD_VALUES_BYTES_MAX;
-use chinwag_base::{Key, Value, WallTime};
-use chinwag_crdt::{ChangeKind, KeyContent, Kind, Replica};
+use chinwag_base::{Value, WallTime};
+use chinwag_crdt::{ChangeKind, Kind, Replica};
 use chinwag_gossip::Path;
 
-#[derive(Debug, Default)]
-pub(super) struct ChangeFeed {
-    hidden: HiddenCells,
+/// Converts an applied log entry, or a cell from a state transfer, to the changes that watching clients receive.
+pub(super) fn of_applied(
+    at: WallTime,
+    change: &chinwag_crdt::Change,
+    path: Path,
+    age_ms: u64,
+    replica: &Replica,
+    names: &Names,
+) -> Vec<Change> {
+    let convert = |change| convert(at, change, path, age_ms, replica, names);
+    let Some(leases) = &change.leases else { return convert(change) };
+    let mut changes = of_leases(at, &leases.before, replica, names);
+    changes
+        .extend(leases.instead.as_deref().unwrap_or(std::slice::from_ref(change)).iter().flat_map(convert));
+    changes.extend(of_leases(at, &leases.after, replica, names));
+    changes
 }
 
-impl ChangeFeed {
-    /// Converts an applied log entry, or a cell from a state transfer,
-    /// to the changes that watching clients receive.
-    pub(super) fn on_applied(
-        &mut self,
-        at: WallTime,
-        change: &chinwag_crdt::Change,
-        path: Path,
-        age_ms: u64,
-        replica: &Replica,
-        names: &Names,
-    ) -> Vec<Change> {
-        let convert = |change| convert(at, change, path, age_ms, replica, names);
-        match &self.hidden.on_applied(change, replica) {
-            Some(substitutes) => substitutes.iter().flat_map(convert).collect(),
-            None => convert(change),
-        }
-    }
-
-    /// The changes that watching clients receive when the lease of a key's values expires, which hides them,
-    /// or becomes valid again. Each member evaluates leases locally, and no member has made the change.
-    pub(super) fn on_visibility_changed(
-        &mut self,
-        at: WallTime,
-        key: &Key,
-        stored: &[KeyContent],
-        replica: &Replica,
-        names: &Names,
-    ) -> Vec<Change> {
-        let visible = self.hidden.on_visibility_changed(key, stored, replica);
-        visible.iter().flat_map(|change| convert(at, change, Path::Local, 0, replica, names)).collect()
-    }
+/// The changes that watching clients receive when a lease expires, which hides its value, or becomes valid
+/// again. Each member evaluates leases locally, and no member has made the change.
+pub(super) fn of_leases(
+    at: WallTime,
+    changes: &[chinwag_crdt::Change],
+    replica: &Replica,
+    names: &Names,
+) -> Vec<Change> {
+    changes.iter().flat_map(|change| convert(at, change, Path::Local, 0, replica, names)).collect()
 }
 
 /// Converts one change of the replica. `replica` already has the later writes of the same commit, so it only

@@ -19,6 +19,7 @@ use crate::state::State;
 use chinwag_base::limits::COMMIT_ENTRIES_MAX;
 use chinwag_base::{Key, MemberState, Moment, NodeId, ReplicaId, WallTime};
 use chinwag_crdt::Dot;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// Running time after which an unknown writer counts as a former member. A new process knows no members.
@@ -35,42 +36,29 @@ pub(crate) fn next_deadline(cx: &Context, state: &State) -> Option<Moment> {
     Moment::earliest(&[by_wall, by_ttl])
 }
 
-/// Expired values that this node should delete, at most as many as fit one commit.
+/// Expired values that this node should delete, at most [`COMMIT_ENTRIES_MAX`] in one round.
 /// `began` is the start of this process.
 pub(crate) fn values_to_delete(cx: &Context, state: &State, began: Moment) -> Vec<(Key, Dot)> {
     if !state.members().has_own_role() {
         return Vec::new();
     }
 
-    let mut values = Vec::new();
-    for (key, dot, expired_for) in state.replica().expired() {
+    let replica = state.replica();
+    // Most expired values may be another member's task, so each writer is checked only once.
+    let mut is_own_task: BTreeMap<NodeId, bool> = BTreeMap::new();
+    let by_ttl = replica.expired().filter(|(_, dot, expired_for)| {
         let writer = dot.replica.node;
-        let is_due = writer == cx.me().node || expired_for >= TAKEOVER_DELAY;
-        if is_due && deletes_values_of(cx, state, writer) {
-            values.push((key.clone(), dot));
-        }
-        if values.len() == COMMIT_ENTRIES_MAX {
-            return values;
-        }
-    }
+        let is_due = writer == cx.me().node || *expired_for >= TAKEOVER_DELAY;
+        is_due && *is_own_task.entry(writer).or_insert_with(|| deletes_values_of(cx, state, writer))
+    });
 
-    // Ephemeral leases may be many. They are sorted by writer, so each writer is checked only once.
-    let mut checked_writer = None;
-    let mut is_due = false;
-    for (key, dot) in state.replica().ephemeral_leases() {
-        let writer = dot.replica;
-        if checked_writer != Some(writer) {
-            checked_writer = Some(writer);
-            is_due = has_ended(cx, state, writer, began) && deletes_values_of(cx, state, writer.node);
-        }
-        if is_due {
-            values.push((key.clone(), dot));
-        }
-        if values.len() == COMMIT_ENTRIES_MAX {
-            return values;
-        }
-    }
-    values
+    let ended = replica
+        .ephemeral_writers()
+        .filter(|writer| has_ended(cx, state, *writer, began) && deletes_values_of(cx, state, writer.node));
+    let ephemeral = ended.flat_map(|writer| replica.ephemeral_leases(writer));
+
+    let values = by_ttl.map(|(key, dot, _)| (key, dot)).chain(ephemeral);
+    values.take(COMMIT_ENTRIES_MAX).map(|(key, dot)| (key.clone(), dot)).collect()
 }
 
 /// Whether it is this node's task to delete the expired values of `writer`.

@@ -231,3 +231,28 @@ fn a_node_without_a_role_neither_writes_nor_deletes_expired_values() {
     assert_eq!(world.gossip(0).replica().expired().count(), 2);
     assert_eq!(*world.gossip(0).replica().clock(), before);
 }
+
+#[test]
+fn many_values_disappear_at_once_and_are_reported_in_bounded_steps() {
+    use crate::commit::lease_reports::STEP_LEASES_MAX;
+    const KEYS: usize = 3 * STEP_LEASES_MAX;
+    let mut world = World::new(2, 69);
+    for part in 0..3 {
+        let keys = (0..STEP_LEASES_MAX).map(|n| set(&format!("k{part}/{n}"), "v"));
+        world.write(1, keys.flat_map(|op| with_lease(LeaseDuration::Ephemeral, op)).collect());
+    }
+    world.run(S);
+    assert_eq!(world.gossip(0).replica().keys().count(), KEYS);
+
+    let mut members = world.members();
+    members[1].state = MemberState::Down;
+    world.handle(0, crate::Input::Members { members });
+    assert_eq!(world.gossip(0).replica().keys().count(), 0, "readers don't wait for the reports");
+    let reported =
+        |world: &World| world.count(|event| matches!(event, crate::Event::VisibilityChanged { .. }));
+    assert_eq!(reported(&world), 0);
+    world.handle(0, crate::Input::Tick);
+    assert_eq!(reported(&world), STEP_LEASES_MAX);
+    world.run(S / 100);
+    assert_eq!(reported(&world), KEYS);
+}

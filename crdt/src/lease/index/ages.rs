@@ -47,7 +47,12 @@ impl LeaseIndex {
         let mut ages = LeaseAges { uptime: self.uptime, written_by: BTreeMap::new() };
         // The highest dots come first, so a lower one needs an item only if it has arrived earlier than they
         // imply.
+        let mut previous = None;
         for (dot, end) in self.ends.iter().rev() {
+            // The leases of one commit have arrived together, so the highest stands for all.
+            if previous.replace((&dot.replica, end.arrived)) == Some((&dot.replica, end.arrived)) {
+                continue;
+            }
             let arrived = round_up_arrival(end.arrived, self.uptime);
             if arrived < ages.arrival(*dot) && ages.written_by.len() < LEASE_ARRIVALS_MAX {
                 ages.written_by.insert(*dot, arrived);
@@ -61,8 +66,12 @@ impl LeaseIndex {
         for ((_, dot), key) in std::mem::take(&mut self.due) {
             if let Some(end) = self.ends.get(&dot).copied() {
                 self.insert(dot, key, LeaseExpiry { arrived: ages.arrival(dot), ..end });
+                if self.has_elapsed(dot) {
+                    self.toggles.push_back((dot, true));
+                }
             }
         }
+        self.version += 1;
     }
 }
 

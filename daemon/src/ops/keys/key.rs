@@ -12,6 +12,8 @@ const SHORT_KEY_BYTES: usize = 16;
 const CANDIDATES_MIN: usize = 2;
 /// The lowest Jaro-Winkler similarity at which a key is suggested.
 const SIMILARITY_MIN: f64 = 0.8;
+/// Values that leases hide, after which the search for a hint ends.
+const HINT_HIDDEN_VALUES_MAX: usize = 128;
 
 pub(in crate::ops) fn parse_key(text: &str) -> Result<Key, Failure> {
     text.parse().map_err(key_failure)
@@ -47,7 +49,18 @@ pub(super) fn neighbours<'a>(replica: &'a Replica, key: &'a Key) -> impl Iterato
     let mut before = replica.keys_before(key);
     let mut after = replica.keys_after("", key.root_str());
     let pairs = std::iter::repeat_with(move || [before.next(), after.next()]);
-    pairs.take_while(|pair| pair.iter().any(Option::is_some)).flatten().flatten()
+    first_shown(replica, pairs.take_while(|pair| pair.iter().any(Option::is_some)).flatten().flatten())
+}
+
+/// The `keys` that readers see, for a hint. They end early among many that leases hide.
+pub(super) fn first_shown(replica: &Replica, keys: impl Iterator<Item = Key>) -> impl Iterator<Item = Key> {
+    let mut skipped = 0;
+    let within_budget = keys.take_while(move |key| {
+        let has_budget = skipped < HINT_HIDDEN_VALUES_MAX;
+        skipped += replica.skipped_values(key);
+        has_budget
+    });
+    within_budget.filter(|key| !replica.kinds(key).is_empty())
 }
 
 /// Returns the candidate that `typed` is most likely a typo of. Only the first candidates are compared,
@@ -99,6 +112,26 @@ mod tests {
         let (similar, read) = suggest(&key(9_000).replace("port", "prot"), (0..10_000).map(key));
         assert_eq!(similar, Some(key(9_000)));
         assert!(read <= 10, "{read}");
+    }
+
+    #[test]
+    fn a_miss_among_many_hidden_keys_reads_few_and_suggests_none_of_them() {
+        let node = Keypair::from_secret([1; 32]).id();
+        let mut replica = Replica::new(ReplicaId { node, generation: Generation::new(1) });
+        let brief = |number: usize| {
+            let op =
+                Op::Set { key: format!("lock/{number}").parse().unwrap(), value: Value::new(*b"v").unwrap() };
+            Op::Leased { term: chinwag_crdt::LeaseDuration::Ms(1), op: Box::new(op) }
+        };
+        replica
+            .stage_local(&Vec::from_iter((0..BATCH_OPS_MAX).map(brief)), WallTime::from_unix_ms(1))
+            .unwrap();
+        replica.commit();
+        replica.pass_time(WallTime::from_unix_ms(5_000));
+
+        let mut read = 0;
+        let shown = first_shown(&replica, replica.keys_after("", "").inspect(|_| read += 1)).count();
+        assert_eq!((shown, read), (0, HINT_HIDDEN_VALUES_MAX + 1));
     }
 
     #[test]

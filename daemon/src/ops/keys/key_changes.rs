@@ -108,7 +108,7 @@ async fn scan_current_values(
             for key in
                 replica.keys_after(pattern.prefix(), &after).take_while(|key| is_in_range(&pattern, key))
             {
-                values += 1;
+                values += 1 + replica.skipped_values(&key);
                 if is_listed(&pattern, key.as_str())
                     && let Some(content) = replica.get(&key)
                 {

@@ -136,14 +136,19 @@ impl<T> Scan<T> {
                 return Ok(End::Step);
             }
             let mut row = None;
+            // A pattern may match few of many keys, and leases may hide many, so those count too.
+            let mut skipped = 0;
             if key.as_str().contains(contains.as_str()) && is_listed(pattern, key.as_str()) {
-                if self.items.len() == limit || self.bytes >= CELLS_PAGE_BYTES_MAX {
+                skipped = replica.skipped_values(&key);
+                let is_full = self.items.len() == limit || self.bytes >= CELLS_PAGE_BYTES_MAX;
+                let is_wanted = !conflicts || replica.shows_conflict(&key);
+                if is_wanted && !is_full {
+                    row = to_row(&view, &key);
+                } else if is_wanted && !view.kinds(&key).is_empty() {
                     return Ok(End::Page);
                 }
-                row = to_row(&view, &key);
             }
-            // A pattern may match few of many keys, so the others count too.
-            values += row.as_ref().map_or(1, |row| row.values);
+            values += skipped + row.as_ref().map_or(1, |row| row.values);
             key.as_str().clone_into(&mut self.last_scanned);
             if let Some(row) = row {
                 self.items.push(row.item);

@@ -1,6 +1,6 @@
 //! Reads from the local replica: one cell (the value of a key or field), and pages of cells or keys.
 
-use super::key::{most_similar, neighbours, parse_field, parse_key, parse_pattern};
+use super::key::{first_shown, most_similar, neighbours, parse_field, parse_key, parse_pattern};
 use super::pages::{self, PageQuery, Row};
 use super::reader::{self, Scope};
 use super::token::wait_until_visible;
@@ -53,7 +53,7 @@ pub(in crate::ops) async fn find_all(
                 };
                 let replica = reader::read(node, names, Scope::Key(&key))?;
                 let found = replica.get(&key);
-                values += found.as_ref().map_or(0, KeyContent::values);
+                values += replica.skipped_values(&key) + found.as_ref().map_or(0, KeyContent::values);
                 cells.push(found.map(|read| to_cell(replica, names, &key, &read, false)));
             }
             Ok::<_, Failure>((keys, cells))
@@ -159,7 +159,10 @@ fn no_such_key(replica: &Replica, key: &Key) -> Failure {
 
     // `cfg`, `cfg/` and `cfg/*` probably mean all keys below `cfg/`.
     let prefix = format!("{}/", root.trim_end_matches(['*', '/']));
-    if !key.has_fields() && is_suggested(&prefix) && replica.keys_with_prefix(&prefix).next().is_some() {
+    if !key.has_fields()
+        && is_suggested(&prefix)
+        && first_shown(replica, replica.keys_after(&prefix, "")).next().is_some()
+    {
         return failure.hint(format!("chinwag keys -l {}", quote(prefix)));
     }
 

@@ -320,6 +320,7 @@ fn scan_page(
             return page;
         }
 
+        values += replica.skipped_values(&key);
         if is_listed(pattern, key.as_str())
             && let Some(read) = replica.get(&key)
         {

@@ -188,11 +188,12 @@ impl NodeStats {
         }
 
         let replica = reader::unchecked(node);
+        let conflicts = replica.conflicts_after("").filter(|key| replica.shows_conflict(key));
         NodeStats {
             members,
             phi_highest,
             keys: replica.unreserved_len() as u64,
-            conflicts: replica.conflicts_after("").take(CONFLICTS_COUNTED_MAX as usize).count() as u64,
+            conflicts: conflicts.take(CONFLICTS_COUNTED_MAX as usize).count() as u64,
             digest: shown_digest(node, replica.digest()),
             in_sync,
             unreplicated_writes: if in_sync.of > 1 { node.gossip().writes_only_here() } else { 0 },

@@ -18,7 +18,9 @@ fn prefix(member: NodeId) -> String {
 
 /// The keys below a member's prefix. A faulty member may have written any number, so the scan is bounded.
 fn keys_of(replica: &Replica, member: NodeId) -> Vec<Key> {
-    replica.keys_with_prefix(&prefix(member)).take(QUERY_STEP_VALUES_MAX).collect()
+    let prefix = prefix(member);
+    let keys = replica.keys_after(&prefix, "").take(QUERY_STEP_VALUES_MAX);
+    keys.filter(|key| !replica.kinds(key).is_empty()).collect()
 }
 
 /// The values that `member` itself has written below its prefix. Of concurrent ones, it is the newest.

@@ -2,8 +2,8 @@
 
 use super::*;
 use chinwag_base::limits::SLICE_CELLS_MAX;
-use chinwag_base::{Generation, Keypair, ReplicaId, Value as CellValue};
-use chinwag_crdt::{Entry, LeaseDuration, Op, Staged};
+use chinwag_base::{Generation, Key, Keypair, ReplicaId, Value as CellValue};
+use chinwag_crdt::{Entry, KeyContent, LeaseDuration, Op, Staged};
 use proptest::prelude::*;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -72,36 +72,38 @@ fn visible_leaves(replica: &Replica) -> Leaves {
 /// A replica, and a client's mirror of it.
 struct WatchedReplica {
     replica: Replica,
-    feed: ChangeFeed,
     mirror: Leaves,
+    step_leases_max: usize,
 }
 
 impl WatchedReplica {
     fn new(seed: u8) -> Self {
         let node = Keypair::from_secret([seed; 32]).id();
         let replica = Replica::new(ReplicaId { node, generation: Generation::new(1) });
-        WatchedReplica { replica, feed: ChangeFeed::default(), mirror: Leaves::new() }
+        WatchedReplica { replica, mirror: Leaves::new(), step_leases_max: usize::MAX }
     }
 
+    /// What a watch receives of one step of the unreported leases.
+    fn report_leases(&mut self, max: usize) -> Vec<Change> {
+        let keys = self.replica.take_lease_changes(max);
+        keys.iter()
+            .flat_map(|(_, changes)| of_leases(NOW, changes, &self.replica, &Names::default()))
+            .collect()
+    }
+
+    /// Passes `changes` to the mirror. It must equal the replica unless leases are unreported.
     fn assert_mirrors(&mut self, changes: Vec<chinwag_crdt::Change>) -> Result<(), TestCaseError> {
         let mut seen = Vec::new();
-        let names = Names::default();
+        let path = Path::Transferred { from: self.replica.me().node };
         for change in &changes {
-            let from = self.replica.me().node;
-            seen.extend(self.feed.on_applied(
-                NOW,
-                change,
-                Path::Transferred { from },
-                0,
-                &self.replica,
-                &names,
-            ));
+            seen.extend(of_applied(NOW, change, path, 0, &self.replica, &Names::default()));
         }
-        for (key, stored) in self.replica.take_keys_hidden_or_shown_by_leases() {
-            seen.extend(self.feed.on_visibility_changed(NOW, &key, &stored, &self.replica, &names));
-        }
+        seen.extend(self.report_leases(self.step_leases_max));
 
         seen.iter().for_each(|change| apply_to_mirror(&mut self.mirror, change));
+        if self.replica.unreported_leases() > 0 {
+            return Ok(());
+        }
         prop_assert_eq!(
             &self.mirror,
             &visible_leaves(&self.replica),
@@ -188,10 +190,7 @@ impl WatchedReplica {
         let path = Path::Synced { from: entries[0].dot.replica.node };
         let mut seen = Vec::new();
         for change in self.replica.commit() {
-            seen.extend(self.feed.on_applied(NOW, &change, path, 0, &self.replica, &names));
-        }
-        for (key, stored) in self.replica.take_keys_hidden_or_shown_by_leases() {
-            seen.extend(self.feed.on_visibility_changed(NOW, &key, &stored, &self.replica, &names));
+            seen.extend(of_applied(NOW, &change, path, 0, &self.replica, &names));
         }
         seen.iter().map(describe).collect()
     }
@@ -253,12 +252,24 @@ fn a_set_that_arrives_after_its_deletion_is_shown_as_a_set() {
 }
 
 #[test]
+fn an_element_that_is_added_again_after_its_expiry_names_its_writer() {
+    let add =
+        |text: &str| Op::Add { key: "k".parse().unwrap(), element: CellValue::new(text.as_bytes()).unwrap() };
+    let ephemeral = |op| Op::Leased { term: LeaseDuration::Ephemeral, op: Box::new(op) };
+    let [mut absent, mut watched] = [1, 2].map(WatchedReplica::new);
+    let first = absent.write(ephemeral(add("a")));
+    assert_eq!(watched.receive(&[&first]), ["sadd a", "srem a by an unknown writer"]);
+    assert_eq!(watched.receive(&[&absent.write(ephemeral(add("b")))]), [""; 0]);
+    assert_eq!(watched.receive(&[&absent.write(add("a"))]), ["sadd a"]);
+    assert_eq!(watched.receive(&[&absent.write(delete())]), ["srem a"]);
+}
+
+#[test]
 fn an_expiry_names_no_member() {
     let mut watched = WatchedReplica::new(1);
     watched.write(Op::Leased { term: LeaseDuration::Ms(1_000), op: Box::new(set("brief")) });
     watched.replica.pass_time(NOW.plus_ms(60_000));
-    let (key, stored) = watched.replica.take_keys_hidden_or_shown_by_leases().into_iter().next().unwrap();
-    let seen = watched.feed.on_visibility_changed(NOW, &key, &stored, &watched.replica, &Names::default());
+    let seen = watched.report_leases(1);
     assert_eq!(Vec::from_iter(seen.iter().map(describe)), ["del was brief by an unknown writer"]);
 }
 
@@ -280,6 +291,10 @@ enum Step {
     /// Sets the wall clock of a replica to this many seconds after [`NOW`].
     /// Its uptime advances to half as many.
     Clock(usize, u64),
+    /// The client of a replica starts again with the current content, although leases may be unreported.
+    Restart(usize),
+    /// Reports the next leases of a replica.
+    Report(usize),
 }
 
 fn op() -> impl Strategy<Value = Op> {
@@ -319,14 +334,19 @@ fn step() -> impl Strategy<Value = Step> {
         5 => at.clone().prop_map(Step::Commit),
         2 => (at.clone(), at.clone(), any::<bool>()).prop_map(|(at, of, is)| Step::Present(at, of, is)),
         1 => (at.clone(), 0_u64..12).prop_map(|(at, seconds)| Step::Clock(at, seconds)),
+        1 => at.clone().prop_map(Step::Restart),
+        1 => at.clone().prop_map(Step::Report),
         1 => (at.clone(), at).prop_map(|(from, to)| Step::Join(from, to)),
     ]
 }
 
 proptest! {
     #[test]
-    fn a_mirror_built_from_changes_equals_the_replica(steps in prop::collection::vec(step(), 1..60)) {
-        let mut daemons = [1, 2, 3].map(WatchedReplica::new);
+    fn a_mirror_built_from_changes_equals_the_replica(
+        steps in prop::collection::vec(step(), 1..80),
+        step_leases_max in prop_oneof![Just(0), Just(1), Just(usize::MAX)],
+    ) {
+        let mut daemons = [1, 2, 3].map(|seed| WatchedReplica { step_leases_max, ..WatchedReplica::new(seed) });
         let mut entries: Vec<Entry> = Vec::new();
 
         for step in steps {
@@ -374,6 +394,19 @@ proptest! {
                     daemons[at].replica.pass_uptime(chinwag_base::Uptime::ZERO.plus_ms(500 * seconds));
                     daemons[at].assert_mirrors(Vec::new())?;
                 }
+                Step::Restart(at) => daemons[at].mirror = visible_leaves(&daemons[at].replica),
+                Step::Report(at) => {
+                    let seen = daemons[at].report_leases(1);
+                    seen.iter().for_each(|change| apply_to_mirror(&mut daemons[at].mirror, change));
+                }
+            }
+        }
+
+        for mut daemon in daemons {
+            daemon.step_leases_max = 1;
+            daemon.assert_mirrors(Vec::new())?;
+            while daemon.replica.unreported_leases() > 0 {
+                daemon.assert_mirrors(Vec::new())?;
             }
         }
     }
