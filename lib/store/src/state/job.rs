@@ -53,6 +53,18 @@ pub(super) enum Job {
 }
 
 impl Job {
+    /// Whether a later commit may be written before this job.
+    pub(super) fn may_be_overtaken(&self) -> bool {
+        matches!(
+            self,
+            Job::Acknowledged(_)
+                | Job::Confirmed(_)
+                | Job::Probe
+                | Job::AddInvite { .. }
+                | Job::Redeem { .. }
+        )
+    }
+
     /// The number of writes that this job commits.
     pub(super) fn writes(&self) -> usize {
         let Job::Commit { rows, .. } = self else { return 0 };

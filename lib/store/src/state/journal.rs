@@ -12,6 +12,9 @@
 //! the next one is written at the start of the file. (SQLite's write-ahead log does the same with its salt.)
 //! The id also keeps a new or restored database from reading the journal of another one.
 //!
+//! While a checkpoint occupies the database, the journal takes large batches too, and grows if it is full.
+//! The next drain shrinks it again.
+//!
 //! A block is written only after the previous one is durable. So an invalid block before a valid one is
 //! damage, and its rows become [`Row::Lost`]. An invalid block at the end may be a torn write, which was
 //! never acknowledged.
@@ -26,7 +29,7 @@ use crate::database::blocks::BlockReader;
 use crate::database::{META, table};
 use crate::layout::journal_path;
 use crate::rows::{Checksummed as _, to_row};
-use chinwag_base::limits::{JOURNAL_BLOCK_BYTES_MAX, JOURNAL_BYTES_MAX};
+use chinwag_base::limits::{JOURNAL_BLOCK_BYTES_MAX, JOURNAL_BYTES_MAX, ROW_BYTES_MAX};
 use chinwag_crdt::Row;
 use chinwag_os::fs::{FileId, id_and_len, open_private, sync_dir, write_all_at};
 use redb::backends::FileBackend;
@@ -46,6 +49,9 @@ const ALIGN_BYTES: usize = 8;
 /// The file is filled page by page. After one large write Linux caches it in large folios,
 /// which makes each fsync slower.
 const PAGE_BYTES: usize = 4_096;
+/// The size up to which the journal grows during a checkpoint: some seconds of bulk writes. Its rows are in
+/// memory too.
+const GROWN_BYTES_MAX: usize = 16 * JOURNAL_BYTES_MAX;
 
 /// The path of the file `store.end`, whose end mark records how many rows of the journal were durable.
 fn end_mark_path(store: &Path) -> PathBuf {
@@ -63,8 +69,9 @@ pub(super) struct Journal {
     file: Box<dyn StorageBackend>,
     /// Length of the file.
     capacity: usize,
+    may_grow: bool,
     path: PathBuf,
-    /// The file's id and length when it was opened, to detect that it was replaced or truncated.
+    /// The file's id and length, to detect that it was replaced or truncated.
     identity: (FileId, u64),
     /// The file of the end mark, which counts the durable rows; `None` if the disk had no space for it.
     end_mark: Option<File>,
@@ -114,23 +121,18 @@ impl Journal {
         let content = Content::parse(&bytes, ids).with_end_mark(&read_end_mark(store), ids);
         // Existing blocks are written again: the last process may have ended before its fsync,
         // or because that failed. This also makes a bad block of the disk readable again.
-        bytes.resize(JOURNAL_BYTES_MAX, 0);
-        for (offset, page) in (0..).step_by(PAGE_BYTES).zip(bytes.chunks(PAGE_BYTES)) {
-            match file.write(offset, page).map_err(redb::Error::from) {
-                Err(error) if is_disk_full(&error) => break,
-                written => written?,
-            }
-        }
+        bytes.resize(JOURNAL_BYTES_MAX.max(content.end), 0);
+        write_pages(&file, 0, &bytes)?;
         file.sync_data()?;
         sync_dir(&path.with_file_name("."))?;
-        let capacity = JOURNAL_BYTES_MAX.min(file.len()? as usize);
+        let capacity = bytes.len().min(file.len()? as usize);
         let identity = id_and_len(&path)?;
         let end_mark = open_private(&end_mark_path(store))
             .inspect_err(|error| {
                 tracing::debug!(target: "chinwag::store", %error, "cannot open the journal's end mark");
             })
             .ok();
-        Ok(Journal { file: Box::new(file), capacity, path, identity, end_mark, content })
+        Ok(Journal { file: Box::new(file), capacity, may_grow: false, path, identity, end_mark, content })
     }
 
     pub(super) fn content(&self) -> &Content {
@@ -151,18 +153,18 @@ impl Journal {
         rows: &[Row],
         on_written: impl FnOnce(),
     ) -> Result<bool, redb::Error> {
-        let Content { id, end, rows: existing, .. } = &mut self.content;
-        if id_and_len(&self.path).ok() != Some(self.identity) {
-            return Ok(false);
-        }
-        let Ok(earlier) = existing.len().try_into() else { return Ok(false) };
-
-        let block = Batch { id: *id, earlier, first, rows: rows.into() }.to_block();
+        let existing = &self.content.rows;
         let follows = existing.last().is_none_or(|(last, _)| last + 1 == first);
-        if !follows || block.len() > JOURNAL_BLOCK_BYTES_MAX || *end + block.len() > self.capacity {
+        let Ok(earlier) = existing.len().try_into() else { return Ok(false) };
+        if !follows || !self.is_in_place() {
+            return Ok(false);
+        }
+        let block = Batch { id: self.content.id, earlier, first, rows: rows.into() }.to_block();
+        if !self.make_room(block.len())? {
             return Ok(false);
         }
 
+        let Content { id, end, rows: existing, .. } = &mut self.content;
         if let Err(error) = self.file.write(*end as u64, &block).map_err(redb::Error::from) {
             // A copy-on-write file system needs space even to overwrite.
             // It may have written all but the padding.
@@ -187,6 +189,31 @@ impl Journal {
         Ok(true)
     }
 
+    /// Call this when a checkpoint begins and ends. Meanwhile the database can't take a batch.
+    pub(super) fn set_may_grow(&mut self, may_grow: bool) {
+        self.may_grow = may_grow;
+    }
+
+    fn is_in_place(&self) -> bool {
+        id_and_len(&self.path).ok() == Some(self.identity)
+    }
+
+    /// Whether the journal takes a block of this size.
+    fn make_room(&mut self, block_bytes: usize) -> Result<bool, redb::Error> {
+        if block_bytes > if self.may_grow { ROW_BYTES_MAX } else { JOURNAL_BLOCK_BYTES_MAX } {
+            return Ok(false);
+        }
+        let needed = self.content.end + block_bytes;
+        if self.may_grow && needed > self.capacity && needed <= GROWN_BYTES_MAX {
+            // The zeros take the space first, so that a full disk leaves no part of a block.
+            let wanted = needed.next_multiple_of(JOURNAL_BYTES_MAX);
+            write_pages(&*self.file, self.capacity as u64, &vec![0; wanted - self.capacity])?;
+            self.identity.1 = self.file.len()?;
+            self.capacity = wanted.min(self.identity.1 as usize);
+        }
+        Ok(needed <= self.capacity)
+    }
+
     /// Inserts the rows into the database, commits `txn`, and empties the journal.
     ///
     /// # Errors
@@ -200,6 +227,13 @@ impl Journal {
         }
         txn.commit()?;
         self.content = Content { id, ..Content::default() };
+
+        // After a failure the journal just stays larger.
+        let usual_len = JOURNAL_BYTES_MAX as u64;
+        if self.identity.1 > usual_len && self.is_in_place() && self.file.set_len(usual_len).is_ok() {
+            self.identity.1 = usual_len;
+            self.capacity = JOURNAL_BYTES_MAX;
+        }
         Ok(())
     }
 
@@ -311,6 +345,17 @@ impl Batch<'_> {
         let batch = Batch::from_row(row).ok().filter(|batch| batch.id == id)?;
         Some((batch, (bytes.len() - rest.len()).next_multiple_of(ALIGN_BYTES)))
     }
+}
+
+/// Writes `bytes` at `start`, as far as the disk has room.
+fn write_pages(file: &dyn StorageBackend, start: u64, bytes: &[u8]) -> Result<(), redb::Error> {
+    for (offset, page) in (start..).step_by(PAGE_BYTES).zip(bytes.chunks(PAGE_BYTES)) {
+        match file.write(offset, page).map_err(redb::Error::from) {
+            Err(error) if is_disk_full(&error) => break,
+            written => written?,
+        }
+    }
+    Ok(())
 }
 
 fn is_disk_full(error: &redb::Error) -> bool {

@@ -39,8 +39,8 @@ pub(super) struct Writer {
     me: NodeId,
     store: StateFiles,
     events: mpsc::UnboundedSender<StorageEvent>,
-    /// A job that has arrived during a checkpoint, and must wait for its end.
-    deferred: Option<Job>,
+    /// The jobs that have arrived during a checkpoint, and must wait for its end.
+    deferred: Vec<Job>,
     /// Cloned by each [`Snapshot`], so the reference count shows whether any exists.
     readers: Arc<()>,
     metrics: CommitMetrics,
@@ -55,7 +55,7 @@ impl Writer {
         metrics: CommitMetrics,
         progress: Progress,
     ) -> Self {
-        Writer { me, store, events, deferred: None, readers: Arc::default(), metrics, progress }
+        Writer { me, store, events, deferred: Vec::new(), readers: Arc::default(), metrics, progress }
     }
 
     pub(super) fn run(mut self, queue: &Receiver<Job>) {
@@ -72,8 +72,10 @@ impl Writer {
     /// Runs the jobs up to [`Job::Close`]. An error means that the content of the disk is unknown.
     fn run_jobs(&mut self, queue: &Receiver<Job>) -> Result<(), DiskError> {
         loop {
-            let first = self.deferred.take().unwrap_or_else(|| queue.recv().unwrap_or(Job::Close));
-            let mut jobs = vec![first];
+            let mut jobs = std::mem::take(&mut self.deferred);
+            if jobs.is_empty() {
+                jobs.push(queue.recv().unwrap_or(Job::Close));
+            }
             while jobs.len() < COMMIT_ENTRIES_MAX
                 && let Ok(job) = queue.try_recv()
             {
@@ -276,12 +278,15 @@ impl Writer {
         cut: u64,
         queue: &Receiver<Job>,
     ) -> Result<Result<(), DiskError>, DiskError> {
-        let Writer { me, store: StateFiles { path, db, journal }, events, deferred, metrics, .. } = self;
+        let Writer {
+            me, store: StateFiles { path, db, journal }, events, deferred, metrics, progress, ..
+        } = self;
         let Some(db) = db.as_ref() else { return Ok(Err(disk::damaged(CLOSED))) };
         let path = &*path;
         let id = rand::random();
         let started = Instant::now();
 
+        journal.set_may_grow(true);
         let written = thread::scope(|scope| {
             let write = || catch_damage(path, || write_checkpoint(db.writable()?, checkpoint, cut, id));
             let Ok(writing) = thread::Builder::new().name("checkpoint".into()).spawn_scoped(scope, write)
@@ -290,26 +295,37 @@ impl Writer {
                 return write();
             };
 
-            while deferred.is_none() && !writing.is_finished() {
+            // A checkpoint may rewrite the whole database, so only a commit has the short time limit.
+            progress.begin(COMPACTION_STUCK_MS);
+            while deferred.last().is_none_or(Job::may_be_overtaken)
+                && deferred.len() < COMMIT_ENTRIES_MAX
+                && !writing.is_finished()
+            {
                 let job = match queue.recv_timeout(POLL_INTERVAL) {
                     Ok(job) => job,
                     Err(RecvTimeoutError::Timeout) => continue,
                     Err(RecvTimeoutError::Disconnected) => Job::Close,
                 };
                 let started = Instant::now();
+                let is_commit = matches!(job, Job::Commit { .. });
+                if is_commit {
+                    progress.begin(COMMIT_STUCK_MS);
+                }
                 match &job {
                     Job::Commit { batch, first, rows, replaced }
                         if replaced.is_empty() && append(journal, *me, *batch, *first, rows, events)? =>
                     {
                         metrics.commit(started.elapsed(), job.writes());
                         let _ = events.send(StorageEvent::Persisted(*batch));
+                        progress.begin(COMPACTION_STUCK_MS);
                     }
-                    _ => *deferred = Some(job),
+                    _ => deferred.push(job),
                 }
             }
 
             writing.join().expect("no panic, because the thread catches it")
         })?;
+        journal.set_may_grow(false);
 
         let Err(error) = written else {
             self.metrics.checkpoint(started.elapsed());

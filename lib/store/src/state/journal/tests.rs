@@ -265,3 +265,66 @@ async fn a_failed_fsync_ends_the_process_even_on_a_full_disk() {
     assert!(matches!(stored.recv().await, Some(StorageEvent::Written(_))));
     assert!(matches!(stored.recv().await, Some(StorageEvent::Fatal(_))));
 }
+
+/// Thirty rows of 60 kB each: more than the journal's usual size.
+fn large_rows() -> Vec<Row> {
+    let value = chinwag_base::Value::new(vec![7; 60_000]).unwrap();
+    let mut entries = entries(30);
+    for entry in &mut entries {
+        Arc::make_mut(entry).effect = chinwag_crdt::Effect::Set { value: value.clone() };
+    }
+    rows(&entries)
+}
+
+#[test]
+fn large_commits_do_not_wait_for_a_checkpoint_and_survive_a_crash() {
+    let (_dir, path) = temp_store();
+    let faults = Arc::new(Faults::default());
+    let (storage, thread, mut events) = start(faulty_store(&path, &faults));
+    let mut next =
+        || std::iter::from_fn(|| events.blocking_recv()).find(|it| !matches!(it, StorageEvent::Written(_)));
+    let journal_len = || std::fs::metadata(journal_path(&path)).unwrap().len() as usize;
+    let all = large_rows();
+
+    let hang = faults.checkpoint_hangs.lock().unwrap();
+    // The checkpoint has begun by the time that the commit behind it is reported.
+    storage.checkpoint(Box::default(), 0);
+    storage.commit(BatchId(1), 1, all[..1].to_vec(), Vec::new());
+    assert!(matches!(next(), Some(StorageEvent::Persisted(_))));
+    storage.store_confirmed(chinwag_crdt::Clock::new());
+    for (first, batch) in (2..).step_by(4).zip(all[1..25].chunks(4)) {
+        storage.commit(BatchId(first), first, batch.to_vec(), Vec::new());
+        assert!(matches!(next(), Some(StorageEvent::Persisted(_))));
+    }
+    assert_eq!(journal_len(), 2 * JOURNAL_BYTES_MAX);
+    assert!(log_after_crash(&path) == all[..25]);
+
+    drop(hang);
+    assert!(matches!(next(), Some(StorageEvent::Checkpointed)));
+    storage.commit(BatchId(26), 26, all[25..].to_vec(), Vec::new());
+    assert!(matches!(next(), Some(StorageEvent::Persisted(_))));
+    assert_eq!(journal_len(), JOURNAL_BYTES_MAX);
+    assert!(log_after_crash(&path) == all);
+    drop(storage);
+    thread.join().unwrap();
+}
+
+#[test]
+fn a_grown_journal_is_read_at_each_start_and_a_full_disk_only_stops_its_growth() {
+    let (_dir, path) = temp_store();
+    let faults = Arc::new(Faults::default());
+    let all = large_rows();
+    let mut store = open(&path, NOW, 1).unwrap().store;
+    store.journal = store.journal.with_faults(&faults);
+    store.journal.set_may_grow(true);
+    faults.is_full.store(true, SeqCst);
+    assert!(!store.journal.append(1, &all[..29], || panic!("nothing is written")).unwrap());
+    faults.is_full.store(false, SeqCst);
+    assert!(store.journal.append(1, &all[..29], || {}).unwrap());
+    drop(store);
+
+    for _ in 0..2 {
+        let opened = open(&path, NOW, 2).unwrap();
+        assert!(opened.state.rows.iter().map(|(_, row)| row).eq(&all[..29]) && opened.lost_rows.is_empty());
+    }
+}
