@@ -6,12 +6,12 @@
 //! deleted cell can't carry that flag, so its key is kept in a set instead.
 
 use chinwag_base::Key;
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, VecDeque};
 
 #[derive(Debug, Default)]
 pub(crate) struct DirtyKeys {
-    /// Changed keys, each once, unordered.
-    keys: Vec<Key>,
+    /// Changed keys, each once, in the order of their first change.
+    keys: VecDeque<Key>,
     /// Changed keys whose cell is deleted.
     without_cell: BTreeSet<Key>,
 }
@@ -24,7 +24,7 @@ impl DirtyKeys {
     /// Marks a key as changed, unless its cell `was_dirty` already.
     pub(crate) fn mark_changed(&mut self, key: &Key, was_dirty: bool) {
         if !was_dirty {
-            self.keys.push(key.clone());
+            self.keys.push_back(key.clone());
         }
     }
 
@@ -38,9 +38,13 @@ impl DirtyKeys {
         self.without_cell.insert(key.clone())
     }
 
-    /// The changed keys, sorted.
-    pub(crate) fn into_keys(mut self) -> Vec<Key> {
-        self.keys.sort_unstable();
-        self.keys
+    /// Takes the key that has changed first. The caller must clear the flag of its cell.
+    pub(crate) fn pop(&mut self) -> Option<Key> {
+        let key = self.keys.pop_front()?;
+        self.without_cell.remove(&key);
+        if self.keys.is_empty() {
+            self.keys.shrink_to_fit();
+        }
+        Some(key)
     }
 }

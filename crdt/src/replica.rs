@@ -435,6 +435,11 @@ impl Replica {
         self.cells.digest()
     }
 
+    /// The digest of the keys of files, including hidden values. It stays the same when other keys change.
+    pub fn files_digest(&self) -> Digest {
+        self.cells.files_digest()
+    }
+
     /// Whether any counter has a reset baseline of a replica without increments above it.
     pub fn has_baselines_without_increments(&self) -> bool {
         self.cells.baselines_without_run().next().is_some()

@@ -46,6 +46,8 @@ pub(crate) struct CellStore {
     /// Keys with different values or several kinds, including values whose lease is over.
     /// Live fields beneath a key count as a kind.
     conflicts: BTreeSet<Key>,
+    /// Where [`CellStore::next_keys_with_baselines`] continues.
+    next_baseline: Option<Key>,
     /// A reader opens a view through a shared reference, because that changes no key.
     views: Mutex<Views>,
 }
@@ -54,6 +56,8 @@ pub(crate) struct CellStore {
 #[derive(Debug, Clone, Default)]
 struct DerivedCellData {
     digest: Digest,
+    /// The share of the keys of files in `digest`.
+    files_digest: Digest,
     bytes: usize,
     /// Number of cells that are fields.
     fields: usize,
@@ -91,6 +95,9 @@ impl DerivedCellData {
 
         cell.sum += digest;
         self.digest += digest;
+        if key.as_str().starts_with(ReservedPrefix::Files.as_str()) {
+            self.files_digest += digest;
+        }
         self.bytes = self.bytes + bytes_more - bytes_less;
         match (was_empty, cell.is_empty()) {
             (true, false) => {
@@ -117,8 +124,10 @@ impl DerivedCellData {
     /// Adds the digests, sizes and indexes of another set of cells.
     fn append(&mut self, mut other: DerivedCellData) {
         other.index.settle();
-        let DerivedCellData { digest, bytes, fields, baselines, lease_index, index, writers } = other;
+        let DerivedCellData { digest, files_digest, bytes, fields, baselines, lease_index, index, writers } =
+            other;
         self.digest += digest;
+        self.files_digest += files_digest;
         self.bytes += bytes;
         self.fields += fields;
         self.baselines.extend(baselines);
@@ -174,6 +183,10 @@ impl CellStore {
         self.derived.digest + self.pending_removals.digest()
     }
 
+    pub(crate) fn files_digest(&self) -> Digest {
+        self.derived.files_digest
+    }
+
     /// Estimated memory of all cells and pending removals.
     pub(crate) fn bytes(&self) -> usize {
         self.derived.bytes + self.pending_removals.bytes()
@@ -181,13 +194,29 @@ impl CellStore {
 
     /// The counters' reset baselines without increments above them, each with its key and replica.
     pub(crate) fn baselines_without_run(&self) -> impl Iterator<Item = (&Key, ReplicaId, IncrementRun)> {
-        self.derived.baselines.iter().flat_map(move |key| {
-            let shares = self.cell(key).counter().into_iter().flat_map(|counter| counter.shares());
-            shares.filter_map(move |(replica, share)| match (share.run, share.baseline) {
-                (None, Some(baseline)) => Some((key, replica, baseline)),
-                _ => None,
-            })
+        self.derived.baselines.iter().flat_map(|key| self.baselines_of(key))
+    }
+
+    /// Like [`CellStore::baselines_without_run`], for one key.
+    pub(crate) fn baselines_of<'a>(
+        &'a self,
+        key: &'a Key,
+    ) -> impl Iterator<Item = (&'a Key, ReplicaId, IncrementRun)> {
+        let shares = self.cell(key).counter().into_iter().flat_map(|counter| counter.shares());
+        shares.filter_map(move |(replica, share)| match (share.run, share.baseline) {
+            (None, Some(baseline)) => Some((key, replica, baseline)),
+            _ => None,
         })
+    }
+
+    /// Up to `max` keys with such baselines. Each call continues where the last one has stopped, and starts
+    /// again after the last key.
+    pub(crate) fn next_keys_with_baselines(&mut self, max: usize) -> Vec<Key> {
+        let from = self.next_baseline.take().map_or(Bound::Unbounded, Bound::Included);
+        let mut keys = self.derived.baselines.range((from, Bound::Unbounded)).cloned();
+        let step = keys.by_ref().take(max).collect();
+        self.next_baseline = keys.next();
+        step
     }
 
     pub(crate) fn lease_index(&self) -> &LeaseIndex {
@@ -377,22 +406,13 @@ impl CellStore {
         self.dirty.mark_changed(key, was_dirty);
     }
 
-    /// Takes all changed keys, sorted, each with the parts of its cell.
-    pub(crate) fn take_changes(&mut self) -> Vec<(Key, Vec<Part>)> {
-        let keys = std::mem::take(&mut self.dirty).into_keys();
-        let mut changes = Vec::with_capacity(keys.len());
-        for key in keys {
-            let parts = match self.cells.get_mut(&key) {
-                Some(cell) => {
-                    cell.is_dirty = false;
-                    cell.to_parts()
-                }
-                // A key without parts makes the checkpoint delete the cell.
-                None => Vec::new(),
-            };
-            changes.push((key, parts));
-        }
-        changes
+    /// Takes the key that has changed first, with the parts of its cell.
+    pub(crate) fn take_change(&mut self) -> Option<(Key, Vec<Part>)> {
+        let key = self.dirty.pop()?;
+        // A key without parts makes the checkpoint delete the cell.
+        let Some(cell) = self.cells.get_mut(&key) else { return Some((key, Vec::new())) };
+        cell.is_dirty = false;
+        Some((key, cell.to_parts()))
     }
 
     /// Takes over the content of a checkpoint; the store must be empty.

@@ -47,8 +47,8 @@ pub struct Config {
     /// Maximum size of a slice of a state transfer in bytes. A slice contains at least one part of a cell.
     pub slice_bytes_max: usize,
     /// Number of log entries between two checkpoints.
-    /// A higher number makes commits cheaper and the start slower.
-    pub checkpoint_rows: u64,
+    /// A higher number makes commits cheaper and the start slower. With `None` it grows with the state.
+    pub checkpoint_rows: Option<u64>,
 }
 
 impl Default for Config {
@@ -66,7 +66,7 @@ impl Default for Config {
             peer_backoff: Duration::from_secs(5),
             log_bytes_max: 32 * 1024 * 1024,
             slice_bytes_max: CHUNK_BYTES_MAX,
-            checkpoint_rows: 4_096,
+            checkpoint_rows: None,
         }
     }
 }

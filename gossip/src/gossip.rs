@@ -47,6 +47,10 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+/// Entries that one round drops from the log. A returning member can make the whole log needless at once, and
+/// freeing that would block the node.
+const ROUND_CUT_ENTRIES_MAX: usize = 32_768;
+
 /// The replica of one node, and its protocol with other replicas. See the crate documentation.
 ///
 /// Each component owns its state and calls no other component. This type passes inputs to the components, and
@@ -174,6 +178,7 @@ impl Core for Gossip {
             self.barriers.next_deadline(),
             self.state.next_backoff_end(),
             self.lease_reports.next_deadline(),
+            self.checkpoints.next_deadline(),
             expiry::next_deadline(&self.cx, &self.state),
         ];
         Moment::earliest(&deadlines)
@@ -296,7 +301,7 @@ impl Gossip {
             }
             Input::PersistFailed { batch, why } => self.on_persist_failed(batch, &why),
             Input::RequestCheckpoint => {
-                state.cut_log(cx.config().log_bytes_max);
+                state.cut_log(cx.config().log_bytes_max, usize::MAX);
                 self.checkpoints.request();
             }
             Input::Checkpointed => self.checkpoints.on_written(),
@@ -465,6 +470,7 @@ impl Gossip {
         self.retry_refused_bundles();
         let Gossip { cx, state, commits, .. } = self;
         commits.expire_waits(cx, state);
+        self.checkpoints.continue_copying(cx, state.replica_mut());
 
         if !self.anti_entropy.is_closing_gap(cx.now()) {
             self.held.drop_timed_out(cx.now());
@@ -488,7 +494,7 @@ impl Gossip {
 
         let Gossip { cx, state, commits, .. } = self;
         commits.request_connections(cx, state);
-        state.cut_log(cx.config().log_bytes_max);
+        state.cut_log(cx.config().log_bytes_max, ROUND_CUT_ENTRIES_MAX);
 
         let transferred_cells = self.anti_entropy.transfer_progress().map(|progress| progress.cells);
         self.differences.check_progress(cx, state, transferred_cells);

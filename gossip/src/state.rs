@@ -587,9 +587,17 @@ impl State {
 /// Retention of log entries and of reset baselines.
 impl State {
     /// Drops log entries that every member covers, and the oldest ones beyond the size limit.
-    pub(crate) fn cut_log(&mut self, bytes_max: usize) {
+    /// Of the entries that all members have, about `entries_max` are dropped at most.
+    pub(crate) fn cut_log(&mut self, bytes_max: usize, entries_max: usize) {
         let covered = self.log_position_covered_by_all();
-        self.replica.cut_log(covered);
+        let mut entries = 0;
+        let beyond_max =
+            self.replica.bundles_after(0).take_while(|(at, _)| *at <= covered).find(|(_, bundle)| {
+                entries += bundle.entries().len();
+                entries > entries_max
+            });
+        let end = beyond_max.map_or(covered, |(at, _)| at);
+        self.replica.cut_log(end);
         self.replica.cut_log_to(bytes_max);
         self.drop_reset_baselines();
     }

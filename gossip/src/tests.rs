@@ -2,6 +2,7 @@
 
 mod barrier;
 mod catch_up;
+mod checkpoints;
 mod cost;
 mod cut_logs;
 mod damage;

@@ -30,6 +30,7 @@ pub(super) struct Log {
     bytes: usize,
     /// See [`Replica::logged`]. A row without entries counts as one.
     logged: u64,
+    logged_bytes: u64,
 }
 
 /// Reading and truncating the log.
@@ -65,6 +66,11 @@ impl Replica {
     /// started.
     pub fn logged(&self) -> u64 {
         self.log.logged
+    }
+
+    /// Estimated memory of the entries that [`Replica::logged`] counts.
+    pub fn logged_bytes(&self) -> u64 {
+        self.log.logged_bytes
     }
 
     /// The log entries after a position, in order, each with the position of its row.
@@ -132,6 +138,7 @@ impl Log {
     pub(super) fn push(&mut self, bundle: Arc<Bundle>) {
         self.last += 1;
         self.logged += bundle.entries().len() as u64;
+        self.logged_bytes += bundle.memory_bytes() as u64;
         self.insert(self.last, bundle);
     }
 

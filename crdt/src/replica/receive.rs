@@ -148,6 +148,8 @@ impl Replica {
     /// dropped. `is_over` must ensure that the local *clock* covers everything that the replica ever wrote,
     /// and that the replica can't continue a run of increments that was reset, because it has seen the resets
     /// or is gone. Both conditions are necessary (`verify/model` finds a counterexample without either).
+    ///
+    /// One call checks a few thousand counters, and the next call continues with the others.
     pub fn drop_reset_baselines(&mut self, is_over: impl Fn(ReplicaId) -> bool) -> usize {
         self.cells.drop_reset_baselines(is_over)
     }

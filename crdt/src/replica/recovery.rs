@@ -18,8 +18,14 @@ impl Replica {
 
     /// The changes since the last checkpoint, as of the last commit.
     pub fn checkpoint(&mut self) -> Checkpoint {
-        let cells = self.cells.take_changes();
+        let mut cells = Vec::from_iter(std::iter::from_fn(|| self.take_changed_cell()));
+        cells.sort_unstable_by(|(one, _), (other, _)| one.cmp(other));
         self.checkpoint_with(cells)
+    }
+
+    /// Takes one changed cell ahead of [`Replica::checkpoint`], which then lacks it unless it changes again.
+    pub fn take_changed_cell(&mut self) -> Option<(Key, Vec<Part>)> {
+        self.cells.take_change()
     }
 
     /// A checkpoint with all cells, for a new store.

@@ -121,7 +121,7 @@ impl Replica {
     }
 
     /// The keys of the cells that have or recently had these ids, and whether every id was found.
-    /// Scans all cells.
+    /// Scans the cells until it has found them all.
     pub fn keys_of(&self, ids: &BTreeSet<CellId>) -> (BTreeSet<Key>, bool) {
         let mut found: BTreeMap<CellId, &Key> = BTreeMap::new();
         // A cell may have changed since the peer learned its id.
@@ -131,6 +131,9 @@ impl Replica {
             }
         }
         for (key, cell) in self.cells.range(..) {
+            if found.len() == ids.len() {
+                break;
+            }
             if let Some(id) = id_of(cell.sum)
                 && ids.contains(&id)
             {

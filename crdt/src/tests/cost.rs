@@ -111,3 +111,29 @@ fn a_small_read_or_write_of_a_set_with_hidden_elements_copies_none_of_them() {
     let [few, many] = [200, 2_000].map(cost);
     assert!(many <= 2 * few, "{few} bytes among 200 elements, and {many} among 2,000");
 }
+
+#[test]
+fn the_baselines_of_many_deleted_counters_are_dropped_in_steps() {
+    let mut replica = Replica::new(replica_id(1));
+    write(&mut replica, (0..5_000).map(|n| increment(&format!("c{n}"), 1)));
+    write(&mut replica, (0..5_000).map(|n| delete(&format!("c{n}"), None)));
+    assert_eq!(replica.drop_reset_baselines(|_| false), 0);
+    assert_eq!([(); 3].map(|()| replica.drop_reset_baselines(|_| true)), [904, 4_096, 0]);
+    assert_eq!(replica.state_bytes(), 0);
+}
+
+#[test]
+fn reserved_keys_are_counted_and_digested_without_a_scan() {
+    let mut replica = Replica::new(replica_id(1));
+    write(&mut replica, [set("_files/a/1", "v"), with_lease(TTL, set("_services/b", "v"))].into_iter());
+    let files = replica.files_digest();
+    write(&mut replica, [set("own", "v")].into_iter());
+    expire(&mut replica);
+    let mut restarted = Replica::new(replica_id(2));
+    restarted.recover_checkpoint(replica.checkpoint());
+    for replica in [&replica, &restarted] {
+        assert_eq!((replica.unreserved_len(), replica.files_digest()), (1, files));
+    }
+    write(&mut replica, [set("_files/a/1", "w")].into_iter());
+    assert_ne!(replica.files_digest(), files);
+}

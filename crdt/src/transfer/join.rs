@@ -29,6 +29,9 @@ use chinwag_base::limits::PENDING_REMOVALS_MAX;
 use chinwag_base::{Key, ReplicaId};
 use std::collections::{BTreeMap, BTreeSet};
 
+/// Deleted counters that one call checks: about ten milliseconds. There may be millions of them.
+const BASELINE_STEP_KEYS_MAX: usize = 4_096;
+
 /// Receiving a state transfer. `ours` is the clock of this replica, `theirs` the one that all senders cover.
 impl CellStore {
     /// Applies the pending removals and counter reset baselines of a transfer's context.
@@ -178,9 +181,11 @@ impl CellStore {
     }
 
     /// Drops the counter reset baselines that have no run of increments and whose replica satisfies
-    /// `is_over`. Returns the number of baselines dropped.
+    /// `is_over`, in the next [`BASELINE_STEP_KEYS_MAX`] keys that have any. Returns the number dropped.
     pub(crate) fn drop_reset_baselines(&mut self, is_over: impl Fn(ReplicaId) -> bool) -> usize {
-        let over = self.baselines_without_run().filter(|(_, replica, _)| is_over(*replica));
+        let keys = self.next_keys_with_baselines(BASELINE_STEP_KEYS_MAX);
+        let over =
+            keys.iter().flat_map(|key| self.baselines_of(key)).filter(|(_, replica, _)| is_over(*replica));
         // This returns no changes, so it leaves out the cells whose leases have one to report.
         let over = over.filter(|(key, ..)| self.lease_index().has_current_marks(self.cell(key)));
         let over: Vec<(Key, ReplicaId)> = over.map(|(key, replica, _)| (key.clone(), replica)).collect();

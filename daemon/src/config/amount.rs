@@ -42,8 +42,8 @@ pub(super) fn deserialize_optional_bytes<'de, D: Deserializer<'de>>(d: D) -> Res
     bytes(&number_or_string(d)?).map(Some).map_err(D::Error::custom)
 }
 
-pub(super) fn deserialize_checkpoint_every<'de, D: Deserializer<'de>>(d: D) -> Result<u64, D::Error> {
-    checkpoint_every(&number_or_string(d)?).map_err(D::Error::custom)
+pub(super) fn deserialize_checkpoint_every<'de, D: Deserializer<'de>>(d: D) -> Result<Option<u64>, D::Error> {
+    checkpoint_every(&number_or_string(d)?).map(Some).map_err(D::Error::custom)
 }
 
 /// Writes a size exactly, in the largest binary unit that divides it.

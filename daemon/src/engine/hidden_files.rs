@@ -18,7 +18,7 @@ struct Inner {
     dir: PathBuf,
     joined_at: WallTime,
     membership: Membership,
-    /// The last result, and the digest of its replica. A scan for each get would be slow with many files.
+    /// The last result, and the digest of its files. A scan for each get would be slow with many files.
     cached: Option<(Digest, Arc<HiddenVersions>)>,
 }
 
@@ -60,8 +60,9 @@ impl HiddenFiles {
     pub(crate) fn versions(&self, node: &Node) -> Arc<HiddenVersions> {
         let mut inner = lock(&self.0);
         let replica = node.gossip().replica();
-        if let Some((digest, versions)) = &inner.cached
-            && *digest == replica.digest()
+        let digest = replica.files_digest();
+        if let Some((cached_digest, versions)) = &inner.cached
+            && *cached_digest == digest
         {
             return versions.clone();
         }
@@ -70,7 +71,7 @@ impl HiddenFiles {
             Membership::Joining => FirstSync::of(node).hidden_versions(replica, inner.joined_at),
             Membership::Joined(first_sync) => first_sync.hidden_versions(replica, inner.joined_at),
         });
-        inner.cached = Some((replica.digest(), versions.clone()));
+        inner.cached = Some((digest, versions.clone()));
         versions
     }
 }

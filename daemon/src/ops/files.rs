@@ -13,6 +13,7 @@ mod pipeline;
 mod put;
 mod reception;
 mod room;
+pub(super) mod scan;
 mod spool;
 
 pub(crate) use adopt::{adopt, delete_unindexed, unnamed_bytes};
@@ -21,6 +22,7 @@ pub(crate) use collection::delayed_collection;
 pub(crate) use download::Download;
 pub(crate) use put::Put;
 pub(crate) use reception::count_owned_chunks;
+pub(crate) use scan::named_files;
 
 use crate::engine::{Engine, State};
 use crate::ops::keys::key::parse_pattern;
@@ -54,17 +56,25 @@ pub(crate) async fn list(state: &State, query: FilesQuery) -> Result<Files, Fail
     let pattern = parse_pattern(query.pattern.as_deref().map(normalize_name).as_deref())?;
     let removed = query.removed;
     let hidden = engine.hidden_files();
-    let listed = engine.query(move |node, names, _| {
+    let prefix = pattern.prefix().to_owned();
+    let visit = move |listed: &mut Files, node: &Node, names: &Names, found: &[FileName]| {
         let replica = reader::read(node, names, Scope::Files)?;
-        let mut found = files::list_with_prefix(replica, pattern.prefix(), removed);
-        found.retain(|file| pattern.matches(file.name.as_str()));
+        let versions_of = if removed { files::removed_versions } else { files::versions };
+        let matching = found.iter().filter(|name| pattern.matches(name.as_str()));
+        let mut versions = Vec::from_iter(matching.flat_map(|name| versions_of(replica, name)));
         if removed {
             let hidden = hidden.versions(node);
-            found.retain(|file| !hidden.has_version(file.pin));
+            versions.retain(|file| !hidden.has_version(file.pin));
         }
-        Ok::<_, Failure>(describe(found, node, names))
-    });
-    let mut listed = listed.await??;
+        let Files { files, offline } = describe(versions, node, names);
+        listed.files.extend(files);
+        listed.offline = offline;
+        Ok(())
+    };
+    let empty = Files { files: Vec::new(), offline: Vec::new() };
+    let mut listed = scan::names(&engine, &prefix, empty, visit).await?;
+    // The keys have another order, because `a.txt/` sorts before `a/`.
+    listed.files.sort_by(|one, other| one.name.cmp(&other.name));
     if query.copies {
         copies::count(state, &mut listed.files, copies::TIMEOUT).await;
     }

@@ -6,11 +6,10 @@ mod incoming;
 use crate::engine::{Command, Engine, State};
 use crate::events::LogEvent;
 use crate::ops::dht::room::room_of;
-use crate::ops::files::count_owned_chunks;
+use crate::ops::files::{count_owned_chunks, named_files};
 use chinwag_api::{Failure, Room};
 use chinwag_dht::{Input, Reception};
 use chinwag_node::Node;
-use chinwag_node::files;
 use chinwag_os::clock;
 use futures::{StreamExt as _, stream};
 use incoming::IncomingFiles;
@@ -43,7 +42,7 @@ async fn update(
 ) -> Result<Option<Reception>, Failure> {
     incoming_files.on_chunks(clock::now(), engine.take_received_chunks());
     if incoming_files.lacks_names() {
-        incoming_files.learn_names(engine.query(|node, _, _| files::list(node.gossip().replica())).await?);
+        incoming_files.learn_names(named_files(engine).await?);
     }
     let mut counts = stream::iter(incoming_files.due_for_count())
         .map(|file| async move { (count_owned_chunks(state, &file).await.ok(), file) })

@@ -4,14 +4,34 @@
 //! that have changed (see the [terms](crate#terms)), so that a start needn't replay the rows before it. For
 //! example, after 4,096 writes to one key, the checkpoint stores one cell.
 //!
+//! A checkpoint rewrites a page of the database for each changed key, and with random keys soon all pages. So
+//! the log first grows to half the size of the state. A bulk load then writes the state about twice, instead of
+//! once for every few thousand keys.
+//!
+//! Copying so many cells at once would block the node, so each tick copies a part. A cell that changes again
+//! is copied again. The checkpoint is that of the moment at which no changed cell is left.
+//!
 //! A checkpoint also stores the replica's [`Loss`], which says whether it is recovering from a damaged disk.
 //! So a change of the loss starts a checkpoint too.
 
 use crate::context::Context;
 use crate::{Event, Output};
 use chinwag_base::{Key, Moment};
-use chinwag_crdt::{Checkpoint, Loss, Replica};
+use chinwag_crdt::{Checkpoint, Loss, Part, Replica};
+use std::collections::BTreeMap;
 use std::time::Duration;
+
+/// The fewest entries between two checkpoints of small values, unless `checkpoint_rows` is set.
+const ENTRIES_MIN: u64 = 4_096;
+/// The size of the log since the last checkpoint at which the next one is due, whatever the size of the state.
+/// A start after a crash holds these entries in memory, and replays them in about half a second.
+const LOG_BYTES_MAX: u64 = 32 * 1024 * 1024;
+
+/// The parts of cells that one step copies: about ten milliseconds, and twice the entries of a full commit.
+pub(crate) const STEP_PARTS_MAX: usize = 8_192;
+const STEP_INTERVAL: Duration = Duration::from_millis(1);
+/// The step that copies all remaining cells, if writes keep changing more than the steps copy.
+const STEPS_MAX: usize = 256;
 
 /// Delay before a failed checkpoint is retried. A full disk usually stays full for a while, and small writes
 /// that would still fit must not queue behind the checkpoint.
@@ -24,23 +44,64 @@ const RETRY_DELAY: Duration = Duration::from_secs(10);
 /// state transfer has no such bound, so it postpones nothing.
 const CATCH_UP_FACTOR: u64 = 8;
 /// How long checkpoints stay rarer after such a fetch. Its last writes must still reach the disk and the
-/// clients that wait for them, and copying the changed cells would block the node meanwhile.
+/// clients that wait for them, and copying the changed cells would delay them.
 const CATCH_UP_GRACE: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
 pub(crate) struct Checkpoints {
     /// [`Replica::logged`] as of the last checkpoint passed to the disk.
     logged: u64,
+    /// [`Replica::logged_bytes`] as of the last durable checkpoint.
+    logged_bytes: u64,
     /// Earliest time of the next scheduled checkpoint.
     from: Moment,
     /// Until this time, [`CATCH_UP_FACTOR`] applies.
     rarer_until: Moment,
     /// Whether a checkpoint was requested regardless of the schedule.
     is_requested: bool,
-    /// The keys of the cells, and the loss, in the checkpoint that is being written.
-    writing: Option<(Vec<Key>, Loss)>,
+    phase: Phase,
     /// The loss in the last durable checkpoint.
     stored_loss: Loss,
+}
+
+#[derive(Debug, Default)]
+enum Phase {
+    #[default]
+    Idle,
+    Copying(CopiedCells),
+    /// The disk has the checkpoint with the cells of these keys.
+    Writing {
+        keys: Vec<Key>,
+        loss: Loss,
+        logged_bytes: u64,
+    },
+}
+
+#[derive(Debug, Default)]
+struct CopiedCells {
+    cells: BTreeMap<Key, Vec<Part>>,
+    /// The keys of `cells`, for the case that the checkpoint fails.
+    keys: Vec<Key>,
+    steps: usize,
+    next_step: Moment,
+}
+
+impl CopiedCells {
+    /// Copies further changed cells. Returns whether that were all.
+    fn step(&mut self, now: Moment, replica: &mut Replica) -> bool {
+        self.steps += 1;
+        self.next_step = now + STEP_INTERVAL;
+        let mut copied_parts = 0;
+        while (copied_parts < STEP_PARTS_MAX || self.steps == STEPS_MAX)
+            && let Some((key, parts)) = replica.take_changed_cell()
+        {
+            copied_parts += parts.len().max(1);
+            if self.cells.insert(key.clone(), parts).is_none() {
+                self.keys.push(key);
+            }
+        }
+        replica.changed_cells() == 0
+    }
 }
 
 impl Checkpoints {
@@ -48,10 +109,11 @@ impl Checkpoints {
         let stored_loss = stored.loss.clone();
         Checkpoints {
             logged: 0,
+            logged_bytes: 0,
             from: now,
             rarer_until: now,
             is_requested: false,
-            writing: None,
+            phase: Phase::Idle,
             stored_loss,
         }
     }
@@ -60,53 +122,81 @@ impl Checkpoints {
         self.is_requested = true;
     }
 
-    /// Whether no checkpoint is requested or being written.
+    /// Whether no checkpoint is requested or in progress.
     pub(crate) fn are_done(&self) -> bool {
-        !self.is_requested && self.writing.is_none()
+        !self.is_requested && matches!(self.phase, Phase::Idle)
     }
 
-    /// Starts a checkpoint on request, after a change of the loss, or once `checkpoint_rows` entries were
-    /// logged or cells changed. It takes [`CATCH_UP_FACTOR`] times as many while the node `is_fetching_log`,
-    /// and shortly afterwards.
+    pub(crate) fn next_deadline(&self) -> Option<Moment> {
+        if let Phase::Copying(copied) = &self.phase { Some(copied.next_step) } else { None }
+    }
+
+    /// Starts a checkpoint if one is requested or [due](Checkpoints::is_due). A request also continues one.
     pub(crate) fn write_due(&mut self, cx: &mut Context, replica: &mut Replica, is_fetching_log: bool) {
         if is_fetching_log {
             self.rarer_until = cx.now() + CATCH_UP_GRACE;
         }
-        if self.writing.is_some() {
-            return;
-        }
-
-        let is_requested = std::mem::take(&mut self.is_requested);
-        let logged = replica.logged() - self.logged;
-        let has_new_loss = *replica.loss() != self.stored_loss;
-        if logged == 0 && !has_new_loss {
-            // One checkpoint for each position of the log is enough.
-            return;
-        }
-
-        let changes = logged.max(replica.changed_cells() as u64);
-        let factor = if cx.now() < self.rarer_until { CATCH_UP_FACTOR } else { 1 };
-        let is_due = has_new_loss || changes / factor >= cx.config().checkpoint_rows;
-        let has_just_failed = cx.now() < self.from;
-        if is_requested || (is_due && !has_just_failed) {
-            let checkpoint = Box::new(replica.checkpoint());
-            let keys = checkpoint.cells.iter().map(|(key, _)| key.clone()).collect();
-            self.writing = Some((keys, checkpoint.loss.clone()));
-            self.logged = replica.logged();
-            cx.output(Output::Checkpoint { checkpoint, cut: replica.log_floor() });
+        match self.phase {
+            Phase::Writing { .. } => {}
+            Phase::Copying(_) if std::mem::take(&mut self.is_requested) => self.continue_copying(cx, replica),
+            Phase::Copying(_) => {}
+            Phase::Idle => {
+                let is_requested = std::mem::take(&mut self.is_requested);
+                let has_new_loss = *replica.loss() != self.stored_loss;
+                // One checkpoint for each position of the log is enough.
+                let has_news = replica.logged() > self.logged || has_new_loss;
+                let has_just_failed = cx.now() < self.from;
+                if has_news
+                    && (is_requested || (!has_just_failed && (has_new_loss || self.is_due(cx, replica))))
+                {
+                    self.phase = Phase::Copying(CopiedCells::default());
+                    self.continue_copying(cx, replica);
+                }
+            }
         }
     }
 
+    /// Whether enough entries were logged or cells changed. It takes [`CATCH_UP_FACTOR`] times as many while
+    /// the node fetches a log, and shortly afterwards.
+    fn is_due(&self, cx: &Context, replica: &Replica) -> bool {
+        let factor = if cx.now() < self.rarer_until { CATCH_UP_FACTOR } else { 1 };
+        let changes = (replica.logged() - self.logged).max(replica.changed_cells() as u64) / factor;
+        if let Some(rows) = cx.config().checkpoint_rows {
+            return changes >= rows;
+        }
+        let bytes = replica.logged_bytes() - self.logged_bytes;
+        // A state transfer brings its cells in the order of their keys, so they share pages.
+        let is_worthwhile = bytes >= replica.state_bytes() as u64 / 2 || replica.session().is_some();
+        bytes >= LOG_BYTES_MAX || (changes >= ENTRIES_MIN && is_worthwhile)
+    }
+
+    /// Copies the next cells of a checkpoint in progress, and passes it to the disk if it is complete.
+    pub(crate) fn continue_copying(&mut self, cx: &mut Context, replica: &mut Replica) {
+        let Phase::Copying(copied) = &mut self.phase else { return };
+        if !copied.step(cx.now(), replica) {
+            return;
+        }
+        let CopiedCells { cells, keys, .. } = std::mem::take(copied);
+        let checkpoint = Box::new(replica.checkpoint().with(Vec::from_iter(cells)));
+        self.phase =
+            Phase::Writing { keys, loss: checkpoint.loss.clone(), logged_bytes: replica.logged_bytes() };
+        self.logged = replica.logged();
+        cx.output(Output::Checkpoint { checkpoint, cut: replica.log_floor() });
+    }
+
     pub(crate) fn on_written(&mut self) {
-        if let Some((_, loss)) = self.writing.take() {
-            self.stored_loss = loss;
+        if let Phase::Writing { loss, logged_bytes, .. } = &self.phase {
+            self.stored_loss = loss.clone();
+            self.logged_bytes = *logged_bytes;
+            self.phase = Phase::Idle;
         }
     }
 
     pub(crate) fn on_write_failed(&mut self, cx: &mut Context, replica: &mut Replica, why: String) {
-        let (keys, _) = self.writing.take().unwrap_or_default();
+        let Phase::Writing { keys, .. } = &mut self.phase else { return };
         cx.event(Event::CheckpointFailed { cells: keys.len(), why });
-        replica.checkpoint_failed(keys);
+        replica.checkpoint_failed(std::mem::take(keys));
+        self.phase = Phase::Idle;
         self.from = cx.now() + RETRY_DELAY;
     }
 }

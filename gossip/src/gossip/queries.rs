@@ -236,6 +236,11 @@ impl Gossip {
         self.checkpoints.are_done()
     }
 
+    /// Whether a checkpoint needs further ticks or requests before it goes to the disk.
+    pub fn is_copying_checkpoint(&self) -> bool {
+        self.checkpoints.next_deadline().is_some()
+    }
+
     /// Members for which log entries are kept, because these members aren't known to have every logged entry.
     pub fn log_waits_for(&self) -> Vec<NodeId> {
         self.state.log_waits_for()

@@ -56,7 +56,7 @@ fn a_catch_up_counts_writes_as_sent_even_if_a_third_member_delivered_them() {
 
 /// Lets node 1 fetch 3,500 missed keys. Returns how many of them its first checkpoint has.
 fn keys_in_first_checkpoint(checkpoint_rows: u64) -> usize {
-    let mut world = World::with(2, 1, Config { checkpoint_rows, ..Config::default() });
+    let mut world = World::with(2, 1, Config { checkpoint_rows: Some(checkpoint_rows), ..Config::default() });
     for n in 0..3_500 {
         world.write(0, vec![set(&format!("k{n}"), "v")]);
     }

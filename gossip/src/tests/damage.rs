@@ -127,7 +127,7 @@ fn two_members_with_a_damaged_cell_each_become_complete_and_agree() {
 #[test]
 fn a_newcomer_syncs_with_a_single_member_with_a_damaged_cell() {
     let mut world = World::unconnected(1, 1);
-    world.config.checkpoint_rows = 64;
+    world.config.checkpoint_rows = Some(64);
     world.crash(0);
     world.start(0);
     for i in 0..200 {
@@ -174,7 +174,7 @@ fn earlier_writes_of_a_member_survive_its_eviction() {
 #[test]
 fn checkpoints_back_off_on_a_full_disk() {
     let mut world = World::unconnected(1, 1);
-    world.config.checkpoint_rows = 64;
+    world.config.checkpoint_rows = Some(64);
     world.crash(0);
     world.start(0);
     for i in 0..70 {

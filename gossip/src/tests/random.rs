@@ -115,7 +115,7 @@ fn random_world(rng: &mut ChaCha8Rng, seed: u64) -> World {
         // The configuration takes effect at a node's start, so restart all nodes.
         world.config.log_bytes_max = [0, 700, 5_000][rng.random_range(0..3)];
         world.config.slice_bytes_max = [1, 300, 2_000][rng.random_range(0..3)];
-        world.config.checkpoint_rows = [1, 7, 50][rng.random_range(0..3)];
+        world.config.checkpoint_rows = Some([1, 7, 50][rng.random_range(0..3)]);
         for node in 0..nodes {
             world.crash(node);
             world.start(node);

@@ -13,7 +13,7 @@ pub(super) fn with_short_log(nodes: usize, seed: u64, slice_bytes: usize) -> Wor
     let mut world = World::unconnected(nodes, seed);
     world.config.log_bytes_max = 1_000;
     world.config.slice_bytes_max = slice_bytes;
-    world.config.checkpoint_rows = 64;
+    world.config.checkpoint_rows = Some(64);
     for node in 0..nodes {
         world.crash(node);
         world.start(node);
@@ -356,7 +356,7 @@ fn a_long_absent_member_keeps_its_writes_and_does_not_revive_deleted_values() {
 fn deleted_keys_leave_nothing_in_memory_or_on_disk() {
     for nodes in [1, 3] {
         let mut world = World::new(nodes, 11);
-        world.config.checkpoint_rows = 200;
+        world.config.checkpoint_rows = Some(200);
         world.config.log_bytes_max = 20_000;
         for node in 0..nodes {
             world.crash(node);

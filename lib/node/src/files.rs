@@ -52,24 +52,39 @@ pub fn list(replica: &Replica) -> Vec<FileVersion> {
     named(replica, PREFIX)
 }
 
-/// Like [`list`] or [`list_removed`], but reads only the names that start with `prefix`.
-pub fn list_with_prefix(replica: &Replica, prefix: &str, is_removed: bool) -> Vec<FileVersion> {
+/// The next names that start with `prefix`, whether their versions are named, removed or expired. Reads about
+/// `keys_max` keys after the position `after`, which is empty at first. Also returns the next position, if any.
+pub fn names_after(
+    replica: &Replica,
+    prefix: &str,
+    after: &str,
+    keys_max: usize,
+) -> (Vec<FileName>, Option<String>) {
     let prefix = format!("{PREFIX}{prefix}");
-    if is_removed { removed(replica, &prefix) } else { named(replica, &prefix) }
+    let mut names = Vec::new();
+    let mut previous: Option<Key> = None;
+    for (read, key) in replica.keys_after(&prefix, after).enumerate() {
+        let name = name_in(&key);
+        let is_same_name = name.is_some() && name.as_ref() == names.last();
+        if !is_same_name {
+            if let Some(previous) = previous.filter(|_| read >= keys_max) {
+                return (names, Some(previous.as_str().to_owned()));
+            }
+            names.extend(name);
+        }
+        previous = Some(key);
+    }
+    (names, None)
 }
 
-/// The puts of all named and removed versions whose names start with `prefix`, and the last removal of each
-/// name that has no file now. Other removals can't be told from the replacement by a put.
-pub fn writes_with_prefix(replica: &Replica, prefix: &str) -> Vec<FileWrite> {
-    let prefix = format!("{PREFIX}{prefix}");
-    let mut all = Vec::from_iter(StoredVersion::shown(replica, &prefix));
-    all.sort_by(StoredVersion::cmp_for_listing);
-    let mut writes = Vec::new();
-    for versions in all.chunk_by(|one, other| one.name() == other.name()) {
-        writes.extend(versions.iter().rev().map(StoredVersion::put));
-        if versions.iter().all(StoredVersion::is_removed) {
-            writes.push(versions[0].last_write());
-        }
+/// The puts of all named and removed versions of this name, and its last removal if it has no file now. Other
+/// removals can't be told from the replacement by a put.
+pub fn writes(replica: &Replica, name: &FileName) -> Vec<FileWrite> {
+    let mut versions = Vec::from_iter(StoredVersion::shown(replica, &prefix_of(name)));
+    versions.sort_by(StoredVersion::cmp_for_listing);
+    let mut writes = Vec::from_iter(versions.iter().rev().map(StoredVersion::put));
+    if versions.iter().all(StoredVersion::is_removed) {
+        writes.extend(versions.first().map(StoredVersion::last_write));
     }
     writes
 }

@@ -202,8 +202,8 @@ pub struct StatePlan {
     pub log_bytes: usize,
     /// Size of a slice (one reply) of a state transfer, in bytes.
     pub slice_bytes: usize,
-    /// Number of log rows between two checkpoints.
-    pub checkpoint_rows: u64,
+    /// Number of log rows between two checkpoints; by default it grows with the state.
+    pub checkpoint_rows: Option<u64>,
     /// Number of peers to which a writer pushes directly; with more peers, writes travel along the rings.
     pub push_peers: usize,
 }

@@ -238,7 +238,7 @@ fn draw_state(seed: u64) -> StatePlan {
     if !rng.random_bool(0.33) {
         plan.log_bytes = [500, 2_000, 10_000][rng.random_range(0..3)];
         plan.slice_bytes = [300, 2_000, 64 * 1024][rng.random_range(0..3)];
-        plan.checkpoint_rows = [1, 10, 100][rng.random_range(0..3)];
+        plan.checkpoint_rows = Some([1, 10, 100][rng.random_range(0..3)]);
     }
     if rng.random_bool(0.33) {
         plan.push_peers = rng.random_range(0..4);

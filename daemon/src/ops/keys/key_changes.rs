@@ -7,13 +7,14 @@ use super::key::{is_listed, parse_pattern};
 use super::past::current_writes;
 use super::reader::{self, Scope};
 use crate::engine::{Engine, State};
+use crate::ops::files::scan;
 use crate::ops::members::member_name::resolve_with_former;
 use crate::roster::Names;
 use chinwag_api::cell::CELLS_PAGE_BYTES_MAX;
 use chinwag_api::past::CHANGES_MAX;
 use chinwag_api::{Failure, FileChange, KeyChange, KeyChanges, KeyChangesQuery, Pattern};
 use chinwag_base::limits::{PAST_VALUES_MAX, QUERY_STEP_VALUES_MAX};
-use chinwag_base::{Key, NodeId, WallTime};
+use chinwag_base::{FileName, Key, NodeId, WallTime};
 use chinwag_crdt::{Hlc, KeyContent};
 use chinwag_node::Node;
 use chinwag_node::files::{self, FileWrite};
@@ -128,23 +129,21 @@ async fn scan_current_values(
     Ok(selection)
 }
 
-async fn scan_files(
-    engine: &Engine,
-    pattern: Pattern,
-    mut selection: Selection,
-) -> Result<Selection, Failure> {
+async fn scan_files(engine: &Engine, pattern: Pattern, selection: Selection) -> Result<Selection, Failure> {
     let hidden = engine.hidden_files();
-    let scan = move |node: &Node, names: &Names, _| {
+    let prefix = pattern.prefix().to_owned();
+    let visit = move |selection: &mut Selection, node: &Node, names: &Names, found: &[FileName]| {
         let replica = reader::read(node, names, Scope::Keys(&pattern))?;
         let hidden = hidden.versions(node);
-        for write in files::writes_with_prefix(replica, pattern.prefix()) {
-            if pattern.matches(write.file.name.as_str()) && !hidden.has_version(write.file.pin) {
+        let matching = found.iter().filter(|name| pattern.matches(name.as_str()));
+        for write in matching.flat_map(|name| files::writes(replica, name)) {
+            if !hidden.has_version(write.file.pin) {
                 selection.add_file(write, names);
             }
         }
-        Ok(selection)
+        Ok(())
     };
-    engine.query(scan).await?
+    scan::names(engine, &prefix, selection, visit).await
 }
 
 /// Returns the arrival of a late write, given its writer and its time.

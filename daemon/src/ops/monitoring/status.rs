@@ -3,6 +3,7 @@
 use crate::engine::authorizer::format_eviction;
 use crate::engine::problem::ProblemKind;
 use crate::engine::{Engine, State, awaited};
+use crate::ops::files::named_files;
 use crate::ops::keys::reader;
 use crate::ops::members::{isolation_problem, namesakes};
 use crate::ops::overlay;
@@ -19,9 +20,8 @@ use chinwag_base::{Digest, MemberState, Moment, PROTOCOL_VERSION};
 use chinwag_dht::Reception;
 use chinwag_net::nat::NatReport;
 use chinwag_net::transport::admission::Admission;
-use chinwag_node::{Node, files};
+use chinwag_node::Node;
 use chinwag_store::Request;
-use std::cell::LazyCell;
 
 /// Returns the versions of the program and of its wire protocol.
 pub(crate) fn version() -> Version {
@@ -88,7 +88,7 @@ pub(crate) async fn status(state: &State) -> Result<Status, Failure> {
         only_here: stats.unreplicated_writes,
         behind: stats.missing_writes,
         transfer: stats.transfer,
-        receiving: engine.query(receiving).await?,
+        receiving: receiving(&engine).await?,
         metered: state.is_metered(),
         no_room: engine.query(crate::ops::dht::room::no_room).await?,
         gossip: Gossip {
@@ -229,16 +229,25 @@ fn offline_members(node: &Node, names: &Names, last_seen: &LastSeen, now: Moment
     all
 }
 
-fn receiving(node: &Node, names: &Names, now: Moment) -> Vec<Receiving> {
+async fn receiving(engine: &Engine) -> Result<Vec<Receiving>, Failure> {
+    let receptions = engine.query(|node, names, now| {
+        Vec::from_iter(
+            node.dht().receptions(now).map(|(member, reception)| (names.label(&member), reception)),
+        )
+    });
+    let receptions = receptions.await?;
     // Most of the time no member receives anything.
-    let named = LazyCell::new(|| files::list(reader::unchecked(node)));
+    if receptions.is_empty() {
+        return Ok(Vec::new());
+    }
+    let named = named_files(engine).await?;
     let describe = |(member, Reception { pin, bytes, of_bytes })| {
         let file = named.iter().find(|file| file.pin == pin)?.name.to_string();
-        Some(Receiving { member: names.label(&member), file, bytes, of_bytes })
+        Some(Receiving { member, file, bytes, of_bytes })
     };
-    let mut all: Vec<Receiving> = node.dht().receptions(now).filter_map(describe).collect();
+    let mut all: Vec<Receiving> = receptions.into_iter().filter_map(describe).collect();
     all.sort_by(|one, other| one.member.cmp(&other.member));
-    all
+    Ok(all)
 }
 
 fn dht_status(node: &Node) -> DhtStatus {

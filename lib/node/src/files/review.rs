@@ -2,7 +2,7 @@
 //!
 //! The DHT knows only that each chunk carries *pins*, one for each version of a file that contains it (see
 //! [`crate::files`]). Whether a version still exists is in the replicated keys. So about once a second, this
-//! file scans the keys under `_files/`, and passes the state of each pin to the DHT.
+//! file scans the keys under `_files/` if any of them has changed, and passes the state of each pin to the DHT.
 //!
 //! For example, the pin of `notes.txt` is *held* during its put and while the file has its name, and
 //! *removed* after `chinwag file rm`. Once its key is deleted, the local clock covers the pin but no key has
@@ -27,8 +27,11 @@ const PAUSE_PER_VERSION: Duration = Duration::from_micros(100);
 
 #[derive(Debug)]
 pub(crate) struct PinReview {
-    /// The digests of the replica's clock and cells at the last scan, and the state of the lost pins then.
-    scanned: Option<(Digest, Digest, PinState)>,
+    /// The digests of the replica's clock and files when the DHT last got the states, and the state of the lost
+    /// pins then.
+    passed: Option<(Digest, Digest, PinState)>,
+    /// The states of the pins that had a value at the last scan; `None` if a value was unreadable.
+    present: Option<BTreeMap<Dot, PinState>>,
     next_scan: Moment,
     /// The unfinished uploads at the last scan, by pin.
     uploads: BTreeMap<Dot, Key>,
@@ -42,7 +45,8 @@ pub(crate) struct PinReview {
 impl PinReview {
     pub(crate) fn new(decode: ManifestDecoder) -> Self {
         PinReview {
-            scanned: None,
+            passed: None,
+            present: None,
             next_scan: Moment::ZERO,
             uploads: BTreeMap::new(),
             lost: BTreeSet::new(),
@@ -118,24 +122,36 @@ impl PinReview {
 
     fn pass_states(&mut self, now: Moment, gossip: &Gossip, dht: &mut Dht) {
         let replica = gossip.replica();
-        let digests = Some((replica.clock_digest(), replica.digest(), state_of_lost_pins(replica.loss())));
-        if self.scanned == digests {
+        let digests =
+            Some((replica.clock_digest(), replica.files_digest(), state_of_lost_pins(replica.loss())));
+        if self.passed == digests {
             return;
         }
         let has_files = replica.stored_registers(PREFIX).next().is_some();
-        self.uploads.clear();
-        if has_files || dht.store().has_pins() {
-            self.scanned = digests;
-            if let Some(states) = self.scan(now, replica) {
-                dht.handle(now, chinwag_dht::Input::Pins(states));
-            }
+        if !has_files && !dht.store().has_pins() {
+            self.uploads.clear();
+            self.passed = None;
+            return;
         }
+        let before = std::mem::replace(&mut self.passed, digests);
+        if before.is_none_or(|(_, files, _)| files != replica.files_digest()) {
+            self.present = self.scan(replica);
+        }
+
+        self.lost.retain(|pin| !replica.clock().covers(*pin));
+        let Some(mut present) = self.present.clone() else { return };
+        for pin in &self.lost {
+            present.entry(*pin).or_insert(state_of_lost_pins(replica.loss()));
+        }
+        self.next_scan = now + PAUSE_PER_VERSION * present.len() as u32;
+        dht.handle(now, chinwag_dht::Input::Pins(PinStates::new(replica.clock().clone(), present)));
     }
 
     /// Reads the keys of all files, and returns the states of their pins.
     ///
     /// Returns `None` if a value is unreadable: a later release may have written it, and it may hold any pin.
-    fn scan(&mut self, now: Moment, replica: &Replica) -> Option<PinStates> {
+    fn scan(&mut self, replica: &Replica) -> Option<BTreeMap<Dot, PinState>> {
+        self.uploads.clear();
         let mut present = BTreeMap::new();
         let mut versions = BTreeMap::new();
         let mut is_readable = true;
@@ -176,14 +192,7 @@ impl PinReview {
         }
 
         self.manifests.set_versions(versions);
-
-        self.lost.retain(|pin| !replica.clock().covers(*pin));
-        for pin in &self.lost {
-            present.entry(*pin).or_insert(state_of_lost_pins(replica.loss()));
-        }
-
-        self.next_scan = now + PAUSE_PER_VERSION * present.len() as u32;
-        is_readable.then(|| PinStates::new(replica.clock().clone(), present))
+        is_readable.then_some(present)
     }
 }
 

@@ -167,10 +167,6 @@ impl StoredVersion {
         self.file
     }
 
-    pub(super) fn name(&self) -> &FileName {
-        &self.file.name
-    }
-
     /// The put that has named this version.
     pub(super) fn put(&self) -> FileWrite {
         // A removal has overwritten the put's timestamp, and has kept only its milliseconds.

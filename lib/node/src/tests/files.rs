@@ -78,10 +78,9 @@ fn a_put_replaces_a_file_and_the_old_version_can_be_restored_until_a_purge() {
         "{listed:?}"
     );
     assert_eq!(sizes(files::list_removed(world.replica_of(a))), [10]);
-    let with_prefix =
-        |prefix, is_removed| sizes(files::list_with_prefix(world.replica_of(a), prefix, is_removed));
-    assert_eq!([with_prefix("film", false), with_prefix("film", true)], [[20], [10]]);
-    assert!(with_prefix("films", false).is_empty() && with_prefix("films", true).is_empty());
+    // The two versions of the name are never split between steps.
+    assert_eq!(files::names_after(world.replica_of(a), "film", "", 1), (vec![name()], None));
+    assert_eq!(files::names_after(world.replica_of(a), "films", "", 1), (Vec::new(), None));
 
     world.write_batch(a, files::remove(world.replica_of(a), &name())).unwrap();
     assert!(files::remove(world.replica_of(b), &name()).is_empty());
@@ -441,4 +440,21 @@ fn only_the_replaced_versions_of_an_unreachable_file_go_last() {
     assert_eq!(world.collect(b, 0), 13);
     let mode = chinwag_dht::CollectionMode::ForRoom { replaced: [replaced.pin()].into_iter().collect() };
     assert_eq!(*world.node(b).dht().store().collection_mode(), mode);
+}
+
+#[test]
+fn many_names_are_read_in_steps_and_each_once() {
+    let (mut world, a, _) = pair();
+    let names = ["a", "a.txt", "b", "c", "d"].map(|name| name.parse::<chinwag_base::FileName>().unwrap());
+    let uploads = names.iter().flat_map(|name| [1, 2].map(|nonce| Upload::begin(name, nonce))).flatten();
+    world.write_batch(a, uploads.collect()).unwrap();
+
+    let mut steps = Vec::new();
+    let mut next = Some(String::new());
+    while let Some(after) = next {
+        let (found, position) = files::names_after(world.replica_of(a), "", &after, 3);
+        steps.push(Vec::from_iter(found.iter().map(ToString::to_string)).join(" "));
+        next = position;
+    }
+    assert_eq!(steps, ["a.txt a", "b c", "d"]);
 }

@@ -103,7 +103,13 @@ pub(super) fn finish_databases(
 /// the only good copy.
 fn write_last_checkpoint(store: &Path, node: &mut Node) {
     let generation = node.gossip().replica().me().generation;
+    // The result of a running checkpoint has not reached the node, so this one includes its cells.
+    let why = crate::disk::other("the store was closed");
+    node.handle(clock::now(), chinwag_gossip::Input::CheckpointFailed { why }.into());
     node.handle(clock::now(), chinwag_gossip::Input::RequestCheckpoint.into());
+    while node.gossip().is_copying_checkpoint() {
+        node.handle(clock::now(), chinwag_gossip::Input::RequestCheckpoint.into());
+    }
     while let Some(output) = node.poll_output() {
         if let Output::Checkpoint { checkpoint, cut } = output {
             // After a failure the log still has each write.

@@ -1,0 +1,59 @@
+//! When checkpoints are written, and how much one step copies for them.
+
+use super::world::*;
+use crate::commit::checkpoints::STEP_PARTS_MAX;
+use crate::{Config, Input};
+use chinwag_base::limits::BATCH_OPS_MAX;
+use chinwag_crdt::Op;
+use std::time::Duration;
+
+const MS: Duration = Duration::from_millis(1);
+
+/// Writes this many new keys on node 0. Returns the number of keys in each checkpoint.
+fn load(world: &mut World, keys: usize, value: &str) -> Vec<usize> {
+    let mut checkpoints = Vec::new();
+    let batch_len = BATCH_OPS_MAX.min(1_000_000 / value.len());
+    for batch in Vec::from_iter(0..keys).chunks(batch_len) {
+        world.write(0, batch.iter().map(|n| set(&format!("k{n}"), value)).collect());
+        world.run(20 * MS);
+        checkpoints.push(world.nodes[0].disk.cells_len());
+    }
+    checkpoints.retain(|keys| *keys > 0);
+    checkpoints.dedup();
+    checkpoints
+}
+
+#[test]
+fn checkpoints_become_rarer_as_the_state_grows_unless_their_interval_is_set() {
+    let checkpoints = load(&mut World::new(1, 1), 28 * 1_024, "v");
+    assert_eq!(checkpoints[0], 4_096);
+    assert!(checkpoints.len() >= 3, "{checkpoints:?}");
+    assert!(checkpoints.windows(2).all(|pair| 2 * pair[1] >= 3 * pair[0]), "{checkpoints:?}");
+
+    let config = Config { checkpoint_rows: Some(4_096), ..Config::default() };
+    assert_eq!(load(&mut World::with(1, 1, config), 12 * 1_024, "v"), [4_096, 8_192, 12_288]);
+}
+
+#[test]
+fn few_large_values_get_a_checkpoint_when_the_log_reaches_its_bound() {
+    let checkpoints = load(&mut World::new(1, 1), 600, &"v".repeat(60_000));
+    assert!(matches!(checkpoints[..], [550..=576]), "{checkpoints:?}");
+}
+
+#[test]
+fn a_large_checkpoint_is_copied_in_steps_and_includes_the_writes_between_them() {
+    let mut world = World::with(1, 1, Config { checkpoint_rows: Some(1_000_000), ..Config::default() });
+    world.conditions.fsync_us = 100..=100;
+    load(&mut world, 2 * STEP_PARTS_MAX, "v");
+    world.handle(0, Input::RequestCheckpoint);
+    assert_eq!(world.gossip(0).replica().changed_cells(), STEP_PARTS_MAX);
+    assert!(!world.gossip(0).is_checkpoint_done());
+
+    // The first step has copied both of these cells.
+    world.write(0, vec![set("k0", "later"), Op::Delete { key: "k1".parse().unwrap(), kind: None }]);
+    world.run(20 * MS);
+    assert!(world.gossip(0).is_checkpoint_done());
+    let stored = world.nodes[0].disk.read().checkpoint;
+    let replica = world.gossip(0).replica();
+    assert_eq!((stored.position, stored.content_digest()), (replica.position(), replica.digest()));
+}
