@@ -69,6 +69,7 @@ mod keys {
     mod documents;
     mod equal_values;
     mod fanout;
+    mod hidden_keys;
     mod history;
     mod linearizability;
     mod one_moment;

@@ -153,6 +153,8 @@ impl Watcher {
     /// `leaving` if the daemon has stopped, `not_member` if this node is no longer a member.
     pub(crate) async fn next(&mut self) -> Result<WatcherOutput, Failure> {
         loop {
+            // A batch gives each of hundreds of watchers a thousand changes at once, and they share the thread.
+            tokio::task::coop::consume_budget().await;
             if let Some(item) = self.step().await? {
                 self.idle_at = Instant::now() + IDLE_INTERVAL;
                 return Ok(item);
