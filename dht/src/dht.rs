@@ -598,11 +598,12 @@ impl Dht {
     /// Continues a peer's pin by reading this node's copy of the blob, unless it would refuse the bytes
     /// anyway.
     fn pin_with_bytes(&mut self, pin: PinRequest) {
+        let id = pin.blob.key().id();
         if let Some(why) = self.owner.refusal_of_bytes(&self.members, &pin) {
+            self.handoff.on_blob_refused(pin.from, id);
             let result = PutResult::Refused(why);
             return self.cx.send(pin.from, Message::PutReply { rpc: pin.rpc, result });
         }
-        let id = pin.blob.key().id();
         if let Some(copy) =
             self.owner.get(&mut self.cx, id, Want::Verified, LoadPurpose::PeerPin(pin.clone()))
         {

@@ -194,7 +194,13 @@ impl Handoff {
 
         // Deleting the blobs of removed files may free room, which starts the check again. So this node isn't
         // finished before that, or the client could be told that it is full.
-        let mut is_finished = self.sums.is_ready() && !store.is_collecting();
+        // Nor does it offer those blobs: a receiver would request them, and wait for them in vain.
+        if store.is_collecting() {
+            progress.unfinished.insert(me);
+            return progress;
+        }
+
+        let mut is_finished = self.sums.is_ready();
         for (owner, peer) in &mut self.peers {
             if *owner == me || !peer.is_owner() || !members.can_own(owner) {
                 continue;
@@ -639,6 +645,11 @@ impl Handoff {
 
         self.offers.insert(cx.now(), from, rpc, offered);
         self.offers.answer(cx, members, store);
+    }
+
+    /// Call this when this node refuses a blob. Another member's offer may be waiting for its arrival.
+    pub(crate) fn on_blob_refused(&mut self, from: NodeId, id: Id) {
+        self.offers.on_refused(&from, &id);
     }
 
     pub(crate) fn on_partial_frame(&mut self, cx: &Context, members: &Members, from: NodeId) {

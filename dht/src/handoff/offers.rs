@@ -80,6 +80,13 @@ impl Offers {
         self.far_senders.insert(peer, now);
     }
 
+    /// Stops waiting for a record that this node has requested from `peer`, and then refused.
+    pub(super) fn on_refused(&mut self, peer: &NodeId, id: &Id) {
+        if let Some(request) = self.requests.get_mut(peer) {
+            request.records.remove(id);
+        }
+    }
+
     /// Ends all requests, because their senders give up when the disk refuses a record.
     pub(super) fn on_persist_failed(&mut self) {
         self.requests.clear();

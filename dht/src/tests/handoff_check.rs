@@ -2,7 +2,10 @@
 
 use super::world::*;
 use crate::testing::{NOW, node};
-use crate::{Blob, Config, Edit, HandoffProgress, Input, Member, Quorum, RecordKey, RecordOp, StoreLimits};
+use crate::{
+    Blob, CollectionMode, Config, Edit, HandoffProgress, Input, Member, Quorum, RecordKey, RecordOp,
+    StoreLimits,
+};
 use chinwag_base::{Moment, Role};
 use std::time::Duration;
 
@@ -217,6 +220,36 @@ fn a_wait_does_not_name_a_member_that_refuses_a_purged_chunk() {
     world.handle(0, super::pins::states(1, &[]));
     world.run(ms(1_000));
     wait(&mut world, 1, &[]);
+}
+
+#[test]
+fn a_wait_does_not_idle_while_two_members_offer_a_chunk_that_the_third_refuses() {
+    let mut world = new_world(3, 3);
+    assert!(super::pins::put_chunk(&mut world, "purged", 1));
+    world.handle(0, super::pins::states(1, &[]));
+    world.run(ms(1_000));
+    wait(&mut world, 1, &[]);
+}
+
+#[test]
+fn a_wait_offers_no_chunk_that_is_about_to_be_deleted() {
+    let mut world = new_world(3, 3);
+    assert!(super::pins::put_chunk(&mut world, "purged", 1));
+    let set_mode = |world: &mut World, mode: CollectionMode| {
+        (1..3).for_each(|host| world.handle(host, Input::CollectionMode(mode.clone())));
+    };
+    set_mode(&mut world, CollectionMode::Paused);
+    super::pins::set_pins(&mut world, 1, &[]);
+
+    let since = world.now();
+    world.run(ms(1));
+    for host in 1..3 {
+        let pending = world.dht(host as u8 + 1).pending_handoffs();
+        world.handle(host, Input::CheckHandoffs { since });
+        assert_eq!(world.dht(host as u8 + 1).pending_handoffs(), pending);
+    }
+    set_mode(&mut world, CollectionMode::All);
+    assert!(poll(&mut world, 1, since, SOON).unfinished.is_empty());
 }
 
 #[test]
