@@ -13,21 +13,29 @@ const CELLS_TEMPLATE: &str = "{bar:30} {human_pos}/{human_len} values from {msg}
 /// Creates a progress bar for `bytes` bytes, or a counter if the total is unknown.
 /// It is hidden without a terminal.
 pub(crate) fn bytes_bar(context: &Context, bytes: Option<u64>) -> ProgressBar {
-    bar(context, bytes, if bytes.is_some() { BYTES_TEMPLATE } else { BYTE_COUNTER_TEMPLATE })
+    bytes_bar_if(are_bars_seen(context), bytes)
+}
+
+/// Like [`bytes_bar`], for work that can't borrow the context.
+pub(crate) fn bytes_bar_if(is_seen: bool, bytes: Option<u64>) -> ProgressBar {
+    bar(is_seen, bytes, if bytes.is_some() { BYTES_TEMPLATE } else { BYTE_COUNTER_TEMPLATE })
 }
 
 /// Creates a progress bar for a state transfer from the member `from`.
 pub(crate) fn cells_bar(context: &Context, from: &str) -> ProgressBar {
-    bar(context, Some(0), CELLS_TEMPLATE).with_message(printable(from).into_owned())
+    bar(are_bars_seen(context), Some(0), CELLS_TEMPLATE).with_message(printable(from).into_owned())
 }
 
 pub(crate) fn spinner_with_message(context: &Context) -> ProgressBar {
-    bar(context, None, MESSAGE_TEMPLATE)
+    bar(are_bars_seen(context), None, MESSAGE_TEMPLATE)
 }
 
-fn bar(context: &Context, len: Option<u64>, template: &str) -> ProgressBar {
-    let seen = !context.out.is_json() && std::io::stderr().is_terminal();
-    let target = if seen { ProgressDrawTarget::stderr() } else { ProgressDrawTarget::hidden() };
+pub(crate) fn are_bars_seen(context: &Context) -> bool {
+    !context.out.is_json() && std::io::stderr().is_terminal()
+}
+
+fn bar(is_seen: bool, len: Option<u64>, template: &str) -> ProgressBar {
+    let target = if is_seen { ProgressDrawTarget::stderr() } else { ProgressDrawTarget::hidden() };
     let style = ProgressStyle::with_template(template).expect("a style, because all templates are tested");
     ProgressBar::with_draw_target(len, target).with_style(style).with_finish(ProgressFinish::AndClear)
 }

@@ -56,6 +56,7 @@ mod files {
     mod newcomers;
     mod overwriting;
     mod pipes;
+    mod many_files;
     mod repeated_puts;
     mod storing;
 }

@@ -1,5 +1,5 @@
 use super::exclude;
-use super::selection::for_each;
+use super::selection::for_each_overlapping;
 use super::storing::{StoreArgs, print_stored};
 use crate::context::Context;
 use crate::exit::Abort;
@@ -7,7 +7,7 @@ use crate::render::output::Tone;
 use crate::render::text;
 use crate::{input, progress};
 use chinwag_api::file::normalize_name;
-use chinwag_api::{Exit, Failure, FilePutQuery, Kind, Pattern};
+use chinwag_api::{Client, Exit, Failure, FilePutQuery, FileStored, Kind, Pattern};
 use chinwag_base::key::printable;
 use chinwag_base::{FileAttributes, FileName};
 use chinwag_folder as folder;
@@ -19,6 +19,14 @@ use std::fs::File;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 use std::sync::mpsc;
+use std::time::Duration;
+
+/// Files up to this size are sent several at a time. Together they burden a slow link as much as one chunk.
+const SMALL_FILE_BYTES_MAX: u64 = 64 * 1024;
+/// A few commands with small files can take all transfers of a daemon, each for a moment. So a put that finds
+/// the daemon busy is repeated this often.
+const BUSY_RETRIES_MAX: usize = 200;
+const BUSY_RETRY_DELAY: Duration = Duration::from_millis(50);
 
 const EXCLUDE_HELP: &str = "Leave out the arguments, and the entries of folders, that match";
 
@@ -71,10 +79,35 @@ impl PutArgs {
         if has_unmatched && !self.yes && context.is_interactive() && !context.confirm("Store anyway?")? {
             return Ok(Exit::No);
         }
-        for_each(context, &files, "stored", async |context, (path, name)| {
-            self.put(context, path, name, &exclusions.filter(Root::read_from(path))).await
-        })
-        .await
+        self.put_all(context, &files, &exclusions).await
+    }
+
+    async fn put_all(
+        &self,
+        context: &mut Context,
+        files: &[(PathBuf, FileName)],
+        exclusions: &Exclusions,
+    ) -> Result<Exit, Abort> {
+        let client = context.client()?;
+        let are_bars_seen = progress::are_bars_seen(context);
+        if files.iter().any(|(path, _)| path == Path::new("-")) {
+            input::prompt(&mut context.out);
+        }
+
+        let put = async |(path, name): &(PathBuf, FileName)| {
+            let filter = exclusions.filter(Root::read_from(path));
+            let is_bar_seen = are_bars_seen && (files.len() == 1 || !is_small(path));
+            // A pipe can't be read again, and a large file may have been sent in part.
+            let mut retries = if is_small(path) { BUSY_RETRIES_MAX } else { 0 };
+            loop {
+                match self.put(&client, path, name, &filter, is_bar_seen).await {
+                    Err(failure) if failure.kind == Kind::Busy && retries > 0 => retries -= 1,
+                    result => return result,
+                }
+                tokio::time::sleep(BUSY_RETRY_DELAY).await;
+            }
+        };
+        for_each_overlapping(context, files, "stored", |(path, _)| is_small(path), put, print).await
     }
 
     /// The arguments that are not excluded. Afterwards `exclusions` knows which patterns match nothing.
@@ -102,17 +135,17 @@ impl PutArgs {
 
     async fn put(
         &self,
-        context: &mut Context,
+        client: &Client,
         path: &Path,
         name: &FileName,
         filter: &Filter<'_>,
-    ) -> Result<Exit, Abort> {
-        let client = context.client()?;
+        is_bar_seen: bool,
+    ) -> Result<(FileStored, Vec<folder::Omission>), Failure> {
         if Location::resolve(path).is_ok_and(|location| source::is_key_file(&location)) {
             let failure = Failure::new(Kind::Refused, format!("{} is a daemon's secret key", path.display()));
-            return Err(failure
-                .because("every member could read it, and act as that daemon; it was not stored")
-                .into());
+            return Err(
+                failure.because("every member could read it, and act as that daemon; it was not stored")
+            );
         }
         let mut query = self.store.query();
         let (omit, omitted) = mpsc::channel();
@@ -127,25 +160,15 @@ impl PutArgs {
             Source::Stream(file) => {
                 let mut shown = printable(&path.to_string_lossy()).into_owned();
                 if path == Path::new("-") {
-                    input::prompt(&mut context.out);
                     shown = "standard input".to_owned();
                 }
                 Box::new(input::require_content(file, &shown, "put an empty file")?)
             }
         };
-        let bar = progress::bytes_bar(context, query.expected_bytes);
+        let bar = progress::bytes_bar_if(is_bar_seen, query.expected_bytes);
         let stored = client.put_file(name.as_str(), reader, &query, |bytes| bar.set_position(bytes)).await;
         drop(bar);
-        let stored = stored?;
-        context.out.on_stored();
-        let sign = context.out.paint_message(Tone::Warning, "!");
-        let omissions = Vec::from_iter(omitted.try_iter());
-        for omission in &omissions {
-            context.out.note(&format!("{sign} left out {}", printable(&omission.text)))?;
-        }
-        let exit = print_stored(context, &stored)?;
-        // A script must not take the stored folder for a whole copy.
-        Ok(if omissions.iter().any(|omission| omission.is_loss) { exit.max(Exit::No) } else { exit })
+        Ok((stored?, omitted.try_iter().collect()))
     }
 
     fn name(&self, path: &Path) -> Result<FileName, Failure> {
@@ -159,6 +182,25 @@ impl PutArgs {
         let name = self.stored_as.as_deref().or(own.filter(|name| *name != "-")).unwrap_or_default();
         normalize_name(name).parse::<FileName>().map_err(|why| name_failure(path, why.to_string()))
     }
+}
+
+fn is_small(path: &Path) -> bool {
+    path != Path::new("-")
+        && path.metadata().is_ok_and(|about| about.is_file() && about.len() <= SMALL_FILE_BYTES_MAX)
+}
+
+fn print(
+    context: &mut Context,
+    (stored, omissions): (FileStored, Vec<folder::Omission>),
+) -> Result<Exit, Abort> {
+    context.out.on_stored();
+    let sign = context.out.paint_message(Tone::Warning, "!");
+    for omission in &omissions {
+        context.out.note(&format!("{sign} left out {}", printable(&omission.text)))?;
+    }
+    let exit = print_stored(context, &stored)?;
+    // A script must not take the stored folder for a whole copy.
+    Ok(if omissions.iter().any(|omission| omission.is_loss) { exit.max(Exit::No) } else { exit })
 }
 
 fn name_failure(path: &Path, why: String) -> Failure {

@@ -2,7 +2,7 @@ use super::selection;
 use crate::context::Context;
 use crate::exit::Abort;
 use crate::render::{text, time};
-use chinwag_api::{Exit, Failure, FileRemoveQuery, Kind, Pattern};
+use chinwag_api::{Exit, Failure, FileRemoveQuery, FileRemoved, Kind, Pattern};
 use chinwag_base::key::printable;
 
 /// Remove files on all members
@@ -30,14 +30,14 @@ impl RmArgs {
         if self.purge && selection.is_by_pattern && !self.yes && !confirm_purge(context, &selection.names)? {
             return Ok(Exit::No);
         }
-        selection::for_each(context, &selection.names, "removed", async |context, name| {
-            self.remove(context, name).await
-        })
-        .await
+        let client = context.client()?;
+        let remove =
+            async |name: &String| client.remove_file(name, FileRemoveQuery { purge: self.purge }).await;
+        selection::for_each_overlapping(context, &selection.names, "removed", |_| true, remove, Self::print)
+            .await
     }
 
-    async fn remove(&self, context: &mut Context, name: &str) -> Result<Exit, Abort> {
-        let removed = context.client()?.remove_file(name, FileRemoveQuery { purge: self.purge }).await?;
+    fn print(context: &mut Context, removed: FileRemoved) -> Result<Exit, Abort> {
         context.out.on_stored();
         let out = &mut context.out;
         if out.json(&removed)? {

@@ -4,6 +4,12 @@ use crate::context::Context;
 use crate::exit::Abort;
 use chinwag_api::file::normalize_name;
 use chinwag_api::{Client, Exit, Failure, FilesQuery, Kind, Pattern};
+use futures::{StreamExt as _, stream};
+use std::cell::Cell;
+
+/// The small files that one command has on their way at once, so that they share the members' commits. It is a
+/// quarter of the transfers that a daemon runs.
+const OVERLAPPING_FILES_MAX: usize = chinwag_base::limits::FILE_TRANSFERS_MAX / 4;
 
 /// The files that the arguments of a command select.
 #[derive(Default)]
@@ -81,29 +87,83 @@ pub(super) async fn for_each<T>(
     outcome: &str,
     action: impl AsyncFn(&mut Context, &T) -> Result<Exit, Abort>,
 ) -> Result<Exit, Abort> {
-    let mut exit = Exit::Yes;
-    let mut done = 0;
+    let mut tally = Tally::default();
     for item in items {
-        match action(context, item).await {
-            Ok(ended) => {
-                done += 1;
-                exit = exit.max(ended);
-            }
-            Err(Abort::Failure(failure)) => {
-                context.out.failure(&failure)?;
-                done += usize::from(failure.kind == Kind::WaitNotMet);
-                if matches!(failure.exit(), Exit::Unreachable | Exit::Interrupted) {
-                    exit = failure.exit();
-                    break;
-                }
-                exit = exit.max(failure.exit());
-            }
-            Err(abort) => return Err(abort),
+        let result = action(context, item).await;
+        tally.add(context, result)?;
+        if tally.has_stopped {
+            break;
         }
     }
+    tally.finish(context, items.len(), outcome)
+}
 
-    if items.len() > 1 && done < items.len() {
-        context.out.note(&format!("{done} of {} files {outcome}.", items.len()))?;
+/// Like [`for_each`], but neighbours that `may_overlap` are sent at the same time. Their results are printed in
+/// the order of the items.
+pub(super) async fn for_each_overlapping<T, R>(
+    context: &mut Context,
+    items: &[T],
+    outcome: &str,
+    may_overlap: impl Fn(&T) -> bool,
+    send: impl AsyncFn(&T) -> Result<R, Failure>,
+    print: impl Fn(&mut Context, R) -> Result<Exit, Abort>,
+) -> Result<Exit, Abort> {
+    let mut tally = Tally::default();
+    // The items that are on their way at a stop are awaited, because they may succeed.
+    let has_stopped = Cell::new(false);
+    for group in items.chunk_by(|one, next| may_overlap(one) && may_overlap(next)) {
+        let started = group.iter().take_while(|_| !has_stopped.get());
+        let mut results = stream::iter(started).map(|item| send(item)).buffered(OVERLAPPING_FILES_MAX);
+        while let Some(sent) = results.next().await {
+            let result = sent.map_err(Abort::from).and_then(|sent| print(context, sent));
+            tally.add(context, result)?;
+            has_stopped.set(tally.has_stopped);
+        }
     }
-    Ok(exit)
+    tally.finish(context, items.len(), outcome)
+}
+
+/// The results of a command's items so far.
+struct Tally {
+    exit: Exit,
+    done: usize,
+    /// Whether further items would fail too.
+    has_stopped: bool,
+}
+
+impl Default for Tally {
+    fn default() -> Self {
+        Tally { exit: Exit::Yes, done: 0, has_stopped: false }
+    }
+}
+
+impl Tally {
+    fn add(&mut self, context: &mut Context, result: Result<Exit, Abort>) -> Result<(), Abort> {
+        let exit = match result {
+            Ok(exit) => {
+                self.done += 1;
+                exit
+            }
+            Err(Abort::Failure(failure)) => {
+                self.done += usize::from(failure.kind == Kind::WaitNotMet);
+                if !self.has_stopped || failure.exit() != self.exit {
+                    context.out.failure(&failure)?;
+                }
+                failure.exit()
+            }
+            Err(abort) => return Err(abort),
+        };
+        if !self.has_stopped {
+            self.has_stopped = matches!(exit, Exit::Unreachable | Exit::Interrupted);
+            self.exit = if self.has_stopped { exit } else { self.exit.max(exit) };
+        }
+        Ok(())
+    }
+
+    fn finish(self, context: &mut Context, items: usize, outcome: &str) -> Result<Exit, Abort> {
+        if items > 1 && self.done < items {
+            context.out.note(&format!("{} of {items} files {outcome}.", self.done))?;
+        }
+        Ok(self.exit)
+    }
 }
