@@ -304,6 +304,7 @@ impl Gossip {
                 state.cut_log(cx.config().log_bytes_max, usize::MAX);
                 self.checkpoints.request();
             }
+            Input::DiskSpace { usable_bytes } => self.checkpoints.set_disk_space(usable_bytes),
             Input::Checkpointed => self.checkpoints.on_written(),
             Input::CheckpointFailed { why } => {
                 self.checkpoints.on_write_failed(cx, state.replica_mut(), why.to_string())

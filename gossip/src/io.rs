@@ -131,6 +131,11 @@ pub enum Input {
     ///
     /// [`Gossip::is_checkpoint_done`]: crate::Gossip::is_checkpoint_done
     RequestCheckpoint,
+    /// A measurement of the disk. Until the first one, it has room for any checkpoint.
+    DiskSpace {
+        /// The free bytes beyond its reserve; negative if the reserve is in use.
+        usable_bytes: i64,
+    },
     /// The last [`Output::Checkpoint`] is durable.
     Checkpointed,
     /// A checkpoint is certainly *not* durable.

@@ -6,7 +6,8 @@
 //!
 //! A checkpoint rewrites a page of the database for each changed key, and with random keys soon all pages. So
 //! the log first grows to half the size of the state. A bulk load then writes the state about twice, instead of
-//! once for every few thousand keys.
+//! once for every few thousand keys. The old pages stay until a checkpoint is complete, so on a disk without room
+//! for the state, checkpoints stay small instead.
 //!
 //! Copying so many cells at once would block the node, so each tick copies a part. A cell that changes again
 //! is copied again. The checkpoint is that of the moment at which no changed cell is left.
@@ -59,6 +60,10 @@ pub(crate) struct Checkpoints {
     rarer_until: Moment,
     /// Whether a checkpoint was requested regardless of the schedule.
     is_requested: bool,
+    /// Whether a state transfer has brought cells since the last checkpoint.
+    has_transferred_cells: bool,
+    /// See [`Input::DiskSpace`](crate::Input::DiskSpace).
+    usable_disk_bytes: i64,
     phase: Phase,
     /// The loss in the last durable checkpoint.
     stored_loss: Loss,
@@ -113,6 +118,8 @@ impl Checkpoints {
             from: now,
             rarer_until: now,
             is_requested: false,
+            has_transferred_cells: false,
+            usable_disk_bytes: i64::MAX,
             phase: Phase::Idle,
             stored_loss,
         }
@@ -120,6 +127,10 @@ impl Checkpoints {
 
     pub(crate) fn request(&mut self) {
         self.is_requested = true;
+    }
+
+    pub(crate) fn set_disk_space(&mut self, usable_bytes: i64) {
+        self.usable_disk_bytes = usable_bytes;
     }
 
     /// Whether no checkpoint is requested or in progress.
@@ -136,6 +147,7 @@ impl Checkpoints {
         if is_fetching_log {
             self.rarer_until = cx.now() + CATCH_UP_GRACE;
         }
+        self.has_transferred_cells |= replica.session().is_some();
         match self.phase {
             Phase::Writing { .. } => {}
             Phase::Copying(_) if std::mem::take(&mut self.is_requested) => self.continue_copying(cx, replica),
@@ -145,8 +157,9 @@ impl Checkpoints {
                 let has_new_loss = *replica.loss() != self.stored_loss;
                 // One checkpoint for each position of the log is enough.
                 let has_news = replica.logged() > self.logged || has_new_loss;
+                let repeats_failed = is_requested && replica.changed_cells() > 0;
                 let has_just_failed = cx.now() < self.from;
-                if has_news
+                if (has_news || repeats_failed)
                     && (is_requested || (!has_just_failed && (has_new_loss || self.is_due(cx, replica))))
                 {
                     self.phase = Phase::Copying(CopiedCells::default());
@@ -166,8 +179,10 @@ impl Checkpoints {
         }
         let bytes = replica.logged_bytes() - self.logged_bytes;
         // A state transfer brings its cells in the order of their keys, so they share pages.
-        let is_worthwhile = bytes >= replica.state_bytes() as u64 / 2 || replica.session().is_some();
-        bytes >= LOG_BYTES_MAX || (changes >= ENTRIES_MIN && is_worthwhile)
+        let is_worthwhile = bytes >= replica.state_bytes() as u64 / 2 || self.has_transferred_cells;
+        // The pages of the database are about half full.
+        let is_disk_tight = self.usable_disk_bytes < 2 * replica.state_bytes() as i64;
+        bytes >= LOG_BYTES_MAX || (changes >= ENTRIES_MIN && (is_worthwhile || is_disk_tight))
     }
 
     /// Copies the next cells of a checkpoint in progress, and passes it to the disk if it is complete.
@@ -181,6 +196,7 @@ impl Checkpoints {
         self.phase =
             Phase::Writing { keys, loss: checkpoint.loss.clone(), logged_bytes: replica.logged_bytes() };
         self.logged = replica.logged();
+        self.has_transferred_cells = false;
         cx.output(Output::Checkpoint { checkpoint, cut: replica.log_floor() });
     }
 

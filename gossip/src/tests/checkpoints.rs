@@ -35,6 +35,13 @@ fn checkpoints_become_rarer_as_the_state_grows_unless_their_interval_is_set() {
 }
 
 #[test]
+fn checkpoints_stay_small_on_a_disk_without_room_for_the_state() {
+    let mut world = World::new(1, 1);
+    world.handle(0, Input::DiskSpace { usable_bytes: 0 });
+    assert_eq!(load(&mut world, 20 * 1_024, "v"), [4_096, 8_192, 12_288, 16_384, 20_480]);
+}
+
+#[test]
 fn few_large_values_get_a_checkpoint_when_the_log_reaches_its_bound() {
     let checkpoints = load(&mut World::new(1, 1), 600, &"v".repeat(60_000));
     assert!(matches!(checkpoints[..], [550..=576]), "{checkpoints:?}");

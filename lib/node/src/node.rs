@@ -405,6 +405,9 @@ impl Node {
         if is_check {
             self.review_pins(now);
         }
+        if let chinwag_dht::Input::DiskSpace { usable_bytes } = input {
+            self.gossip.handle(now, chinwag_gossip::Input::DiskSpace { usable_bytes });
+        }
         if matches!(input, chinwag_dht::Input::Request { .. }) {
             self.awaited_since.get_or_insert(now);
         }

@@ -61,6 +61,7 @@ impl Job {
                 | Job::Confirmed(_)
                 | Job::Probe
                 | Job::AddInvite { .. }
+                | Job::Tickets(_)
                 | Job::Redeem { .. }
         )
     }
