@@ -53,10 +53,10 @@ mod files {
     mod filters;
     mod folders;
     mod hostile_user;
+    mod many_files;
     mod newcomers;
     mod overwriting;
     mod pipes;
-    mod many_files;
     mod repeated_puts;
     mod storing;
 }

@@ -63,7 +63,7 @@ const HISTORY: &[Limit] = limits! {
 
 const FILES: &[Limit] = limits! {
     BLOB_BYTES_MAX: "a blob" => "refused; files are split",
-    FILE_TRANSFERS_MAX: "files that one daemon transfers at once" => "`busy`; try again",
+    FILE_TRANSFERS_MAX: "files that one daemon transfers at once" => "a further one waits 10 s, and is then `busy`",
     CHUNK_REQUEST_MS_MAX: "the wait for one chunk from one owner, while bytes move" => "the next owner is asked",
     CHUNK_OPERATION_MS_MAX: "that wait for all owners" => "the transfer fails after its `--timeout`",
     BLOB_PINS_MAX: "versions of files that share one chunk" => "refused",

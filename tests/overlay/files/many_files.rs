@@ -52,7 +52,12 @@ async fn commands_that_together_exceed_the_daemons_transfers_all_succeed() {
     let env = TestEnv::new();
     let [_ada] = env.overlay(["ada"]).await;
     let groups = ["a", "b", "c", "d", "e", "f"];
-    let lines = groups.map(|group| format!("file put {}", write_files(&env, group)[..12].join(" ")));
+    let lines = groups.map(|group| {
+        // A large file is sent alone, while the small ones of the other commands have all slots.
+        let names = write_files(&env, group);
+        fs::write(env.path().join(&names[9]), vec![1; 100_000]).unwrap();
+        format!("file put {}", names[..12].join(" "))
+    });
     for put in futures::future::join_all(lines.iter().map(|line| env.run(line))).await {
         assert_eq!(put.exits(0).out.lines().count(), 12);
     }

@@ -19,14 +19,9 @@ use std::fs::File;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 use std::sync::mpsc;
-use std::time::Duration;
 
 /// Files up to this size are sent several at a time. Together they burden a slow link as much as one chunk.
 const SMALL_FILE_BYTES_MAX: u64 = 64 * 1024;
-/// A few commands with small files can take all transfers of a daemon, each for a moment. So a put that finds
-/// the daemon busy is repeated this often.
-const BUSY_RETRIES_MAX: usize = 200;
-const BUSY_RETRY_DELAY: Duration = Duration::from_millis(50);
 
 const EXCLUDE_HELP: &str = "Leave out the arguments, and the entries of folders, that match";
 
@@ -97,15 +92,7 @@ impl PutArgs {
         let put = async |(path, name): &(PathBuf, FileName)| {
             let filter = exclusions.filter(Root::read_from(path));
             let is_bar_seen = are_bars_seen && (files.len() == 1 || !is_small(path));
-            // A pipe can't be read again, and a large file may have been sent in part.
-            let mut retries = if is_small(path) { BUSY_RETRIES_MAX } else { 0 };
-            loop {
-                match self.put(&client, path, name, &filter, is_bar_seen).await {
-                    Err(failure) if failure.kind == Kind::Busy && retries > 0 => retries -= 1,
-                    result => return result,
-                }
-                tokio::time::sleep(BUSY_RETRY_DELAY).await;
-            }
+            self.put(&client, path, name, &filter, is_bar_seen).await
         };
         for_each_overlapping(context, files, "stored", |(path, _)| is_small(path), put, print).await
     }

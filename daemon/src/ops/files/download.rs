@@ -29,7 +29,7 @@ impl Download {
         query: FileGetQuery,
     ) -> Result<Self, Failure> {
         // A get waits for no flush, so it needs no wide window.
-        let fetches = Pipeline::new(state, |_| false)?;
+        let fetches = Pipeline::new(state, |_| false).await?;
         let mut tree = Tree::open(state, FileSource::new(hash, label, query.timeout_ms)).await?;
 
         let offset = query.offset.unwrap_or(0);

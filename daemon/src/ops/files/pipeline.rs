@@ -9,8 +9,10 @@ use futures::future::RemoteHandle;
 use std::collections::VecDeque;
 use std::time::Duration;
 use tokio::sync::OwnedSemaphorePermit;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
+/// The wait for another transfer to end. A few commands with small files take all slots, each for a moment.
+const SLOT_TIMEOUT: Duration = Duration::from_secs(10);
 /// An operation that takes longer than this has probably waited in a queue.
 const SLOW: Duration = Duration::from_secs(2);
 /// An operation that takes at most this long has waited for two batches of a disk, but not for a slow link.
@@ -38,9 +40,9 @@ pub(super) struct Pipeline<T> {
 
 impl<T: Send + 'static> Pipeline<T> {
     /// # Errors
-    /// `busy` if too many transfers are running.
-    pub(super) fn new(state: &State, may_widen: fn(&T) -> bool) -> Result<Self, Failure> {
-        let slot = state.locks().file_transfers.try_take().ok_or_else(|| {
+    /// `busy` if too many transfers keep running.
+    pub(super) async fn new(state: &State, may_widen: fn(&T) -> bool) -> Result<Self, Failure> {
+        let slot = timeout(SLOT_TIMEOUT, state.locks().file_transfers.take()).await.map_err(|_| {
             Failure::new(Kind::Busy, format!("{FILE_TRANSFERS_MAX} files are being transferred already"))
                 .hint("try again when one of them is done")
         })?;

@@ -81,7 +81,7 @@ impl Put {
         // A pin is quick even on a slow link, where a wide window would queue the next new chunks.
         let may_widen =
             |result: &StoreResult| matches!(result, StoreResult::Stored { is_only_pinned: false, .. });
-        let stores = Pipeline::new(state, may_widen)?;
+        let stores = Pipeline::new(state, may_widen).await?;
         let started = Instant::now();
 
         let wanted = name.clone();
