@@ -121,6 +121,7 @@ async fn find_unsent_deletions(
 fn has_unsent_deletion(old: &Replica, new: &Replica, known: &Clock, key: &Key) -> bool {
     let kept: BTreeSet<Dot> = old.writes_in(key).collect();
     ReservedPrefix::of(key.as_str()).is_none()
+        && !new.kinds(key).is_empty()
         && kept.iter().all(|dot| known.covers(*dot))
         && new.writes_in(key).any(|dot| old.clock().covers(dot) && !kept.contains(&dot))
 }
