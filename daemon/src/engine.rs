@@ -280,8 +280,8 @@ impl Engine {
     }
 
     /// Passes the tickets of the stored invites to the node, for the relay servers.
-    async fn publish_tickets(&self) {
-        if let Some(tickets) = self.storage.tickets().await.filter(|tickets| !tickets.is_empty()) {
+    pub(crate) async fn publish_tickets(&self) {
+        if let Some(tickets) = self.storage.tickets().await {
             let input = chinwag_membership::Input::Tickets(tickets);
             let _stopped = self.commands.send(Command::Input(input.into())).await;
         }

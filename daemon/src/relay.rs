@@ -7,6 +7,7 @@ use crate::config::Listen;
 use crate::engine::addresses_to_bind;
 use crate::events::{EventSink, LogEvent};
 use chinwag_api::{Failure, Kind};
+use chinwag_base::address::Transport;
 use chinwag_base::relay::{RelayCode, Ticket};
 use chinwag_base::{Address, Core, Grant, Moment, NodeId, OverlayId, Removal, Role, WallTime};
 use chinwag_membership::{RelayServer, ServerInput, ServerOutput, ToRelay};
@@ -29,8 +30,8 @@ pub(crate) struct Server {
     network: Network,
     inbox: Inbox,
     events: EventSink,
-    /// The connections that the rules have closed, with the reason, until the transport reports their end.
-    closing: BTreeMap<NodeId, &'static str>,
+    /// The open connections that the log has named, each with the reason if the rules are closing it.
+    logged: BTreeMap<NodeId, Option<&'static str>>,
     logged_bytes: u64,
 }
 
@@ -64,7 +65,7 @@ impl Server {
             listen: listen.iter().map(Address::to_string).collect(),
             release: env!("CARGO_PKG_VERSION"),
         });
-        Ok(Server { rules, network, inbox, events, closing: BTreeMap::new(), logged_bytes: 0 })
+        Ok(Server { rules, network, inbox, events, logged: BTreeMap::new(), logged_bytes: 0 })
     }
 
     /// Serves until the network's task fails. Cancel safe.
@@ -99,17 +100,25 @@ impl Server {
     fn on_event(&mut self, now: Moment, event: NetEvent) {
         match event {
             NetEvent::Connected { peer, path, grant } => {
-                let address = path.address.map(|address| address.to_string());
-                self.events.emit(LogEvent::RelayPeerConnected { id: peer, address });
                 self.handle(now, ServerInput::Connected { peer, grant });
+                if lock(&self.rules).serves(&peer) {
+                    self.logged.insert(peer, None);
+                    let address = path.address.map(|address| address.to_string());
+                    self.events.emit(LogEvent::RelayPeerConnected { peer, address });
+                } else {
+                    self.events.count_refusal(&RefusalReason::Revoked.to_string());
+                }
                 // Keep-alives would cost a metered laptop more than its own pings.
                 self.network.set_quiet_peers(lock(&self.rules).peers());
             }
             NetEvent::Disconnected { peer, reason } => {
-                let why = self.closing.remove(&peer).map_or_else(|| reason.to_string(), str::to_owned);
-                self.events.emit(LogEvent::RelayPeerLeft { id: peer, why });
+                if let Some(closed_because) = self.logged.remove(&peer) {
+                    let why = closed_because.map_or_else(|| reason.to_string(), str::to_owned);
+                    self.events.emit(LogEvent::RelayPeerLeft { peer, why });
+                }
                 self.handle(now, ServerInput::Disconnected { peer });
             }
+            NetEvent::Rerouted { peer, .. } => self.handle(now, ServerInput::Rerouted { peer }),
             NetEvent::Frame { peer, bytes, .. } => {
                 self.handle(now, ServerInput::Message { from: peer, message: ToRelay::decode(&bytes) });
                 self.inbox.charge(&peer, now, clock::now().since(now));
@@ -134,7 +143,7 @@ impl Server {
                     let _unsent = self.network.send(to, message.lane(), 0, message.encode());
                 }
                 ServerOutput::Close { peer, why } => {
-                    self.closing.insert(peer, why);
+                    self.logged.entry(peer).and_modify(|reason| *reason = reason.or(Some(why)));
                     self.network.close(peer);
                 }
             }
@@ -161,10 +170,13 @@ fn start_failure(error: NetworkError) -> Failure {
     let NetworkError::Listen { address, source } = &error else {
         return Failure::new(Kind::Internal, error.to_string());
     };
-    let message = format!("cannot listen on {}", address.socket);
+    let message = match address.transport {
+        Transport::Tcp => format!("cannot listen on TCP {}", address.socket),
+        Transport::Quic => format!("cannot listen on UDP {}", address.socket),
+    };
     if is_port_taken(source) {
         Failure::new(Kind::Taken, message)
-            .because("another program has this port, such as a member's daemon on this machine")
+            .because("another program has this port, such as a member's daemon, or a relay that is running already")
             .hint("choose another port with `chinwag relay add HOST:PORT` on a member, which prints its code")
     } else if source.kind() == std::io::ErrorKind::PermissionDenied {
         Failure::new(Kind::Permission, message)

@@ -13,6 +13,7 @@ mod repair;
 mod runtime_dir;
 mod services;
 mod snapshots;
+mod tickets;
 pub(crate) mod unattended;
 mod unsent;
 
@@ -49,6 +50,7 @@ pub(crate) fn spawn_all(
     tasks.spawn("databases", repair::watch_databases(state.clone()));
     tasks.spawn("repair", repair::finish(state.clone()));
     tasks.spawn("adoption", adoption::run(state.clone()));
+    tasks.spawn("tickets", tickets::refresh(state.clone()));
     tasks.spawn("reception", reception::run(state.clone()));
 
     if let Some(dir) = config.runtime_dir.clone() {

@@ -205,18 +205,22 @@ impl Detector {
 
     /// Records a frame from `peer` as evidence that the peer and our own network work.
     pub(crate) fn on_frame(&mut self, cx: &mut Context, view: &View, peer: NodeId) {
-        // If no peer at all has answered for a while, this frame probably ends an outage of our own network.
-        // The probes that have failed meanwhile then prove nothing about their receivers.
-        if self.links.total_silence(cx.now()) >= cx.period() * OUTAGE_PERIODS {
-            self.indirect_probes.clear(cx);
-            self.investigations.on_outage(cx);
-            self.links.reset_pings(cx);
-        }
+        self.end_outage(cx);
         if self.investigations.contains(&peer) {
             cx.log_evidence(peer, Evidence::FrameReceived);
         }
         self.silences.on_frame(cx, view, &self.links, peer);
         self.links.on_frame(cx, peer);
+    }
+
+    /// If no peer at all has answered for a while, a frame probably ends an outage of our own network. The probes
+    /// that have failed meanwhile then prove nothing about their receivers.
+    fn end_outage(&mut self, cx: &mut Context) {
+        if self.links.total_silence(cx.now()) >= cx.period() * OUTAGE_PERIODS {
+            self.indirect_probes.clear(cx);
+            self.investigations.on_outage(cx);
+            self.links.reset_pings(cx);
+        }
     }
 }
 
@@ -292,11 +296,13 @@ impl Detector {
 /// Relay servers. Their links are measured, but they are never accused.
 impl Detector {
     pub(crate) fn on_server_connected(&mut self, cx: &mut Context, server: NodeId) {
+        self.end_outage(cx);
         self.links.on_connected(server);
         self.links.on_frame(cx, server);
     }
 
     pub(crate) fn on_pong(&mut self, cx: &mut Context, server: NodeId, sequence: u64) {
+        self.end_outage(cx);
         self.links.on_frame(cx, server);
         self.links.on_ack(cx, server, sequence);
     }

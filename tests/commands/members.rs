@@ -73,6 +73,9 @@ async fn a_machine_joins_through_a_relay() {
 
     let added = env.run(&format!("-n ada relay add {address}")).await.exits(0).out;
     env.run("-n ada relay add 0.0.0.0").await.exits(2);
+    env.run("-n ada relay add cw2home-7QX4-M2KD-9ZTA").await.exits(2).assert_stderr("looks like an invite");
+    env.cli(["-n", "ada", "relay", "add", &address]).await.exits(0).assert_stderr("is no public address");
+    env.wait_for_output("-n ada doctor", &format!("chinwag -n ada relay remove {address}")).await;
     let code = added.trim().strip_prefix("chinwag relay serve ").unwrap();
     assert_eq!(env.add_relay("ada", &address).await, code);
     env.run("-n ada relay list").await.exits(1);
@@ -80,13 +83,17 @@ async fn a_machine_joins_through_a_relay() {
     let mut relay = env.start_relay(&[], "relay", &[code, "--listen", &address]).await;
     wait_for_success(&env, "-n ada relay list", "connected by").await;
 
+    let second = env.cli(["relay", "serve", code, "--listen", &address]).await;
+    assert!(second.code != 0 && second.err.contains("a relay that is running already"), "{second:?}");
+    env.run("-n ada invite").await.exits(0).assert_stderr(&format!("Works wherever {address} can be"));
+
     let invite = ada.invite_without_addresses().await;
     let join = format!("$ chinwag -n bob join {invite}\n✓ joined home through ada ({address})[..]\n...");
     assert_transcript(&env, &join).await;
 
     env.run("-n bob relay remove relay.example.org").await.exits(1);
-    env.cli(["-n", "bob", "relay", "remove", &address]).await.exits(0);
-    env.wait_for_output("-n ada relay list", "No relays yet").await;
+    env.cli(["-n", "bob", "relay", "remove", &address, "--yes"]).await.exits(0);
+    env.wait_for_output("-n ada relay list", "has no relay").await;
     assert!(relay.shut_down().await.success());
 }
 

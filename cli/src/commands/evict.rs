@@ -193,9 +193,9 @@ fn describe_eviction(plan: &Evicted, out: &Output) -> String {
     }
     if !plan.relays.is_empty() {
         let relays = text::all_names(&plan.relays);
-        let list = out.localize_hint("chinwag relay list");
+        let remove = out.localize_hint("chinwag relay remove ADDRESS");
         text +=
-            &format!("\n{name} has added relays, which stay until you remove them: {relays}. Next: {list}");
+            &format!("\n{name} has added relays, which stay until you remove them: {relays}. Next: {remove}");
     }
     for warning in plan.unknown.iter().map(|node| unknown_warning(plan, node)).chain(admin_warning(plan)) {
         text += &format!("\n{}", out.localize_hint(&warning));

@@ -92,6 +92,9 @@ fn print_reach(context: &mut Context, reply: &InviteReply) -> Result<(), Abort> 
     if let Some(relay) = &reply.relay {
         let address = printable(&relay.address);
         context.out.note(&match relay.state {
+            RelayState::Connected if relay.connected_at.is_some_and(|at| !at.is_public()) => {
+                format!("Works wherever {address} can be reached, while this machine is awake.")
+            }
             RelayState::Connected => {
                 format!("Works from anywhere through {address}, while this machine is awake.")
             }

@@ -4,8 +4,11 @@ use crate::exit::Abort;
 use crate::render::output::Tone;
 use crate::render::text::{self, Align};
 use chinwag_api::{Exit, Failure, Kind, Relay, RelayState};
+use chinwag_base::Address;
+use chinwag_base::address::Transport;
 use chinwag_base::key::printable;
 use chinwag_base::relay::RelayAddress;
+use std::time::Duration;
 
 /// Let members in different places meet through a server
 ///
@@ -67,7 +70,8 @@ struct ListArgs {}
 
 /// Remove a relay for all members
 ///
-/// Members that meet only through this relay lose each other, so add its successor first.
+/// Members that meet only through this relay lose each other, so add its successor first. The command asks if the
+/// relay carries connections of this machine, and no other relay is connected.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   chinwag relay remove relay.example.org")]
@@ -75,8 +79,12 @@ struct RemoveArgs {
     /// The relay's address, as `chinwag relay list` shows it
     #[arg(value_name = "HOST[:PORT]")]
     address: RelayAddress,
+    /// Don't ask for confirmation
+    #[arg(short, long)]
+    yes: bool,
 }
 
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 const COLUMNS: [(&str, Align); 4] =
     [("RELAY", Align::Left), ("STATE", Align::Left), ("ADDED BY", Align::Left), ("CARRIES", Align::Left)];
 
@@ -86,7 +94,7 @@ impl RelayArgs {
             RelayCommand::Add(args) => add(context, &args.address).await,
             RelayCommand::Serve(args) => serve(context, &args.flags).await,
             RelayCommand::List(_) => list(context).await,
-            RelayCommand::Remove(args) => remove(context, &args.address).await,
+            RelayCommand::Remove(args) => remove(context, &args).await,
         }
     }
 }
@@ -102,8 +110,29 @@ async fn add(context: &mut Context, address: &RelayAddress) -> Result<Exit, Abor
         let port = address.port();
         context.out.note(&format!("Run this on {host}, and allow TCP and UDP port {port} there:"))?;
         context.out.line(&format!("  chinwag relay serve {}", printable(&relay.code)))?;
+        if let Some(doubt) = doubt_about(address).await {
+            let undo = context
+                .out
+                .localize_hint(&format!("chinwag relay remove {}", text::argument(&relay.address)));
+            context.out.note(&format!("! {host} {doubt}. If it is a mistake: {undo}"))?;
+        }
     }
     Ok(Exit::Yes)
+}
+
+/// Why members elsewhere may not reach this address. The server may not exist yet, so that is no error.
+async fn doubt_about(address: &RelayAddress) -> Option<&'static str> {
+    match address {
+        RelayAddress::Ip(socket) => {
+            let is_public = Address::new(Transport::Tcp, *socket).is_public();
+            (!is_public).then_some("is no public address, so only machines in its network reach it")
+        }
+        RelayAddress::Host(host) => {
+            let lookup = tokio::net::lookup_host((host.name.to_string(), host.port));
+            let has_failed = tokio::time::timeout(LOOKUP_TIMEOUT, lookup).await.is_ok_and(|it| it.is_err());
+            has_failed.then_some("does not resolve here")
+        }
+    }
 }
 
 async fn serve(context: &Context, flags: &ServeFlags) -> Result<Exit, Abort> {
@@ -127,13 +156,14 @@ async fn list(context: &mut Context) -> Result<Exit, Abort> {
 fn print_table(context: &mut Context, relays: &[Relay]) -> std::io::Result<()> {
     if relays.is_empty() {
         let hint = context.out.localize_hint("chinwag relay add HOST");
-        return context.out.note(&format!("No relays yet. Add one: {hint}"));
+        return context.out.note(&format!("This overlay has no relay. Add one: {hint}"));
     }
     let names = |names: &[String]| if names.is_empty() { "-".to_owned() } else { text::names(names) };
     let row = |relay: &Relay| {
         let address = printable(&relay.address).to_string();
         let state = printable(&relay.describe()).to_string();
-        vec![address, state, names(&relay.added_by), names(&relay.carries)]
+        let evicted = if relay.added_by_evicted { " (evicted)" } else { "" };
+        vec![address, state, names(&relay.added_by) + evicted, names(&relay.carries)]
     };
     let rows = Vec::from_iter(relays.iter().map(row));
     context.out.table(&COLUMNS, &rows, |index| match relays[index].state {
@@ -143,20 +173,34 @@ fn print_table(context: &mut Context, relays: &[Relay]) -> std::io::Result<()> {
     })
 }
 
-async fn remove(context: &mut Context, address: &RelayAddress) -> Result<Exit, Abort> {
-    let relay = context.client()?.remove_relay(&address.to_string()).await?;
-    context.out.on_stored();
-    if context.out.json(&relay)? {
-        return Ok(Exit::Yes);
+async fn remove(context: &mut Context, args: &RemoveArgs) -> Result<Exit, Abort> {
+    let address = args.address.to_string();
+    if !args.yes && !confirm_removal(context, &address).await? {
+        return Ok(Exit::No);
     }
-    context.out.done(&format!("{address} is removed"))?;
-    if !relay.carries.is_empty() {
-        let members = text::names(&relay.carries);
-        let undo =
-            context.out.localize_hint(&format!("chinwag relay add {}", text::argument(&relay.address)));
-        context.out.note(&format!(
-            "! This machine has reached {members} through it. If no other path exists, run this on each machine: {undo}"
-        ))?;
+    let relay = context.client()?.remove_relay(&address).await?;
+    context.out.on_stored();
+    if !context.out.json(&relay)? {
+        context.out.done(&format!("{address} is removed"))?;
     }
     Ok(Exit::Yes)
+}
+
+/// Asks if the removal would cut members off, because only a command on each of them can undo that.
+async fn confirm_removal(context: &mut Context, address: &str) -> Result<bool, Abort> {
+    let mut connected = context.client()?.relays().await?.relays;
+    connected.retain(|relay| relay.state == RelayState::Connected);
+    let [only] = &connected[..] else { return Ok(true) };
+    if only.address != address || only.carries.is_empty() {
+        return Ok(true);
+    }
+
+    let harm = format!("this machine reaches {} only through {address}", text::names(&only.carries));
+    let repair = "after its removal, `chinwag relay add` must be run on each machine";
+    if !context.is_interactive() {
+        let failure = Failure::new(Kind::Refused, format!("nothing was done: {harm}")).because(repair);
+        return Err(failure.hint("add another relay first").hint("repeat the command with --yes").into());
+    }
+    context.out.message(&format!("! No other relay is connected, and {harm}; {repair}."))?;
+    Ok(context.confirm(&format!("Remove {address}?"))?)
 }

@@ -3,6 +3,7 @@
 mod eviction;
 mod import;
 mod members;
+mod relays;
 mod results;
 mod routes;
 mod services;

@@ -3,12 +3,13 @@
 use crate::engine::{Command, Engine, State};
 use crate::ops::keys::reader;
 use crate::ops::keys::write::commit;
+use crate::ops::members::connect::is_invite;
 use crate::roster::Names;
 use chinwag_api::{Failure, Kind, Relay, RelayState, Relays};
 use chinwag_base::key::printable;
 use chinwag_base::limits::RELAYS_MAX;
 use chinwag_base::relay::{RelayAddress, RelayCode};
-use chinwag_base::{NodeId, Value};
+use chinwag_base::{Key, NodeId, Value};
 use chinwag_crdt::Op;
 use chinwag_gossip::Wait;
 use chinwag_membership::{Input, Route};
@@ -20,6 +21,8 @@ use tokio::time::{Instant, sleep};
 
 /// The time that a client waits for the dials that it has caused.
 const DIAL_WAIT: Duration = Duration::from_secs(2);
+/// Bounds the work of one request, if a member keeps writing such keys.
+const STRAY_BATCHES_MAX: usize = 100;
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// A relay, and why its last dial has failed.
@@ -36,10 +39,16 @@ pub(crate) async fn list(state: &State) -> Result<Relays, Failure> {
 }
 
 pub(crate) async fn add(state: &State, address: &str) -> Result<Relay, Failure> {
+    // All members would store an invite that is taken for a name, and send it to their resolvers.
+    if is_invite(address) {
+        let message = "this looks like an invite or a code, and not like the address of a server";
+        return Err(Failure::new(Kind::BadRequest, message).hint("chinwag relay add HOST"));
+    }
     let address = parse(address)?;
     let engine = state.overlay_engine().await?;
     let _guard = state.locks().relays.lock().await;
 
+    delete_strays(state, &engine).await?;
     let wanted = address.clone();
     if engine.query(move |node, _, _| needs_write(node, &wanted)).await?? {
         let value = Value::new(Vec::new()).expect("a value, because it is empty");
@@ -47,6 +56,22 @@ pub(crate) async fn add(state: &State, address: &str) -> Result<Relay, Failure> 
     }
     let added = find(&engine, &address).await?;
     added.ok_or_else(|| Failure::new(Kind::Conflict, format!("another member has just removed {address}")))
+}
+
+/// Deletes the keys with which a malicious member has hidden the relays.
+async fn delete_strays(state: &State, engine: &Engine) -> Result<(), Failure> {
+    for _ in 0..STRAY_BATCHES_MAX {
+        let strays = engine.query(|node, _, _| relays::strays(reader::unchecked(node))).await?;
+        if strays.is_empty() {
+            break;
+        }
+        commit(state, strays.into_iter().map(deletion).collect(), Wait::Local, None).await?;
+    }
+    Ok(())
+}
+
+fn deletion(key: Key) -> Op {
+    Op::IfPresent { op: Box::new(Op::Delete { key, kind: Some(chinwag_crdt::Kind::Register) }) }
 }
 
 /// Whether the relay's key must be written. That of a former member is, so that this member stands for it.
@@ -68,12 +93,11 @@ pub(crate) async fn remove(state: &State, address: &str) -> Result<Relay, Failur
     let engine = state.overlay_engine().await?;
     // A removal deletes only the values that this member has.
     reader::check_complete(&engine).await?;
-    let Some(relay) = find(&engine, &address).await? else {
+    let Some(relay) = find(&engine, &address).await?.filter(|relay| !relay.added_by.is_empty()) else {
         let message = format!("{address} is not a relay of this overlay");
         return Err(Failure::new(Kind::NoSuchKey, message).hint("chinwag relay list"));
     };
-    let delete = Op::Delete { key: relays::key(&address), kind: Some(chinwag_crdt::Kind::Register) };
-    commit(state, vec![Op::IfPresent { op: Box::new(delete) }], Wait::Local, None).await?;
+    commit(state, vec![deletion(relays::key(&address))], Wait::Local, None).await?;
     Ok(Relay { state: RelayState::Unused, connected_at: None, rtt_ms: None, why: None, ..relay })
 }
 
@@ -127,7 +151,7 @@ pub(super) async fn added_by(engine: &Engine, member: NodeId) -> Result<Vec<Stri
 pub(crate) async fn examine(engine: &Engine) -> Result<Vec<ExaminedRelay>, Failure> {
     let found = engine.query(|node, names, _| {
         let mut listed = relays::listed(reader::unchecked(node));
-        for address in node.remembered_relays() {
+        for address in node.remembered_relays().iter().chain(node.invited_relay()) {
             if listed.iter().all(|relay| relay.address != *address) {
                 listed.push(ListedRelay { address: address.clone(), added_by: Vec::new() });
             }
@@ -173,6 +197,7 @@ fn describe(node: &Node, names: &Names, listed: ListedRelay) -> (NodeId, RelayAd
     let relay = Relay {
         address: address.to_string(),
         code: RelayCode { overlay: membership.overlay(), address: address.clone() }.to_string(),
+        added_by_evicted: added_by.iter().any(|id| membership.access_list().eviction(id).is_some()),
         added_by: sorted_labels(added_by),
         state,
         connected_at: None,

@@ -19,6 +19,9 @@ pub struct Relay {
     pub code: String,
     /// The members that have added the relay. Empty while this daemon lacks the overlay's keys.
     pub added_by: Vec<String>,
+    /// Whether one of them has been evicted since, so that the relay may be a thief's.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub added_by_evicted: bool,
     /// This daemon's connection to the relay.
     pub state: RelayState,
     /// The IP address and the transport of that connection.

@@ -350,6 +350,11 @@ impl Node {
         &self.dht
     }
 
+    /// The relay server of the invite with which this member has last looked for the others, while that is in use.
+    pub fn invited_relay(&self) -> Option<&RelayAddress> {
+        self.relays.invited()
+    }
+
     /// The relay servers of the last complete replica, or of the invite: see [`relays`].
     pub fn remembered_relays(&self) -> &[RelayAddress] {
         self.relays.copy()

@@ -9,7 +9,7 @@
 //! - A member that has missed the write reaches the others through the server in an invite.
 //! - A removed server still carries the write that removes it.
 
-use chinwag_base::limits::RELAYS_MAX;
+use chinwag_base::limits::{BATCH_OPS_MAX, RELAYS_MAX};
 use chinwag_base::relay::RelayAddress;
 use chinwag_base::{Key, Moment, NodeId};
 use chinwag_crdt::Replica;
@@ -51,11 +51,19 @@ pub fn listed(replica: &Replica) -> Vec<ListedRelay> {
     relays
 }
 
+/// The first keys under the relays' prefix that name no server. Enough of them hide all servers from [`listed`].
+pub fn strays(replica: &Replica) -> Vec<Key> {
+    let keys = replica.stored_registers(PREFIX).take(BATCH_OPS_MAX).map(|(key, _)| key);
+    keys.filter(|key| address_in(key).is_none()).cloned().collect()
+}
+
 #[derive(Debug, Default)]
 pub(crate) struct RelayList {
     copy: Vec<RelayAddress>,
     /// The servers of invites and the removed ones, each with its end. At most [`RELAYS_MAX`].
     temporary: Vec<(RelayAddress, Moment)>,
+    /// The server of the latest invite.
+    invited: Option<RelayAddress>,
     /// The last result of [`RelayList::update`].
     used: Vec<RelayAddress>,
 }
@@ -73,6 +81,7 @@ impl RelayList {
     }
 
     pub(crate) fn add_invited(&mut self, now: Moment, address: RelayAddress) {
+        self.invited = Some(address.clone());
         self.add_temporary(address, now + INVITED_TIME);
     }
 
@@ -92,6 +101,7 @@ impl RelayList {
         if is_copy_outdated {
             let before = std::mem::replace(&mut self.copy, listed.clone());
             for removed in before.into_iter().filter(|address| !listed.contains(address)) {
+                self.invited.take_if(|invited| *invited == removed);
                 self.add_temporary(removed, now + REMOVED_TIME);
             }
         }
@@ -109,6 +119,10 @@ impl RelayList {
             copy: is_copy_outdated.then(|| self.copy.clone()),
             used: has_used_changed.then(|| self.used.clone()),
         }
+    }
+
+    pub(crate) fn invited(&self) -> Option<&RelayAddress> {
+        self.invited.as_ref().filter(|address| self.used.contains(address))
     }
 
     pub(crate) fn copy(&self) -> &[RelayAddress] {

@@ -159,16 +159,7 @@ impl NatTraversal {
     }
 
     /// Dials the `missing` peers through relays, because a relay server has connected.
-    pub(crate) fn on_server_connected(
-        &self,
-        cx: &mut Context,
-        view: &View,
-        server: NodeId,
-        missing: &[NodeId],
-    ) {
-        if cx.connections().is_needed_as_relay(&server, |id| view.is_online(id)) {
-            cx.effect(Effect::RelayRestored);
-        }
+    pub(crate) fn on_server_connected(&self, cx: &mut Context, missing: &[NodeId]) {
         let mut due = cx.now();
         for batch in missing.chunks(ARRIVAL_CIRCUITS) {
             for peer in batch {
@@ -326,7 +317,11 @@ impl NatTraversal {
         }
         cx.set_timer(Timer::CheckRelays, cx.now() + CHECK_INTERVAL);
 
-        let relays_in_use: BTreeSet<NodeId> = relayed.iter().map(|(_, relay)| *relay).collect();
+        // The failure of a server is noticed as late as that of a metered member behind it.
+        let connections = cx.connections();
+        let is_spared = |peer, relay| connections.is_server(relay) && connections.is_quiet(peer);
+        let in_use = relayed.iter().filter(|(peer, relay)| !is_spared(peer, relay));
+        let relays_in_use: BTreeSet<NodeId> = in_use.map(|(_, relay)| *relay).collect();
         for relay in relays_in_use {
             cx.effect(Effect::KeepConnected(relay));
             ping_if_idle(cx, links, relay);

@@ -2,6 +2,7 @@
 
 use super::Membership;
 use crate::connect::connections::Route;
+use crate::context::Effect;
 use crate::io::Output;
 use crate::relay::FromRelay;
 use chinwag_base::{AccessChange, NodeId};
@@ -16,8 +17,13 @@ impl Membership {
         self.detector.on_server_connected(cx, server);
 
         if self.relays.on_connected(cx, view, server) {
+            // Otherwise a server that closes each connection at once would postpone all verdicts for ever.
+            let is_needed = cx.connections().is_needed_as_relay(&server, |id| view.is_online(id));
+            if is_needed && !self.relays.is_flapping(&server) {
+                cx.effect(Effect::RelayRestored);
+            }
             let missing = self.dialer.missing_peers(cx, view);
-            self.nat.on_server_connected(cx, view, server, &missing);
+            self.nat.on_server_connected(cx, &missing);
         } else {
             cx.output(Output::Close { peer: server });
         }

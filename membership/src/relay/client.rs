@@ -68,6 +68,8 @@ struct Server {
     link: Link,
     /// The dials and short connections since the last stable connection or change of network.
     failures: u32,
+    /// Whether the last connection has ended within [`STABLE_TIME`].
+    is_flapping: bool,
     /// The state of the last event, so that a quick reconnection has none.
     reported: RelayState,
 }
@@ -100,7 +102,13 @@ impl RelayClient {
         for (id, address) in listed {
             self.servers.entry(id).or_insert_with(|| {
                 cx.set_timer(Timer::RelayServer(id), cx.now());
-                Server { address, link: Link::Waiting, failures: 0, reported: RelayState::Connecting }
+                Server {
+                    address,
+                    link: Link::Waiting,
+                    failures: 0,
+                    is_flapping: false,
+                    reported: RelayState::Connecting,
+                }
             });
         }
     }
@@ -196,6 +204,9 @@ impl RelayClient {
     }
 
     pub(crate) fn set_tickets(&mut self, cx: &mut Context, tickets: Vec<Ticket>) {
+        if tickets == self.tickets {
+            return;
+        }
         for relay in Vec::from_iter(cx.connections().servers()) {
             cx.output(Output::SendToRelay { relay, message: ToRelay::Tickets(tickets.clone()) });
         }
@@ -207,7 +218,8 @@ impl RelayClient {
         let Some(server) = self.servers.get_mut(&id) else { return };
         match server.link {
             Link::Connected { opened, .. } => {
-                if cx.now().since(opened) >= STABLE_TIME {
+                server.is_flapping = cx.now().since(opened) < STABLE_TIME;
+                if !server.is_flapping {
                     server.failures = 0;
                 }
                 server.plan_redial(cx, view, id, opened);
@@ -257,6 +269,10 @@ impl RelayClient {
 impl RelayClient {
     pub(crate) fn contains(&self, id: &NodeId) -> bool {
         self.servers.contains_key(id)
+    }
+
+    pub(crate) fn is_flapping(&self, id: &NodeId) -> bool {
+        self.servers.get(id).is_some_and(|server| server.is_flapping)
     }
 
     pub(crate) fn statuses(&self) -> impl Iterator<Item = RelayStatus> + '_ {

@@ -35,6 +35,10 @@ pub enum ServerInput {
         peer: NodeId,
         grant: Box<Grant>,
     },
+    /// Another connection of this machine has replaced its last one.
+    Rerouted {
+        peer: NodeId,
+    },
     Disconnected {
         peer: NodeId,
     },
@@ -187,6 +191,12 @@ impl Core for RelayServer {
         match input {
             ServerInput::Tick => self.close_overdue(now),
             ServerInput::Connected { peer, grant } => self.on_connected(now, peer, grant),
+            ServerInput::Rerouted { peer } => {
+                // It has opened while the last one was being closed, so it would have no deadline.
+                if !self.peers.contains_key(&peer) {
+                    self.close(peer, "its last connection was closed");
+                }
+            }
             ServerInput::Disconnected { peer } => drop(self.peers.remove(&peer)),
             ServerInput::Message { from, message } => self.on_message(now, from, message),
         }
@@ -307,6 +317,15 @@ mod tests {
             connect(&mut server, seed);
         }
         assert_eq!(server.peers().count(), 2 + BARRED_PEERS_MAX);
+    }
+
+    #[test]
+    fn a_connection_that_replaces_a_closed_one_is_closed_too() {
+        let mut server = server_of_ada_and_bob();
+        let rerouted = ServerInput::Rerouted { peer: key(BOB).id() };
+        assert_eq!(handle(&mut server, Moment::ZERO, rerouted.clone()), []);
+        hand_in(&mut server, ADA, eviction(ADA, BOB));
+        assert_eq!(closed(&handle(&mut server, Moment::ZERO, rerouted)), [key(BOB).id()].into());
     }
 
     #[test]

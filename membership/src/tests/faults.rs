@@ -198,13 +198,20 @@ fn a_node_that_receives_nothing_accuses_no_member() {
 
 #[test]
 fn silence_of_all_members_counts_as_a_local_outage() {
-    for seed in 0..5 {
+    for (seed, is_relay_first) in (0..5).flat_map(|seed| [(seed, false), (seed, true)]) {
         let mut network = Network::converged(Profile::Lan, seed, 3, s(10));
         // Node 0 sends but receives nothing. When it hears node 2 again, node 1 is unreachable for a moment.
         network.cut.extend([(1, 0), (2, 0)]);
         network.run(s(8));
 
         network.cut.clear();
+        if is_relay_first {
+            let address: chinwag_base::relay::RelayAddress = "relay.example.org".parse().unwrap();
+            let relay = address.keypair(overlay()).id();
+            network.handle(0, Input::Relays(vec![address]));
+            network.handle(0, Input::RelayConnected { relay });
+            network.handle(0, Input::Disconnected { peer: relay, reason: crate::DisconnectCause::Closed });
+        }
         network.partition(&[1], &[0, 2]);
         network.run(s(2));
         network.cut.clear();

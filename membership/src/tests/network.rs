@@ -595,9 +595,8 @@ impl World for Network {
             }
             Output::Dial { peer, .. } => self.dial(n, peer),
             Output::DialDiscovered { .. } => unreachable!("this network has no mDNS"),
-            Output::DialRelay { .. } | Output::SendToRelay { .. } => {
-                unreachable!("this network has no relay server; the simulator has")
-            }
+            // A test plays a relay server itself. The simulator has real ones.
+            Output::DialRelay { .. } | Output::SendToRelay { .. } => {}
             // These connections don't back off, so a new one would only cost its handshake.
             Output::Redial { .. } => self.handshakes += 1,
             Output::DialThrough { peer, relays } => self.dial_through(n, peer, &relays),

@@ -95,6 +95,7 @@ async fn wait_relayed(member: &Daemon, peer: &str, address: &str) {
 
 /// Those of `texts` that occur in the writable memory of a process.
 fn found_in_memory<'a>(pid: u32, texts: &[&'a str]) -> Vec<&'a str> {
+    const PAGE: [u8; 4_096] = [0; 4_096];
     let memory = File::open(format!("/proc/{pid}/mem")).unwrap();
     let maps = fs::read_to_string(format!("/proc/{pid}/maps")).unwrap();
     let mut found = Vec::new();
@@ -103,7 +104,9 @@ fn found_in_memory<'a>(pid: u32, texts: &[&'a str]) -> Vec<&'a str> {
         let [start, end] = [start, end].map(|hex| u64::from_str_radix(hex, 16).unwrap());
         let mut bytes = vec![0; (end - start) as usize];
         memory.read_exact_at(&mut bytes, start).unwrap();
-        let text = String::from_utf8_lossy(&bytes);
+        // Most pages were never used, and a debug build searches slowly.
+        let pages = Vec::from_iter(bytes.chunks(PAGE.len()).filter(|page| **page != PAGE)).concat();
+        let text = String::from_utf8_lossy(&pages);
         found.extend(texts.iter().filter(|wanted| text.contains(**wanted)));
     }
     found.sort_unstable();
@@ -149,12 +152,12 @@ async fn a_machine_joins_through_the_relay_and_is_told_if_the_inviter_sleeps() {
 }
 
 /// Lets members write and store a file through a relay, and then searches the relay for their data.
-async fn check_that_the_relay_keeps_nothing(file_bytes: usize) {
+async fn check_that_the_relay_keeps_nothing(writes: usize, file_bytes: usize) {
     let Some(apart) = Apart::new() else { return };
     let env = &apart.env;
     let (mut relay, [ada, bob, _cleo]) = apart.overlay(["ada-laptop", "bob-laptop", "cleo-laptop"]).await;
     env.run("-n ada-laptop config set tags.room secret-tag").await.exits(0);
-    for n in 0..1_000 {
+    for n in 0..writes {
         ada.write(vec![set(format!("secret-key/{n}"), "secret-value")]).await.unwrap();
     }
     bob.write_everywhere(vec![set("secret-key/last", "secret-value")]).await;
@@ -181,13 +184,13 @@ async fn check_that_the_relay_keeps_nothing(file_bytes: usize) {
 
 #[tokio::test]
 async fn a_relay_has_no_data_of_the_members_in_its_memory_its_log_or_a_file() {
-    check_that_the_relay_keeps_nothing(2 << 20).await;
+    check_that_the_relay_keeps_nothing(50, 1 << 20).await;
 }
 
 #[tokio::test]
 #[ignore = "slow"]
-async fn a_relay_has_nothing_of_a_large_file() {
-    check_that_the_relay_keeps_nothing(64 << 20).await;
+async fn a_relay_has_nothing_of_a_thousand_writes_and_a_large_file() {
+    check_that_the_relay_keeps_nothing(1_000, 64 << 20).await;
 }
 
 #[tokio::test]
@@ -209,7 +212,7 @@ async fn a_wrong_ticket_and_a_member_of_another_overlay_get_no_circuit() {
 
     relay.shut_down().await;
     let ada = ada.status().await.id.to_string();
-    assert!(relay.events("relay.peer_connected").iter().all(|event| event.field("id") == ada));
+    assert!(relay.events("relay.peer_connected").iter().all(|event| event.field("peer") == ada));
     assert_eq!(relay.events("relay.traffic")[0].fields["bytes"], 0);
 }
 
@@ -218,12 +221,16 @@ async fn one_member_replaces_the_relay_for_all() {
     let Some(apart) = Apart::new() else { return };
     let (_old, [ada, bob, cleo]) = apart.overlay(["ada", "bob", "cleo"]).await;
 
+    let remove = format!("-n cleo relay remove {RELAY}");
+    wait_relayed(&cleo, "ada", RELAY).await;
+    apart.env.run(&remove).await.exits(4).assert_stderr("only through");
+
     let _new = apart.start_relay(&bob, OTHER_RELAY).await;
     wait_for_relay(&ada, OTHER_RELAY).await;
     wait_for_relay(&cleo, OTHER_RELAY).await;
     assert_eq!(ada.wait_for_events("relay.added", 2).await[1].field("from"), "bob");
 
-    apart.env.run(&format!("-n cleo relay remove {RELAY}")).await.exits(0);
+    apart.env.run(&remove).await.exits(0);
     for (member, peer) in [(&ada, "bob"), (&bob, "cleo"), (&cleo, "ada")] {
         wait_relayed(member, peer, OTHER_RELAY).await;
     }

@@ -9,6 +9,20 @@ use chinwag_net::transport::admission::RefusalReason;
 const CHECK: &str = "relay";
 
 pub(super) fn finding(examined: &ExaminedRelay) -> Finding {
+    let ExaminedRelay { relay, address, .. } = examined;
+    let remove = format!("chinwag relay remove {address}");
+    if relay.added_by_evicted {
+        let message = format!("{address} was added by a machine that has been evicted");
+        return Finding::warning(CHECK, message, format!("if you don't know that server: {remove}"))
+            .hint(format!("to keep it: chinwag relay add {address}"));
+    }
+    match relay.state {
+        RelayState::Connected | RelayState::Unused => connection_finding(examined),
+        _ => connection_finding(examined).hint(format!("if the address is wrong or outdated: {remove}")),
+    }
+}
+
+fn connection_finding(examined: &ExaminedRelay) -> Finding {
     let ExaminedRelay { relay, address, failure } = examined;
     let port = address.port();
     let message = format!("{address} is {}", relay.describe());
@@ -21,7 +35,9 @@ pub(super) fn finding(examined: &ExaminedRelay) -> Finding {
             Some(at) if at.transport == Transport::Tcp && at.is_public() => Finding::info(
                 CHECK,
                 format!("{message}: UDP seems blocked, so connections to members may stay relayed"),
-                format!("allow UDP port {port} in the server's firewall, and in that of this network"),
+                format!(
+                    "allow UDP port {port} in the server's firewall, and in that of this network; the daemon tries it again within ten minutes"
+                ),
             ),
             _ => Finding::good(CHECK, message),
         },

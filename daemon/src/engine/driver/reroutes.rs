@@ -35,6 +35,8 @@ struct PathSearch {
     is_tcp: bool,
     /// The address in use, as QUIC. A relay server has no record that would list it.
     as_quic: Option<Address>,
+    /// Whether the peer is a relay server on the internet. Only on QUIC does it see the address for hole punching.
+    is_public_relay: bool,
     is_crowded: bool,
     is_busy: bool,
     /// Whether a move to QUIC was left out because the connection was busy.
@@ -84,6 +86,7 @@ impl Reroutes {
         let membership = node.membership();
         let steps = self.0.iter_mut().filter_map(|(peer, search)| {
             let as_quic = search.as_quic;
+            search.is_public_relay = membership.is_relay(peer) && as_quic.is_some_and(|at| at.is_public());
             let addresses = match membership.is_relay(peer) {
                 true => as_quic.as_slice(),
                 false => &membership.record_of(peer)?.statement().addresses[..],
@@ -122,7 +125,8 @@ impl PathSearch {
             self.restart();
         }
         let is_far = shortest_rtt.is_none_or(|rtt| rtt > NEAR_ROUND_TRIP_MAX);
-        if self.is_tcp && is_far && !self.is_crowded && self.pings < PINGS {
+        let needs_quic = self.is_crowded || self.is_public_relay;
+        if self.is_tcp && is_far && !needs_quic && self.pings < PINGS {
             self.pings += 1;
             return Some(RerouteStep::Ping);
         }
@@ -134,7 +138,7 @@ impl PathSearch {
         self.attempts = (self.attempts + 1).min(DELAYS_S.len() - 1);
         // A new connection repeats the running chunks. That is worth it for another path, but not for QUIC on
         // the same one.
-        let prefers_quic = (is_far && !self.is_busy) || self.is_crowded;
+        let prefers_quic = (is_far && !self.is_busy) || needs_quic;
         self.is_move_postponed = self.is_tcp && is_far && !prefers_quic;
         Some(RerouteStep::Dial { addresses: addresses.to_vec(), prefers_quic })
     }
@@ -143,6 +147,14 @@ impl PathSearch {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_tcp_connection_to_a_public_relay_moves_to_quic_at_once_even_if_that_is_near() {
+        let mut search = PathSearch { is_tcp: true, is_public_relay: true, ..PathSearch::default() };
+        let addresses = vec!["/ip4/203.0.113.10/udp/7171/quic-v1".parse().unwrap()];
+        let step = search.poll(Moment::ZERO, &addresses, Some(Duration::from_micros(100)));
+        assert_eq!(step, Some(RerouteStep::Dial { addresses, prefers_quic: true }));
+    }
 
     /// The seconds of the pings and of the dials within half an hour.
     fn run(search: &mut PathSearch, address: &str, rtt_ms: u64) -> [Vec<u64>; 2] {

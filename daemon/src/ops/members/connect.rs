@@ -89,7 +89,7 @@ impl Target {
 }
 
 /// Whether `text` begins like an invite or another code, such as `cw2home-7QX4-M2KD-9ZTA`, even if it is mistyped.
-fn is_invite(text: &str) -> bool {
+pub(crate) fn is_invite(text: &str) -> bool {
     text.to_ascii_lowercase().starts_with("cw") && !text.contains('.') && text.matches('-').count() >= 3
 }
 

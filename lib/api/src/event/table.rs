@@ -620,13 +620,13 @@ events! {
         private listen: Vec<String>,
         private release: Word,
     };
-    /// On a relay: the machine with this `id` has connected from `address`.
+    /// On a relay: the machine with the id `peer` has connected from `address`.
     RelayPeerConnected = "relay.peer_connected", Net, Info, Private {
-        private id: NodeId,
+        private peer: NodeId,
         private address: Option<String>,
     };
     /// On a relay: that connection has ended, and why.
-    RelayPeerLeft = "relay.peer_left", Net, Info, Private { private id: NodeId, private why: String };
+    RelayPeerLeft = "relay.peer_left", Net, Info, Private { private peer: NodeId, private why: String };
     /// On a relay, each hour and at its stop: the `bytes` that it has forwarded since the last such line, and
     /// the machines that are `connected`.
     RelayTraffic = "relay.traffic", Net, Info, Private { private bytes: u64, private connected: usize };

@@ -65,7 +65,8 @@ impl NatReport {
         for relay in membership.relays() {
             report.has_open_member = true;
             report.has_fixed_address = true;
-            if relay.state == RelayState::Unreachable {
+            // A removed relay is still dialled for some seconds.
+            if relay.state == RelayState::Unreachable && node.remembered_relays().contains(&relay.address) {
                 report.unreachable_relays.push(relay.address.to_string());
             }
         }
@@ -130,6 +131,15 @@ impl NatReport {
     /// Describes how other members can reach this machine. `None` for a daemon that has no address but
     /// loopback, unless it lacks a connection.
     pub fn reachability(&self) -> Option<Reachability> {
+        if !self.unreachable_relays.is_empty() {
+            // This comes first, because it is the likely cause of all that follows.
+            let relays = by_number(self.unreachable_relays.len(), "relay", "relays");
+            let are = by_number(self.unreachable_relays.len(), "is", "are");
+            let mut message =
+                format!("the {relays} {} {are} unreachable", format_names(&self.unreachable_relays));
+            message.extend(self.describe().map(|rest| format!(" · {}", rest.message)));
+            return Some(Reachability { kind: self.external_addresses.kind(), message });
+        }
         let mut reachability = self.describe()?;
         if self.missing_meeting_point().is_some() {
             reachability.message += "; `chinwag relay add HOST` connects different networks";
@@ -138,8 +148,8 @@ impl NatReport {
     }
 
     fn describe(&self) -> Option<Reachability> {
-        let lacks_connection = !self.unconnected.is_empty() || !self.unreachable_relays.is_empty();
-        if self.external_addresses.listening().iter().all(Address::is_loopback) && !lacks_connection {
+        if self.external_addresses.listening().iter().all(Address::is_loopback) && self.unconnected.is_empty()
+        {
             return None;
         }
         let mut parts = vec![self.describe_kind()];
@@ -154,7 +164,6 @@ impl NatReport {
         parts.extend(
             self.relayed.iter().map(|(relay, names)| format!("{} through {relay}", format_names(names))),
         );
-        parts.extend(self.unreachable_relays.iter().map(|relay| format!("the relay {relay} is unreachable")));
         if !self.unconnected.is_empty() {
             parts.push(format!("no connection to {}", format_names(&self.unconnected)));
         }
@@ -306,6 +315,18 @@ mod tests {
             let with_a_server = NatReport { has_fixed_address: true, ..report };
             assert_eq!(with_a_server.reachability().unwrap().message, "local network");
         }
+    }
+
+    #[test]
+    fn status_begins_with_the_unreachable_relays_and_doctor_leaves_them_to_their_own_check() {
+        let report =
+            NatReport { unreachable_relays: vec!["a.example".into(), "b.example".into()], ..seen_at(&[]) };
+        let message = report.reachability().unwrap().message;
+        assert!(
+            message.starts_with("the relays a.example and b.example are unreachable · local"),
+            "{message}"
+        );
+        assert!(!report.finding().unwrap().message.contains("unreachable"));
     }
 
     #[test]

@@ -44,6 +44,15 @@ pub(super) fn circuit_multiaddr(relay: &NodeId) -> Multiaddr {
     to_peer(relay).map(Protocol::P2p).into_iter().chain([Protocol::P2pCircuit]).collect()
 }
 
+/// The multiaddr from which the circuits of guests arrive through `relay`. It never leaves this process.
+pub(super) fn guest_multiaddr(relay: &NodeId) -> Multiaddr {
+    circuit_multiaddr(relay).with(Protocol::Noise)
+}
+
+pub(super) fn is_guest(multiaddr: &Multiaddr) -> bool {
+    relay_of(multiaddr).is_some_and(|relay| *multiaddr == guest_multiaddr(&relay))
+}
+
 /// The relay in the multiaddr of a circuit.
 pub(super) fn relay_of(multiaddr: &Multiaddr) -> Option<NodeId> {
     let mut parts = multiaddr.iter();

@@ -23,7 +23,7 @@ pub(super) mod auth;
 pub(super) mod budget;
 pub(super) mod clocks;
 pub mod exchange;
-mod guest;
+pub(super) mod guest;
 pub(super) mod queue;
 pub(super) mod redeem;
 pub(super) mod source;

@@ -14,11 +14,11 @@
 
 pub(super) mod stream;
 
-use super::address::{circuit_multiaddr, peer_of, relay_of, to_node};
+use super::address::{circuit_multiaddr, guest_multiaddr, peer_of, relay_of, to_node};
 use super::admission::Admission;
 use super::{ANSWER_MS_MAX, ConnectedPeers};
 use chinwag_base::NodeId;
-use chinwag_base::limits::{ADMISSIONS_MAX, CIRCUITS_MAX, GUESTS_MAX};
+use chinwag_base::limits::{ADMISSIONS_MAX, CIRCUITS_MAX};
 use chinwag_os::lock;
 use futures::future::{BoxFuture, Ready, ready};
 use futures::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, FutureExt};
@@ -42,22 +42,25 @@ const STALL_MAX: Duration = Duration::from_secs(10);
 /// The size of the relay's copy buffer for one direction of a circuit.
 const BUFFER_BYTES: usize = 64 * 1024;
 
+/// The relay's answers to a request for a circuit.
+const OPEN: u8 = 1;
+const BUSY: u8 = 0;
+
 /// Accepts the relay streams that peers open. Cheap to clone.
 #[derive(Clone)]
 pub(super) struct Relay {
     connected_peers: ConnectedPeers,
     admission: Arc<dyn Admission>,
     permits: Arc<Semaphore>,
-    guest_permits: Arc<Semaphore>,
     bytes: Arc<AtomicU64>,
-    incoming: mpsc::Sender<(NodeId, RelayStream)>,
+    incoming: mpsc::Sender<(Multiaddr, RelayStream)>,
 }
 
 /// The libp2p transport for relayed connections (circuits) of which this node is the dialler or the target.
 pub(super) struct Circuits {
     connected_peers: ConnectedPeers,
     listener: ListenerId,
-    incoming: mpsc::Receiver<(NodeId, RelayStream)>,
+    incoming: mpsc::Receiver<(Multiaddr, RelayStream)>,
 }
 
 /// Creates the relay service and the circuit transport. If `relays` is false, this node uses other relays but
@@ -72,7 +75,6 @@ pub(super) fn new(
         connected_peers: connected_peers.clone(),
         admission,
         permits: Arc::new(Semaphore::new(if relays { CIRCUITS_MAX } else { 0 })),
-        guest_permits: Arc::new(Semaphore::new(GUESTS_MAX)),
         bytes: Arc::default(),
         incoming: sender,
     };
@@ -88,17 +90,14 @@ impl Relay {
     /// Serves a relay stream that `peer` has opened, or drops it at the limit of circuits.
     pub(super) fn accept(&self, peer: NodeId, kind: RelayStreamKind, stream: RelayStream) {
         match kind {
-            RelayStreamKind::ToTarget => drop(self.incoming.try_send((peer, stream))),
+            RelayStreamKind::ToTarget => drop(self.incoming.try_send((circuit_multiaddr(&peer), stream))),
+            RelayStreamKind::ToInviter => drop(self.incoming.try_send((guest_multiaddr(&peer), stream))),
             RelayStreamKind::ToRelay => {
                 if let Ok(permit) = self.permits.clone().try_acquire_owned() {
                     tokio::spawn(self.clone().serve(peer, stream, permit));
                 }
             }
         }
-    }
-
-    pub(super) fn guest_permit(&self) -> Option<OwnedSemaphorePermit> {
-        self.guest_permits.clone().try_acquire_owned().ok()
     }
 
     /// The bytes that have been copied, in both directions.
@@ -118,7 +117,7 @@ impl Relay {
         if !self.admission.may_relay_for(&dialler) || !self.admission.may_relay_for(&target) {
             return Err(io::ErrorKind::PermissionDenied.into());
         }
-        self.splice(stream, target).await
+        self.splice(stream, target, RelayStreamKind::ToTarget).await
     }
 
     /// Runs the relay's side of a circuit: connects to the target, then copies bytes both ways until one end
@@ -127,9 +126,10 @@ impl Relay {
         &self,
         mut dialler: impl AsyncRead + AsyncWrite + Unpin,
         target: NodeId,
+        kind: RelayStreamKind,
     ) -> io::Result<()> {
-        let target = open(&self.connected_peers, target, RelayStreamKind::ToTarget).await?;
-        timeout(STALL_MAX, send(&mut dialler, &[1])).await??;
+        let target = open(&self.connected_peers, target, kind).await?;
+        timeout(STALL_MAX, send(&mut dialler, &[OPEN])).await??;
         let (from_dialler, to_dialler) = dialler.split();
         let (from_target, to_target) = target.split();
         tokio::select! {
@@ -157,7 +157,14 @@ impl Relay {
 
 /// Waits for the byte with which the relay reports a circuit as open, after its own round trip to the target.
 pub(super) async fn wait_until_open(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<()> {
-    timeout(2 * ROUND_TRIP_TIMEOUT, stream.read_exact(&mut [0])).await?
+    let mut answer = [0];
+    timeout(2 * ROUND_TRIP_TIMEOUT, stream.read_exact(&mut answer)).await??;
+    if answer == [OPEN] { Ok(()) } else { Err(io::ErrorKind::ResourceBusy.into()) }
+}
+
+/// Tells a dialler that it gets no circuit now, but may get one later.
+pub(super) async fn refuse_as_busy(dialler: &mut (impl AsyncWrite + Unpin)) -> io::Result<()> {
+    timeout(STALL_MAX, send(dialler, &[BUSY])).await?
 }
 
 async fn send(to: &mut (impl AsyncWrite + Unpin), bytes: &[u8]) -> io::Result<()> {
@@ -208,12 +215,12 @@ impl Transport for Circuits {
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
     ) -> Poll<TransportEvent<Self::ListenerUpgrade, io::Error>> {
-        let Poll::Ready(Some((relay, stream))) = self.incoming.poll_recv(cx) else { return Poll::Pending };
+        let Poll::Ready(Some((from, stream))) = self.incoming.poll_recv(cx) else { return Poll::Pending };
         Poll::Ready(TransportEvent::Incoming {
             listener_id: self.listener,
             upgrade: ready(Ok(stream)),
-            local_addr: circuit_multiaddr(&relay),
-            send_back_addr: circuit_multiaddr(&relay),
+            local_addr: from.clone(),
+            send_back_addr: from,
         })
     }
 }

@@ -6,6 +6,7 @@ mod connections;
 mod discovered;
 mod encryption;
 mod frames;
+mod guests;
 mod harness;
 mod hostile_relay;
 mod lookups;

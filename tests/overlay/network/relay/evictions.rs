@@ -2,7 +2,7 @@
 
 use super::{Apart, OTHER_RELAY, RELAY, wait_for_relay, wait_relayed};
 use chinwag_api::{EvictRequest, MemberState};
-use chinwag_harness::{ensure, eventually, evict_request, set, wait_converged};
+use chinwag_harness::{evict_request, set, wait_converged};
 
 #[tokio::test]
 async fn an_evicted_machine_reaches_no_member_that_has_missed_the_eviction() {
@@ -15,6 +15,8 @@ async fn an_evicted_machine_reaches_no_member_that_has_missed_the_eviction() {
 
     let evicted = apart.env.run("-n ada evict bob --yes").await.exits(0);
     evicted.assert_stderr(&format!("bob has added relays, which stay until you remove them: {OTHER_RELAY}"));
+    apart.env.wait_for_output("-n ada relay list", "bob (evicted)").await;
+    apart.env.wait_for_output("-n ada doctor", "was added by a machine that has been evicted").await;
     ada.shut_down().await;
 
     cleo.restart().await;
@@ -23,12 +25,9 @@ async fn an_evicted_machine_reaches_no_member_that_has_missed_the_eviction() {
     bob.restart().await;
     bob.wait_for_problem(Some("evicted")).await;
 
-    let is_barred = async || {
-        let left = relay.events("relay.peer_left");
-        let is_barred = left.iter().any(|event| event.field("why") == "it is no member any more");
-        ensure(is_barred, || format!("{left:?}"))
-    };
-    eventually("the relay has closed bob's connection", is_barred).await;
+    assert!(relay.wait_for_events("peers.refused", 1).await[0].field("why").contains("evicted"));
+    // Without the eviction, the two would be connected within a second.
+    tokio::time::sleep(std::time::Duration::from_secs(3)).await;
     let seen = cleo.member("bob").await.expect("cleo doesn't know of the eviction");
     assert!(seen.via.is_none() && seen.state != MemberState::Alive, "{seen:?}");
     assert!(bob.get("password").await.is_err());

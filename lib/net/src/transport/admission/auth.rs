@@ -6,12 +6,12 @@
 use super::budget::{OverBudget, Unadmitted};
 use super::clocks::PeerClocks;
 use super::exchange::{self, Handshake, Outcome};
-use super::guest;
-use super::queue::AdmissionQueue;
+use super::guest::{self, InvitesOnly};
+use super::queue::{AdmissionQueue, FairQueue};
 use super::source::ConnectionSource;
 use super::{Admission, RefusalReason};
 use crate::transport::CONNECTIONS_INBOUND_MAX;
-use crate::transport::address::{from_multiaddr, peer_of, relay_of, to_node, without_peer};
+use crate::transport::address::{from_multiaddr, is_guest, peer_of, relay_of, to_node, without_peer};
 use crate::transport::base::close_timeout::CloseTimeout;
 use crate::transport::base::{Secured, innermost_io_error};
 use crate::transport::dialling::{DialPlans, DialSlot};
@@ -22,13 +22,13 @@ use crate::transport::relay::Relay;
 use crate::transport::{ANSWER_MS_MAX, DialFailure, HANDSHAKE_MS_MAX, NetEvent, OPEN_LANES_MS_MAX};
 use chinwag_base::NodeId;
 use chinwag_base::limits::{
-    ADMISSION_LINGER_MS, ADMISSION_MS_MAX, CONNECTIONS_MAX, DIAL_MS_MAX, MEMBERS_MAX,
+    ADMISSION_LINGER_MS, ADMISSION_MS_MAX, CONNECTIONS_MAX, DIAL_MS_MAX, GUESTS_MAX, MEMBERS_MAX,
 };
 use chinwag_os::task::spawn_detached;
 use chinwag_os::{clock, lock};
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use libp2p::core::muxing::StreamMuxerBox;
+use libp2p::core::muxing::{StreamMuxerBox, SubstreamBox};
 use libp2p::core::transport::{Boxed, DialOpts, ListenerId, TransportError, TransportEvent};
 use libp2p::{Multiaddr, PeerId, Transport};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -87,6 +87,7 @@ pub(in crate::transport) struct Shared {
     queue: AdmissionQueue,
     /// The connections that stay open only so that their peer can read its answer.
     lingering: AdmissionQueue,
+    guests: FairQueue<GUESTS_MAX>,
     /// Weak, so that the inbox closes when the swarm's task ends,
     /// even while `Network` handles keep this struct alive.
     events: WeakSender<QueuedEvent>,
@@ -115,6 +116,7 @@ impl Shared {
             quiet_peers: QuietPeers::default(),
             queue: AdmissionQueue::default(),
             lingering: AdmissionQueue::default(),
+            guests: FairQueue::default(),
             events: events.downgrade(),
         })
     }
@@ -250,9 +252,13 @@ impl Shared {
         }
 
         let full = self.connections() >= CONNECTIONS_INBOUND_MAX;
+        let admission: Arc<dyn Admission> = match is_guest(&from) {
+            true => Arc::new(InvitesOnly(self.admission.clone())),
+            false => self.admission.clone(),
+        };
         let exchange = async {
             self.wait_while_cut(&node).await;
-            exchange::listen(connection.muxer(), node, &*self.admission, self.instance(&node), full).await
+            exchange::listen(connection.muxer(), node, &*admission, self.instance(&node), full).await
         };
         let limit = Duration::from_millis(ADMISSION_MS_MAX);
 
@@ -270,7 +276,7 @@ impl Shared {
                 return Err(DialFailure::Other("the invite was redeemed".to_owned()));
             }
             Ok(Ok((Outcome::Guest(inviter), stream))) => {
-                spawn_detached(guest::serve(self.relay.clone(), inviter, connection, stream));
+                spawn_detached(self.serve_guest(from, inviter, connection, stream));
                 return Err(DialFailure::Other("it is a guest".to_owned()));
             }
             Ok(Ok((Outcome::InvalidHello(why), _))) => why,
@@ -313,6 +319,20 @@ impl Shared {
                 Err(DialFailure::Denied(RefusalReason::TooSlow).into())
             }
         }
+    }
+
+    async fn serve_guest(
+        self: Arc<Self>,
+        from: Multiaddr,
+        inviter: NodeId,
+        mut connection: Unadmitted,
+        mut stream: SubstreamBox,
+    ) {
+        let slot = self.guests.enter(ConnectionSource::of(&from));
+        guest::serve(self.relay.clone(), slot, inviter, &mut connection, &mut stream).await;
+        // The inviter's last bytes may still be on their way.
+        drop(stream);
+        self.linger(&from, connection, ());
     }
 
     /// Keeps a connection that is about to be dropped open in the background, so that the peer can read the

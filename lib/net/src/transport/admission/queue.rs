@@ -18,7 +18,9 @@ use tokio::time::Instant;
 
 /// The occupied slots, oldest first.
 #[derive(Default)]
-pub(in crate::transport) struct AdmissionQueue(Mutex<Vec<Slot>>);
+pub(in crate::transport) struct FairQueue<const SLOTS: usize>(Mutex<Vec<Slot>>);
+
+pub(in crate::transport) type AdmissionQueue = FairQueue<ADMISSIONS_MAX>;
 
 struct Slot {
     source: ConnectionSource,
@@ -27,13 +29,13 @@ struct Slot {
     handle: oneshot::Sender<()>,
 }
 
-impl AdmissionQueue {
+impl<const SLOTS: usize> FairQueue<SLOTS> {
     /// Takes a slot; `None` if the queue is full and no connection may be evicted. The returned receiver
     /// resolves when the connection is evicted, and dropping the receiver frees the slot.
     pub(in crate::transport) fn enter(&self, source: ConnectionSource) -> Option<oneshot::Receiver<()>> {
         let mut slots = lock(&self.0);
         slots.retain(|slot| !slot.handle.is_closed());
-        if slots.len() >= ADMISSIONS_MAX {
+        if slots.len() >= SLOTS {
             let evicted = slot_to_evict(&slots, source)?;
             slots.remove(evicted);
         }

@@ -37,6 +37,8 @@ const QUIC_AFTER_REFUSAL_TIMEOUT: Duration = Duration::from_millis(1_500);
 /// The time for which a relay server is asked again for the inviter. An inviter that is awake redials a
 /// restarted server within five seconds.
 const INVITER_WAIT: Duration = Duration::from_secs(6);
+/// The further time for the direct attempt, after the one through a relay server was refused.
+const DIRECT_AFTER_REFUSAL_TIMEOUT: Duration = Duration::from_secs(3);
 const INVITER_POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Why redeeming an invite failed. The joiner can always try again: if the inviter's reply was lost, the same
@@ -115,11 +117,23 @@ async fn directly_or_relayed<T>(
         Either::Left((direct, _)) if is_conclusive(&direct) => return direct,
         Either::Left((direct, relayed)) => (direct, relayed.await),
         Either::Right((relayed, direct)) if has_relay_failed(&relayed) => (direct.await, relayed),
-        Either::Right((relayed, _)) => return relayed,
+        Either::Right((Ok(relayed), _)) => return Ok(relayed),
+        // Nothing proves that a refusal comes from the inviter, and not from the server.
+        Either::Right((refusal, direct)) => match timeout(DIRECT_AFTER_REFUSAL_TIMEOUT, direct).await {
+            Ok(direct) if is_conclusive(&direct) => return direct,
+            Ok(direct) => (direct, refusal),
+            Err(_elapsed) => return refusal,
+        },
     };
-    // Without a working server, a direct answer is the best guess.
-    let has_answered = matches!(direct, Ok(_) | Err(RedeemError::Failed(DialFailure::Denied(_))));
-    if has_answered && has_relay_failed(&relayed) { direct } else { relayed }
+    // If the server leads to no inviter, a direct answer is the best guess.
+    let prefers_direct = match direct {
+        Ok(_) => has_relay_failed(&relayed),
+        Err(RedeemError::Failed(DialFailure::Denied(_))) => {
+            has_relay_failed(&relayed) || matches!(relayed, Err(RedeemError::InviterAway))
+        }
+        Err(_) => false,
+    };
+    if prefers_direct { direct } else { relayed }
 }
 
 /// Sends `request` to the inviter through a circuit of the invite's relay server: see [`guest`].
@@ -381,4 +395,35 @@ async fn first_answer_from_addresses<'a, T>(
 /// Whether the failure proves that the node that answered knows the invite, and so is the inviter.
 fn is_from_inviter(failure: &DialFailure) -> bool {
     matches!(failure, DialFailure::Denied(RefusalReason::InviteUsed | RefusalReason::InviteExpired))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn denied(why: RefusalReason) -> Result<(), RedeemError> {
+        Err(DialFailure::Denied(why).into())
+    }
+
+    /// The result if the relayed attempt ends at once, and the direct one after `direct_s` seconds.
+    async fn race(
+        direct_s: u64,
+        direct: Result<(), RedeemError>,
+        relayed: Result<(), RedeemError>,
+    ) -> String {
+        let direct = sleep(Duration::from_secs(direct_s)).map(|()| direct);
+        format!("{:?}", directly_or_relayed(direct, async { relayed }, is_final).await)
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_refusal_through_the_relay_does_not_end_the_direct_attempt_at_once() {
+        assert_eq!(race(2, Ok(()), denied(RefusalReason::InviteUsed)).await, "Ok(())");
+        assert_eq!(race(2, Ok(()), Err(RedeemError::InviterAway)).await, "Ok(())");
+        let revoked = race(2, denied(RefusalReason::Revoked), Err(RedeemError::InviterAway)).await;
+        assert_eq!(revoked, "Err(Failed(Denied(Revoked)))");
+
+        let began = Instant::now();
+        assert_eq!(race(15, Ok(()), Err(RedeemError::InviterAway)).await, "Err(InviterAway)");
+        assert!(began.elapsed() + INVITER_WAIT < Duration::from_secs(10));
+    }
 }

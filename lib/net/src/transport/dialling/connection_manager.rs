@@ -64,6 +64,13 @@ struct DiscoveredDial {
     _handle: watch::Sender<()>,
 }
 
+/// A running dial through a relay, and the relays that are tried if it fails.
+struct RelayDial {
+    id: ConnectionId,
+    relay: NodeId,
+    next: Vec<NodeId>,
+}
+
 /// The swarm behaviour that tracks the dials and connections of all peers, and reports connects and
 /// disconnects to the driver.
 pub(in crate::transport) struct ConnectionManager {
@@ -82,7 +89,7 @@ pub(in crate::transport) struct ConnectionManager {
     /// The IP address of the last direct connection to each peer, for up to [`MEMBERS_MAX`] peers.
     last_ips: BTreeMap<NodeId, IpAddr>,
     /// Running dials through a relay, each with the relays to try next.
-    relay_dials: BTreeMap<NodeId, (ConnectionId, Vec<NodeId>)>,
+    relay_dials: BTreeMap<NodeId, RelayDial>,
     actions: VecDeque<ToSwarm<QueuedEvent, std::convert::Infallible>>,
     waker: Option<Waker>,
 }
@@ -241,9 +248,11 @@ impl ConnectionManager {
         {
             self.abandon_connections(peer, DisconnectReason::ClosedByUs, |link| link.path().route == route);
         }
-        // The running dial may have begun before one of these relays was connected.
-        if let Some((_, next)) = self.relay_dials.get_mut(&peer) {
-            *next = relays.to_vec();
+        // The running dial may have begun before one of these relays was connected. Its own relay comes last,
+        // or one that stalls would be tried again and again.
+        if let Some(running) = self.relay_dials.get_mut(&peer) {
+            running.next = relays.to_vec();
+            running.next.sort_by_key(|relay| *relay == running.relay);
         }
         self.try_relays(peer, relays);
     }
@@ -254,7 +263,7 @@ impl ConnectionManager {
             && let Some((peer_id, (first, rest))) = to_peer(&peer).zip(relays.split_first())
         {
             let id = self.start_dial(peer_id, vec![circuit_multiaddr(first)]);
-            self.relay_dials.insert(peer, (id, rest.to_vec()));
+            self.relay_dials.insert(peer, RelayDial { id, relay: *first, next: rest.to_vec() });
         }
     }
 
@@ -492,11 +501,11 @@ impl ConnectionManager {
     fn end_dial(&mut self, peer: NodeId, id: ConnectionId, why: DialFailure) {
         if matches!(self.dials.get(&peer), Some(Dial::Running(running, ..)) if *running == id) {
             self.dials.insert(peer, Dial::Failed(why));
-        } else if self.relay_dials.get(&peer).is_some_and(|(running, _)| *running == id)
-            && let Some((_, relays)) = self.relay_dials.remove(&peer)
+        } else if self.relay_dials.get(&peer).is_some_and(|running| running.id == id)
+            && let Some(failed) = self.relay_dials.remove(&peer)
         {
             tracing::debug!(target: "chinwag::net", %peer, %why, "no circuit");
-            self.try_relays(peer, &relays);
+            self.try_relays(peer, &failed.next);
         }
         self.report_dial_failure(peer);
     }

@@ -44,15 +44,17 @@ impl AsRef<str> for Substream {
             Substream::Lane(Lane::Bulk) => "/chinwag/bulk/1",
             Substream::RelayStream(RelayStreamKind::ToRelay) => "/chinwag/relay/1",
             Substream::RelayStream(RelayStreamKind::ToTarget) => "/chinwag/circuit/1",
+            Substream::RelayStream(RelayStreamKind::ToInviter) => "/chinwag/guest/1",
         }
     }
 }
 
-/// The substream protocols. A connection's listener accepts all five, its dialler only the first two, which
+/// The substream protocols. A connection's listener accepts all of them, its dialler only the first three, which
 /// are for relaying.
-const SUBSTREAMS: [Substream; 5] = [
+const SUBSTREAMS: [Substream; 6] = [
     Substream::RelayStream(RelayStreamKind::ToRelay),
     Substream::RelayStream(RelayStreamKind::ToTarget),
+    Substream::RelayStream(RelayStreamKind::ToInviter),
     Substream::Lane(Lane::Probe),
     Substream::Lane(Lane::Gossip),
     Substream::Lane(Lane::Bulk),
@@ -452,7 +454,7 @@ impl ConnectionHandler for Handler {
     type OutboundOpenInfo = OpeningSubstream;
 
     fn listen_protocol(&self) -> SubstreamProtocol<AcceptUpgrade> {
-        SubstreamProtocol::new(AcceptUpgrade(if self.dialled { &SUBSTREAMS[..2] } else { &SUBSTREAMS }), ())
+        SubstreamProtocol::new(AcceptUpgrade(if self.dialled { &SUBSTREAMS[..3] } else { &SUBSTREAMS }), ())
     }
 
     fn on_behaviour_event(&mut self, event: Infallible) {

@@ -14,6 +14,8 @@ pub(in crate::transport) enum RelayStreamKind {
     ToRelay,
     /// From the relay to the target.
     ToTarget,
+    /// From a relay server to an inviter, for a [guest](crate::transport::admission).
+    ToInviter,
 }
 
 /// A substream that counts towards its connection's limit of circuits until it is dropped.

@@ -50,6 +50,8 @@ pub(super) struct FakeAdmission {
     invites: Arc<Mutex<Invites>>,
     /// If set, the node issues a grant for any invite, with a proof made from a wrong secret.
     pub(super) admit_all: AtomicBool,
+    /// If set, the node is a relay server that connects each joiner to this node.
+    pub(super) inviter_of_guests: Mutex<Option<NodeId>>,
 }
 
 impl FakeAdmission {
@@ -60,6 +62,7 @@ impl FakeAdmission {
             evicted: Mutex::default(),
             invites: Arc::default(),
             admit_all: AtomicBool::new(false),
+            inviter_of_guests: Mutex::default(),
         })
     }
 
@@ -92,6 +95,10 @@ impl Admission for FakeAdmission {
     ) -> BoxFuture<'static, Result<Admitted, RefusalReason>> {
         if self.evicted.lock().unwrap().contains(&peer) {
             return async { Err(RefusalReason::Revoked) }.boxed();
+        }
+        if let (AdmissionProof::Invite(_), Some(inviter)) = (&proof, *self.inviter_of_guests.lock().unwrap())
+        {
+            return async move { Ok(Admitted::Guest(inviter)) }.boxed();
         }
         let overlay = self.overlay();
         let invites = self.invites.clone();
