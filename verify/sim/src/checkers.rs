@@ -41,6 +41,7 @@ pub mod lasting_difference;
 pub mod majority;
 mod reach;
 pub mod records;
+pub mod relays;
 pub mod resurrection;
 pub mod reunion;
 pub mod set_full;
@@ -187,6 +188,7 @@ impl Checkers {
             let checks_writes = !has_bad_disks && plan.hostile.is_empty();
             self.all.push(Box::new(reunion::Reunion::new(plan.hosts, checks_writes)));
             self.all.push(Box::new(blame::Blame::new(verdict_time_max)));
+            self.all.push(Box::new(relays::Relays::default()));
             if checks_writes {
                 self.all.push(Box::new(decisions::Decisions::default()));
                 self.all.push(Box::new(knowable::Knowable::default()));

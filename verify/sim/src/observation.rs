@@ -171,6 +171,17 @@ pub enum Fact {
         host: Host,
         is_metered: bool,
     },
+    /// A relay server has begun to behave in this way.
+    RelayChanged {
+        relay: usize,
+        mode: crate::plan::RelayMode,
+    },
+    /// The members that a host shows as alive, and to which it has a working connection. It is reported each
+    /// second if the plan has a relay server.
+    PeersReached {
+        host: Host,
+        reached: Vec<Host>,
+    },
     /// A Wi-Fi, a NAT or a firewall drops these dials during the whole run.
     DialsBlocked {
         from: Host,

@@ -8,7 +8,7 @@ mod household;
 
 pub use crate::observation::WaitFor;
 pub use files::{FileOp, FilePlan};
-pub use household::HouseholdPlan;
+pub use household::{HouseholdPlan, RelayMode};
 
 use crate::observation::{Damage, Host};
 use chinwag_membership::Profile;
@@ -346,6 +346,15 @@ pub enum Action {
     Move {
         host: Host,
     },
+    /// The host's router gets a new address, which silences the host's connections. The host doesn't notice.
+    Renumber {
+        host: Host,
+    },
+    /// The relay server with this number begins to behave in another way.
+    Relay {
+        relay: usize,
+        mode: RelayMode,
+    },
     /// Each of two hosts moves to the other's address.
     SwapAddresses {
         one: Host,
@@ -478,6 +487,11 @@ impl Plan {
         self.files.is_some() || self.network.slow_host.is_some()
     }
 
+    /// The number of relay servers.
+    pub fn relays(&self) -> usize {
+        self.household.as_ref().map_or(0, |household| household.relays)
+    }
+
     /// Whether `host` runs a hostile member.
     pub fn is_hostile(&self, host: Host) -> bool {
         self.hostile.iter().any(|hostile| hostile.host == host)
@@ -527,6 +541,9 @@ impl Plan {
                     step.at_ms,
                     self.hosts - 1
                 )),
+                (Action::Relay { relay, .. }, None) if *relay >= self.relays() => {
+                    Some(format!("a step at {} ms names relay {relay}, which doesn't exist", step.at_ms))
+                }
                 (Action::Loss { share: value }, None) => share("loss", *value),
                 (Action::Write { ops, .. }, None) if ops.is_empty() => {
                     Some(format!("a write at {} ms has no operation", step.at_ms))
@@ -565,6 +582,7 @@ impl Action {
             | Action::Unplug { host }
             | Action::Plug { host }
             | Action::Move { host }
+            | Action::Renumber { host }
             | Action::Portal { host }
             | Action::Clock { host, .. }
             | Action::SlowDisk { host, .. }
@@ -577,9 +595,11 @@ impl Action {
             Action::Cut { from, to } | Action::Restore { from, to } => vec![*from, *to],
             Action::Reset { one, other } | Action::SwapAddresses { one, other } => vec![*one, *other],
             Action::Partition { side } => side.clone(),
-            Action::EvictDeputy | Action::RestoreAll | Action::Loss { .. } | Action::Skip { .. } => {
-                Vec::new()
-            }
+            Action::EvictDeputy
+            | Action::Relay { .. }
+            | Action::RestoreAll
+            | Action::Loss { .. }
+            | Action::Skip { .. } => Vec::new(),
         }
     }
 

@@ -40,7 +40,7 @@ impl Outcome {
 }
 
 /// The names under which `Outcome::exercised` counts faults.
-const FAULTS: [&str; 16] = [
+const FAULTS: [&str; 17] = [
     "kills",
     "power_cuts",
     "shutdowns",
@@ -50,6 +50,7 @@ const FAULTS: [&str; 16] = [
     "cuts",
     "partitions",
     "resets",
+    "relay_changes",
     "clock_jumps",
     "slow_disks",
     "full_disks",

@@ -12,6 +12,7 @@ mod households;
 mod lan;
 mod laptops;
 mod metered;
+mod relays;
 mod shifts;
 mod turns;
 
@@ -51,6 +52,8 @@ pub struct Overrides {
     pub households: bool,
     /// The same for a household whose laptops are never awake together.
     pub shifts: bool,
+    /// The same for laptops that meet at relay servers.
+    pub relays: bool,
 }
 
 /// The kinds of fault that a seed may draw.
@@ -87,7 +90,7 @@ const FAULT_KINDS: [FaultKind; 12] = [
 
 pub fn draw(seed: u64, overrides: &Overrides) -> Plan {
     let mut plan = draw_unmetered(seed, overrides);
-    if *overrides == Overrides::default() || overrides.households || overrides.shifts {
+    if *overrides == Overrides::default() || overrides.households || overrides.shifts || overrides.relays {
         metered::draw(&mut plan);
         if seed >= decisions::FIRST_SEED {
             decisions::draw(&mut plan);
@@ -190,6 +193,9 @@ fn draw_special(seed: u64, overrides: &Overrides) -> Option<Plan> {
     }
     if overrides.shifts || shifts::is_drawn_by(seed) && *overrides == Overrides::default() {
         return Some(shifts::draw(seed));
+    }
+    if overrides.relays || relays::is_drawn_by(seed) && *overrides == Overrides::default() {
+        return Some(relays::draw(seed));
     }
     if overrides.files {
         return Some(files::draw(seed, overrides));

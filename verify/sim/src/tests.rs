@@ -9,6 +9,7 @@ mod keys_first;
 mod lan;
 mod laptops;
 mod mutants;
+mod relays;
 mod scale;
 mod seeds;
 mod shifts;

@@ -60,10 +60,15 @@ pub(crate) fn describe_input(hosts: &HostsById, host: Host, input: &Input) -> Op
             let from = name(hosts, from);
             let what = match wire::decode(*lane, bytes) {
                 Ok(frame) => describe_frame(hosts, &frame),
-                Err(why) => format!("{why}"),
+                Err(why) => match chinwag_membership::FromRelay::decode(bytes) {
+                    Some(chinwag_membership::FromRelay::Pong { sequence }) => format!("pong {sequence}"),
+                    Some(chinwag_membership::FromRelay::Evicted(_)) => "evicted".to_owned(),
+                    None => format!("{why}"),
+                },
             };
             Some(format!("{host} <- {from}  {what}"))
         }
+        Input::RelayConnected { relay } => Some(format!("{host} connected to relay {}", name(hosts, relay))),
         Input::Connected { peer, .. } => Some(format!("{host} connected to {}", name(hosts, peer))),
         Input::Disconnected { peer, reason } => {
             Some(format!("{host} lost {} ({reason:?})", name(hosts, peer)).to_lowercase())
@@ -269,6 +274,7 @@ pub(crate) fn describe_fact(fact: &Fact) -> Option<String> {
         Fact::Cut { from, to } => format!("-- {from} -> {to} is cut"),
         Fact::Restored { from, to } => format!("-- {from} -> {to} is restored"),
         Fact::Moved { host } => format!("-- {host} gets another address"),
+        Fact::RelayChanged { relay, mode } => format!("-- relay {relay} is {mode:?}").to_lowercase(),
         Fact::Metered { host, is_metered: true } => format!("-- {host} is metered"),
         Fact::Metered { host, is_metered: false } => format!("-- {host} is no longer metered"),
         Fact::SilenceBlamed { host } => format!("{host} has counted a dropout of its own"),

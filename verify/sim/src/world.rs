@@ -27,6 +27,8 @@ mod network;
 mod open_request;
 mod oracle;
 mod record_values;
+pub(crate) mod relays;
+mod server_circuits;
 mod sim_event;
 mod time;
 mod views;
@@ -63,6 +65,7 @@ pub struct World {
     pub(crate) queue: Queue<SimEvent>,
     pub(crate) rng: ChaCha8Rng,
     pub(crate) machines: Vec<Machine>,
+    relays: Vec<relays::Relay>,
     /// Member records with verified signatures, shared by all nodes.
     pub(crate) pool: chinwag_membership::RecordPool,
     /// Verifies the signatures on bundles of log entries, with a cache shared by all nodes.
@@ -121,6 +124,7 @@ impl World {
             queue: Queue::default(),
             rng,
             machines,
+            relays: (0..plan.relays()).map(relays::Relay::new).collect(),
             pool: chinwag_membership::RecordPool::shared(),
             verifier: Verifier::default(),
             index,
@@ -170,6 +174,7 @@ impl World {
         }
         world.queue.put(Moment::ZERO + world.plan.heal(), SimEvent::Heal);
         world.report_blocked_dials();
+        world.start_relays();
         world
     }
 
@@ -351,6 +356,8 @@ impl World {
                 self.on_circuit_opened(from, relay, to, processes)
             }
             SimEvent::CheckCircuit(connection) => self.check_circuit(connection),
+            SimEvent::CheckServerDial { from, to } => self.check_server_dial(from, to),
+            SimEvent::Relay(relay, event) => self.on_relay_event(relay, event),
             SimEvent::Lost { connection, to, reason } => self.on_lost(connection, to, reason),
             SimEvent::Idle { connection } => self.on_idle(connection),
             SimEvent::LogWritten { host, process, batch } => self.on_log_written(host, process, batch),

@@ -11,6 +11,7 @@
 
 use super::faults::Faults;
 use crate::observation::{Fact, Host, Observation};
+use crate::plan::RelayMode;
 use chinwag_base::Moment;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -44,6 +45,8 @@ pub(super) struct Exemptions {
     probes_stalled_until: BTreeMap<(Host, Host), Moment>,
     /// The dials that a Wi-Fi, a NAT or a firewall drops.
     blocked_dials: BTreeSet<(Host, Host)>,
+    /// For each relay server, when its last fault has ended; `None` while that lasts.
+    relays_sound_since: BTreeMap<usize, Option<Moment>>,
     stalls: BTreeMap<Host, Stalls>,
     /// Number of pauses that the advertised stall time covers.
     tolerated_pauses: u64,
@@ -76,6 +79,7 @@ impl Exemptions {
             cut_until: None,
             probes_stalled_until: BTreeMap::new(),
             blocked_dials: BTreeSet::new(),
+            relays_sound_since: BTreeMap::new(),
             stalls: BTreeMap::new(),
             tolerated_pauses: 0,
         }
@@ -129,6 +133,9 @@ impl Exemptions {
             Fact::ProbesStalled { from, to, lasts } => {
                 self.probes_stalled_until.insert((*from, *to), now + *lasts);
             }
+            Fact::RelayChanged { relay, mode } => {
+                self.relays_sound_since.insert(*relay, (*mode == RelayMode::Sound).then_some(now));
+            }
             Fact::DialsBlocked { from, to } => _ = self.blocked_dials.insert((*from, *to)),
             _ => {}
         }
@@ -149,6 +156,16 @@ impl Exemptions {
             || is_disturbed(about) && !self.is_tolerated(about, now)
             || self.faults.is_cut(now, self.grace_period) && self.may_be_cut_off(host, about, alone)
             || alone && self.may_have_lost_relay(now, host, about)
+            || self.may_have_lost_all_servers(now)
+    }
+
+    /// Whether the overlay has relay servers, and each of them had a recent fault. A server that returns
+    /// connects the members one by one, so a witness may confirm such a verdict.
+    fn may_have_lost_all_servers(&self, now: Moment) -> bool {
+        let has_failed = |since: &Option<Moment>| {
+            since.is_none_or(|it| it > Moment::ZERO && now.since(it) <= self.grace_period)
+        };
+        !self.relays_sound_since.is_empty() && self.relays_sound_since.values().all(has_failed)
     }
 
     /// Whether the two hosts can't dial each other, and a host that both can dial had a recent fault.

@@ -31,6 +31,7 @@ pub(super) fn is_fault(fact: &Fact) -> bool {
             | Fact::Plugged { .. }
             | Fact::Moved { .. }
             | Fact::Disturbed { .. }
+            | Fact::RelayChanged { .. }
     )
 }
 
@@ -62,6 +63,11 @@ impl Paths {
 
     pub(super) fn hosts(&self) -> impl Iterator<Item = Host> + '_ {
         self.hosts.iter().copied()
+    }
+
+    /// Whether the process of `host` is awake, and its own link works.
+    pub(super) fn is_online(&self, host: Host) -> bool {
+        self.awake.contains(&host) && !self.unplugged.contains(&host)
     }
 
     /// Whether the process of `host` is awake, and its packets reach another process.

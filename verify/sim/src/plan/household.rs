@@ -17,6 +17,25 @@ pub struct HouseholdPlan {
     pub firewalled: Vec<Host>,
     /// Whether the laptops are awake in turn. The world then reports each sync, which takes time.
     pub is_in_shifts: bool,
+    /// The number of relay servers. Each host can dial them, and the founder adds them at its start.
+    pub relays: usize,
+}
+
+/// How a relay server behaves.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum RelayMode {
+    Sound,
+    /// Its process has closed its connections and ended. It starts without any knowledge.
+    Stopped,
+    /// The same after kill -9, which QUIC doesn't notice.
+    Killed,
+    /// Its process is paused.
+    Frozen,
+    /// It answers pings, but forwards nothing.
+    Dropping,
+    /// It sends forged evictions, pongs without a ping, and frames of members.
+    Forging,
 }
 
 impl HouseholdPlan {

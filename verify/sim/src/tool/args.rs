@@ -57,8 +57,11 @@ pub(crate) struct Args {
     /// Draw only households whose laptops are never awake together, with or without a server
     #[arg(long, conflicts_with_all = ["nodes", "loss", "partition", "writes", "duration", "profile", "transport", "quiet", "laptops", "files", "households"])]
     pub(crate) shifts: bool,
+    /// Draw only laptops behind routers, whose relay servers restart, freeze and lie
+    #[arg(long, conflicts_with_all = ["nodes", "loss", "partition", "writes", "duration", "profile", "transport", "quiet", "laptops", "files", "households", "shifts"])]
+    pub(crate) relays: bool,
     /// Run the plan in this TOML file instead of drawing one
-    #[arg(long, value_name = "FILE", conflicts_with_all = ["seed", "seeds", "nodes", "loss", "partition", "writes", "duration", "profile", "transport", "quiet", "laptops", "files", "households", "shifts"])]
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["seed", "seeds", "nodes", "loss", "partition", "writes", "duration", "profile", "transport", "quiet", "laptops", "files", "households", "shifts", "relays"])]
     pub(crate) scenario: Option<PathBuf>,
     /// Write the plan of the first seed to this TOML file, without running it
     #[arg(long, value_name = "FILE")]
@@ -105,6 +108,7 @@ impl Args {
             files: self.files,
             households: self.households,
             shifts: self.shifts,
+            relays: self.relays,
         }
     }
 
@@ -123,6 +127,7 @@ impl Args {
         words.extend(self.files.then(|| "--files".to_owned()));
         words.extend(self.households.then(|| "--households".to_owned()));
         words.extend(self.shifts.then(|| "--shifts".to_owned()));
+        words.extend(self.relays.then(|| "--relays".to_owned()));
         format!("cargo run --release -p chinwag-sim -- {} --trace", words.join(" "))
     }
 }

@@ -1,6 +1,7 @@
 //! Connections through a relay. Their frames need both links and a running relay, and take both latencies.
 
 use super::World;
+use super::relays::SessionId;
 use super::sim_event::{ConnectionId, ProcessId, SimEvent};
 use crate::observation::Host;
 use chinwag_base::NodeId;
@@ -8,16 +9,65 @@ use chinwag_membership::DisconnectCause;
 use std::time::Duration;
 
 /// The time within which an end learns that its circuit is gone.
-const CHECK_INTERVAL: Duration = Duration::from_millis(100);
+pub(super) const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// One-way trips for opening a circuit, encryption, admission and lanes.
-const HANDSHAKE_TRIPS: u32 = 10;
+pub(super) const HANDSHAKE_TRIPS: u32 = 10;
+
+/// The relay of a circuit.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Carrier {
+    Member(Host),
+    /// The server with this number, and the sessions of the dialler and of the target.
+    Server {
+        relay: usize,
+        sessions: [SessionId; 2],
+    },
+}
+
+/// The two ends of a relayed connection.
+pub(super) struct Circuit {
+    pub(super) hosts: [Host; 2],
+    pub(super) is_open: [bool; 2],
+}
 
 impl World {
     pub(crate) fn dial_through(&mut self, from: Host, peer: NodeId, relays: &[NodeId]) {
         let Some(to) = self.host_of(&peer) else { return };
-        let mut relays = relays.iter().filter_map(|relay| self.host_of(relay));
-        let Some(relay) = relays.find(|relay| self.can_relay(*relay, [from, to])) else { return };
-        let takes = (self.latency(from, relay) + self.latency(relay, to)) * HANDSHAKE_TRIPS;
+        let link = self.machines[from.index()].links.get(&to);
+        if let Some(carrier @ Carrier::Server { .. }) =
+            link.and_then(|it| self.network.get(it.connection)?.relay)
+            && !relays.contains(&self.id_of_carrier(carrier))
+        {
+            self.close(from, peer);
+        }
+
+        if let Some(running) = self.machines[from.index()].server_dials.get_mut(&to) {
+            running.next = relays.to_vec();
+            running.next.sort_by_key(|relay| *relay == self.relays[running.relay].id);
+        } else {
+            self.try_relays(from, to, relays);
+        }
+    }
+
+    pub(super) fn try_relays(&mut self, from: Host, to: Host, relays: &[NodeId]) {
+        for (index, id) in relays.iter().enumerate() {
+            if let Some(relay) = self.relay_number(id) {
+                if let Some(session) = self.relays[relay].session_of(from) {
+                    return self.dial_through_server(
+                        from,
+                        (relay, session),
+                        to,
+                        relays[index + 1..].to_vec(),
+                    );
+                }
+            } else if let Some(relay) = self.host_of(id).filter(|relay| self.can_relay(*relay, [from, to])) {
+                let takes = (self.latency(from, relay) + self.latency(relay, to)) * HANDSHAKE_TRIPS;
+                return self.open_circuit_after(takes, from, Carrier::Member(relay), to);
+            }
+        }
+    }
+
+    pub(super) fn open_circuit_after(&mut self, takes: Duration, from: Host, relay: Carrier, to: Host) {
         let processes = (self.machines[from.index()].process, self.machines[to.index()].process);
         self.queue.put(self.now + takes, SimEvent::CircuitOpened { from, relay, to, processes });
     }
@@ -25,15 +75,21 @@ impl World {
     pub(crate) fn on_circuit_opened(
         &mut self,
         from: Host,
-        relay: Host,
+        relay: Carrier,
         to: Host,
         processes: (ProcessId, ProcessId),
     ) {
-        let is_current = self.is_alive(from, processes.0)
-            && self.is_alive(to, processes.1)
-            && !self.machines[from.index()].links.contains_key(&to);
+        let is_current = self.is_alive(from, processes.0) && self.is_alive(to, processes.1);
         let is_admitted = !self.knows_removal(from, to) && !self.knows_removal(to, from);
-        if is_current && is_admitted && self.can_relay(relay, [from, to]) {
+        let link = self.machines[from.index()].links.get(&to);
+        let is_possible = match relay {
+            Carrier::Member(relay) => link.is_none() && self.can_relay(relay, [from, to]),
+            Carrier::Server { relay, sessions } => {
+                let do_both_run = [from, to].iter().all(|host| self.machines[host.index()].is_running());
+                link.is_none() && do_both_run && self.does_server_forward(relay, [from, to], sessions)
+            }
+        };
+        if is_current && is_admitted && is_possible {
             self.count("circuits");
             let connection = self.connect(from, to, processes, Some(relay));
             self.queue.put(self.now + CHECK_INTERVAL, SimEvent::CheckCircuit(connection));
@@ -48,18 +104,36 @@ impl World {
                 .get(&hosts[1 - end])
                 .is_some_and(|link| link.connection == id)
         });
-        for end in [0, 1] {
-            let peer = hosts[1 - end];
-            let has_peer_closed = !is_open[1 - end] && self.can_relay(relay, [peer]);
-            let has_relay_closed = has_peer_closed || !self.is_direct(relay, peer);
-            let is_lost =
-                !self.is_direct(hosts[end], relay) || has_relay_closed && self.can_relay(relay, [hosts[end]]);
-            if is_lost && self.machines[hosts[end].index()].is_running() {
+        let circuit = Circuit { hosts, is_open };
+        for (end, host) in hosts.into_iter().enumerate() {
+            let is_lost = match relay {
+                Carrier::Member(relay) => self.is_member_circuit_lost(&circuit, relay, end),
+                Carrier::Server { relay, sessions } => {
+                    self.is_server_circuit_lost(&circuit, relay, sessions, end)
+                }
+            };
+            if is_lost && self.machines[host.index()].is_running() {
                 self.on_lost(id, end as u8, DisconnectCause::Local);
             }
         }
         if is_open.contains(&true) {
             self.queue.put(self.now + CHECK_INTERVAL, SimEvent::CheckCircuit(id));
+        }
+    }
+
+    /// Whether `end` knows that its circuit is gone.
+    fn is_member_circuit_lost(&self, circuit: &Circuit, relay: Host, end: usize) -> bool {
+        let host = circuit.hosts[end];
+        let peer = circuit.hosts[1 - end];
+        let has_peer_closed = !circuit.is_open[1 - end] && self.can_relay(relay, [peer]);
+        let has_relay_closed = has_peer_closed || !self.is_direct(relay, peer);
+        !self.is_direct(host, relay) || has_relay_closed && self.can_relay(relay, [host])
+    }
+
+    pub(super) fn id_of_carrier(&self, carrier: Carrier) -> NodeId {
+        match carrier {
+            Carrier::Member(host) => self.id_of(host),
+            Carrier::Server { relay, .. } => self.relays[relay].id,
         }
     }
 

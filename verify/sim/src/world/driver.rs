@@ -103,7 +103,8 @@ impl World {
             Output::DialDiscovered { .. } => unreachable!("the simulator has no mDNS"),
             Output::Redial { peer, addresses } => self.redial(host, peer, &addresses),
             Output::DialThrough { peer, relays } => self.dial_through(host, peer, &relays),
-            Output::DialRelay { .. } | Output::StoreRelays(_) => unreachable!("no plan has a relay server"),
+            Output::DialRelay { relay, .. } => self.dial_relay(host, relay),
+            Output::StoreRelays(relays) => self.machines[host.index()].relays = relays,
             Output::Close { peer } => self.close(host, peer),
             Output::Persist { batch, first, rows, replaced } => {
                 self.track_replaced(host, &replaced);

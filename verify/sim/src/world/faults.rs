@@ -6,7 +6,7 @@ use super::sim_event::{ProcessId, SimEvent};
 use super::time::Pause;
 use super::{World, clients};
 use crate::observation::{Damage, Fact, Host, LostWrite, Stop};
-use crate::plan::{Action, FilePlan, StatePlan, Transport};
+use crate::plan::{Action, FilePlan, RelayMode, StatePlan, Transport};
 use chinwag_base::{Generation, Key, Moment, Value, tag};
 use chinwag_crdt::{Effect, Entry};
 use chinwag_dht::{BlobDisk, IndexEntry, RecordKey};
@@ -51,6 +51,8 @@ impl World {
             Action::Plug { host } => self.plug(host),
             Action::Move { host } => self.move_to_new_address(host),
             Action::SwapAddresses { one, other } => self.swap_addresses(one, other),
+            Action::Renumber { host } => self.renumber(host),
+            Action::Relay { relay, mode } => self.set_relay_mode(relay, mode),
             Action::Portal { host } => self.enter_portal(host),
             Action::Cut { from, to } => self.cut(from, to),
             Action::Restore { from, to } => self.restore(from, to),
@@ -123,7 +125,7 @@ impl World {
             members: (*machine.disk.members).clone(),
             records: machine.disk.records.values().cloned().collect(),
             ages: machine.disk.ages.clone(),
-            relays: Default::default(),
+            relays: machine.relays.clone(),
         };
         super::disk::assert_complete(&recovered.state);
 
@@ -271,6 +273,8 @@ impl World {
         });
         self.observe(Fact::Stopped { host, how });
         self.break_links(links, how);
+        let is_tcp = self.plan.network.transport == Transport::Tcp;
+        self.abandon_relays(host, how == Stop::Clean || how == Stop::Killed && is_tcp);
         if let Some(leaving) = self.machines[host.index()].left {
             self.erase(host, leaving);
         }
@@ -497,6 +501,7 @@ impl World {
     pub(crate) fn heal(&mut self) {
         self.restore_all();
         self.network.loss = self.plan.network.loss;
+        (0..self.plan.relays()).for_each(|relay| self.set_relay_mode(relay, RelayMode::Sound));
         for host in self.hosts() {
             self.resume(host, Pause::Stall);
             self.set_metered(host, false);

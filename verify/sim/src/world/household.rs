@@ -57,9 +57,33 @@ impl World {
     }
 
     pub(super) fn move_to_new_address(&mut self, host: Host) {
-        self.network.new_addresses += 1;
-        let address = address_of(&self.plan, host, self.plan.hosts + self.network.new_addresses);
+        let address = self.new_address(host);
         self.set_address(host, address);
+    }
+
+    fn new_address(&mut self, host: Host) -> Address {
+        self.network.new_addresses += 1;
+        address_of(&self.plan, host, self.plan.hosts + self.network.new_addresses)
+    }
+
+    /// The router of a host reconnects, and gets another address. The host learns that from a relay server.
+    pub(super) fn renumber(&mut self, host: Host) {
+        if self.network.unplugged.contains(&host) {
+            return;
+        }
+        self.count("renumberings");
+        self.unplug(host);
+        self.plug(host);
+        self.observe(Fact::Moved { host });
+        self.machines[host.index()].address = self.new_address(host);
+
+        self.sever_relays(host);
+        // The idle checks of the dropout end these connections.
+        for link in self.machines[host.index()].links.values() {
+            if let Some(connection) = &mut self.network.connections[link.connection as usize] {
+                connection.is_severed = true;
+            }
+        }
     }
 
     pub(super) fn swap_addresses(&mut self, one: Host, other: Host) {
@@ -82,6 +106,7 @@ impl World {
             self.forget_connection(link.connection);
             self.feed(host, Input::Disconnected { peer: self.id_of(peer), reason: DisconnectCause::Local });
         }
+        self.abandon_relays(host, false);
         self.feed(host, Membership::Addresses(vec![address]));
         self.feed(host, Membership::NetworkChanged);
     }

@@ -8,6 +8,7 @@
 //! use, which is silent or relayed, and both nodes are informed of that.
 
 use super::World;
+use super::circuits::Carrier;
 use super::machine::{Link, ProcessState};
 use super::sim_event::{ConnectionId, ProcessId, SimEvent};
 use crate::observation::{Host, Stop};
@@ -50,6 +51,9 @@ impl World {
         bytes: Vec<u8>,
         node: &mut Node,
     ) {
+        if let Some(relay) = self.relay_number(&to) {
+            return self.send_to_relay(host, relay, bytes);
+        }
         let Some(peer) = self.host_of(&to) else { return };
         let Some(link) = self.machines[host.index()].links.get(&peer).copied() else { return };
         self.traffic.longest[lane as usize] = self.traffic.longest[lane as usize].max(bytes.len() as u64);
@@ -186,16 +190,17 @@ impl World {
         from: Host,
         to: Host,
         processes: (ProcessId, ProcessId),
-        relay: Option<Host>,
+        relay: Option<Carrier>,
     ) -> ConnectionId {
         self.count("connections");
         let connection = self.network.open([from, to], [processes.0, processes.1], relay);
-        let route = relay.map_or(self.direct_route(), |relay| Route::Relay(self.id_of(relay)));
+        let route = relay.map_or(self.direct_route(), |relay| Route::Relay(self.id_of_carrier(relay)));
 
         let mut inputs = Vec::new();
         for (end, host, peer, peer_process) in [(0, from, to, processes.1), (1, to, from, processes.0)] {
             let link = Link { connection, end, peer_process };
             let before = self.machines[host.index()].links.insert(peer, link);
+            self.machines[host.index()].server_dials.remove(&peer);
             let grant = Box::new(self.machines[peer.index()].grant.clone());
             let peer = self.id_of(peer);
             if let Some(before) = before {
@@ -221,6 +226,9 @@ impl World {
     }
 
     pub(crate) fn close(&mut self, host: Host, peer: NodeId) {
+        if let Some(relay) = self.relay_number(&peer) {
+            return self.close_relay(host, relay);
+        }
         let Some(peer) = self.host_of(&peer) else { return };
         self.machines[host.index()].dials.remove(&peer);
         let Some(link) = self.machines[host.index()].links.remove(&peer) else { return };
@@ -235,7 +243,7 @@ impl World {
         let Some(connection) = self.network.get(id).filter(|it| it.relay.is_none()) else { return };
         let host = connection.hosts[to as usize];
         let from = connection.hosts[1 - to as usize];
-        if self.network.is_cut(from, host) {
+        if connection.is_severed || self.network.is_cut(from, host) {
             self.schedule_idle_check(id);
         } else {
             let at = self.now + self.latency(from, host);
@@ -283,11 +291,13 @@ impl World {
         let Some(connection) = self.network.get(id).filter(|it| it.relay.is_none()) else { return };
         let hosts = connection.hosts;
         let processes = connection.processes;
+        let is_severed = connection.is_severed;
         let since = self.now - self.idle_max(id);
         for to in [0u8, 1] {
             let host = hosts[to as usize];
             let peer = hosts[1 - to as usize];
-            let is_closed = !self.is_alive(peer, processes[1 - to as usize])
+            let is_closed = is_severed
+                || !self.is_alive(peer, processes[1 - to as usize])
                 || self.machines[peer.index()].links.get(&host).is_none_or(|link| link.connection != id);
             if is_closed || self.is_silent_since(peer, host, since) || self.is_silent_since(host, peer, since)
             {

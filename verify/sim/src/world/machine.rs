@@ -4,9 +4,11 @@ use super::disk::Disk;
 use super::handoff_wait::HandoffWait;
 use super::knowledge::Return;
 use super::open_request::{Leaving, OpenRequest};
+use super::server_circuits::ServerDial;
 use super::sim_event::{ConnectionId, ProcessId, SimEvent};
 use crate::observation::{Host, Stop, SyncView};
 use crate::plan::Plan;
+use chinwag_base::relay::RelayAddress;
 use chinwag_base::{Address, Grant, Keypair, Moment, Name, NodeId, OverlayId, Role, WallTime};
 use chinwag_crdt::{Dot, Entry, Row};
 use chinwag_dht::{Change, Id};
@@ -66,6 +68,8 @@ pub(crate) struct Machine {
     /// When the current process started; `None` for the host's first process.
     pub(crate) restarted: Option<Moment>,
     pub(crate) disk: Disk,
+    /// The file with the copy of the relay servers, which no damage reaches. It begins with the invite's server.
+    pub(crate) relays: Vec<RelayAddress>,
     /// The writes that damage has taken from the disk, and that all other hosts have.
     pub(crate) lost_writes: Vec<(Dot, chinwag_base::Key)>,
     /// The versions of files whose chunks the node had to keep at its last review of the pins.
@@ -87,6 +91,7 @@ pub(crate) struct Machine {
     pub(crate) waiting: Vec<chinwag_node::Input>,
     pub(crate) links: BTreeMap<Host, Link>,
     pub(crate) dials: BTreeMap<Host, u64>,
+    pub(crate) server_dials: BTreeMap<Host, ServerDial>,
     pub(crate) open: BTreeMap<u64, OpenRequest>,
     pub(crate) handoff_wait: Option<HandoffWait>,
     /// Commits in progress, not known to be durable.
@@ -160,6 +165,7 @@ impl Machine {
             left: None,
             restarted: None,
             disk: Disk::default(),
+            relays: (0..plan.relays().min(1)).map(super::relays::address_of).collect(),
             lost_writes: Vec::new(),
             protected: Vec::new(),
             disk_repaired_at: None,
@@ -171,6 +177,7 @@ impl Machine {
             waiting: Vec::new(),
             links: BTreeMap::new(),
             dials: BTreeMap::new(),
+            server_dials: BTreeMap::new(),
             open: BTreeMap::new(),
             handoff_wait: None,
             unsynced: None,

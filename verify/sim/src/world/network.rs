@@ -16,6 +16,7 @@
 //! sender does. No other frame passes it, as over TCP with long buffers.
 
 use super::World;
+use super::circuits::Carrier;
 use super::finish::Stage;
 use super::sim_event::{ConnectionId, ProcessId, SimEvent};
 use crate::observation::{Fact, Host};
@@ -54,7 +55,9 @@ pub(crate) struct Connection {
     pub(crate) hosts: [Host; 2],
     /// The processes at the two ends.
     pub(crate) processes: [ProcessId; 2],
-    pub(crate) relay: Option<Host>,
+    pub(crate) relay: Option<Carrier>,
+    /// Whether a router has changed its address, so that no packet of this direct connection arrives any more.
+    pub(crate) is_severed: bool,
     /// The sending state of each end.
     directions: [Direction; 2],
 }
@@ -136,9 +139,10 @@ impl Network {
         &mut self,
         hosts: [Host; 2],
         processes: [ProcessId; 2],
-        relay: Option<Host>,
+        relay: Option<Carrier>,
     ) -> ConnectionId {
-        let connection = Some(Connection { hosts, processes, relay, directions: Default::default() });
+        let connection =
+            Some(Connection { hosts, processes, relay, is_severed: false, directions: Default::default() });
         match self.vacant.pop() {
             Some(id) => {
                 self.connections[id as usize] = connection;
@@ -467,6 +471,7 @@ impl World {
     pub(crate) fn replace_connection(&mut self, id: ConnectionId) {
         let Some(connection) = &mut self.network.connections[id as usize] else { return };
         connection.relay = None;
+        connection.is_severed = false;
         for (direction, to) in connection.directions.iter_mut().zip([1, 0]) {
             direction.open = [0; 3];
             for stall in direction.backlog.iter_mut().flat_map(|it| &mut it.stalls).filter_map(Option::take) {
@@ -486,14 +491,21 @@ impl World {
     }
 
     /// Whether a cut, or a relay that doesn't run, drops the packets of this end.
-    fn is_blocked(&self, id: ConnectionId, from: u8) -> bool {
+    pub(super) fn is_blocked(&self, id: ConnectionId, from: u8) -> bool {
         let Some(connection) = self.network.get(id) else { return true };
         let sender = connection.hosts[from as usize];
         let receiver = connection.hosts[1 - from as usize];
-        let Some(relay) = connection.relay else { return self.network.is_cut(sender, receiver) };
-        !self.machines[relay.index()].is_running()
-            || self.network.is_cut(sender, relay)
-            || self.network.is_cut(relay, receiver)
+        match connection.relay {
+            None => connection.is_severed || self.network.is_cut(sender, receiver),
+            Some(Carrier::Member(relay)) => {
+                !self.machines[relay.index()].is_running()
+                    || self.network.is_cut(sender, relay)
+                    || self.network.is_cut(relay, receiver)
+            }
+            Some(Carrier::Server { relay, sessions }) => {
+                !self.does_server_forward(relay, connection.hosts, sessions)
+            }
+        }
     }
 
     /// Frees space in the receive window after the receiver has read a frame.
@@ -519,7 +531,8 @@ impl World {
         let a = connection.hosts[from as usize];
         let b = connection.hosts[1 - from as usize];
         match connection.relay {
-            Some(relay) => self.latency(a, relay) + self.latency(relay, b),
+            Some(Carrier::Member(relay)) => self.latency(a, relay) + self.latency(relay, b),
+            Some(Carrier::Server { .. }) => self.latency_to_relay(a) + self.latency_to_relay(b),
             None => self.latency(a, b),
         }
     }

@@ -1,5 +1,7 @@
 //! The events of a run.
 
+use super::circuits::Carrier;
+use super::relays::RelayEvent;
 use crate::observation::Host;
 use chinwag_base::Lane;
 use chinwag_crdt::{Checkpoint, Row};
@@ -90,12 +92,19 @@ pub(crate) enum SimEvent {
     /// The handshakes of a dial through a relay have ended.
     CircuitOpened {
         from: Host,
-        relay: Host,
+        relay: Carrier,
         to: Host,
         processes: (ProcessId, ProcessId),
     },
     /// Ends a relayed connection that has lost its relay or its other end.
     CheckCircuit(ConnectionId),
+    /// Ends a dial through a relay server, if it is over.
+    CheckServerDial {
+        from: Host,
+        to: Host,
+    },
+    /// An event of the relay server with this number.
+    Relay(usize, RelayEvent),
     /// A connection ended; informs the end `to`.
     Lost {
         connection: ConnectionId,
@@ -190,6 +199,8 @@ impl SimEvent {
             SimEvent::Outdated(..) => 41,
             SimEvent::CircuitOpened { .. } => 42,
             SimEvent::CheckCircuit(_) => 43,
+            SimEvent::Relay(..) => 60,
+            SimEvent::CheckServerDial { .. } => 61,
             SimEvent::Evict(_) => 19,
             SimEvent::Recover(..) => 20,
             SimEvent::FileStep(..) => 21,

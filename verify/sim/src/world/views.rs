@@ -17,8 +17,20 @@ impl World {
                 alive.push(about);
             }
         }
+        if self.plan.relays() > 0 {
+            let reached = alive.iter().copied().filter(|peer| self.does_link_work(host, *peer)).collect();
+            self.observe(Fact::PeersReached { host, reached });
+        }
         self.observe(Fact::PeersShown { host, alive });
         self.report_blames(host);
+    }
+
+    /// Whether both hosts have the same connection to each other, and its packets pass.
+    pub(crate) fn does_link_work(&self, host: Host, peer: Host) -> bool {
+        let link = |from: Host, to| self.machines[from.index()].links.get(&to);
+        link(host, peer).zip(link(peer, host)).is_some_and(|(there, back)| {
+            there.connection == back.connection && !self.is_blocked(there.connection, there.end)
+        })
     }
 
     /// Reports whether a node has counted a dropout of its own since the last call. No event reports that.
