@@ -11,7 +11,6 @@ use chinwag_store::{Compacted, Snapshot};
 use std::any::Any;
 use tokio::sync::oneshot;
 
-#[expect(clippy::large_enum_variant, reason = "a box would cost each input an allocation")]
 pub(crate) enum Command {
     /// Give the node its recovered state, and log the given events about damaged rows.
     Recover(Box<chinwag_gossip::Gossip>, Vec<LogEvent>),

@@ -106,7 +106,7 @@ fn targets(writes: &Clock, gossip: &Gossip, names: &Names) -> Option<(Vec<String
             match ReservedPrefix::of(key.as_str()) {
                 Some(ReservedPrefix::Files) => _ = lists.insert("files"),
                 Some(ReservedPrefix::Services) => _ = lists.insert("services"),
-                _ if chinwag_node::relays::address_in(&key).is_some() => _ = lists.insert("relays"),
+                _ if chinwag_node::relays::address_in(key).is_some() => _ = lists.insert("relays"),
                 _ => keys.add(key.root_str()),
             }
         }
