@@ -1,7 +1,7 @@
 //! Members behind routers, in an internet of network namespaces. Skipped without root and nftables.
 //!
 //! The tests assert routes, data and suspicions. They print each measured duration beside its target;
-//! `membership/src/tests/nat.rs` asserts times, in virtual time.
+//! `membership/src/tests/nat.rs` asserts times, in virtual time, and `relay_server` on an idle machine.
 //!
 //! ```text
 //! cargo test-overlay-slow network::nat:: --no-capture
@@ -12,10 +12,11 @@ mod gateway;
 mod mapped;
 mod metered;
 mod moving;
+mod relay_server;
 mod relayed;
 mod testbed;
 
-use chinwag_api::Via;
+use chinwag_api::{RelayState, Via};
 use chinwag_harness::{ensure, eventually, incr, wait_converged};
 use std::cell::Cell;
 use std::time::Duration;
@@ -40,6 +41,16 @@ async fn wait_connected(hosts: &[&Host], routes: &[&str]) {
             .await;
         }
     }
+}
+
+/// Waits until a member is connected to `count` relay servers.
+async fn wait_for_relays(host: &Host, count: usize) {
+    eventually(&format!("{} is connected to {count} relays", host.name), async || {
+        let relays = host.client.relays().await.unwrap().relays;
+        let connected = relays.iter().filter(|relay| relay.state == RelayState::Connected);
+        ensure(connected.count() == count, || format!("{relays:?}"))
+    })
+    .await;
 }
 
 /// Waits until the line of `status` about this machine's reachability contains `words`.

@@ -1,7 +1,7 @@
 //! The router between the machines of a [`Net`](super::net::Net). It determines when each packet
 //! arrives, and whether it does.
 //!
-//! Each machine's TUN device transfers whole IPv4 packets. The destination address identifies the receiving
+//! Each machine's TUN device transfers whole IP packets. The destination address identifies the receiving
 //! machine, and the link from the sender to it determines delay, loss and cuts.
 //! Links are *directed*: A may hear B while B doesn't hear A, as in real networks.
 //!
@@ -134,7 +134,8 @@ impl Topology {
     /// Returns the destination and the arrival time of a packet sent now by `from`.
     fn route(&mut self, from: usize, packet: &[u8], now: Instant) -> Option<(usize, Instant)> {
         let to = destination(packet).filter(|to| *to < self.machines && *to != from)?;
-        match packet[9] {
+        let is_ipv6 = packet[0] >> 4 == 6;
+        match packet[if is_ipv6 { 6 } else { 9 }] {
             TCP => self.stats.tcp += 1,
             UDP => self.stats.udp += 1,
             _ => {}
@@ -150,14 +151,19 @@ impl Topology {
     }
 }
 
-/// The machine that a packet is addressed to: machine `n` is 10.77.0.`n + 1`, or 203.0.113.`n + 1`.
+/// The machine that a packet is addressed to. Machine `n` has host number `n + 1` in 10.77.0.0/24,
+/// 203.0.113.0/24 and 198.51.100.0/24, and the prefix 2001:db8:`n + 1`::/48.
 fn destination(packet: &[u8]) -> Option<usize> {
-    match *packet.get(..20)? {
-        [version_and_length, .., 10, 77, 0, last] | [version_and_length, .., 203, 0, 113, last]
-            if version_and_length >> 4 == 4 =>
-        {
-            usize::from(last).checked_sub(1)
-        }
+    let address = match packet.first()? >> 4 {
+        4 => packet.get(16..20)?,
+        6 => packet.get(24..40)?,
+        _ => return None,
+    };
+    match *address {
+        [10, 77, 0, number]
+        | [203, 0, 113, number]
+        | [198, 51, 100, number]
+        | [0x20, 0x01, 0x0d, 0xb8, 0, number, ..] => usize::from(number).checked_sub(1),
         _ => None,
     }
 }

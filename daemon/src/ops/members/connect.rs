@@ -116,6 +116,10 @@ async fn member_name(engine: &Engine, id: NodeId, address: Address) -> Result<St
         if node.membership().is_member(&id) {
             return Ok(names.label(&id));
         }
+        if node.membership().relays().any(|relay| relay.id == id) {
+            let message = format!("{socket} is a relay, which this daemon dials by itself");
+            return Err(Failure::new(Kind::NoSuchMember, message).hint("chinwag relay list"));
+        }
         if is_or_was_member(node, &id) {
             let message = format!("{} answers at {socket}, but is no longer a member", names.label(&id));
             return Err(Failure::new(Kind::NoSuchMember, message).hint("chinwag members --all"));

@@ -2,7 +2,7 @@
 
 use super::testbed::Site::{EasyNat, HardNat, Server};
 use super::testbed::{Host, Internet, Site};
-use super::{DIRECT, report_time, wait_connected};
+use super::{DIRECT, report_time, wait_connected, wait_for_relays};
 use chinwag_api::MemberState;
 use chinwag_harness::{ensure, eventually, incr};
 use std::time::{Duration, Instant};
@@ -34,13 +34,13 @@ impl Overlay {
         laptop.run("config set metered on").await.exits(0);
         Some(Overlay { server, laptop, home, net })
     }
+}
 
-    /// The traffic of the laptop's site, as megabytes a day.
-    async fn measure_idle_day(&self, time: Duration) -> f64 {
-        let before = self.net.wan_bytes(1);
-        sleep(time).await;
-        (self.net.wan_bytes(1) - before) as f64 * DAY.div_duration_f64(time) / 1e6
-    }
+/// The traffic of the laptop's site, as megabytes a day.
+async fn measure_idle_day(net: &Internet) -> f64 {
+    let before = net.wan_bytes(1);
+    sleep(IDLE_TIME).await;
+    (net.wan_bytes(1) - before) as f64 * DAY.div_duration_f64(IDLE_TIME) / 1e6
 }
 
 async fn time_write(from: &Host, to: &Host) {
@@ -57,7 +57,7 @@ async fn check_idle_day(router: Site, route: &str, megabytes_max: f64) {
     sleep(WARM_UP).await;
     let connections = laptop.events("connection.opened").len();
 
-    let megabytes = overlay.measure_idle_day(IDLE_TIME).await;
+    let megabytes = measure_idle_day(&overlay.net).await;
     eprintln!("an idle day with the route {route}: {megabytes:.1} MB");
     assert!(megabytes <= megabytes_max, "{megabytes:.1} MB with the route {route}");
 
@@ -73,7 +73,7 @@ async fn check_idle_day_with_a_member_off() {
     overlay.laptop.wait_for_state("home", MemberState::Down).await;
     sleep(WARM_UP).await;
 
-    let megabytes = overlay.measure_idle_day(IDLE_TIME).await;
+    let megabytes = measure_idle_day(&overlay.net).await;
     eprintln!("an idle day with one member off: {megabytes:.1} MB");
     assert!(megabytes <= 12.0, "{megabytes:.1} MB with one member off");
 }
@@ -87,4 +87,41 @@ async fn an_idle_day_costs_a_metered_laptop_a_few_megabytes() {
         check_idle_day(HardNat, "server", 12.0),
         check_idle_day_with_a_member_off(),
     );
+}
+
+/// Three laptops behind hard NATs, and a relay that is no member.
+async fn check_idle_day_at_a_relay(others: MemberState) {
+    const RELAY: &str = "203.0.113.1";
+    let Some(net) = Internet::new(&[Server, HardNat, HardNat, HardNat]) else { return };
+    (1..=3).for_each(|site| net.set_udp_timeout(site, Duration::from_secs(30)));
+    let laptop = net.init("laptop", 1, &[]).await;
+    let _relay = net.add_relay(&laptop, RELAY, 0).await;
+    wait_for_relays(&laptop, 1).await;
+    let mut bob = net.join("bob", 2, &laptop, &[]).await;
+    let mut cleo = net.join("cleo", 3, &laptop, &[]).await;
+    wait_connected(&[&laptop, &bob, &cleo], &[RELAY]).await;
+    laptop.run("config set metered on").await.exits(0);
+
+    if others == MemberState::Down {
+        bob.kill_9();
+        cleo.kill_9();
+    }
+    sleep(WARM_UP).await;
+
+    let megabytes = measure_idle_day(&net).await;
+    eprintln!("an idle day at a relay, with the others {others}: {megabytes:.1} MB");
+    assert!(megabytes <= 12.0, "{megabytes:.1} MB with the others {others}");
+
+    // The circuit has to pass the laptop's NAT from outside.
+    assert_eq!(laptop.member("bob").await.unwrap().state, others);
+    if others == MemberState::Down {
+        bob.restart().await;
+    }
+    time_write(&bob, &laptop).await;
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn an_idle_day_at_a_relay_costs_a_metered_laptop_a_few_megabytes() {
+    tokio::join!(check_idle_day_at_a_relay(MemberState::Alive), check_idle_day_at_a_relay(MemberState::Down));
 }

@@ -2,14 +2,14 @@
 //!
 //! Site `n` has the address 203.0.113.`n + 1` (RFC 5737). A round trip takes 60 ms between two routers, and
 //! 30 ms to a server. All routers use 192.168.1.0/24, as many homes do. No namespace has a link to this
-//! machine's network.
+//! machine's network. A site with IPv6 has the prefix 2001:db8:`n + 1`::/48 (RFC 3849).
 
 use crate::support::net::attach_tun;
 use crate::support::router::Router;
 use chinwag_harness::namespace::Namespace;
 use chinwag_harness::settings::skip;
 use chinwag_harness::{CmdOutput, Daemon, TestEnv};
-use std::net::Ipv4Addr;
+use std::net::{Ipv4Addr, Ipv6Addr};
 use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
@@ -24,11 +24,23 @@ const HOME_SUBNET: &str = "192.168.1";
 pub(super) enum Site {
     /// A host without a NAT.
     Server,
+    /// A host with IPv4 and IPv6.
+    DualStackServer,
     /// A router whose NAT preserves source ports.
     EasyNat,
     /// A router whose NAT picks a random source port for each destination.
     HardNat,
     UdpBlocked,
+    /// A router that passes only TCP to port 443.
+    OnlyTcp443,
+    /// A router without IPv4 and without a NAT, whose firewall admits only answers.
+    Ipv6Firewall,
+}
+
+impl Site {
+    fn is_server(self) -> bool {
+        matches!(self, Site::Server | Site::DualStackServer)
+    }
 }
 
 pub(super) struct Internet {
@@ -36,9 +48,11 @@ pub(super) struct Internet {
     backbone: Router,
     sites: Vec<(Site, Arc<Namespace>)>,
     last_laptop: AtomicU8,
+    /// The lines of `/etc/hosts` on each machine; if empty, the file of this machine is used.
+    hosts_file: String,
 }
 
-/// A machine with its daemon. Each has its own `TestEnv`, so that daemons share no runtime directory.
+/// A machine with its daemon or its relay. Each has its own `TestEnv`, so that daemons share no runtime directory.
 pub(super) struct Host {
     daemon: Daemon,
     env: TestEnv,
@@ -61,22 +75,35 @@ impl Internet {
             let site = Namespace::new("site")?;
             devices.push(attach_tun(&site, Self::address(n))?);
             site.run("ip route add default dev wan")?;
-            if kind != Site::Server {
+            if matches!(kind, Site::DualStackServer | Site::Ipv6Firewall) {
+                site.run(&format!("ip address add {}/128 dev wan nodad", Self::address6(n)))?;
+                site.run("ip -6 route add default dev wan")?;
+            }
+            if !kind.is_server() {
                 make_router(&site, kind)?;
             }
             sites.push((kind, Arc::new(site)));
         }
         let backbone = Router::new(devices, 1);
-        let delay = |n: usize| if kinds[n] == Site::Server { Duration::ZERO } else { ACCESS_DELAY };
+        let delay = |n: usize| if kinds[n].is_server() { Duration::ZERO } else { ACCESS_DELAY };
         for from in 0..kinds.len() {
             (0..kinds.len())
                 .for_each(|to| backbone.change(from, to, |link| link.delay = delay(from) + delay(to)));
         }
-        Ok(Internet { backbone, sites, last_laptop: AtomicU8::new(10) })
+        Ok(Internet { backbone, sites, last_laptop: AtomicU8::new(10), hosts_file: String::new() })
     }
 
     pub(super) fn address(site: usize) -> Ipv4Addr {
         Ipv4Addr::new(203, 0, 113, site as u8 + 1)
+    }
+
+    pub(super) fn address6(site: usize) -> Ipv6Addr {
+        Ipv6Addr::new(0x2001, 0xdb8, site as u16 + 1, 0, 0, 0, 0, 1)
+    }
+
+    /// Lets a name resolve to both addresses of a site, on the machines that start from now on.
+    pub(super) fn add_name(&mut self, name: &str, site: usize) {
+        self.hosts_file += &format!("{} {name}\n{} {name}\n", Self::address(site), Self::address6(site));
     }
 
     pub(super) fn site(&self, site: usize) -> &Arc<Namespace> {
@@ -87,6 +114,19 @@ impl Internet {
     pub(super) fn cut(&self, a: usize, b: usize, is_cut: bool) {
         self.backbone.change(a, b, |link| link.cut = is_cut);
         self.backbone.change(b, a, |link| link.cut = is_cut);
+    }
+
+    /// Drops all packets from and to a site, or lets them pass again.
+    pub(super) fn cut_off(&self, site: usize, is_cut: bool) {
+        (0..self.sites.len()).for_each(|other| self.cut(site, other, is_cut));
+    }
+
+    /// Gives a router another public address, which no interface of its laptops shows.
+    pub(super) fn renumber(&self, site: usize) {
+        let add = format!("ip address add 198.51.100.{}/24 dev wan", site + 1);
+        for command in ["ip -4 address flush dev wan", &add, "ip route replace default dev wan"] {
+            self.site(site).run(command).unwrap();
+        }
     }
 
     /// Empties a router's NAT table by taking its WAN interface down and up.
@@ -123,25 +163,40 @@ impl Internet {
         self.start(name, site, flags, &["--join", &inviter.invite().await]).await
     }
 
+    /// Starts a daemon that belongs to no overlay.
+    pub(super) async fn start_alone(&self, name: &str, site: usize) -> Host {
+        self.start(name, site, &[], &[]).await
+    }
+
+    /// Adds a relay on `member`, and starts it on the server at `site`.
+    pub(super) async fn add_relay(&self, member: &Host, address: &str, site: usize) -> Host {
+        let code = member.env.add_relay(&member.name, address).await;
+        let env = TestEnv::new();
+        let machine = self.site(site).clone();
+        let daemon = env.start_relay(&machine.command_prefix(), "relay", &[&code]).await;
+        Host { daemon, env, machine, number: 0 }
+    }
+
     async fn start(&self, name: &str, site: usize, flags: &[&str], first_start_flags: &[&str]) -> Host {
         let number = self.last_laptop.fetch_add(1, Ordering::Relaxed);
         let machine = match &self.sites[site] {
-            (Site::Server, server) => server.clone(),
-            (_, router) => {
+            (kind, server) if kind.is_server() => server.clone(),
+            _ => {
                 let laptop = Namespace::new(name).unwrap();
-                connect(&laptop, HOME_SUBNET, number, router).unwrap();
+                self.connect(&laptop, HOME_SUBNET, number, site).unwrap();
                 Arc::new(laptop)
             }
         };
+
         let env = TestEnv::new();
-        let daemon = env
-            .start_under(
-                &machine.command_prefix(),
-                name,
-                &[flags, &["--mdns=off"]].concat(),
-                first_start_flags,
-            )
-            .await;
+        let mut prefix = machine.command_prefix().to_vec();
+        if !self.hosts_file.is_empty() {
+            // `ip` gives each program its own mounts. Without the variable, glibc may read only one address.
+            std::fs::write(env.path().join("hosts"), &self.hosts_file).unwrap();
+            prefix.extend(["sh", "-c", "mount --bind hosts /etc/hosts && RESOLV_MULTI=on exec \"$@\"", "sh"]);
+        }
+        let daemon =
+            env.start_under(&prefix, name, &[flags, &["--mdns=off"]].concat(), first_start_flags).await;
         Host { daemon, env, machine, number }
     }
 
@@ -158,7 +213,24 @@ impl Internet {
 
     /// Like [`Internet::plug`], in the /24 that has these first three bytes.
     pub(super) fn plug_with_subnet(&self, laptop: &Host, site: usize, subnet: &str) {
-        connect(&laptop.machine, subnet, laptop.number, self.site(site)).unwrap();
+        self.connect(&laptop.machine, subnet, laptop.number, site).unwrap();
+    }
+
+    fn connect(&self, laptop: &Namespace, subnet: &str, number: u8, site: usize) -> Result<(), String> {
+        let (kind, router) = &self.sites[site];
+        let cable = format!("port{number} master lan up type veth peer name eth0 netns {}", laptop.name());
+        router.run(&format!("ip link add {cable}"))?;
+        laptop.run("ip link set eth0 up")?;
+
+        if *kind == Site::Ipv6Firewall {
+            let prefix = format!("2001:db8:{:x}:1:", site + 1);
+            router.run(&format!("ip address replace {prefix}:1/64 dev lan nodad"))?;
+            laptop.run(&format!("ip address add {prefix}:{number}/64 dev eth0 nodad"))?;
+            return laptop.run(&format!("ip -6 route add default via {prefix}:1"));
+        }
+        router.run(&format!("ip address replace {subnet}.1/24 dev lan"))?;
+        laptop.run(&format!("ip address add {subnet}.{number}/24 dev eth0"))?;
+        laptop.run(&format!("ip route add default via {subnet}.1"))
     }
 
     /// Makes a router forward TCP and UDP from its public `port` to this socket in its LAN. Like most routers,
@@ -172,30 +244,39 @@ impl Internet {
 fn make_router(router: &Namespace, kind: Site) -> Result<(), String> {
     router.run("ip link add lan up type bridge forward_delay 0 mcast_snooping 0")?;
     router.run("ip address add 192.168.1.1/24 dev lan")?;
-    router.call_inside(|| std::fs::write("/proc/sys/net/ipv4/ip_forward", "1")).map_err(|e| e.to_string())?;
+    let set = |setting: &str, value: &str| {
+        router
+            .call_inside(|| std::fs::write(format!("/proc/sys/net/{setting}"), value))
+            .map_err(|e| e.to_string())
+    };
+    if kind == Site::Ipv6Firewall {
+        set("ipv6/conf/all/forwarding", "1")?;
+        // Until its link-local address is checked for duplicates, a router can't look for its laptops.
+        set("ipv6/conf/lan/accept_dad", "0")?;
+        return router.run(
+            "nft table ip6 router {
+                chain passing { type filter hook forward priority filter; iifname wan ct state new drop; };
+            }",
+        );
+    }
+
+    set("ipv4/ip_forward", "1")?;
     let ports = if kind == Site::HardNat { "fully-random" } else { "" };
-    let udp = if kind == Site::UdpBlocked { "oifname wan meta l4proto udp drop;" } else { "" };
+    let filter = match kind {
+        Site::UdpBlocked => "oifname wan meta l4proto udp drop;",
+        Site::OnlyTcp443 => "oifname wan tcp dport 443 accept; oifname wan drop;",
+        _ => "",
+    };
     // Unsolicited packets are dropped silently. With an ICMP error, the router would track their flow, and
     // map the laptop's own dial to another port.
     router.run(&format!(
         "nft table ip router {{
             chain mapped {{ type nat hook prerouting priority dstnat; }};
             chain leaving {{ type nat hook postrouting priority srcnat; oifname wan masquerade {ports}; }};
-            chain passing {{ type filter hook forward priority filter; {udp} }};
+            chain passing {{ type filter hook forward priority filter; {filter} }};
             chain arriving {{ type filter hook input priority filter; iifname wan drop; }};
         }}"
     ))
-}
-
-fn connect(laptop: &Namespace, subnet: &str, number: u8, router: &Namespace) -> Result<(), String> {
-    router.run(&format!("ip address replace {subnet}.1/24 dev lan"))?;
-    router.run(&format!(
-        "ip link add port{number} master lan up type veth peer name eth0 netns {}",
-        laptop.name()
-    ))?;
-    laptop.run("ip link set eth0 up")?;
-    laptop.run(&format!("ip address add {subnet}.{number}/24 dev eth0"))?;
-    laptop.run(&format!("ip route add default via {subnet}.1"))
 }
 
 impl Host {
