@@ -20,6 +20,7 @@
 //! [`verdict::apply`](crate::view::verdict::apply) stores it in the member list, the [`View`].
 
 use crate::accusation::{Accusation, Basis};
+use crate::connect::connections::Route;
 use crate::context::{Context, Effect};
 use crate::detector::indirect_probe::DIAL_TIMEOUT_RTOS;
 use crate::detector::investigation::Investigation;
@@ -127,6 +128,13 @@ impl Swim<'_> {
     fn open(&mut self, cx: &mut Context, view: &View, investigation: Investigation) {
         let subject = investigation.subject();
         if self.investigations.try_insert(view, investigation) {
+            // If our router has another address, the connections to the relay servers are dead too. Their next
+            // regular ping would show that only long after the verdict.
+            if cx.connections().last_route(&subject) == Route::Internet {
+                for server in Vec::from_iter(cx.connections().servers()) {
+                    cx.effect(Effect::Ping(server));
+                }
+            }
             self.start_round(cx, view, subject);
         }
     }
