@@ -83,6 +83,13 @@ impl ExternalAddresses {
     }
 
     pub fn observe(&mut self, now: Moment, by: NodeId, at: Address) {
+        // A peer with two connections reports on both in turn, and only QUIC shows the port.
+        let knows_more = |(known, until): &(Address, Moment)| {
+            known.transport == Transport::Quic && known.socket.ip() == at.socket.ip() && now < *until
+        };
+        if at.transport == Transport::Tcp && self.observations.get(&by).is_some_and(knows_more) {
+            return;
+        }
         if at.is_public() && at.is_usable() {
             self.observations.insert(by, (at, now + OBSERVATION_TTL));
         }
@@ -303,6 +310,19 @@ mod tests {
         ] {
             let external = observed_at(observations);
             assert_eq!((&external.observed[..], external.kind()), (observed, kind), "{observations:?}");
+        }
+    }
+
+    #[test]
+    fn a_report_by_tcp_replaces_one_by_quic_only_if_the_ip_address_is_new() {
+        let mut external = observed_at(&[quic(ROUTER_PUBLIC_SOCKET)]);
+        for (seconds, socket, kind) in
+            [(40, "203.0.113.21:50000", ReachKind::EasyNat), (80, "203.0.113.22:50000", ReachKind::NoUdp)]
+        {
+            let tcp = Address::new(Transport::Tcp, socket.parse().unwrap());
+            external.observe(at_second(seconds), NodeId::from_bytes([0; 32]), tcp);
+            external.update(at_second(seconds), |_| true);
+            assert_eq!(external.kind(), kind);
         }
     }
 
