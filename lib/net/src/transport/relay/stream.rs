@@ -9,6 +9,7 @@ use tokio::sync::OwnedSemaphorePermit;
 
 /// The half of a circuit that a relay stream forms.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[expect(clippy::enum_variant_names, reason = "the prefix is the stream's direction")]
 pub(in crate::transport) enum RelayStreamKind {
     /// From the dialler to the relay.
     ToRelay,
