@@ -27,6 +27,8 @@ async fn a_laptop_learns_from_a_third_member_that_its_write_has_reached_the_othe
     wait_converged(&[&pi, &ada, &bob]).await;
     close_lid(&bob, &pi).await;
     env.run("-n ada set todo milk --wait 2").await.exits(0);
+    // A write is pushed before it is durable, so only her next message tells pi that ada has it herself.
+    env.run("-n pi wait --online --keys").await.exits(0);
     close_lid(&ada, &pi).await;
     bob.resume();
     env.wait_for_output("-n bob get todo", "milk").await;
