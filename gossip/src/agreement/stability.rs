@@ -60,8 +60,9 @@ impl Stability {
         self.due
     }
 
-    /// Emits `Known` if that is due, and further writes are on all members.
-    pub(crate) fn advance(&mut self, cx: &mut Context, state: &State) {
+    /// Emits `Known` if that is due, and further writes are on all members. A member that `is_seen` isn't
+    /// absent, whatever a peer's row says: that row may be older than the member's return.
+    pub(crate) fn advance(&mut self, cx: &mut Context, state: &State, is_seen: impl Fn(NodeId) -> bool) {
         let version = state.matrix().version();
         if std::mem::replace(&mut self.matrix_version, version) != version {
             self.on_members_changed(cx, state);
@@ -70,7 +71,7 @@ impl Stability {
             return;
         }
 
-        let absent = Vec::from_iter(state.absent_members());
+        let absent = Vec::from_iter(state.absent_members().filter(|member| !is_seen(*member)));
         // The row of a member that is alive can grow without a change of the members or of the matrix.
         let silent = Vec::from_iter(absent.iter().copied().filter(|member| !state.is_alive(*member)));
         let have_news = silent.is_empty() || !self.reported.contains_all(&common_writes(state, &silent));

@@ -5,8 +5,10 @@
 //! reported all writes.
 
 use super::Gossip;
+use crate::anti_entropy::AntiEntropy;
+use crate::state::State;
 use crate::{AgreementBitmap, Message};
-use chinwag_base::{Digest, MemberState, NodeId, WallTime};
+use chinwag_base::{Digest, MemberState, Moment, NodeId, WallTime};
 
 /// A longer gap between two readings of the wall clock means that this process hasn't run, or that the clock
 /// was set.
@@ -33,7 +35,8 @@ impl Gossip {
 
         self.report_agreement();
         self.matrix_exchange.advance(&mut self.cx, &self.state);
-        self.stability.advance(&mut self.cx, &self.state);
+        let is_seen = seen_peers(&self.state, &self.anti_entropy, self.agreement.resumed_at());
+        self.stability.advance(&mut self.cx, &self.state, is_seen);
     }
 
     fn report_agreement(&mut self) {
@@ -70,14 +73,19 @@ impl Gossip {
         let Some(last) = self.cx.last_wall_reading().filter(is_recent) else {
             return self.state.forget_sightings_after(wall);
         };
-        // After a pause, the frames that have waited in a connection make its peer seem alive.
-        let resumed = self.agreement.resumed_at();
-        let is_seen = |peer: &NodeId| {
-            self.state.members().get(*peer).is_some_and(|member| member.state == MemberState::Alive)
-                && resumed.is_none_or(|since| self.anti_entropy.has_exchanged_since(*peer, since))
-        };
-        for peer in Vec::from_iter(self.state.peers().keys().copied().filter(is_seen)) {
+        let is_seen = seen_peers(&self.state, &self.anti_entropy, self.agreement.resumed_at());
+        for peer in Vec::from_iter(self.state.peers().keys().copied().filter(move |peer| is_seen(*peer))) {
             self.state.record_sighting(peer, last);
         }
+    }
+}
+
+/// Returns a test for whether a member is connected and alive now. After a pause, the frames that have waited
+/// in a connection make its peer seem alive, so an exchange must have begun since this process has `resumed`.
+fn seen_peers(state: &State, anti_entropy: &AntiEntropy, resumed: Option<Moment>) -> impl Fn(NodeId) -> bool {
+    move |member| {
+        state.peers().contains_key(&member)
+            && state.members().get(member).is_some_and(|member| member.state == MemberState::Alive)
+            && resumed.is_none_or(|since| anti_entropy.has_exchanged_since(member, since))
     }
 }
