@@ -1,9 +1,9 @@
 //! The past: the values that this member has seen replaced or deleted, for `chinwag history`.
 //!
 //! It is local, and no part of the replicated state. The file `past` has a header, and then a checksummed row
-//! for each value. Rows are appended without an fsync, so a crash may lose the last ones, and damage those
-//! behind it. The file is rewritten when it has grown, and when it has values that were dropped an hour ago.
-//! A second file has the [`Arrivals`] of late writes.
+//! for each value. Rows are appended and synced in the background, so a crash may lose those of the last
+//! second. The file is rewritten when it has grown, and when it has values that were dropped an hour ago. A
+//! second file has the [`Arrivals`] of late writes.
 
 mod arrivals;
 mod values;
@@ -17,11 +17,11 @@ use arrivals::Arrivals;
 use chinwag_base::limits::{PAST_BYTES_MAX, PAST_TTL_MS};
 use chinwag_base::{Key, NodeId, ReservedPrefix, WallTime};
 use chinwag_crdt::Change;
-use chinwag_os::fs::{private_options, sync_dir};
+use chinwag_os::fs::{private_options, replace, sync_dir};
 use chinwag_os::task::spawn_blocking;
 use chinwag_os::{clock, lock};
 use std::fs::{self, File};
-use std::io::{self, ErrorKind, Read as _};
+use std::io::{self, ErrorKind, Read as _, Write as _};
 use std::ops::Bound;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
@@ -40,8 +40,8 @@ const HEADER: &[u8] = b"chinwag past 1\n";
 const FILE_BYTES_MAX: usize = 2 * PAST_BYTES_MAX;
 /// A smaller file isn't rewritten for its size, or a single busy key would cause a rewrite at each save.
 const REWRITE_BYTES_MIN: usize = 64 * 1024;
-/// Minimum time between two writes of the file.
-const SAVE_SPACING: Duration = Duration::from_millis(100);
+/// Minimum time between two writes of the file, whose fsyncs compete with those of the clients' writes.
+const SAVE_SPACING: Duration = Duration::from_secs(1);
 /// The interval at which old values are dropped, and dropped values leave the file.
 const EXPIRY_INTERVAL: Duration = Duration::from_secs(3_600);
 
@@ -168,7 +168,7 @@ impl Past {
         let file = file.as_mut().ok_or_else(|| io::Error::other("the daemon is stopping"))?;
         let erased = lock(&self.0.memory).values.clear(key);
         // On a full disk, the other values are written again later.
-        self.rewrite(file).and_then(|()| file.sync()).or_else(|_| file.remove())?;
+        self.rewrite(file).or_else(|_| file.remove())?;
         Ok(erased)
     }
 
@@ -292,7 +292,9 @@ impl PastFile {
         let rows = encode(values);
         let grown = self.bytes.take().map(|bytes| bytes + rows.len()).filter(|bytes| *bytes <= bytes_max);
         let grown = grown.ok_or(ErrorKind::FileTooLarge)?;
-        plain_file::append(&self.path, &rows)?;
+        let mut file = private_options().append(true).open(&self.path)?;
+        file.write_all(&rows)?;
+        file.sync_data()?;
         self.bytes = Some(grown);
         self.rows += values.len();
         Ok(())
@@ -304,15 +306,13 @@ impl PastFile {
         }
         self.bytes = None;
         let rows = encode(values);
-        plain_file::replace(&self.path, &[HEADER, &rows])?;
+        // On a full disk the store needs the space of the partial file.
+        replace(&self.path, &[HEADER, &rows].concat())
+            .inspect_err(|_| _ = fs::remove_file(plain_file::temporary_path(&self.path)))?;
+        sync_dir(self.dir())?;
         self.bytes = Some(HEADER.len() + rows.len());
         self.rows = values.len();
         Ok(())
-    }
-
-    fn sync(&self) -> io::Result<()> {
-        private_options().append(true).open(&self.path)?.sync_all()?;
-        sync_dir(self.dir())
     }
 
     fn remove(&mut self) -> io::Result<()> {

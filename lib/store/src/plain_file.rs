@@ -1,9 +1,9 @@
 //! Reads a file up to a limit, appends to it, or replaces it through a new file.
 //!
 //! These writes are never synced. They are for the files that the daemon can do without: `events.jsonl`,
-//! `history`, `last-seen`, `matrix`, `past` and `past-arrivals`. For example, each new event is appended, and
-//! a file that has grown too large is replaced by one with the latest events. A power cut may lose or damage
-//! any part of such a file, so its reader must skip damage.
+//! `history`, `last-seen`, `matrix` and `past-arrivals`. For example, each new event is appended, and a file
+//! that has grown too large is replaced by one with the latest events. A power cut may lose or damage any
+//! part of such a file, so its reader must skip damage.
 
 use chinwag_os::fs::{private_options, rename};
 use std::fs::{self, File};
