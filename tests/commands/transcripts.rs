@@ -210,7 +210,7 @@ async fn watch_output_matches_its_transcript() {
 
     let writes = async {
         // The text output doesn't signal when the watch is ready, so keep writing until it exits.
-        for n in 0u64.. {
+        for n in 0..=u64::MAX {
             alpha.write(vec![set(format!("w/{n}"), "v"), set("other", "v")]).await.unwrap();
             tokio::time::sleep(std::time::Duration::from_millis(5)).await;
         }

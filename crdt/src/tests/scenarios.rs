@@ -212,8 +212,8 @@ fn an_add_wins_over_a_concurrent_remove() {
     let again = world.write(1, add("s", "apple")).unwrap();
     assert_eq!(deliver_and_get_change(&mut world, &again, 0), ChangeKind::Added { element: value("apple") });
     assert_eq!(deliver_and_get_change(&mut world, &removed, 1), ChangeKind::NoEffect);
-    for at in 0..2 {
-        assert_eq!(world.replicas[at].get(&key("s")), Some(KeyContent::Set(vec![value("apple")])));
+    for replica in &world.replicas[..2] {
+        assert_eq!(replica.get(&key("s")), Some(KeyContent::Set(vec![value("apple")])));
     }
     let removed = world.write(0, remove("s", "apple")).unwrap();
     assert_eq!(

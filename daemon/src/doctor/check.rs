@@ -289,6 +289,7 @@ mod tests {
     use chinwag_api::CheckStatus;
     use chinwag_base::Digest;
     use chinwag_crdt::{Audit, Fault};
+    use std::ops::RangeInclusive;
 
     fn healthy_store() -> ExaminedStore {
         ExaminedStore {
@@ -339,7 +340,7 @@ mod tests {
             finding("rows", CheckStatus::Bad),
         );
         bad(
-            ExaminedStore { gaps: vec![2..=2], ..healthy_store() },
+            ExaminedStore { gaps: vec![RangeInclusive::new(2, 2)], ..healthy_store() },
             live_summary(),
             finding("log", CheckStatus::Bad),
         );

@@ -30,7 +30,7 @@ pub(super) async fn publish(state: Arc<State>) {
 /// Dials the daemons of the same overlay that have an entry in `dir`,
 /// and restores our entry if it was deleted.
 pub(super) async fn scan(state: Arc<State>, dir: PathBuf) {
-    for check in 0_u64.. {
+    for check in 0..=u64::MAX {
         if state.registration().is_entry_deleted() {
             state.publish().await;
         }

@@ -93,9 +93,9 @@ fn values_deleted_by_a_malicious_transfer_are_saved_and_restorable() {
     world.run_until(20_000 * MS, "every member has deleted everything", |w| {
         (0..3).all(|node| w.gossip(node).replica().is_empty())
     });
-    for node in 0..3 {
-        assert_eq!(keys(&world.nodes[node].replaced).len(), 500, "at {node}");
-        assert_eq!(world.nodes[node].replaced.len(), 500, "each once");
+    for (at, node) in world.nodes[..3].iter().enumerate() {
+        assert_eq!(keys(&node.replaced).len(), 500, "at {at}");
+        assert_eq!(node.replaced.len(), 500, "each once");
     }
     let blamed = |event: &Event| matches!(event, Event::Replaced { from, keys: 500, .. } if *from == id(3));
     assert_eq!(world.count(blamed), 1, "the event names the liar where it lied");

@@ -125,7 +125,7 @@ async fn a_document_never_shows_a_part_of_a_batch() {
     write_both(0).await;
 
     let write = async {
-        for n in 1.. {
+        for n in 1..=u64::MAX {
             write_both(n).await;
         }
     };

@@ -14,6 +14,7 @@ use chinwag_harness::{
     Daemon, LOOPBACK, TestEnv, ensure, eventually, register, repository, set, wait_converged,
 };
 use chinwag_net::transport::{RedeemError, redeem};
+use std::assert_matches;
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt as _;
 use std::time::Duration;
@@ -163,7 +164,9 @@ async fn check_that_the_relay_keeps_nothing(writes: usize, file_bytes: usize) {
     bob.write_everywhere(vec![set("secret-key/last", "secret-value")]).await;
 
     let mut file = random_bytes(file_bytes, 1);
-    file.chunks_exact_mut(4_096).for_each(|block| block[..14].copy_from_slice(b"secret-content"));
+    for block in file.as_chunks_mut::<4_096>().0 {
+        block[..14].copy_from_slice(b"secret-content");
+    }
     fs::write(env.path().join("secret-file"), &file).unwrap();
     env.run("-n ada-laptop file put secret-file --wait all --timeout 60s").await.exits(0);
     env.assert_gets("bob-laptop", "secret-file", &file).await;
@@ -204,7 +207,7 @@ async fn a_wrong_ticket_and_a_member_of_another_overlay_get_no_circuit() {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
         runtime.block_on(redeem(&Keypair::from_secret([1; 32]), &guessed, Duration::from_secs(10)))
     });
-    assert!(matches!(refusal, Err(RedeemError::InviterAway)), "{refusal:?}");
+    assert_matches!(refusal, Err(RedeemError::InviterAway));
 
     let _eve = apart.start("eve", &["--init", "work"]).await;
     apart.env.add_relay("eve", RELAY).await;

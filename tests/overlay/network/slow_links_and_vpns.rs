@@ -210,7 +210,7 @@ async fn a_laptop_that_comes_home_moves_from_the_vpn_to_the_lan_without_a_lost_w
 
     plug_in(1);
     let write = async {
-        for n in 0.. {
+        for n in 0..=u64::MAX {
             laptop.write_everywhere(vec![set("count", &n.to_string())]).await;
         }
     };

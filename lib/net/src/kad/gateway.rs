@@ -43,17 +43,21 @@ struct Shared {
     established: AtomicUsize,
 }
 
+/// `Limits` and `Ping` never send an event to their handlers. They are type parameters, because the derived
+/// code forwards such events, and rustc reports it as unreachable if it sees that their type is `!`.
 #[derive(NetworkBehaviour)]
-struct Behaviour {
+struct Behaviour<Limits, Ping> {
     // The first field, so that the other behaviours create no handler for a refused connection.
-    limits: ConnectionLimits,
+    limits: Limits,
     identify: identify::Behaviour,
-    ping: ping::Behaviour,
+    ping: Ping,
     kad: NoDialKad,
 }
 
+type GatewaySwarm = Swarm<Behaviour<ConnectionLimits, ping::Behaviour>>;
+
 struct Task {
-    swarm: Swarm<Behaviour>,
+    swarm: GatewaySwarm,
     refusals: Refusals,
     shared: Arc<Shared>,
 }
@@ -114,7 +118,7 @@ impl KadGateway {
     }
 }
 
-fn swarm(keypair: &Keypair, store: ReadOnlyStore) -> Result<Swarm<Behaviour>, String> {
+fn swarm(keypair: &Keypair, store: ReadOnlyStore) -> Result<GatewaySwarm, String> {
     let key = libp2p_keypair(keypair).map_err(|e| e.to_string())?;
     let me = key.public().to_peer_id();
     let transport = gateway_transport(keypair).map_err(|e| e.to_string())?;
@@ -152,7 +156,7 @@ impl Task {
         }
     }
 
-    fn on_event(&mut self, event: SwarmEvent<BehaviourEvent>) {
+    fn on_event(&mut self, event: SwarmEvent<BehaviourEvent<ConnectionLimits, ping::Behaviour>>) {
         lock(&self.shared.listening).on_swarm_event(&event);
         match event {
             SwarmEvent::IncomingConnectionError {

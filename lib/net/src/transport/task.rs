@@ -51,9 +51,11 @@ pub(super) enum Command {
     Shutdown(oneshot::Sender<()>),
 }
 
+/// `Connections` never sends an event to its handlers. It is a type parameter, because the derived code
+/// forwards such events, and rustc reports it as unreachable if it sees that their type is `!`.
 #[derive(NetworkBehaviour)]
-struct Behaviour {
-    connections: ConnectionManager,
+struct Behaviour<Connections> {
+    connections: Connections,
     identify: identify::Behaviour,
     kad: kad::NoDialKad,
 }
@@ -65,7 +67,7 @@ fn build_swarm(
     circuits: Circuits,
     connected_peers: &ConnectedPeers,
     frames: FrameSender,
-) -> Result<Swarm<Behaviour>, NetworkError> {
+) -> Result<Swarm<Behaviour<ConnectionManager>>, NetworkError> {
     let keypair = libp2p_keypair(&config.keypair)?;
     let me = keypair.public().to_peer_id();
 
@@ -93,7 +95,7 @@ fn build_swarm(
 
 /// The state of the task that owns and polls the swarm.
 pub(super) struct Task {
-    swarm: Swarm<Behaviour>,
+    swarm: Swarm<Behaviour<ConnectionManager>>,
     connected_peers: ConnectedPeers,
     events: EventSender,
     listening: Listening,
@@ -259,7 +261,7 @@ impl Task {
         ControlFlow::Continue(())
     }
 
-    async fn on_event(&mut self, event: SwarmEvent<BehaviourEvent>) {
+    async fn on_event(&mut self, event: SwarmEvent<BehaviourEvent<ConnectionManager>>) {
         if let Some(why) = Listening::failure(&event) {
             self.swarm.behaviour_mut().connections.emit((NetEvent::ListenerFailed(why), None));
         }

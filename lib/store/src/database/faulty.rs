@@ -112,7 +112,7 @@ impl StorageBackend for FaultyFile {
     }
 
     fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
-        if self.faults.reads.fetch_update(SeqCst, SeqCst, |left| left.checked_sub(1)).is_ok() {
+        if self.faults.reads.try_update(SeqCst, SeqCst, |left| left.checked_sub(1)).is_ok() {
             return Err(io::Error::other("the sector cannot be read").into());
         }
         self.file.read(offset, out)
