@@ -50,10 +50,15 @@ pub const LOOPBACK: &str = "127.0.0.1:0";
 
 /// The `chinwag` that cargo has built for the running test.
 pub fn program() -> &'static Path {
-    static PROGRAM: LazyLock<PathBuf> = LazyLock::new(|| match std::env::var_os("CARGO_BIN_EXE_chinwag") {
-        Some(path) => path.into(),
-        // Before 1.94, cargo sets the variable only while it compiles. Its tests are in `deps`.
-        None => std::env::current_exe().unwrap().parent().unwrap().with_file_name("chinwag"),
+    static PROGRAM: LazyLock<PathBuf> = LazyLock::new(|| {
+        if let Some(path) = std::env::var_os("CARGO_BIN_EXE_chinwag") {
+            return path.into();
+        }
+        // Cargo sets the variable only for the tests of the program's own package, so not for tests/overlay.
+        // A test is `PROFILE/build/PACKAGE/HASH/out/TEST`, and the program is `PROFILE/chinwag`.
+        let test = std::env::current_exe().unwrap();
+        let build = test.ancestors().find(|dir| dir.ends_with("build")).expect("a test in cargo's `build`");
+        build.with_file_name("chinwag")
     });
     &PROGRAM
 }
@@ -349,8 +354,8 @@ pub async fn run_to_exit_within(timeout: Duration, mut command: Command) -> CmdO
     drop(stdin);
     CmdOutput {
         code: output.status.code().unwrap_or(-1),
-        out: String::from_utf8_lossy(&output.stdout).into_owned(),
-        err: String::from_utf8_lossy(&output.stderr).into_owned(),
+        out: String::from_utf8_lossy_owned(output.stdout),
+        err: String::from_utf8_lossy_owned(output.stderr),
         took: started.elapsed(),
     }
 }
