@@ -146,6 +146,7 @@ pub mod bytes {
 mod tests {
     use super::*;
     use proptest::prelude::*;
+    use std::assert_matches;
     use std::collections::BTreeMap;
 
     type Nested = Vec<BTreeMap<String, Option<Vec<u64>>>>;
@@ -159,9 +160,9 @@ mod tests {
     fn length_prefixes_beyond_the_input_and_trailing_bytes_are_refused() {
         // A length of 2^63 without any bytes.
         let claim = [&[253u8][..], &(1u64 << 63).to_le_bytes()].concat();
-        assert!(matches!(decode::<1_024, Vec<u8>>(&claim), Err(DecodeError::Malformed(_))));
-        assert!(matches!(decode::<1_024, String>(&claim), Err(DecodeError::Malformed(_))));
-        assert!(matches!(decode::<1_024, Nested>(&claim), Err(DecodeError::Malformed(_))));
+        assert_matches!(decode::<1_024, Vec<u8>>(&claim), Err(DecodeError::Malformed(_)));
+        assert_matches!(decode::<1_024, String>(&claim), Err(DecodeError::Malformed(_)));
+        assert_matches!(decode::<1_024, Nested>(&claim), Err(DecodeError::Malformed(_)));
         assert_eq!(decode::<4, u8>(&[1, 2]), Err(DecodeError::Trailing(1)));
         assert_eq!(decode::<1, u8>(&[1, 2]), Err(DecodeError::TooLong { len: 2, max: 1 }));
     }

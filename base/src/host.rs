@@ -45,7 +45,7 @@ impl FromStr for HostName {
         // Resolvers read `127.1` and `0x7f000001` as IPv4 addresses.
         let is_number =
             |label: &str| label.starts_with("0x") || label.bytes().all(|byte| byte.is_ascii_digit());
-        let labels = || name.strip_suffix('.').unwrap_or(&name).rsplit('.');
+        let labels = || name.trim_suffix('.').rsplit('.');
         let is_valid = labels().all(is_label) && !labels().next().is_some_and(is_number);
         if is_valid { Ok(HostName(name)) } else { Err(HostNameError) }
     }

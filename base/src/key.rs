@@ -282,6 +282,7 @@ impl fmt::Debug for Value {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::assert_matches;
 
     #[test]
     fn keys_have_no_control_characters() {
@@ -323,15 +324,15 @@ mod tests {
         assert_eq!(sorted, [&[root.clone(), city.clone(), name][..], &near[1..]].concat());
 
         assert_eq!(root.field(""), Err(KeyError::FieldEmpty));
-        assert!(matches!(root.field("a\u{1f}b"), Err(KeyError::Character { .. })));
-        assert!(matches!(root.field("a\nb"), Err(KeyError::Character { at: 10, .. })));
+        assert_matches!(root.field("a\u{1f}b"), Err(KeyError::Character { .. }));
+        assert_matches!(root.field("a\nb"), Err(KeyError::Character { at: 10, .. }));
         assert!(
             matches!("app/user\u{1f}name".parse::<Key>(), Err(KeyError::Character { at: 8, .. })),
             "not typed"
         );
         let deep = (0..MAP_DEPTH_MAX).try_fold(root.clone(), |key, _| key.field("x")).unwrap();
         assert_eq!(deep.field("x"), Err(KeyError::TooDeep));
-        assert!(matches!(root.field(&"x".repeat(KEY_BYTES_MAX)), Err(KeyError::TooLong { .. })));
+        assert_matches!(root.field(&"x".repeat(KEY_BYTES_MAX)), Err(KeyError::TooLong { .. }));
 
         for travels in [&root, &city, &deep] {
             assert_eq!(codec::decode::<1_000, Key>(&codec::encode(travels)).as_ref(), Ok(travels));
@@ -368,6 +369,6 @@ mod tests {
     #[test]
     fn values_over_the_size_limit_are_refused() {
         assert!(Value::new(vec![0; VALUE_BYTES_MAX]).is_ok());
-        assert!(matches!(Value::new(vec![0; VALUE_BYTES_MAX + 1]), Err(KeyError::ValueTooLong { .. })));
+        assert_matches!(Value::new(vec![0; VALUE_BYTES_MAX + 1]), Err(KeyError::ValueTooLong { .. }));
     }
 }

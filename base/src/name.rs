@@ -122,6 +122,7 @@ impl From<OverlayName> for String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::assert_matches;
 
     #[test]
     fn names_with_invalid_characters_or_lengths_are_refused() {
@@ -129,7 +130,7 @@ mod tests {
             assert_eq!(good.parse::<Name>().map(|n| n.to_string()), Ok(good.to_owned()));
         }
         assert_eq!("".parse::<Name>(), Err(NameError::Empty));
-        assert!(matches!("x".repeat(64).parse::<Name>(), Err(NameError::TooLong { len: 64, max: 63 })));
+        assert_matches!("x".repeat(64).parse::<Name>(), Err(NameError::TooLong { len: 64, max: 63 }));
         for bad in ["a b", "a\u{1b}[31m", "naïve", "-a", "a/b", "a\n"] {
             let error = bad.parse::<Name>().unwrap_err();
             assert!(!error.to_string().contains(char::is_control), "{error}");

@@ -50,7 +50,7 @@ impl RelayAddress {
         if let Ok(socket) = text.parse() {
             return Some(socket);
         }
-        let bare = text.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(text);
+        let bare = text.strip_circumfix('[', ']').unwrap_or(text);
         Some(SocketAddr::new(bare.parse().ok()?, DEFAULT_PORT))
     }
 
@@ -59,7 +59,7 @@ impl RelayAddress {
             Some((name, port)) => (name, port.parse().ok()?),
             None => (text, DEFAULT_PORT),
         };
-        let name = name.strip_suffix('.').unwrap_or(name);
+        let name = name.trim_suffix('.');
         if name.ends_with('.') {
             return None;
         }

@@ -22,7 +22,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-const TRAFFIC_LOG_INTERVAL: Duration = Duration::from_secs(3_600);
+const TRAFFIC_LOG_INTERVAL: Duration = Duration::from_hours(1);
 
 /// A running relay server.
 pub(crate) struct Server {

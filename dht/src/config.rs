@@ -27,7 +27,7 @@ impl Default for Config {
             limits: StoreLimits::default(),
             compare_every: Duration::from_secs(60),
             scrub_every: Duration::from_secs(10),
-            absence_grace: Duration::from_secs(24 * 3_600),
+            absence_grace: Duration::from_hours(24),
         }
     }
 }

@@ -209,8 +209,7 @@ impl Text {
     /// The text, truncated at a character boundary.
     pub fn new(text: impl Into<String>) -> Self {
         let mut text = text.into();
-        let cut = (0..=Text::BYTES_MAX.min(text.len())).rev().find(|at| text.is_char_boundary(*at));
-        text.truncate(cut.unwrap_or(0));
+        text.truncate(text.floor_char_boundary(Text::BYTES_MAX));
         Text(text)
     }
 }

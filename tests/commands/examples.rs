@@ -33,7 +33,7 @@ async fn run(name: &str) -> Option<Vec<String>> {
 async fn output_of(name: &str, mut example: Command) -> Vec<String> {
     let output = tokio::time::timeout(EXAMPLE_TIMEOUT, example.output()).await;
     let output = output.unwrap_or_else(|_| panic!("{name} runs for longer than a minute")).unwrap();
-    let out = String::from_utf8_lossy(&output.stdout).into_owned();
+    let out = String::from_utf8_lossy_owned(output.stdout);
     assert!(output.status.success(), "{name}: {out}{}", String::from_utf8_lossy(&output.stderr));
     eprintln!("{name}:\n{out}");
     out.lines().map(str::to_owned).collect()

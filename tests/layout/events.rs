@@ -34,7 +34,7 @@ fn errors(fields: &str, event: &str) -> String {
     let mut rustc = Command::new(std::env::var_os("RUSTC").unwrap_or("rustc".into()));
     rustc.args(["--edition=2024", "--crate-type=lib", "--emit=metadata", "--allow=warnings", "--out-dir"]);
     let output = rustc.arg(dir.path()).arg(source).output().expect("rustc runs");
-    String::from_utf8_lossy(&output.stderr).into_owned()
+    String::from_utf8_lossy_owned(output.stderr)
 }
 
 #[test]

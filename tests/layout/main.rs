@@ -45,5 +45,5 @@ fn fixtures(extension: &str) -> Vec<(String, String, String)> {
 }
 
 fn repo_relative_path(path: &Path) -> String {
-    path.strip_prefix(repo_root()).unwrap_or(path).display().to_string().replace('\\', "/")
+    path.trim_prefix(repo_root()).display().to_string().replace('\\', "/")
 }

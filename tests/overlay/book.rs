@@ -214,7 +214,7 @@ fn link_error(from: &Path, text: &str, link: &str) -> Option<&'static str> {
         "" => text.to_owned(),
         file => match std::fs::read(from.parent().unwrap().join(file)) {
             // The target may be a picture.
-            Ok(bytes) => String::from_utf8_lossy(&bytes).into_owned(),
+            Ok(bytes) => String::from_utf8_lossy_owned(bytes),
             Err(_) => return Some("no such file"),
         },
     };

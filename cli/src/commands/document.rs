@@ -37,7 +37,7 @@ impl Format {
     /// # Errors
     /// `check_failed` for the first key that this format can't hold.
     pub(super) fn render(self, cells: &[Cell], prefix: &str) -> Result<String, Failure> {
-        let named = cells.iter().map(|cell| (cell.key.strip_prefix(prefix).unwrap_or(&cell.key), cell));
+        let named = cells.iter().map(|cell| (cell.key.trim_prefix(prefix), cell));
         match self {
             Format::Json => json::render(named),
             Format::Env => env::render(named),

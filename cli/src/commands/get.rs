@@ -247,7 +247,7 @@ pub(crate) fn print(
         }
         // Any member can write a value, so its control characters must not reach the terminal.
         Content::Register { value, .. } => match value.as_text() {
-            Some(text) => context.out.line(&text::lines(text.strip_suffix('\n').unwrap_or(text)))?,
+            Some(text) => context.out.line(&text::lines(text.trim_suffix('\n')))?,
             None => return Err(binary_value_failure(verb, &typed, value.as_bytes().len()).into()),
         },
         // Of all types, only a register has bytes of its own.

@@ -9,7 +9,6 @@ use chinwag_api::{
 use chinwag_base::Role;
 use chinwag_base::key::printable;
 use indicatif::ProgressBar;
-use std::convert::Infallible;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -162,7 +161,7 @@ fn blob_dir(reply: &LeaveReply) -> Option<PathBuf> {
     dirs.into_iter().find(|dir| dir.read_dir().into_iter().flatten().flatten().any(is_blob))
 }
 
-async fn show_progress(client: &Client, bar: &ProgressBar) -> Infallible {
+async fn show_progress(client: &Client, bar: &ProgressBar) -> ! {
     loop {
         tokio::time::sleep(POLL_INTERVAL).await;
         if let Ok(PendingHandoff { writes, records, .. }) = client.pending_handoff().await {

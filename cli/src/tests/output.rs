@@ -1,6 +1,7 @@
 //! Errors and closed pipes.
 
 use super::*;
+use std::assert_matches;
 
 struct ClosedPipe;
 
@@ -30,7 +31,7 @@ async fn a_closed_output_pipe_is_not_an_error() {
     let err = Sink::default();
     let mut context = context(&cli, &env.runtime(), ClosedPipe, err.clone());
     let result = dispatch(cli.command, &mut context).await;
-    assert!(matches!(result, Err(Abort::BrokenPipe)), "{result:?}");
+    assert_matches!(result, Err(Abort::BrokenPipe));
     assert_eq!(
         format!("{:?}", finish(result, &mut context.out)),
         format!("{:?}", std::process::ExitCode::SUCCESS)

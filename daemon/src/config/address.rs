@@ -167,6 +167,7 @@ pub(super) fn deserialize_announce<'de, D: Deserializer<'de>>(d: D) -> Result<Ve
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::assert_matches;
 
     fn socket(text: &str) -> Result<Listen, String> {
         Ok(Listen::Socket(text.parse().unwrap()))
@@ -179,7 +180,7 @@ mod tests {
         assert_eq!("::1".parse(), socket("[::1]:7171"));
         assert_eq!("[::1]".parse(), socket("[::1]:7171"));
         assert_eq!("9000".parse(), Ok(Listen::Port(9000)));
-        assert!(matches!("/ip4/127.0.0.1/udp/1/quic-v1".parse(), Ok(Listen::Multiaddr(_))));
+        assert_matches!("/ip4/127.0.0.1/udp/1/quic-v1".parse(), Ok(Listen::Multiaddr(_)));
         assert!("x".parse::<Listen>().is_err());
         assert!("127.0.0.1:99999".parse::<Listen>().is_err());
     }
@@ -188,7 +189,7 @@ mod tests {
     fn a_gateway_address_needs_an_ip_and_has_its_own_default_port() {
         assert_eq!(Listen::parse_gateway("127.0.0.1:0"), socket("127.0.0.1:0"));
         assert_eq!(Listen::parse_gateway("[::1]"), socket("[::1]:7172"));
-        assert!(matches!(Listen::parse_gateway("/ip4/0.0.0.0/tcp/1"), Ok(Listen::Multiaddr(_))));
+        assert_matches!(Listen::parse_gateway("/ip4/0.0.0.0/tcp/1"), Ok(Listen::Multiaddr(_)));
         assert!(Listen::parse_gateway("7172").is_err(), "a port alone would mean every interface");
     }
 

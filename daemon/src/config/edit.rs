@@ -90,7 +90,7 @@ impl Edit {
 /// Creates the file's directory, and locks it against concurrent edits. Returns `None` where directories have
 /// no locks, as on Windows: of two simultaneous edits, one may be lost there.
 fn lock_dir_of(path: &Path) -> Result<Option<File>, Failure> {
-    let dir = path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."));
+    let dir = path.parent().filter(|dir| !dir.is_empty()).unwrap_or(Path::new("."));
     let dir = OpenDir::create_all(dir, 0o700).map_err(|e| write_failure(path, &e))?;
     Ok(dir.at(".").open_to_read().ok().filter(|dir| dir.lock().is_ok()))
 }

@@ -18,7 +18,7 @@ use std::path::PathBuf;
 pub fn check_directory_variables() -> Result<(), Failure> {
     for name in ["CHINWAG_DATA", RUNTIME_DIR_ENV] {
         let Some(path) = env::var_os(name).map(PathBuf::from) else { continue };
-        if path.as_os_str().is_empty() {
+        if path.is_empty() {
             return Err(empty(name));
         }
         check_expanded(&path).map_err(|why| invalid(name, &why))?;

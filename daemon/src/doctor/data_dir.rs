@@ -30,7 +30,7 @@ const FSYNC_SAMPLES: usize = 5;
 /// Bytes written before each fsync: one page of the store.
 const FSYNC_BYTES: usize = 4_096;
 /// Older damage is no longer reported.
-const DAMAGE_AGE_MAX: Duration = Duration::from_secs(30 * 24 * 3_600);
+const DAMAGE_AGE_MAX: Duration = Duration::from_hours(30 * 24);
 
 /// Reports a data directory that this build can't read. It opens the databases, so no daemon should use them.
 pub fn examine_formats(dir: &Path) -> Option<Finding> {

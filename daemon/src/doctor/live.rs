@@ -266,7 +266,7 @@ mod tests {
 
     #[test]
     fn an_announcement_no_longer_counts_once_its_member_was_heard() {
-        let minutes = |count: u64| Duration::from_secs(count * 60);
+        let minutes = |count: u64| Duration::from_mins(count);
         assert!(is_announcement_current(minutes(3), None));
         assert!(is_announcement_current(minutes(3), Some(minutes(60))));
         assert!(!is_announcement_current(minutes(3), Some(minutes(1))));

@@ -87,7 +87,7 @@ fn needed_scope(method: &Method, path: &str, headers: &HeaderMap, is_loopback: b
 fn needs_no_dns(host: &str) -> bool {
     let name =
         host.rsplit_once(':').filter(|(_, port)| port.parse::<u16>().is_ok()).map_or(host, |(name, _)| name);
-    match name.strip_prefix('[').and_then(|name| name.strip_suffix(']')) {
+    match name.strip_circumfix('[', ']') {
         Some(ip) => ip.parse::<Ipv6Addr>().is_ok(),
         None => name.eq_ignore_ascii_case("localhost") || name.parse::<Ipv4Addr>().is_ok(),
     }

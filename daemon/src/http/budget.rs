@@ -145,11 +145,10 @@ mod tests {
     use super::*;
     use chinwag_base::limits::API_ANSWERS_BYTES_MAX;
     use futures::stream;
-    use std::convert::Infallible;
 
     fn body(chunks: usize) -> axum::body::Body {
         let chunk = Bytes::from(vec![b'x'; 1024 * 1024]);
-        axum::body::Body::from_stream(stream::iter(vec![Ok::<_, Infallible>(chunk); chunks]))
+        axum::body::Body::from_stream(stream::iter(vec![Ok::<_, !>(chunk); chunks]))
     }
 
     #[tokio::test(start_paused = true)]
@@ -164,7 +163,7 @@ mod tests {
         in_progress.pop();
         assert_eq!(refused(receive(body(9), &budget).await), Kind::TooLarge);
         assert_eq!(receive(body(8), &budget).await.map_err(|e| e.kind).unwrap().len(), API_BODY_BYTES_MAX);
-        let endless = axum::body::Body::from_stream(stream::pending::<Result<Bytes, Infallible>>());
+        let endless = axum::body::Body::from_stream(stream::pending::<Result<Bytes, !>>());
         let started = tokio::time::Instant::now();
         assert_eq!(refused(receive(endless, &budget).await), Kind::BadRequest);
         assert!(started.elapsed().as_millis() as u64 >= API_RECEIVE_MS_MAX);

@@ -168,8 +168,7 @@ mod tests {
         let path = dir.path().join("s");
         let endless = || async {
             let block = axum::body::Bytes::from(vec![b'x'; 64 * 1024]);
-            let blocks =
-                futures::stream::repeat_with(move || Ok::<_, std::convert::Infallible>(block.clone()));
+            let blocks = futures::stream::repeat_with(move || Ok::<_, !>(block.clone()));
             axum::body::Body::from_stream(blocks)
         };
         let router = Router::new().route("/", get(async || "hello")).route("/endless", get(endless));
@@ -187,7 +186,7 @@ mod tests {
     async fn read_to_end(mut stream: LocalStream) -> String {
         let mut reply = Vec::new();
         let _ = stream.read_to_end(&mut reply).await;
-        String::from_utf8_lossy(&reply).into_owned()
+        String::from_utf8_lossy_owned(reply)
     }
 
     const NEVER: &str = "GET /never HTTP/1.1\r\nhost: x\r\n\r\n";

@@ -18,7 +18,6 @@ use chinwag_api::event::{CELL, Level, Position, READY, RESET};
 use chinwag_api::{EventsQuery, Ready, Reset, WatchQuery};
 use chinwag_base::WallTime;
 use futures::{Stream, StreamExt as _, stream};
-use std::convert::Infallible;
 use std::sync::Arc;
 use tokio::time::timeout;
 
@@ -98,7 +97,7 @@ fn sse_response(frames: impl Stream<Item = Bytes> + Send + 'static) -> Response 
         // By default nginx holds a response back until its buffer is full.
         (HeaderName::from_static("x-accel-buffering"), "no"),
     ];
-    (head, Body::from_stream(frames.map(Ok::<_, Infallible>))).into_response()
+    (head, Body::from_stream(frames.map(Ok::<_, !>))).into_response()
 }
 
 fn reset_frame(message: String) -> Bytes {

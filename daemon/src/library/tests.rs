@@ -16,6 +16,7 @@ use chinwag_api::{Index, paths};
 use chinwag_base::limits::{TTL_MS_MAX, WATCH_KEPT_MAX};
 use chinwag_os::socket::LocalStream;
 use futures::{FutureExt as _, StreamExt as _};
+use std::assert_matches;
 use std::time::Duration;
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -204,7 +205,7 @@ async fn a_watch_with_the_current_values_misses_no_change_and_ends_with_its_node
         matches!(watch.next().await.unwrap(), Ok(WatchItem::Cell(cell)) if cell.content.text() == Some("old"))
     );
     node.set("a", "new").await.unwrap();
-    assert!(matches!(watch.next().await.unwrap(), Ok(WatchItem::Ready)));
+    assert_matches!(watch.next().await.unwrap(), Ok(WatchItem::Ready));
     let Ok(WatchItem::Change(change)) = watch.next().await.unwrap() else { panic!("the change is missing") };
     assert_eq!(change.what, AppliedOp::Set { value: "new".into() });
 
@@ -212,8 +213,8 @@ async fn a_watch_with_the_current_values_misses_no_change_and_ends_with_its_node
         node.batch((0..512).map(|_| node.incr("n", 1))).await.unwrap();
     }
     // The watch has read one change ahead before it fell behind.
-    assert!(matches!(watch.next().await.unwrap(), Ok(WatchItem::Change(_))));
-    assert!(matches!(watch.next().await.unwrap(), Ok(WatchItem::Reset)));
+    assert_matches!(watch.next().await.unwrap(), Ok(WatchItem::Change(_)));
+    assert_matches!(watch.next().await.unwrap(), Ok(WatchItem::Reset));
     while !matches!(watch.next().await.unwrap().unwrap(), WatchItem::Ready) {}
     node.stop().await;
     assert_eq!(watch.next().await.unwrap().unwrap_err().kind, ErrorKind::Leaving);

@@ -188,7 +188,7 @@ async fn find(state: &State, key: RecordKey, query: DhtTimeQuery) -> Result<DhtF
     }
     replies.trace.sort_by_key(|asked| asked.rank);
     Ok(DhtFound {
-        record: String::from_utf8_lossy(&replies.key.to_bytes()).into_owned(),
+        record: String::from_utf8_lossy_owned(replies.key.to_bytes()),
         position: replies.key.id().to_string(),
         owners: replies.owners as u64,
         offline,

@@ -222,7 +222,7 @@ fn read_log(data: &Path, offset: u64) -> String {
         log.seek(SeekFrom::Start(offset))?;
         log.take(ERROR_BYTES_MAX).read_to_end(&mut bytes)
     });
-    String::from_utf8_lossy(&bytes).into_owned()
+    String::from_utf8_lossy_owned(bytes)
 }
 
 /// Parses the error of a failed background start from the log file, from byte `offset` on.

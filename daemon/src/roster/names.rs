@@ -111,7 +111,7 @@ pub(crate) fn find_member(members: &[(NodeId, String)], query: &str) -> Result<N
         return Err(unknown());
     }
     let is_part_of_id = |id: &str| {
-        let rest = id.strip_prefix(ID_PREFIX).unwrap_or(id);
+        let rest = id.trim_prefix(ID_PREFIX);
         part.len() >= ID_PART_CHARS_MIN
             && (rest.starts_with(part)
                 || id.ends_with(part)

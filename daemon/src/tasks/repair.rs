@@ -13,7 +13,7 @@ use std::time::Duration;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// The interval at which the store is verified on the disk, while its content is still in memory.
-const VERIFY_INTERVAL: Duration = Duration::from_secs(24 * 3_600);
+const VERIFY_INTERVAL: Duration = Duration::from_hours(24);
 const COMPLETION_POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// Longer, because a member may stay away for weeks.
 const AWAITED_POLL_INTERVAL: Duration = Duration::from_secs(1);

@@ -10,12 +10,12 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::sleep;
 
-const SNAPSHOT_INTERVAL: Duration = Duration::from_secs(24 * 3_600);
+const SNAPSHOT_INTERVAL: Duration = Duration::from_hours(24);
 /// Interval between checks whether a snapshot is due. It also delays the first check, because a starting
 /// daemon has other work.
 const POLL_INTERVAL: Duration = Duration::from_secs(600);
 /// Delay after a failed snapshot.
-const RETRY_DELAY: Duration = Duration::from_secs(3_600);
+const RETRY_DELAY: Duration = Duration::from_hours(1);
 
 /// Takes a snapshot whenever the newest is a day old.
 pub(super) async fn take_daily(state: Arc<State>) {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio::time::sleep;
 
 /// An invite keeps its ticket for a day after its expiry.
-const INTERVAL: Duration = Duration::from_secs(3_600);
+const INTERVAL: Duration = Duration::from_hours(1);
 
 pub(super) async fn refresh(state: Arc<State>) {
     loop {

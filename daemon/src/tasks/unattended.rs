@@ -32,7 +32,7 @@ use std::time::{Duration, Instant};
 use tokio::time::{sleep, timeout};
 
 /// The lifetime of an invite in a file, which limits the use of a leaked copy.
-const INVITE_TTL: Duration = Duration::from_secs(3_600);
+const INVITE_TTL: Duration = Duration::from_hours(1);
 /// The interval at which the invite is renewed: half of [`INVITE_TTL`], so that the file's invite is valid
 /// for 30 more minutes.
 const RENEW_INTERVAL: Duration = Duration::from_secs(1_800);

@@ -52,7 +52,7 @@ fn convert(
         return steps.iter().flat_map(|step| convert(at, step, path, age_ms, replica, names)).collect();
     }
 
-    let is_conflict = change.siblings.windows(2).any(|pair| pair[0] != pair[1]);
+    let is_conflict = change.siblings.array_windows().any(|[one, next]| one != next);
     let Effects { ops, mut was, deleted } = effects_of(change, is_conflict);
     if ops.is_empty() {
         return Vec::new();

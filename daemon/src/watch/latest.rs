@@ -142,10 +142,7 @@ fn truncate_value(mut what: AppliedOp) -> (AppliedOp, bool) {
     let is_cut = value.as_bytes().len() > LATEST_VALUE_BYTES_MAX;
     if is_cut {
         *value = match value.as_text() {
-            Some(text) => {
-                let end = (0..=LATEST_VALUE_BYTES_MAX).rev().find(|end| text.is_char_boundary(*end));
-                text[..end.unwrap_or(0)].into()
-            }
+            Some(text) => text[..text.floor_char_boundary(LATEST_VALUE_BYTES_MAX)].into(),
             None => value.as_bytes()[..LATEST_VALUE_BYTES_MAX].to_vec().into(),
         };
     }

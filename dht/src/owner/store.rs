@@ -567,6 +567,7 @@ mod tests {
     use chinwag_base::limits::{RECORD_OVERHEAD_BYTES, TOMBSTONE_TTL_MS_MAX};
     use chinwag_crdt::{Dot, Hlc};
     use proptest::prelude::*;
+    use std::assert_matches;
 
     fn record(key: &str, cell: Cell) -> ValidRecord {
         Record::cell(key.parse().unwrap(), cell, NOW).validate(NOW).unwrap()
@@ -631,12 +632,12 @@ mod tests {
         let mut store = Store::default();
         let first = store.stage(blob(b"hello", 1), false, NOW).unwrap().unwrap();
         let change = store.staged(&first).unwrap().clone();
-        assert!(matches!(&change, Change::Write { blob: Some(bytes), .. } if **bytes == *b"hello"));
+        assert_matches!(&change, Change::Write { blob: Some(bytes), .. } if **bytes == *b"hello");
         store.apply(first, &change);
         let longer = Record::blob(*b"hello", node(1), NOW).until(None, NOW).validate(NOW).unwrap();
         store.stage(longer, false, NOW).unwrap().unwrap();
         let change = store.staged(&first).unwrap().clone();
-        assert!(matches!(&change, Change::Write { blob: Some(_), entry } if entry.expires.is_none()));
+        assert_matches!(&change, Change::Write { blob: Some(_), entry } if entry.expires.is_none());
         assert!(store.new_blobs.is_empty());
         store.apply(first, &change);
         assert_eq!(store.stage(blob(b"hello", 1), false, NOW), Ok(None), "an earlier expiry changes nothing");
@@ -664,7 +665,7 @@ mod tests {
 
         let big = "x".repeat(limits.memory_bytes_max);
         let refused = store_durably(&mut store, record("k", put(2, 1, &big)));
-        assert!(matches!(refused, Err(PutError::Memory { .. })), "{refused:?}");
+        assert_matches!(refused, Err(PutError::Memory { .. }));
 
         (0..5).for_each(|n| store_durably(&mut store, blob(&[n], 1)).unwrap());
         assert_eq!(store_durably(&mut store, blob(b"e", 1)), Err(PutError::Full), "the rest is for cells");

@@ -7,6 +7,7 @@ use crate::{
     RequestId,
 };
 use chinwag_base::{MemberState, WallTime};
+use std::assert_matches;
 
 fn put_many(world: &mut World, n: u8, count: usize) -> Vec<String> {
     let keys: Vec<String> = (0..count).map(|n| format!("key/{n}")).collect();
@@ -50,8 +51,8 @@ fn a_silent_suspect_delays_only_the_reads_that_no_other_member_can_answer() {
     assert_eq!(world.dht(1).open_requests(), 4);
 
     world.set_state(1, 2, MemberState::Suspect, true);
-    assert!(matches!(world.take_reply(put).unwrap().result, Ok(Outcome::Stored { holders: 1, .. })));
-    assert!(matches!(world.take_reply(found).unwrap().result, Ok(Outcome::Found(Some(_)))));
+    assert_matches!(world.take_reply(put).unwrap().result, Ok(Outcome::Stored { holders: 1, .. }));
+    assert_matches!(world.take_reply(found).unwrap().result, Ok(Outcome::Found(Some(_))));
     world.run(ms(1_000));
     assert_eq!(world.dht(1).open_requests(), 2);
     assert_eq!(world.dht(1).owners_of(&cell("motto")).len(), 2, "no record moves");
@@ -227,7 +228,7 @@ fn a_leaving_member_keeps_the_only_copy_of_a_record_that_the_next_owner_refuses(
     world.restart(2);
     world.set_leaving(1, true);
     world.run(ms(2_000));
-    assert!(matches!(world.dht(1).leave_refusal(), Some((by, Refusal::Disk(_))) if by == node(2)));
+    assert_matches!(world.dht(1).leave_refusal(), Some((by, Refusal::Disk(_))) if by == node(2));
     world.run(ms(120_000));
     assert_eq!(world.dht(1).sole_copies(), 3);
     assert_eq!(world.execute_op(2, get("key/0")).0.unasked, [node(1)]);

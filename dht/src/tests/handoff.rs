@@ -106,7 +106,7 @@ fn resyncing_many_records_takes_one_exchange_per_owner() {
 #[test]
 fn records_refused_by_a_full_owner_are_handed_over_later() {
     // No regular comparison falls into this test.
-    let hourly = std::time::Duration::from_secs(3_600);
+    let hourly = std::time::Duration::from_hours(1);
     let mut world = World::new(3, Config { compare_every: hourly, ..Config::default() }, 1);
     world.kill(2);
     assert!(world.put(1, "k", "hello").0.result.is_ok());
@@ -127,7 +127,7 @@ fn records_refused_by_a_full_owner_are_handed_over_later() {
 
 #[test]
 fn a_refused_record_does_not_block_the_handoff_of_other_records() {
-    let hourly = std::time::Duration::from_secs(3_600);
+    let hourly = std::time::Duration::from_hours(1);
     let mut world = World::new(3, Config { compare_every: hourly, ..Config::default() }, 1);
     world.kill(2);
     let keys = keys(100);
@@ -152,7 +152,7 @@ fn a_refused_record_does_not_block_the_handoff_of_other_records() {
 #[test]
 fn deleted_records_do_not_come_back_with_an_owner_that_was_away() {
     // This test covers a month.
-    let hourly = std::time::Duration::from_secs(3_600);
+    let hourly = std::time::Duration::from_hours(1);
     let mut world =
         World::new(5, Config { compare_every: hourly, scrub_every: hourly, ..Config::default() }, 1);
     world.put(1, "k", "hello");

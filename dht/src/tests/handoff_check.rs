@@ -10,7 +10,7 @@ use chinwag_base::{Moment, Role};
 use std::time::Duration;
 
 const ROOM: i64 = 1 << 30;
-const HOUR: Duration = Duration::from_secs(3_600);
+const HOUR: Duration = Duration::from_hours(1);
 /// The time limit of a wait that must succeed.
 const SOON: Duration = Duration::from_secs(3);
 

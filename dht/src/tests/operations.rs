@@ -5,6 +5,7 @@ use crate::testing::node;
 use crate::{
     AttemptStatus, BlobHash, CellError, DhtError, Edit, Event, Outcome, Quorum, RecordKey, RecordOp, Refusal,
 };
+use std::assert_matches;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -333,7 +334,7 @@ fn invalid_requests_are_refused() {
     assert_eq!(world.execute_op(1, quorum(4)).0.result, Err(DhtError::Quorum { asked: 4, owners: 3 }));
     assert_eq!(world.execute_op(1, quorum(0)).0.result, Err(DhtError::Quorum { asked: 0, owners: 3 }));
     let (reply, _) = world.execute_op(1, blob(&vec![0; chinwag_base::limits::BLOB_BYTES_MAX + 1]));
-    assert!(matches!(reply.result, Err(DhtError::Record(_))));
+    assert_matches!(reply.result, Err(DhtError::Record(_)));
 }
 
 #[test]

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 const ROOM: i64 = 1 << 30;
-const HOUR: Duration = Duration::from_secs(3_600);
+const HOUR: Duration = Duration::from_hours(1);
 
 fn key(n: u8) -> RecordKey {
     RecordKey::Blob(Blob::from([n]).hash())

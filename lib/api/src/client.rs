@@ -247,7 +247,7 @@ impl Client {
     pub async fn leave(&self, request: crate::LeaveRequest) -> Result<crate::LeaveReply, Failure> {
         // The client's timeout can be very long, because the daemon itself ends a handoff that makes no
         // progress.
-        const HANDOFF_TIMEOUT: Duration = Duration::from_secs(24 * 3_600);
+        const HANDOFF_TIMEOUT: Duration = Duration::from_hours(24);
         self.post(paths::LEAVE, &request, HANDOFF_TIMEOUT).await
     }
 

@@ -37,7 +37,7 @@ pub fn size(bytes: u64) -> String {
 /// Whether `text` has a comma between two digits. Parsers of durations refuse that, because jiff takes it for
 /// a decimal point, and would read `86,400s` as 86.4 seconds.
 pub fn has_comma_in_number(text: &str) -> bool {
-    text.as_bytes().windows(3).any(|it| it[0].is_ascii_digit() && it[1] == b',' && it[2].is_ascii_digit())
+    text.as_bytes().array_windows().any(|it| matches!(it, [b'0'..=b'9', b',', b'0'..=b'9']))
 }
 
 /// Parses a switch in a flag, a variable, `config.toml` or a query. Letter case doesn't matter.

@@ -17,7 +17,7 @@ pub fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, Failure> {
 /// A body may be a file of an editor that writes a byte order mark, which a parser may ignore (RFC 8259,
 /// section 8.1).
 pub(crate) fn without_bom(body: &[u8]) -> &[u8] {
-    body.strip_prefix(crate::text_file::BOM).unwrap_or(body)
+    body.trim_prefix(crate::text_file::BOM)
 }
 
 /// The error for an invalid request body.
@@ -88,7 +88,7 @@ pub fn plain(words: &str) -> String {
 
     for (prefix, noun) in [("unknown field ", "field"), ("unknown variant ", "value")] {
         if let Some((name, known)) = words.strip_prefix(prefix).and_then(|rest| rest.split_once(", ")) {
-            let known = known.strip_prefix("expected ").unwrap_or(known).replacen("one of ", "", 1);
+            let known = known.trim_prefix("expected ").replacen("one of ", "", 1);
             return match known.as_str() {
                 "there are no fields" => format!("there is no {noun} {name}"),
                 known => format!("there is no {noun} {name}; there is {known}"),

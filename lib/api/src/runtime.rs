@@ -216,6 +216,7 @@ impl Runtime {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::assert_matches;
 
     #[test]
     fn an_absolute_path_in_the_environment_overrides_all_runtime_directories() {
@@ -251,9 +252,9 @@ mod tests {
 
         let link = dir.path().join("link");
         std::os::unix::fs::symlink(dir.path(), &link).unwrap();
-        assert!(matches!(Runtime::at(&link).create(), Err(RuntimeError::NotADirectory { .. })));
+        assert_matches!(Runtime::at(&link).create(), Err(RuntimeError::NotADirectory { .. }));
         let file = dir.path().join("file");
         std::fs::write(&file, "").unwrap();
-        assert!(matches!(Runtime::at(&file).create(), Err(RuntimeError::NotADirectory { .. })));
+        assert_matches!(Runtime::at(&file).create(), Err(RuntimeError::NotADirectory { .. }));
     }
 }

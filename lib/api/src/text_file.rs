@@ -69,7 +69,7 @@ pub fn read_opened(path: &Path, file: File) -> io::Result<String> {
 /// # Errors
 /// The reason, with the first line that is not UTF-8.
 pub fn decode(bytes: &[u8]) -> Result<&str, String> {
-    let bytes = bytes.strip_prefix(BOM).unwrap_or(bytes);
+    let bytes = bytes.trim_prefix(BOM);
     std::str::from_utf8(bytes).map_err(|error| {
         let line = 1 + bytes[..error.valid_up_to()].iter().filter(|byte| **byte == b'\n').count();
         format!("line {line} is not UTF-8 text")

@@ -103,7 +103,7 @@ fn open(
             let Err(error) = checked else { return Ok(Some((entry, file))) };
             (error.to_string(), true)
         }
-        Err(error) if inner.as_os_str().is_empty() => return Err(at(&path)(error)),
+        Err(error) if inner.is_empty() => return Err(at(&path)(error)),
         Err(error) if has_vanished(&error) => ("it has vanished".to_owned(), false),
         Err(error) if error.kind() == ErrorKind::Unsupported => (error.to_string(), false),
         Err(error) => return Err(at(&path)(error)),
@@ -125,7 +125,7 @@ fn describe(tree: &mut Tree, inner: &Path) -> io::Result<(Entry, Option<SourceFi
     }
     let location = tree.locate(inner)?;
     let path = tree.path_of(inner);
-    let is_top = inner.as_os_str().is_empty();
+    let is_top = inner.is_empty();
     let kind = if is_top { EntryKind::Dir } else { location.kind()? };
     if source::is_key_file(&location) {
         let why = "it is a daemon's secret key, with which any member could act as that daemon";

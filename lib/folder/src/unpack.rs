@@ -133,7 +133,7 @@ fn refusal(name: &[u8], mut error: io::Error) -> io::Error {
 
 /// The path of an entry without its first part, the sender's name for the folder.
 fn inner_path(bytes: &[u8]) -> io::Result<PathBuf> {
-    let mut parts = bytes.strip_suffix(b"/").unwrap_or(bytes).split(|byte| *byte == b'/');
+    let mut parts = bytes.trim_suffix(b"/").split(|byte| *byte == b'/');
     let is_relative = !matches!(parts.next(), Some(b"" | b".."));
     let inner = parts.map(entry_name).collect::<Option<PathBuf>>().filter(|_| is_relative);
     inner.ok_or_else(|| {

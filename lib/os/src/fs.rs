@@ -62,7 +62,7 @@ pub fn create_private_dir(path: &Path) -> io::Result<()> {
 
 /// Durably creates a private directory and its missing parents. An existing directory keeps its permissions.
 pub fn create_private_dir_all(path: &Path) -> io::Result<()> {
-    if path.as_os_str().is_empty() {
+    if path.is_empty() {
         return Ok(());
     }
     let created = match (create_private_dir(path), path.parent()) {
@@ -81,8 +81,7 @@ pub fn create_private_dir_all(path: &Path) -> io::Result<()> {
 ///
 /// After a crash the file has the old or the new content. Only [`sync_dir`] guarantees the new one.
 pub fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
-    let mut temporary = path.as_os_str().to_owned();
-    temporary.push(".new");
+    let temporary = path.with_added_extension("new");
     let mut file = private_options().write(true).create(true).truncate(true).open(&temporary)?;
     file.write_all(bytes)?;
     file.sync_all()?;

@@ -31,7 +31,7 @@ fn read_reply(mut stream: UnixStream) -> String {
     stream.set_read_timeout(Some(TIMEOUT)).unwrap();
     let mut reply = Vec::new();
     let _ = stream.read_to_end(&mut reply);
-    String::from_utf8_lossy(&reply).into_owned()
+    String::from_utf8_lossy_owned(reply)
 }
 
 pub fn post(path: &str, body: &str) -> Vec<u8> {
@@ -176,7 +176,7 @@ pub async fn read_until(stream: &mut TcpStream, text: &str) -> String {
         let read = tokio::time::timeout(TIMEOUT, stream.read_buf(&mut bytes)).await;
         assert!(matches!(read, Ok(Ok(1..))), "no {text:?} in {:?}", String::from_utf8_lossy(&bytes));
     }
-    String::from_utf8_lossy(&bytes).into_owned()
+    String::from_utf8_lossy_owned(bytes)
 }
 
 /// The token that `chinwag config token` prints with these flags.

@@ -13,6 +13,7 @@ use rustix::fs::{CWD, RenameFlags, renameat_with};
 use rustix::process::{Gid, Uid};
 use std::fs::{self, File, Permissions};
 use std::io::{BufRead as _, BufReader};
+use std::mem::DropGuard;
 use std::mem::MaybeUninit;
 use std::os::fd::{AsRawFd as _, OwnedFd};
 use std::os::unix::fs::{PermissionsExt as _, chown, symlink};
@@ -126,7 +127,8 @@ impl Machine {
             let is_over = AtomicBool::new(false);
             std::thread::scope(|scope| {
                 scope.spawn(|| attacker.run(&mut rng, &is_over));
-                let _stop = SetOnDrop(&is_over);
+                // Stops the attacker also after a panic.
+                let _stop = DropGuard::new(&is_over, |is_over| is_over.store(true, Ordering::Relaxed));
                 successes += usize::from(self.run(home.path(), line));
             });
 
@@ -161,15 +163,6 @@ impl Machine {
 /// A path that leads to an open directory, whatever its name is by now.
 fn path_of(dir: &File) -> PathBuf {
     format!("/proc/self/fd/{}", dir.as_raw_fd()).into()
-}
-
-/// Stops the attacker also after a panic.
-struct SetOnDrop<'a>(&'a AtomicBool);
-
-impl Drop for SetOnDrop<'_> {
-    fn drop(&mut self) {
-        self.0.store(true, Ordering::Relaxed);
-    }
 }
 
 /// An entry that the user puts in the place of another.

@@ -5,6 +5,7 @@ use crate::support::recorder::assert_causal_order;
 use chinwag_api::{AppliedOp, Change, Kind, WatchItem};
 use chinwag_harness::lan::Lan;
 use chinwag_harness::{Daemon, TIMEOUT, TestEnv, del, register, set, wait_converged};
+use std::assert_matches;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
@@ -21,7 +22,7 @@ async fn watch_return(
     others.iter().for_each(|other| other.pause());
     returning.restart().await;
     let mut watch = returning.client.watch(Some(pattern)).await.unwrap();
-    assert!(matches!(watch.next().await, Ok(WatchItem::Ready(_))));
+    assert_matches!(watch.next().await, Ok(WatchItem::Ready(_)));
     others.iter().for_each(|other| other.resume());
     let mut changes = Vec::new();
     while changes.len() < count {

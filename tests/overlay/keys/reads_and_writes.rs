@@ -8,6 +8,7 @@ use chinwag_api::{
 };
 use chinwag_harness::transcript::assert_transcript;
 use chinwag_harness::{TIMEOUT, TestEnv, add, del, incr, register, rm, set, wait_converged};
+use std::assert_matches;
 use std::process::Stdio;
 use tokio::io::{AsyncBufRead, AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 
@@ -736,7 +737,7 @@ async fn a_watch_reports_an_ephemeral_value_as_removed_while_its_writer_is_down(
     // With a third member, beta is declared down within moments instead of half a minute.
     let [alpha, mut beta, _gamma] = env.overlay(["alpha", "beta", "gamma"]).await;
     let mut watch = alpha.client.watch(None).await.unwrap();
-    assert!(matches!(watch.next().await.unwrap(), WatchItem::Ready(_)));
+    assert_matches!(watch.next().await.unwrap(), WatchItem::Ready(_));
     let mut next = async || match tokio::time::timeout(TIMEOUT, watch.next()).await.unwrap().unwrap() {
         WatchItem::Change(change) => change.what,
         other => panic!("{other:?}"),

@@ -77,7 +77,7 @@ impl Follower {
     }
 
     fn text(&self) -> String {
-        String::from_utf8_lossy(&fs::read(&self.output).unwrap()).into_owned()
+        String::from_utf8_lossy_owned(fs::read(&self.output).unwrap())
     }
 
     async fn wait_for(&self, text: &str) {

@@ -401,7 +401,7 @@ async fn a_new_port_or_address_changes_the_list_of_checks() {
         client.put("/v1/agent/service/register", &web.to_string()).await;
         lists.push(client.get("/v1/health/state/any").await.json());
     }
-    assert_eq!(lists.windows(2).map(|pair| pair[0] != pair[1]).collect::<Vec<_>>(), [false, true, true]);
+    assert_eq!(lists.array_windows().map(|[one, next]| one != next).collect::<Vec<_>>(), [false, true, true]);
 }
 
 #[tokio::test]

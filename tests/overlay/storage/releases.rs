@@ -77,7 +77,7 @@ async fn the_data_directory_of_each_release_opens_with_all_that_it_had() {
         );
         eventually("the service", async || {
             let services = env.run("services web").await;
-            services.out.contains(":8080").then_some(()).ok_or(services.out)
+            services.out.contains(":8080").ok_or(services.out)
         })
         .await;
         let members = env.run("members --all --json").await.exits(0).json();

@@ -26,7 +26,7 @@ use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
 /// Idle time after which a connection is closed: longer than any measurement.
-const IDLE_CONNECTION_TIMEOUT: Duration = Duration::from_secs(24 * 3_600);
+const IDLE_CONNECTION_TIMEOUT: Duration = Duration::from_hours(24);
 /// Time limit for listening and for bootstrapping.
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// Capacity of a node's command channel.

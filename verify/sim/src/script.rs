@@ -172,7 +172,7 @@ impl Player {
             ("members", [host]) => return members(world, parse_host(world, host)?),
             ("skip", [days]) => {
                 let days: u64 = number(days.strip_suffix('d').ok_or("skip takes days: 30d")?)?;
-                world.skip(Duration::from_secs(days * 24 * 3_600));
+                world.skip(Duration::from_hours(days * 24));
             }
             ("wait", [host, wait, key, value]) => {
                 let wait = match *wait {

@@ -93,7 +93,7 @@ pub(crate) fn read_code(context: &mut Context) -> Result<String, Abort> {
 fn read_piped_line(input: impl BufRead) -> io::Result<String> {
     let mut line = Vec::new();
     input.take(LINE_BYTES_MAX).read_until(b'\n', &mut line)?;
-    Ok(String::from_utf8_lossy(&line).into_owned())
+    Ok(String::from_utf8_lossy_owned(line))
 }
 
 /// Trims the line that was read, and fails if it is empty.

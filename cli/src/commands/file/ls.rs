@@ -43,7 +43,7 @@ impl LsArgs {
 
         let has_expiry = files.iter().any(|file| file.expires_unix_ms.is_some());
         // Only the hash distinguishes two versions of one name.
-        let needs_hash = self.removed || files.windows(2).any(|pair| pair[0].name == pair[1].name);
+        let needs_hash = self.removed || files.array_windows().any(|[one, next]| one.name == next.name);
         let mut columns = COLUMNS.to_vec();
         if has_expiry {
             columns.push(("UNTIL", Align::Left));

@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 /// A command that still runs is reported after this time, and then at growing intervals.
 const REPORT_INTERVAL_MIN: Duration = Duration::from_secs(10);
-const REPORT_INTERVAL_MAX: Duration = Duration::from_secs(3_600);
+const REPORT_INTERVAL_MAX: Duration = Duration::from_hours(1);
 
 const STOP_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 

@@ -22,7 +22,6 @@ use chinwag_base::key::printable;
 use chinwag_os::process::EXIT_TIMEOUT;
 use chinwag_os::signal::ProcessSignal;
 use std::collections::HashSet;
-use std::convert::Infallible;
 use std::ffi::OsString;
 use std::io;
 use std::path::PathBuf;
@@ -123,7 +122,7 @@ enum Watched {
 
 impl WatchAction {
     /// Follows the daemon through all failures, except a mistake in the arguments and another overlay.
-    async fn serve(&mut self, context: &mut Context) -> Result<Infallible, Abort> {
+    async fn serve(&mut self, context: &mut Context) -> Result<!, Abort> {
         let mut has_connected = false;
         loop {
             let failure = match self.connect(context).await {
@@ -165,12 +164,7 @@ impl WatchAction {
     }
 
     /// Acts at once and after each change, until a request fails.
-    async fn follow(
-        &mut self,
-        context: &mut Context,
-        client: &Client,
-        mut watch: Watch,
-    ) -> Result<Infallible, Abort> {
+    async fn follow(&mut self, context: &mut Context, client: &Client, mut watch: Watch) -> Result<!, Abort> {
         if let Watched::Keys(keys) = &mut self.watched {
             keys.written.clear();
             keys.values.outdate_all();

@@ -199,5 +199,5 @@ impl Source {
 
 /// The lines of a document, without the commas that depend on their position in a JSON object.
 fn lines(document: &[u8]) -> HashSet<&[u8]> {
-    document.split(|byte| *byte == b'\n').map(|line| line.strip_suffix(b",").unwrap_or(line)).collect()
+    document.split(|byte| *byte == b'\n').map(|line| line.trim_suffix(b",")).collect()
 }

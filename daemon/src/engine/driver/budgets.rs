@@ -83,6 +83,6 @@ mod tests {
 
     #[test]
     fn a_local_stall_does_not_use_up_a_peers_time_budget() {
-        assert!(!Budgets::default().charge(PEER, Moment::ZERO, Duration::from_secs(3_600)));
+        assert!(!Budgets::default().charge(PEER, Moment::ZERO, Duration::from_hours(1)));
     }
 }

@@ -408,8 +408,8 @@ fn check_id(check: &CheckDefinition) -> &str {
 
 /// Cuts a text to [`CHECK_OUTPUT_BYTES_MAX`], and replaces its control characters.
 fn shorten(text: &str) -> String {
-    let end = (0..=CHECK_OUTPUT_BYTES_MAX.min(text.len())).rfind(|end| text.is_char_boundary(*end));
-    text[..end.unwrap_or(0)].replace(is_unprintable, " ").trim_end().to_owned()
+    let end = text.floor_char_boundary(CHECK_OUTPUT_BYTES_MAX);
+    text[..end].replace(is_unprintable, " ").trim_end().to_owned()
 }
 
 #[cfg(test)]

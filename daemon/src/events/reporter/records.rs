@@ -123,7 +123,7 @@ impl RecordLog {
 /// The versions of a file, the shown one first; none unless their contents differ.
 pub(super) fn conflicting_versions(name: &FileName, node: &Node) -> Vec<files::FileVersion> {
     let versions = files::versions(node.gossip().replica(), name);
-    if versions.windows(2).any(|pair| pair[0].hash != pair[1].hash) { versions } else { Vec::new() }
+    if versions.array_windows().any(|[one, next]| one.hash != next.hash) { versions } else { Vec::new() }
 }
 
 /// Whether this node has the record without a conflict. After a handoff, only the new owners know.

@@ -46,7 +46,7 @@ impl Separation {
 mod tests {
     use super::*;
 
-    const HOUR: Duration = Duration::from_secs(3_600);
+    const HOUR: Duration = Duration::from_hours(1);
 
     fn hour(hour: u64) -> WallTime {
         WallTime::from_unix_ms(hour * 3_600_000)

@@ -3,6 +3,7 @@
 use super::*;
 use crate::events::members::MemberChannel;
 use chinwag_base::limits::EVENTS_KEPT_MAX;
+use std::assert_matches;
 
 /// Skips events until one is `wanted`, because a busy machine may cause a suspicion at any time.
 async fn wait_for(events: &mut MemberEvents, wanted: impl Fn(&MemberEvent) -> bool) -> MemberEvent {
@@ -37,7 +38,7 @@ async fn a_member_joins_changes_its_tags_stops_returns_and_leaves() {
     sleep(absence).await;
     let bob = builder(&dir, "bob").start().await.unwrap();
     let alive = wait_for(&mut events, |event| matches!(event, MemberEvent::Alive { .. })).await;
-    assert!(matches!(alive, MemberEvent::Alive { away_for: Some(away), .. } if away >= absence), "{alive:?}");
+    assert_matches!(alive, MemberEvent::Alive { away_for: Some(away), .. } if away >= absence);
 
     bob.leave(MINUTE).await.unwrap();
     wait_for(&mut events, |event| *event == MemberEvent::Left { id, name: "bob".into() }).await;

@@ -1,6 +1,7 @@
 //! A node before `init` and `join` must not look like an overlay without keys.
 
 use super::*;
+use std::assert_matches;
 
 /// Starts a node that serves the API, and neither creates nor joins an overlay.
 async fn start_alone(dir: &TempDir, name: &str) -> Node {
@@ -84,7 +85,7 @@ async fn a_watch_of_the_current_values_waits_for_the_overlay_and_its_keys() {
 
     bob.join(ada.invite().await.unwrap()).await.unwrap();
     let first = timeout(MINUTE, watch.next()).await.unwrap().unwrap();
-    assert!(matches!(&first, Ok(WatchItem::Cell(cell)) if cell.key == "lunch"), "{first:?}");
+    assert_matches!(&first, Ok(WatchItem::Cell(cell)) if cell.key == "lunch");
     tokio::join!(ada.stop(), bob.stop());
 }
 

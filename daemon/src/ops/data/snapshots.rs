@@ -35,7 +35,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::sleep;
 
-const DAY: Duration = Duration::from_secs(24 * 3_600);
+const DAY: Duration = Duration::from_hours(24);
 /// Delay between two pages, in which the node serves other requests.
 const PAGE_DELAY: Duration = Duration::from_millis(2);
 /// Maximum number of snapshots kept from the last 24 hours.
@@ -393,7 +393,7 @@ mod tests {
             all.iter().map(|snapshot| (NOON - snapshot.at.unix_ms()) / HOUR_MS / 24).collect();
         assert_eq!(days[..DAILY_SNAPSHOTS], [0, 1, 2, 3, 4, 5, 6]);
         assert_eq!(days.len(), DAILY_SNAPSHOTS + WEEKLY_SNAPSHOTS, "{days:?}");
-        assert!(days[DAILY_SNAPSHOTS + 1..].windows(2).all(|pair| pair[1] - pair[0] == 7), "{days:?}");
+        assert!(days[DAILY_SNAPSHOTS + 1..].array_windows().all(|[day, next]| next - day == 7), "{days:?}");
     }
 
     #[test]

@@ -192,7 +192,7 @@ mod tests {
         let others =
             ["replaced-2026-12-18.jsonl", "replaced-by-restore-1.jsonl"].map(|name| dir.path().join(name));
         // The clock was set back, so the new file looks oldest.
-        let tomorrow = SystemTime::now() + std::time::Duration::from_secs(24 * 3_600);
+        let tomorrow = SystemTime::now() + std::time::Duration::from_hours(24);
         others.iter().for_each(|path| fs::write(path, "").unwrap());
         (0..UNDO_FILES_MAX).for_each(|n| File::create(path(n)).unwrap().set_modified(tomorrow).unwrap());
         let new = save_within(dir.path(), DELETE, &flags(1), UNDO_BYTES_MAX, |_| false).unwrap();

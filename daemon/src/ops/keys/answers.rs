@@ -57,7 +57,7 @@ pub(crate) async fn ask_all(state: &State, root: &str, field: &[String]) -> Resu
     };
 
     let digests = Vec::from_iter(members.iter().filter_map(|member| member.answer.digest()));
-    let result = if digests.windows(2).any(|pair| pair[0] != pair[1]) {
+    let result = if digests.array_windows().any(|[one, next]| one != next) {
         ValueComparison::Differ
     } else if knows_all && digests.len() == members.len() {
         ValueComparison::Agree

@@ -19,7 +19,7 @@ use chinwag_os::clock;
 use chinwag_store::Credentials;
 use std::time::Duration;
 
-const DEFAULT_TTL: Duration = Duration::from_secs(10 * 60);
+const DEFAULT_TTL: Duration = Duration::from_mins(10);
 
 /// Creates an invite, and describes it for a client of the API.
 pub(crate) async fn invite(state: &State, request: InviteRequest) -> Result<InviteReply, Failure> {

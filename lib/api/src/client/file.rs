@@ -192,7 +192,7 @@ impl Client {
     /// [`get_file`](Self::get_file).
     pub async fn restore_file(&self, name: &str, query: &FilePutQuery) -> Result<FileStored, Failure> {
         // The daemon itself ends a restore that makes no progress.
-        const RESTORE_TIMEOUT: Duration = Duration::from_secs(7 * 24 * 3_600);
+        const RESTORE_TIMEOUT: Duration = Duration::from_hours(7 * 24);
         let path = format!("{}/restore{}", paths::file(name), paths::query(query));
         self.send_write(Method::POST, &path, Bytes::new(), JSON, RESTORE_TIMEOUT).await
     }

@@ -69,7 +69,7 @@ impl Parser {
             return (!data.is_empty()).then(|| Event { name, data: data.join("\n") });
         }
         let (field, text) = line.split_once(':').unwrap_or((&line, ""));
-        let text = text.strip_prefix(' ').unwrap_or(text);
+        let text = text.trim_prefix(' ');
         match field {
             "event" => text.clone_into(&mut self.name),
             "data" => self.data.push(text.to_owned()),

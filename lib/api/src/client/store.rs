@@ -15,7 +15,7 @@ use std::time::Duration;
 const STORE_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// The timeout for reading all blobs, of which a daemon may have 64 GiB.
-const BLOBS_TIMEOUT: Duration = Duration::from_secs(3_600);
+const BLOBS_TIMEOUT: Duration = Duration::from_hours(1);
 
 impl Client {
     /// Verifies the store on disk, and compares it with the daemon's state.
@@ -67,7 +67,7 @@ impl Client {
         query: &ImportQuery,
     ) -> Result<Imported, Failure> {
         // The daemon itself ends an import whose writes fail.
-        const IMPORT_TIMEOUT: Duration = Duration::from_secs(24 * 3_600);
+        const IMPORT_TIMEOUT: Duration = Duration::from_hours(24);
         let path = paths::IMPORT.to_owned() + &paths::query(query);
         let timeout = IMPORT_TIMEOUT.saturating_add(self.timeout_for(query.timeout_ms));
         self.upload(Method::POST, &path, reader, timeout, drop).await

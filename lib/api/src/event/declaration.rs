@@ -141,7 +141,7 @@ impl Field {
 
     /// The name in JSON.
     pub fn name(&self) -> &'static str {
-        self.identifier.strip_prefix("r#").unwrap_or(self.identifier)
+        self.identifier.trim_prefix("r#")
     }
 
     /// Whether other members may read the field.

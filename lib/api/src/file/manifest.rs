@@ -139,6 +139,7 @@ impl Manifest {
 mod tests {
     use super::*;
     use proptest::prelude::*;
+    use std::assert_matches;
 
     fn child(n: u8, len: u64) -> Child {
         Child { hash: BlobHash::from_bytes([n; 32]), len }
@@ -186,7 +187,7 @@ mod tests {
             (HEIGHT_MAX, vec![child(1, full_child_bytes(HEIGHT_MAX)); CHILDREN_MAX]),
         ] {
             let refused = Manifest::new(height, children);
-            assert!(matches!(refused, Err(ManifestError::Shape(_))), "{refused:?}");
+            assert_matches!(refused, Err(ManifestError::Shape(_)));
         }
         let blob = Manifest::new(0, vec![child(1, 5)]).unwrap().to_blob();
         let lying = codec::encode(&Manifest { height: 0, len: 6, children: vec![child(1, 5)] });
@@ -204,7 +205,7 @@ mod tests {
         let longer = [&shortest[..at], &[251, 5, 0], &shortest[at + 1..]].concat();
         let wire: Manifest = codec::decode::<BLOB_BYTES_MAX, _>(&longer[MAGIC.len()..]).unwrap();
         assert_eq!(wire.len, 5, "the decoder takes both");
-        assert!(matches!(Manifest::from_blob(&longer), Err(ManifestError::Shape(_))));
+        assert_matches!(Manifest::from_blob(&longer), Err(ManifestError::Shape(_)));
     }
 
     proptest! {

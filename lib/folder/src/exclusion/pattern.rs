@@ -54,7 +54,7 @@ impl Pattern {
     /// `inner` is the entry's path in `root`, and is empty for the root itself.
     pub(super) fn matches(&self, root: &Root, inner: &Path, mut is_dir: impl FnMut() -> bool) -> bool {
         let named = root.name.join(inner);
-        let is_root = inner.as_os_str().is_empty();
+        let is_root = inner.is_empty();
         let matches_in_root = match self.form {
             Form::Name | Form::Ending if is_root && !root.is_name_typed => false,
             Form::Name => named.file_name().is_some_and(|name| self.glob.matches(Path::new(name))),
@@ -69,7 +69,7 @@ impl Pattern {
     fn matches_locally(&self, root: &Root, inner: &Path) -> bool {
         let Some((dir, rest)) = &self.local else { return false };
         root.real_paths.iter().any(|real| match real.join(inner).strip_prefix(dir) {
-            Ok(below) => !below.as_os_str().is_empty() && rest.matches(below),
+            Ok(below) => !below.is_empty() && rest.matches(below),
             Err(_) => false,
         })
     }

@@ -44,7 +44,7 @@ pub(super) fn run(program: &str, args: &[&str]) -> io::Result<String> {
         })
     })?;
     if output.status.success() {
-        return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
+        return Ok(String::from_utf8_lossy_owned(output.stdout));
     }
     let errors = String::from_utf8_lossy(&output.stderr);
     let why = errors.lines().next().map_or_else(|| output.status.to_string(), str::to_owned);

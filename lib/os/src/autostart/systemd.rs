@@ -54,7 +54,7 @@ WantedBy=default.target
 /// The program of a unit from [`render`].
 pub fn program(unit: &str) -> Option<PathBuf> {
     let command = unit.lines().find_map(|line| line.strip_prefix("ExecStart="))?;
-    let command = command.strip_prefix(BY_SHELL).unwrap_or(command);
+    let command = command.trim_prefix(BY_SHELL);
     let (end, rest) = command.strip_prefix('"').map_or((' ', command), |rest| ('"', rest));
     let mut program = String::new();
     let mut chars = rest.chars();

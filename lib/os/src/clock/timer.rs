@@ -58,7 +58,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_timer_that_has_fired_early_sleeps_again() {
-        let hour = Duration::from_secs(3_600);
+        let hour = Duration::from_hours(1);
         let deadline = now() + hour;
         let mut timer = Timer::new();
         timer.until(deadline).await;

@@ -47,7 +47,7 @@ pub(super) fn open_private(path: &Path, mut options: OpenOptions, creation: Crea
 /// Whether `path` is the kernel's link to an open file, such as a pipe. No user can put a link there.
 pub(super) fn is_descriptor_link(path: &Path) -> bool {
     let dir = path.parent().and_then(Path::to_str).unwrap_or_default();
-    let process = dir.strip_prefix("/proc/").and_then(|dir| dir.strip_suffix("/fd"));
+    let process = dir.strip_circumfix("/proc/", "/fd");
     dir == "/dev/fd" || process.is_some_and(|process| !process.contains('/'))
 }
 

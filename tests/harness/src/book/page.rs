@@ -85,7 +85,7 @@ pub(crate) fn blocks(text: &str) -> Result<Vec<Block>, String> {
             } else if body.iter().any(|(_, line)| line.starts_with("$ ")) {
                 return Err(at(format!("a command in a block in `{language}`, which is never run")));
             }
-        } else if let Some(comment) = line.strip_prefix("<!-- ").and_then(|l| l.strip_suffix(" -->")) {
+        } else if let Some(comment) = line.strip_circumfix("<!-- ", " -->") {
             mark = Some(parse_mark(comment).ok_or_else(|| at(format!("unknown mark `{comment}`")))?);
         } else if mark.is_some() && !line.is_empty() {
             return Err(at("a mark without a block".into()));

@@ -409,7 +409,7 @@ fn reserve_port() -> (u16, UdpSocket) {
 fn is_read_only(input: &str) -> bool {
     const READS: [&str; 6] = ["get", "members", "doctor", "status", "keys", "explain"];
     const DHT_READS: [&str; 3] = ["find", "get", "ls"];
-    let input = input.strip_suffix(r#"; echo "exit code $?""#).unwrap_or(input);
+    let input = input.trim_suffix(r#"; echo "exit code $?""#);
     let words: Vec<&str> = input.split_whitespace().collect();
     match words.as_slice() {
         ["chinwag", "services"] => true,

@@ -12,7 +12,7 @@ use tokio::time::sleep;
 const WARM_UP: Duration = Duration::from_secs(180);
 /// The longest interval of anything that an idle daemon repeats, such as an attempt at a direct path.
 const IDLE_TIME: Duration = Duration::from_secs(600);
-const DAY: Duration = Duration::from_secs(24 * 3_600);
+const DAY: Duration = Duration::from_hours(24);
 
 /// A server, and two machines behind routers that forget a flow of UDP after 30 s.
 struct Overlay {

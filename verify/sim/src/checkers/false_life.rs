@@ -148,7 +148,7 @@ mod tests {
 
     #[test]
     fn skipped_time_counts() {
-        let skip = Fact::TimeSkipped { time: Duration::from_secs(3_600) };
+        let skip = Fact::TimeSkipped { time: Duration::from_hours(1) };
         assert_eq!(violations(&[(500, host_killed(1)), (600, skip)], 700), 1);
     }
 }

@@ -25,7 +25,7 @@ const READ_TIMEOUT: Duration = Duration::from_secs(20);
 const RETURN_GRACE_PERIOD: Duration = Duration::from_secs(31);
 /// The time skipped before the final reads are repeated: longer than every ttl and than a tombstone's usual
 /// retention. Together with the run's other skips, it stays below a tombstone's longest retention.
-const YEAR: Duration = Duration::from_secs(365 * 24 * 3_600);
+const YEAR: Duration = Duration::from_hours(365 * 24);
 /// How long the run continues after the skipped year, so that nodes can delete expired values. After a
 /// sleep, an absent writer counts as connecting for 3 s. The next round, a second with jitter, takes over.
 const SETTLE_A_YEAR_LATER: Duration = Duration::from_secs(5);

@@ -579,10 +579,8 @@ impl World {
     /// Frees the ids of connections that ended long ago, for reuse.
     pub(crate) fn reuse_connections(&mut self) {
         const ID_REUSE_DELAY: Duration = Duration::from_secs(120);
-        while self.retired.front().is_some_and(|(at, _)| *at + ID_REUSE_DELAY <= self.now) {
-            if let Some((_, id)) = self.retired.pop_front() {
-                self.network.vacant.push(id);
-            }
+        while let Some((_, id)) = self.retired.pop_front_if(|(at, _)| *at + ID_REUSE_DELAY <= self.now) {
+            self.network.vacant.push(id);
         }
     }
 }

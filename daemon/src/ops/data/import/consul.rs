@@ -69,7 +69,8 @@ fn parse(text: &[u8]) -> serde_json::Result<Vec<Record>> {
     let mut line = 1;
     let mut counted = 0;
     for (Pair { key, flags, value, .. }, source) in pairs.into_iter().zip(sources) {
-        let offset = source.get().as_ptr().addr() - text.as_ptr().addr();
+        let place = text.subslice_range(source.get().as_bytes());
+        let offset = place.expect("a place, because a raw value borrows from the text").start;
         line += text[counted..offset].iter().filter(|byte| **byte == b'\n').count() as u64;
         counted = offset;
 

@@ -315,7 +315,7 @@ fn a_sleep_is_marked_in_the_own_row_for_as_long_as_the_ring_reaches() {
     assert_eq!(ring.since(START + 2, rows_rev), None, "a client has these seconds as blank");
 
     for (hours, woken_at, asleep_minutes) in [(8, 8, 8 * 60 - 1), (1_000, 1_008, MINUTES - 1)] {
-        ring.mark_sleep(wall_time(3.5 + 3_600.0 * f64::from(woken_at)), Duration::from_secs(hours * 3_600));
+        ring.mark_sleep(wall_time(3.5 + 3_600.0 * f64::from(woken_at)), Duration::from_hours(hours));
         let count = |rows: HistoryRows| {
             rows.rows[0].0.iter().filter(|mark| **mark == MemberHealth::ASLEEP.byte()).count()
         };

@@ -6,7 +6,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 pub(super) fn open_dir(path: &Path) -> io::Result<OpenDir> {
-    let start = if path.as_os_str().is_empty() { Path::new(".") } else { path };
+    let start = if path.is_empty() { Path::new(".") } else { path };
     let handle = cap_std::fs::Dir::open_ambient_dir(start, cap_std::ambient_authority());
     // The error of Windows for a file differs between its versions.
     let handle =

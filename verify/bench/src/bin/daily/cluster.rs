@@ -109,7 +109,7 @@ impl Cluster {
 
     /// A member's output since its last start.
     pub fn read_log(&self, member: usize) -> Result<String> {
-        Ok(String::from_utf8_lossy(&fs::read(self.log(member))?).into_owned())
+        Ok(String::from_utf8_lossy_owned(fs::read(self.log(member))?))
     }
 
     /// Fails with a member's log if its process has ended without being killed.

@@ -105,7 +105,8 @@ impl Walk<'_, '_> {
 
     /// The parser reports no positions, but a raw value borrows from the text.
     fn line_of(&mut self, value: &RawValue) -> u64 {
-        let offset = value.get().as_ptr().addr() - self.text.as_ptr().addr();
+        let place = self.text.substr_range(value.get());
+        let offset = place.expect("a place, because the value is a part of the text").start;
         self.line += count_line_breaks(&self.text[self.counted..offset]);
         self.counted = offset;
         self.line
