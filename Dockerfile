@@ -6,7 +6,7 @@
 # The arguments are those of `chinwag`, so `docker run --rm -it chinwag lab` works too.
 # A relay has no status to check: docker run -d --network host --no-healthcheck chinwag relay serve CODE
 # Three daemons that form an overlay by themselves: compose.yaml.
-FROM rust:1-bookworm AS build
+FROM rust:1.100-bookworm AS build
 WORKDIR /src
 COPY . .
 # .git is not copied: docker build --build-arg CHINWAG_COMMIT=$(git rev-parse --short=10 HEAD) .

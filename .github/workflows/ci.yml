@@ -11,7 +11,7 @@ permissions:
 env:
   # Each release of Rust brings new lints, and warnings are errors here. Raise this in a commit that fixes them.
   # long.yml and release.yml read the next line, to use the same Rust.
-  RUST_VERSION: 1.95.0
+  RUST_VERSION: 1.100.1
 jobs:
   gate:
     runs-on: ubuntu-24.04
@@ -20,6 +20,8 @@ jobs:
       - uses: actions/checkout@v4
       - run: rustup toolchain install "$RUST_VERSION" --profile minimal --component clippy,rustfmt --no-self-update
       - run: rustup default "$RUST_VERSION"
+      - uses: actions/setup-node@v6
+        with: { node-version: 26 }
       - uses: Swatinem/rust-cache@v2
       - uses: taiki-e/install-action@v2
         with: { tool: "cargo-nextest,cargo-deny" }

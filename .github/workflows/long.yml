@@ -33,6 +33,8 @@ jobs:
           version=$(sed -n 's/^  RUST_VERSION: //p' .github/workflows/ci.yml)
           rustup toolchain install "${version:?}" --profile minimal --no-self-update
           rustup default "$version"
+      - uses: actions/setup-node@v6
+        with: { node-version: 26 }
       - uses: taiki-e/install-action@v2
         with: { tool: cargo-nextest }
       - name: Allow user namespaces without root, which a test needs

@@ -22,10 +22,9 @@ installed() { cmp -s "$1" "$work/installed"; }
 
 js() {
     command -v node >/dev/null && command -v npm >/dev/null || missing "node and npm are not installed"
-    [ "$(node -p 'parseInt(process.versions.node)')" -ge 20 ] || missing "node 20 is the oldest that js-libp2p runs on"
-    cp package.json package-lock.json *.mjs "$work"
+    cp package.json package-lock.json client.mjs "$work"
     if ! installed package-lock.json; then
-        timeout 300 npm ci --prefix "$work" --no-audit --no-fund --ignore-scripts --fetch-retries 1 >"$work/log" 2>&1 ||
+        timeout 300 npm ci --prefix "$work" --engine-strict --no-audit --no-fund --ignore-scripts --fetch-retries 1 >"$work/log" 2>&1 ||
             missing "npm cannot install its packages: $(grep -m 1 error "$work/log")"
         cp package-lock.json "$work/installed"
     fi

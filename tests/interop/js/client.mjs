@@ -5,7 +5,6 @@
 //
 // ADDRESS is the gateway's multiaddr with its peer id. The members' blobs are given as text and requested by hash.
 // Prints one line per successful step, and exits with 1 at the first failure.
-import './node20.mjs'
 import { noise } from '@chainsafe/libp2p-noise'
 import { yamux } from '@chainsafe/libp2p-yamux'
 import { identify } from '@libp2p/identify'
