@@ -37,7 +37,7 @@ const WAKE_TIME: Duration = Duration::from_secs(2);
 /// How much later a silence leads to a verdict across a quiet link, at most.
 pub const QUIET_VERDICT_DELAY: Duration = SILENCE_MAX.saturating_add(WAKE_TIME);
 /// The interval at which a metered member dials an absent one, while a peer can report its return. It
-/// tries as rarely to make a relayed connection direct.
+/// tries as rarely to make a relayed connection direct, unless NATs prevent that.
 pub const QUIET_DIAL_INTERVAL: Duration = Duration::from_secs(600);
 
 /// The silence after which the transport closes a QUIC connection. QUIC reports no resets, so this must not

@@ -82,6 +82,28 @@ enum DirectPath {
     Cut(Moment),
 }
 
+/// When a quiet link may get its next hole-punch request. The unanswered dials of one cost its metered end
+/// 17 kB, as much as five minutes of pings.
+#[derive(Debug, Clone, Copy, Default)]
+enum QuietPunch {
+    /// As on other links, until the intervals have stopped growing.
+    #[default]
+    AsUsual,
+    NotBefore(Moment),
+    /// NATs have blocked each attempt, and will do so until one end has another address.
+    Never,
+}
+
+impl QuietPunch {
+    fn is_due(self, now: Moment) -> bool {
+        match self {
+            QuietPunch::AsUsual => true,
+            QuietPunch::NotBefore(at) => at <= now,
+            QuietPunch::Never => false,
+        }
+    }
+}
+
 /// The attempts to connect to one peer.
 #[derive(Debug, Default)]
 struct Traversal {
@@ -89,8 +111,7 @@ struct Traversal {
     /// Index into [`PUNCH_INTERVALS_S`].
     punches: usize,
     next_punch: Moment,
-    /// While the link is quiet, the last interval lasts until this time.
-    next_quiet_punch: Moment,
+    quiet_punch: QuietPunch,
     punch_dials: RateLimit,
     new_address_dials: RateLimit,
     /// Time since which the peer's relayed connection is silent or closed.
@@ -304,7 +325,7 @@ impl NatTraversal {
         if traversal.new_address_dials.allow(cx.now(), NEW_ADDRESS_DIALS_MAX) {
             traversal.punches = 0;
             traversal.next_punch = cx.now();
-            traversal.next_quiet_punch = cx.now();
+            traversal.quiet_punch = QuietPunch::AsUsual;
             cx.effect(Effect::RestartDial(peer));
         }
     }
@@ -372,7 +393,7 @@ impl NatTraversal {
     /// If a hole-punch request is due, sends it through these members and dials.
     fn punch(&mut self, cx: &mut Context, view: &View, peer: NodeId, through: &[NodeId]) {
         let traversal = self.traversal(peer);
-        let is_spared = quiet::is_quiet(cx, view, &peer) && cx.now() < traversal.next_quiet_punch;
+        let is_spared = quiet::is_quiet(cx, view, &peer) && !traversal.quiet_punch.is_due(cx.now());
         if cx.now() < traversal.next_punch || is_spared {
             return;
         }
@@ -383,7 +404,12 @@ impl NatTraversal {
             || cx.connections().are_all_local();
         let last = if is_temporary { 1 } else { PUNCH_INTERVALS_S.len() - 1 };
         if traversal.punches >= last {
-            traversal.next_quiet_punch = cx.now() + QUIET_DIAL_INTERVAL;
+            let may_open = is_temporary || matches!(traversal.direct, DirectPath::Cut(_));
+            traversal.quiet_punch = if may_open {
+                QuietPunch::NotBefore(cx.now() + QUIET_DIAL_INTERVAL)
+            } else {
+                QuietPunch::Never
+            };
         }
         traversal.punches = (traversal.punches + 1).min(last);
         let request = HolePunch { from: cx.me(), to: peer };
