@@ -215,6 +215,7 @@ async fn floods_of_a_relay_take_little_memory_and_keep_no_member_out() {
     for (flood, transport) in first_packets.into_iter().chain(unread_data) {
         ada.shut_down().await;
         let running = RunningFlood::start(flood, Address::new(transport, socket));
+        let end = sleep(FLOOD_TIME);
         sleep(FLOOD_TIME / 4).await;
 
         let started = Instant::now();
@@ -222,7 +223,12 @@ async fn floods_of_a_relay_take_little_memory_and_keep_no_member_out() {
         env.wait_for_output("-n ada relay list", "connected by").await;
         let took = started.elapsed();
         assert!(took <= CONNECT_TIME_DURING_FLOOD || !is_machine_idle(), "{took:?}");
-        assert!(running.stop().await > 0);
+
+        // On a busy machine the stranger needs many seconds to get through its first handshakes.
+        end.await;
+        let connections = running.stop().await;
+        assert!(connections > 0);
+        assert_rate(flood, connections);
     }
 
     let peak_kib = relay.peak_resident_kib().unwrap();
