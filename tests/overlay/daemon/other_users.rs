@@ -228,4 +228,9 @@ async fn no_get_writes_to_a_name_that_another_user_has_planted_in_a_shared_direc
         ada ./chinwag file get key -o /dev/stdout >>shared/file
         cat shared/file";
     assert_eq!(machine.sh(redirected).await.exits(0).out, "first\nhunter2hunter2\n");
+
+    let followed = "
+        { ada ./chinwag get password -o /dev/stdout; echo ' and more'; } >shared/file
+        cat shared/file";
+    assert_eq!(machine.sh(followed).await.exits(0).out, "hunter2 and more\n");
 }

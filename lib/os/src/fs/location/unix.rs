@@ -94,7 +94,16 @@ pub(super) fn open_to_write(at: &Location) -> io::Result<File> {
     let append = if at.is_descriptor { OFlags::APPEND } else { OFlags::empty() };
     let file = at.open(OFlags::WRONLY | append)?;
     check_not_planted(at, &file)?;
-    check_hard_link(at, file)
+    let file = check_hard_link(at, file)?;
+    if at.is_descriptor { share_offset_with_stdout(file) } else { Ok(file) }
+}
+
+/// Returns standard output itself if it is `file`. On Linux a second open has an offset of its own, so the next
+/// output of the shell would overwrite what is written there.
+fn share_offset_with_stdout(file: File) -> io::Result<File> {
+    let stdout = File::from(io::stdout().as_fd().try_clone_to_owned()?);
+    let id = |file: &File| file.metadata().map(|about| (about.dev(), about.ino()));
+    Ok(if id(&stdout)? == id(&file)? { stdout } else { file })
 }
 
 pub(super) fn open_to_read_and_write(at: &Location) -> io::Result<File> {
