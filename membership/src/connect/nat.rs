@@ -8,7 +8,8 @@
 //! - Sends a *hole-punch request* through other members.
 //!   The peer then dials the addresses in our signed record.
 //! - Dials through a *relay*, a member or a [server](crate::relay) that is directly connected to both. Hole
-//!   punching goes on at growing intervals, and a direct connection replaces the relayed one.
+//!   punching goes on at growing intervals, on a [`quiet`] link only for a while, and a direct connection
+//!   replaces the relayed one.
 //!
 //! Members of a LAN relay too, for example between the isolated clients of a Wi-Fi, but only once the direct
 //! path has failed. A dial that is merely slow there means a busy machine.

@@ -82,17 +82,19 @@ fn an_idle_quiet_link_carries_one_ping_and_one_ack_in_twenty_seconds() {
 
 #[test]
 fn a_quiet_link_through_hard_nats_is_punched_again_only_on_another_network() {
-    let mut network = with_relayed_laptop(1);
-    let settled = network.now();
-    network.run(s(3_600));
-    let is_punch = |event: &Event| matches!(event, Event::HolePunchRequested { .. });
-    assert!(!network.events.iter().any(|(at, .., event)| *at > settled && is_punch(event)));
-    assert_eq!(network.dials_of(2, settled), []);
+    for mover in [LAPTOP, 2] {
+        let mut network = with_relayed_laptop(1);
+        let settled = network.now();
+        network.run(s(3_600));
+        let is_punch = |event: &Event| matches!(event, Event::HolePunchRequested { .. });
+        assert!(!network.events.iter().any(|(at, _, event)| *at > settled && is_punch(event)));
+        assert_eq!(network.dials_of(2, settled), []);
 
-    network.nats = [(LAPTOP, Nat::Easy), (2, Nat::Easy)].into();
-    network.handle(LAPTOP, Input::NetworkChanged);
-    let peer = network.id(2);
-    network.wait_for(s(1), |network| network.membership(LAPTOP).route(&peer) == Some(Route::Internet));
+        network.nats = [(LAPTOP, Nat::Easy), (2, Nat::Easy)].into();
+        network.handle(mover, Input::NetworkChanged);
+        let peer = network.id(2);
+        network.wait_for(s(1), |network| network.membership(LAPTOP).route(&peer) == Some(Route::Internet));
+    }
 }
 
 #[test]

@@ -143,6 +143,8 @@ async fn a_machine_joins_through_the_relay_and_is_told_if_the_inviter_sleeps() {
     env.run(&format!("-n cleo join {second}")).await.assert_stderr("nor its relay");
     env.wait_for_output("-n bob status", &format!("the relay {RELAY} is unreachable")).await;
     env.run("-n bob relay list").await.exits(1);
+    assert_eq!(bob.events("relay.connected").len(), 1);
+    assert_eq!(bob.wait_for_events("relay.lost", 1).await[0].field("address"), RELAY);
 
     // The restarted relay has forgotten the invite, until ada is back.
     relay.respawn();
@@ -239,6 +241,23 @@ async fn one_member_replaces_the_relay_for_all() {
     }
     ada.write_everywhere(vec![set("note", "hello")]).await;
     assert!(ada.events("member.down").is_empty());
+}
+
+#[tokio::test]
+async fn a_fifth_relay_is_refused_until_one_is_removed() {
+    let Some(apart) = Apart::new() else { return };
+    let ada = apart.start("ada", &["--init", "home"]).await;
+    for port in 7001..=7004 {
+        apart.env.add_relay("ada", &format!("127.0.0.1:{port}")).await;
+    }
+
+    let fifth = "-n ada relay add 127.0.0.1:7005";
+    apart.env.run(fifth).await.exits(4).assert_stderr("at most 4 relays");
+    apart.env.add_relay("ada", RELAY).await;
+    assert_eq!(ada.client.relays().await.unwrap().relays.len(), 4);
+
+    apart.env.run(&format!("-n ada relay remove {RELAY}")).await.exits(0);
+    apart.env.run(fifth).await.exits(0);
 }
 
 #[tokio::test]

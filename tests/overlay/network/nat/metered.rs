@@ -10,7 +10,7 @@ use tokio::time::sleep;
 
 /// The first minutes have the handshakes, and the quick repeats of failed dials.
 const WARM_UP: Duration = Duration::from_secs(180);
-/// The longest interval of anything that an idle daemon repeats, such as an attempt at a direct path.
+/// The longest interval of anything that an idle daemon repeats, such as a dial of an absent member.
 const IDLE_TIME: Duration = Duration::from_secs(600);
 const DAY: Duration = Duration::from_hours(24);
 

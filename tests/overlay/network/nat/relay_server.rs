@@ -124,6 +124,8 @@ async fn six_commands_connect_laptops_that_reach_only_tcp_port_443() {
     let overlay = Overlay::start(net, "203.0.113.1:443").await;
     wait_connected(&overlay.laptops(), &["203.0.113.1:443"]).await;
     overlay.exchange_writes().await;
+    let doctor = overlay.bob.run("doctor").await;
+    assert!(doctor.out.contains("UDP seems blocked"), "{doctor:?}");
 }
 
 /// The first attempt comes while the relay still has the inviter's connection.

@@ -177,10 +177,18 @@ fn a_laptop_converges_within_three_seconds_of_waking() {
         for transport in TRANSPORTS {
             let mut scene = Scene::new(1, transport, behind_routers(hard, 1));
             scene.sleep(&[BOB]);
-            scene.pass(s(600));
+            scene.pass(s(300));
+            let missed = Op::Set { key: "missed".parse().unwrap(), value: Value::new(*b"v").unwrap() };
+            scene.world.write_ops(ADA, vec![missed], WaitFor::Local);
+            scene.pass(s(300));
+
             scene.run(&[BOB], |host| Action::Wake { host });
             scene.run(&[BOB], |host| Action::Plug { host });
-            scene.assert_writes_flow_within(s(3));
+            let took = scene.assert_writes_flow_within(s(3));
+            scene.assert_within(s(3) - took, |world| {
+                let digests = ALL.map(|host| world.node(host).unwrap().gossip().replica().digest());
+                digests == [digests[0]; 3]
+            });
         }
     }
 }
@@ -290,14 +298,14 @@ fn a_dead_relay_delays_no_join_and_no_start_on_one_lan() {
     }
 }
 
-/// Adds up the bytes on bob's link, with generous estimates of what the simulator doesn't send.
+/// Adds up the bytes on bob's link, with estimates of what the simulator doesn't send.
 struct Meter(Rc<Cell<usize>>);
 
 impl Meter {
     /// The headers of a frame's packet and of a circuit, and the packet that acknowledges it.
     const FRAME: usize = 200;
-    /// Four first packets of QUIC and three of TCP, which no machine answers.
-    const DIAL: usize = 5_200;
+    /// Seven first packets of QUIC, which no machine answers, and as many of a peer that dials in turn.
+    const DIAL: usize = 17_200;
     const HANDSHAKE: usize = 10_000;
     const CIRCUIT_REQUEST: usize = 800;
 

@@ -46,7 +46,7 @@ const REGRESSIONS: [(u64, &str); 22] = [
 ];
 
 /// Seeds with laptop behaviour that have failed in the past, each with the cause.
-const LAPTOP_REGRESSIONS: [(u64, &str); 21] = [
+const LAPTOP_REGRESSIONS: [(u64, &str); 20] = [
     (55, "the replay of an old slice, from a peer that was behind, counted as the repair of a damaged store"),
     (409, "a hostile writer sent a value without its lease, so it never expired"),
     (1416, "the last skip was longer than a tombstone's longest retention, and a stray copy was left"),
@@ -82,7 +82,6 @@ const LAPTOP_REGRESSIONS: [(u64, &str); 21] = [
     (1798887250493, "a member that was evicted for a while counted the denials of its peers as silences"),
     (1798985422446, "a request was lost with a replaced connection, and kept the turn for eight seconds"),
     (1799024400301, "a member was cut off from one peer, and then evicted the other one"),
-    (1799221972012, "a peer's old row made a member count as absent after it had refuted a suspicion"),
 ];
 
 /// Seeds of households that have failed in the past, each with the cause.
@@ -273,4 +272,13 @@ fn a_host_may_blame_itself_if_only_an_evicted_member_had_no_fault() {
     let outcome = run(&draw(1799147291353, &Overrides::default()));
     assert!(outcome.failed.is_empty(), "{:#?}", outcome.failed);
     assert_eq!(outcome.checked["silences for which a node blamed itself"], 2);
+}
+
+/// A member refutes a suspicion, and a peer's row from before that is still in the matrix.
+#[test]
+#[ignore = "slow"]
+fn an_old_row_makes_no_member_absent_that_has_returned() {
+    let outcome = run(&draw(1799221972012, &Overrides::default()));
+    assert!(outcome.failed.is_empty(), "{:#?}", outcome.failed);
+    assert!(outcome.checked["reports of known writes"] > 0);
 }
