@@ -156,7 +156,7 @@ pub(super) fn is_deleted(file: &File) -> bool {
     // SAFETY: The handle is open, and `info` has the type and the size that this class requires.
     let is_known =
         unsafe { GetFileInformationByHandleEx(file.as_raw_handle(), FileStandardInfo, start, bytes) } != 0;
-    is_known && (info.DeletePending || info.NumberOfLinks == 0)
+    is_known && (info.DeletePending != 0 || info.NumberOfLinks == 0)
 }
 
 pub(super) fn disk_space(dir: &Path) -> io::Result<super::DiskSpace> {
