@@ -216,7 +216,6 @@ impl Runtime {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::assert_matches;
 
     #[test]
     fn an_absolute_path_in_the_environment_overrides_all_runtime_directories() {
@@ -240,6 +239,7 @@ mod tests {
     #[test]
     #[cfg(unix)]
     fn a_directory_that_others_could_write_is_refused() {
+        use std::assert_matches;
         use std::os::unix::fs::PermissionsExt as _;
         let dir = tempfile::tempdir().unwrap();
         let loose = dir.path().join("loose");
