@@ -220,10 +220,13 @@ impl RelayClient {
         match server.link {
             Link::Connected { opened, .. } => {
                 server.is_flapping = cx.now().since(opened) < STABLE_TIME;
-                if !server.is_flapping {
-                    server.failures = 0;
+                if server.is_flapping {
+                    return server.plan_redial(cx, view, id, opened);
                 }
+                server.failures = 0;
                 server.plan_redial(cx, view, id, opened);
+                // Another server may have to take over, and a metered node's next dial may be a minute away.
+                self.dial_now(cx, view);
             }
             // The server was removed and added again, and the transport ignores a dial of a connected node.
             Link::Waiting | Link::Dialling { .. } => server.dial(cx, view, id),

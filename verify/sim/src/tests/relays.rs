@@ -235,6 +235,21 @@ fn a_second_relay_takes_over_within_five_seconds_and_no_member_is_declared_down(
 }
 
 #[test]
+fn a_metered_laptop_dials_its_other_relay_as_soon_as_it_has_lost_one() {
+    with_each_transport(&behind_routers(&ALL, 2), |mut scene| {
+        scene.run(&[BOB], |host| Action::Meter { host, is_metered: true });
+        // By the end of this outage, bob dials the second relay only once a minute.
+        scene.set_relay(1, RelayMode::Stopped);
+        scene.pass(s(100));
+        scene.set_relay(1, RelayMode::Sound);
+        scene.pass(s(11));
+
+        scene.set_relay(0, RelayMode::Stopped);
+        scene.assert_writes_flow_within(s(5));
+    });
+}
+
+#[test]
 fn a_relay_that_closes_each_connection_at_once_postpones_no_verdict() {
     let mut scene = Scene::new(1, Transport::Quic, behind_routers(&[ADA, BOB], 1));
     scene.sleep(&[BOB, CLEO]);
@@ -372,4 +387,12 @@ fn some_seeds_with_relays_pass() {
         assert!(outcome.failed.is_empty(), "seed {}: {:#?}", outcome.seed, outcome.failed);
     }
     assert!(outcomes.iter().any(|outcome| outcome.checked[APPLIED] > 0));
+}
+
+/// A metered host loses one relay while it waits to dial the other one again, which has returned long ago.
+#[test]
+#[ignore = "slow"]
+fn the_regression_seed_with_relays_passes() {
+    let outcome = run(&draw(1799399279389, &Overrides { relays: true, ..Overrides::default() }));
+    assert!(outcome.failed.is_empty(), "{:#?}", outcome.failed);
 }
