@@ -38,7 +38,7 @@ async fn relay_carries_records_and_files_past_hard_nats_and_udp_blocks() {
 
     wait_for_reach_status(
         &bob,
-        "changes ports, maybe a hard one · the router maps no port · cyn, dan through ada",
+        "changes ports, maybe a hard one · the router maps no port · cyn and dan through ada",
     )
     .await;
     wait_for_reach_status(&dan, "UDP may be blocked").await;
