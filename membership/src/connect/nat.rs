@@ -53,6 +53,8 @@ const ARRIVAL_CIRCUITS: usize = 4;
 const ARRIVAL_INTERVAL: Duration = Duration::from_millis(250);
 /// Seconds between hole-punch requests to one peer. The last interval repeats.
 const PUNCH_INTERVALS_S: [u64; 4] = [5, 30, 120, 600];
+/// The requests that a quiet link through NATs gets for each pair of addresses.
+const QUIET_PUNCHES_MAX: usize = 3;
 /// The window of the rate limits for dials that peers can trigger. A NAT mapping stays open for longer than
 /// this after a dial.
 const RATE_WINDOW: Duration = Duration::from_secs(10);
@@ -404,13 +406,11 @@ impl NatTraversal {
             || matches!(traversal.direct, DirectPath::Cut(at) if cx.now().since(at) < BRIEF_CUT_MAX)
             || cx.connections().are_all_local();
         let last = if is_temporary { 1 } else { PUNCH_INTERVALS_S.len() - 1 };
-        if traversal.punches >= last {
-            let may_open = is_temporary || matches!(traversal.direct, DirectPath::Cut(_));
-            traversal.quiet_punch = if may_open {
-                QuietPunch::NotBefore(cx.now() + QUIET_DIAL_INTERVAL)
-            } else {
-                QuietPunch::Never
-            };
+        let may_open = is_temporary || matches!(traversal.direct, DirectPath::Cut(_));
+        if !may_open && traversal.punches + 1 >= QUIET_PUNCHES_MAX {
+            traversal.quiet_punch = QuietPunch::Never;
+        } else if traversal.punches >= last {
+            traversal.quiet_punch = QuietPunch::NotBefore(cx.now() + QUIET_DIAL_INTERVAL);
         }
         traversal.punches = (traversal.punches + 1).min(last);
         let request = HolePunch { from: cx.me(), to: peer };
