@@ -169,6 +169,9 @@ async fn an_attack_keeps_no_member_out_and_leaves_no_trace() {
     cafe.assert_no_dials_for(Duration::from_secs(45)).await;
     let log = cafe.ada.log();
     let mut added = Vec::from_iter(log.lines().skip(lines_before));
+    // bob has returned at another address, which is logged once, and is no trace of the stranger.
+    let moves = Vec::from_iter(added.extract_if(.., |line| line.contains("\"member.moved\"")));
+    assert!(moves.len() <= 1 && moves.iter().all(|line| line.contains("192.168.77.50")), "{moves:#?}");
     if !is_machine_idle() {
         // A daemon that waits for the processor logs its stalls, and may suspect its peer.
         added.retain(|line| !["\"self.", "\"member.", "\"converged"].iter().any(|name| line.contains(name)));
