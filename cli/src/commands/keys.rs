@@ -111,7 +111,9 @@ impl KeysArgs {
             if context.out.is_json() {
                 all.append(&mut rows);
             }
-            lines(&rows).iter().try_for_each(|line| context.out.line(line))?;
+            if !rows.is_empty() {
+                context.out.line(&lines(&rows).join("\n"))?;
+            }
 
             if is_last {
                 return Ok((all, next));
