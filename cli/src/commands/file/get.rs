@@ -56,14 +56,16 @@ pub(super) struct GetArgs {
 
 impl GetArgs {
     pub(super) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
-        let names = selection::select(&context.client()?, &self.files, false).await?.names;
+        let client = context.client()?;
+        let names = selection::select(&client, &self.files, false).await?.names;
         let exclusions = Exclusions::new(&self.exclude);
-        let names = self.included_names(context, names, &exclusions).await?;
+        let names = self.included_names(context, &client, names, &exclusions).await?;
         if let Some(output) = self.output.as_ref().filter(|output| names.len() > 1 && !output.is_dir()) {
             let message = format!("{} files need a directory, and {} is none", names.len(), output.display());
             return Err(Failure::new(Kind::BadRequest, message).into());
         }
-        let get = async |context: &mut Context, name: &String| self.get(context, name, &exclusions).await;
+        let get =
+            async |context: &mut Context, name: &String| self.get(context, &client, name, &exclusions).await;
         let exit = selection::for_each(context, &names, "fetched", get).await?;
         // A pattern may match in a folder that has not arrived.
         if exit == Exit::Yes {
@@ -75,17 +77,17 @@ impl GetArgs {
     async fn included_names(
         &self,
         context: &mut Context,
+        client: &Client,
         names: Vec<String>,
         exclusions: &Exclusions,
     ) -> Result<Vec<String>, Abort> {
         if self.exclude.is_empty() {
             return Ok(names);
         }
-        let client = context.client()?;
         let mut included = Vec::new();
         for name in names {
             // The get reports a name that can't be resolved.
-            let file = resolve(&client, &name).await.ok().and_then(|(_, file, _)| file);
+            let file = resolve(client, &name).await.ok().and_then(|(_, file, _)| file);
             let is_folder = file.as_ref().is_some_and(|file| file.attributes.folder);
             let path = self.path_for(&name, is_folder).unwrap_or_default();
             let root = Root::written_to(&path, file.as_ref().map_or(&name, |file| &file.name));
@@ -98,14 +100,19 @@ impl GetArgs {
         if included.is_empty() { Err(exclude::nothing_left_failure().into()) } else { Ok(included) }
     }
 
-    async fn get(&self, context: &mut Context, name: &str, exclusions: &Exclusions) -> Result<Exit, Abort> {
-        let client = context.client()?;
+    async fn get(
+        &self,
+        context: &mut Context,
+        client: &Client,
+        name: &str,
+        exclusions: &Exclusions,
+    ) -> Result<Exit, Abort> {
         let started = Instant::now();
-        let (hash, file, concurrent) = resolve(&client, name).await?;
+        let (hash, file, concurrent) = resolve(client, name).await?;
         let attributes = file.as_ref().map(|file| file.attributes).unwrap_or_default();
         warn_of_concurrent_puts(context, &concurrent)?;
         if self.output.as_deref() == Some(Path::new("-")) {
-            return self.print(&client, name, hash, &mut context.out).await;
+            return self.print(client, name, hash, &mut context.out).await;
         }
 
         let path = self.target(name, attributes.folder)?;
@@ -115,7 +122,7 @@ impl GetArgs {
         let bar = progress::bytes_bar(context, Some(0));
         // A get has no await point after it has replaced the path, so the message is true.
         let saved = tokio::select! {
-            saved = self.save(&client, hash, attributes, &path, &filter, &bar) => saved,
+            saved = self.save(client, hash, attributes, &path, &filter, &bar) => saved,
             () = chinwag_os::signal::ctrl_c() => {
                 let failure = Failure::new(Kind::Interrupted, format!("interrupted; the content of {shown} is unchanged"));
                 Err(failure.hint("repeat the command to continue"))
