@@ -17,7 +17,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 90
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
       - run: rustup toolchain install "$RUST_VERSION" --profile minimal --component clippy,rustfmt --no-self-update
       - run: rustup default "$RUST_VERSION"
       - uses: actions/setup-node@v6
@@ -37,14 +37,14 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 60
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
       - run: .ci/container
 
   packages:
     runs-on: ubuntu-24.04
     timeout-minutes: 60
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
       - run: rustup toolchain install "$RUST_VERSION" --profile minimal --no-self-update
       - run: rustup default "$RUST_VERSION"
       - run: .ci/packages
@@ -67,7 +67,7 @@ jobs:
       # The Windows runner has no assembler for aws-lc.
       AWS_LC_SYS_PREBUILT_NASM: "1"
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
       - run: rustup toolchain install "$RUST_VERSION-$HOST" --profile minimal --component clippy --no-self-update
       - run: rustup default "$RUST_VERSION-$HOST"
       - uses: Swatinem/rust-cache@v2

@@ -13,7 +13,7 @@ jobs:
   version:
     runs-on: ubuntu-latest
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
       - name: Compare the tag with Cargo.toml, and take its notes from the changelog
         run: |
           version=$(cargo pkgid --locked -p chinwag | sed 's/.*[#@]//')
@@ -26,7 +26,7 @@ jobs:
             echo "::error::CHANGELOG.md has no section '## $version'"
             exit 1
           fi
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with: { name: notes, path: notes.md }
 
   test:
@@ -51,7 +51,7 @@ jobs:
     runs-on: ${{ matrix.runner }}
     timeout-minutes: 90
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
       - if: matrix.packages != ''
         run: sudo apt-get update && sudo apt-get install -y --no-install-recommends ${{ matrix.packages }}
       - name: Install the Rust that the gate tests
@@ -60,7 +60,7 @@ jobs:
           rustup toolchain install "${version:?}" --profile minimal --target ${{ matrix.target }} --no-self-update
           rustup default "$version"
       - run: packaging/make-archive ${{ matrix.target }}
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: chinwag-${{ matrix.target }}
           path: target/dist/
@@ -78,7 +78,7 @@ jobs:
     runs-on: ${{ matrix.runner }}
     timeout-minutes: 15
     steps:
-      - uses: actions/download-artifact@v4
+      - uses: actions/download-artifact@v8
         with:
           name: chinwag-${{ matrix.target }}
       - run: ${{ matrix.unpack }}
@@ -94,8 +94,8 @@ jobs:
     runs-on: ${{ matrix.runner }}
     timeout-minutes: 30
     steps:
-      - uses: actions/checkout@v4
-      - uses: actions/download-artifact@v4
+      - uses: actions/checkout@v6
+      - uses: actions/download-artifact@v8
         with:
           name: chinwag-${{ matrix.target }}
           path: target/dist
@@ -116,7 +116,7 @@ jobs:
           test ! -e /var/lib/chinwag
       - if: failure()
         run: sudo journalctl --unit chinwag --no-pager
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: deb-${{ matrix.target }}
           path: target/debian/*.deb*
@@ -134,8 +134,8 @@ jobs:
     env:
       IMAGE: chinwag:${{ matrix.architecture }}
     steps:
-      - uses: actions/checkout@v4
-      - uses: actions/download-artifact@v4
+      - uses: actions/checkout@v6
+      - uses: actions/download-artifact@v8
         with:
           name: chinwag-${{ matrix.target }}
           path: target/dist
@@ -159,7 +159,7 @@ jobs:
           docker stop ada
           test "$(docker wait ada)" = 0
       - run: docker save --output image-${{ matrix.architecture }}.tar "$IMAGE"
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: image-${{ matrix.architecture }}
           path: image-*.tar
@@ -175,7 +175,7 @@ jobs:
       GH_TOKEN: ${{ github.token }}
       GH_REPO: ${{ github.repository }}
     steps:
-      - uses: actions/download-artifact@v4
+      - uses: actions/download-artifact@v8
         with: { merge-multiple: true }
       - run: sha256sum --check ./*.sha256
       # The image comes first, because its push can be repeated if a later step fails, and the creation of a release can't.
