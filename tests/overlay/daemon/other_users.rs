@@ -233,4 +233,6 @@ async fn no_get_writes_to_a_name_that_another_user_has_planted_in_a_shared_direc
         { ada ./chinwag get password -o /dev/stdout; echo ' and more'; } >shared/file
         cat shared/file";
     assert_eq!(machine.sh(followed).await.exits(0).out, "hunter2 and more\n");
+    let beside_a_note = "ada ./chinwag get password -o /dev/stderr 2>shared/file; cat shared/file";
+    assert!(machine.sh(beside_a_note).await.exits(0).out.starts_with("hunter2"));
 }

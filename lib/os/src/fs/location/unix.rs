@@ -95,15 +95,20 @@ pub(super) fn open_to_write(at: &Location) -> io::Result<File> {
     let file = at.open(OFlags::WRONLY | append)?;
     check_not_planted(at, &file)?;
     let file = check_hard_link(at, file)?;
-    if at.is_descriptor { share_offset_with_stdout(file) } else { Ok(file) }
+    if at.is_descriptor { share_offset(at, file) } else { Ok(file) }
 }
 
-/// Returns standard output itself if it is `file`. On Linux a second open has an offset of its own, so the next
-/// output of the shell would overwrite what is written there.
-fn share_offset_with_stdout(file: File) -> io::Result<File> {
-    let stdout = File::from(io::stdout().as_fd().try_clone_to_owned()?);
+/// Returns standard output or error itself, if `at` names it. On Linux a second open has an offset of its own,
+/// so the next output of the shell would overwrite what is written there.
+fn share_offset(at: &Location, file: File) -> io::Result<File> {
+    let own = match at.name.to_str() {
+        Some("1") => File::from(io::stdout().as_fd().try_clone_to_owned()?),
+        Some("2") => File::from(io::stderr().as_fd().try_clone_to_owned()?),
+        _ => return Ok(file),
+    };
+    // The name may be that of another process's descriptor.
     let id = |file: &File| file.metadata().map(|about| (about.dev(), about.ino()));
-    Ok(if id(&stdout)? == id(&file)? { stdout } else { file })
+    Ok(if id(&own)? == id(&file)? { own } else { file })
 }
 
 pub(super) fn open_to_read_and_write(at: &Location) -> io::Result<File> {
