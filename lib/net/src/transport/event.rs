@@ -42,7 +42,7 @@ pub enum DialFailure {
     #[error("no daemon listens there")]
     Refused,
     /// The connection was reset during the handshake: the process is ending, or its admission queue is full.
-    #[error("it closed the connection; it may be busy")]
+    #[error("it closed the connection; it may be stopping or busy")]
     Reset,
     /// The peer did not answer before the dial timeout.
     #[error("no answer in time")]
