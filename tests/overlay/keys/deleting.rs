@@ -1,7 +1,7 @@
 //! Patterns in commands, `del` of several keys, and the commands that undo it.
 
 use chinwag_api::{Operation, WriteRequest};
-use chinwag_base::limits::{REPLACED_BYTES_MAX, UNDO_FILES_MAX};
+use chinwag_base::limits::{BATCH_OPS_MAX, REPLACED_BYTES_MAX, UNDO_FILES_MAX};
 use chinwag_harness::disk::Tmpfs;
 use chinwag_harness::transcript::assert_transcript;
 use chinwag_harness::{TestEnv, add, del, incr, register, set, wait_converged};
@@ -32,7 +32,9 @@ async fn assert_undoes(env: &TestEnv, args: &[&str]) {
 async fn the_command_that_del_prints_undoes_it() {
     let env = TestEnv::new();
     let alpha = env.start_founder("alpha").await;
-    let many = (0..300).map(|n| set(format!("many/{n}"), "v"));
+    // The delete of these keys takes two batches.
+    alpha.write((0..BATCH_OPS_MAX).map(|n| set(format!("many/{n}"), "v")).collect()).await.unwrap();
+    let many = (0..50).map(|n| set(format!("many/further/{n}"), "v"));
     alpha.write(many.chain([set("k", "v"), incr("n", 3), add("s", &["a", "b"])]).collect()).await.unwrap();
     for field in ["name", "city"] {
         env.cli(["set", "user", "x", "--field", field]).await.exits(0);
