@@ -89,7 +89,7 @@ enum DirectPath {
 /// 17 kB, as much as five minutes of pings.
 #[derive(Debug, Clone, Copy, Default)]
 enum QuietPunch {
-    /// As on other links, until the intervals have stopped growing.
+    /// As on other links, for the first few requests.
     #[default]
     AsUsual,
     NotBefore(Moment),

@@ -1,7 +1,8 @@
 //! A member's connections to the overlay's relay servers.
 //!
 //! 1. A member stays connected to each server. A server never dials, so a lost one is redialled within
-//!    [`REDIAL_INTERVAL_MAX`], without the long back-off of an absent member.
+//!    [`REDIAL_INTERVAL_MAX`], without the long back-off of an absent member. A metered member waits for up to
+//!    a minute, unless it loses another server.
 //! 2. A member that connects asks for a circuit to each member that it misses, also to the offline ones. The
 //!    later of two members therefore finds the earlier one, and the server needs no directory.
 //! 3. A member sends its access list and the tickets of its invites on each connection, and when they change.
@@ -220,13 +221,19 @@ impl RelayClient {
         match server.link {
             Link::Connected { opened, .. } => {
                 server.is_flapping = cx.now().since(opened) < STABLE_TIME;
-                if server.is_flapping {
-                    return server.plan_redial(cx, view, id, opened);
+                if !server.is_flapping {
+                    server.failures = 0;
                 }
-                server.failures = 0;
                 server.plan_redial(cx, view, id, opened);
+
                 // Another server may have to take over, and a metered node's next dial may be a minute away.
-                self.dial_now(cx, view);
+                // But two flapping servers would have each other dialled in a loop.
+                let was_flapping = server.is_flapping;
+                for (id, server) in &mut self.servers {
+                    if matches!(server.link, Link::Waiting) && !(was_flapping && server.is_flapping) {
+                        server.dial(cx, view, *id);
+                    }
+                }
             }
             // The server was removed and added again, and the transport ignores a dial of a connected node.
             Link::Waiting | Link::Dialling { .. } => server.dial(cx, view, id),

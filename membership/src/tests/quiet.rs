@@ -87,7 +87,8 @@ fn a_quiet_link_through_hard_nats_is_punched_again_only_on_another_network() {
         let settled = network.now();
         network.run(s(3_600));
         let is_punch = |event: &Event| matches!(event, Event::HolePunchRequested { .. });
-        assert!(!network.events.iter().any(|(at, _, event)| *at > settled && is_punch(event)));
+        let punches = network.events.iter().filter(|(.., event)| is_punch(event));
+        assert_eq!(punches.count(), 2 * 3, "by each end, after 0, 5 and 35 seconds");
         assert_eq!(network.dials_of(2, settled), []);
 
         network.nats = [(LAPTOP, Nat::Easy), (2, Nat::Easy)].into();

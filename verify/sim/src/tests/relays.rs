@@ -236,17 +236,24 @@ fn a_second_relay_takes_over_within_five_seconds_and_no_member_is_declared_down(
 
 #[test]
 fn a_metered_laptop_dials_its_other_relay_as_soon_as_it_has_lost_one() {
-    with_each_transport(&behind_routers(&ALL, 2), |mut scene| {
-        scene.run(&[BOB], |host| Action::Meter { host, is_metered: true });
-        // By the end of this outage, bob dials the second relay only once a minute.
-        scene.set_relay(1, RelayMode::Stopped);
-        scene.pass(s(100));
-        scene.set_relay(1, RelayMode::Sound);
-        scene.pass(s(11));
+    for is_in_a_crash_loop in [false, true] {
+        with_each_transport(&behind_routers(&ALL, 2), |mut scene| {
+            scene.run(&[BOB], |host| Action::Meter { host, is_metered: true });
+            // By the end of this outage, bob dials the second relay only once a minute.
+            scene.set_relay(1, RelayMode::Stopped);
+            scene.pass(s(100));
+            if is_in_a_crash_loop {
+                scene.set_relay(0, RelayMode::Stopped);
+                scene.set_relay(0, RelayMode::Sound);
+            }
+            scene.pass(s(6));
+            scene.set_relay(1, RelayMode::Sound);
+            scene.pass(s(7));
 
-        scene.set_relay(0, RelayMode::Stopped);
-        scene.assert_writes_flow_within(s(5));
-    });
+            scene.set_relay(0, RelayMode::Stopped);
+            scene.assert_writes_flow_within(s(5));
+        });
+    }
 }
 
 #[test]
