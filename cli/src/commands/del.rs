@@ -14,12 +14,13 @@ use chinwag_api::{
     WriteReply,
 };
 use chinwag_base::key::printable;
-use chinwag_base::limits::BATCH_OPS_MAX;
 use clap::ValueEnum as _;
 use selection::Selection;
 use serde::Serialize;
 use std::path::Path;
 
+/// The most keys in one request.
+const BATCH_KEYS: usize = 256;
 /// The most deleted keys that are listed on a terminal.
 const LISTED_KEYS_MAX: usize = 20;
 
@@ -179,7 +180,7 @@ impl DelArgs {
     ) -> Result<(), Failure> {
         let keys: Vec<(&str, Option<CellKind>)> = selection.keys().collect();
         let mut left = &keys[..];
-        let mut size = BATCH_OPS_MAX;
+        let mut size = BATCH_KEYS;
         let failure = loop {
             let (batch, rest) = left.split_at(size.min(left.len()));
             let mut request = self.wait.request(self.operations(batch));
@@ -198,7 +199,7 @@ impl DelArgs {
                     }
                     left = rest;
                 }
-                // Each field of a map, and each type of a conflict, counts towards the size of a write.
+                // Each field of a map counts towards the size of a write.
                 Err(failure) if failure.kind == Kind::TooLarge && batch.len() > 1 => size = batch.len() / 2,
                 Err(failure) => break failure,
             }

@@ -32,7 +32,7 @@ async fn assert_undoes(env: &TestEnv, args: &[&str]) {
 async fn the_command_that_del_prints_undoes_it() {
     let env = TestEnv::new();
     let alpha = env.start_founder("alpha").await;
-    // The delete of these keys takes two batches.
+    // The delete of these keys takes several batches.
     alpha.write((0..BATCH_OPS_MAX).map(|n| set(format!("many/{n}"), "v")).collect()).await.unwrap();
     let many = (0..50).map(|n| set(format!("many/further/{n}"), "v"));
     alpha.write(many.chain([set("k", "v"), incr("n", 3), add("s", &["a", "b"])]).collect()).await.unwrap();
