@@ -205,8 +205,12 @@ impl Core for Membership {
                 }
             }
             Input::Tags(tags) => {
+                let was_metered = view.is_metered(&cx.me());
                 self.local.set_tags(cx, view, tags);
                 let is_metered = view.is_metered(&cx.me());
+                if was_metered && !is_metered {
+                    self.relays.dial_now(cx, view);
+                }
                 cx.connections_mut().set_servers_quiet(is_metered);
                 for peer in cx.peers() {
                     quiet::update_connection(cx, view, peer);

@@ -396,10 +396,14 @@ fn some_seeds_with_relays_pass() {
     assert!(outcomes.iter().any(|outcome| outcome.checked[APPLIED] > 0));
 }
 
-/// A metered host loses one relay while it waits to dial the other one again, which has returned long ago.
 #[test]
 #[ignore = "slow"]
-fn the_regression_seed_with_relays_passes() {
-    let outcome = run(&draw(1799399279389, &Overrides { relays: true, ..Overrides::default() }));
-    assert!(outcome.failed.is_empty(), "{:#?}", outcome.failed);
+fn the_regression_seeds_with_relays_pass() {
+    for (seed, cause) in [
+        (1799399279389, "a metered host lost one relay, and waited for its next dial of the other one"),
+        (1799405787380, "a host was no longer metered, and still waited a minute for its next dial"),
+    ] {
+        let outcome = run(&draw(seed, &Overrides { relays: true, ..Overrides::default() }));
+        assert!(outcome.failed.is_empty(), "seed {seed} ({cause}): {:#?}", outcome.failed);
+    }
 }
