@@ -24,6 +24,11 @@ pub fn cpu_of(pid: u32) -> Result<Duration> {
     Ok(Duration::from_secs_f64(ticks as f64 / rustix::param::clock_ticks_per_second() as f64))
 }
 
+/// The processor time that the main thread of another process has used.
+pub fn main_thread_cpu_of(pid: u32) -> Result<Duration> {
+    Ok(Duration::from_nanos(number_in(&format!("/proc/{pid}/schedstat"), "")?))
+}
+
 /// The processor time of those children of this process that have ended.
 pub fn cpu_of_ended_children() -> Result<Duration> {
     let stat = fs::read_to_string("/proc/self/stat").context("cannot read /proc/self/stat")?;

@@ -3,8 +3,8 @@
 use crate::Setup;
 use crate::cluster::{Cluster, run, until};
 use anyhow::Result;
-use chinwag_api::Client;
 use chinwag_api::runtime::RUNTIME_DIR_ENV;
+use chinwag_api::{Client, ConvergenceQuery};
 use chinwag_bench::http::{Connections, Endpoint};
 use chinwag_bench::program::Program;
 use serde_json::Value;
@@ -77,6 +77,27 @@ impl Chinwag {
 
     pub fn client(&self, member: usize) -> Client {
         Client::new(self.socket(member))
+    }
+
+    /// Waits until the running members have the same keys.
+    pub async fn wait_for_writes(&self) -> Result<()> {
+        self.converge(ConvergenceQuery { online: true, keys: true, ..ConvergenceQuery::default() }).await
+    }
+
+    /// Waits until the running members also have their DHT records and files.
+    pub async fn wait_for_records(&self) -> Result<()> {
+        self.converge(ConvergenceQuery { online: true, ..ConvergenceQuery::default() }).await
+    }
+
+    async fn converge(&self, query: ConvergenceQuery) -> Result<()> {
+        let client = self.client(0);
+        let running = self.cluster.running().count() as u64;
+        until("the members are in sync", async || {
+            let reply = client.convergence(query).await?;
+            // The daemon doesn't wait for a member that is still starting.
+            Ok(reply.met && reply.members == running)
+        })
+        .await
     }
 
     /// The events that a member has logged since its last start.

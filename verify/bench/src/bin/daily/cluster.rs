@@ -2,6 +2,7 @@
 
 use anyhow::{Context as _, Result, bail, ensure};
 use chinwag_bench::cost;
+use rustix::process::{Pid, Signal, kill_process};
 use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::ops::Range;
@@ -86,7 +87,20 @@ impl Cluster {
         Ok(())
     }
 
-    /// Starts a killed member again, without waiting until it is ready.
+    /// Stops a member with `SIGTERM`, and waits until it has ended.
+    pub fn stop(&mut self, member: usize) -> Result<()> {
+        kill_process(Pid::from_child(&self.members[member]), Signal::TERM)?;
+        self.members[member].wait()?;
+        self.killed.insert(member);
+        Ok(())
+    }
+
+    /// The members that have not been killed or stopped.
+    pub fn running(&self) -> impl Iterator<Item = usize> {
+        (0..self.members.len()).filter(|member| !self.killed.contains(member))
+    }
+
+    /// Starts a killed or stopped member again, without waiting until it is ready.
     pub fn restart(&mut self, member: usize) -> Result<()> {
         self.members[member] = self.start(member)?;
         self.killed.remove(&member);
@@ -177,11 +191,16 @@ fn disk_usage(path: &Path) -> u64 {
 
 /// Runs `command` to its end.
 pub async fn run(command: Command) -> Result<()> {
+    output(command).await.map(drop)
+}
+
+/// Runs `command` to its end, and returns its standard output.
+pub async fn output(command: Command) -> Result<String> {
     let text = format!("{command:?}");
     let output = tokio::process::Command::from(command).output().await;
     let output = output.with_context(|| format!("cannot run {text}"))?;
     ensure!(output.status.success(), "{text}: {}", String::from_utf8_lossy(&output.stderr).trim());
-    Ok(())
+    Ok(String::from_utf8_lossy_owned(output.stdout))
 }
 
 /// Polls until `condition` holds.

@@ -1,6 +1,7 @@
 //! etcd's servers, and a client of their native gRPC API.
 
-use crate::cluster::Cluster;
+use crate::bulk::BATCH_KEYS;
+use crate::cluster::{Cluster, run};
 use crate::grpc::{Channel, Replies};
 use crate::peers;
 use anyhow::{Context as _, Result};
@@ -28,6 +29,7 @@ pub fn spawn(cluster: &mut Cluster, size: usize) -> Result<Vec<SocketAddr>> {
         command.args(["--listen-peer-urls", &raft, "--initial-advertise-peer-urls", &raft]);
         command.args(["--initial-cluster", &all.join(",")]);
         command.args(["--quota-backend-bytes", &QUOTA_BYTES.to_string()]);
+        command.args(["--max-txn-ops", &BATCH_KEYS.to_string()]);
         cluster.spawn(command)?;
     }
     Ok(grpc)
@@ -46,6 +48,20 @@ pub async fn leader(servers: &[SocketAddr]) -> Result<usize> {
     leader.context("etcd has no leader")
 }
 
+/// Fails with a hint if `etcdctl` isn't installed.
+pub async fn check_etcdctl() -> Result<()> {
+    let mut command = Command::new("etcdctl");
+    command.arg("version");
+    run(command).await.with_context(|| format!("etcdctl is missing; {}", peers::INSTALL_HINT))
+}
+
+/// The command line of a server's user.
+pub fn etcdctl(server: SocketAddr, args: &[&str]) -> Command {
+    let mut command = Command::new("etcdctl");
+    command.args(["--command-timeout=60s", &format!("--endpoints={server}")]).args(args);
+    command
+}
+
 /// A connection to one server. Its reads are serializable: the server answers without asking the others.
 pub struct EtcdClient(Channel);
 
@@ -58,7 +74,7 @@ impl EtcdClient {
         self.0.call("etcdserverpb.KV/Put", &PutRequest { key, value }).await
     }
 
-    /// Writes at most 128 keys, which is etcd's limit, in one transaction.
+    /// Writes at most [`BATCH_KEYS`] keys in one transaction.
     pub async fn put_all(&mut self, rows: Vec<(String, String)>) -> Result<()> {
         let put = |(key, value)| RequestOp { request_put: Some(PutRequest { key, value }) };
         self.0.call("etcdserverpb.KV/Txn", &TxnRequest { success: rows.into_iter().map(put).collect() }).await
@@ -73,6 +89,13 @@ impl EtcdClient {
         // The range from "\0" to "\0" means all keys.
         let all = RangeRequest { key: "\0".into(), range_end: "\0".into(), ..RangeRequest::default() };
         Ok(self.range(RangeRequest { count_only: true, ..all }).await?.count)
+    }
+
+    /// Returns once the server has applied all committed writes, because this one read is linearizable.
+    pub async fn wait_for_writes(&mut self) -> Result<()> {
+        self.0
+            .call("etcdserverpb.KV/Range", &RangeRequest { key: "\0".into(), ..RangeRequest::default() })
+            .await
     }
 
     async fn range(&mut self, request: RangeRequest) -> Result<RangeResponse> {

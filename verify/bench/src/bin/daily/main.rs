@@ -6,6 +6,7 @@
 //! ```
 
 mod agents;
+mod bulk;
 mod change;
 mod chinwag;
 mod cluster;
@@ -13,6 +14,7 @@ mod dropouts;
 mod etcd;
 mod fanout;
 mod file;
+mod files;
 mod grpc;
 mod idle;
 mod keys;
@@ -27,6 +29,7 @@ mod rsync;
 mod store;
 mod store_client;
 mod syncthing;
+mod timing;
 
 use anyhow::{Context as _, Result, ensure};
 use chinwag_bench::machine::Machine;
@@ -101,10 +104,12 @@ enum Task {
         #[arg(long, value_name = "N", default_value_t = 300_000)]
         keys: usize,
     },
+    Bulk(bulk::BulkArgs),
     Meet(meet::MeetArgs),
     Dropouts(dropouts::DropoutArgs),
     Recover(recover::RecoverArgs),
     File(file::FileArgs),
+    Files(files::FilesArgs),
     Folder(file::FolderArgs),
     Change(change::ChangeArgs),
     /// Send a file over a slow link, and write meanwhile, compared with rsync
@@ -153,11 +158,22 @@ struct Figures {
 impl Figures {
     /// A table with one row for each system. The names of the columns are also those of the JSON fields.
     fn table<const N: usize>(task: &str, title: &str, columns: [&str; N], rows: &[(&str, [f64; N])]) -> Self {
+        Self::table_of("system", task, title, columns, rows)
+    }
+
+    /// Like [`Figures::table`], with the name of each row in the JSON field `subject`.
+    fn table_of<const N: usize>(
+        subject: &str,
+        task: &str,
+        title: &str,
+        columns: [&str; N],
+        rows: &[(&str, [f64; N])],
+    ) -> Self {
         let mut lines = Vec::new();
         let mut objects = Vec::new();
-        for (system, figures) in rows {
-            lines.push([system.to_string()].into_iter().chain(figures.map(report::number)).collect());
-            let mut object = json!({"system": system});
+        for (name, figures) in rows {
+            lines.push([name.to_string()].into_iter().chain(figures.map(report::number)).collect());
+            let mut object = json!({subject: name});
             columns.iter().zip(figures).for_each(|(column, figure)| object[*column] = json!(figure));
             objects.push(object);
         }
@@ -196,10 +212,12 @@ async fn run() -> Result<ExitCode> {
         Task::Fanout { members } => fanout::run(&setup, &members).await?,
         Task::Catchup { writes } => keys::catch_up(&setup, writes).await?,
         Task::Memory { keys } => keys::memory(&setup, keys).await?,
+        Task::Bulk(task) => task.run(&setup).await?,
         Task::Meet(task) => meet::run(task, &setup).await?,
         Task::Dropouts(task) => task.run(&setup).await?,
         Task::Recover(task) => task.run(&setup).await?,
         Task::File(task) => task.run(&setup).await?,
+        Task::Files(task) => task.run(&setup).await?,
         Task::Folder(task) => task.run(&setup).await?,
         Task::Change(task) => task.run(&setup).await?,
         Task::Link(task) => task.transfer(&setup).await?,

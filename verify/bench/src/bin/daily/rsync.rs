@@ -1,4 +1,4 @@
-//! An rsync daemon.
+//! An rsync daemon, and local copies with rsync.
 
 use crate::cluster::{Cluster, until};
 use crate::{Setup, peers};
@@ -50,4 +50,12 @@ impl Rsync {
         command.args(["-a", "--fsync"]).arg(path).arg(format!("rsync://{}/f/", self.address));
         command
     }
+}
+
+/// The command that copies the entries of the directory `source` into `target`, durably and without a daemon.
+pub fn copy_command(source: &Path, target: &Path) -> Command {
+    let mut command = Command::new("rsync");
+    // With a final slash, rsync copies the entries instead of the directory.
+    command.args(["-a", "--fsync"]).arg(source.join("")).arg(target);
+    command
 }

@@ -6,7 +6,7 @@ use crate::cluster::{Cluster, until};
 use crate::etcd::{self, EtcdClient};
 use crate::nats::{self, NatsClient};
 use crate::store_client::StoreClient;
-use anyhow::Result;
+use anyhow::{Result, bail};
 use std::net::SocketAddr;
 use std::time::Duration;
 use tokio::time::timeout;
@@ -85,12 +85,40 @@ impl KeyValueStore {
         }
     }
 
+    /// The daemons, if the system is chinwag.
+    pub fn overlay(&self) -> Option<&Chinwag> {
+        match self {
+            KeyValueStore::Chinwag(overlay) => Some(overlay),
+            KeyValueStore::Etcd(..) | KeyValueStore::Nats(..) => None,
+        }
+    }
+
     pub async fn client(&self, member: usize) -> Result<StoreClient> {
         Ok(match self {
             KeyValueStore::Chinwag(overlay) => StoreClient::Chinwag(overlay.connections(member)),
             KeyValueStore::Etcd(_, servers) => StoreClient::Etcd(EtcdClient::connect(servers[member]).await?),
             KeyValueStore::Nats(_, servers) => StoreClient::Nats(NatsClient::connect(servers[member]).await?),
         })
+    }
+
+    /// Waits until the running members have all acknowledged writes.
+    pub async fn wait_for_writes(&self) -> Result<()> {
+        match self {
+            KeyValueStore::Chinwag(overlay) => overlay.wait_for_writes().await,
+            KeyValueStore::Etcd(cluster, servers) => {
+                for member in cluster.running() {
+                    until("a server has all writes", async || {
+                        let Ok(mut client) = EtcdClient::connect(servers[member]).await else {
+                            return Ok(false);
+                        };
+                        Ok(client.wait_for_writes().await.is_ok())
+                    })
+                    .await?;
+                }
+                Ok(())
+            }
+            KeyValueStore::Nats(..) => bail!("waiting for writes is not implemented for NATS"),
+        }
     }
 
     /// Waits until a member has `keys` keys.

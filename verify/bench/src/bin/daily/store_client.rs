@@ -12,7 +12,8 @@ use serde_json::{Value, json};
 
 const VALUE_BYTES: usize = 100;
 
-/// One persistent connection, with one request at a time. Each write waits until a majority has synced it.
+/// One persistent connection, with one request at a time. Each put of one key waits until a majority has
+/// synced it.
 pub enum StoreClient {
     Chinwag(Connections),
     Etcd(EtcdClient),
@@ -31,14 +32,21 @@ impl StoreClient {
         }
     }
 
-    /// Writes several keys in one request.
+    /// Writes a record of chinwag's DHT. The other systems have no DHT, so they write a key.
+    pub async fn put_record(&mut self, key: String, value: String) -> Result<()> {
+        let StoreClient::Chinwag(api) = self else { return self.put(key, value).await };
+        let request = json!({"op": "set", "key": key, "value": value});
+        check_majority(&api.post("/v1/dht/write", request.to_string().into_bytes()).await?)
+    }
+
+    /// Writes several keys in one request. chinwag replies once this member has synced them.
     pub async fn put_all(&mut self, rows: Vec<(String, String)>) -> Result<()> {
         match self {
             StoreClient::Chinwag(api) => {
                 let set = |(key, value)| json!({"op": "set", "key": key, "value": value});
-                let request =
-                    json!({"ops": rows.into_iter().map(set).collect::<Vec<_>>(), "wait": "majority"});
-                check_majority(&api.post("/v1/write", request.to_string().into_bytes()).await?)
+                let ops: Value = rows.into_iter().map(set).collect();
+                let request = Value::from_iter([("ops", ops)]);
+                api.post("/v1/write", serde_json::to_vec(&request)?).await.map(drop)
             }
             StoreClient::Etcd(client) => client.put_all(rows).await,
             StoreClient::Nats(_) => bail!("batches are not implemented for NATS"),
