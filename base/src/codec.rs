@@ -47,8 +47,20 @@ pub fn encode<T: Serialize>(value: &T) -> Vec<u8> {
 
 /// Like [`encode`], but appends to `bytes`: for a large value whose size the caller knows.
 pub fn encode_into<T: Serialize>(value: &T, bytes: &mut Vec<u8>) {
-    bincode::serde::encode_into_std_write(value, bytes, bincode::config::standard())
+    bincode::serde::encode_into_writer(value, Appender(bytes), bincode::config::standard())
         .expect("a value encodes, because none of our types refuses to");
+}
+
+/// A writer that can't fail. Ids and signatures are encoded byte by byte, and through `io::Write` each byte
+/// would cost a call and a check of its result.
+struct Appender<'a>(&'a mut Vec<u8>);
+
+impl bincode::enc::write::Writer for Appender<'_> {
+    #[inline]
+    fn write(&mut self, bytes: &[u8]) -> Result<(), bincode::error::EncodeError> {
+        self.0.extend_from_slice(bytes);
+        Ok(())
+    }
 }
 
 /// Decodes the value at the start of `bytes`, and returns it with its length. It is for a search in a damaged

@@ -61,8 +61,13 @@ impl NodeId {
 
     /// A short form that distinguishes the members of one overlay: `12D3…q7Vf`.
     pub fn short(&self) -> String {
-        let text = self.to_string();
-        format!("{}…{}", &text[..4], &text[text.len() - 4..])
+        // A list of keys has a short id in each row, and the whole text takes microseconds. All ids begin alike,
+        // and the last four digits are the remainder of a division by 58^4. The added 58^4 keeps leading zeros.
+        const MODULUS: u32 = 58_u32.pow(4);
+        let remainder =
+            self.to_peer_id_bytes().iter().fold(0, |rest, byte| (rest << 8 | u32::from(*byte)) % MODULUS);
+        let digits = bs58::encode((MODULUS + remainder).to_be_bytes()).into_string();
+        ["12D3…", &digits[digits.len() - 4..]].concat()
     }
 
     /// Whether `signature` over `message` was made with this id's secret key.
@@ -323,6 +328,15 @@ impl<'de> Deserialize<'de> for OverlayId {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_short_id_has_the_two_ends_of_the_whole_one() {
+        let random = (0..10_000_u32).map(|n| *blake3::hash(&n.to_le_bytes()).as_bytes());
+        for id in random.chain([[0; 32], [255; 32]]).map(NodeId::from_bytes) {
+            let whole = id.to_string();
+            assert_eq!(id.short(), format!("{}…{}", &whole[..4], &whole[whole.len() - 4..]));
+        }
+    }
 
     #[test]
     fn ids_are_ordered_by_their_bytes() {

@@ -1,11 +1,13 @@
 //! Keys and values of the replicated state.
 
-pub use crate::escape::{is_unprintable, printable};
+pub use crate::escape::{has_unprintable, is_unprintable, printable};
 
 use crate::codec;
+use crate::escape::is_printable_ascii;
 use crate::limits::{KEY_BYTES_MAX, MAP_DEPTH_MAX, VALUE_BYTES_MAX};
 use serde::de::{self, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use smol_str::SmolStr;
 use std::cmp::Ordering;
 use std::fmt;
 use std::str::FromStr;
@@ -45,7 +47,7 @@ pub enum KeyError {
 }
 
 /// A key: `namespace/key`, UTF-8 without control characters. A key without a slash is in the namespace "".
-/// Cloning is cheap.
+/// Cloning is cheap, and a key of up to 23 bytes needs no allocation.
 ///
 /// A map has no cell of its own: each field is a cell, whose key consists of the map's key and the names of
 /// the fields down to it. So fields are merged, sent and repaired individually. The parts are separated by
@@ -54,7 +56,7 @@ pub enum KeyError {
 /// Text typed by a person is parsed as a key without fields.
 #[derive(Clone, PartialEq, Eq, Hash, derive_more::Debug)]
 #[debug("{:?}", self.to_string())]
-pub struct Key(Arc<str>);
+pub struct Key(SmolStr);
 
 /// Compares keys as text. Written by hand so that it is inlined, because map lookups compare keys constantly.
 impl Ord for Key {
@@ -72,6 +74,7 @@ impl PartialOrd for Key {
 }
 
 impl Key {
+    #[inline]
     pub fn as_str(&self) -> &str {
         &self.0
     }
@@ -140,7 +143,7 @@ impl Key {
             return Err(KeyError::TooLong { len: self.0.len() });
         }
         // Most keys are printable ASCII and need no check per character.
-        if !self.0.is_empty() && self.0.bytes().all(|byte| matches!(byte, b' '..=b'~')) {
+        if !self.0.is_empty() && is_printable_ascii(&self.0) {
             return Ok(());
         }
         let mut at = 0;
@@ -253,6 +256,7 @@ impl Value {
         Ok(Value(bytes))
     }
 
+    #[inline]
     pub fn as_bytes(&self) -> &[u8] {
         &self.0
     }

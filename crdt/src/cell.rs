@@ -32,14 +32,11 @@ pub struct Cell {
     rest: Option<Box<OtherKinds>>,
     /// The digest of the live content, maintained by the replica.
     pub(crate) sum: Digest,
-    /// Whether the cell has changed since the last checkpoint.
-    pub(crate) is_dirty: bool,
 }
 
 impl Cell {
     /// The cell of a key without content.
-    pub(crate) const EMPTY: Cell =
-        Cell { register: Register::EMPTY, rest: None, sum: Digest::EMPTY, is_dirty: false };
+    pub(crate) const EMPTY: Cell = Cell { register: Register::EMPTY, rest: None, sum: Digest::EMPTY };
 
     /// The stored value, including what a lease hides; `None` if nothing is live.
     pub fn read(&self) -> Option<KeyContent> {
@@ -454,8 +451,7 @@ mod tests {
         assert_eq!(size_of::<Register>(), size_of::<StoredValue>());
         let rest = size_of::<Option<Box<OtherKinds>>>();
         assert_eq!(rest, 8);
-        // The last 8 bytes are one flag and its padding.
-        assert_eq!(size_of::<Cell>(), size_of::<Register>() + rest + size_of::<Digest>() + 8);
+        assert_eq!(size_of::<Cell>(), size_of::<Register>() + rest + size_of::<Digest>());
         assert_eq!(size_of::<(Key, Cell)>(), 88);
 
         let mut replica = Replica::new(replica_id(1));

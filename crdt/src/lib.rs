@@ -84,7 +84,6 @@
 mod cell;
 mod compact_dot;
 mod delta;
-mod dirty;
 mod dot_counter_map;
 mod durable;
 mod index;

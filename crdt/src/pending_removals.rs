@@ -7,6 +7,7 @@
 
 use crate::Dot;
 use crate::delta::TermBuilder;
+use crate::store::KEY_HANDLE_BYTES;
 use chinwag_base::{Digest, Key};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,7 +21,7 @@ pub(crate) struct PendingRemovals {
     digest: Digest,
 }
 
-const PENDING_REMOVAL_BYTES: usize = size_of::<Dot>() + size_of::<BTreeSet<Key>>() + 2 * size_of::<Key>();
+const PENDING_REMOVAL_BYTES: usize = size_of::<Dot>() + size_of::<BTreeSet<Key>>() + 2 * KEY_HANDLE_BYTES;
 
 impl PendingRemovals {
     pub(crate) fn contains(&self, dot: Dot, key: &Key) -> bool {

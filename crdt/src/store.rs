@@ -15,7 +15,6 @@ pub use builder::CellStoreBuilder;
 
 use crate::compact_dot::Writers;
 use crate::delta::CellDelta;
-use crate::dirty::DirtyKeys;
 use crate::index::CellIndex;
 use crate::lease::{LeaseIndex, Shown, marks};
 use crate::pending_removals::PendingRemovals;
@@ -31,6 +30,10 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 /// daemon's event loop for too long.
 const LAZY_SKETCH_CELLS_MAX: usize = 2_048;
 
+/// What a further reference to a key counts towards the limit of the state. No counted size may rise, because an
+/// overlay that is full would then refuse even deletes.
+pub(crate) const KEY_HANDLE_BYTES: usize = 16;
+
 #[derive(Debug, Default)]
 pub(crate) struct CellStore {
     cells: BTreeMap<Key, Cell>,
@@ -41,8 +44,8 @@ pub(crate) struct CellStore {
     reserved: usize,
     /// Dots that were removed before they arrived. They belong to keys, but are stored outside the cells.
     pending_removals: PendingRemovals,
-    /// Keys whose cells have changed since the last checkpoint.
-    dirty: DirtyKeys,
+    /// Keys whose cells have changed since the last checkpoint, which writes only these.
+    dirty: BTreeSet<Key>,
     /// Keys with different values or several kinds, including values whose lease is over.
     /// Live fields beneath a key count as a kind.
     conflicts: BTreeSet<Key>,
@@ -161,7 +164,11 @@ impl CellStore {
 
     /// The cells beneath a key, in order.
     pub(crate) fn beneath<'a>(&'a self, key: &'a Key) -> impl Iterator<Item = (&'a Key, &'a Cell)> {
-        let cells = self.cells.range::<Key, _>((Bound::Excluded(key), Bound::Unbounded));
+        // Each read and write asks for this, and a state without maps needs no search.
+        let cells = match self.derived.fields {
+            0 => Range::default(),
+            _ => self.cells.range::<Key, _>((Bound::Excluded(key), Bound::Unbounded)),
+        };
         cells.take_while(|(beneath, _)| beneath.is_beneath(key))
     }
 
@@ -275,10 +282,7 @@ impl CellStore {
         let mut slot = self.cells.entry(key.clone());
         let mut fresh = Cell::EMPTY;
         let cell = match &mut slot {
-            Entry::Vacant(_) => {
-                fresh.is_dirty = self.dirty.mark_recreated(key);
-                &mut fresh
-            }
+            Entry::Vacant(_) => &mut fresh,
             Entry::Occupied(found) => found.get_mut(),
         };
 
@@ -289,19 +293,12 @@ impl CellStore {
         let is_empty = cell.is_empty();
         let has_conflict = cell.has_conflict();
 
-        self.dirty.mark_changed(key, cell.is_dirty);
-        cell.is_dirty = true;
         match slot {
-            Entry::Vacant(vacant) if !is_empty => {
-                vacant.insert(fresh);
-            }
-            Entry::Occupied(found) if is_empty => {
-                found.remove();
-                self.dirty.deleted(key);
-            }
-            Entry::Vacant(_) => drop(self.dirty.deleted(key)),
-            Entry::Occupied(_) => {}
+            Entry::Vacant(vacant) if !is_empty => _ = vacant.insert(fresh),
+            Entry::Occupied(found) if is_empty => _ = found.remove(),
+            Entry::Vacant(_) | Entry::Occupied(_) => {}
         }
+        self.make_dirty(key);
 
         // A map counts as one key, so only its first and its last live cell change the count.
         if was_live != is_live && !self.is_live_except(&key.root(), key) {
@@ -353,7 +350,7 @@ impl CellStore {
 
     /// Whether a key has a live field, even one whose lease is over.
     pub(crate) fn has_live_field(&self, key: &Key) -> bool {
-        self.derived.fields > 0 && self.beneath(key).any(|(_, cell)| cell.is_live())
+        self.beneath(key).any(|(_, cell)| cell.is_live())
     }
 
     fn index_conflict(&mut self, key: Key) {
@@ -367,8 +364,7 @@ impl CellStore {
     /// Whether a root key or any field beneath it is live, ignoring `but`.
     fn is_live_except(&self, root: &Key, but: &Key) -> bool {
         let is_live = |(key, cell): (&Key, &Cell)| key != but && cell.is_live();
-        (root != but && self.cell(root).is_live())
-            || (self.derived.fields > 0 && self.beneath(root).any(is_live))
+        (root != but && self.cell(root).is_live()) || self.beneath(root).any(is_live)
     }
 
     /// Applies queued changes to the sketch, and builds the sketch once the store is large.
@@ -399,20 +395,15 @@ impl CellStore {
 
     /// Marks a key as changed for the next checkpoint, even if only its pending removals have changed.
     pub(crate) fn make_dirty(&mut self, key: &Key) {
-        let was_dirty = match self.cells.get_mut(key) {
-            Some(cell) => std::mem::replace(&mut cell.is_dirty, true),
-            None => !self.dirty.deleted(key),
-        };
-        self.dirty.mark_changed(key, was_dirty);
+        self.dirty.insert(key.clone());
     }
 
-    /// Takes the key that has changed first, with the parts of its cell.
+    /// Takes the lowest changed key, with the parts of its cell. A key without parts makes the checkpoint delete
+    /// the cell.
     pub(crate) fn take_change(&mut self) -> Option<(Key, Vec<Part>)> {
-        let key = self.dirty.pop()?;
-        // A key without parts makes the checkpoint delete the cell.
-        let Some(cell) = self.cells.get_mut(&key) else { return Some((key, Vec::new())) };
-        cell.is_dirty = false;
-        Some((key, cell.to_parts()))
+        let key = self.dirty.pop_first()?;
+        let parts = self.cell(&key).to_parts();
+        Some((key, parts))
     }
 
     /// Takes over the content of a checkpoint; the store must be empty.

@@ -30,7 +30,7 @@ const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 17] = [
 
 /// Third-party crates that a pure crate may depend on. None has I/O, a clock or threads, and none uses
 /// entropy except through calls that the source rules forbid.
-const PURE_DEPENDENCIES: [&str; 15] = [
+const PURE_DEPENDENCIES: [&str; 16] = [
     "base64",
     "bincode",
     "blake3",
@@ -45,6 +45,7 @@ const PURE_DEPENDENCIES: [&str; 15] = [
     "serde",
     "sha2",
     "smallvec",
+    "smol_str",
     "thiserror",
 ];
 

@@ -11,6 +11,7 @@ use crate::Dot;
 use crate::compact_dot::CompactDot;
 use crate::delta::{CellDelta, TermBuilder};
 use crate::sorted_list::SortedList;
+use crate::store::KEY_HANDLE_BYTES;
 use chinwag_base::{Digest, Key};
 
 /// A cell's store of leases, by dot.
@@ -33,7 +34,7 @@ struct StoredLease {
 const LEASE_BYTES: usize = 4 * size_of::<Dot>()
     + size_of::<Lease>()
     + 2 * size_of::<u64>()
-    + size_of::<Key>()
+    + KEY_HANDLE_BYTES
     + size_of::<LeaseExpiry>();
 
 impl Leases {

@@ -10,34 +10,49 @@ use std::ops::Add as _;
 /// [`Replica`](crate::Replica) describes the results.
 impl CellStore {
     pub(crate) fn read(&self, key: &Key) -> Option<KeyRead> {
-        let content = self.content(key)?;
-        Some(KeyRead { content, version: self.version(key), expiries: self.expiries(key) })
+        // A list reads each of its keys, so the three parts share one search.
+        let cell = self.cell(key);
+        let content = self.content_of(key, cell)?;
+        Some(KeyRead { content, version: self.version_of(key, cell), expiries: self.expiries_of(key, cell) })
     }
 
     pub(crate) fn content(&self, key: &Key) -> Option<KeyContent> {
-        let mut fields = self.beneath(key).peekable();
-        map::read(self.lease_index(), key, self.cell(key), &mut fields)
+        self.content_of(key, self.cell(key))
     }
 
     pub(crate) fn version(&self, key: &Key) -> Option<Digest> {
-        let version = |(key, cell)| Shown::new(cell, self.lease_index()).version(key);
-        self.with_fields(key).filter_map(version).reduce(Digest::add)
+        self.version_of(key, self.cell(key))
     }
 
     pub(crate) fn expiries(&self, key: &Key) -> Vec<Expiry> {
-        let lease_index = self.lease_index();
-        let of_cell = |(key, cell)| expiry::of_cell(key, Shown::new(cell, lease_index), lease_index);
-        self.with_fields(key).flat_map(of_cell).collect()
+        self.expiries_of(key, self.cell(key))
     }
 
     pub(crate) fn skipped_values(&self, key: &Key) -> usize {
         if self.lease_index().is_empty() {
             return 0;
         }
-        self.with_fields(key).map(|(_, cell)| Shown::new(cell, self.lease_index()).skipped_dots()).sum()
+        let skipped = |(_, cell)| Shown::new(cell, self.lease_index()).skipped_dots();
+        self.with_fields(key, self.cell(key)).map(skipped).sum()
     }
 
-    fn with_fields<'a>(&'a self, key: &'a Key) -> impl Iterator<Item = (&'a Key, &'a Cell)> {
-        std::iter::once((key, self.cell(key))).chain(self.beneath(key))
+    fn content_of(&self, key: &Key, cell: &Cell) -> Option<KeyContent> {
+        let mut fields = self.beneath(key).peekable();
+        map::read(self.lease_index(), key, cell, &mut fields)
+    }
+
+    fn version_of(&self, key: &Key, cell: &Cell) -> Option<Digest> {
+        let version = |(key, cell)| Shown::new(cell, self.lease_index()).version(key);
+        self.with_fields(key, cell).filter_map(version).reduce(Digest::add)
+    }
+
+    fn expiries_of(&self, key: &Key, cell: &Cell) -> Vec<Expiry> {
+        let lease_index = self.lease_index();
+        let of_cell = |(key, cell)| expiry::of_cell(key, Shown::new(cell, lease_index), lease_index);
+        self.with_fields(key, cell).flat_map(of_cell).collect()
+    }
+
+    fn with_fields<'a>(&'a self, key: &'a Key, cell: &'a Cell) -> impl Iterator<Item = (&'a Key, &'a Cell)> {
+        std::iter::once((key, cell)).chain(self.beneath(key))
     }
 }
