@@ -5,9 +5,9 @@
 //! example, after 4,096 writes to one key, the checkpoint stores one cell.
 //!
 //! A checkpoint rewrites a page of the database for each changed key, and with random keys soon all pages. So
-//! the log first grows to half the size of the state. A bulk load then writes the state about twice, instead of
-//! once for every few thousand keys. The old pages stay until a checkpoint is complete, so on a disk without room
-//! for the state, checkpoints stay small instead.
+//! the log first grows to twice the size of the state. A bulk load then has one checkpoint for each
+//! [`LOG_BYTES_MAX`], instead of one for every few thousand keys. The old pages stay until a checkpoint is
+//! complete, so on a disk without room for the state, checkpoints stay small instead.
 //!
 //! Copying so many cells at once would block the node, so each tick copies a part. A cell that changes again
 //! is copied again. The checkpoint is that of the moment at which no changed cell is left.
@@ -179,7 +179,7 @@ impl Checkpoints {
         }
         let bytes = replica.logged_bytes() - self.logged_bytes;
         // A state transfer brings its cells in the order of their keys, so they share pages.
-        let is_worthwhile = bytes >= replica.state_bytes() as u64 / 2 || self.has_transferred_cells;
+        let is_worthwhile = bytes >= 2 * replica.state_bytes() as u64 || self.has_transferred_cells;
         // The pages of the database are about half full.
         let is_disk_tight = self.usable_disk_bytes < 2 * replica.state_bytes() as i64;
         bytes >= LOG_BYTES_MAX || (changes >= ENTRIES_MIN && (is_worthwhile || is_disk_tight))

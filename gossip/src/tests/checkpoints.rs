@@ -3,7 +3,7 @@
 use super::world::*;
 use crate::commit::checkpoints::STEP_PARTS_MAX;
 use crate::{Config, Input};
-use chinwag_base::limits::BATCH_OPS_MAX;
+use chinwag_base::limits::{BATCH_OPS_MAX, BUNDLE_ENTRIES_MAX};
 use chinwag_crdt::Op;
 use std::time::Duration;
 
@@ -23,12 +23,32 @@ fn load(world: &mut World, keys: usize, value: &str) -> Vec<usize> {
     checkpoints
 }
 
+/// Overwrites this many keys in turn. Returns the number of writes between the first two checkpoints.
+fn overwrites_until_checkpoint(keys: usize) -> u64 {
+    let mut world = World::new(1, 1);
+    let mut checkpoints = Vec::new();
+    for first in (0..32 * BATCH_OPS_MAX).step_by(BATCH_OPS_MAX) {
+        world.write(0, (first..first + BATCH_OPS_MAX).map(|n| set(&format!("k{}", n % keys), "v")).collect());
+        world.run(20 * MS);
+        checkpoints.push(world.nodes[0].disk.read().checkpoint.position);
+    }
+    checkpoints.retain(|position| *position > 0);
+    checkpoints.dedup();
+    (checkpoints[1] - checkpoints[0]) * BUNDLE_ENTRIES_MAX as u64
+}
+
 #[test]
 fn checkpoints_become_rarer_as_the_state_grows_unless_their_interval_is_set() {
-    let checkpoints = load(&mut World::new(1, 1), 28 * 1_024, "v");
-    assert_eq!(checkpoints[0], 4_096);
-    assert!(checkpoints.len() >= 3, "{checkpoints:?}");
-    assert!(checkpoints.windows(2).all(|pair| 2 * pair[1] >= 3 * pair[0]), "{checkpoints:?}");
+    assert!(
+        load(&mut World::new(1, 1), 28 * 1_024, "v").is_empty(),
+        "the log of new keys is as large as the state"
+    );
+
+    let small = overwrites_until_checkpoint(1_024);
+    assert_eq!(small, 4_096);
+    // An entry takes about one and a half times the memory of its key.
+    let large = overwrites_until_checkpoint(8 * 1_024);
+    assert!((8 * 1_024..=16 * 1_024).contains(&large), "{large}");
 
     let config = Config { checkpoint_rows: Some(4_096), ..Config::default() };
     assert_eq!(load(&mut World::with(1, 1, config), 12 * 1_024, "v"), [4_096, 8_192, 12_288]);
