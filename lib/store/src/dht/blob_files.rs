@@ -12,7 +12,8 @@
 //!
 //! A blob leaves the page cache once it is read, and one that this node has put once it is synced. A large
 //! file then displaces little, and its next chunks reuse the same pages. A blob from another member stays,
-//! because a get often follows.
+//! because a get often follows. So does a blob of one page, because each count of copies reads the manifests of
+//! all files.
 
 use super::verified::VerifiedBlobs;
 use crate::disk;
@@ -30,6 +31,8 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 /// Files that are open and synced at a time. A batch of large blobs has half as many.
 pub(super) const CONCURRENT_SYNCS_MAX: usize = 64;
+/// A blob up to this size stays in the page cache.
+const CACHED_BYTES_MAX: usize = 4_096;
 const MARKER_SUFFIX: &str = ".pending";
 /// The mtime of a file that is known to be damaged, in 1990. This mark outlasts a restart, needs no room,
 /// and ends when the file is written again or has the right hash.
@@ -146,7 +149,9 @@ impl BlobFiles {
         if let Err(error) = (&file).take(len_max).read_to_end(&mut bytes) {
             tracing::debug!(target: "chinwag::store", %id, %error, "cannot read a blob");
         }
-        drop_from_cache(&file);
+        if bytes.len() > CACHED_BYTES_MAX {
+            drop_from_cache(&file);
+        }
         Ok(Some(Blob::new(bytes)))
     }
 
@@ -159,9 +164,9 @@ impl BlobFiles {
             Ok(file)
         };
         let files = sync_files(&self.dir, blobs.iter().map(write))?;
-        for (file, (id, _, stays_cached)) in files.iter().zip(blobs) {
+        for (file, (id, blob, stays_cached)) in files.iter().zip(blobs) {
             self.mark_verified(id);
-            if !stays_cached {
+            if !stays_cached && blob.len() > CACHED_BYTES_MAX {
                 drop_from_cache(file);
             }
         }

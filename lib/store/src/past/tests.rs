@@ -79,6 +79,33 @@ fn busy_keys_and_bulk_writes_displace_only_their_own_values() {
 }
 
 #[test]
+fn a_bulk_write_is_stored_whole_until_half_of_the_room_is_in_use() {
+    let dir = tempfile::tempdir().unwrap();
+    let past = open(&dir);
+    let stored = || lock(&past.0.memory).values.all().count();
+    for n in 0..10_000 {
+        replace(&past, 0, &format!("first/{n}"), "old", None);
+    }
+    assert_eq!(stored(), 10_000);
+    assert!(!past.may_be_cut(NOON, NOON));
+
+    for n in 0..100_000 {
+        replace(&past, 1_000, &format!("second/{n}"), "old", None);
+    }
+    let crowded = stored();
+    assert!((15_000..16_000).contains(&crowded), "{crowded}");
+    assert!(past.may_be_cut(NOON, NOON));
+
+    // The first keys of a second are always stored, and so is a further value of one of them.
+    replace(&past, 1_000, "second/0", "newer", None);
+    assert_eq!(writes(&past, 0, "second/0"), ["del", "newer", "del", "old"]);
+    for n in 0..100_000 {
+        replace(&past, 2_000, &format!("third/{n}"), "old", None);
+    }
+    assert_eq!(stored(), crowded + 1 + 4_096);
+}
+
+#[test]
 fn the_file_of_a_busy_key_stays_small_across_restarts() {
     let dir = tempfile::tempdir().unwrap();
     for _start in 0..10 {

@@ -4,7 +4,7 @@
 //! values with the highest *rank* are dropped, and among equal ranks the oldest. A value's rank is the number
 //! of newer values of its key, or the number of other keys that were overwritten before it in the same
 //! second, if that is higher. So busy keys and bulk writes displace their own values before that of a single
-//! overwritten key.
+//! overwritten key. Once half of the room is in use, a value above [`CROWDED_RANK_MAX`] isn't stored at all.
 
 use chinwag_api::{AppliedOp, PastWrite};
 use chinwag_base::limits::{PAST_BYTES_MAX, PAST_TTL_MS, PAST_VALUES_MAX};
@@ -17,6 +17,10 @@ use std::ops::Bound;
 
 /// Memory for a value besides its bytes and its key, rounded up.
 const VALUE_OVERHEAD_BYTES: usize = 256;
+
+/// The highest rank that is stored while the room is short. The later values of a bulk write would be the next
+/// to be dropped, and storing and dropping them would take a sixth of that write's time.
+const CROWDED_RANK_MAX: u32 = 4_095;
 
 /// A value that was replaced or deleted. It is a row of the file.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -87,6 +91,11 @@ impl PastValues {
         // A job that repeats its write would otherwise displace the real changes.
         let mut replaced = change.replaced.iter().filter(|old| Some(&old.value) != new).peekable();
         while let Some(old) = replaced.next() {
+            let earlier_keys = self.count_overwrite(&change.key, now);
+            if earlier_keys > CROWDED_RANK_MAX && self.is_crowded() {
+                return;
+            }
+
             let has_deletion = is_deletion && replaced.peek().is_none();
             let deletion = has_deletion.then(|| match deleter {
                 Some((dot, hlc)) => Box::new((Some(dot.replica.node), hlc)),
@@ -102,7 +111,7 @@ impl PastValues {
                 is_concurrent,
                 is_transferred,
                 deletion,
-                earlier_keys: self.count_overwrite(&change.key, now),
+                earlier_keys,
             };
             on_stored(&value);
             self.insert(value);

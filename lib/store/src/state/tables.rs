@@ -75,7 +75,10 @@ fn write_cells(txn: &WriteTransaction, checkpoint: &Checkpoint) -> Result<(), re
         }
         // If the last piece has replaced no row, the old cell was shorter, and has left no rows behind.
         if may_have_shrunk {
-            cells.retain_in((text, count)..=(text, u32::MAX), |_, _| false)?;
+            let mut surplus = count;
+            while cells.remove((text, surplus))?.is_some() {
+                surplus += 1;
+            }
         }
     }
     Ok(())
