@@ -2,8 +2,8 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use chinwag_base::key::KeyError;
-use chinwag_base::{Value, key::printable};
+use chinwag_base::Value;
+use chinwag_base::key::{KeyError, has_unprintable, printable};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::fmt;
 
@@ -47,6 +47,9 @@ impl Bytes {
 impl fmt::Display for Bytes {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.as_text() {
+            Some(text) if !has_unprintable(text) && !text.contains('\\') && !text.contains('"') => {
+                write!(f, "\"{text}\"")
+            }
             Some(text) => {
                 let escaped = text.replace('\\', "\\\\").replace('"', "\\\"");
                 let escaped = escaped.replace('\n', "\\n").replace('\t', "\\t").replace('\r', "\\r");
@@ -115,11 +118,12 @@ impl From<Bytes> for TextOrBase64 {
 pub mod field {
     use super::{Base64, Bytes};
     use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error as _};
+    use std::borrow::Cow;
 
     #[derive(Serialize, Deserialize)]
-    struct Fields {
+    struct Fields<'a> {
         #[serde(default, skip_serializing_if = "Option::is_none")]
-        value: Option<String>,
+        value: Option<Cow<'a, str>>,
         #[serde(default, skip_serializing_if = "Option::is_none")]
         value_base64: Option<Base64>,
     }
@@ -129,7 +133,7 @@ pub mod field {
     /// # Errors
     /// Only those of the serializer.
     pub fn serialize<S: Serializer>(bytes: &Bytes, s: S) -> Result<S::Ok, S::Error> {
-        let text = bytes.as_text().map(str::to_owned);
+        let text = bytes.as_text().map(Cow::Borrowed);
         let value_base64 = text.is_none().then(|| Base64(bytes.0.clone()));
         Fields { value: text, value_base64 }.serialize(s)
     }
@@ -140,7 +144,7 @@ pub mod field {
     /// If neither or both are present, or the base64 is invalid.
     pub fn deserialize<'de, D: Deserializer<'de>>(d: D) -> Result<Bytes, D::Error> {
         match Fields::deserialize(d)? {
-            Fields { value: Some(text), value_base64: None } => Ok(Bytes(text.into_bytes())),
+            Fields { value: Some(text), value_base64: None } => Ok(text.into_owned().into()),
             Fields { value: None, value_base64: Some(bytes) } => Ok(Bytes(bytes.0)),
             Fields { value: None, value_base64: None } => Err(D::Error::missing_field("value")),
             _ => Err(D::Error::custom("`value` and `value_base64` exclude each other")),

@@ -354,8 +354,8 @@ pub struct CellsQuery {
     pub timeout_ms: Option<u64>,
 }
 
-/// The maximum number of cells in one page. Reading a page blocks the daemon for well under a millisecond.
-pub const CELLS_PAGE_MAX: u32 = 256;
+/// The maximum number of cells in one page.
+pub const CELLS_PAGE_MAX: u32 = KEYS_PAGE_MAX;
 
 /// A page ends once its keys, values and elements reach this many bytes.
 /// The last cell can take the page over the limit.

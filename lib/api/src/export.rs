@@ -19,7 +19,7 @@ pub use file::{ExportFile, UNDO_PREFIX, is_copy_of};
 
 use crate::Cell;
 use crate::schema::to_printable_json;
-use chinwag_base::Digest;
+use chinwag_base::{Digest, hex};
 
 const CHECKSUM: &str = ",\"checksum\":\"";
 const CHECKSUM_DIGITS: usize = 8;
@@ -60,13 +60,11 @@ impl Encoder {
 }
 
 fn close(open: String) -> String {
-    format!("{open}{CHECKSUM}{}\"}}\n", checksum(open.as_bytes()))
+    [&open, CHECKSUM, &checksum(open.as_bytes()), "\"}\n"].concat()
 }
 
 fn checksum(bytes: &[u8]) -> String {
-    let mut digits = Digest::of("chinwag export", bytes).to_string();
-    digits.truncate(CHECKSUM_DIGITS);
-    digits
+    hex::encode(&Digest::of("chinwag export", bytes).to_bytes()[..CHECKSUM_DIGITS / 2])
 }
 
 /// The ways in which an export can be damaged.

@@ -1,6 +1,6 @@
 //! The name and version that each reply carries.
 
-use chinwag_base::key::{is_unprintable, printable};
+use chinwag_base::key::{has_unprintable, is_unprintable, printable};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -32,7 +32,7 @@ pub fn to_printable_json<T: Schema>(reply: &T) -> String {
 
 /// Escapes the characters that can control a terminal, in JSON that is on one line.
 pub fn escape_unprintable(text: String) -> String {
-    if !text.contains(is_unprintable) {
+    if !has_unprintable(&text) {
         return text;
     }
     let mut escaped = String::with_capacity(text.len() + 16);
@@ -59,6 +59,10 @@ fn check_schema(json: &[u8], expected: &str) -> Result<(), String> {
     #[derive(serde::Deserialize)]
     struct Named {
         schema: Option<String>,
+    }
+    // `to_json` writes the schema first, so a reply needn't be parsed twice.
+    if json.starts_with(format!("{{\"schema\":\"{expected}\"").as_bytes()) {
+        return Ok(());
     }
     let named: Named = serde_json::from_slice(json).map_err(|e| e.to_string())?;
     if let Some(schema) = named.schema.filter(|schema| schema != expected) {

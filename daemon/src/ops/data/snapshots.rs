@@ -33,11 +33,8 @@ use std::io::{self, BufRead as _, BufReader};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::time::sleep;
 
 const DAY: Duration = Duration::from_hours(24);
-/// Delay between two pages, in which the node serves other requests.
-const PAGE_DELAY: Duration = Duration::from_millis(2);
 /// Maximum number of snapshots kept from the last 24 hours.
 const RECENT_SNAPSHOTS_MAX: usize = 24;
 /// Number of daily snapshots kept.
@@ -213,7 +210,6 @@ async fn write(state: &State, dir: &Path, temp: &Path) -> Result<SnapshotTaken, 
         if cursor.is_none() {
             break;
         }
-        sleep(PAGE_DELAY).await;
     }
 
     let bytes = file.bytes();

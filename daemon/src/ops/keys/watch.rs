@@ -10,7 +10,6 @@ use super::reader::{self, Scope};
 use crate::engine::{Slots, State, stopping};
 use crate::events::bus::{BufferedEvent, MEMBERSHIP_ENDED, Subscription};
 use crate::roster::Names;
-use chinwag_api::cell::CELLS_PAGE_MAX;
 use chinwag_api::{Cell, Failure, Kind, Pattern, Ready, WatchQuery};
 use chinwag_base::limits::{API_SMALL_ANSWER_BYTES, HTTP_READS_MAX, QUERY_STEP_VALUES_MAX};
 use chinwag_crdt::Replica;
@@ -27,6 +26,9 @@ pub(crate) const IDLE_INTERVAL: Duration = Duration::from_secs(5);
 const RESERVE_RETRY_DELAY: Duration = Duration::from_millis(100);
 /// The interval at which a watch looks for the keys of an overlay that this daemon has yet to create or join.
 const OVERLAY_POLL_INTERVAL: Duration = Duration::from_millis(250);
+
+/// The current values that a watch holds at a time.
+const PAGE_CELLS_MAX: usize = 256;
 
 /// Reserves memory for a large cell of this many bytes; `None` if too much is reserved already.
 pub(crate) type Reserve = Arc<dyn Fn(usize) -> Option<Permit> + Send + Sync>;
@@ -317,8 +319,8 @@ fn scan_page(
     let keys = replica.keys_after(pattern.prefix(), after.as_deref().unwrap_or(""));
     for (scanned, key) in keys.enumerate() {
         // Keys that don't match cost time too, so the scan has its own limit.
-        let is_full = page.cells.len() == CELLS_PAGE_MAX as usize || bytes >= API_SMALL_ANSWER_BYTES;
-        if is_full || values >= QUERY_STEP_VALUES_MAX || scanned == 16 * CELLS_PAGE_MAX as usize {
+        let is_full = page.cells.len() == PAGE_CELLS_MAX || bytes >= API_SMALL_ANSWER_BYTES;
+        if is_full || values >= QUERY_STEP_VALUES_MAX || scanned == 16 * PAGE_CELLS_MAX {
             return page;
         }
 
