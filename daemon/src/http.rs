@@ -59,6 +59,8 @@ struct ApiInner {
     responses: ByteBudget,
     /// Held by the first of the watches that wait for a part of `responses`.
     waiting_watches: Slots<1>,
+    /// Held by the watches that send many changes in this round of the runtime.
+    sending_watches: Slots<{ sse::SENDING_WATCHES_MAX }>,
     /// Held while an answer that needs no token is built: its cost grows with the overlay.
     rendering: Slots<1>,
     /// Held while Consul's API changes a service, so that the CLI waits for at most one such change.
@@ -75,6 +77,7 @@ impl Api {
             requests: ByteBudget::new(API_REQUESTS_BYTES_MAX),
             responses: ByteBudget::new(API_ANSWERS_BYTES_MAX),
             waiting_watches: Slots::default(),
+            sending_watches: Slots::default(),
             rendering: Slots::default(),
             registering: Slots::default(),
             kv_reads: consul::KvReads::default(),

@@ -1,13 +1,15 @@
 //! Streams changes and events as server-sent events.
 //!
 //! A frame is produced only when the connection can send it, and clients share the frames that the
-//! [bus](crate::events::bus) stores. So a client that stops reading makes the daemon hold only a few frames.
+//! [bus](crate::events::bus) stores. So a client that stops reading makes the daemon hold only its connection's
+//! buffer.
 
 use super::Api;
 use super::budget::with_permit;
 use super::caller::Caller;
 use super::extract::{Daemon, Query};
 use super::response::{ApiResult, offload};
+use crate::engine::Slots;
 use crate::events::bus::encode;
 use crate::ops::keys::watch::{IDLE_INTERVAL, WatchLimits, Watcher, WatcherOutput};
 use axum::body::{Body, Bytes};
@@ -17,12 +19,19 @@ use axum::response::{IntoResponse, Response};
 use chinwag_api::event::{CELL, Level, Position, READY, RESET};
 use chinwag_api::{EventsQuery, Ready, Reset, WatchQuery};
 use chinwag_base::WallTime;
+use futures::future::poll_immediate;
 use futures::{Stream, StreamExt as _, stream};
 use std::sync::Arc;
+use tokio::task::{coop, yield_now};
 use tokio::time::timeout;
 
 /// An idle stream sends this comment every [`IDLE_INTERVAL`], so that the client can detect a dead daemon.
 const KEEP_ALIVE_FRAME: Bytes = Bytes::from_static(b":\n\n");
+
+/// Frames that are ready together are joined until they have this size.
+const CHUNK_BYTES: usize = 32 * 1024;
+/// The watches that send such a chunk before the runtime serves its other sockets: about a millisecond.
+pub(super) const SENDING_WATCHES_MAX: usize = 8;
 
 /// `GET /v1/watch`: the changes to the keys that match a pattern.
 pub(super) async fn watch(
@@ -57,7 +66,34 @@ pub(super) async fn watch(
         let frame = offload(is_large, || watch_frame(item)).await.ok()?;
         Some((frame, (watcher, caller)))
     });
-    Ok(sse_response(frames.take_until(access_ends)))
+    let chunks = join_ready_frames(frames, api.sending_watches.clone());
+    Ok(sse_response(chunks.take_until(access_ends)))
+}
+
+/// A batch gives each of hundreds of watches a thousand frames at once. Joined frames cost the daemon and the
+/// client far less than a chunk for each, and the watches take turns, so that other requests don't wait for all.
+fn join_ready_frames(
+    frames: impl Stream<Item = Bytes> + Send,
+    turns: Slots<SENDING_WATCHES_MAX>,
+) -> impl Stream<Item = Bytes> + Send {
+    stream::unfold((Box::pin(frames.peekable()), turns), |(mut frames, turns)| async {
+        let first = frames.next().await?;
+        let is_small = |frame: &Bytes| frame.len() < CHUNK_BYTES;
+        if !is_small(&first) || poll_immediate(frames.as_mut().peek()).await.is_none() {
+            return Some((first, (frames, turns)));
+        }
+
+        let _turn = turns.take().await;
+        yield_now().await;
+        let mut chunk = first.to_vec();
+        while chunk.len() < CHUNK_BYTES
+            && let Some(Some(frame)) =
+                poll_immediate(coop::unconstrained(frames.as_mut().next_if(is_small))).await
+        {
+            chunk.extend_from_slice(&frame);
+        }
+        Some((chunk.into(), (frames, turns)))
+    })
 }
 
 fn watch_frame(item: WatcherOutput) -> Bytes {
@@ -102,4 +138,57 @@ fn sse_response(frames: impl Stream<Item = Bytes> + Send + 'static) -> Response 
 
 fn reset_frame(message: String) -> Bytes {
     encode(RESET, &Reset { message }, None).into()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::sync::atomic::{AtomicUsize, Ordering};
+
+    fn frames(lengths: &[usize]) -> Vec<Bytes> {
+        lengths.iter().zip(0..=u8::MAX).map(|(len, byte)| Bytes::from(vec![byte; *len])).collect()
+    }
+
+    #[tokio::test]
+    async fn ready_frames_are_joined_in_order_and_a_large_one_is_not_copied() {
+        let half = CHUNK_BYTES / 2;
+        let frames = frames(&[10, 20, CHUNK_BYTES, half, half, 30, 40]);
+        let chunks: Vec<Bytes> =
+            join_ready_frames(stream::iter(frames.clone()), Slots::default()).collect().await;
+        assert_eq!(Vec::from_iter(chunks.iter().map(Bytes::len)), [30, CHUNK_BYTES, CHUNK_BYTES, 70]);
+        assert_eq!(chunks.concat(), frames.concat());
+        assert_eq!(chunks[1].as_ptr(), frames[2].as_ptr());
+    }
+
+    #[tokio::test]
+    async fn a_single_frame_waits_neither_for_another_nor_for_a_turn() {
+        let turns = Slots::<SENDING_WATCHES_MAX>::default();
+        let _all_taken = Vec::from_iter(std::iter::from_fn(|| turns.try_take()));
+        let single = stream::iter(frames(&[10])).chain(stream::pending());
+        let mut chunks = Box::pin(join_ready_frames(single, turns.clone()));
+        assert_eq!(poll_immediate(chunks.next()).await, Some(frames(&[10]).pop()));
+    }
+
+    #[tokio::test]
+    async fn other_tasks_run_after_each_few_chunks_of_many_watches() {
+        let turns = Slots::default();
+        let sent = Arc::new(AtomicUsize::new(0));
+        for _ in 0..300 {
+            let chunks = join_ready_frames(stream::iter(frames(&[CHUNK_BYTES / 2; 8])), turns.clone());
+            let sent = sent.clone();
+            tokio::spawn(chunks.map(move |_| sent.fetch_add(1, Ordering::Relaxed)).count());
+        }
+        let other = async move {
+            let mut seen = 0;
+            let mut most_at_once = 0;
+            while seen < 300 * 4 {
+                yield_now().await;
+                let before = std::mem::replace(&mut seen, sent.load(Ordering::Relaxed));
+                most_at_once = most_at_once.max(seen - before);
+            }
+            most_at_once
+        };
+        let most_at_once = tokio::spawn(other).await.unwrap();
+        assert!(most_at_once <= 2 * SENDING_WATCHES_MAX, "{most_at_once}");
+    }
 }
