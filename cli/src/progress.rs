@@ -11,13 +11,7 @@ const MESSAGE_TEMPLATE: &str = "{spinner} {msg}";
 const CELLS_TEMPLATE: &str = "{bar:30} {human_pos}/{human_len} values from {msg}";
 
 /// Creates a progress bar for `bytes` bytes, or a counter if the total is unknown.
-/// It is hidden without a terminal.
-pub(crate) fn bytes_bar(context: &Context, bytes: Option<u64>) -> ProgressBar {
-    bytes_bar_if(are_bars_seen(context), bytes)
-}
-
-/// Like [`bytes_bar`], for work that can't borrow the context.
-pub(crate) fn bytes_bar_if(is_seen: bool, bytes: Option<u64>) -> ProgressBar {
+pub(crate) fn bytes_bar(is_seen: bool, bytes: Option<u64>) -> ProgressBar {
     bar(is_seen, bytes, if bytes.is_some() { BYTES_TEMPLATE } else { BYTE_COUNTER_TEMPLATE })
 }
 

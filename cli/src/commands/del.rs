@@ -14,13 +14,12 @@ use chinwag_api::{
     WriteReply,
 };
 use chinwag_base::key::printable;
+use chinwag_base::limits::BATCH_OPS_MAX;
 use clap::ValueEnum as _;
 use selection::Selection;
 use serde::Serialize;
 use std::path::Path;
 
-/// The most keys in one request.
-const BATCH_KEYS: usize = 256;
 /// The most deleted keys that are listed on a terminal.
 const LISTED_KEYS_MAX: usize = 20;
 
@@ -180,7 +179,7 @@ impl DelArgs {
     ) -> Result<(), Failure> {
         let keys: Vec<(&str, Option<CellKind>)> = selection.keys().collect();
         let mut left = &keys[..];
-        let mut size = BATCH_KEYS;
+        let mut size = BATCH_OPS_MAX;
         let failure = loop {
             let (batch, rest) = left.split_at(size.min(left.len()));
             let mut request = self.wait.request(self.operations(batch));

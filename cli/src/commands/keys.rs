@@ -12,6 +12,8 @@ use chinwag_api::{
     Cell, Cells, CellsQuery, Client, Content, Exit, Failure, KeyRow, Keys, KeysQuery, Sibling,
 };
 use chinwag_base::key::printable;
+use chinwag_os::task::spawn_blocking;
+use std::io;
 use std::path::{Path, PathBuf};
 
 /// The widest that the column of keys gets. A longer key overflows it.
@@ -74,7 +76,7 @@ impl KeysArgs {
                 Ok((page.cells, page.next))
             };
             let row_width = context.out.row_width();
-            let (cells, next) = self.list(context, fetch, |cells| long_lines(cells, row_width)).await?;
+            let (cells, next) = self.list(context, fetch, move |cells| long_lines(cells, row_width)).await?;
             context.out.json(&Cells { cells, next })?;
         } else {
             let query = KeysQuery { pattern, conflicts, token, timeout_ms, ..KeysQuery::default() };
@@ -91,17 +93,17 @@ impl KeysArgs {
     }
 
     /// Prints page after page up to `--limit`. With `--json` it returns the rows and the last cursor instead.
-    async fn list<T>(
+    async fn list<T: Send + 'static>(
         &self,
         context: &mut Context,
         fetch: impl AsyncFn(Option<String>, Option<u32>) -> Result<(Vec<T>, Option<String>), Failure>,
-        lines: impl Fn(&[T]) -> Vec<String>,
+        lines: impl Fn(&[T]) -> Vec<String> + Copy + Send + 'static,
     ) -> Result<(Vec<T>, Option<String>), Abort> {
         let mut all = Vec::new();
-        let mut cursor = None;
         let mut left = self.limit;
+        let mut page = fetch(None, left).await?;
         loop {
-            let (mut rows, next) = fetch(cursor, left).await?;
+            let (mut rows, next) = page;
             if let Some(left) = &mut left {
                 rows.truncate(*left as usize);
                 *left -= rows.len() as u32;
@@ -111,14 +113,22 @@ impl KeysArgs {
             if context.out.is_json() {
                 all.append(&mut rows);
             }
-            if !rows.is_empty() {
-                context.out.line(&lines(&rows).join("\n"))?;
-            }
-
+            let print = async {
+                if rows.is_empty() {
+                    return Ok(());
+                }
+                let text = spawn_blocking(move || lines(&rows).join("\n")).await.map_err(io::Error::from)?;
+                context.out.line(&text)
+            };
             if is_last {
+                print.await?;
                 return Ok((all, next));
             }
-            cursor = next;
+
+            // The daemon reads the next page while another thread formats this one.
+            let (printed, fetched) = tokio::join!(print, fetch(next, left));
+            printed?;
+            page = fetched?;
         }
     }
 }

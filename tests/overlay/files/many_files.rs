@@ -55,10 +55,32 @@ async fn commands_that_together_exceed_the_daemons_transfers_all_succeed() {
     let lines = groups.map(|group| {
         // A large file is sent alone, while the small ones of the other commands have all slots.
         let names = write_files(&env, group);
-        fs::write(env.path().join(&names[9]), vec![1; 100_000]).unwrap();
+        fs::write(env.path().join(&names[9]), vec![1; 300_000]).unwrap();
         format!("file put {}", names[..12].join(" "))
     });
     for put in futures::future::join_all(lines.iter().map(|line| env.run(line))).await {
         assert_eq!(put.exits(0).out.lines().count(), 12);
     }
+}
+
+#[tokio::test]
+async fn a_get_of_many_files_reports_them_in_order_and_continues_after_a_taken_name() {
+    let env = TestEnv::new();
+    let [_ada] = env.overlay(["ada"]).await;
+    let mut names = write_files(&env, "note");
+    env.run("file put note-*").await.exits(0);
+    let inbox = env.path().join("inbox");
+    fs::create_dir(&inbox).unwrap();
+    let taken = names.remove(7);
+    fs::write(inbox.join(&taken), "mine").unwrap();
+
+    let got = env.run("file get note-* -o inbox").await.exits(4);
+    let fetched = first_words(&got.err).into_iter().filter_map(|word| word.strip_prefix("inbox/"));
+    assert_eq!(Vec::from_iter(fetched), names);
+    assert!(got.err.ends_with(&format!("{} of {FILES} files fetched.\n", FILES - 1)), "{}", got.err);
+    for name in &names {
+        assert_eq!(fs::read_to_string(inbox.join(name)).unwrap(), *name);
+    }
+    assert_eq!(fs::read_to_string(inbox.join(taken)).unwrap(), "mine");
+    assert_eq!(fs::read_dir(inbox).unwrap().count(), FILES, "no part file is left");
 }

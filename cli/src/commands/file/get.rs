@@ -12,7 +12,9 @@ use chinwag_api::{BlobHash, Client, Exit, Failure, FileFetched, FileInfo, FilesQ
 use chinwag_base::FileAttributes;
 use chinwag_base::key::printable;
 use chinwag_folder::{Exclusions, Filter, Root};
+use chinwag_os::task::spawn_blocking;
 use escaper::Escaper;
+use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _, stream};
 use indicatif::ProgressBar;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -54,19 +56,79 @@ pub(super) struct GetArgs {
     timeout: Option<Duration>,
 }
 
+/// What the daemon knows about an argument.
+#[derive(Clone)]
+struct Resolved {
+    hash: BlobHash,
+    /// `None` if only the hash is known.
+    file: Option<FileInfo>,
+    /// The other files that were put under its name concurrently.
+    concurrent: Vec<FileInfo>,
+}
+
+/// A name that is to be fetched.
+struct Wanted {
+    name: String,
+    resolved: Result<Resolved, Failure>,
+}
+
+impl Wanted {
+    fn file(&self) -> Option<&FileInfo> {
+        self.resolved.as_ref().ok()?.file.as_ref()
+    }
+
+    fn bytes(&self) -> Option<u64> {
+        self.file().map(|file| file.bytes)
+    }
+
+    fn attributes(&self) -> FileAttributes {
+        self.file().map(|file| file.attributes).unwrap_or_default()
+    }
+
+    fn root_at(&self, path: &Path) -> Root {
+        Root::written_to(path, self.file().map_or(&self.name, |file| &file.name))
+    }
+}
+
+/// A file that has its path.
+struct Saved {
+    shown_path: String,
+    fetched: FileFetched,
+    concurrent: Vec<FileInfo>,
+}
+
 impl GetArgs {
     pub(super) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
         let client = context.client()?;
         let names = selection::select(&client, &self.files, false).await?.names;
         let exclusions = Exclusions::new(&self.exclude);
-        let names = self.included_names(context, &client, names, &exclusions).await?;
-        if let Some(output) = self.output.as_ref().filter(|output| names.len() > 1 && !output.is_dir()) {
-            let message = format!("{} files need a directory, and {} is none", names.len(), output.display());
+        let wanted = self.included(context, resolve_all(&client, names).await?, &exclusions)?;
+
+        let is_printed = self.output.as_deref() == Some(Path::new("-"));
+        if let Some(output) = &self.output
+            && wanted.len() > 1
+            && (is_printed || !output.is_dir())
+        {
+            let message =
+                format!("{} files need a directory, and {} is none", wanted.len(), output.display());
             return Err(Failure::new(Kind::BadRequest, message).into());
         }
-        let get =
-            async |context: &mut Context, name: &String| self.get(context, &client, name, &exclusions).await;
-        let exit = selection::for_each(context, &names, "fetched", get).await?;
+        if let [Wanted { name, resolved }] = &wanted[..]
+            && is_printed
+        {
+            let Resolved { hash, concurrent, .. } = resolved.clone()?;
+            warn_of_concurrent_puts(context, &concurrent)?;
+            return self.print(&client, name, hash, &mut context.out).await;
+        }
+
+        let are_bars_seen = progress::are_bars_seen(context);
+        // All files share one listener, so that no signal falls between two of them.
+        let interrupted = chinwag_os::signal::ctrl_c().shared();
+        let get = async |one: &Wanted| {
+            let is_bar_seen = are_bars_seen && (wanted.len() == 1 || selection::needs_bar(one.bytes()));
+            self.get(&client, one, &exclusions, is_bar_seen, interrupted.clone()).await
+        };
+        let exit = selection::for_each(context, &wanted, "fetched", Wanted::bytes, get, print_saved).await?;
         // A pattern may match in a folder that has not arrived.
         if exit == Exit::Yes {
             exclude::warn_of_unmatched(&mut context.out, &exclusions)?;
@@ -74,27 +136,24 @@ impl GetArgs {
         Ok(exit)
     }
 
-    async fn included_names(
+    /// The files that are not excluded.
+    fn included(
         &self,
         context: &mut Context,
-        client: &Client,
-        names: Vec<String>,
+        all: Vec<Wanted>,
         exclusions: &Exclusions,
-    ) -> Result<Vec<String>, Abort> {
+    ) -> Result<Vec<Wanted>, Abort> {
         if self.exclude.is_empty() {
-            return Ok(names);
+            return Ok(all);
         }
         let mut included = Vec::new();
-        for name in names {
-            // The get reports a name that can't be resolved.
-            let file = resolve(client, &name).await.ok().and_then(|(_, file, _)| file);
-            let is_folder = file.as_ref().is_some_and(|file| file.attributes.folder);
-            let path = self.path_for(&name, is_folder).unwrap_or_default();
-            let root = Root::written_to(&path, file.as_ref().map_or(&name, |file| &file.name));
-            if exclusions.filter(root).excludes_root(is_folder) {
-                exclude::note_left_out(&mut context.out, &name)?;
+        for wanted in all {
+            let is_folder = wanted.attributes().folder;
+            let path = self.path_for(&wanted.name, is_folder).unwrap_or_default();
+            if exclusions.filter(wanted.root_at(&path)).excludes_root(is_folder) {
+                exclude::note_left_out(&mut context.out, &wanted.name)?;
             } else {
-                included.push(name);
+                included.push(wanted);
             }
         }
         if included.is_empty() { Err(exclude::nothing_left_failure().into()) } else { Ok(included) }
@@ -102,42 +161,42 @@ impl GetArgs {
 
     async fn get(
         &self,
-        context: &mut Context,
         client: &Client,
-        name: &str,
+        wanted: &Wanted,
         exclusions: &Exclusions,
-    ) -> Result<Exit, Abort> {
+        is_bar_seen: bool,
+        interrupted: impl Future<Output = ()>,
+    ) -> Result<Saved, Failure> {
         let started = Instant::now();
-        let (hash, file, concurrent) = resolve(client, name).await?;
-        let attributes = file.as_ref().map(|file| file.attributes).unwrap_or_default();
-        warn_of_concurrent_puts(context, &concurrent)?;
-        if self.output.as_deref() == Some(Path::new("-")) {
-            return self.print(client, name, hash, &mut context.out).await;
-        }
+        let Resolved { hash, concurrent, .. } = wanted.resolved.clone()?;
+        let attributes = wanted.attributes();
+        let path = self.target(&wanted.name, attributes.folder)?;
+        let filter = exclusions.filter(wanted.root_at(&path));
+        let shown_path = printable(&path.to_string_lossy()).into_owned();
 
-        let path = self.target(name, attributes.folder)?;
-        let filter =
-            exclusions.filter(Root::written_to(&path, file.as_ref().map_or(name, |file| &file.name)));
-        let shown = printable(&path.to_string_lossy()).into_owned();
-        let bar = progress::bytes_bar(context, Some(0));
-        // A get has no await point after it has replaced the path, so the message is true.
-        let saved = tokio::select! {
-            saved = self.save(client, hash, attributes, &path, &filter, &bar) => saved,
-            () = chinwag_os::signal::ctrl_c() => {
-                let failure = Failure::new(Kind::Interrupted, format!("interrupted; the content of {shown} is unchanged"));
-                Err(failure.hint("repeat the command to continue"))
+        let bar = progress::bytes_bar(is_bar_seen, Some(0));
+        // A folder has no await point after it has got its name, and a file gets its name below. So the message
+        // is true.
+        let (destination, bytes, resumed_bytes) = tokio::select! {
+            biased;
+            () = interrupted => {
+                let message = format!("interrupted; the content of {shown_path} is unchanged");
+                return Err(Failure::new(Kind::Interrupted, message).hint("repeat the command to continue"));
             }
+            received = self.receive(client, hash, attributes, &path, &filter, &bar) => received?,
         };
-        drop(bar);
-        let (bytes, resumed_bytes) = saved?;
+        if !attributes.folder {
+            // On a thread of its own, so that the fsyncs of several files overlap.
+            let finished = spawn_blocking(|| destination.finish()).await;
+            finished
+                .unwrap_or_else(|panic| Err(panic.into()))
+                .map_err(|error| naming_failure(&path, &error))?;
+        }
 
         let after_ms = started.elapsed().as_secs_f64() * 1_000.0;
-        let concurrent = concurrent.iter().map(|other| other.hash).collect();
-        let fetched = FileFetched { hash, bytes, resumed_bytes, concurrent, after_ms };
-        if !context.out.json(&fetched)? {
-            print_fetched(context, &shown, &fetched)?;
-        }
-        Ok(Exit::Yes)
+        let hashes = concurrent.iter().map(|other| other.hash).collect();
+        let fetched = FileFetched { hash, bytes, resumed_bytes, concurrent: hashes, after_ms };
+        Ok(Saved { shown_path, fetched, concurrent })
     }
 
     /// The path to write. A name that another member has chosen can only become a new entry of the directory.
@@ -164,9 +223,9 @@ impl GetArgs {
         Err(failure.hint(hint(name, &text::argument(&path)) + "    replaces it"))
     }
 
-    /// Writes the file to `path`. Returns its length, and the number of bytes that an earlier attempt had
-    /// fetched.
-    async fn save(
+    /// Receives the bytes for `path`, and unpacks a folder. A file must still be finished. Also returns the
+    /// length, and the number of bytes that an earlier attempt had fetched.
+    async fn receive(
         &self,
         client: &Client,
         hash: BlobHash,
@@ -174,7 +233,7 @@ impl GetArgs {
         path: &Path,
         filter: &Filter<'_>,
         bar: &ProgressBar,
-    ) -> Result<(u64, u64), Failure> {
+    ) -> Result<(Destination, u64, u64), Failure> {
         let failed = |error: io::Error| write_failure(path, &error);
         let timeout_ms = self.timeout.map(to_ms);
         let is_named = self.output.as_deref() == Some(path);
@@ -203,19 +262,11 @@ impl GetArgs {
         }
         bar.reset();
 
-        let unfinished = |error: io::Error| match error.kind() {
-            io::ErrorKind::AlreadyExists => taken_failure(path).because("it was created during the transfer"),
-            _ => failed(error),
-        };
-        let finished = match attributes.folder {
-            true => destination
-                .finish_folder(filter, bar)
-                .await
-                .map_err(|error| destination.note_kept_bytes(unfinished(error))),
-            false => destination.finish().map_err(unfinished),
-        };
-        finished?;
-        Ok((stream.file_bytes(), resumed))
+        if attributes.folder {
+            let unpacked = destination.finish_folder(filter, bar).await;
+            unpacked.map_err(|error| destination.note_kept_bytes(naming_failure(path, &error)))?;
+        }
+        Ok((destination, stream.file_bytes(), resumed))
     }
 
     async fn print(
@@ -250,14 +301,21 @@ impl GetArgs {
     }
 }
 
-fn print_fetched(context: &mut Context, shown: &str, fetched: &FileFetched) -> io::Result<()> {
+fn print_saved(context: &mut Context, saved: Saved) -> Result<Exit, Abort> {
+    let Saved { shown_path, fetched, concurrent } = saved;
+    warn_of_concurrent_puts(context, &concurrent)?;
+    if context.out.json(&fetched)? {
+        return Ok(Exit::Yes);
+    }
+
     let resumed = match fetched.resumed_bytes {
         0 => String::new(),
         had => format!(" · continued from {}", human::size(had)),
     };
     let size = human::size(fetched.bytes);
     let took = human::duration_ms(fetched.after_ms);
-    context.out.note(&format!("{shown}  {size} after {took}{resumed}"))
+    context.out.note(&format!("{shown_path}  {size} after {took}{resumed}"))?;
+    Ok(Exit::Yes)
 }
 
 fn warn_of_concurrent_puts(context: &mut Context, concurrent: &[FileInfo]) -> io::Result<()> {
@@ -269,12 +327,21 @@ fn warn_of_concurrent_puts(context: &mut Context, concurrent: &[FileInfo]) -> io
     Ok(())
 }
 
-/// The hash of a file, its description unless only the hash is known, and the other files that were put under
-/// its name concurrently.
-async fn resolve(
-    client: &Client,
-    name: &str,
-) -> Result<(BlobHash, Option<FileInfo>, Vec<FileInfo>), Failure> {
+/// Resolves the names before any transfer, because the sizes decide which files go together.
+///
+/// # Errors
+/// If the daemon doesn't answer. Any other failure concerns only its name.
+async fn resolve_all(client: &Client, names: Vec<String>) -> Result<Vec<Wanted>, Failure> {
+    let resolve = |name: String| async move {
+        match resolve(client, &name).await {
+            Err(failure) if failure.exit() == Exit::Unreachable => Err(failure),
+            resolved => Ok(Wanted { name, resolved }),
+        }
+    };
+    stream::iter(names).map(resolve).buffered(selection::OVERLAPPING_FILES_MAX).try_collect().await
+}
+
+async fn resolve(client: &Client, name: &str) -> Result<Resolved, Failure> {
     if let Ok(hash) = name.parse() {
         let mut files = Vec::new();
         for removed in [false, true] {
@@ -284,7 +351,8 @@ async fn resolve(
                 listed => files.extend(listed?.files),
             }
         }
-        return Ok((hash, files.into_iter().find(|file| file.hash == hash), Vec::new()));
+        let file = files.into_iter().find(|file| file.hash == hash);
+        return Ok(Resolved { hash, file, concurrent: Vec::new() });
     }
     let mut versions = client.file_versions(name).await?.files;
     let newest = versions
@@ -293,7 +361,7 @@ async fn resolve(
         .ok_or_else(|| Failure::new(Kind::Incompatible, "the reply lists no file"))?;
     let hash = newest.hash;
     versions.retain(|file| file.hash != hash);
-    Ok((hash, Some(newest), versions))
+    Ok(Resolved { hash, file: Some(newest), concurrent: versions })
 }
 
 /// The path of the entry `name` in a directory, by default the current one.
@@ -307,6 +375,14 @@ fn entry_of(dir: Option<&Path>, name: &str) -> Result<PathBuf, Failure> {
         return Err(Failure::new(Kind::BadRequest, message).hint(hint(name, "PATH")));
     }
     Ok(dir.unwrap_or(Path::new("")).join(name))
+}
+
+/// The failure of the step that gives a received file or folder its name.
+fn naming_failure(path: &Path, error: &io::Error) -> Failure {
+    match error.kind() {
+        io::ErrorKind::AlreadyExists => taken_failure(path).because("it was created during the transfer"),
+        _ => write_failure(path, error),
+    }
 }
 
 fn taken_failure(path: &Path) -> Failure {

@@ -1,5 +1,5 @@
 use super::exclude;
-use super::selection::for_each_overlapping;
+use super::selection;
 use super::storing::{StoreArgs, print_stored};
 use crate::context::Context;
 use crate::exit::Abort;
@@ -19,9 +19,6 @@ use std::fs::File;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 use std::sync::mpsc;
-
-/// Files up to this size are sent several at a time. Together they burden a slow link as much as one chunk.
-const SMALL_FILE_BYTES_MAX: u64 = 64 * 1024;
 
 const EXCLUDE_HELP: &str = "Leave out the arguments, and the entries of folders, that match";
 
@@ -91,10 +88,10 @@ impl PutArgs {
 
         let put = async |(path, name): &(PathBuf, FileName)| {
             let filter = exclusions.filter(Root::read_from(path));
-            let is_bar_seen = are_bars_seen && (files.len() == 1 || !is_small(path));
+            let is_bar_seen = are_bars_seen && (files.len() == 1 || selection::needs_bar(file_bytes(path)));
             self.put(&client, path, name, &filter, is_bar_seen).await
         };
-        for_each_overlapping(context, files, "stored", |(path, _)| is_small(path), put, print).await
+        selection::for_each(context, files, "stored", |(path, _)| file_bytes(path), put, print).await
     }
 
     /// The arguments that are not excluded. Afterwards `exclusions` knows which patterns match nothing.
@@ -152,7 +149,7 @@ impl PutArgs {
                 Box::new(input::require_content(file, &shown, "put an empty file")?)
             }
         };
-        let bar = progress::bytes_bar_if(is_bar_seen, query.expected_bytes);
+        let bar = progress::bytes_bar(is_bar_seen, query.expected_bytes);
         let stored = client.put_file(name.as_str(), reader, &query, |bytes| bar.set_position(bytes)).await;
         drop(bar);
         Ok((stored?, omitted.try_iter().collect()))
@@ -171,9 +168,10 @@ impl PutArgs {
     }
 }
 
-fn is_small(path: &Path) -> bool {
-    path != Path::new("-")
-        && path.metadata().is_ok_and(|about| about.is_file() && about.len() <= SMALL_FILE_BYTES_MAX)
+/// The length of a regular file.
+fn file_bytes(path: &Path) -> Option<u64> {
+    let about = path.metadata().ok()?;
+    (path != Path::new("-") && about.is_file()).then_some(about.len())
 }
 
 fn print(

@@ -33,8 +33,7 @@ impl RmArgs {
         let client = context.client()?;
         let remove =
             async |name: &String| client.remove_file(name, FileRemoveQuery { purge: self.purge }).await;
-        selection::for_each_overlapping(context, &selection.names, "removed", |_| true, remove, Self::print)
-            .await
+        selection::for_each(context, &selection.names, "removed", |_| Some(0), remove, Self::print).await
     }
 
     fn print(context: &mut Context, removed: FileRemoved) -> Result<Exit, Abort> {

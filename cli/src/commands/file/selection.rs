@@ -2,14 +2,19 @@
 
 use crate::context::Context;
 use crate::exit::Abort;
-use chinwag_api::file::normalize_name;
+use chinwag_api::file::{CHUNK_BYTES, normalize_name};
 use chinwag_api::{Client, Exit, Failure, FilesQuery, Kind, Pattern};
-use futures::{StreamExt as _, stream};
-use std::cell::Cell;
+use chinwag_base::limits::FILE_TRANSFERS_MAX;
+use futures::StreamExt as _;
+use futures::stream::FuturesOrdered;
 
-/// The small files that one command has on their way at once, so that they share the members' commits. It is a
-/// quarter of the transfers that a daemon runs.
-const OVERLAPPING_FILES_MAX: usize = chinwag_base::limits::FILE_TRANSFERS_MAX / 4;
+/// The files that one command has on their way at once, so that they share the members' commits. It leaves a
+/// quarter of a daemon's transfers to other clients.
+pub(super) const OVERLAPPING_FILES_MAX: usize = FILE_TRANSFERS_MAX / 4 * 3;
+/// The bytes of those files, which then burden a slow link as much as one chunk.
+const OVERLAPPING_BYTES_MAX: u64 = CHUNK_BYTES as u64;
+/// A smaller file is complete before a progress bar is of any use.
+const BAR_BYTES_MIN: u64 = OVERLAPPING_BYTES_MAX / 2;
 
 /// The files that the arguments of a command select.
 #[derive(Default)]
@@ -79,46 +84,47 @@ async fn list(client: &Client, pattern: &str, with_removed: bool) -> Result<Vec<
     Ok(files.into_iter().map(|file| file.name).collect())
 }
 
-/// Runs `action` on each item. A failure is printed and decides the exit code; the other items follow, unless
-/// they would fail too. The last line then counts the items that have had the `outcome`, such as "stored".
-pub(super) async fn for_each<T>(
-    context: &mut Context,
-    items: &[T],
-    outcome: &str,
-    action: impl AsyncFn(&mut Context, &T) -> Result<Exit, Abort>,
-) -> Result<Exit, Abort> {
-    let mut tally = Tally::default();
-    for item in items {
-        let result = action(context, item).await;
-        tally.add(context, result)?;
-        if tally.has_stopped {
-            break;
-        }
-    }
-    tally.finish(context, items.len(), outcome)
+/// Whether one of several files gets a progress bar. Such a file goes alone.
+pub(super) fn needs_bar(bytes: Option<u64>) -> bool {
+    bytes.is_none_or(|bytes| bytes > BAR_BYTES_MIN)
 }
 
-/// Like [`for_each`], but neighbours that `may_overlap` are sent at the same time. Their results are printed in
+/// Runs `send` for each item, several at a time if their `bytes` are known and few, and prints the results in
 /// the order of the items.
-pub(super) async fn for_each_overlapping<T, R>(
+///
+/// A failure is printed and decides the exit code; the other items follow, unless they would fail too. The last
+/// line then counts the items that have had the `outcome`, such as "stored".
+pub(super) async fn for_each<T, R>(
     context: &mut Context,
     items: &[T],
     outcome: &str,
-    may_overlap: impl Fn(&T) -> bool,
+    bytes: impl Fn(&T) -> Option<u64>,
     send: impl AsyncFn(&T) -> Result<R, Failure>,
     print: impl Fn(&mut Context, R) -> Result<Exit, Abort>,
 ) -> Result<Exit, Abort> {
+    // A bar must not share the terminal with the lines of other files.
+    let weight =
+        |item| bytes(item).filter(|bytes| !needs_bar(Some(*bytes))).unwrap_or(OVERLAPPING_BYTES_MAX).max(1);
+    let mut waiting = items.iter().map(|item| (item, weight(item))).peekable();
+    let mut running = FuturesOrdered::new();
+    let mut free_bytes = OVERLAPPING_BYTES_MAX;
     let mut tally = Tally::default();
-    // The items that are on their way at a stop are awaited, because they may succeed.
-    let has_stopped = Cell::new(false);
-    for group in items.chunk_by(|one, next| may_overlap(one) && may_overlap(next)) {
-        let started = group.iter().take_while(|_| !has_stopped.get());
-        let mut results = stream::iter(started).map(|item| send(item)).buffered(OVERLAPPING_FILES_MAX);
-        while let Some(sent) = results.next().await {
-            let result = sent.map_err(Abort::from).and_then(|sent| print(context, sent));
-            tally.add(context, result)?;
-            has_stopped.set(tally.has_stopped);
+    let send = &send;
+
+    loop {
+        while !tally.has_stopped
+            && running.len() < OVERLAPPING_FILES_MAX
+            && let Some((item, weight)) = waiting.next_if(|(_, weight)| *weight <= free_bytes)
+        {
+            free_bytes -= weight;
+            running.push_back(async move { (send(item).await, weight) });
         }
+
+        // The items that are on their way at a stop are awaited, because they may succeed.
+        let Some((sent, weight)) = running.next().await else { break };
+        free_bytes += weight;
+        let result = sent.map_err(Abort::from).and_then(|sent| print(context, sent));
+        tally.add(context, result)?;
     }
     tally.finish(context, items.len(), outcome)
 }
@@ -165,5 +171,73 @@ impl Tally {
             context.out.note(&format!("{} of {items} files {outcome}.", self.done))?;
         }
         Ok(self.exit)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::context::Global;
+    use crate::render::output::Output;
+    use chinwag_api::runtime::Runtime;
+    use std::cell::RefCell;
+    use std::io;
+    use std::path::Path;
+    use std::time::{Duration, Instant};
+
+    struct Run {
+        exit: Exit,
+        /// For each item that was sent, the items that were on their way once it had begun.
+        together: Vec<Vec<usize>>,
+        printed: Vec<usize>,
+    }
+
+    /// Sends files of these sizes. Later ones finish sooner, and the daemon is gone for the one at `failing`.
+    async fn run(sizes: &[Option<u64>], failing: Option<usize>) -> Run {
+        let out = Output::from_writers(io::sink(), io::sink(), false);
+        let mut context =
+            Context::new(Global::default(), Runtime::at(Path::new("none")), None, out, Instant::now());
+        let running = RefCell::new(Vec::new());
+        let together = RefCell::new(Vec::new());
+        let printed = RefCell::new(Vec::new());
+        let send = async |index: &usize| {
+            running.borrow_mut().push(*index);
+            together.borrow_mut().push(running.borrow().clone());
+            tokio::time::sleep(Duration::from_millis((sizes.len() - index) as u64)).await;
+            running.borrow_mut().retain(|other| other != index);
+            if failing == Some(*index) { Err(Failure::new(Kind::Gone, "gone")) } else { Ok(*index) }
+        };
+        let print = |_: &mut Context, index| {
+            printed.borrow_mut().push(index);
+            Ok(Exit::Yes)
+        };
+        let items = Vec::from_iter(0..sizes.len());
+        let exit = for_each(&mut context, &items, "sent", |index| sizes[*index], send, print).await.unwrap();
+        Run { exit, together: together.take(), printed: printed.take() }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn files_overlap_up_to_a_number_and_a_size_and_are_printed_in_order() {
+        for (size, expected) in [(0, OVERLAPPING_FILES_MAX), (1_000, OVERLAPPING_FILES_MAX), (64 << 10, 8)] {
+            let run = run(&[Some(size); 100], None).await;
+            assert_eq!(run.together.iter().map(Vec::len).max(), Some(expected), "{size}");
+            assert_eq!(run.printed, Vec::from_iter(0..100));
+            assert_eq!(run.exit, Exit::Yes);
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_large_file_and_one_of_unknown_size_go_alone() {
+        let run =
+            run(&[Some(0), Some(1), Some(BAR_BYTES_MIN + 1), Some(0), None, Some(1), Some(1)], None).await;
+        assert_eq!(run.together, [&[0][..], &[0, 1], &[2], &[3], &[4], &[5], &[5, 6]]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn no_file_begins_after_the_daemon_is_gone_and_the_running_ones_are_reported() {
+        let run = run(&[Some(1); 100], Some(0)).await;
+        assert_eq!(run.together.len(), OVERLAPPING_FILES_MAX);
+        assert_eq!(run.printed, Vec::from_iter(1..OVERLAPPING_FILES_MAX));
+        assert_eq!(run.exit, Exit::Unreachable);
     }
 }

@@ -22,7 +22,7 @@ const QUICK: Duration = Duration::from_millis(500);
 const SECOND_WINDOW: usize = 5;
 /// A blob of this size adds little to the chunk before it. So a small file and its manifest need only one
 /// round trip.
-const SMALL_BLOB_BYTES: usize = 4 * 1024;
+pub(super) const SMALL_BLOB_BYTES: usize = 4 * 1024;
 
 /// Runs operations concurrently, and returns their results in order. Dropping it cancels them.
 ///

@@ -1,7 +1,7 @@
 //! Stores a file, by the steps of [`Upload`].
 
 use super::blobs::{self, StoreResult};
-use super::pipeline::Pipeline;
+use super::pipeline::{Pipeline, SMALL_BLOB_BYTES};
 use super::room::{self, FreeBytes};
 use super::spool::Spool;
 use super::{NAME_TIMEOUT, parse_name};
@@ -195,7 +195,8 @@ impl Put {
         // One unmet wait decides the result, so the remaining chunks needn't time out too.
         let query = FilePutQuery { wait: self.query.wait.filter(|_| self.is_wait_met), ..self.query };
         let is_repeat = self.is_repeat;
-        let is_quick = self.stores.is_quick();
+        // Small blobs are no burden even on a slow link, and the more are open, the more share a commit.
+        let is_quick = self.stores.is_quick() || blob.len() <= SMALL_BLOB_BYTES;
         self.stores.start(async move {
             let locks = state.locks();
             let slot =
