@@ -200,6 +200,7 @@ impl Network {
     /// Dials those of a connected peer's `addresses` that are better than its path, if any. Success is
     /// reported as [`NetEvent::Rerouted`], failure not at all.
     /// `prefers_quic` says that the path's round trip is long, or that it [is crowded](Self::is_crowded).
+    /// A relayed peer then gets a new circuit, if the connection to its relay has been replaced.
     pub fn reroute(&self, peer: NodeId, addresses: Vec<Address>, prefers_quic: bool) {
         let _full = self.commands.try_send(Command::Reroute { peer, addresses, prefers_quic });
     }

@@ -4,6 +4,7 @@ use super::testbed::Site::{EasyNat, HardNat, Server};
 use super::testbed::{Host, Internet, Site};
 use super::{DIRECT, report_time, wait_connected, wait_for_relays};
 use chinwag_api::MemberState;
+use chinwag_base::address::Transport;
 use chinwag_harness::{ensure, eventually, incr};
 use std::time::{Duration, Instant};
 use tokio::time::sleep;
@@ -89,17 +90,22 @@ async fn an_idle_day_costs_a_metered_laptop_a_few_megabytes() {
     );
 }
 
-/// Three laptops behind hard NATs, and a relay that is no member.
-async fn check_idle_day_at_a_relay(others: MemberState) {
+/// Three laptops behind hard NATs, and a relay that is no member. The laptop reaches it first by `transport`,
+/// which is TCP when a first packet of QUIC is lost, or the relay was just starting.
+async fn check_idle_day_at_a_relay(others: MemberState, transport: Transport) {
     const RELAY: &str = "203.0.113.1";
     let Some(net) = Internet::new(&[Server, HardNat, HardNat, HardNat]) else { return };
     (1..=3).for_each(|site| net.set_udp_timeout(site, Duration::from_secs(30)));
+    if transport == Transport::Tcp {
+        net.site(1).run("nft add rule router passing oifname wan meta l4proto udp drop").unwrap();
+    }
     let laptop = net.init("laptop", 1, &[]).await;
     let _relay = net.add_relay(&laptop, RELAY, 0).await;
     wait_for_relays(&laptop, 1).await;
     let mut bob = net.join("bob", 2, &laptop, &[]).await;
     let mut cleo = net.join("cleo", 3, &laptop, &[]).await;
     wait_connected(&[&laptop, &bob, &cleo], &[RELAY]).await;
+    net.site(1).run("nft flush chain router passing").unwrap();
     laptop.run("config set metered on").await.exits(0);
 
     if others == MemberState::Down {
@@ -109,8 +115,8 @@ async fn check_idle_day_at_a_relay(others: MemberState) {
     sleep(WARM_UP).await;
 
     let megabytes = measure_idle_day(&net).await;
-    eprintln!("an idle day at a relay, with the others {others}: {megabytes:.1} MB");
-    assert!(megabytes <= 12.0, "{megabytes:.1} MB with the others {others}");
+    eprintln!("an idle day at a relay, first by {transport:?}, with the others {others}: {megabytes:.1} MB");
+    assert!(megabytes <= 12.0, "{megabytes:.1} MB, first by {transport:?}, with the others {others}");
 
     // The circuit has to pass the laptop's NAT from outside.
     assert_eq!(laptop.member("bob").await.unwrap().state, others);
@@ -123,5 +129,9 @@ async fn check_idle_day_at_a_relay(others: MemberState) {
 #[tokio::test]
 #[ignore = "slow"]
 async fn an_idle_day_at_a_relay_costs_a_metered_laptop_a_few_megabytes() {
-    tokio::join!(check_idle_day_at_a_relay(MemberState::Alive), check_idle_day_at_a_relay(MemberState::Down));
+    tokio::join!(
+        check_idle_day_at_a_relay(MemberState::Alive, Transport::Quic),
+        check_idle_day_at_a_relay(MemberState::Alive, Transport::Tcp),
+        check_idle_day_at_a_relay(MemberState::Down, Transport::Quic),
+    );
 }

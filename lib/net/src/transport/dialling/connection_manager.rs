@@ -188,7 +188,16 @@ impl ConnectionManager {
         let has_new_route = path.address.and_then(|to| source_for(to.socket.ip())) != link.source();
         let better =
             better_addresses(CurrentPath { path, has_new_route, prefers_quic }, addresses, &self.own, host);
+        let can_renew_circuit = prefers_quic && link.loses_to_a_dial_of_its_kind();
         self.start_extra_dial(peer, &better, ExtraDial { is_reroute: path.is_direct(), refused: Vec::new() });
+
+        // A circuit stays on the connection on which it was opened, and keeps that one open beside the new one.
+        if let Route::Relay(relay) = path.route
+            && can_renew_circuit
+            && self.peers.get(&relay).is_some_and(Links::has_retired)
+        {
+            self.start_relay_dial(peer, relay, &[]);
+        }
     }
 
     /// See [`Network::redial`](crate::transport::Network::redial).
@@ -258,12 +267,15 @@ impl ConnectionManager {
     }
 
     fn try_relays(&mut self, peer: NodeId, relays: &[NodeId]) {
-        if self.path(&peer).is_none()
-            && !self.relay_dials.contains_key(&peer)
-            && let Some((peer_id, (first, rest))) = to_peer(&peer).zip(relays.split_first())
-        {
-            let id = self.start_dial(peer_id, vec![circuit_multiaddr(first)]);
-            self.relay_dials.insert(peer, RelayDial { id, relay: *first, next: rest.to_vec() });
+        if let Some((first, rest)) = relays.split_first().filter(|_| self.path(&peer).is_none()) {
+            self.start_relay_dial(peer, *first, rest);
+        }
+    }
+
+    fn start_relay_dial(&mut self, peer: NodeId, relay: NodeId, next: &[NodeId]) {
+        if let Some(peer_id) = to_peer(&peer).filter(|_| !self.relay_dials.contains_key(&peer)) {
+            let id = self.start_dial(peer_id, vec![circuit_multiaddr(&relay)]);
+            self.relay_dials.insert(peer, RelayDial { id, relay, next: next.to_vec() });
         }
     }
 
@@ -359,7 +371,10 @@ impl ConnectionManager {
         };
         let link = Link::new(id, connection.clone(), path, handshake);
         let ExtraDial { is_reroute, refused } = self.end_extra_dial(peer, id).unwrap_or_default();
-        self.peers.entry(peer).or_default().add(link, is_reroute).map_err(ConnectionDenied::new)?;
+        let renews_circuit =
+            self.path(&peer).is_some() && self.relay_dials.get(&peer).is_some_and(|dial| dial.id == id);
+        let links = self.peers.entry(peer).or_default();
+        links.add(link, is_reroute || renews_circuit).map_err(ConnectionDenied::new)?;
         self.shared.set_instance(peer, own_instance);
         self.shared.on_connection_opened();
         self.discovered_dials.remove(&id);

@@ -52,11 +52,16 @@ impl Link {
         self.source
     }
 
-    /// Whether both ends would prefer a connection that this node dials now. Within the window of
-    /// simultaneous dials, the peer's may win. The margin is for the time that a dial usually takes.
+    /// Whether both ends would prefer a direct connection that this node dials now.
     pub(in crate::transport) fn can_be_replaced(&self) -> bool {
+        !self.path.is_direct() || self.loses_to_a_dial_of_its_kind()
+    }
+
+    /// The same for a connection that is direct or relayed like this one. Within the window of simultaneous
+    /// dials, the peer's may win. The margin is for the time that a dial usually takes.
+    pub(in crate::transport) fn loses_to_a_dial_of_its_kind(&self) -> bool {
         let window = Duration::from_millis(SIMULTANEOUS_DIAL_WINDOW_MS + ANSWER_MS_MAX);
-        self.path.dialled || !self.path.is_direct() || self.established.elapsed() > window
+        self.path.dialled || self.established.elapsed() > window
     }
 
     /// The instance number that the peer sent during admission.
@@ -107,6 +112,11 @@ impl Links {
     pub(in crate::transport) fn only(&self) -> Option<&Link> {
         let mut staying = self.all.iter().filter(|link| link.connection.close_mode() != CloseMode::Retired);
         staying.next().filter(|link| link.ready && staying.next().is_none())
+    }
+
+    /// Whether a connection that has been replaced is still open.
+    pub(in crate::transport) fn has_retired(&self) -> bool {
+        self.all.iter().any(|link| link.connection.close_mode() == CloseMode::Retired)
     }
 
     /// Adds a connection whose lanes are not open yet, or returns the reason for refusing it.

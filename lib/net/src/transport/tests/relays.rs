@@ -178,6 +178,33 @@ async fn a_crowded_tcp_connection_is_replaced_by_quic_and_keeps_its_circuits() {
     }
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_far_circuit_follows_its_relay_to_quic_without_losing_a_frame() {
+    let mut relay = Node::start(1, &[TCP, QUIC]).await;
+    let (mut a, mut b) = (Node::start(2, &[]).await, Node::start(3, &[]).await);
+    connect(&mut a, &mut relay).await;
+    connect(&mut b, &mut relay).await;
+    connect_through(&mut a, &mut b, &[&relay]).await;
+    a.network.reroute(b.id, Vec::new(), true);
+    a.network.reroute(relay.id, relay.addresses.clone(), true);
+    let rerouted = |event: &NetEvent| match event {
+        NetEvent::Rerouted { peer, path } => Some((*peer, path.route)),
+        NetEvent::Disconnected { .. } => panic!("{event:?}"),
+        _ => None,
+    };
+    assert_eq!(a.wait_for_event(rerouted).await.0, relay.id);
+    a.network.reroute(b.id, Vec::new(), false);
+    assert_eq!(a.collect_events_for(1_500).await, []);
+    assert_eq!(a.network.shared.connections(), 3, "the circuit keeps the TCP connection open");
+
+    let sending = tokio::spawn(send(a.network.clone(), b.id, 200));
+    a.network.reroute(b.id, Vec::new(), true);
+    receive(&mut b, 200).await;
+    sending.await.unwrap();
+    assert_eq!(a.wait_for_event(rerouted).await, (b.id, Route::Relay(relay.id)));
+    wait_for_connection_count(&a, 2).await;
+}
+
 #[tokio::test]
 async fn a_replaced_connection_to_a_relay_stays_open_until_its_circuit_ends() {
     let (target, relay) = pair(TCP).await;
