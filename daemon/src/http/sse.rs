@@ -19,10 +19,10 @@ use axum::response::{IntoResponse, Response};
 use chinwag_api::event::{CELL, Level, Position, READY, RESET};
 use chinwag_api::{EventsQuery, Ready, Reset, WatchQuery};
 use chinwag_base::WallTime;
-use futures::future::poll_immediate;
 use futures::{Stream, StreamExt as _, stream};
+use std::iter::once;
 use std::sync::Arc;
-use tokio::task::{coop, yield_now};
+use tokio::task::yield_now;
 use tokio::time::timeout;
 
 /// An idle stream sends this comment every [`IDLE_INTERVAL`], so that the client can detect a dead daemon.
@@ -59,41 +59,44 @@ pub(super) async fn watch(
     };
     let watcher = Watcher::open(&api.state, query, Some(limits)).await?;
     // An error ends the stream. The client then reconnects, and gets the error as the reply.
-    let frames = stream::unfold((watcher, caller), |(mut watcher, caller)| async {
+    let turns = api.sending_watches.clone();
+    let chunks = stream::unfold((watcher, caller, turns), |(mut watcher, caller, turns)| async {
         let item = watcher.next().await.ok()?;
-        caller.check_may_see(watcher.shown_to()).await.ok()?;
         let is_large = matches!(item, WatcherOutput::Cell(_, Some(_)));
-        let frame = offload(is_large, || watch_frame(item)).await.ok()?;
-        Some((frame, (watcher, caller)))
+        let first = offload(is_large, || watch_frame(item)).await.ok()?;
+        let chunks = join_frames(first, watcher.at_hand().map(watch_frame), &turns).await;
+        caller.check_may_see(watcher.shown_to()).await.ok()?;
+        Some((stream::iter(chunks), (watcher, caller, turns)))
     });
-    let chunks = join_ready_frames(frames, api.sending_watches.clone());
-    Ok(sse_response(chunks.take_until(access_ends)))
+    Ok(sse_response(chunks.flatten().take_until(access_ends)))
 }
 
 /// A batch gives each of hundreds of watches a thousand frames at once. Joined frames cost the daemon and the
 /// client far less than a chunk for each, and the watches take turns, so that other requests don't wait for all.
-fn join_ready_frames(
-    frames: impl Stream<Item = Bytes> + Send,
-    turns: Slots<SENDING_WATCHES_MAX>,
-) -> impl Stream<Item = Bytes> + Send {
-    stream::unfold((Box::pin(frames.peekable()), turns), |(mut frames, turns)| async {
-        let first = frames.next().await?;
-        let is_small = |frame: &Bytes| frame.len() < CHUNK_BYTES;
-        if !is_small(&first) || poll_immediate(frames.as_mut().peek()).await.is_none() {
-            return Some((first, (frames, turns)));
-        }
+///
+/// `further` is no stream, because a watch that has sent a chunk may not be polled again for minutes. A frame
+/// that it had begun would keep its slots for so long.
+async fn join_frames(
+    first: Bytes,
+    mut further: impl Iterator<Item = Bytes>,
+    turns: &Slots<SENDING_WATCHES_MAX>,
+) -> Vec<Bytes> {
+    let is_small = |frame: &Bytes| frame.len() < CHUNK_BYTES;
+    let Some(second) = is_small(&first).then(|| further.next()).flatten() else { return vec![first] };
 
-        let _turn = turns.take().await;
-        yield_now().await;
-        let mut chunk = first.to_vec();
-        while chunk.len() < CHUNK_BYTES
-            && let Some(Some(frame)) =
-                poll_immediate(coop::unconstrained(frames.as_mut().next_if(is_small))).await
-        {
-            chunk.extend_from_slice(&frame);
+    let _turn = turns.take().await;
+    yield_now().await;
+    let mut chunk = first.to_vec();
+    for frame in once(second).chain(further) {
+        if !is_small(&frame) {
+            return vec![chunk.into(), frame];
         }
-        Some((chunk.into(), (frames, turns)))
-    })
+        chunk.extend_from_slice(&frame);
+        if chunk.len() >= CHUNK_BYTES {
+            break;
+        }
+    }
+    vec![chunk.into()]
 }
 
 fn watch_frame(item: WatcherOutput) -> Bytes {
@@ -143,30 +146,37 @@ fn reset_frame(message: String) -> Bytes {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use futures::future::poll_immediate;
     use std::sync::atomic::{AtomicUsize, Ordering};
 
     fn frames(lengths: &[usize]) -> Vec<Bytes> {
         lengths.iter().zip(0..=u8::MAX).map(|(len, byte)| Bytes::from(vec![byte; *len])).collect()
     }
 
+    fn join_all(frames: Vec<Bytes>, turns: Slots<SENDING_WATCHES_MAX>) -> impl Stream<Item = Bytes> {
+        let chunks = stream::unfold((frames.into_iter(), turns), |(mut frames, turns)| async {
+            let chunks = join_frames(frames.next()?, &mut frames, &turns).await;
+            Some((stream::iter(chunks), (frames, turns)))
+        });
+        chunks.flatten()
+    }
+
     #[tokio::test]
     async fn ready_frames_are_joined_in_order_and_a_large_one_is_not_copied() {
         let half = CHUNK_BYTES / 2;
         let frames = frames(&[10, 20, CHUNK_BYTES, half, half, 30, 40]);
-        let chunks: Vec<Bytes> =
-            join_ready_frames(stream::iter(frames.clone()), Slots::default()).collect().await;
+        let chunks: Vec<Bytes> = join_all(frames.clone(), Slots::default()).collect().await;
         assert_eq!(Vec::from_iter(chunks.iter().map(Bytes::len)), [30, CHUNK_BYTES, CHUNK_BYTES, 70]);
         assert_eq!(chunks.concat(), frames.concat());
         assert_eq!(chunks[1].as_ptr(), frames[2].as_ptr());
     }
 
     #[tokio::test]
-    async fn a_single_frame_waits_neither_for_another_nor_for_a_turn() {
+    async fn a_single_frame_waits_for_no_turn() {
         let turns = Slots::<SENDING_WATCHES_MAX>::default();
         let _all_taken = Vec::from_iter(std::iter::from_fn(|| turns.try_take()));
-        let single = stream::iter(frames(&[10])).chain(stream::pending());
-        let mut chunks = Box::pin(join_ready_frames(single, turns.clone()));
-        assert_eq!(poll_immediate(chunks.next()).await, Some(frames(&[10]).pop()));
+        let chunks = join_all(frames(&[10]), turns.clone()).collect();
+        assert_eq!(poll_immediate(chunks).await, Some(frames(&[10])));
     }
 
     #[tokio::test]
@@ -174,7 +184,7 @@ mod tests {
         let turns = Slots::default();
         let sent = Arc::new(AtomicUsize::new(0));
         for _ in 0..300 {
-            let chunks = join_ready_frames(stream::iter(frames(&[CHUNK_BYTES / 2; 8])), turns.clone());
+            let chunks = join_all(frames(&[CHUNK_BYTES / 2; 8]), turns.clone());
             let sent = sent.clone();
             tokio::spawn(chunks.map(move |_| sent.fetch_add(1, Ordering::Relaxed)).count());
         }

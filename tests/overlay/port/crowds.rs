@@ -153,3 +153,29 @@ async fn abandoned_reads_of_the_port_fill_only_the_ports_share() {
     let response = chinwag_harness::http::send_request(alpha.client.socket(), &get(&waiting(1)));
     assert!(response.contains(r#""kind":"timeout""#), "the socket's read may still wait: {response}");
 }
+
+#[tokio::test]
+async fn watches_that_stop_reading_amid_many_changes_hold_up_no_other_watch() {
+    let env = TestEnv::new();
+    let [alpha] = env.overlay_with(["alpha"], &FLAGS).await;
+    let reader = HttpClient::without_token(&alpha).await.with_bearer(&token(&env, &alpha, "").await);
+    let mut stalled = Vec::new();
+    for _ in 0..8 {
+        let mut watch = reader.start("GET /v1/watch?current&pattern=bulk/", "").await;
+        read_until(&mut watch, "event: ready").await;
+        stalled.push(watch);
+    }
+    // This is more than the kernel buffers for a connection.
+    let value = "v".repeat(2_000);
+    for batch in 0..100 {
+        alpha.write((0..40).map(|n| set(format!("bulk/{batch}/{n}"), &value)).collect()).await.unwrap();
+    }
+    for _ in 0..8 {
+        stalled.push(reader.start("GET /v1/watch?current&pattern=bulk/", "").await);
+    }
+
+    let mut watch = reader.start("GET /v1/watch?current&pattern=theme", "").await;
+    read_until(&mut watch, "event: ready").await;
+    alpha.write(vec![set("theme", "light")]).await.unwrap();
+    read_until(&mut watch, "light").await;
+}

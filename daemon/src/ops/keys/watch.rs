@@ -8,7 +8,7 @@ use super::key::{is_listed, parse_pattern};
 use super::read::to_cell;
 use super::reader::{self, Scope};
 use crate::engine::{Slots, State, stopping};
-use crate::events::bus::{BufferedEvent, MEMBERSHIP_ENDED, Subscription};
+use crate::events::bus::{BufferedEvent, MEMBERSHIP_ENDED, Missed, Subscription};
 use crate::roster::Names;
 use chinwag_api::{Cell, Failure, Kind, Pattern, Ready, WatchQuery};
 use chinwag_base::limits::{API_SMALL_ANSWER_BYTES, HTTP_READS_MAX, QUERY_STEP_VALUES_MAX};
@@ -164,6 +164,23 @@ impl Watcher {
         }
     }
 
+    /// The items that follow without any waiting, except for large cells.
+    pub(crate) fn at_hand(&mut self) -> impl Iterator<Item = WatcherOutput> {
+        let step = move || match &mut self.phase {
+            Phase::Changes { ready_at } if ready_at.is_none_or(|offset| self.changes.offset() < offset) => {
+                let next = self.changes.try_next_buffered()?;
+                Some(self.on_change(next, true))
+            }
+            Phase::Cells { page, .. } => {
+                let (cell, _) = page.cells.pop_front_if(|(_, permit)| permit.is_none())?;
+                Some(Some(WatcherOutput::Cell(cell, None)))
+            }
+            _ => None,
+        };
+        // Changes that don't match cost time too.
+        std::iter::from_fn(step).take(PAGE_CELLS_MAX).flatten()
+    }
+
     /// The items that were returned so far show nothing of the changes from this offset on.
     pub(crate) fn shown_to(&self) -> u64 {
         match self.phase {
@@ -220,7 +237,15 @@ impl Watcher {
             }
         };
 
-        Ok(match next {
+        Ok(self.on_change(next, is_resumable))
+    }
+
+    fn on_change(
+        &mut self,
+        next: Result<BufferedEvent, Missed>,
+        is_resumable: bool,
+    ) -> Option<WatcherOutput> {
+        match next {
             Ok(event) => is_listed(&self.pattern, event.subject())
                 .then_some(WatcherOutput::Change { event, is_resumable }),
             Err(missed) if self.changes.was_discarded(missed) => {
@@ -231,7 +256,7 @@ impl Watcher {
                 self.phase = Phase::Reset(missed.to_string());
                 None
             }
-        })
+        }
     }
 
     /// One step of [`Phase::NoOverlay`].
