@@ -188,16 +188,15 @@ impl ConnectionManager {
         let has_new_route = path.address.and_then(|to| source_for(to.socket.ip())) != link.source();
         let better =
             better_addresses(CurrentPath { path, has_new_route, prefers_quic }, addresses, &self.own, host);
-        let can_renew_circuit = prefers_quic && link.loses_to_a_dial_of_its_kind();
-        self.start_extra_dial(peer, &better, ExtraDial { is_reroute: path.is_direct(), refused: Vec::new() });
-
         // A circuit stays on the connection on which it was opened, and keeps that one open beside the new one.
         if let Route::Relay(relay) = path.route
-            && can_renew_circuit
-            && self.peers.get(&relay).is_some_and(Links::has_retired)
+            && prefers_quic
+            && link.loses_to_a_dial_of_its_kind()
+            && self.peers.get(&relay).is_some_and(|links| links.may_have_retired_with(link))
         {
             self.start_relay_dial(peer, relay, &[]);
         }
+        self.start_extra_dial(peer, &better, ExtraDial { is_reroute: path.is_direct(), refused: Vec::new() });
     }
 
     /// See [`Network::redial`](crate::transport::Network::redial).

@@ -114,9 +114,11 @@ impl Links {
         staying.next().filter(|link| link.ready && staying.next().is_none())
     }
 
-    /// Whether a connection that has been replaced is still open.
-    pub(in crate::transport) fn has_retired(&self) -> bool {
-        self.all.iter().any(|link| link.connection.close_mode() == CloseMode::Retired)
+    /// Whether `circuit`, which leads through this peer, may be on a connection that has been replaced. The margin
+    /// is for a circuit whose handshake was running at that time.
+    pub(in crate::transport) fn may_have_retired_with(&self, circuit: &Link) -> bool {
+        let margin = Duration::from_millis(ANSWER_MS_MAX);
+        self.all.len() > 1 && self.only().is_some_and(|new| circuit.established < new.established + margin)
     }
 
     /// Adds a connection whose lanes are not open yet, or returns the reason for refusing it.

@@ -2,7 +2,7 @@
 
 use super::harness::*;
 use crate::transport::admission::exchange;
-use crate::transport::{NetEvent, NetworkConfig, SendError};
+use crate::transport::{ANSWER_MS_MAX, NetEvent, NetworkConfig, SendError};
 use chinwag_base::Lane;
 use chinwag_base::limits::CIRCUITS_PER_TCP_MAX;
 use chinwag_membership::Route;
@@ -179,12 +179,15 @@ async fn a_crowded_tcp_connection_is_replaced_by_quic_and_keeps_its_circuits() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_far_circuit_follows_its_relay_to_quic_without_losing_a_frame() {
+async fn a_far_circuit_follows_its_relay_to_quic_once_and_loses_no_frame() {
     let mut relay = Node::start(1, &[TCP, QUIC]).await;
-    let (mut a, mut b) = (Node::start(2, &[]).await, Node::start(3, &[]).await);
+    let mut a = Node::start(2, &[]).await;
     connect(&mut a, &mut relay).await;
-    connect(&mut b, &mut relay).await;
-    connect_through(&mut a, &mut b, &[&relay]).await;
+    let [mut b, mut c] = [Node::start(3, &[]).await, Node::start(4, &[]).await];
+    for target in [&mut b, &mut c] {
+        connect(target, &mut relay).await;
+        connect_through(&mut a, target, &[&relay]).await;
+    }
     a.network.reroute(b.id, Vec::new(), true);
     a.network.reroute(relay.id, relay.addresses.clone(), true);
     let rerouted = |event: &NetEvent| match event {
@@ -194,15 +197,21 @@ async fn a_far_circuit_follows_its_relay_to_quic_without_losing_a_frame() {
     };
     assert_eq!(a.wait_for_event(rerouted).await.0, relay.id);
     a.network.reroute(b.id, Vec::new(), false);
-    assert_eq!(a.collect_events_for(1_500).await, []);
-    assert_eq!(a.network.shared.connections(), 3, "the circuit keeps the TCP connection open");
+    assert_eq!(a.collect_events_for(ANSWER_MS_MAX).await, []);
 
     let sending = tokio::spawn(send(a.network.clone(), b.id, 200));
     a.network.reroute(b.id, Vec::new(), true);
     receive(&mut b, 200).await;
     sending.await.unwrap();
     assert_eq!(a.wait_for_event(rerouted).await, (b.id, Route::Relay(relay.id)));
-    wait_for_connection_count(&a, 2).await;
+
+    // The circuit to `c` still keeps the TCP connection open.
+    wait_for_connection_count(&a, 4).await;
+    a.network.reroute(b.id, Vec::new(), true);
+    a.network.reroute(c.id, Vec::new(), true);
+    assert_eq!(a.wait_for_event(rerouted).await.0, c.id);
+    wait_for_connection_count(&a, 3).await;
+    assert_eq!(a.collect_events_for(1).await, []);
 }
 
 #[tokio::test]
