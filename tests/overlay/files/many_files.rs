@@ -84,3 +84,19 @@ async fn a_get_of_many_files_reports_them_in_order_and_continues_after_a_taken_n
     assert_eq!(fs::read_to_string(inbox.join(taken)).unwrap(), "mine");
     assert_eq!(fs::read_dir(inbox).unwrap().count(), FILES, "no part file is left");
 }
+
+#[tokio::test]
+async fn a_get_fetches_all_files_although_its_output_is_closed() {
+    let env = TestEnv::new();
+    let [_ada] = env.overlay(["ada"]).await;
+    write_files(&env, "note");
+    env.run("file put note-*").await.exits(0);
+    let inbox = env.path().join("inbox");
+    fs::create_dir(&inbox).unwrap();
+
+    let (_, closed) = std::io::pipe().unwrap();
+    let mut get = tokio::process::Command::from(env.chinwag());
+    get.args(["file", "get", "note-*", "--json", "-o"]).arg(&inbox).stdout(closed).kill_on_drop(true);
+    assert!(get.status().await.unwrap().success());
+    assert_eq!(fs::read_dir(inbox).unwrap().count(), FILES);
+}

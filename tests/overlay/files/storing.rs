@@ -189,6 +189,8 @@ async fn concurrent_puts_keep_both_files_and_an_offline_holder_is_named() {
     let hash = first["hash"].as_str().unwrap();
     env.run("-n ada file get plan").await.exits(0).assert_stderr(&format!("file get {hash}"));
     assert!(fs::read(env.path().join("plan")).unwrap() == bobs, "the newer file");
+    // The other file is named when the get fails, too.
+    env.run("-n ada file get plan").await.exits(4).assert_stderr("ada put another file named plan: ");
     env.assert_gets("bob", hash, &adas).await;
 
     // cy knows the names, and stores no chunks.

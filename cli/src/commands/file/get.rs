@@ -94,7 +94,6 @@ impl Wanted {
 struct Saved {
     shown_path: String,
     fetched: FileFetched,
-    concurrent: Vec<FileInfo>,
 }
 
 impl GetArgs {
@@ -113,12 +112,12 @@ impl GetArgs {
                 format!("{} files need a directory, and {} is none", wanted.len(), output.display());
             return Err(Failure::new(Kind::BadRequest, message).into());
         }
+        // This comes first, because the other file matters most if the newest one is unavailable.
+        warn_of_concurrent_puts(context, &wanted)?;
         if let [Wanted { name, resolved }] = &wanted[..]
             && is_printed
         {
-            let Resolved { hash, concurrent, .. } = resolved.clone()?;
-            warn_of_concurrent_puts(context, &concurrent)?;
-            return self.print(&client, name, hash, &mut context.out).await;
+            return self.print(&client, name, resolved.clone()?.hash, &mut context.out).await;
         }
 
         let are_bars_seen = progress::are_bars_seen(context);
@@ -196,7 +195,7 @@ impl GetArgs {
         let after_ms = started.elapsed().as_secs_f64() * 1_000.0;
         let hashes = concurrent.iter().map(|other| other.hash).collect();
         let fetched = FileFetched { hash, bytes, resumed_bytes, concurrent: hashes, after_ms };
-        Ok(Saved { shown_path, fetched, concurrent })
+        Ok(Saved { shown_path, fetched })
     }
 
     /// The path to write. A name that another member has chosen can only become a new entry of the directory.
@@ -302,8 +301,8 @@ impl GetArgs {
 }
 
 fn print_saved(context: &mut Context, saved: Saved) -> Result<Exit, Abort> {
-    let Saved { shown_path, fetched, concurrent } = saved;
-    warn_of_concurrent_puts(context, &concurrent)?;
+    let Saved { shown_path, fetched } = saved;
+    context.out.on_stored();
     if context.out.json(&fetched)? {
         return Ok(Exit::Yes);
     }
@@ -318,11 +317,12 @@ fn print_saved(context: &mut Context, saved: Saved) -> Result<Exit, Abort> {
     Ok(Exit::Yes)
 }
 
-fn warn_of_concurrent_puts(context: &mut Context, concurrent: &[FileInfo]) -> io::Result<()> {
-    for other in concurrent {
+fn warn_of_concurrent_puts(context: &mut Context, wanted: &[Wanted]) -> io::Result<()> {
+    for other in wanted.iter().flat_map(|one| &one.resolved).flat_map(|resolved| &resolved.concurrent) {
         let sign = context.out.paint_message(Tone::Warning, "!");
         let get = context.out.localize_hint(&format!("chinwag file get {}", other.hash));
-        context.out.note(&format!("{sign} {} put another file of this name: {get}", printable(&other.by)))?;
+        let [by, name] = [&other.by, &other.name].map(|text| printable(text));
+        context.out.note(&format!("{sign} {by} put another file named {name}: {get}"))?;
     }
     Ok(())
 }
@@ -330,10 +330,12 @@ fn warn_of_concurrent_puts(context: &mut Context, concurrent: &[FileInfo]) -> io
 /// Resolves the names before any transfer, because the sizes decide which files go together.
 ///
 /// # Errors
-/// If the daemon doesn't answer. Any other failure concerns only its name.
+/// If the daemon doesn't answer, or can't list the files for a hash. Any other failure concerns only its name.
 async fn resolve_all(client: &Client, names: Vec<String>) -> Result<Vec<Wanted>, Failure> {
+    let has_hash = names.iter().any(|name| name.parse::<BlobHash>().is_ok());
+    let all_files = &if has_hash { list_all(client).await? } else { Vec::new() };
     let resolve = |name: String| async move {
-        match resolve(client, &name).await {
+        match resolve(client, &name, all_files).await {
             Err(failure) if failure.exit() == Exit::Unreachable => Err(failure),
             resolved => Ok(Wanted { name, resolved }),
         }
@@ -341,17 +343,22 @@ async fn resolve_all(client: &Client, names: Vec<String>) -> Result<Vec<Wanted>,
     stream::iter(names).map(resolve).buffered(selection::OVERLAPPING_FILES_MAX).try_collect().await
 }
 
-async fn resolve(client: &Client, name: &str) -> Result<Resolved, Failure> {
-    if let Ok(hash) = name.parse() {
-        let mut files = Vec::new();
-        for removed in [false, true] {
-            match client.files(&FilesQuery { removed, ..FilesQuery::default() }).await {
-                // The hash verifies the content, also on a member that has lost the name.
-                Err(why) if why.kind == Kind::Inconclusive => {}
-                listed => files.extend(listed?.files),
-            }
+/// The present and the removed files.
+async fn list_all(client: &Client) -> Result<Vec<FileInfo>, Failure> {
+    let mut files = Vec::new();
+    for removed in [false, true] {
+        match client.files(&FilesQuery { removed, ..FilesQuery::default() }).await {
+            // A hash verifies the content, also on a member that has lost the name.
+            Err(why) if why.kind == Kind::Inconclusive => {}
+            listed => files.extend(listed?.files),
         }
-        let file = files.into_iter().find(|file| file.hash == hash);
+    }
+    Ok(files)
+}
+
+async fn resolve(client: &Client, name: &str, all_files: &[FileInfo]) -> Result<Resolved, Failure> {
+    if let Ok(hash) = name.parse() {
+        let file = all_files.iter().find(|file| file.hash == hash).cloned();
         return Ok(Resolved { hash, file, concurrent: Vec::new() });
     }
     let mut versions = client.file_versions(name).await?.files;

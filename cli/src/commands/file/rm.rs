@@ -33,7 +33,8 @@ impl RmArgs {
         let client = context.client()?;
         let remove =
             async |name: &String| client.remove_file(name, FileRemoveQuery { purge: self.purge }).await;
-        selection::for_each(context, &selection.names, "removed", |_| Some(0), remove, Self::print).await
+        let bytes_to_move = |_: &String| Some(0);
+        selection::for_each(context, &selection.names, "removed", bytes_to_move, remove, Self::print).await
     }
 
     fn print(context: &mut Context, removed: FileRemoved) -> Result<Exit, Abort> {

@@ -18,7 +18,7 @@ use std::ffi::{OsStr, OsString};
 use std::fs::{File, Metadata};
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 #[derive(Debug, Clone)]
 pub struct OpenDir {
@@ -229,7 +229,9 @@ impl Location {
         if let Some(renamed) = imp::rename_unless_taken(self, to) {
             return renamed;
         }
-        // Here a file that appears between the two steps is lost.
+        // Here a file that another process creates between the two steps is lost.
+        static RENAMING: Mutex<()> = Mutex::new(());
+        let _turn = crate::lock(&RENAMING);
         if to.kind().is_ok() {
             return Err(io::ErrorKind::AlreadyExists.into());
         }
