@@ -197,6 +197,7 @@ impl DelArgs {
                         return Ok(());
                     }
                     left = rest;
+                    size = (2 * size).min(BATCH_OPS_MAX);
                 }
                 // Each field of a map counts towards the size of a write.
                 Err(failure) if failure.kind == Kind::TooLarge && batch.len() > 1 => size = batch.len() / 2,

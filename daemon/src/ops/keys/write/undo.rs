@@ -111,16 +111,15 @@ fn plan_attempt(ops: &[Op], deletions: &BTreeMap<Key, Deletion>, cells: Vec<Opti
             retried.extend(meets_own_condition(op, cell.as_ref()).then_some(deletion.first));
         }
 
-        if let Some(cell) = cell {
-            let contents = cell.content.types();
-            let deleted: Vec<Content> =
-                contents.iter().filter(|content| deletion.removes(content)).cloned().collect();
-            if !deleted.is_empty() && deleted.len() < contents.len() {
-                is_one_type = true;
-            }
-            if let Some(content) = Content::from_types(deleted) {
-                saved.push(Cell { content, ..cell });
-            }
+        let Some(cell) = cell else { continue };
+        let contents = cell.content.types();
+        if contents.iter().all(|content| deletion.removes(content)) {
+            saved.push(cell);
+        } else if let Some(content) = Content::from_types(
+            contents.iter().filter(|content| deletion.removes(content)).cloned().collect(),
+        ) {
+            is_one_type = true;
+            saved.push(Cell { content, ..cell });
         }
     }
     DeleteAttempt { guarded, saved, is_one_type, retried }
