@@ -9,6 +9,8 @@ import { command, reason, screenHead, suggestion } from "./view.js";
 const READ_MS = 10_000;
 /** A member may still receive the write, or answer again, after this time. */
 const TRACE_MS = 5_000;
+/** Limits a query to the keys that are drawn. */
+const PAGE = "&limit=256";
 /** Elements, or fields, that are drawn. */
 const PARTS_MAX = 200;
 /** A value of more characters does not fit in the heading. */
@@ -285,13 +287,13 @@ function firstKeys(first, conflicts) {
 export const keys = {
   reads: () => ({}),
   draw(page) {
-    const conflicts = search(page, "conflicts", "&conflicts");
-    const first = firstKeys(search(page, "cells", ""), conflicts);
+    const conflicts = search(page, "conflicts", `${PAGE}&conflicts`);
+    const first = firstKeys(search(page, "cells", PAGE), conflicts);
     const isChosen = page.argument != null;
     if (!first && !isChosen) return null;
     const tools = page.reply("lab") && h("div.row.tools", observerSwitch(page));
     if (first?.kind && !isChosen) return [screenHead(page, "The keys are not known.", reason(page, first)), tools];
-    const found = page.filter ? search(page, "found", `&contains=${encodeURIComponent(page.filter)}`) : first;
+    const found = page.filter ? search(page, "found", `${PAGE}&contains=${encodeURIComponent(page.filter)}`) : first;
     const chosen = isChosen && lookUp(page, found?.cells ?? []);
     // On a small screen the list has the page to itself.
     const cell = isChosen ? chosen.cell : innerWidth <= 900 ? null : first.cells[0];
