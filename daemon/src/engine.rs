@@ -283,7 +283,7 @@ impl Engine {
     pub(crate) async fn publish_tickets(&self) {
         if let Some(tickets) = self.storage.tickets().await {
             let input = chinwag_membership::Input::Tickets(tickets);
-            let _stopped = self.commands.send(Command::Input(input.into())).await;
+            let _stopped = self.commands.send(Command::input(input)).await;
         }
     }
 
@@ -292,7 +292,7 @@ impl Engine {
     /// # Errors
     /// A failure with the message `unstored` if the write fails. The daemon keeps retrying the write.
     pub(crate) async fn persist_members(&self, unstored: &str) -> Result<(), Failure> {
-        self.send(Command::Input(chinwag_membership::Input::Flush.into()))?;
+        self.send(Command::input(chinwag_membership::Input::Flush))?;
         while !self.query(|node, _, _| node.membership().is_stored()).await? {
             if let Some(why) = lock(&self.gauges).members_fault.clone() {
                 return Err(disk::failure(unstored, why).because("repeat the command once the disk works"));
@@ -332,7 +332,7 @@ impl Engine {
             if confirmed == all || clock::now() >= deadline {
                 return Ok((confirmed, all));
             }
-            self.send(Command::Input(chinwag_membership::Input::RequestReceipts.into()))?;
+            self.send(Command::input(chinwag_membership::Input::RequestReceipts))?;
             tokio::time::sleep(RECEIPT_POLL_INTERVAL).await;
         }
     }
@@ -379,7 +379,7 @@ impl Engine {
     /// Dials a peer at these addresses.
     pub(crate) fn seed(&self, peer: NodeId, addresses: Vec<Address>) {
         // If the queue is full, the tasks repeat their seeds in a few seconds.
-        let _ = self.send(Command::Input(chinwag_membership::Input::Seed { peer, addresses }.into()));
+        let _ = self.send(Command::input(chinwag_membership::Input::Seed { peer, addresses }));
     }
 
     /// Dials a peer for a short time, at an address that a stranger may have chosen, as by a false DNS
@@ -387,12 +387,12 @@ impl Engine {
     pub(crate) fn dial_unverified(&self, peer: NodeId, address: Address) {
         let sender = address.socket.ip();
         let input = chinwag_membership::Input::Discovered { sender, peer, addresses: vec![address] };
-        let _full = self.send(Command::Input(input.into()));
+        let _full = self.send(Command::input(input));
     }
 
     /// Connects to the relay server through which an invite has led to a member.
     pub(crate) fn use_invited_relay(&self, relay: chinwag_base::relay::RelayAddress) {
-        let _full = self.send(Command::Input(Input::InvitedThrough(relay)));
+        let _full = self.send(Command::input(Input::InvitedThrough(relay)));
     }
 
     /// A snapshot of this node's listening and public addresses.

@@ -17,7 +17,7 @@ pub(crate) enum Command {
     /// Pass a request to the node, and send back its reply.
     Call(BuildInput, oneshot::Sender<Reply>),
     /// Pass an input without a reply to the node.
-    Input(Input),
+    Input(Box<Input>),
     /// Run a closure on the driver's task. The closure must be quick, because it blocks the node.
     Query(Query, oneshot::Sender<QueryAnswer>),
     /// Return a snapshot of the store, and a summary of the replica at the same commit.
@@ -28,6 +28,12 @@ pub(crate) enum Command {
     LatestWrites(usize, oneshot::Sender<Writes>),
     /// Announce the shutdown to the peers, and stop.
     Stop(StopMode),
+}
+
+impl Command {
+    pub(crate) fn input(input: impl Into<Input>) -> Self {
+        Command::Input(Box::new(input.into()))
+    }
 }
 
 /// Builds the input for a request, given its id.

@@ -499,7 +499,7 @@ impl Driver {
                 self.clients.insert(request, client);
                 self.handle(now, input(request));
             }
-            Command::Input(input) => self.handle(now, input),
+            Command::Input(input) => self.handle(now, *input),
             Command::Snapshot(client) => self.disks.request_snapshot(client),
             Command::Compact(client) => {
                 self.disks.request_compaction(client);

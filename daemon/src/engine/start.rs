@@ -194,7 +194,7 @@ impl<'a> Startup<'a> {
 
         for input in opened.dht_inputs {
             // The queue is new, so this can't fail, and precedes any client's request.
-            let _ = self.commands.try_send(Command::Input(input.into()));
+            let _ = self.commands.try_send(Command::input(input));
         }
 
         let disks = Disks::new(

@@ -92,8 +92,8 @@ pub(crate) struct OperationLocks {
     pub(crate) file_transfers: Slots<FILE_TRANSFERS_MAX>,
     /// One is held while a chunk of a file is stored or fetched.
     pub(crate) file_chunks: Slots<FILE_CHUNKS_MAX>,
-    /// Replaces `file_chunks` for a put whose chunks are stored quickly. On a slow link so many chunks would
-    /// time out behind each other.
+    /// Replaces `file_chunks` for small blobs, and for a put whose chunks are stored quickly. On a slow link so
+    /// many chunks would time out behind each other.
     pub(crate) quick_chunks: Slots<QUICK_PUT_CHUNKS_MAX>,
     /// Held while the reply to a DNS query is built.
     pub(crate) dns_reply: Slots<1>,
@@ -499,7 +499,7 @@ impl State {
 
     async fn gossip_tags(&self) -> Result<(), Failure> {
         let tags = chinwag_membership::Input::Tags(self.all_tags());
-        Ok(self.engine().await?.send(Command::Input(tags.into()))?)
+        Ok(self.engine().await?.send(Command::input(tags))?)
     }
 
     /// Returns the operator's tags plus the daemon's.

@@ -115,7 +115,7 @@ async fn find(engine: &Engine, address: &RelayAddress) -> Result<Option<Relay>, 
 
 /// Dials the relays that aren't connected, and waits for the results for [`DIAL_WAIT`] at most.
 pub(crate) async fn dial(engine: &Engine) -> Result<(), Failure> {
-    engine.send(Command::Input(Input::RelaysWanted.into()))?;
+    engine.send(Command::input(Input::RelaysWanted))?;
     let is_pending = |node: &Node, _: &Names, _| {
         let membership = node.membership();
         let awaits_pong =

@@ -54,7 +54,7 @@ async fn discover(
             }
             (sender, Announcement { peer, addresses }) = discovery.next_announcement() => {
                 // If the queue is full, the peer announces itself again.
-                let _full = engine.send(Command::Input(Input::Discovered { sender, peer, addresses }.into()));
+                let _full = engine.send(Command::input(Input::Discovered { sender, peer, addresses }));
             }
         }
     }

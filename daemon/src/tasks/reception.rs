@@ -29,7 +29,7 @@ pub(super) async fn run(state: Arc<State>) {
         let Ok(engine) = state.engine().await else { return };
         let reception = update(&state, &engine, &mut incoming_files).await.unwrap_or_default();
         if std::mem::replace(&mut is_announcing, reception.is_some()) || is_announcing {
-            let _ = engine.send(Command::Input(Input::Receiving(reception).into()));
+            let _ = engine.send(Command::input(Input::Receiving(reception)));
         }
     }
 }

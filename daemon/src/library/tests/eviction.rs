@@ -22,7 +22,7 @@ async fn an_admin_is_warned_when_a_stolen_key_has_filled_the_access_list() {
     });
     let input = chinwag_membership::Input::AccessChanges(flood.collect());
     assert_eq!(engine.query(eviction_problems).await.unwrap(), []);
-    engine.send(Command::Input(input.into())).unwrap();
+    engine.send(Command::input(input)).unwrap();
     wait_until(async || {
         let problems = engine.query(eviction_problems).await.unwrap_or_default();
         problems.iter().any(|problem| problem.message.contains("has filled the access list"))

@@ -137,7 +137,7 @@ fn panicked(panic: impl std::fmt::Display) -> Failure {
 
 async fn accept_lost_keys(engine: &Engine, knew_members: bool) -> Result<bool, Failure> {
     let was_incomplete = engine.is_incomplete();
-    engine.send(Command::Input(Input::AcceptLoss))?;
+    engine.send(Command::input(Input::AcceptLoss))?;
     let unstored = "the loss is accepted only until the daemon stops";
     // A compaction begins with a checkpoint, and reports its result.
     engine

@@ -102,7 +102,7 @@ fn is_write(op: &RecordOp) -> bool {
 /// Dials the offline members outside their budget, because a client's request has needed them.
 pub(super) async fn dial_offline_members(engine: &Engine) -> Result<(), Failure> {
     let offline = engine.query(|node, _, _| node.dht().unavailable_members().collect()).await?;
-    engine.send(Command::Input(chinwag_membership::Input::Wanted(offline).into()))?;
+    engine.send(Command::input(chinwag_membership::Input::Wanted(offline)))?;
     Ok(())
 }
 

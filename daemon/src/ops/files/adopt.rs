@@ -177,10 +177,10 @@ pub(crate) async fn delete_unindexed(state: &State, is_forced: bool) -> Result<u
     if !lost.is_empty() || !has_salvaged_keys(state.data_dir().path()) {
         loss::forget_lost_files(state).await?;
     }
-    engine.send(Command::Input(chinwag_gossip::Input::ForgetLoss.into()))?;
+    engine.send(Command::input(chinwag_gossip::Input::ForgetLoss))?;
     // This waits until the lost pins are dropped, because the next process would take them for unknown ones.
     super::delayed_collection(&engine).await?;
-    engine.send(Command::Input(Input::DeleteUnnamed.into()))?;
+    engine.send(Command::input(Input::DeleteUnnamed))?;
     wait_until_deleted(&engine).await?;
     Ok(bytes)
 }

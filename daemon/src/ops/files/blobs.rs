@@ -163,7 +163,7 @@ pub(crate) async fn repair(engine: &Engine, damaged: &[BlobHash]) -> Result<Vec<
         let id = RecordKey::Blob(hash).id();
         // The node drops a damaged blob from its index even if no owner has it now,
         // so a later handoff brings it.
-        engine.send(Command::Input(Input::Scrub(vec![id]).into()))?;
+        engine.send(Command::input(Input::Scrub(vec![id])))?;
 
         let began = Instant::now();
         loop {

@@ -12,7 +12,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// Returns the size of those chunks, and the names of those files; `None` if no chunk waits.
 pub(crate) async fn delayed_collection(engine: &Engine) -> Result<Option<(u64, Vec<String>)>, Failure> {
-    engine.send(Command::Input(Input::ReviewPins))?;
+    engine.send(Command::input(Input::ReviewPins))?;
     let began = Instant::now();
     while engine.query(|node, _, _| node.dht().store().is_collecting()).await? && began.elapsed() < TIMEOUT {
         tokio::time::sleep(POLL_INTERVAL).await;

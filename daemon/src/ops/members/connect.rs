@@ -179,7 +179,7 @@ fn dial_once(engine: &Engine, peer: NodeId, address: Address, route: Option<Rout
             let _repeated_if_full = network.dial(peer, vec![address]);
         }
         Some(Route::Local | Route::Internet) => {
-            let _repeated_if_full = engine.send(Command::Input(Input::Measure { peer }.into()));
+            let _repeated_if_full = engine.send(Command::input(Input::Measure { peer }));
         }
     }
 }

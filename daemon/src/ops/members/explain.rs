@@ -56,7 +56,7 @@ pub(crate) async fn explain(
 
 /// Dials a member that isn't connected, and waits for the result, for [`DIAL_WAIT`] at most.
 async fn dial(engine: &Engine, id: NodeId) -> Result<(), Failure> {
-    engine.send(Command::Input(Input::Wanted(vec![id]).into()))?;
+    engine.send(Command::input(Input::Wanted(vec![id])))?;
     let is_undecided = move |node: &Node, _: &Names, _| {
         let membership = node.membership();
         // A member that was down counts as alive only with its refutation, a moment after it has connected.

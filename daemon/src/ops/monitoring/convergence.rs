@@ -30,17 +30,17 @@ pub(crate) async fn wait(state: &State, query: ConvergenceQuery) -> Result<Conve
 
     let mut reply = loop {
         let engine = state.overlay_engine().await?;
-        engine.send(Command::Input(gossip::Input::CompareAll { since }.into()))?;
+        engine.send(Command::input(gossip::Input::CompareAll { since }))?;
         // A member that lacks the removal of a file would report that it has no room for the next one.
         if !query.keys && engine.query(move |node, _, _| !do_keys_differ(node, since)).await? {
-            engine.send(Command::Input(chinwag_dht::Input::CheckHandoffs { since }.into()))?;
+            engine.send(Command::input(chinwag_dht::Input::CheckHandoffs { since }))?;
         }
 
         let mut reply =
             engine.query(move |node, names, now| progress(node, names, query, since, now)).await?;
         if !query.online && !reply.missing.is_empty() {
             let offline = engine.query(|node, _, now| offline_members(node, now)).await?;
-            engine.send(Command::Input(chinwag_membership::Input::Wanted(offline).into()))?;
+            engine.send(Command::input(chinwag_membership::Input::Wanted(offline)))?;
         }
 
         let has_timed_out = reply.after_ms >= query.timeout_ms.unwrap_or(CONVERGENCE_WAIT_MS);

@@ -65,7 +65,7 @@ pub(crate) async fn evict(state: &State, request: EvictRequest) -> Result<Evicte
 
     let started = Instant::now();
     if !dry_run {
-        engine.send(Command::Input(Input::AccessChanges(changes).into()))?;
+        engine.send(Command::input(Input::AccessChanges(changes)))?;
     }
     let peers = move |membership: &Membership| membership.connected().filter(|peer| *peer != id).collect();
     let (informed, connected) = if dry_run {

@@ -103,9 +103,9 @@ pub(crate) async fn grant(state: &State, request: GrantRequest) -> Result<GrantR
             .hint(format!("chinwag evict {name}, and then chinwag invite")));
     }
 
-    engine.send(Command::Input(Input::AccessChanges(access_changes).into()))?;
+    engine.send(Command::input(Input::AccessChanges(access_changes)))?;
     // Without this dial, the member only learns of its grant later.
-    let _full = engine.send(Command::Input(Input::Wanted(vec![id]).into()));
+    let _full = engine.send(Command::input(Input::Wanted(vec![id])));
     engine
         .persist_access_change(&format!("the change for {name} applies, but this machine could not store it"))
         .await?;

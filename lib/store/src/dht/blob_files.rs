@@ -12,8 +12,8 @@
 //!
 //! A blob leaves the page cache once it is read, and one that this node has put once it is synced. A large
 //! file then displaces little, and its next chunks reuse the same pages. A blob from another member stays,
-//! because a get often follows. So does a blob of one page, because each count of copies reads the manifests of
-//! all files.
+//! because a get often follows. Any blob of up to 4 KiB stays too, because each count of copies reads the
+//! manifests of all files.
 
 use super::verified::VerifiedBlobs;
 use crate::disk;
