@@ -43,7 +43,7 @@ const KEYS: &[Limit] = limits! {
 const HISTORY: &[Limit] = limits! {
     PAST_VALUES_MAX: "earlier values of a key, for `chinwag history`" => "the oldest is dropped",
     PAST_TTL_MS: "the age of an earlier value" => "it is dropped",
-    PAST_BYTES_MAX: "all earlier values" => "busy keys and bulk writes lose theirs first",
+    PAST_BYTES_MAX: "all earlier values" => "busy keys and bulk writes lose theirs first; above 4 MiB, only 4,096 keys of one second keep theirs",
     REPLACED_KEPT_MS: "the age of an undo file, or of values that a state transfer has replaced" => "the file is removed",
     REPLACED_BYTES_MAX: "values that state transfers have replaced" => "a state transfer that would delete more is refused",
     UNDO_FILES_MAX: "undo files of deletes, of deleted records and of restores, each"
