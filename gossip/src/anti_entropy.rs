@@ -744,11 +744,6 @@ impl AntiEntropy {
             && self.pull.fetching_since(sender).is_some_and(|since| since + HOLD_TIMEOUT / 2 <= now)
     }
 
-    /// Whether this node is catching up from a peer's log, and not by a state transfer.
-    pub(crate) fn is_fetching_log(&self) -> bool {
-        self.pull.is_catching_up() && self.transfer.peer().is_none()
-    }
-
     pub(crate) fn received_request_count(&self) -> u64 {
         self.requests
     }

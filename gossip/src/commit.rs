@@ -402,7 +402,8 @@ impl Commits {
     /// Stages received bundles of about `CHUNK_ENTRIES_MAX` entries at most, because applying an entry blocks
     /// the node for about two microseconds.
     fn stage_received(&mut self, cx: &mut Context, state: &mut State, batch: &mut Batch) {
-        while state.replica().staged().len() < COMMIT_ENTRIES_MAX && batch.paths.len() < CHUNK_ENTRIES_MAX {
+        let entries_max = COMMIT_ENTRIES_MAX.min(state.replica().staged().len() + CHUNK_ENTRIES_MAX);
+        while state.replica().staged().len() < entries_max {
             let Some(received) = self.queue.pop_received(bytes_left(state.replica())) else { return };
             let ReceivedBundle { bundle, path, after } = received;
             let staged = state.replica_mut().stage_remote(bundle.clone(), cx.wall());
@@ -412,7 +413,7 @@ impl Commits {
 
             match staged {
                 Staged::New => {
-                    batch.paths.extend(bundle.dots().map(|dot| (dot, path)));
+                    batch.paths.insert(bundle.first(), path);
                     batch.received.push((bundle.first().replica, after));
                     report_clock_skew(cx, state, &bundle);
                 }

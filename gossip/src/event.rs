@@ -13,7 +13,8 @@ use std::time::Duration;
 pub enum Event {
     /// An entry has become durable and visible on this node.
     Applied {
-        change: Change,
+        /// Boxed, because it would double the size of each output, which passes through several queues.
+        change: Box<Change>,
         /// The path by which the entry arrived.
         path: Path,
         /// The entry's age in milliseconds, by the writer's and the local wall clock;

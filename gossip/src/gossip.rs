@@ -340,7 +340,7 @@ impl Gossip {
             .update(cx, state, self.commits.backlog().dots, |peer| self.anti_entropy.is_current(peer));
         self.anti_entropy.refresh(cx, state, self.barriers.awaited());
 
-        self.checkpoints.write_due(cx, state.replica_mut(), self.anti_entropy.is_fetching_log());
+        self.checkpoints.write_due(cx, state.replica_mut());
 
         // The input may have been about the writer of ephemeral values.
         self.lease_reports.step(cx, state.replica_mut(), false);
@@ -601,8 +601,7 @@ impl Gossip {
             }
         }
         for change in changes {
-            let received_by = change.dot.and_then(|dot| batch.paths.get(&dot));
-            let path = received_by.copied().unwrap_or(Path::Local);
+            let path = change.dot.map_or(Path::Local, |dot| batch.path_of(dot));
             self.on_change_applied(change, path);
         }
 
@@ -661,7 +660,7 @@ impl Gossip {
         self.echo.on_write_applied(now, change.hlc.zip(author), path.peer());
         self.catch_up.on_write_applied(change.dot, path);
         self.traces.record_applied(&change, path, wall);
-        self.cx.event(Event::Applied { change, path, age_ms });
+        self.cx.event(Event::Applied { change: Box::new(change), path, age_ms });
     }
 
     /// Discards a batch that the disk failed to write, and sends its clients an error.

@@ -10,7 +10,7 @@
 
 use super::Replica;
 use crate::dot_counter_map::DotCounterMap;
-use crate::{Bundle, Clock, Dot, Entry};
+use crate::{Bundle, Clock, Dot, Entry, Slice};
 use chinwag_base::ReplicaId;
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::RangeInclusive;
@@ -68,7 +68,7 @@ impl Replica {
         self.log.logged
     }
 
-    /// Estimated memory of the entries that [`Replica::logged`] counts.
+    /// Estimated memory of the entries and transferred cells that [`Replica::logged`] counts.
     pub fn logged_bytes(&self) -> u64 {
         self.log.logged_bytes
     }
@@ -128,6 +128,14 @@ impl Log {
     pub(super) fn advance(&mut self) {
         self.last += 1;
         self.logged += 1;
+    }
+
+    /// Like [`Log::advance`], for the cells of a state transfer.
+    pub(super) fn advance_over(&mut self, slice: &Slice) {
+        /// The memory of a cell's lists and allocations beyond its encoded size.
+        const CELL_OVERHEAD_BYTES: usize = 64;
+        self.advance();
+        self.logged_bytes += (slice.weight() + slice.cells.len() * CELL_OVERHEAD_BYTES) as u64;
     }
 
     /// Makes `position` the position of the next row. The skipped rows are lost or were dropped.

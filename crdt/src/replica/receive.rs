@@ -77,7 +77,7 @@ impl Replica {
     /// Merges transferred cells into the local cells, using the session's clock and the local clock, and
     /// returns the changes that readers see. Does nothing without a session; nothing may be staged.
     pub fn join(&mut self, slice: &Slice) -> Vec<Change> {
-        self.log.advance();
+        self.log.advance_over(slice);
         let Some(session) = &mut self.session else { return Vec::new() };
         let changes = self.cells.join(slice, &self.clock, &session.clock);
         for hlc in changes.iter().filter_map(|change| change.hlc) {

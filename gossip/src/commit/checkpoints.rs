@@ -6,8 +6,9 @@
 //!
 //! A checkpoint rewrites a page of the database for each changed key, and with random keys soon all pages. So
 //! the log first grows to twice the size of the state. A bulk load then has one checkpoint for each
-//! [`LOG_BYTES_MAX`], instead of one for every few thousand keys. The old pages stay until a checkpoint is
-//! complete, so on a disk without room for the state, checkpoints stay small instead.
+//! [`LOG_BYTES_MAX`], instead of one for every few thousand keys. Below that bound a checkpoint also waits for
+//! the end of a bulk job or a catch-up, which it would slow down. The old pages stay until a checkpoint is
+//! complete, so on a disk without room for the state and the log, checkpoints stay small instead.
 //!
 //! Copying so many cells at once would block the node, so each tick copies a part. A cell that changes again
 //! is copied again. The checkpoint is that of the moment at which no changed cell is left.
@@ -25,28 +26,25 @@ use std::time::Duration;
 /// The fewest entries between two checkpoints of small values, unless `checkpoint_rows` is set.
 const ENTRIES_MIN: u64 = 4_096;
 /// The size of the log since the last checkpoint at which the next one is due, whatever the size of the state.
-/// A start after a crash holds these entries in memory, and replays them in about half a second.
+/// A start after a crash holds these rows in memory, and replays them in about a second.
 const LOG_BYTES_MAX: u64 = 32 * 1024 * 1024;
 
-/// The parts of cells that one step copies: about ten milliseconds, and twice the entries of a full commit.
-pub(crate) const STEP_PARTS_MAX: usize = 8_192;
+/// The parts of cells that one step copies: about five milliseconds. A full commit has as many entries, and
+/// lasts for several steps.
+pub(crate) const STEP_PARTS_MAX: usize = 4_096;
 const STEP_INTERVAL: Duration = Duration::from_millis(1);
 /// The step that copies all remaining cells, if writes keep changing more than the steps copy.
-const STEPS_MAX: usize = 256;
+const STEPS_MAX: usize = 512;
 
 /// Delay before a failed checkpoint is retried. A full disk usually stays full for a while, and small writes
 /// that would still fit must not queue behind the checkpoint.
 const RETRY_DELAY: Duration = Duration::from_secs(10);
 
-/// How many times rarer checkpoints are while the node fetches a long part of a peer's log.
-///
-/// A returning member applies thousands of writes in a fraction of a second, and checkpoints would take the
-/// processor from that. The postponed checkpoint stays small, because the peer's log has a bounded size. A
-/// state transfer has no such bound, so it postpones nothing.
-const CATCH_UP_FACTOR: u64 = 8;
-/// How long checkpoints stay rarer after such a fetch. Its last writes must still reach the disk and the
-/// clients that wait for them, and copying the changed cells would delay them.
-const CATCH_UP_GRACE: Duration = Duration::from_secs(1);
+/// A commit of this size, which is some hundred small writes, is part of a bulk job or a catch-up.
+const BULK_COMMIT_BYTES_MIN: u64 = 128 * 1024;
+/// How long such a commit postpones a checkpoint. The next one may follow, or else its writes must still reach
+/// the clients that wait for them.
+const BULK_GRACE: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
 pub(crate) struct Checkpoints {
@@ -56,8 +54,10 @@ pub(crate) struct Checkpoints {
     logged_bytes: u64,
     /// Earliest time of the next scheduled checkpoint.
     from: Moment,
-    /// Until this time, [`CATCH_UP_FACTOR`] applies.
-    rarer_until: Moment,
+    /// [`Replica::logged_bytes`] after the last input.
+    latest_bytes: u64,
+    /// The end of the last [`BULK_GRACE`].
+    bulk_until: Moment,
     /// Whether a checkpoint was requested regardless of the schedule.
     is_requested: bool,
     /// Whether a state transfer has brought cells since the last checkpoint.
@@ -116,7 +116,8 @@ impl Checkpoints {
             logged: 0,
             logged_bytes: 0,
             from: now,
-            rarer_until: now,
+            latest_bytes: 0,
+            bulk_until: now,
             is_requested: false,
             has_transferred_cells: false,
             usable_disk_bytes: i64::MAX,
@@ -143,9 +144,10 @@ impl Checkpoints {
     }
 
     /// Starts a checkpoint if one is requested or [due](Checkpoints::is_due). A request also continues one.
-    pub(crate) fn write_due(&mut self, cx: &mut Context, replica: &mut Replica, is_fetching_log: bool) {
-        if is_fetching_log {
-            self.rarer_until = cx.now() + CATCH_UP_GRACE;
+    pub(crate) fn write_due(&mut self, cx: &mut Context, replica: &mut Replica) {
+        let bytes_before = std::mem::replace(&mut self.latest_bytes, replica.logged_bytes());
+        if self.latest_bytes - bytes_before >= BULK_COMMIT_BYTES_MIN {
+            self.bulk_until = cx.now() + BULK_GRACE;
         }
         self.has_transferred_cells |= replica.session().is_some();
         match self.phase {
@@ -169,19 +171,19 @@ impl Checkpoints {
         }
     }
 
-    /// Whether enough entries were logged or cells changed. It takes [`CATCH_UP_FACTOR`] times as many while
-    /// the node fetches a log, and shortly afterwards.
+    /// Whether enough entries were logged or cells changed.
     fn is_due(&self, cx: &Context, replica: &Replica) -> bool {
-        let factor = if cx.now() < self.rarer_until { CATCH_UP_FACTOR } else { 1 };
-        let changes = (replica.logged() - self.logged).max(replica.changed_cells() as u64) / factor;
+        let changes = (replica.logged() - self.logged).max(replica.changed_cells() as u64);
         if let Some(rows) = cx.config().checkpoint_rows {
             return changes >= rows;
         }
         let bytes = replica.logged_bytes() - self.logged_bytes;
+        let state_bytes = replica.state_bytes() as u64;
         // A state transfer brings its cells in the order of their keys, so they share pages.
-        let is_worthwhile = bytes >= 2 * replica.state_bytes() as u64 || self.has_transferred_cells;
+        let is_cheap = bytes >= 2 * state_bytes || self.has_transferred_cells;
+        let is_worthwhile = is_cheap && self.bulk_until <= cx.now();
         // The pages of the database are about half full.
-        let is_disk_tight = self.usable_disk_bytes < 2 * replica.state_bytes() as i64;
+        let is_disk_tight = self.usable_disk_bytes < 2 * (state_bytes + LOG_BYTES_MAX) as i64;
         bytes >= LOG_BYTES_MAX || (changes >= ENTRIES_MIN && (is_worthwhile || is_disk_tight))
     }
 

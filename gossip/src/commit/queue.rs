@@ -218,7 +218,7 @@ pub(crate) struct Batch {
     pub(crate) cancelled: BTreeSet<RequestId>,
     /// The batch's entries, as logged and sent to peers.
     pub(crate) bundles: Vec<Arc<Bundle>>,
-    /// The path by which each received entry arrived.
+    /// The path by which each received bundle arrived, by its first dot.
     pub(crate) paths: BTreeMap<Dot, Path>,
     /// The writer of each received bundle, in order, and what the bundle follows.
     pub(crate) received: Vec<(ReplicaId, After)>,
@@ -241,6 +241,14 @@ impl Batch {
             received: Vec::new(),
             transferred: None,
             is_pushed: false,
+        }
+    }
+
+    /// The path by which one of the batch's entries arrived.
+    pub(crate) fn path_of(&self, dot: Dot) -> Path {
+        match self.paths.range(..=dot).next_back() {
+            Some((first, path)) if first.replica == dot.replica => *path,
+            _ => Path::Local,
         }
     }
 

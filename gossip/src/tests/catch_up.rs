@@ -1,7 +1,7 @@
 //! Tests of the counts of writes received and sent when members reconnect.
 
 use super::world::*;
-use crate::{Config, Convergence, Event, Input, Message, Path, Summary};
+use crate::{Convergence, Event, Input, Message, Path, Summary};
 use chinwag_base::MemberState;
 use std::time::Duration;
 
@@ -54,23 +54,16 @@ fn a_catch_up_counts_writes_as_sent_even_if_a_third_member_delivered_them() {
     assert_eq!([1, 2].map(|node| catch_ups(&world, node)), [[(1, 5, 4)], [(2, 4, 5)]]);
 }
 
-/// Lets node 1 fetch 3,500 missed keys. Returns how many of them its first checkpoint has.
-fn keys_in_first_checkpoint(checkpoint_rows: u64) -> usize {
-    let mut world = World::with(2, 1, Config { checkpoint_rows: Some(checkpoint_rows), ..Config::default() });
-    for n in 0..3_500 {
-        world.write(0, vec![set(&format!("k{n}"), "v")]);
+#[test]
+fn a_catch_up_has_no_checkpoint_before_its_end() {
+    let mut world = World::new(2, 1);
+    for n in 0..6_000 {
+        world.write(0, vec![set(&format!("k{}", n % 10), "v")]);
     }
     world.run(SECOND);
     world.connect_all();
     world.run_until(10 * SECOND, "a checkpoint", |world| world.nodes[1].disk.cells_len() > 0);
-    world.nodes[1].disk.cells_len()
-}
-
-#[test]
-fn a_catch_up_postpones_its_checkpoint_within_a_bound() {
-    assert_eq!(keys_in_first_checkpoint(500), 3_500);
-    // It is due after 800 writes, and a chunk has up to 1,024.
-    assert!(keys_in_first_checkpoint(100) < 800 + 1_024);
+    assert_eq!(world.nodes[1].disk.read().checkpoint.clock, *world.gossip(0).replica().clock());
 }
 
 /// Tells node 0 that all others have the first state, and the others that node 0 has the second.

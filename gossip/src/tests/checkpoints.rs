@@ -23,18 +23,25 @@ fn load(world: &mut World, keys: usize, value: &str) -> Vec<usize> {
     checkpoints
 }
 
-/// Overwrites this many keys in turn. Returns the number of writes between the first two checkpoints.
+/// Writes a batch of the keys from `first` on, modulo `keys`, and lets `pause` pass. Returns the number of
+/// writes that the last checkpoint includes.
+fn overwrite(world: &mut World, first: usize, keys: usize, pause: Duration) -> u64 {
+    world.write(0, (first..first + BATCH_OPS_MAX).map(|n| set(&format!("k{}", n % keys), "v")).collect());
+    world.run(pause);
+    // A daemon's node gets an input at least once a second.
+    world.handle(0, Input::Tick);
+    world.run(20 * MS);
+    world.nodes[0].disk.read().checkpoint.position * BUNDLE_ENTRIES_MAX as u64
+}
+
+/// Overwrites this many keys in turn, with pauses. Returns the number of writes between the first two
+/// checkpoints.
 fn overwrites_until_checkpoint(keys: usize) -> u64 {
     let mut world = World::new(1, 1);
-    let mut checkpoints = Vec::new();
-    for first in (0..32 * BATCH_OPS_MAX).step_by(BATCH_OPS_MAX) {
-        world.write(0, (first..first + BATCH_OPS_MAX).map(|n| set(&format!("k{}", n % keys), "v")).collect());
-        world.run(20 * MS);
-        checkpoints.push(world.nodes[0].disk.read().checkpoint.position);
-    }
-    checkpoints.retain(|position| *position > 0);
+    let batches = (0..32).map(|batch| overwrite(&mut world, batch * BATCH_OPS_MAX, keys, 2_000 * MS));
+    let mut checkpoints = Vec::from_iter(batches.filter(|writes| *writes > 0));
     checkpoints.dedup();
-    (checkpoints[1] - checkpoints[0]) * BUNDLE_ENTRIES_MAX as u64
+    checkpoints[1] - checkpoints[0]
 }
 
 #[test]
@@ -52,6 +59,34 @@ fn checkpoints_become_rarer_as_the_state_grows_unless_their_interval_is_set() {
 
     let config = Config { checkpoint_rows: Some(4_096), ..Config::default() };
     assert_eq!(load(&mut World::with(1, 1, config), 12 * 1_024, "v"), [4_096, 8_192, 12_288]);
+}
+
+#[test]
+fn a_checkpoint_waits_for_the_end_of_a_bulk_job() {
+    let mut world = World::new(1, 1);
+    for _ in 0..7 {
+        assert_eq!(overwrite(&mut world, 0, BATCH_OPS_MAX, 20 * MS), 0);
+    }
+    assert_eq!(overwrite(&mut world, 0, BATCH_OPS_MAX, 2_000 * MS), 8 * BATCH_OPS_MAX as u64);
+}
+
+#[test]
+fn a_state_transfer_has_one_checkpoint_after_its_end() {
+    let mut world = World::with(2, 1, Config { log_bytes_max: 64 * 1_024, ..Config::default() });
+    load(&mut world, 10 * 1_024, "v");
+    world.connect_all();
+    world.run_until(60_000 * MS, "a checkpoint", |world| world.nodes[1].disk.cells_len() > 0);
+    assert_eq!(world.nodes[1].disk.cells_len(), 10 * 1_024);
+}
+
+#[test]
+fn the_cells_of_a_state_transfer_count_towards_the_bound_of_the_log() {
+    let mut world = World::with(2, 1, Config { log_bytes_max: 64 * 1_024, ..Config::default() });
+    load(&mut world, 600, &"v".repeat(60_000));
+    world.connect_all();
+    world.run_until(60_000 * MS, "a checkpoint", |world| world.nodes[1].disk.cells_len() > 0);
+    let keys = world.nodes[1].disk.cells_len();
+    assert!((540..600).contains(&keys), "{keys}");
 }
 
 #[test]
