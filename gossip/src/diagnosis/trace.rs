@@ -10,10 +10,10 @@
 
 use crate::Path;
 use chinwag_base::limits::TRACED_WRITES_MAX;
-use chinwag_base::{Key, ReplicaId, WallTime};
+use chinwag_base::{Key, WallTime};
 use chinwag_crdt::{Change, Clock, Dot, Hlc};
 use serde::{Deserialize, Serialize};
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
 /// The last write to a key.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -47,83 +47,83 @@ pub struct Arrival {
     pub durable: Option<WallTime>,
 }
 
-/// A dot with its counter first, so that a search seldom compares the long ids of replicas.
-type CounterFirstDot = (u64, ReplicaId);
-
-fn counter_first(dot: Dot) -> CounterFirstDot {
-    (dot.counter, dot.replica)
-}
-
 #[derive(Debug)]
-struct Record {
-    arrival: Arrival,
-    /// Key and time of the write, once known.
-    write: Option<(Key, Hlc)>,
+struct AppliedWrite {
+    write: TracedWrite,
+    path: Path,
+    durable: WallTime,
 }
 
 /// Recorded arrivals of writes. They serve diagnosis only, and replication doesn't depend on them.
+///
+/// Each write is recorded, and few are ever asked for. So a record is only appended, and a query scans them.
 #[derive(Debug, Default)]
 pub(crate) struct Traces {
-    records: BTreeMap<CounterFirstDot, Record>,
-    /// The dots in `records`, oldest first.
-    order: VecDeque<Dot>,
+    /// The latest writes that were queued for the disk, oldest first.
+    arrived: VecDeque<(Dot, Path, WallTime)>,
+    /// The latest writes that have become durable, oldest first.
+    applied: VecDeque<AppliedWrite>,
 }
 
 impl Traces {
-    /// Records the arrival of a write. An earlier record of the same dot is replaced only if the write never
-    /// became durable.
+    /// Records the arrival of a write that isn't durable yet. If it arrives again, the last arrival counts.
     pub(crate) fn record_arrival(&mut self, dot: Dot, path: Path, arrived: WallTime) {
-        let new = Arrival { path, arrived, durable: None };
-        let arrival = &mut self.record_or_insert(dot, new).arrival;
-        if arrival.durable.is_none() {
-            *arrival = new;
-        }
+        push_bounded(&mut self.arrived, (dot, path, arrived));
     }
 
     /// Records that a write has become durable and visible.
-    pub(crate) fn record_applied(&mut self, change: &Change, path: Path, now: WallTime) {
+    pub(crate) fn record_applied(&mut self, change: &Change, path: Path, durable: WallTime) {
         let (Some(dot), Some(hlc)) = (change.dot, change.hlc) else { return };
-        let record = self.record_or_insert(dot, Arrival { path, arrived: now, durable: None });
-        if record.arrival.durable.is_none() {
-            record.arrival.durable = Some(now);
-            record.write = Some((change.key.clone(), hlc));
-        }
-    }
-
-    fn record_or_insert(&mut self, dot: Dot, arrival: Arrival) -> &mut Record {
-        // The oldest record is dropped one call late, so that a single search finds or inserts the new one.
-        if self.order.len() > TRACED_WRITES_MAX
-            && let Some(oldest) = self.order.pop_front()
-        {
-            self.records.remove(&counter_first(oldest));
-        }
-        self.records.entry(counter_first(dot)).or_insert_with(|| {
-            self.order.push_back(dot);
-            Record { arrival, write: None }
-        })
+        let write = TracedWrite { key: change.key.clone(), dot, hlc };
+        push_bounded(&mut self.applied, AppliedWrite { write, path, durable });
     }
 
     /// The latest write to a key or to any field of it, by the writers' clocks.
     pub(crate) fn latest_write_to(&self, key: &Key) -> Option<TracedWrite> {
-        let writes = self.records.iter().filter_map(|(&(counter, replica), record)| {
-            let (written, hlc) = record.write.as_ref()?;
-            let is_meant = written == key || (written.has_fields() && written.root() == *key);
-            is_meant.then_some((*hlc, Dot::new(replica, counter), written))
-        });
-        let (hlc, dot, key) = writes.max()?;
-        Some(TracedWrite { key: key.clone(), dot, hlc })
+        let is_meant = |written: &Key| written == key || (written.has_fields() && written.root() == *key);
+        let writes = self.applied.iter().map(|applied| &applied.write);
+        writes.filter(|write| is_meant(&write.key)).max_by_key(|write| (write.hlc, write.dot)).cloned()
     }
 
     pub(crate) fn key_and_time(&self, dot: Dot) -> Option<(&Key, Hlc)> {
-        self.records.get(&counter_first(dot))?.write.as_ref().map(|(key, hlc)| (key, *hlc))
+        // The callers mostly ask for recent writes.
+        let applied = self.applied.iter().rfind(|applied| is_same(&applied.write.dot, &dot))?;
+        Some((&applied.write.key, applied.write.hlc))
     }
 
-    /// `applied` is the replica's clock.
-    pub(crate) fn delivery(&self, dot: Dot, applied: &Clock) -> Delivery {
-        match self.records.get(&counter_first(dot)) {
-            Some(record) => Delivery::Arrived(record.arrival),
-            None if applied.covers(dot) => Delivery::Forgotten,
-            None => Delivery::Lacks,
+    /// The recorded ones of the `writes` with their keys, the newest first.
+    pub(crate) fn keys_of(&self, writes: &Clock) -> impl Iterator<Item = (Dot, &Key)> {
+        let recorded = self.applied.iter().rev().map(|applied| (applied.write.dot, &applied.write.key));
+        recorded.filter(|(dot, _)| writes.covers(*dot))
+    }
+
+    /// `clock` is the replica's.
+    pub(crate) fn delivery(&self, dot: Dot, clock: &Clock) -> Delivery {
+        // A state transfer may bring a write's value before its entry. The first of the two counts.
+        let applied = self.applied.iter().find(|applied| is_same(&applied.write.dot, &dot));
+        let queued = self.arrived.iter().rfind(|(queued, ..)| is_same(queued, &dot));
+        match (applied, queued) {
+            (Some(applied), Some(&(_, path, arrived))) if path == applied.path => {
+                Delivery::Arrived(Arrival { path, arrived, durable: Some(applied.durable) })
+            }
+            (Some(&AppliedWrite { path, durable, .. }), _) => {
+                Delivery::Arrived(Arrival { path, arrived: durable, durable: Some(durable) })
+            }
+            (None, _) if clock.covers(dot) => Delivery::Forgotten,
+            (None, Some(&(_, path, arrived))) => Delivery::Arrived(Arrival { path, arrived, durable: None }),
+            (None, None) => Delivery::Lacks,
         }
     }
+}
+
+/// Compares the counters first, so that a scan seldom compares the long ids of replicas.
+fn is_same(one: &Dot, other: &Dot) -> bool {
+    one.counter == other.counter && one.replica == other.replica
+}
+
+fn push_bounded<T>(records: &mut VecDeque<T>, record: T) {
+    if records.len() == TRACED_WRITES_MAX {
+        records.pop_front();
+    }
+    records.push_back(record);
 }

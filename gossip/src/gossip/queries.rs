@@ -102,6 +102,22 @@ impl Gossip {
         logged.or_else(|| self.traces.key_and_time(dot))
     }
 
+    /// Like [`Gossip::key_and_time`], for the keys of up to some thousand writes. It leaves out unknown ones.
+    pub fn keys_of(&self, writes: &Clock) -> BTreeMap<Dot, &Key> {
+        let none = Clock::new();
+        let runs = writes.minus(&none);
+        let logged = runs.flat_map(|(writer, counters)| self.replica().entries(writer, counters));
+        let mut keys = BTreeMap::from_iter(logged.map(|entry| (entry.dot, &entry.key)));
+        let count = writes.count_minus(&none) as usize;
+        let mut traced = self.traces.keys_of(writes);
+        while keys.len() < count
+            && let Some((dot, key)) = traced.next()
+        {
+            keys.insert(dot, key);
+        }
+        keys
+    }
+
     /// Whether, how and when the write `dot` has reached this node.
     pub fn delivery(&self, dot: Dot) -> Delivery {
         self.traces.delivery(dot, self.replica().clock())

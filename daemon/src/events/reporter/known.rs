@@ -95,6 +95,7 @@ fn targets(writes: &Clock, gossip: &Gossip, names: &Names) -> Option<(Vec<String
     if count(writes) > NAMED_WRITES_MAX {
         return None;
     }
+    let written = gossip.keys_of(writes);
     let mut keys = Subjects::default();
     let mut lists = BTreeSet::new();
     // A reader pairs the keys with the authors, so both have one order.
@@ -102,7 +103,7 @@ fn targets(writes: &Clock, gossip: &Gossip, names: &Names) -> Option<(Vec<String
     runs.sort_by_cached_key(|(writer, _)| names.label(&writer.node));
     for (writer, counters) in runs {
         for counter in counters {
-            let (key, _) = gossip.key_and_time(Dot::new(writer, counter))?;
+            let key = written.get(&Dot::new(writer, counter))?;
             match ReservedPrefix::of(key.as_str()) {
                 Some(ReservedPrefix::Files) => _ = lists.insert("files"),
                 Some(ReservedPrefix::Services) => _ = lists.insert("services"),
