@@ -156,17 +156,18 @@ impl CellStore {
         if removed.is_empty() && new.is_empty() {
             return;
         }
-        let before = CellBeforeMerge::of(self.cell(key), removed, new);
+        let is_map = self.has_live_field(key);
+        let mut of_cell = Vec::new();
         let ((), effects) = self.alter(key, None, |cell, delta| {
+            let before = CellBeforeMerge::of(cell, removed, new);
             for part in removed {
                 cell.take(part, delta);
             }
             for part in new {
                 cell.insert(Part::clone(part), delta);
             }
+            before.changes(key, removed, new, cell, is_map, &mut of_cell);
         });
-        let mut of_cell = Vec::new();
-        before.changes(key, removed, new, self.cell(key), self.has_live_field(key), &mut of_cell);
         effects.attach_to_transfer(key, &mut of_cell);
         changes.append(&mut of_cell);
     }
