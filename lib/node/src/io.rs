@@ -68,8 +68,8 @@ pub enum Input {
         /// The frame's bytes, without the length prefix.
         bytes: Vec<u8>,
     },
-    /// Like [`Input::Frame`], for a frame that another thread has decoded, because that hashes its blob.
-    DecodedFrame { from: NodeId, lane: Lane, frame: Box<crate::wire::Frame> },
+    /// Like [`Input::Frame`], for a large frame that another thread has decoded and verified for this overlay.
+    DecodedFrame { from: NodeId, frame: Box<crate::wire::VerifiedFrame> },
     /// The first `bytes` of a frame have arrived. Repeat this input while more arrive, at most
     /// every [`PARTIAL_FRAME_INTERVAL_MS`](chinwag_base::limits::PARTIAL_FRAME_INTERVAL_MS).
     PartialFrame { from: NodeId, lane: Lane, bytes: usize },

@@ -18,7 +18,7 @@ use crate::member_feed::MemberFeed;
 use crate::pending_reads::PendingReads;
 use crate::queries::{self, Queries, Question, ReceivedQuery, TooManyQueries};
 use crate::relays::{self, RelayList};
-use crate::wire::{self, DHT_SLOT, Frame, QUERY_SLOT, RELAY_SLOT};
+use crate::wire::{self, DHT_SLOT, Frame, QUERY_SLOT, RELAY_SLOT, VerifiedFrame};
 use chinwag_base::limits::BAD_FRAMES_MAX;
 use chinwag_base::relay::RelayAddress;
 use chinwag_base::{
@@ -218,10 +218,11 @@ impl Core for Node {
                 self.relays.add_invited(now, address);
                 self.update_relays(now);
             }
-            Input::Frame { from, lane, bytes } => {
-                self.on_frame(now, from, lane, wire::decode(lane, &bytes).map_err(FrameError::from))
-            }
-            Input::DecodedFrame { from, lane, frame } => self.on_frame(now, from, lane, Ok(*frame)),
+            Input::Frame { from, lane, bytes } => match self.decode_and_verify(lane, &bytes) {
+                Ok(frame) => self.on_frame(now, from, frame),
+                Err(why) => self.refuse_frame(from, lane, why),
+            },
+            Input::DecodedFrame { from, frame } => self.on_frame(now, from, *frame),
             Input::PartialFrame { from, lane, bytes } => self.on_partial_frame(now, from, lane, bytes),
             Input::Connected { peer, grant } => self.on_connected(now, peer, grant),
             Input::ConnectionReplaced { peer } => {
@@ -666,19 +667,12 @@ impl Node {
         }
     }
 
-    fn on_frame(&mut self, now: Moment, from: NodeId, lane: Lane, frame: Result<Frame, FrameError>) {
-        let frame = match frame {
-            Ok(frame) => frame,
-            Err(why) => return self.refuse_frame(from, lane, why),
-        };
-        if !frame.is_allowed_on(lane) {
-            return self.refuse_frame(from, lane, FrameError::Lane);
-        }
-        if !frame.verify(&self.verifier, self.overlay) {
-            return self.refuse_frame(from, lane, FrameError::Signature);
-        }
+    fn decode_and_verify(&self, lane: Lane, bytes: &[u8]) -> Result<VerifiedFrame, FrameError> {
+        wire::decode(lane, bytes)?.into_verified(lane, &self.verifier, self.overlay)
+    }
 
-        match frame {
+    fn on_frame(&mut self, now: Moment, from: NodeId, frame: VerifiedFrame) {
+        match frame.into_frame() {
             Frame::Membership(message) => self.on_membership_message(now, from, message),
             // Gossip and the DHT accept any author's writes from a peer, so this check alone keeps out a
             // removed member. Its frames may still arrive after its connection has closed.

@@ -10,10 +10,12 @@
 //! For example, a pushed write begins with the bytes `[version, 1, 0]`, because `Gossip` is variant 1 of
 //! [`Frame`], and `Push` is variant 0 of gossip's messages. [`crate::lanes`] explains lanes and slots.
 
+use crate::FrameError;
 use chinwag_base::codec::{self, DecodeError};
 use chinwag_base::{Blob, Lane, OverlayId, PROTOCOL_VERSION};
-use chinwag_crdt::Verifier;
+use chinwag_crdt::{Bundle, Verifier};
 use serde::{Deserialize, Serialize};
+use std::sync::Arc;
 
 /// A frame between two nodes.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -24,6 +26,20 @@ pub enum Frame {
     Dht(chinwag_dht::Message),
     /// A query for a member's log or for its value of a key, or the answer.
     Query(crate::queries::Message),
+}
+
+/// A frame that has passed [`Frame::into_verified`].
+#[derive(Debug, Clone, PartialEq)]
+pub struct VerifiedFrame(Frame);
+
+impl VerifiedFrame {
+    pub fn frame(&self) -> &Frame {
+        &self.0
+    }
+
+    pub(crate) fn into_frame(self) -> Frame {
+        self.0
+    }
 }
 
 /// The reason why a frame can't be decoded.
@@ -107,6 +123,30 @@ impl Frame {
         let Frame::Dht(message) = self else { return None };
         let chinwag_dht::Content::Blob(blob) = &message.record()?.content else { return None };
         Some(blob)
+    }
+
+    /// The signed writes in this frame.
+    pub fn bundles(&self) -> &[Arc<Bundle>] {
+        if let Frame::Gossip(message) = self { message.bundles() } else { &[] }
+    }
+
+    /// Checks a frame that has arrived on `lane`. This is costly, and any thread may do it.
+    ///
+    /// # Errors
+    /// If the frame isn't allowed on that lane, or has an invalid signature.
+    pub fn into_verified(
+        self,
+        lane: Lane,
+        verifier: &Verifier,
+        overlay: OverlayId,
+    ) -> Result<VerifiedFrame, FrameError> {
+        if !self.is_allowed_on(lane) {
+            return Err(FrameError::Lane);
+        }
+        if !self.verify(verifier, overlay) {
+            return Err(FrameError::Signature);
+        }
+        Ok(VerifiedFrame(self))
     }
 
     /// Whether the authors of all entries and records in the frame have signed them for this overlay.

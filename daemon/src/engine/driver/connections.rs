@@ -110,8 +110,8 @@ impl Connections {
     ) -> Vec<Input> {
         match event {
             NetEvent::Frame { peer, lane, bytes } => return vec![Input::Frame { from: peer, lane, bytes }],
-            NetEvent::DecodedFrame { peer, lane, frame, .. } => {
-                return vec![Input::DecodedFrame { from: peer, lane, frame }];
+            NetEvent::DecodedFrame { peer, frame, .. } => {
+                return vec![Input::DecodedFrame { from: peer, frame }];
             }
             NetEvent::PartialFrame { peer, lane, bytes } => {
                 return vec![Input::PartialFrame { from: peer, lane, bytes }];

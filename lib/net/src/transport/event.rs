@@ -162,11 +162,11 @@ pub enum NetEvent {
         /// The frame, at most [`Lane::frame_bytes_max`] long and never empty.
         bytes: Vec<u8>,
     },
-    /// A large frame with a blob arrived. Another thread has decoded it, and so hashed the blob.
+    /// A large frame with a blob or with writes arrived. Another thread has decoded and verified it.
     DecodedFrame {
         peer: NodeId,
         lane: Lane,
-        frame: Box<chinwag_node::wire::Frame>,
+        frame: Box<chinwag_node::wire::VerifiedFrame>,
         /// The length of the encoded frame in bytes.
         len: usize,
     },

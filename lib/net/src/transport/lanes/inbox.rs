@@ -9,7 +9,7 @@ use crate::transport::NetEvent;
 use chinwag_base::limits::{INBOX_BYTES_MAX, INBOX_FRAMES_MAX, INBOX_PEER_BYTES_MAX};
 use chinwag_base::{Lane, Moment, NodeId, OverlayId};
 use chinwag_crdt::{Bundle, Verifier};
-use chinwag_node::wire::{self, Frame};
+use chinwag_node::wire::{self, VerifiedFrame};
 use chinwag_os::lock;
 use chinwag_os::task::spawn_blocking;
 use futures::FutureExt;
@@ -48,7 +48,7 @@ pub(in crate::transport) type EventSender = tokio::sync::mpsc::Sender<QueuedEven
 /// The frames of one peer.
 struct Queue {
     peer: Arc<Peer>,
-    /// The frames of each lane, with their encoded length.
+    /// The frames of each lane, with the bytes that they take.
     lanes: [VecDeque<(NetEvent, usize)>; 3],
     /// The total size of the peer's queued frames, not counting probes.
     bytes: usize,
@@ -143,7 +143,10 @@ impl FrameSender {
 
     /// Queues a frame. [`Self::poll_ready`] must have returned `Ready` before.
     pub(in crate::transport) fn put(&self, event: NetEvent) {
-        let Some((peer, lane, len)) = event.frame_header() else { return };
+        let Some((peer, lane, mut len)) = event.frame_header() else { return };
+        if let NetEvent::DecodedFrame { frame, .. } = &event {
+            len += frame.frame().bundles().iter().map(|bundle| bundle.memory_bytes()).sum::<usize>();
+        }
         let queues = &mut *lock(&self.0.queues);
         let Some(queue) = queues.peers.get_mut(&peer) else { return };
         if lane != Lane::Probe {
@@ -161,37 +164,28 @@ impl FrameSender {
 impl Shared {
     /// Does the costly checks of a received frame in advance, off the node's thread.
     ///
-    /// The node finds the results for signatures in the verifier's cache. Decoding a blob hashes it, so a
-    /// frame with a blob is returned. Other frames stay encoded, because they may take many times their size
-    /// when decoded.
-    fn verify_ahead(&self, lane: Lane, bytes: &[u8]) -> Option<Frame> {
+    /// A frame may take many times its size when decoded. So it is returned only if it has a blob or writes,
+    /// whose memory is known and bounded. The node decodes any other frame again, and finds the results for
+    /// its signatures in the verifier's cache.
+    fn verify_ahead(&self, lane: Lane, bytes: &[u8]) -> Option<VerifiedFrame> {
         let frame = wire::decode(lane, bytes).ok()?;
-        match &frame {
-            Frame::Gossip(message) => self.verify_side_by_side(message.bundles()),
-            _ => _ = frame.verify(&self.verifier, self.overlay),
+        if frame.bundles().len() >= SHARED_SIGNATURES_MIN {
+            self.verify_side_by_side(frame.bundles());
         }
-        frame.blob().is_some().then_some(frame)
+        let is_kept = frame.blob().is_some() || !frame.bundles().is_empty();
+        frame.into_verified(lane, &self.verifier, self.overlay).ok().filter(|_| is_kept)
     }
 
     /// A catch-up has one chunk on its way at a time, and much of its time goes into signatures. So an idle
-    /// thread checks the second half of the bundles.
+    /// thread checks the second half of the bundles. The results are in the verifier's cache afterwards.
     fn verify_side_by_side(&self, bundles: &[Arc<Bundle>]) {
+        let Ok(_slot) = self.verifying.try_acquire() else { return };
+        let (first_half, second_half) = bundles.split_at(bundles.len() / 2);
         std::thread::scope(|scope| {
-            let mut own_share = bundles;
-            if bundles.len() >= SHARED_SIGNATURES_MIN
-                && let Ok(slot) = self.verifying.try_acquire()
-            {
-                let (first_half, second_half) = bundles.split_at(bundles.len() / 2);
-                let verify = move || {
-                    let _slot = slot;
-                    self.verifier.verify_all(second_half, self.overlay)
-                };
-                // If no thread can be started, this one checks all signatures.
-                if std::thread::Builder::new().spawn_scoped(scope, verify).is_ok() {
-                    own_share = first_half;
-                }
+            let verify = || self.verifier.verify_all(second_half, self.overlay);
+            if std::thread::Builder::new().spawn_scoped(scope, verify).is_ok() {
+                self.verifier.verify_all(first_half, self.overlay);
             }
-            self.verifier.verify_all(own_share, self.overlay);
         });
     }
 }
@@ -451,7 +445,48 @@ mod tests {
         };
         assert!(matches!(prepare(5).0.now_or_never(), Some(Some(NetEvent::Frame { .. }))));
         let (event, put) = prepare(SMALL_FRAME_BYTES);
-        assert!(matches!(event.await, Some(NetEvent::DecodedFrame { frame, .. }) if *frame == put));
+        assert!(matches!(event.await, Some(NetEvent::DecodedFrame { frame, .. }) if *frame.frame() == put));
+    }
+
+    /// Encodes gossip's message `Latest` with 100 deletes, each of this many values.
+    fn signed_writes(removed: u64, overlay: OverlayId) -> Vec<u8> {
+        use chinwag_base::{Generation, Keypair, PROTOCOL_VERSION, ReplicaId, codec};
+        use chinwag_crdt::{Dot, Effect, Entry, Hlc, Signer};
+
+        #[derive(serde::Serialize)]
+        struct Latest(#[serde(with = "chinwag_crdt::packed::bundles")] Vec<Arc<Bundle>>);
+
+        let keypair = Keypair::from_secret([1; 32]);
+        let writer = ReplicaId { node: keypair.id(), generation: Generation::new(1) };
+        let delete = |n| Entry {
+            dot: Dot::new(writer, removed + n),
+            hlc: Hlc::ZERO,
+            key: "k".parse().unwrap(),
+            effect: Effect::Delete,
+            removed: (1..=removed).map(|counter| Dot::new(writer, counter)).collect(),
+        };
+        let bundles =
+            Signer::new(keypair, overlay).sign(&Vec::from_iter((1..=100).map(delete).map(Arc::new)));
+        codec::encode(&([PROTOCOL_VERSION as u8, 1, 8], Latest(bundles)))
+    }
+
+    #[tokio::test]
+    async fn writes_stay_decoded_only_if_they_are_signed_and_then_count_with_their_memory() {
+        let (frames, inbox, [peer], _events) = inbox_with_peers();
+        let prepare = |overlay| {
+            let bytes = signed_writes(100, overlay);
+            let frame = wire::decode(Lane::Bulk, &bytes).unwrap();
+            let lane = Lane::ALL.into_iter().find(|lane| frame.is_allowed_on(*lane)).unwrap();
+            frames.prepare(peer.id(), lane, bytes)
+        };
+        let overlay = inbox.frames.overlay;
+        let other_overlay = OverlayId::of_root(&NodeId::from_bytes([9; 32]));
+        assert!(matches!(prepare(other_overlay).await, Some(NetEvent::Frame { .. })));
+
+        let decoded = prepare(overlay).await.unwrap();
+        assert!(matches!(decoded, NetEvent::DecodedFrame { len, .. } if len < 20_000));
+        frames.put(decoded);
+        assert!(lock(&inbox.frames.queues).bytes > 100_000);
     }
 
     #[test]
