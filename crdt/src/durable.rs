@@ -29,6 +29,18 @@ pub enum Row {
     ContextPiece(TransferContext),
 }
 
+impl Row {
+    /// A cheap estimate of the row's encoded size in bytes.
+    pub fn weight(&self) -> usize {
+        match self {
+            Row::Bundle(bundle) => bundle.weight(),
+            Row::Slice(slice) => slice.weight(),
+            Row::TransferBegun(context) | Row::ContextPiece(context) => context.weight(),
+            Row::TransferCompleted | Row::TransferAborted | Row::Lost => 0,
+        }
+    }
+}
+
 /// The state as of a log position, or its changes since the last checkpoint. A replica produces the cells as
 /// a list, and takes them back as a [`CellStoreBuilder`](crate::CellStoreBuilder).
 #[derive(Debug, Clone, PartialEq, Eq, Default)]

@@ -93,9 +93,9 @@ pub const TRANSFER_CLOCK_BYTES_MAX: usize = 2 * 64 * GENERATIONS_MAX;
 pub const ROW_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// Size of the store's journal: some thousand small writes, which move into the database within milliseconds.
 pub const JOURNAL_BYTES_MAX: usize = 1024 * 1024;
-/// Size of one commit in the journal. A larger one goes to the database directly: writing it twice would cost
-/// more than the second fsync.
-pub const JOURNAL_BLOCK_BYTES_MAX: usize = 128 * 1024;
+/// Estimated size of one commit in the journal, which a full batch of deletes with short keys stays below. A
+/// larger one goes to the database directly: writing it twice would cost more than the second fsync.
+pub const JOURNAL_BLOCK_BYTES_MAX: usize = 192 * 1024;
 /// Pending removals: dots that were removed before their writes arrived. An entry that would exceed the limit
 /// waits for those writes; a single entry always fits.
 pub const PENDING_REMOVALS_MAX: usize = 65_536;

@@ -38,9 +38,12 @@ pub(crate) fn row_at<T: Checksummed>(bytes: &[u8]) -> Option<(T, usize)> {
 
 /// Encodes a value with its checksum.
 pub(crate) fn to_row(value: &impl Serialize) -> Vec<u8> {
-    let body = codec::encode(value);
-    let mut row = Vec::with_capacity(4 + body.len());
-    row.extend_from_slice(&crc32fast::hash(&body).to_le_bytes());
-    row.extend_from_slice(&body);
+    /// Most rows fit without reallocation.
+    const CAPACITY_BYTES: usize = 256;
+    let mut row = Vec::with_capacity(CAPACITY_BYTES);
+    row.extend_from_slice(&[0; 4]);
+    codec::encode_into(value, &mut row);
+    let (sum, body) = row.split_at_mut(4);
+    sum.copy_from_slice(&crc32fast::hash(body).to_le_bytes());
     row
 }

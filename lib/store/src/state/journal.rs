@@ -156,7 +156,9 @@ impl Journal {
         let existing = &self.content.rows;
         let follows = existing.last().is_none_or(|(last, _)| last + 1 == first);
         let Ok(earlier) = existing.len().try_into() else { return Ok(false) };
-        if !follows || !self.is_in_place() {
+        // An estimate suffices, and saves encoding a large batch in vain.
+        let is_large = rows.iter().map(Row::weight).sum::<usize>() > JOURNAL_BLOCK_BYTES_MAX;
+        if !follows || (is_large && !self.may_grow) || !self.is_in_place() {
             return Ok(false);
         }
         let block = Batch { id: self.content.id, earlier, first, rows: rows.into() }.to_block();
@@ -200,7 +202,7 @@ impl Journal {
 
     /// Whether the journal takes a block of this size.
     fn make_room(&mut self, block_bytes: usize) -> Result<bool, redb::Error> {
-        if block_bytes > if self.may_grow { ROW_BYTES_MAX } else { JOURNAL_BLOCK_BYTES_MAX } {
+        if block_bytes > ROW_BYTES_MAX {
             return Ok(false);
         }
         let needed = self.content.end + block_bytes;
