@@ -261,6 +261,11 @@ impl Value {
         &self.0
     }
 
+    /// The bytes, without copying them.
+    pub fn to_shared(&self) -> Arc<[u8]> {
+        self.0.clone()
+    }
+
     /// The text, if the value is text.
     pub fn as_text(&self) -> Option<&str> {
         std::str::from_utf8(&self.0).ok()

@@ -44,7 +44,7 @@ impl WatchFeed {
         {
             // A change without a writer is not this write's own effect.
             let written = changes.iter().filter(|seen| !seen.origin.is_empty());
-            written.for_each(|seen| self.latest.push(dot, seen, &change.what, *age_ms));
+            written.for_each(|seen| self.latest.push(dot, seen, change));
         }
         changes
     }

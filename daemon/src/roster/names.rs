@@ -82,7 +82,7 @@ impl Names {
         if bearers.is_some_and(|ids| ids.iter().any(|other| other != id)) {
             return format!("{name}~{}", id_suffix(id));
         }
-        name.to_string()
+        name.as_str().to_owned()
     }
 }
 

@@ -67,9 +67,7 @@ fn convert(
     });
 
     let write = change.dot.filter(|_| !change.is_expiry);
-    let origin = write.map(|dot| names.label(&dot.replica.node)).unwrap_or_default();
-    let transferred_from =
-        if let Path::Transferred { from } = path { Some(names.label(&from)) } else { None };
+    let transferred_from = if let Path::Transferred { from } = path { Some(from) } else { None };
 
     // Almost every key has only the kind of its write, and then needs no lookup.
     let is_other_kind = |kind: &Kind| ops.iter().any(|op| op.kind() != Some(cell_kind(*kind)));
@@ -88,8 +86,8 @@ fn convert(
             .filter(|kind| ![what.kind(), deleted].contains(&Some(*kind)))
             .collect(),
         what,
-        origin: origin.clone(),
-        transferred_from: transferred_from.clone(),
+        origin: write.map(|dot| names.label(&dot.replica.node)).unwrap_or_default(),
+        transferred_from: transferred_from.map(|from| names.label(&from)),
         age_ms,
         // Only the first of several changes lists the previous values.
         was: std::mem::take(&mut was),

@@ -5,7 +5,7 @@ mod stages;
 use crate::roster::Names;
 use chinwag_api::{AppliedOp, Change, LatestWrite, Writes};
 use chinwag_base::limits::{LATEST_VALUE_BYTES_MAX, LATEST_WRITES_MAX};
-use chinwag_base::{NodeId, WallTime};
+use chinwag_base::{Key, NodeId, WallTime};
 use chinwag_crdt::{ChangeKind, Dot};
 use chinwag_gossip::Gossip;
 use stages::{Spread, Stages};
@@ -25,25 +25,37 @@ pub(crate) struct LatestWrites {
     lacking: Option<NodeId>,
 }
 
+/// A bulk job replaces all of these many times before a client lists them, so building one allocates nothing.
 #[derive(Debug)]
 struct TrackedWrite {
     dot: Dot,
-    /// The write as the API returns it. Its fields `on`, `of`, `lacked_by` and `stages` are filled in by
-    /// `LatestWrites::list`.
-    shown: LatestWrite,
+    key: Key,
+    what: AppliedOp,
+    /// Whether the value in `what` is truncated.
+    is_cut: bool,
+    is_transferred: bool,
+    /// When this node applied the write.
+    at_unix_ms: u64,
     /// The time from the write until this node applied it.
     age_ms: u64,
-    /// The number of members, including this node, when all had acknowledged the change.
-    members: Option<u64>,
+    completion: Option<Completion>,
     stages: Stages,
 }
 
+/// The moment at which all members had acknowledged a write.
+#[derive(Debug, Clone, Copy)]
+struct Completion {
+    /// The number of members then, including this node.
+    members: u64,
+    /// The time since the write.
+    after_ms: u64,
+}
+
 impl LatestWrites {
-    /// Adds a change that this node applied `age_ms` after it was written.
-    /// `written` is the effect of the write itself.
-    pub(crate) fn push(&mut self, dot: Dot, change: &Change, written: &ChangeKind, age_ms: u64) {
+    /// Adds the write `dot`, of which a watch has shown `seen`. `written` is the effect of the write itself.
+    pub(crate) fn push(&mut self, dot: Dot, seen: &Change, written: &chinwag_crdt::Change) {
         // A watch gets the winner among concurrent values, which may be another member's.
-        let (what, cut) = truncate_value(match (&change.what, written) {
+        let (what, is_cut) = truncate_value(match (&seen.what, &written.what) {
             (AppliedOp::Merge { .. }, ChangeKind::Set { value, concurrent: false, .. }) => {
                 AppliedOp::Set { value: value.into() }
             }
@@ -54,21 +66,17 @@ impl LatestWrites {
             (what, _) => what.clone(),
         });
 
-        let shown = LatestWrite {
-            at_unix_ms: change.at_unix_ms,
-            key: change.key.clone(),
-            field: change.field.clone(),
+        self.changes.push_back(TrackedWrite {
+            dot,
+            key: written.key.clone(),
             what,
-            cut,
-            origin: change.origin.clone(),
-            transferred: change.transferred_from.is_some(),
-            on: 0,
-            of: 0,
-            after_ms: None,
-            lacked_by: Vec::new(),
-            stages: Vec::new(),
-        };
-        self.changes.push_back(TrackedWrite { dot, shown, age_ms, members: None, stages: Stages::default() });
+            is_cut,
+            is_transferred: seen.transferred_from.is_some(),
+            at_unix_ms: seen.at_unix_ms,
+            age_ms: seen.age_ms,
+            completion: None,
+            stages: Stages::default(),
+        });
 
         if self.changes.len() > LATEST_WRITES_MAX {
             self.changes.pop_front();
@@ -89,9 +97,10 @@ impl LatestWrites {
             if self.lacking.is_some() {
                 return;
             }
-            change.members = Some(1 + gossip.holders(change.dot, FIRST_ID).count() as u64);
-            let here_for_ms = now().unix_ms().saturating_sub(change.shown.at_unix_ms);
-            change.shown.after_ms = Some(change.age_ms.saturating_add(here_for_ms));
+            let members = 1 + gossip.holders(change.dot, FIRST_ID).count() as u64;
+            let here_for_ms = now().unix_ms().saturating_sub(change.at_unix_ms);
+            change.completion =
+                Some(Completion { members, after_ms: change.age_ms.saturating_add(here_for_ms) });
             self.complete += 1;
         }
     }
@@ -100,7 +109,7 @@ impl LatestWrites {
     pub(crate) fn sample(&mut self, now: WallTime, gossip: &Gossip) {
         for change in self.changes.iter_mut().filter(|change| !change.stages.is_complete()) {
             let spread = Spread::new(gossip.holders(change.dot, FIRST_ID));
-            change.stages.record(change.shown.at_unix_ms, now.unix_ms(), spread);
+            change.stages.record(change.at_unix_ms, now.unix_ms(), spread);
         }
     }
 
@@ -109,21 +118,28 @@ impl LatestWrites {
         let shown = self.changes.iter().rev().take(limit).map(|change| {
             let (with, without): (Vec<_>, Vec<_>) =
                 gossip.holders(change.dot, FIRST_ID).partition(|(_, has)| *has);
+            // A member may have joined, or lost its disk, since all members had the write.
+            let completion = change.completion.filter(|_| without.is_empty());
             // `after_ms` is about the members of that time,
             // so later removals and joins don't change the count.
-            let on = change.members.filter(|_| without.is_empty()).unwrap_or(1 + with.len() as u64);
+            let on = completion.map_or(1 + with.len() as u64, |completion| completion.members);
             LatestWrite {
+                at_unix_ms: change.at_unix_ms,
+                key: change.key.root_str().to_owned(),
+                field: change.key.fields().map(str::to_owned).collect(),
+                what: change.what.clone(),
+                cut: change.is_cut,
+                origin: names.label(&change.dot.replica.node),
+                transferred: change.is_transferred,
                 on,
                 of: on + without.len() as u64,
-                // A member may have joined, or lost its disk, since all members had the write.
-                after_ms: change.shown.after_ms.filter(|_| without.is_empty()),
+                after_ms: completion.map(|completion| completion.after_ms),
                 lacked_by: without
                     .iter()
                     .take(LACKING_MEMBERS_LISTED_MAX)
                     .map(|(id, _)| names.label(id))
                     .collect(),
                 stages: change.stages.list(&Spread::new(gossip.holders(change.dot, FIRST_ID)), names),
-                ..change.shown.clone()
             }
         });
         Writes { writes: shown.collect() }
@@ -143,7 +159,7 @@ fn truncate_value(mut what: AppliedOp) -> (AppliedOp, bool) {
     if is_cut {
         *value = match value.as_text() {
             Some(text) => text[..text.floor_char_boundary(LATEST_VALUE_BYTES_MAX)].into(),
-            None => value.as_bytes()[..LATEST_VALUE_BYTES_MAX].to_vec().into(),
+            None => value.as_bytes()[..LATEST_VALUE_BYTES_MAX].into(),
         };
     }
     (what, is_cut)

@@ -6,14 +6,15 @@ use chinwag_base::Value;
 use chinwag_base::key::{KeyError, has_unprintable, printable};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::fmt;
+use std::sync::Arc;
 
 /// The bytes of a value or of a set's element. In a JSON list they are a string, or `{"base64": "…"}` if not
 /// UTF-8; as a struct field with `#[serde(flatten, with = "bytes::field")]`,
 /// they are `value` or `value_base64`.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize, derive_more::From)]
-#[from(Vec<u8>, &[u8], String, &str)]
+#[from(Vec<u8>, &[u8])]
 #[serde(from = "TextOrBase64", into = "TextOrBase64")]
-pub struct Bytes(Vec<u8>);
+pub struct Bytes(Arc<[u8]>);
 
 impl Bytes {
     /// Returns the raw bytes.
@@ -31,7 +32,7 @@ impl Bytes {
     }
 
     pub(crate) fn from_base64(text: &str) -> Result<Self, String> {
-        STANDARD.decode(text).map(Bytes).map_err(|e| e.to_string())
+        STANDARD.decode(text).map(Bytes::from).map_err(|e| e.to_string())
     }
 
     /// Converts the bytes to a [`Value`].
@@ -39,7 +40,7 @@ impl Bytes {
     /// # Errors
     /// [`KeyError::ValueTooLong`] above the limit of a value.
     pub fn to_value(&self) -> Result<Value, KeyError> {
-        Value::new(self.0.as_slice())
+        Value::new(self.0.clone())
     }
 }
 
@@ -66,9 +67,22 @@ impl fmt::Debug for Bytes {
     }
 }
 
+/// Shares the value's memory.
 impl From<&Value> for Bytes {
     fn from(value: &Value) -> Self {
-        Bytes(value.as_bytes().to_vec())
+        Bytes(value.to_shared())
+    }
+}
+
+impl From<&str> for Bytes {
+    fn from(text: &str) -> Self {
+        text.as_bytes().into()
+    }
+}
+
+impl From<String> for Bytes {
+    fn from(text: String) -> Self {
+        text.as_str().into()
     }
 }
 
@@ -99,15 +113,15 @@ enum TextOrBase64 {
 impl From<TextOrBase64> for Bytes {
     fn from(item: TextOrBase64) -> Self {
         match item {
-            TextOrBase64::Text(text) => Bytes(text.into_bytes()),
-            TextOrBase64::Binary { base64 } => Bytes(base64.0),
+            TextOrBase64::Text(text) => text.into(),
+            TextOrBase64::Binary { base64 } => base64.0.into(),
         }
     }
 }
 
 impl From<Bytes> for TextOrBase64 {
     fn from(bytes: Bytes) -> Self {
-        match String::from_utf8(bytes.0) {
+        match String::from_utf8(bytes.0.to_vec()) {
             Ok(text) => TextOrBase64::Text(text),
             Err(error) => TextOrBase64::Binary { base64: Base64(error.into_bytes()) },
         }
@@ -134,7 +148,7 @@ pub mod field {
     /// Only those of the serializer.
     pub fn serialize<S: Serializer>(bytes: &Bytes, s: S) -> Result<S::Ok, S::Error> {
         let text = bytes.as_text().map(Cow::Borrowed);
-        let value_base64 = text.is_none().then(|| Base64(bytes.0.clone()));
+        let value_base64 = text.is_none().then(|| Base64(bytes.0.to_vec()));
         Fields { value: text, value_base64 }.serialize(s)
     }
 
@@ -144,8 +158,8 @@ pub mod field {
     /// If neither or both are present, or the base64 is invalid.
     pub fn deserialize<'de, D: Deserializer<'de>>(d: D) -> Result<Bytes, D::Error> {
         match Fields::deserialize(d)? {
-            Fields { value: Some(text), value_base64: None } => Ok(text.into_owned().into()),
-            Fields { value: None, value_base64: Some(bytes) } => Ok(Bytes(bytes.0)),
+            Fields { value: Some(text), value_base64: None } => Ok(text.as_ref().into()),
+            Fields { value: None, value_base64: Some(bytes) } => Ok(bytes.0.into()),
             Fields { value: None, value_base64: None } => Err(D::Error::missing_field("value")),
             _ => Err(D::Error::custom("`value` and `value_base64` exclude each other")),
         }
