@@ -7,12 +7,15 @@ use crate::exit::Abort;
 use crate::render::text::UNKNOWN;
 use crate::render::time::day_and_time;
 use crate::render::value::{fit_row, summary};
+use chinwag_api::client::UnparsedPage;
 use chinwag_api::columns;
+use chinwag_api::schema::Schema;
 use chinwag_api::{
     Cell, Cells, CellsQuery, Client, Content, Exit, Failure, KeyRow, Keys, KeysQuery, Sibling,
 };
 use chinwag_base::key::printable;
 use chinwag_os::task::spawn_blocking;
+use serde::de::DeserializeOwned;
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -72,20 +75,19 @@ impl KeysArgs {
             let query =
                 CellsQuery { pattern, conflicts, siblings: true, token, timeout_ms, ..CellsQuery::default() };
             let fetch = async |cursor, limit| {
-                let page = client.cells(&CellsQuery { cursor, limit, ..query.clone() }).await?;
-                Ok((page.cells, page.next))
+                client.unparsed_cells(&CellsQuery { cursor, limit, ..query.clone() }).await
             };
             let row_width = context.out.row_width();
-            let (cells, next) = self.list(context, fetch, move |cells| long_lines(cells, row_width)).await?;
+            let lines = move |cells: &[Cell]| long_lines(cells, row_width);
+            let (cells, next) = self.list(context, fetch, |page| page.cells, lines).await?;
             context.out.json(&Cells { cells, next })?;
         } else {
             let query = KeysQuery { pattern, conflicts, token, timeout_ms, ..KeysQuery::default() };
             let fetch = async |cursor, limit| {
-                let page = client.keys(&KeysQuery { cursor, limit, ..query.clone() }).await?;
-                Ok((page.keys, page.next))
+                client.unparsed_keys(&KeysQuery { cursor, limit, ..query.clone() }).await
             };
             let lines = |rows: &[KeyRow]| rows.iter().map(|row| printable(&row.key).into_owned()).collect();
-            let (keys, next) = self.list(context, fetch, lines).await?;
+            let (keys, next) = self.list(context, fetch, |page| page.keys, lines).await?;
             context.out.json(&Keys { keys, next })?;
         }
 
@@ -93,40 +95,43 @@ impl KeysArgs {
     }
 
     /// Prints page after page up to `--limit`. With `--json` it returns the rows and the last cursor instead.
-    async fn list<T: Send + 'static>(
+    async fn list<Page: Schema + DeserializeOwned + 'static, Row: Send + 'static>(
         &self,
         context: &mut Context,
-        fetch: impl AsyncFn(Option<String>, Option<u32>) -> Result<(Vec<T>, Option<String>), Failure>,
-        lines: impl Fn(&[T]) -> Vec<String> + Copy + Send + 'static,
-    ) -> Result<(Vec<T>, Option<String>), Abort> {
+        fetch: impl AsyncFn(Option<String>, Option<u32>) -> Result<UnparsedPage<Page>, Failure>,
+        into_rows: fn(Page) -> Vec<Row>,
+        lines: impl Fn(&[Row]) -> Vec<String> + Copy + Send + 'static,
+    ) -> Result<(Vec<Row>, Option<String>), Abort> {
         let mut all = Vec::new();
         let mut left = self.limit;
         let mut page = fetch(None, left).await?;
         loop {
-            let (mut rows, next) = page;
-            if let Some(left) = &mut left {
-                rows.truncate(*left as usize);
-                *left -= rows.len() as u32;
-            }
+            let outline = page.outline()?;
+            let count = outline.rows().min(left.map_or(usize::MAX, |left| left as usize));
+            left = left.map(|left| left - count as u32);
 
-            let is_last = next.is_none() || left == Some(0) || rows.is_empty();
-            if context.out.is_json() {
-                all.append(&mut rows);
-            }
-            let print = async {
-                if rows.is_empty() {
-                    return Ok(());
-                }
-                let text = spawn_blocking(move || lines(&rows).join("\n")).await.map_err(io::Error::from)?;
-                context.out.line(&text)
+            let is_json = context.out.is_json();
+            let format = move || {
+                let mut rows = into_rows(page.parse()?);
+                rows.truncate(count);
+                let text = (!is_json && count > 0).then(|| lines(&std::mem::take(&mut rows)).join("\n"));
+                Ok::<_, Failure>((rows, text))
             };
-            if is_last {
+            let print = async {
+                let (mut rows, text) = spawn_blocking(format).await.map_err(io::Error::from)??;
+                all.append(&mut rows);
+                if let Some(text) = text {
+                    context.out.line(&text)?;
+                }
+                Ok::<_, Abort>(())
+            };
+            if outline.next.is_none() || left == Some(0) || count == 0 {
                 print.await?;
-                return Ok((all, next));
+                return Ok((all, outline.next));
             }
 
-            // The daemon reads the next page while another thread formats this one.
-            let (printed, fetched) = tokio::join!(print, fetch(next, left));
+            // The daemon reads the next page while another thread parses and formats this one.
+            let (printed, fetched) = tokio::join!(print, fetch(outline.next, left));
             printed?;
             page = fetched?;
         }

@@ -5,6 +5,7 @@
 
 mod dht;
 mod file;
+mod page;
 mod relay;
 mod request;
 mod service;
@@ -13,6 +14,7 @@ mod store;
 mod stream;
 
 pub use file::FileStream;
+pub use page::{PageOutline, UnparsedPage};
 pub use stream::{EventItem, Events, Stream, Watch};
 
 use crate::cell::{Cell, CellQuery, Cells, CellsQuery, Keys, KeysQuery};
@@ -175,8 +177,7 @@ impl Client {
     /// # Errors
     /// `timeout` if `token` does not become visible in time, or a transport error.
     pub async fn cells(&self, query: &CellsQuery) -> Result<Cells, Failure> {
-        let path = paths::cells(query);
-        self.get_cells(&path, self.timeout_for(query.token.as_ref().and(query.timeout_ms))).await
+        self.unparsed_cells(query).await?.parse()
     }
 
     /// Lists one page of keys.
@@ -184,8 +185,7 @@ impl Client {
     /// # Errors
     /// `timeout` if `token` does not become visible in time, or a transport error.
     pub async fn keys(&self, query: &KeysQuery) -> Result<Keys, Failure> {
-        let path = paths::KEYS.to_owned() + &paths::query(query);
-        self.get(&path, self.timeout_for(query.token.as_ref().and(query.timeout_ms))).await
+        self.unparsed_keys(query).await?.parse()
     }
 
     /// Applies a write. If too few members confirm in time, the write is still durable locally, and the reply

@@ -229,7 +229,7 @@ pub(super) fn parse<T: Schema + DeserializeOwned>(body: &[u8]) -> Result<T, Fail
     from_json(body).map_err(unexpected_reply)
 }
 
-fn unexpected_reply(why: String) -> Failure {
+pub(super) fn unexpected_reply(why: String) -> Failure {
     Failure::new(Kind::Incompatible, "the reply has an unexpected type")
         .because(why)
         .hint("chinwag restart    if the daemon is older than this program")
