@@ -17,7 +17,7 @@ use crate::delta::CellDelta;
 use crate::lease::Shown;
 use crate::read::{KeyContent, Sibling};
 use crate::types::counter::{Counter, Share};
-use crate::types::register::Register;
+use crate::types::register::{Register, StoredValue};
 use crate::types::set::Set;
 use crate::{ChangeKind, Dot, Dots, Effect, Entry, Kind, Lease, Part, PartId};
 use chinwag_base::{Digest, Key, Value};
@@ -64,10 +64,10 @@ impl Cell {
         self.register.has_different_values() || has_several_kinds
     }
 
-    /// The dot of the value if the cell is a register with one value and without a lease.
-    pub(crate) fn sole_register_dot(&self) -> Option<Dot> {
+    /// The value if the cell is a register with one value and without a lease.
+    pub(crate) fn sole_value(&self) -> Option<&StoredValue> {
         match &self.register {
-            Register::One(stored) if self.rest.is_none() => Some(stored.dot()),
+            Register::One(stored) if self.rest.is_none() => Some(stored),
             _ => None,
         }
     }

@@ -6,7 +6,7 @@
 
 use super::Replica;
 use crate::lease::Shown;
-use crate::{Cell, Dot, KeyContent, Kind, Sibling};
+use crate::{Cell, Dot, Hlc, KeyContent, Kind, Sibling};
 use chinwag_base::{Digest, Key, Value};
 use std::ops::Bound;
 
@@ -37,6 +37,13 @@ impl Replica {
     pub fn writes_in<'a>(&'a self, key: &'a Key) -> impl Iterator<Item = Dot> + 'a {
         let cells = std::iter::once((key, self.cells.cell(key))).chain(self.cells.beneath(key));
         cells.flat_map(|(_, cell)| cell.parts()).map(|part| part.newest())
+    }
+
+    /// The dot and the time of a key's write, if the key has only that one value, without a lease or fields.
+    /// Unlike [`Replica::get`], this doesn't touch the value's memory.
+    pub fn sole_write(&self, key: &Key) -> Option<(Dot, Hlc)> {
+        let stored = self.cells.cell(key).sole_value()?;
+        (!self.cells.has_live_field(key)).then(|| (stored.dot(), stored.hlc))
     }
 
     /// Whether the set under a key has an element.

@@ -74,7 +74,7 @@ impl CellStore {
             if !cell.is_live() {
                 return;
             }
-            if let Some(dot) = cell.sole_register_dot()
+            if let Some(dot) = cell.sole_value().map(|stored| stored.dot())
                 && parts.iter().any(|part| part.id() == PartId::Sibling(dot))
             {
                 return;

@@ -34,7 +34,7 @@ impl Default for Register {
 #[derive(Debug, Clone)]
 pub(crate) struct StoredValue {
     pub(crate) value: Value,
-    hlc: Hlc,
+    pub(crate) hlc: Hlc,
     compact: CompactDot,
 }
 

@@ -111,6 +111,8 @@ async fn scan_current_values(
             {
                 values += 1 + replica.skipped_values(&key);
                 if is_listed(&pattern, key.as_str())
+                    // Most writes are too old for the list, and reading their values would take most of the time.
+                    && !replica.sole_write(&key).is_some_and(|(dot, hlc)| selection.skip(hlc, dot.replica.node))
                     && let Some(content) = replica.get(&key)
                 {
                     values += content.values();
@@ -239,18 +241,29 @@ impl Selection {
 
     /// Adds a write if the query asks for it. `describe` gets the time of its arrival, if that is the reason.
     fn select(&mut self, hlc: Hlc, writer: Option<NodeId>, describe: impl FnOnce(Option<u64>) -> Listed) {
-        if self.writer.is_some() && writer != self.writer {
-            return;
-        }
-        let arrived_unix_ms = self.arrival_of_older_write(hlc, writer);
-        let recency = Recency { unix_ms: arrived_unix_ms.unwrap_or(hlc.millis()), hlc };
-        if recency.unix_ms < self.since_unix_ms {
-            return;
-        }
+        let Some((recency, arrived_unix_ms)) = self.recency(hlc, writer) else { return };
         self.matches += 1;
         if recency >= self.dropped {
             self.insert(recency, describe(arrived_unix_ms));
         }
+    }
+
+    /// Like [`Selection::select`], for a write that wouldn't be listed. Returns false for any other.
+    fn skip(&mut self, hlc: Hlc, writer: NodeId) -> bool {
+        let Some((recency, _)) = self.recency(hlc, Some(writer)) else { return true };
+        let is_too_old = recency < self.dropped;
+        self.matches += u64::from(is_too_old);
+        is_too_old
+    }
+
+    /// A write's recency, and its arrival if it counts from that. `None` if the query doesn't ask for it.
+    fn recency(&self, hlc: Hlc, writer: Option<NodeId>) -> Option<(Recency, Option<u64>)> {
+        if self.writer.is_some() && writer != self.writer {
+            return None;
+        }
+        let arrived_unix_ms = self.arrival_of_older_write(hlc, writer);
+        let recency = Recency { unix_ms: arrived_unix_ms.unwrap_or(hlc.millis()), hlc };
+        (recency.unix_ms >= self.since_unix_ms).then_some((recency, arrived_unix_ms))
     }
 
     /// When a write from before the query's time has arrived, if it was late.
