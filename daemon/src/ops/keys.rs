@@ -12,7 +12,7 @@ pub(crate) mod answers;
 pub(crate) mod barrier;
 pub(crate) mod key;
 pub(crate) mod key_changes;
-mod pages;
+pub(crate) mod pages;
 pub(crate) mod past;
 pub(crate) mod read;
 pub(super) mod reader;

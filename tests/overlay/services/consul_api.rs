@@ -124,6 +124,23 @@ async fn tokens_from_before_a_leave_are_refused_in_the_next_overlay() {
 }
 
 #[tokio::test]
+async fn a_list_of_folders_skips_only_the_keys_inside_of_them() {
+    let env = TestEnv::new();
+    let [alpha] = env.overlay_with(["alpha"], &FLAGS).await;
+    let client = HttpClient::with_write_token(&env, &alpha).await;
+    // The first page ends in the folder `a/`, and the second at `b0999`, which is a prefix of the next key.
+    let in_folder = (0..1_500).map(|n| format!("a/{n}"));
+    let plain = Vec::from_iter((0..1_000).map(|n| format!("b{n:04}")).chain(["b0999x".to_owned()]));
+    let writes =
+        Vec::from_iter(in_folder.chain(plain.clone()).chain(["c/1".to_owned()]).map(|key| set(key, "v")));
+    for batch in writes.chunks(1_000) {
+        alpha.write(batch.to_vec()).await.unwrap();
+    }
+    let expected = [vec!["a/".to_owned()], plain, vec!["c/".to_owned()]].concat();
+    assert_eq!(client.get("/v1/kv/?keys&separator=/").await.json(), json!(expected));
+}
+
+#[tokio::test]
 async fn keys_are_read_written_and_listed_and_bad_requests_change_nothing() {
     let env = TestEnv::new();
     let [alpha] = env.overlay_with(["alpha"], &FLAGS).await;

@@ -1,14 +1,13 @@
 //! `/v1/kv`: the replicated keys, without the reserved ones.
 //!
 //! A register is its bytes. Counters, flags, sets and maps read as JSON.
-//! A list is read in pages, so it is no snapshot.
 
 use super::answer::{Answer, first_index};
 use super::error::ConsulError;
 use crate::engine::State;
 use crate::http::caller::Caller;
-use crate::ops::keys::read;
 use crate::ops::keys::write::Batch;
+use crate::ops::keys::{pages, read};
 use axum::response::{IntoResponse, Response};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -103,9 +102,11 @@ async fn read_keys(state: &State, prefix: &str, separator: Option<&str>) -> Resu
     loop {
         let query = KeysQuery { pattern: Some(pattern_of(prefix)), cursor, ..KeysQuery::default() };
         let page = read::keys(state, query).await?;
+        let mut is_in_folder = false;
         for row in page.keys.iter().filter(|row| is_listed(prefix, &row.key)) {
             let end = separator
                 .and_then(|separator| Some(row.key[prefix.len()..].find(separator)? + separator.len()));
+            is_in_folder = end.is_some();
             let name = end.map_or(row.key.as_str(), |end| &row.key[..prefix.len() + end]);
             if name != last {
                 list.push(&name.into())?;
@@ -114,6 +115,10 @@ async fn read_keys(state: &State, prefix: &str, separator: Option<&str>) -> Resu
         }
 
         cursor = page.next;
+        if is_in_folder {
+            // The other keys of this folder would add nothing to the list.
+            cursor = cursor.map(|next| pages::skip_prefix(next, &last));
+        }
         if cursor.is_none() {
             // Consul's root always exists.
             return Ok(if prefix.is_empty() && last.is_empty() {

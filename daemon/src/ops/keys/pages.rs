@@ -178,6 +178,16 @@ impl<T> Scan<T> {
     }
 }
 
+/// Moves a cursor forward, past practically all keys that begin with `prefix`.
+pub(crate) fn skip_prefix(cursor: String, prefix: &str) -> String {
+    let (view, last) = parse_cursor(&cursor).map_or((None, &*cursor), |(id, key)| (Some(id), key));
+    // A scan can seek only to a valid key.
+    match format!("{prefix}{}", char::MAX).parse::<Key>() {
+        Ok(end) if end.as_str() > last => format_cursor(view, end.as_str()),
+        _ => cursor,
+    }
+}
+
 fn format_cursor(view: Option<ViewId>, key: &str) -> String {
     match view {
         Some(ViewId(id)) => format!("{CURSOR_PREFIX}{id:0ID_DIGITS$x}.{key}"),
