@@ -20,6 +20,10 @@ use selection::Selection;
 use serde::Serialize;
 use std::path::Path;
 
+/// The size of a batch that is repeated because another client keeps writing one of its keys. The daemon saves
+/// a smaller batch sooner, so such a write is less likely to come between that and the delete.
+const CONTENDED_BATCH_KEYS: usize = 256;
+
 /// The most deleted keys that are listed on a terminal.
 const LISTED_KEYS_MAX: usize = 20;
 
@@ -201,6 +205,9 @@ impl DelArgs {
                 }
                 // Each field of a map counts towards the size of a write.
                 Err(failure) if failure.kind == Kind::TooLarge && batch.len() > 1 => size = batch.len() / 2,
+                Err(failure) if is_contended(&failure) && batch.len() > CONTENDED_BATCH_KEYS => {
+                    size = CONTENDED_BATCH_KEYS;
+                }
                 Err(failure) => break failure,
             }
         };
@@ -327,6 +334,12 @@ fn deleted_and_absent<'a>(reply: &'a WriteReply, selection: &Selection) -> (Vec<
     // A key in conflict has one result for each type.
     deleted.dedup();
     (deleted, absent)
+}
+
+/// Whether the daemon has deleted nothing, because the key of one operation keeps changing. After any other
+/// `busy`, the write may have been applied.
+fn is_contended(failure: &Failure) -> bool {
+    failure.kind == Kind::Busy && failure.op.is_some()
 }
 
 /// Combines the replies to two batches. The batch that the fewest members have decides the counts.

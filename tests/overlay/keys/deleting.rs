@@ -103,6 +103,19 @@ async fn an_undo_has_every_write_that_the_delete_has_removed() {
 }
 
 #[tokio::test]
+async fn a_prefix_is_deleted_and_restored_whole_although_a_large_map_splits_its_batches() {
+    let env = TestEnv::new();
+    let alpha = env.start_founder("alpha").await;
+    let field = |n| Operation { field: vec![format!("f{n}")], ..set("p/0map", "v").into() };
+    let fields = WriteRequest { ops: (0..900).map(field).collect(), ..WriteRequest::default() };
+    alpha.client.write(&fields).await.unwrap();
+    for batch in 0..2 {
+        alpha.write((0..1_000).map(|n| set(format!("p/{batch}key{n}"), "v")).collect()).await.unwrap();
+    }
+    assert_undoes(&env, &["p/*"]).await;
+}
+
+#[tokio::test]
 async fn an_undo_keeps_and_names_newer_values() {
     let env = TestEnv::new();
     let alpha = env.start_founder("alpha").await;
