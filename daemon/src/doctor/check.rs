@@ -98,7 +98,11 @@ async fn check_and_repair(state: &Arc<State>, query: CheckQuery) -> Result<Check
     let mut findings = vec![compare_with_replica(&examined, live)];
     let hint = "nothing is lost, but check the disk: it has lost or changed bytes";
     findings.extend(repairs.into_iter().map(|repair| Finding::warning("repair", repair, hint)));
-    Ok(build_report(Some(state.name().to_string()), state.data_dir().path(), examined, Some(dht), findings))
+    // The report reads and hashes all snapshots.
+    let state = state.clone();
+    let name = Some(state.name().to_string());
+    let report = move || build_report(name, state.data_dir().path(), examined, Some(dht), findings);
+    spawn_blocking(report).await.map_err(panic_failure)
 }
 
 /// Reads both databases from the disk. The summary describes the replica at the same commit.

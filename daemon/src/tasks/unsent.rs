@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 pub(super) async fn review(state: Arc<State>, has_joined: bool) {
     // The calls fail only if this node is no member, or is stopping. A later join repeats them.
-    let is_due = has_joined || !unsent::list(state.data_dir().path()).is_empty();
+    let is_due = has_joined || !unsent::files(state.data_dir().path()).is_empty();
     // A repair reviews the files when it ends.
     let is_repairing = !state.data_dir().list(FileGroup::Repairs).is_empty();
     if is_due && !is_repairing && wait_for_sync(&state, None).await.is_ok() {

@@ -105,16 +105,25 @@ fn replace(path: &Path, cells: &[Cell]) -> io::Result<()> {
 }
 
 /// The files of unsent keys in the data directory `dir` that have not been imported.
+pub fn files(dir: &Path) -> Vec<(PathBuf, UnsentOrigin)> {
+    let with_origin = |path: PathBuf| {
+        let name = path.to_string_lossy();
+        // Earlier builds have also left `.salvaged.jsonl` files.
+        let is_salvaged = name.ends_with(suffix(UnsentOrigin::Salvaged)) || name.ends_with(".salvaged.jsonl");
+        (path, if is_salvaged { UnsentOrigin::Salvaged } else { UnsentOrigin::Join })
+    };
+    matching_paths(dir, PREFIX, SUFFIX).into_iter().map(with_origin).collect()
+}
+
+/// Like [`files`], and counts the keys. It reads each file, which may have the whole state, so it blocks.
 pub fn list(dir: &Path) -> Vec<Unsent> {
     let count = |file| BufReader::new(file).split(b'\n').map_while(Result::ok).count() as u64;
-    let describe = |path: PathBuf| {
-        let file = path.display().to_string();
-        // Earlier builds have also left `.salvaged.jsonl` files.
-        let is_salvaged = file.ends_with(suffix(UnsentOrigin::Salvaged)) || file.ends_with(".salvaged.jsonl");
-        let origin = if is_salvaged { UnsentOrigin::Salvaged } else { UnsentOrigin::Join };
-        Unsent { keys: File::open(&path).map_or(0, count), file, origin }
+    let describe = |(path, origin): (PathBuf, UnsentOrigin)| Unsent {
+        keys: File::open(&path).map_or(0, count),
+        file: path.display().to_string(),
+        origin,
     };
-    matching_paths(dir, PREFIX, SUFFIX).into_iter().map(describe).collect()
+    files(dir).into_iter().map(describe).collect()
 }
 
 /// Renames the file of unsent keys that has the same bytes as `imported`, so that [`list`] omits it.

@@ -41,7 +41,6 @@ use futures::{Stream, TryStreamExt as _};
 use plan::{Omitted, Plan};
 use source::{LineLimits, ReadOptions};
 use std::fs::File;
-use std::path::PathBuf;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -126,7 +125,7 @@ async fn is_own_file(state: &State, file: Arc<File>) -> Result<bool, Failure> {
     let dir = state.data_dir().path().to_owned();
     let find = move || {
         let undos = undo::list(&dir, UNDO_PREFIX).into_iter().map(|undo| undo.path);
-        let unsent = unsent::list(&dir).into_iter().map(|unsent| PathBuf::from(unsent.file));
+        let unsent = unsent::files(&dir).into_iter().map(|(file, _)| file);
         // A file that can't be read may just have been removed.
         undos.chain(unsent).any(|path| is_copy_of(&path, &file).unwrap_or(false))
     };

@@ -123,10 +123,12 @@ async fn compare_salvaged<T: Send + 'static>(
     let mut found = Vec::new();
     for store in state.data_dir().list(FileGroup::Salvaged) {
         let saved = spawn_blocking(move || salvaged::read_state(&store)).await.map_err(panicked)?;
-        let saved = Arc::new(saved.map_err(store_failure)?);
-        // The query gets a clone, so that the driver's task doesn't spend its time on dropping the state.
-        let shared = saved.clone();
-        found.extend(state.engine().await?.query(move |node, _, _| compare(&shared, node)).await?);
+        let saved = saved.map_err(store_failure)?;
+        let (of_store, saved) =
+            state.engine().await?.query(move |node, _, _| (compare(&saved, node), saved)).await?;
+        found.extend(of_store);
+        // Freeing millions of keys would block the daemon's thread.
+        spawn_blocking(move || drop(saved)).await.map_err(panicked)?;
     }
     Ok(found)
 }

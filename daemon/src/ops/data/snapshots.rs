@@ -87,7 +87,7 @@ impl Snapshot {
 
 /// Whether a daemon's data directory has an export of a damaged store that is not imported yet.
 pub fn has_salvaged_keys(data: &Path) -> bool {
-    unsent::list(data).iter().any(|export| export.origin == UnsentOrigin::Salvaged)
+    unsent::files(data).iter().any(|(_, origin)| *origin == UnsentOrigin::Salvaged)
 }
 
 /// The snapshots in a daemon's data directory, the newest first, and those dated in the future last.

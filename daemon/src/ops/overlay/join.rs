@@ -63,9 +63,9 @@ pub(crate) async fn join(state: &Arc<State>, request: JoinRequest) -> Result<Joi
 
     let joined = join.join_anew(engine.credentials()).await;
     joined.map_err(|failure| {
-        let saved = unsent::list(state.data_dir().path()).into_iter();
-        saved.fold(failure, |failure, saved| {
-            failure.because(format!("this machine's keys are in {}", saved.file))
+        let saved = unsent::files(state.data_dir().path()).into_iter();
+        saved.fold(failure, |failure, (file, _)| {
+            failure.because(format!("this machine's keys are in {}", file.display()))
         })
     })
 }
@@ -197,11 +197,11 @@ pub(crate) async fn wait_until_ready(state: &State) -> Result<(), Failure> {
 /// and logs and returns the files that remain.
 pub(crate) async fn review_unsent(state: &Arc<State>) -> Result<Vec<Unsent>, Failure> {
     let dir = state.data_dir().path();
-    if unsent::list(dir).is_empty() && state.data_dir().list(FileGroup::Salvaged).is_empty() {
+    if unsent::files(dir).is_empty() && state.data_dir().list(FileGroup::Salvaged).is_empty() {
         return Ok(Vec::new());
     }
     reduce_unsent(state).await?;
-    let files = unsent::list(dir);
+    let files = state.with_data_dir(|data_dir| Ok(unsent::list(data_dir.path()))).await?;
     for Unsent { keys, file, .. } in &files {
         state.events().emit(LogEvent::KeysUnsent { keys: *keys, file: file.to_string() });
     }

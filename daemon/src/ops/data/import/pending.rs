@@ -17,9 +17,9 @@ use std::path::Path;
 /// As [`source::send_pages`].
 pub(super) fn is_pending(dir: &Path, imported: &File, options: &ReadOptions) -> Result<bool, Failure> {
     let mut pending = BTreeMap::new();
-    for saved in unsent::list(dir) {
-        if saved.origin == UnsentOrigin::Salvaged
-            && let Ok(file) = File::open(&saved.file)
+    for (path, origin) in unsent::files(dir) {
+        if origin == UnsentOrigin::Salvaged
+            && let Ok(file) = File::open(path)
         {
             pending.extend(cells_in(file).map(|cell| (cell.key, cell.content)));
         }
