@@ -80,6 +80,18 @@ impl LogLine {
         {
             *status = "various";
         }
+        // A state transfer has a line for each of its slices, and any of them may be the one with deletions.
+        if let LogEvent::StateReplaced { peer, keys, overwritten, .. } = &mut self.event
+            && let LogEvent::StateReplaced { peer: next, keys: more_keys, overwritten: more, .. } =
+                &later.event
+        {
+            *keys += more_keys;
+            *overwritten += more;
+            if peer != next {
+                "various".clone_into(peer);
+            }
+        }
+        self.level = self.level.max(later.level);
         self.suppressed += later.occurrences();
         for subject in later.subject().iter().chain(&later.more.0) {
             self.more.add(subject);
@@ -111,5 +123,23 @@ impl Subjects {
 
     pub(super) fn into_list(self) -> Vec<String> {
         self.0
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_summary_of_replaced_keys_has_their_totals_and_the_highest_level() {
+        let line = |level, keys, overwritten| {
+            let event = LogEvent::StateReplaced { peer: "ada".into(), keys, overwritten, file: "f".into() };
+            LogLine::at(level, event)
+        };
+        let mut summary = line(Level::Info, 0, 402);
+        summary.absorb(line(Level::Warn, 600, 10));
+        summary.absorb(line(Level::Info, 0, 8));
+        assert_eq!(summary.level(), Level::Warn);
+        assert!(matches!(summary.event(), LogEvent::StateReplaced { keys: 600, overwritten: 420, .. }));
     }
 }
