@@ -309,7 +309,9 @@ fn add_outage(incidents: &mut Vec<Incident>, outage: Incident) {
             (a, b) if a == b => a,
             _ => continue,
         };
-        if other.kind == outage.kind && is_near(other.from, outage.from) && has_same_end {
+        // Two short outages of one member stay apart.
+        let is_of_others = outage.names.iter().all(|name| !other.names.contains(name));
+        if other.kind == outage.kind && is_near(other.from, outage.from) && has_same_end && is_of_others {
             other.names.extend(outage.names);
             other.from = other.from.min(outage.from);
             other.until = other.until.max(outage.until);
@@ -318,4 +320,24 @@ fn add_outage(incidents: &mut Vec<Incident>, outage: Incident) {
         }
     }
     incidents.push(outage);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn outages_become_one_incident_only_if_they_are_of_different_members() {
+        let mut incidents = Vec::new();
+        for (name, from) in [("ada", 10), ("bob", 10), ("ada", 11)] {
+            let names = vec![name.to_owned()];
+            let kind = HealthKind::Down;
+            add_outage(
+                &mut incidents,
+                Incident { names, kind, from, until: Some(from + 1), length: Length::Exact },
+            );
+        }
+        let names = Vec::from_iter(incidents.iter().map(|incident| incident.names.join(" ")));
+        assert_eq!(names, ["ada bob", "ada"]);
+    }
 }

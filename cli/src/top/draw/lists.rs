@@ -209,12 +209,18 @@ fn describe_removal(member: &FormerMember) -> String {
 /// Formats a write and its writer: `visits + 4 by pi`.
 fn format_write(write: &LatestWrite) -> Vec<Span<'static>> {
     let key = short(&key_path(&write.key, &write.field));
+    let shown = match write.what.value() {
+        Some(start) if write.cut && start.as_text().is_none() => {
+            format!("<over {} bytes>", start.as_bytes().len())
+        }
+        _ => change_value(&write.what),
+    };
     #[warn(clippy::wildcard_enum_match_arm)]
     let value = match &write.what {
-        AppliedOp::Set { .. } => format!(" = {}", change_value(&write.what)),
-        AppliedOp::Merge { .. } => format!(" = {} in conflict", change_value(&write.what)),
-        AppliedOp::Add { .. } => format!(" gains {}", change_value(&write.what)),
-        AppliedOp::Rm { .. } => format!(" loses {}", change_value(&write.what)),
+        AppliedOp::Set { .. } => format!(" = {shown}"),
+        AppliedOp::Merge { .. } => format!(" = {shown} in conflict"),
+        AppliedOp::Add { .. } => format!(" gains {shown}"),
+        AppliedOp::Rm { .. } => format!(" loses {shown}"),
         AppliedOp::Incr { by, .. } if by.0 < 0 => format!(" - {}", by.0.unsigned_abs()),
         AppliedOp::Incr { by, .. } => format!(" + {}", by.0),
         AppliedOp::Enable {} => " on".into(),
@@ -234,5 +240,20 @@ fn format_replication(write: &LatestWrite) -> String {
         ([], None) => format!("on {} of {}", thousands(write.on), thousands(write.of)),
         ([one], None) => format!("missing on {}", short(one)),
         (_, None) => format!("missing on {}", count(write.of.saturating_sub(write.on), "member")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_size_of_a_truncated_binary_value_is_shown_as_a_bound() {
+        let write = serde_json::json!({
+            "at_unix_ms": 0, "key": "k", "what": "set", "value_base64": "/wA=", "cut": true, "origin": "ada",
+            "on": 1, "of": 1, "after_ms": null,
+        });
+        let spans = format_write(&serde_json::from_value(write).unwrap());
+        assert_eq!(Line::from(spans).to_string(), "k = <over 2 bytes> by ada");
     }
 }
