@@ -123,11 +123,14 @@ fn start_on(bytes: &[u8], unreadable: Range<usize>, digest: Digest, trial: &str)
     true
 }
 
-async fn run_trials(count: usize) {
+/// Runs the trials with these numbers, which are added to the seed.
+async fn run_trials(trials: Range<usize>) {
     let first_seed = std::env::var("CHINWAG_SEED").map_or(1, |seed| seed.parse().unwrap());
     let samples = Samples::new().await;
     let mut tally = BTreeMap::<_, usize>::new();
-    for (seed, damage) in (first_seed..).zip(Damage::ALL.into_iter().cycle()).take(count) {
+    for (seed, damage) in
+        (first_seed..).zip(Damage::ALL.into_iter().cycle()).take(trials.end).skip(trials.start)
+    {
         let mut rng = StdRng::seed_from_u64(seed);
         let mut bytes = samples.databases[rng.random_range(0..2)].clone();
         let unreadable = damage.apply(&mut bytes, &samples.older, &mut rng);
@@ -140,11 +143,18 @@ async fn run_trials(count: usize) {
 
 #[tokio::test]
 async fn a_sample_of_damaged_stores_is_replaced_or_has_its_digest() {
-    run_trials(Damage::ALL.len()).await;
+    run_trials(0..Damage::ALL.len()).await;
+}
+
+// In one test, 4,000 trials would take one core for nearly the whole time limit.
+#[tokio::test]
+#[ignore = "slow"]
+async fn each_of_2000_damaged_stores_is_replaced_or_has_its_digest() {
+    run_trials(0..2_000).await;
 }
 
 #[tokio::test]
 #[ignore = "slow"]
-async fn each_of_4000_damaged_stores_is_replaced_or_has_its_digest() {
-    run_trials(4_000).await;
+async fn each_of_2000_further_damaged_stores_is_replaced_or_has_its_digest() {
+    run_trials(2_000..4_000).await;
 }
