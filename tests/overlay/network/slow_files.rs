@@ -174,7 +174,9 @@ async fn assert_throttled_get(kbit: u64, laptop_flags: &[&str]) {
     env.run("-n home wait").await.exits(0);
     fs::write(env.path().join("photo"), random_bytes(FILE_BYTES, 1)).unwrap();
     env.run("-n home file put photo").await.exits(0);
-    env.run("-n home wait").await.exits(0);
+    // A metered laptop is an owner that lacks its copy, and one without room is no owner.
+    let lacks_a_copy = laptop_flags.contains(&"--metered");
+    env.run("-n home wait").await.exits(lacks_a_copy.into());
 
     lan.limit_downlink(LAPTOP, kbit);
     let (received_before, _) = laptop.received_and_sent("eth0");
