@@ -50,7 +50,9 @@ impl Syncthing {
             fs::create_dir_all(home.join("files/.stfolder"))?;
             fs::write(home.join("config.xml"), config(&home.join("files"), device, &devices))?;
             let mut command = Command::new("syncthing");
-            command.args(["serve", "--no-browser", "--no-restart", "--no-upgrade", "--home"]).arg(home);
+            command.args(["serve", "--no-browser", "--no-restart", "--no-upgrade", "--home"]).arg(&home);
+            // It needs a home besides, and under `--flush-ms` inherits none.
+            command.env("HOME", home);
             // Otherwise the process only supervises a child that does the work.
             command.env("STMONITORED", "1");
             cluster.spawn(command)?;
