@@ -14,6 +14,8 @@ const WARM_UP: Duration = Duration::from_secs(180);
 /// The longest interval of anything that an idle daemon repeats, such as a dial of an absent member.
 const IDLE_TIME: Duration = Duration::from_secs(600);
 const DAY: Duration = Duration::from_hours(24);
+const SERVER: usize = 0;
+const LAPTOP: usize = 1;
 
 /// A server, and two machines behind routers that forget a flow of UDP after 30 s.
 struct Overlay {
@@ -24,24 +26,29 @@ struct Overlay {
 }
 
 impl Overlay {
-    /// The laptop is set to `metered` only once it is connected, as a script of NetworkManager would do it.
     async fn start(router: Site, route: &str) -> Option<Self> {
         let net = Internet::new(&[Server, router, router])?;
         (1..=2).for_each(|site| net.set_udp_timeout(site, Duration::from_secs(30)));
-        let server = net.init("server", 0, &[]).await;
-        let laptop = net.join("laptop", 1, &server, &[]).await;
+        let server = net.init("server", SERVER, &[]).await;
+        let laptop = net.join("laptop", LAPTOP, &server, &[]).await;
         let home = net.join("home", 2, &server, &[]).await;
         wait_connected(&[&laptop, &home], &[route]).await;
-        laptop.run("config set metered on").await.exits(0);
         Some(Overlay { server, laptop, home, net })
+    }
+
+    /// The laptop is set to `metered` only once it is connected, as a script of NetworkManager would do it.
+    async fn start_metered(router: Site, route: &str) -> Option<Self> {
+        let overlay = Self::start(router, route).await?;
+        overlay.laptop.run("config set metered on").await.exits(0);
+        Some(overlay)
     }
 }
 
-/// The traffic of the laptop's site, as megabytes a day.
-async fn measure_idle_day(net: &Internet) -> f64 {
-    let before = net.wan_bytes(1);
+/// The traffic of a site, as megabytes a day.
+async fn measure_idle_day(net: &Internet, site: usize) -> f64 {
+    let before = net.wan_bytes(site);
     sleep(IDLE_TIME).await;
-    (net.wan_bytes(1) - before) as f64 * DAY.div_duration_f64(IDLE_TIME) / 1e6
+    (net.wan_bytes(site) - before) as f64 * DAY.div_duration_f64(IDLE_TIME) / 1e6
 }
 
 async fn time_write(from: &Host, to: &Host) {
@@ -53,12 +60,12 @@ async fn time_write(from: &Host, to: &Host) {
 }
 
 async fn check_idle_day(router: Site, route: &str, megabytes_max: f64) {
-    let Some(overlay) = Overlay::start(router, route).await else { return };
+    let Some(overlay) = Overlay::start_metered(router, route).await else { return };
     let Overlay { server, laptop, home, .. } = &overlay;
     sleep(WARM_UP).await;
     let connections = laptop.events("connection.opened").len();
 
-    let megabytes = measure_idle_day(&overlay.net).await;
+    let megabytes = measure_idle_day(&overlay.net, LAPTOP).await;
     eprintln!("an idle day with the route {route}: {megabytes:.1} MB");
     assert!(megabytes <= megabytes_max, "{megabytes:.1} MB with the route {route}");
 
@@ -69,17 +76,30 @@ async fn check_idle_day(router: Site, route: &str, megabytes_max: f64) {
 }
 
 async fn check_idle_day_with_a_member_off() {
-    let Some(mut overlay) = Overlay::start(EasyNat, DIRECT).await else { return };
+    let Some(mut overlay) = Overlay::start_metered(EasyNat, DIRECT).await else { return };
     overlay.home.kill_9();
     overlay.laptop.wait_for_state("home", MemberState::Down).await;
     sleep(WARM_UP).await;
 
-    let megabytes = measure_idle_day(&overlay.net).await;
+    let megabytes = measure_idle_day(&overlay.net, LAPTOP).await;
     eprintln!("an idle day with one member off: {megabytes:.1} MB");
     assert!(megabytes <= 12.0, "{megabytes:.1} MB with one member off");
 }
 
-/// The three overlays run side by side, because they only wait.
+/// The control: without the setting, a laptop needs several times the bytes that a metered one may.
+async fn check_unmetered_idle_day(router: Site, route: &str) {
+    let Some(overlay) = Overlay::start(router, route).await else { return };
+    sleep(WARM_UP).await;
+
+    let (laptop, server) =
+        tokio::join!(measure_idle_day(&overlay.net, LAPTOP), measure_idle_day(&overlay.net, SERVER));
+    eprintln!(
+        "an unmetered idle day with the route {route}: {laptop:.0} MB, and {server:.0} MB at the server"
+    );
+    assert!((36.0..=150.0).contains(&laptop), "{laptop:.0} MB with the route {route}");
+}
+
+/// The overlays run side by side, because they only wait.
 #[tokio::test]
 #[ignore = "slow"]
 async fn an_idle_day_costs_a_metered_laptop_a_few_megabytes() {
@@ -87,6 +107,8 @@ async fn an_idle_day_costs_a_metered_laptop_a_few_megabytes() {
         check_idle_day(EasyNat, DIRECT, 8.0),
         check_idle_day(HardNat, "server", 12.0),
         check_idle_day_with_a_member_off(),
+        check_unmetered_idle_day(EasyNat, DIRECT),
+        check_unmetered_idle_day(HardNat, "server"),
     );
 }
 
@@ -97,15 +119,15 @@ async fn check_idle_day_at_a_relay(others: MemberState, transport: Transport) {
     let Some(net) = Internet::new(&[Server, HardNat, HardNat, HardNat]) else { return };
     (1..=3).for_each(|site| net.set_udp_timeout(site, Duration::from_secs(30)));
     if transport == Transport::Tcp {
-        net.site(1).run("nft add rule router passing oifname wan meta l4proto udp drop").unwrap();
+        net.site(LAPTOP).run("nft add rule router passing oifname wan meta l4proto udp drop").unwrap();
     }
-    let laptop = net.init("laptop", 1, &[]).await;
+    let laptop = net.init("laptop", LAPTOP, &[]).await;
     let _relay = net.add_relay(&laptop, RELAY, 0).await;
     wait_for_relays(&laptop, 1).await;
     let mut bob = net.join("bob", 2, &laptop, &[]).await;
     let mut cleo = net.join("cleo", 3, &laptop, &[]).await;
     wait_connected(&[&laptop, &bob, &cleo], &[RELAY]).await;
-    net.site(1).run("nft flush chain router passing").unwrap();
+    net.site(LAPTOP).run("nft flush chain router passing").unwrap();
     laptop.run("config set metered on").await.exits(0);
 
     if others == MemberState::Down {
@@ -114,7 +136,7 @@ async fn check_idle_day_at_a_relay(others: MemberState, transport: Transport) {
     }
     sleep(WARM_UP).await;
 
-    let megabytes = measure_idle_day(&net).await;
+    let megabytes = measure_idle_day(&net, LAPTOP).await;
     eprintln!("an idle day at a relay, first by {transport:?}, with the others {others}: {megabytes:.1} MB");
     assert!(megabytes <= 12.0, "{megabytes:.1} MB, first by {transport:?}, with the others {others}");
 
