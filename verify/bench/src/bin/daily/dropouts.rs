@@ -55,6 +55,13 @@ impl DropoutArgs {
         let half = [systems[0].counts()?, systems[1].counts()?];
         self.drop_out(&lan, &mut rng).await?;
         let all = [systems[0].counts()?, systems[1].counts()?];
+        // serf looks for a failed agent only every 30 s, and gives no second verdict meanwhile.
+        until("serf lists the laptop again", async || {
+            let joins =
+                serf.read_log(OBSERVER)?.matches(&format!("EventMemberJoin: {}", name(LAPTOP))).count();
+            Ok(joins > systems[1].verdicts(OBSERVER, LAPTOP)?)
+        })
+        .await?;
         let steady = seconds_until_down(&lan, &systems, STEADY).await?;
         let laptop = seconds_until_down(&lan, &systems, LAPTOP).await?;
 
@@ -76,7 +83,7 @@ impl DropoutArgs {
             "twelve dropouts of {} to {} s (late: the second six); then two hosts vanish",
             self.shortest, self.longest
         );
-        Ok(Figures::table("dropouts", &title, columns, &[("chinwag", row(0)), ("serf", row(1))]))
+        Ok(Figures::table("dropouts", &title, columns, &[0, 1].map(|n| (systems[n].name(), row(n)))))
     }
 
     async fn drop_out(&self, lan: &Lan, rng: &mut ChaCha8Rng) -> Result<()> {
@@ -98,6 +105,13 @@ enum System<'a> {
 }
 
 impl System<'_> {
+    fn name(&self) -> &'static str {
+        match self {
+            System::Chinwag(_) => "chinwag",
+            System::Serf(_) => "serf",
+        }
+    }
+
     /// The verdicts about the laptop and on it, and then the warnings of the observer and of the laptop.
     fn counts(&self) -> Result<[f64; 4]> {
         let by_laptop = (0..LAPTOP).map(|about| self.verdicts(LAPTOP, about)).sum::<Result<usize>>()?;
@@ -153,7 +167,8 @@ async fn seconds_until_down(lan: &Lan, systems: &[System<'_>; 2], host: usize) -
     let begun = Instant::now();
     let time = async |system: &System<'_>| {
         let before = system.verdicts(OBSERVER, host)?;
-        until("the host is down", async || Ok(system.verdicts(OBSERVER, host)? > before)).await?;
+        let what = format!("{} declares {} down", system.name(), name(host));
+        until(&what, async || Ok(system.verdicts(OBSERVER, host)? > before)).await?;
         anyhow::Ok(begun.elapsed().as_secs_f64())
     };
     Ok(tokio::try_join!(time(&systems[0]), time(&systems[1]))?.into())
