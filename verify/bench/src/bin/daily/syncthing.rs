@@ -51,7 +51,7 @@ impl Syncthing {
             fs::write(home.join("config.xml"), config(&home.join("files"), device, &devices))?;
             let mut command = Command::new("syncthing");
             command.args(["serve", "--no-browser", "--no-restart", "--no-upgrade", "--home"]).arg(&home);
-            // It needs a home besides, and under `--flush-ms` inherits none.
+            // Syncthing panics without `HOME`, which it doesn't inherit under `--flush-ms`.
             command.env("HOME", home);
             // Otherwise the process only supervises a child that does the work.
             command.env("STMONITORED", "1");
