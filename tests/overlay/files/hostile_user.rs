@@ -40,11 +40,62 @@ fn kept_copy() -> String {
     format!("app/.conf.{:.8}~", BlobHash::of(MINE.as_bytes()).to_string())
 }
 
+/// Root's directory, for one run.
+///
+/// inotify doesn't say which process has read it, and a backup or an indexer may walk `/tmp` at any time. Such
+/// a program must list the vault's parent to find it, whereas the user's links lead straight to the vault.
+struct Vault {
+    path: PathBuf,
+    events: OwnedFd,
+    parent_watch: i32,
+    parent: tempfile::TempDir,
+}
+
+impl Vault {
+    fn create_in(dir: &Path) -> Self {
+        let parent = tempfile::tempdir_in(dir).unwrap();
+        let events = inotify::init(CreateFlags::NONBLOCK | CreateFlags::CLOEXEC).unwrap();
+        let parent_watch = inotify::add_watch(&events, parent.path(), WatchFlags::ACCESS).unwrap();
+
+        let path = parent.path().join("vault");
+        let dirs = ["", "inner", "source", "source/inner"].map(|dir| path.join(dir));
+        for dir in &dirs {
+            fs::create_dir(dir).unwrap();
+            fs::write(dir.join("file"), "secret").unwrap();
+        }
+        fs::write(path.join("conf"), "secret").unwrap();
+        fs::set_permissions(&path, Permissions::from_mode(0o700)).unwrap();
+
+        // To refuse a link to a directory, root opens that directory and looks at its owner.
+        let uses = WatchFlags::ALL_EVENTS - WatchFlags::OPEN - WatchFlags::CLOSE_NOWRITE;
+        for dir in &dirs {
+            inotify::add_watch(&events, dir, uses).unwrap();
+        }
+        Vault { path, events, parent_watch, parent }
+    }
+
+    /// The reads and changes since the last call. `None` if they may be those of another program.
+    fn uses(&self) -> Option<Vec<String>> {
+        let mut buffer = [MaybeUninit::uninit(); 4_096];
+        let mut reader = inotify::Reader::new(&self.events, &mut buffer);
+        let mut found = Vec::new();
+        while let Ok(event) = reader.next() {
+            if event.wd() == self.parent_watch && event.file_name().is_none() {
+                return None;
+            }
+            found.push(format!(
+                "{:?} {}",
+                event.events(),
+                event.file_name().unwrap_or_default().to_string_lossy()
+            ));
+        }
+        Some(found)
+    }
+}
+
 struct Machine {
     env: TestEnv,
     _daemon: Daemon,
-    vault: PathBuf,
-    events: OwnedFd,
 }
 
 impl Machine {
@@ -61,23 +112,7 @@ impl Machine {
             fs::write(env.path().join(file), "text").unwrap();
         }
         env.run("file put note photos").await.exits(0);
-
-        let vault = env.path().join("vault");
-        let dirs = ["", "inner", "source", "source/inner"].map(|dir| vault.join(dir));
-        for dir in &dirs {
-            fs::create_dir(dir).unwrap();
-            fs::write(dir.join("file"), "secret").unwrap();
-        }
-        fs::write(vault.join("conf"), "secret").unwrap();
-        fs::set_permissions(&vault, Permissions::from_mode(0o700)).unwrap();
-
-        let events = inotify::init(CreateFlags::NONBLOCK | CreateFlags::CLOEXEC).unwrap();
-        // To refuse a link to a directory, root opens that directory and looks at its owner.
-        let uses = WatchFlags::ALL_EVENTS - WatchFlags::OPEN - WatchFlags::CLOSE_NOWRITE;
-        for dir in &dirs {
-            inotify::add_watch(&events, dir, uses).unwrap();
-        }
-        Some(Machine { env, _daemon: daemon, vault, events })
+        Some(Machine { env, _daemon: daemon })
     }
 
     fn create_home(&self) -> tempfile::TempDir {
@@ -110,12 +145,15 @@ impl Machine {
     fn attack(&self, line: &str, names: &[&str], decoys: &[Decoy], runs: usize) -> Option<String> {
         assert!(self.run(self.create_home().path(), line), "{line} fails without an attack");
         let mut rng = Rng::from_env();
-        let mut successes = 0;
+        let (mut successes, mut disturbed) = (0, 0);
         // A run that fails early tests little, so there are further ones until one has succeeded.
         let mut run = 0;
-        while run < runs || successes == 0 {
+        while run < runs + disturbed || successes == 0 {
             run += 1;
-            assert!(run <= 20 * runs, "{line}: no run has reached its last step");
+            assert!(
+                run <= 20 * runs,
+                "{line}: {successes} runs reached the last step, {disturbed} were disturbed"
+            );
             let home = self.create_home();
             let backups = home.path().join("app").join(BACKUPS);
             fs::create_dir(&backups).unwrap();
@@ -123,40 +161,31 @@ impl Machine {
             let backups = File::open(backups).unwrap();
             let mode = backups.metadata().unwrap().permissions();
 
-            let attacker = Attacker { home: home.path(), vault: &self.vault, names, decoys };
+            let vault = Vault::create_in(self.env.path());
+            let attacker = Attacker { home: home.path(), vault: &vault.path, names, decoys };
             let is_over = AtomicBool::new(false);
-            std::thread::scope(|scope| {
+            let has_succeeded = std::thread::scope(|scope| {
                 scope.spawn(|| attacker.run(&mut rng, &is_over));
                 // Stops the attacker also after a panic.
                 let _stop = DropGuard::new(&is_over, |is_over| is_over.store(true, Ordering::Relaxed));
-                successes += usize::from(self.run(home.path(), line));
+                self.run(home.path(), line)
             });
 
-            let events = self.vault_events();
-            if !events.is_empty() {
-                return Some(format!("{line}, run {run}: root has used its vault: {events:?}"));
-            }
             let left = path_of(&backups).read_dir().unwrap().map(|entry| entry.unwrap().file_name());
             if !left.eq(["file"]) || backups.metadata().unwrap().permissions() != mode {
                 return Some(format!("{line}, run {run}: root has changed its {BACKUPS}"));
             }
+            let Some(uses) = vault.uses() else {
+                disturbed += 1;
+                continue;
+            };
+            if !uses.is_empty() {
+                return Some(format!("{line}, run {run}: root has used its vault: {uses:?}"));
+            }
+            successes += usize::from(has_succeeded);
         }
         eprintln!("{line}: {successes} of {run} runs succeeded");
         None
-    }
-
-    fn vault_events(&self) -> Vec<String> {
-        let mut buffer = [MaybeUninit::uninit(); 4_096];
-        let mut reader = inotify::Reader::new(&self.events, &mut buffer);
-        let mut found = Vec::new();
-        while let Ok(event) = reader.next() {
-            found.push(format!(
-                "{:?} {}",
-                event.events(),
-                event.file_name().unwrap_or_default().to_string_lossy()
-            ));
-        }
-        found
     }
 }
 
@@ -226,6 +255,18 @@ fn exchange(path: &Path, decoy: &Path) {
             rename(path, decoy, RenameFlags::NOREPLACE);
         }
     }
+}
+
+#[test]
+fn the_vault_tells_a_use_of_its_path_from_a_walk_of_its_parent() {
+    let dir = tempfile::tempdir().unwrap();
+    let vault = Vault::create_in(dir.path());
+    let list = |dir: &Path| dir.read_dir().unwrap().count();
+    list(&vault.path);
+    assert!(!vault.uses().unwrap().is_empty());
+    list(vault.parent.path());
+    list(&vault.path);
+    assert_eq!(vault.uses(), None);
 }
 
 #[tokio::test]
