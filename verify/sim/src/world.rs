@@ -248,7 +248,8 @@ impl World {
         &self.plan
     }
 
-    /// The node of a host, if its process runs.
+    /// The node of a host, if its process runs. `None` also while that node's outputs are executed, so their
+    /// handlers get it as an argument.
     pub fn node(&self, host: Host) -> Option<&Node> {
         self.machines.get(host.index())?.node.as_deref()
     }

@@ -11,6 +11,7 @@ use chinwag_crdt::{Condition, Dot, KeyContent, Kind, LeaseDuration, Op};
 use chinwag_dht::{Content, DhtError, Edit, Outcome, RecordKey, RecordOp};
 use chinwag_gossip::Reply::{Barrier, Written};
 use chinwag_gossip::Wait;
+use chinwag_membership::ReachResult;
 use chinwag_membership::Reply::Reach;
 use chinwag_membership::{UnreachablePeer, UnreachableReason};
 use chinwag_node::{Input, Node, Reply};
@@ -127,7 +128,7 @@ impl World {
                 self.on_leave_answered(host, leaving, result)
             }
             (OpenRequest::Reach { running }, Reply::Membership(Reach(Some(reached)))) => {
-                self.on_reach_result(host, running, &reached)
+                self.on_reach_result(host, running, &reached, node)
             }
             (OpenRequest::Await { request, token }, Reply::Visible(Some(is_reported))) => {
                 let holds = holds(node, &token);
@@ -237,7 +238,7 @@ impl World {
         self.feed(host, chinwag_membership::Input::Reach { request: RequestId(number) });
     }
 
-    fn on_reach_result(&mut self, host: Host, running: usize, reached: &chinwag_membership::ReachResult) {
+    fn on_reach_result(&mut self, host: Host, running: usize, reached: &ReachResult, node: &Node) {
         let is_running =
             |id: &NodeId| self.host_of(id).is_some_and(|host| self.machines[host.index()].is_running());
         let answered = reached.reports.len();
@@ -245,8 +246,7 @@ impl World {
         // With random loss, all pings to a peer may be lost. So may the handshake of a dial, which a partial
         // mesh needs without any fault if the other end has just closed their connection as unused.
         let is_lossy = self.plan.network.loss > 0.0;
-        let is_partial_mesh =
-            self.serving_node(host).is_some_and(|node| node.membership().has_partial_mesh());
+        let is_partial_mesh = node.membership().has_partial_mesh();
         let counts = |unheard: &&UnreachablePeer| match unheard.why {
             UnreachableReason::Silent => !is_lossy,
             UnreachableReason::Unconnected => !(is_lossy && is_partial_mesh),
