@@ -8,7 +8,7 @@ use chinwag_base::BlobHash;
 use chinwag_harness::random::Rng;
 use chinwag_harness::settings::can_run;
 use chinwag_harness::{Daemon, TestEnv, set};
-use rustix::fs::inotify::{self, CreateFlags, WatchFlags};
+use rustix::fs::inotify::{self, CreateFlags, ReadFlags, WatchFlags};
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 use rustix::process::{Gid, Uid};
 use std::fs::{self, File, Permissions};
@@ -42,8 +42,8 @@ fn kept_copy() -> String {
 
 /// Root's directory, for one run.
 ///
-/// inotify doesn't say which process has read it, and a backup or an indexer may walk `/tmp` at any time. Such
-/// a program must list the vault's parent to find it, whereas the user's links lead straight to the vault.
+/// inotify doesn't say which process has read it, and a backup or an indexer may walk `/tmp` at any time. A
+/// program that follows no link must list the vault's parent to find it, and no link of the user leads there.
 struct Vault {
     path: PathBuf,
     events: OwnedFd,
@@ -74,14 +74,17 @@ impl Vault {
         Vault { path, events, parent_watch, parent }
     }
 
-    /// The reads and changes since the last call. `None` if they may be those of another program.
+    /// The reads and changes since the last call. `None` if another program has disturbed the watch, and may
+    /// have done all of them.
     fn uses(&self) -> Option<Vec<String>> {
         let mut buffer = [MaybeUninit::uninit(); 4_096];
         let mut reader = inotify::Reader::new(&self.events, &mut buffer);
         let mut found = Vec::new();
+        let mut is_disturbed = false;
         while let Ok(event) = reader.next() {
-            if event.wd() == self.parent_watch && event.file_name().is_none() {
-                return None;
+            is_disturbed |= event.wd() == self.parent_watch && event.file_name().is_none();
+            if is_disturbed && event.events().contains(ReadFlags::ACCESS) {
+                continue;
             }
             found.push(format!(
                 "{:?} {}",
@@ -89,7 +92,7 @@ impl Vault {
                 event.file_name().unwrap_or_default().to_string_lossy()
             ));
         }
-        Some(found)
+        (!is_disturbed || !found.is_empty()).then_some(found)
     }
 }
 
@@ -142,6 +145,7 @@ impl Machine {
     }
 
     /// Runs the command `runs` times while the user exchanges `names`. Returns the first harm that is done.
+    /// A run that another program has disturbed is repeated.
     fn attack(&self, line: &str, names: &[&str], decoys: &[Decoy], runs: usize) -> Option<String> {
         assert!(self.run(self.create_home().path(), line), "{line} fails without an attack");
         let mut rng = Rng::from_env();
@@ -184,7 +188,7 @@ impl Machine {
             }
             successes += usize::from(has_succeeded);
         }
-        eprintln!("{line}: {successes} of {run} runs succeeded");
+        eprintln!("{line}: {successes} of {run} runs succeeded, {disturbed} were disturbed");
         None
     }
 }
@@ -261,12 +265,16 @@ fn exchange(path: &Path, decoy: &Path) {
 fn the_vault_tells_a_use_of_its_path_from_a_walk_of_its_parent() {
     let dir = tempfile::tempdir().unwrap();
     let vault = Vault::create_in(dir.path());
-    let list = |dir: &Path| dir.read_dir().unwrap().count();
-    list(&vault.path);
-    assert!(!vault.uses().unwrap().is_empty());
-    list(vault.parent.path());
-    list(&vault.path);
+    let conf = vault.path.join("conf");
+    fs::read(&conf).unwrap();
+    assert_ne!(vault.uses(), Some(Vec::new()));
+
+    let walk = || (vault.parent.path().read_dir().unwrap().count(), fs::read(&conf).unwrap());
+    walk();
     assert_eq!(vault.uses(), None);
+    walk();
+    fs::remove_file(&conf).unwrap();
+    assert_eq!(vault.uses().unwrap(), ["ReadFlags(DELETE) conf"]);
 }
 
 #[tokio::test]
