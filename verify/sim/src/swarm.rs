@@ -302,7 +302,7 @@ const STALL_SPREAD_MS: u64 = 12_000;
 /// One seed in this many has an overlay that is too large for a full mesh. It takes as long as dozens of
 /// others.
 const LARGE_SEED_INTERVAL: u64 = 128;
-/// No other kind of plan has this remainder, and no regression seed had it when it was chosen.
+/// No other kind of plan has this remainder. Another value would change the plans of regression seeds.
 const LARGE_SEED_REMAINDER: u64 = 18;
 /// A few more than the largest full mesh, so that faults also make the mesh full again.
 const LARGE_HOSTS: u32 = 80;

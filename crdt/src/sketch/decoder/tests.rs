@@ -63,7 +63,7 @@ fn decoding_needs_at_least_one_symbol() {
 }
 
 /// Section 5 of Yang et al. 2024 derives 1.35 for large differences, and its simulations have a peak of 1.72
-/// at d = 4. Over many seeds we measured 1.61 at d = 2, 1.76 at 4, the peak of 1.77 at 5, 1.73 at 10, 1.51 at
+/// at d = 4. Over many seeds our mean is 1.61 at d = 2, 1.76 at 4, the peak of 1.77 at 5, 1.73 at 10, 1.51 at
 /// 50, 1.45 at 100, 1.376 at 1,000 and 1.359 at 10,000. Up to d = 100 this matches a model in which each item
 /// is in symbol i by an independent random choice.
 /// The bounds are about four standard errors around these values.
