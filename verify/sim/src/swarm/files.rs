@@ -59,7 +59,7 @@ pub(super) fn draw(seed: u64, overrides: &Overrides) -> Plan {
     }
     builder.add_file_ops(overrides.writes.unwrap_or(30));
 
-    // Drawn last, so that it doesn't change the rest of a regression seed's plan.
+    // A new kind of fault is drawn at the end, because each draw changes all later ones of a seed.
     if !overrides.quiet && builder.rng.random_bool(0.3) {
         builder.add_absent_disks();
     }
