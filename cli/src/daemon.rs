@@ -6,9 +6,9 @@ use std::path::{Path, PathBuf};
 
 pub(crate) use chinwag_daemon::config::{self, SettingFlags, parse_invite};
 pub(crate) use chinwag_daemon::data_dir::{
-    HttpTokens, OTHER_DIRS_FILE, TokenScope, check_utf8, create_checked, default_dir, default_name,
-    has_archive, has_member, is_erasing, lock_holder, other_dirs, overlay_of, read_checked, root_key_refusal,
-    socket_not_found_failure,
+    HttpTokens, OTHER_DIRS_FILE, TokenScope, archivable_files, check_not_foreign, check_utf8, create_checked,
+    default_dir, default_name, erasable_files, has_archive, has_member, is_erasing, lock_holder, other_dirs,
+    overlay_of, read_checked, root_key_refusal, socket_not_found_failure,
 };
 pub(crate) use chinwag_daemon::doctor::check_data_dir;
 pub(crate) use chinwag_daemon::log::stored_events;

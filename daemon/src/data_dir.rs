@@ -21,7 +21,7 @@ use chinwag_api::{Failure, Kind};
 use chinwag_base::{OverlayId, OverlayName, RootCode};
 use chinwag_os::fs::real_path;
 use chinwag_store::{DataDir, DataFile, FileGroup, LockHolder, format};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 /// [`DataDir::open`], after [`check_utf8`] and [`create_checked`].
 pub(crate) fn open(dir: &Path) -> Result<DataDir, Failure> {
@@ -52,6 +52,11 @@ pub fn check_supported(dir: &Path) -> Result<(), Failure> {
     format::check_supported(dir).map_err(store_failure)
 }
 
+/// Refuses a directory that is no data directory yet, and has a user's files with the names of ours.
+pub fn check_not_foreign(dir: &Path) -> Result<(), Failure> {
+    DataDir::unlocked(dir).check_not_foreign().map_err(store_failure)
+}
+
 /// Refuses a data directory whose key a copy of it has taken over.
 pub(crate) fn check_not_superseded(data_dir: &DataDir) -> Result<(), Failure> {
     if data_dir.is_superseded().map_err(store_failure)? {
@@ -75,6 +80,16 @@ pub fn has_member(dir: &Path) -> bool {
 /// Whether a leave is erasing the data in the data directory `dir`.
 pub fn is_erasing(dir: &Path) -> bool {
     DataDir::unlocked(dir).is_erasing()
+}
+
+/// The files in `dir` that a leave erases after a handoff, except for the blobs.
+pub fn erasable_files(dir: &Path) -> Vec<PathBuf> {
+    DataDir::unlocked(dir).erasable_files()
+}
+
+/// The files in `dir` that a leave without a handoff moves to its archive.
+pub fn archivable_files(dir: &Path) -> Vec<PathBuf> {
+    DataDir::unlocked(dir).archivable_files()
 }
 
 /// Whether a member of the data directory `dir` has left its overlay, and its archive is still there.

@@ -62,6 +62,7 @@ impl Handle {
     /// [`Handle::start`], inside the node's span.
     async fn start_in(span: Span, config: Config, drivers: RunningDrivers) -> Result<Handle, Failure> {
         data_dir::check_writers(&config.data)?;
+        data_dir::check_not_foreign(&config.data)?;
         let was_shared = restrict_to_owner(&config.data);
         // No later start finds that access again, so it is reported even if this start fails.
         let data_dir = data_dir::open(&config.data).map_err(|failure| match was_shared {

@@ -89,6 +89,7 @@ mod members {
     mod eviction;
     mod failure_detection;
     mod first;
+    mod foreign_files;
     mod invite_input;
     mod leaving;
     mod newcomers;

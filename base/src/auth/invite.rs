@@ -137,6 +137,11 @@ pub struct Invite {
 }
 
 impl Invite {
+    /// Whether `text` begins like an invite of any version.
+    pub fn begins(text: &str) -> bool {
+        has_version(text)
+    }
+
     /// Whether this invite is for `overlay`. One in 65,536 invites to other overlays passes this check; the
     /// inviter then refuses the join.
     pub fn is_to(&self, overlay: OverlayId) -> bool {

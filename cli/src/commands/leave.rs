@@ -142,11 +142,7 @@ fn check_erased(reply: &LeaveReply, data: &Path) -> Result<(), Failure> {
         return Ok(());
     }
 
-    let mut remaining = Vec::new();
-    for dir in [data, &reply.archive] {
-        remaining.extend(["store.redb", "records.redb", "past", "snapshots"].map(|name| dir.join(name)));
-    }
-    remaining.retain(|path| path.exists());
+    let remaining = [data, &reply.archive].map(daemon::erasable_files).concat();
     if remaining.is_empty() {
         return Ok(());
     }
@@ -217,12 +213,8 @@ fn report_erasure(context: &mut Context, reply: &LeaveReply) -> std::io::Result<
 }
 
 fn report_archive(context: &mut Context, reply: &LeaveReply, was_only_member: bool) -> std::io::Result<()> {
-    for path in ["blobs", "store.redb", "records.redb", "snapshots", "root.key"]
-        .map(|name| reply.archive.with_file_name(name))
-    {
-        if path.exists() {
-            context.out.note(&format!("! {} was not moved, and still has its data.", path.display()))?;
-        }
+    for path in reply.archive.parent().map(daemon::archivable_files).unwrap_or_default() {
+        context.out.note(&format!("! {} was not moved, and still has its data.", path.display()))?;
     }
 
     let copy = if was_only_member { "It was the only member, so the only copy" } else { "Its copy" };

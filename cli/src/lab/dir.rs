@@ -66,6 +66,7 @@ impl LabDir {
     pub(super) fn write_default_config(&self, name: &str) -> Result<(), Failure> {
         let data = self.data(name);
         let path = data.join("config.toml");
+        daemon::check_not_foreign(&data)?;
         daemon::create_checked(&data)?;
         if path.exists() {
             return Ok(());

@@ -31,7 +31,7 @@ pub fn default_dir() -> Result<PathBuf, Failure> {
 }
 
 /// The file in the default data directory that lists the user's other ones: one path a line, the latest first.
-pub const OTHER_DIRS_FILE: &str = "other-directories";
+pub const OTHER_DIRS_FILE: &str = DataFile::OtherDirs.name();
 
 /// The directories in the [`OTHER_DIRS_FILE`] of the directory `default`.
 pub fn other_dirs(default: &Path) -> Vec<PathBuf> {

@@ -28,6 +28,7 @@ fn kind(kind: &ErrorKind) -> Kind {
         ErrorKind::DirectoryUnusable | ErrorKind::KeyShared { .. } | ErrorKind::HttpSecretShared => {
             Kind::Permission
         }
+        ErrorKind::ForeignFiles => Kind::Refused,
         ErrorKind::Locked => Kind::Taken,
         ErrorKind::Damaged | ErrorKind::DamagedInUse | ErrorKind::SalvagedDamaged => Kind::Damaged,
         ErrorKind::Internal => Kind::Internal,
@@ -38,6 +39,7 @@ fn kind(kind: &ErrorKind) -> Kind {
 fn with_hints(failure: Failure, kind: ErrorKind) -> Failure {
     match kind {
         ErrorKind::DirectoryUnusable => failure.hint("use another directory: --data DIR"),
+        ErrorKind::ForeignFiles => failure.hint("use a new or empty directory: --data DIR"),
         ErrorKind::Locked => {
             failure.hint("chinwag status").hint("another data directory for a second daemon: --data DIR")
         }

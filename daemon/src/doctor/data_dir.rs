@@ -269,8 +269,8 @@ fn fsync_finding(dir: &Path) -> Finding {
 /// The median time to write and fsync one page in `dir`.
 fn fsync_median(dir: &Path) -> std::io::Result<Duration> {
     let path = dir.join(format!("doctor-{}.tmp", std::process::id()));
-    let measure = || -> std::io::Result<Duration> {
-        let mut file = private_options().write(true).create_new(true).open(&path)?;
+    let mut file = private_options().write(true).create_new(true).open(&path)?;
+    let mut measure = || -> std::io::Result<Duration> {
         let mut times = [Duration::ZERO; FSYNC_SAMPLES];
         for time in &mut times {
             let started = Instant::now();
@@ -282,7 +282,7 @@ fn fsync_median(dir: &Path) -> std::io::Result<Duration> {
         Ok(times[FSYNC_SAMPLES / 2])
     };
     let measured = measure();
-    // Removing the file fails only if the file wasn't created.
+    drop(file);
     let _ = fs::remove_file(&path);
     measured
 }

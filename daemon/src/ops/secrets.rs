@@ -80,7 +80,7 @@ async fn find<T: Send + 'static>(
 fn secrets_in(dir: &Path) -> Vec<[u8; 32]> {
     let mut dirs = DataDir::unlocked(dir).list(FileGroup::Archives);
     dirs.push(dir.to_owned());
-    dirs.iter().flat_map(|dir| DataDir::unlocked(dir).list(FileGroup::Keys)).filter_map(read_secret).collect()
+    dirs.iter().flat_map(|dir| DataDir::unlocked(dir).key_files()).filter_map(read_secret).collect()
 }
 
 fn read_secret(path: PathBuf) -> Option<[u8; 32]> {

@@ -23,7 +23,7 @@ use chinwag_os::clock;
 use chinwag_os::fs::{find_other_writer, replace_in_shared_dir};
 use chinwag_os::hints::quote;
 use chinwag_os::task::spawn_blocking;
-use chinwag_store::{Credentials, DataDir, FileGroup};
+use chinwag_store::{Credentials, DataDir, FileGroup, plain_file};
 use std::fs;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -36,6 +36,8 @@ const INVITE_TTL: Duration = Duration::from_hours(1);
 /// The interval at which the invite is renewed: half of [`INVITE_TTL`], so that the file's invite is valid
 /// for 30 more minutes.
 const RENEW_INTERVAL: Duration = Duration::from_secs(1_800);
+/// The bytes of a file that show whether it has an invite.
+const INVITE_HEAD_BYTES: usize = 256;
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 /// Addresses change one by one, so the invite is written this long after a change.
 const DEBOUNCE: Duration = Duration::from_millis(200);
@@ -104,9 +106,17 @@ fn is_member_of(data_dir: &DataDir, name: &OverlayName) -> Result<bool, Failure>
 /// Removes the invite of an earlier run, whose addresses may be out of date.
 ///
 /// # Errors
-/// If the directory doesn't exist, the path is not a regular file, or the file can't be removed.
+/// If the directory doesn't exist, the path is not a regular file, or the file has something else than an
+/// invite, or can't be removed.
 pub(crate) fn clear_invite_file(path: &Path) -> Result<(), Failure> {
     check_invite_path(path)?;
+    let head = plain_file::read(path, INVITE_HEAD_BYTES).unwrap_or_default();
+    let head = String::from_utf8_lossy(&head);
+    if !head.trim().is_empty() && !Invite::begins(head.trim()) {
+        return Err(invite_file_failure(path)
+            .because("the file has something else than an invite, and would be overwritten")
+            .hint("name a new file: --invite-to FILE"));
+    }
     match fs::remove_file(path) {
         Err(e) if e.kind() != ErrorKind::NotFound => Err(invite_file_failure(path).caused_by(e)),
         _ => Ok(()),
@@ -372,7 +382,10 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("invite");
         clear_invite_file(&path).unwrap();
-        fs::write(&path, "old\n").unwrap();
+        fs::write(&path, "my notes\n").unwrap();
+        let refused = clear_invite_file(&path).unwrap_err();
+        assert!(refused.to_string().contains("would be overwritten") && path.exists(), "{refused}");
+        fs::write(&path, "cw2-old\n").unwrap();
         clear_invite_file(&path).unwrap();
         assert!(!path.exists());
         let refused = clear_invite_file(&dir.path().join("missing/invite")).unwrap_err();

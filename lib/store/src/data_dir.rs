@@ -1,44 +1,6 @@
 //! A daemon's data directory: its keys, its credentials and its databases.
 //!
-//! | file | content | mode |
-//! |---|---|---|
-//! | `identity.key` | the node's Ed25519 secret | 0600 |
-//! | `root.key` | the overlay's root secret, if the founding node keeps it | 0600 |
-//! | `overlay.toml` | the overlay's name and id, and this node's grant | 0600 |
-//! | `members` | the members' signed records, and the evictions, leaves and later grants | 0600 |
-//! | `store.redb` | replicated state, invites | 0600 |
-//! | `store.journal` | the latest writes, until they move into `store.redb` | 0600 |
-//! | `store.end` | how many writes the journal has | 0600 |
-//! | `records.redb` | the DHT records that this node holds | 0600 |
-//! | `blobs` | the bytes of those that are blobs, a file each | 0700 |
-//! | `gateway.key` | the Kademlia gateway's Ed25519 secret, if the gateway was ever opened | 0600 |
-//! | `services.json` | this member's services, with their checks | 0600 |
-//! | `http.key` | the secret of the tokens for `--http`, once `chinwag config token` has run | 0600 |
-//! | `events.jsonl` | the latest events, for `chinwag logs` | 0600 |
-//! | `history` | the state of each member in each minute of the last day | 0600 |
-//! | `past-arrivals` | the times at which late writes have arrived | 0600 |
-//! | `last-seen` | the time at which each member was last seen | 0600 |
-//! | `matrix` | the writes that absent members have had, as other members have reported them | 0600 |
-//! | `past` | the earlier values of keys, for `chinwag history` | 0600 |
-//! | `ages` | how long the values that expire have been here | 0600 |
-//! | `scrub` | how far the check of the blobs has come | 0600 |
-//! | `*-damaged-*`, `*.repairing` | damaged databases, and the files of their repair: see `repair.rs` | 0600 |
-//! | `store-salvaged-*` | the state of a damaged store, until the overlay has it: see `state/salvaged.rs` | 0600 |
-//! | `snapshots` | all keys as they were, a file a day | 0600 |
-//! | `replaced-*.jsonl` | values that a state transfer replaced; undo files | 0600 |
-//! | `left-*` | marks a leave, and has the files that it has kept: see `data_dir/leave.rs` | 0700 |
-//! | `overlay-before-join*` | the services, snapshots and undo files of another overlay | 0700 |
-//! | `unsent-*` | keys from before `init`, `join` or a repair that the overlay lacks | 0600 |
-//! | `config.toml` | settings, optional | |
-//! | `name` | the name under which the member joined | 0600 |
-//! | `joining` | marks a join, until the new store records that it awaits the keys | 0600 |
-//! | `first-sync` | the files that were removed before the join, and the members that were online then | 0600 |
-//! | `relays` | a copy of the overlay's relay servers, for a start without the keys | 0600 |
-//! | `port` | the ports that the daemon has chosen: see `data_dir/ports.rs` | 0600 |
-//! | `other-directories` | the CLI's list of the user's other data directories | 0600 |
-//! | `superseded` | the node's id, if a copy of this directory has taken its place | 0600 |
-//! | `migration*` | copies of files while they are converted: see `format.rs` | 0700 |
-//! | `lock` | locked by the process that uses the directory | 0600 |
+//! `layout.rs` has the table of its files. All are private to their user, except perhaps `config.toml`.
 //!
 //! Each file is written under a temporary name, synced and renamed, so a crash leaves either the old or the
 //! new content. `store.end` and the files that [`crate::plain_file`] writes are never synced: damaged parts
@@ -48,6 +10,7 @@ mod archive;
 mod credentials;
 mod examine;
 mod first_sync;
+mod foreign;
 mod group_access;
 mod http_secret;
 mod keys;
@@ -64,7 +27,7 @@ pub use locking::LockHolder;
 
 use crate::error::{ErrorKind, StoreError, disk_full, is_disk_full, write_failed};
 use crate::format::{self, FORMAT};
-use crate::layout::{DataFile, FileGroup};
+use crate::layout::{DataFile, FileGroup, Kind, names_in};
 use crate::{dht, disk, members, repair, state};
 use chinwag_base::limits::FREE_BYTES_MIN;
 use chinwag_base::{Generation, OverlayId};
@@ -95,7 +58,8 @@ impl DataDir {
     ///
     /// # Errors
     /// If another process holds the lock (the message contains its pid), the directory can't be created or
-    /// written, or one of its files is newer, too old, or can't be converted.
+    /// written, or one of its files is newer, too old, or can't be converted. Also as
+    /// [`check_not_foreign`](Self::check_not_foreign).
     pub fn open(dir: &Path) -> Result<Self, StoreError> {
         let failed = |what: &str, error: std::io::Error| {
             if is_disk_full(&error) {
@@ -105,6 +69,7 @@ impl DataDir {
                 .caused_by(error)
         };
 
+        DataDir::unlocked(dir).check_not_foreign()?;
         format::check_supported(dir)?;
         create_private_dir_all(dir).map_err(|e| failed("create", e))?;
         let dir = real_path(dir).map_err(|e| failed("open", e))?;
@@ -151,12 +116,17 @@ impl DataDir {
     }
 
     pub fn file(&self, file: DataFile) -> PathBuf {
-        self.dir.join(file.to_string())
+        self.dir.join(file.name())
     }
 
     /// The existing files of a group. The list is empty if the directory can't be read.
     pub fn list(&self, group: FileGroup) -> Vec<PathBuf> {
         group.paths_in(&self.dir)
+    }
+
+    /// The files that may have a secret key, also those of earlier memberships and a user's copies.
+    pub fn key_files(&self) -> Vec<PathBuf> {
+        names_in(&self.dir).filter(|name| name.ends_with(".key")).map(|name| self.dir.join(name)).collect()
     }
 
     fn remove(&self, file: &str) -> Result<(), StoreError> {
@@ -212,6 +182,7 @@ impl DataDir {
     }
 
     fn write(&self, file: &str, bytes: &[u8]) -> Result<(), StoreError> {
+        debug_assert!(Kind::of(file).is_some(), "{file} needs a row in the table of `layout.rs`");
         let path = self.dir.join(file);
         self.replace_durably(&path, bytes).map_err(|error| write_failed(&path, &error))
     }

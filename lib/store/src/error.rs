@@ -23,6 +23,8 @@ pub struct StoreError {
 pub enum ErrorKind {
     /// The data directory can't be created, opened or written.
     DirectoryUnusable,
+    /// The directory is no data directory yet, and has a user's files with the names of ours.
+    ForeignFiles,
     /// Another process has locked the data directory.
     Locked,
     /// A key or another small file can't be read.

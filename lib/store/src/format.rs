@@ -15,9 +15,9 @@
 
 use crate::database::{file_format, set_format};
 use crate::error::{ErrorKind, StoreError, format_mismatch};
-use crate::layout::{FIRST_FORMAT, SALVAGED_PREFIX};
+use crate::layout::{DataFile, FIRST_FORMAT, FileGroup, Kind, OwnFile, own_files};
 use chinwag_api::human;
-use chinwag_os::fs::{create_private_dir, free_bytes, open_private, remove_tree, rename, replace, sync_dir};
+use chinwag_os::fs::{create_private_dir, free_bytes, open_private, rename, replace, sync_dir};
 use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
@@ -36,8 +36,8 @@ pub(crate) const MARKERS: [(&str, &str); 3] =
     [("overlay.toml", "format = "), ("members", "chinwag members "), ("services.json", "\"format\": ")];
 /// The extensions of the files that belong to a database.
 const JOURNAL_EXTENSIONS: [&str; 2] = ["journal", "end"];
-pub(crate) const UNCOMMITTED_DIR: &str = "migration.new";
-const COMMITTED_DIR: &str = "migration";
+pub(crate) const UNCOMMITTED_DIR: &str = DataFile::Converting.name();
+const COMMITTED_DIR: &str = DataFile::Converted.name();
 
 /// Checks, without writing, that this build can open the data directory `dir` and has the space to convert
 /// it. A database that a daemon is using counts as having the format of the other files.
@@ -78,7 +78,7 @@ fn migrate_by(dir: &Path, steps: &[MigrationStep]) -> Result<(), StoreError> {
     let copies = dir.join(UNCOMMITTED_DIR);
     create_private_dir(&copies).map_err(conversion_failed(dir))?;
     if let Err(failure) = files.iter().try_for_each(|(file, format)| convert(file, *format, &copies, steps)) {
-        let _ = remove_tree(&copies);
+        let _ = finish(dir);
         return Err(
             failure.because("the data directory is unchanged, and the previous chinwag can still use it")
         );
@@ -115,21 +115,39 @@ fn convert(file: &Path, from: u64, copies: &Path, steps: &[MigrationStep]) -> Re
 
 /// Discards an uncommitted migration, and moves the files of a committed one into place.
 fn finish(dir: &Path) -> io::Result<()> {
-    let uncommitted = dir.join(UNCOMMITTED_DIR);
-    let committed = dir.join(COMMITTED_DIR);
-    if uncommitted.exists() {
-        remove_tree(&uncommitted)?;
+    let find = |file| own_files(dir, |kind| kind == Kind::File(file)).pop();
+    if let Some(uncommitted) = find(DataFile::Converting) {
+        for name in copies_in(&uncommitted)? {
+            fs::remove_file(uncommitted.path.join(name))?;
+        }
+        remove_if_empty(&uncommitted.path)?;
     }
-    if !committed.exists() {
-        return Ok(());
+    let Some(committed) = find(DataFile::Converted) else { return Ok(()) };
+    sync_dir(dir)?;
+    for name in copies_in(&committed)? {
+        rename(committed.path.join(&name), dir.join(name))?;
     }
     sync_dir(dir)?;
-    for copy in committed.read_dir()?.collect::<io::Result<Vec<_>>>()? {
-        rename(copy.path(), dir.join(copy.file_name()))?;
-    }
-    sync_dir(dir)?;
-    remove_tree(&committed)?;
+    remove_if_empty(&committed.path)?;
     sync_dir(dir)
+}
+
+/// The names of the copies in the directory of a migration. A user may have other files there.
+fn copies_in(migration: &OwnFile) -> io::Result<Vec<String>> {
+    let mut names = migration.kind.entries_in(&migration.path)?.own;
+    names.retain(|name| {
+        let file = Path::new(name.trim_end_matches(".new"));
+        states_format(file) || is_database(&file.with_extension("redb"))
+    });
+    Ok(names)
+}
+
+fn remove_if_empty(dir: &Path) -> io::Result<()> {
+    if paths_in(dir).next().is_none() { fs::remove_dir(dir) } else { Ok(()) }
+}
+
+fn states_format(file: &Path) -> bool {
+    is_database(file) || marker(file).is_some()
 }
 
 /// The files that are older than the format `ours`, with their formats.
@@ -137,7 +155,7 @@ fn finish(dir: &Path) -> io::Result<()> {
 fn outdated_files(dir: &Path, ours: u64) -> Result<Vec<(PathBuf, u64)>, StoreError> {
     let mut outdated = Vec::new();
     let mut bytes = 0;
-    for file in paths_in(dir).filter(|file| is_database(file) || marker(file).is_some()) {
+    for file in paths_in(dir).filter(|file| states_format(file)) {
         bytes +=
             with_journal(&file).filter_map(|file| file.metadata().ok()).map(|about| about.len()).sum::<u64>();
         let found = stated_format(&file).or_else(|| file_format(&file, FORMAT));
@@ -184,8 +202,9 @@ fn paths_in(dir: &Path) -> impl Iterator<Item = PathBuf> + use<> {
 /// Whether `file` is a store or an index of records: in use, set aside by a join, or waiting for a restore.
 fn is_database(file: &Path) -> bool {
     let name = file.file_name().unwrap_or_default().to_string_lossy();
-    let stem = name.strip_suffix(".redb").and_then(|stem| stem.split("-before-join").next());
-    stem.is_some_and(|stem| matches!(stem, "store" | "records") || stem.starts_with(SALVAGED_PREFIX))
+    let groups = [FileGroup::OldStores, FileGroup::OldRecords, FileGroup::Salvaged];
+    [DataFile::Store, DataFile::Records].iter().any(|file| file.name() == name)
+        || groups.iter().any(|group| group.has_name(&name))
 }
 
 fn with_journal(file: &Path) -> impl Iterator<Item = PathBuf> {

@@ -19,7 +19,7 @@
 //!
 //! | module | contents |
 //! |---|---|
-//! | `layout` | the names of the files |
+//! | `layout` | the names of the files, and what a start, a join and a leave do with each |
 //! | `error`, `disk` | the errors for the caller, and those for the node |
 //! | [`plain_file`] | appending to a file, and replacing it, without an fsync |
 //! | `rows` | values with a checksum |
@@ -55,7 +55,7 @@ pub mod unsent;
 pub use data_dir::{Credentials, DataDir, Disposal, LockHolder, restrict_to_owner};
 pub use dht::{ExaminedRecords, RecordStorageEvent};
 pub use error::{ErrorKind, StoreError};
-pub use layout::{DataFile, FileGroup};
+pub use layout::{DataFile, FileGroup, replaced_file_name};
 pub use past::{Past, TimedWrite};
 pub use state::{Compacted, ExaminedStore, RedeemOutcome, Snapshot, StorageEvent, salvaged};
 pub use storage::{Loader, Notice, Opened, Request, Saver, Storage};

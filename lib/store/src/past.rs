@@ -11,6 +11,7 @@ mod values;
 pub(crate) use values::PastValue;
 pub use values::TimedWrite;
 
+use crate::layout::DataFile;
 use crate::plain_file;
 use crate::rows::{row_at, to_row};
 use arrivals::Arrivals;
@@ -30,8 +31,8 @@ use tokio::sync::Notify;
 use values::PastValues;
 
 /// The name that `join` gives the file.
-pub(super) const OLD_PAST: &str = "past-before-join";
-const ARRIVALS: &str = "past-arrivals";
+const OLD_PAST: &str = DataFile::OldPast.name();
+const ARRIVALS: &str = DataFile::Arrivals.name();
 /// Minimum time between two writes of that file, which is rewritten as a whole.
 const ARRIVALS_SAVE_SPACING: Duration = Duration::from_secs(10);
 /// The format's name and version.

@@ -42,7 +42,7 @@ pub fn replace(path: &Path, parts: &[&[u8]]) -> io::Result<()> {
 
 /// The file that a process leaves behind if it is killed during [`replace`].
 pub(crate) fn temporary_path(path: &Path) -> PathBuf {
-    path.with_extension("new")
+    path.with_added_extension("new")
 }
 
 fn create(path: &Path, parts: &[&[u8]]) -> io::Result<()> {

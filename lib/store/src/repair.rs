@@ -11,7 +11,7 @@
 //! daemon that stops has everything in memory, and loses nothing.
 
 use crate::error::{ErrorKind, StoreError};
-use crate::layout::{ASIDE, REPAIRING, dir_of, journal_path, matching_paths};
+use crate::layout::{ASIDE, FileGroup, REPAIRING, dir_of, journal_path};
 use chinwag_os::fs::{open_private, rename, sync_dir};
 use std::fmt::Display;
 use std::fs;
@@ -54,7 +54,7 @@ pub(crate) fn replace(
 
 /// Completes the committed replacements in the data directory `dir`, also after a crash.
 pub(super) fn finish(dir: &Path) -> Result<(), StoreError> {
-    for new in matching_paths(dir, "", &format!(".{COMMITTED}")) {
+    for new in FileGroup::Replacements.paths_in(dir) {
         let name = new.file_name().unwrap_or_default().to_string_lossy();
         let Some((stem, _)) = name.split_once(ASIDE) else { continue };
         let path = dir.join(stem).with_extension("redb");

@@ -11,7 +11,7 @@
 //! The keys of a damaged store are in `unsent-DIGEST.pending.jsonl` (`state/salvaged.rs`).
 
 use crate::error::{ErrorKind, StoreError};
-use crate::layout::matching_paths;
+use crate::layout::FileGroup;
 use chinwag_api::convert::exported_cell;
 use chinwag_api::export::{encode, is_copy_of};
 use chinwag_api::{Cell, Unsent, UnsentOrigin};
@@ -112,7 +112,7 @@ pub fn files(dir: &Path) -> Vec<(PathBuf, UnsentOrigin)> {
         let is_salvaged = name.ends_with(suffix(UnsentOrigin::Salvaged)) || name.ends_with(".salvaged.jsonl");
         (path, if is_salvaged { UnsentOrigin::Salvaged } else { UnsentOrigin::Join })
     };
-    matching_paths(dir, PREFIX, SUFFIX).into_iter().map(with_origin).collect()
+    FileGroup::Unsent.paths_in(dir).into_iter().map(with_origin).collect()
 }
 
 /// Like [`files`], and counts the keys. It reads each file, which may have the whole state, so it blocks.
@@ -128,7 +128,7 @@ pub fn list(dir: &Path) -> Vec<Unsent> {
 
 /// Renames the file of unsent keys that has the same bytes as `imported`, so that [`list`] omits it.
 pub fn mark_imported(dir: &Path, imported: &File) -> io::Result<()> {
-    for path in matching_paths(dir, PREFIX, SUFFIX) {
+    for path in FileGroup::Unsent.paths_in(dir) {
         if is_copy_of(&path, imported)? {
             rename(&path, path.with_extension(IMPORTED_EXTENSION))?;
             sync_dir(dir)?;

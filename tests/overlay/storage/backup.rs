@@ -359,7 +359,7 @@ async fn a_line_above_the_limit_needs_force_except_in_the_daemons_own_files() {
     assert_eq!(import(env.path().join("keys"), false).await.unwrap_err().kind, Kind::TooLarge);
     assert_eq!(import(env.path().join("keys"), true).await.unwrap().unchanged, 1);
 
-    let own = ada.data.join("replaced-by-del-1.jsonl");
+    let own = ada.data.join("replaced-by-del-2027-01-15-093000-000001.jsonl");
     std::fs::rename(env.path().join("keys"), &own).unwrap();
     assert_eq!(import(own, false).await.unwrap().unchanged, 1);
     let restore = ImportQuery { snapshot: Some(name), existing: Existing::Skip, ..ImportQuery::default() };

@@ -13,7 +13,7 @@ use chinwag_dht::Event as Record;
 use chinwag_gossip::{Event as Gossip, Path};
 use chinwag_membership::Event as Membership;
 use chinwag_node::{Event, Node};
-use chinwag_store::DataFile;
+use chinwag_store::replaced_file_name;
 
 pub(super) struct Describer<'a> {
     names: &'a Names,
@@ -289,7 +289,7 @@ impl<'a> Describer<'a> {
                 peer: self.name(from),
                 keys: *keys,
                 overwritten: *overwritten,
-                file: DataFile::Replaced(at).to_string(),
+                file: replaced_file_name(at),
             },
             Gossip::TransferRefused { from, why } => {
                 LogEvent::TransferRefused { peer: self.name(from), why: why.to_string() }

@@ -23,7 +23,7 @@ use chinwag_base::limits::{SNAPSHOT_FREE_BYTES_MIN, SNAPSHOTS_BYTES_MAX};
 use chinwag_os::clock;
 use chinwag_os::fs::{create_private_dir_all, free_bytes, sync_dir};
 use chinwag_os::task::spawn_blocking;
-use chinwag_store::unsent;
+use chinwag_store::{DataFile, unsent};
 use jiff::tz::TimeZone;
 use jiff::{Timestamp, ZonedDateTime};
 use serde::Serialize;
@@ -49,7 +49,7 @@ const FUTURE_DATE_TOLERANCE_MS: u64 = 3_600_000;
 /// Why a daemon may have no snapshot.
 pub const FIRST_SNAPSHOT: &str = "a daemon takes its first one ten minutes after it has started";
 
-const DIR: &str = "snapshots";
+const DIR: &str = DataFile::Snapshots.name();
 const SUFFIX: &str = ".jsonl";
 const NAME_FORMAT: &str = "%Y-%m-%d-%H%M%S";
 /// The file name of a snapshot that is being written, or that a crash has interrupted.
@@ -104,7 +104,8 @@ pub fn list(data: &Path) -> io::Result<Vec<Snapshot>> {
         let file = file?;
         let name = file.file_name();
         let Some(name) = name.to_str().and_then(|name| name.strip_suffix(SUFFIX)) else { continue };
-        let Some(at) = taken_at(name) else { continue };
+        // The parser is lenient, and a user's file must not be deleted as an old snapshot.
+        let Some(at) = taken_at(name).filter(|at| name_at(*at) == name) else { continue };
         snapshots.push(Snapshot {
             name: name.to_owned(),
             path: file.path(),
@@ -158,6 +159,10 @@ fn taken_at(name: &str) -> Option<WallTime> {
     let at =
         jiff::civil::DateTime::strptime(NAME_FORMAT, name).ok()?.to_zoned_datetime(TimeZone::UTC).ok()?;
     Some(WallTime::from_unix_ms(at.timestamp().as_millisecond().try_into().ok()?))
+}
+
+fn name_at(at: WallTime) -> String {
+    timestamp(at).strftime(NAME_FORMAT).to_string()
 }
 
 fn timestamp(at: WallTime) -> Timestamp {
@@ -233,7 +238,7 @@ fn keep_if_changed(data: &Path, dir: &Path, temp: &Path, bytes: u64) -> io::Resu
     }
 
     let at = next_time(&before, clock::wall());
-    let name = timestamp(at).strftime(NAME_FORMAT).to_string();
+    let name = name_at(at);
     chinwag_os::fs::rename(temp, dir.join(format!("{name}{SUFFIX}")))?;
     sync_dir(dir)?;
 
@@ -334,7 +339,7 @@ mod tests {
 
     fn snapshot(hours_ago: u64, bytes: u64) -> Snapshot {
         let at = WallTime::from_unix_ms(NOON - hours_ago * HOUR_MS);
-        let name = timestamp(at).strftime(NAME_FORMAT).to_string();
+        let name = name_at(at);
         Snapshot { path: format!("{name}{SUFFIX}").into(), at, name, bytes }
     }
 

@@ -13,6 +13,7 @@ use chinwag_api::{Cell, Failure, Kind, human};
 use chinwag_base::limits::{UNDO_BYTES_MAX, UNDO_FILES_MAX, UNDO_FILES_RECENT};
 use chinwag_os::fs::{open_private, try_lock};
 use chinwag_os::task::spawn_blocking;
+use chinwag_store::FileGroup;
 use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
@@ -54,7 +55,7 @@ pub fn list(dir: &Path, prefix: &str) -> Vec<UndoFile> {
         let name = entry.file_name().into_string().ok()?;
         let meta = entry.metadata().ok()?;
         let file = UndoFile { modified: meta.modified().ok()?, path: entry.path(), bytes: meta.len() };
-        (name.starts_with(prefix) && name.ends_with(SUFFIX) && meta.is_file()).then_some(file)
+        (name.starts_with(prefix) && FileGroup::Undo.has_name(&name) && meta.is_file()).then_some(file)
     };
     let mut files: Vec<UndoFile> =
         fs::read_dir(dir).into_iter().flatten().flatten().filter_map(describe).collect();
@@ -188,9 +189,13 @@ mod tests {
     #[test]
     fn the_oldest_files_are_removed_but_never_the_new_one() {
         let dir = tempfile::tempdir().unwrap();
-        let path = |n: usize| dir.path().join(format!("{DELETE_PREFIX}{n:03}.jsonl"));
-        let others =
-            ["replaced-2026-12-18.jsonl", "replaced-by-restore-1.jsonl"].map(|name| dir.path().join(name));
+        let path = |n: usize| dir.path().join(format!("{DELETE_PREFIX}2026-12-18-093000-{n:06}.jsonl"));
+        let others = [
+            "replaced-2026-12-18.jsonl",
+            "replaced-by-restore-2026-12-18-093000-000001.jsonl",
+            "replaced-by-del-mine.jsonl",
+        ]
+        .map(|name| dir.path().join(name));
         // The clock was set back, so the new file looks oldest.
         let tomorrow = SystemTime::now() + std::time::Duration::from_hours(24);
         others.iter().for_each(|path| fs::write(path, "").unwrap());
@@ -203,7 +208,7 @@ mod tests {
     #[test]
     fn small_files_that_the_history_has_are_removed_first_but_not_the_latest() {
         let dir = tempfile::tempdir().unwrap();
-        let path = |n: usize| dir.path().join(format!("{DELETE_PREFIX}{n:03}.jsonl"));
+        let path = |n: usize| dir.path().join(format!("{DELETE_PREFIX}2026-12-18-093000-{n:06}.jsonl"));
         for n in 0..UNDO_FILES_MAX {
             let file = File::create(path(n)).unwrap();
             file.set_len(if n == 1 { 10_000 } else { 100 }).unwrap();

@@ -5,10 +5,10 @@ use super::{Entry, Runtime, RuntimeError, SUFFIX_MAX};
 use crate::schema::to_json;
 use chinwag_base::limits::NAME_BYTES_MAX;
 use chinwag_base::{Digest, Name};
-use chinwag_os::fs::{is_device_name, private_options};
+use chinwag_os::fs::{is_device_name, open_untrusted, private_options};
 use chinwag_os::{process, socket};
 use std::fs::File;
-use std::io::{self, Write as _};
+use std::io::{self, Read as _, Write as _};
 use std::path::{Path, PathBuf};
 
 /// This process's exclusive claim on a daemon name.
@@ -70,6 +70,9 @@ impl Runtime {
             return Ok(None);
         }
 
+        if is_foreign(&file) {
+            return Err(failed("replace", &file, io::Error::other("it is not the entry of a daemon")));
+        }
         for path in [&file, &socket] {
             remove(path).map_err(|error| failed("remove", path, error))?;
         }
@@ -133,6 +136,16 @@ impl Drop for Claim {
         let _ = remove(&self.file);
         let _ = remove(&self.socket);
     }
+}
+
+/// Whether a user has a file at the `path` of an entry. An entry begins with its schema, also that of another
+/// release. A power cut may leave it empty, or with zeros.
+fn is_foreign(path: &Path) -> bool {
+    const START: &[u8] = br#"{"schema":"chinwag."#;
+    let mut head = Vec::new();
+    let _unreadable =
+        open_untrusted(path).and_then(|file| file.take(START.len() as u64).read_to_end(&mut head));
+    !START.starts_with(&head) && head.iter().any(|byte| *byte != 0)
 }
 
 fn remove(path: &Path) -> io::Result<()> {
@@ -200,6 +213,18 @@ mod tests {
         drop(first);
         assert!(runtime.list().unwrap().live.is_empty());
         assert_eq!(runtime.claim(&name("alpha")).unwrap().name().as_str(), "alpha");
+    }
+
+    #[test]
+    fn a_claim_replaces_a_damaged_entry_but_not_a_users_file() {
+        let dir = tempfile::tempdir().unwrap();
+        let runtime = Runtime::at(dir.path().join("r"));
+        drop(runtime.claim(&name("alpha")).unwrap());
+        let file = runtime.path().join("alpha.json");
+        for (text, is_ours) in [("", true), ("\0\0", true), (r#"{"sche"#, true), (r#"{"age":3}"#, false)] {
+            std::fs::write(&file, text).unwrap();
+            assert_eq!((runtime.claim(&name("alpha")).is_ok(), file.exists()), (is_ours, !is_ours), "{text}");
+        }
     }
 
     #[tokio::test]

@@ -9,11 +9,11 @@
 //! If bob joins another overlay, his services, snapshots and undo files move to a directory too. Otherwise
 //! the daemon would publish the services there, and a restore would write the old overlay's values.
 
-use super::{Credentials, DataDir, http_secret, ports};
+use super::{Credentials, DataDir};
 use crate::dht::read_entries;
 use crate::error::{ErrorKind, StoreError};
-use crate::layout::{DataFile, FileGroup, OLD_OVERLAY, REPLACED_PREFIX, journal_path};
-use crate::state::{confirmed, read_replica, salvaged};
+use crate::layout::{AtJoin, DataFile, FileGroup, OLD_OVERLAY, OwnFile, journal_path, own_files};
+use crate::state::{read_replica, salvaged};
 use crate::unsent;
 use chinwag_api::export::encode;
 use chinwag_api::{Cell, UnsentOrigin};
@@ -21,14 +21,10 @@ use chinwag_base::{Digest, Keypair, Name, OverlayId, WallTime};
 use chinwag_crdt::{Clock, Replica};
 use chinwag_dht::IndexEntry;
 use chinwag_os::clock;
-use chinwag_os::fs::{create_private_dir, sync_dir};
-use std::fs;
+use chinwag_os::fs::{create_private_dir, create_private_dir_all, rename, sync_dir};
 use std::path::{Path, PathBuf};
+use std::{fs, io};
 
-/// The file with the time of the last `init` or `join`.
-pub(super) const JOINED: &str = "joined";
-/// An empty file that exists from a join until the new member's store is first opened.
-const JOINING: &str = "joining";
 /// The prefixes of the databases of an earlier membership.
 const OLD_STORE: &str = "store-before-join";
 const OLD_RECORDS: &str = "records-before-join";
@@ -60,9 +56,8 @@ impl DataDir {
         // This comes first, because the later steps remove the traces of the earlier membership. Tokens from
         // before the first membership stay, so that a program can be set up before its daemon has joined.
         let had_credentials = !matches!(self.credentials(), Ok(None));
-        if (was_member || had_credentials) && !is_same_member && self.path().join(http_secret::FILE).exists()
-        {
-            self.remove(http_secret::FILE)?;
+        if (was_member || had_credentials) && !is_same_member && self.file(DataFile::HttpSecret).exists() {
+            self.remove(DataFile::HttpSecret.name())?;
         }
 
         if (was_member || had_credentials) && !self.is_from_overlay(credentials.overlay()) {
@@ -79,13 +74,13 @@ impl DataDir {
             self.change_key(key)?;
         }
 
-        self.write("name", name.as_str().as_bytes())?;
-        self.write(JOINED, clock::wall().unix_ms().to_string().as_bytes())?;
+        self.write(DataFile::Name.name(), name.as_str().as_bytes())?;
+        self.write(DataFile::Joined.name(), clock::wall().unix_ms().to_string().as_bytes())?;
         if credentials.grant.is_by_root() {
             // A founder awaits no keys. The marker would be that of an interrupted join.
             self.remove_join_marker()?;
         } else {
-            self.write(JOINING, b"")?;
+            self.write(DataFile::Joining.name(), b"")?;
         }
 
         // The credentials are written last. Otherwise a crash would leave a member that replicates the old
@@ -103,51 +98,47 @@ impl DataDir {
 
     /// Sets aside the files that outlast a membership, before one in another overlay with `credentials`.
     fn set_overlay_files_aside(&self, credentials: &Credentials) -> Result<(), StoreError> {
-        let mut files = self.names_starting_with(&["snapshots", REPLACED_PREFIX]);
-        // A founder keeps its services: it chooses all members that will see them.
-        if !credentials.grant.is_by_root() {
-            files.extend(self.names_starting_with(&["services.json"]));
-        }
+        let files = own_files(self.path(), |kind| match kind.at_join() {
+            AtJoin::Moves => true,
+            // A founder keeps its services: it chooses all members that will see them.
+            AtJoin::MovesUnlessFounder => !credentials.grant.is_by_root(),
+            AtJoin::Stays | AtJoin::OwnStep | AtJoin::Removed => false,
+        });
         if files.is_empty() {
             return Ok(());
         }
         let aside = self.unused_path(OLD_OVERLAY, "");
         self.create_dir(&aside)?;
-        files.iter().try_for_each(|file| self.rename(&self.path().join(file), &aside.join(file)))
+        files.iter().try_for_each(|file| self.move_into(file, &aside))
     }
 
     /// Sets aside or removes the other files that describe the store of an earlier membership.
     fn discard_files_of_old_store(&self) -> Result<(), StoreError> {
         self.set_salvaged_aside()?;
 
-        // This file lists the writes that peers have confirmed, and the new store has none of them.
-        if self.path().join(confirmed::FILE_NAME).exists() {
-            self.remove(confirmed::FILE_NAME)?;
-        }
-
-        if self.path().join(super::first_sync::FILE).exists() {
-            self.remove(super::first_sync::FILE)?;
+        for file in own_files(self.path(), |kind| kind.at_join() == AtJoin::Removed) {
+            self.remove(&file.name)?;
         }
 
         // The earlier values that `chinwag history` shows belong to the old store too.
         if self.file(DataFile::Past).exists() {
-            self.rename(&self.file(DataFile::Past), &self.path().join(crate::past::OLD_PAST))?;
+            self.rename(&self.file(DataFile::Past), &self.file(DataFile::OldPast))?;
         }
         Ok(())
     }
 
     pub(crate) fn has_join_marker(&self) -> bool {
-        self.path().join(JOINING).exists()
+        self.file(DataFile::Joining).exists()
     }
 
     pub(crate) fn remove_join_marker(&self) -> Result<(), StoreError> {
-        if self.has_join_marker() { self.remove(JOINING) } else { Ok(()) }
+        if self.has_join_marker() { self.remove(DataFile::Joining.name()) } else { Ok(()) }
     }
 
     fn set_databases_aside(&self, is_same_member: bool) -> Result<(), StoreError> {
         // A start that finds a saved port reports missing databases as lost.
         if self.has_listened() {
-            self.remove(ports::FILE)?;
+            self.remove(DataFile::Port.name())?;
         }
         if !is_same_member && self.file(DataFile::Records).exists() {
             self.rename(&self.file(DataFile::Records), &self.unused_path(OLD_RECORDS, ".redb"))?;
@@ -160,7 +151,7 @@ impl DataDir {
 
     /// When the membership began, by this machine's clock. It is 1970 if the file is lost.
     pub fn joined_at(&self) -> WallTime {
-        let unix_ms = fs::read_to_string(self.path().join(JOINED)).ok().and_then(|text| text.parse().ok());
+        let unix_ms = fs::read_to_string(self.file(DataFile::Joined)).ok().and_then(|text| text.parse().ok());
         // A clock that was ahead at the join would hide all events until then.
         unix_ms.map(WallTime::from_unix_ms).filter(|at| *at <= clock::wall()).unwrap_or_default()
     }
@@ -171,7 +162,7 @@ impl DataDir {
     /// transfer may never finish it.
     pub fn reduce_unsent(&self, overlay: &Clock, received: &Clock) -> Vec<StoreError> {
         let mut results = Vec::new();
-        for store in self.old_databases(OLD_STORE) {
+        for store in self.list(FileGroup::OldStores) {
             let old = read_replica(&store);
             results.push(old.and_then(|old| unsent::reduce(self.path(), &old, overlay, UnsentOrigin::Join)));
         }
@@ -198,13 +189,13 @@ impl DataDir {
 
     /// Reads the replicas that [`DataDir::begin_membership`] has set aside.
     pub fn read_old_replicas(&self) -> Result<Vec<Replica>, StoreError> {
-        self.old_databases(OLD_STORE).map(|path| read_replica(&path)).collect()
+        self.list(FileGroup::OldStores).iter().map(|path| read_replica(path)).collect()
     }
 
     /// Reads the DHT records that [`DataDir::begin_membership`] has set aside.
     pub fn read_old_records(&self) -> Result<Vec<IndexEntry>, StoreError> {
         let mut records = Vec::new();
-        for path in self.old_databases(OLD_RECORDS) {
+        for path in self.list(FileGroup::OldRecords) {
             records.extend(read_entries(&path)?);
         }
         Ok(records)
@@ -220,23 +211,26 @@ impl DataDir {
         Ok(self.path().join(name))
     }
 
-    fn old_databases(&self, prefix: &'static str) -> impl Iterator<Item = PathBuf> {
-        let is_old = move |name: &String| name.starts_with(prefix) && name.ends_with(".redb");
-        self.file_names().into_iter().filter(is_old).map(|name| self.path().join(name))
-    }
+    /// Moves `file` into the directory `dir`. Of a directory that also has a user's files, only ours move.
+    pub(super) fn move_into(&self, file: &OwnFile, dir: &Path) -> Result<(), StoreError> {
+        let to = dir.join(&file.name);
+        let is_dir = file.kind.is_dir() && !file.path.is_symlink();
+        let entries = if is_dir { file.kind.entries_in(&file.path).ok() } else { None };
+        let Some(entries) = entries.filter(|entries| entries.has_foreign) else {
+            return self.rename(&file.path, &to);
+        };
 
-    fn file_names(&self) -> Vec<String> {
-        let entries = fs::read_dir(self.path()).into_iter().flatten().flatten();
-        entries.filter_map(|entry| entry.file_name().into_string().ok()).collect()
-    }
-
-    /// The names of the files that begin with one of the `prefixes`, in the order of those.
-    pub(super) fn names_starting_with(&self, prefixes: &[&str]) -> Vec<String> {
-        let position = |name: &str| prefixes.iter().position(|prefix| name.starts_with(prefix));
-        let mut names = self.file_names();
-        names.retain(|name| position(name).is_some());
-        names.sort_by_key(|name| (position(name), name.clone()));
-        names
+        let move_each = || {
+            create_private_dir_all(&to)?;
+            entries.own.iter().try_for_each(|name| rename(file.path.join(name), to.join(name)))?;
+            sync_dir(&to)?;
+            sync_dir(&file.path)
+        };
+        move_each().map_err(|error| {
+            // This fails unless the directory is empty, as it is if the files are on a mount.
+            let _ = fs::remove_dir(&to);
+            not_renamed(&file.path, &to, error)
+        })
     }
 
     /// Renames a store and its journal. On error both keep their names.
@@ -267,9 +261,13 @@ impl DataDir {
 
     pub(super) fn rename(&self, from: &Path, to: &Path) -> Result<(), StoreError> {
         let mut dirs = to.parent().filter(|dir| *dir != self.path()).into_iter().chain([self.path()]);
-        chinwag_os::fs::rename(from, to).and_then(|()| dirs.try_for_each(sync_dir)).map_err(|e| {
-            StoreError::new(ErrorKind::Other, format!("cannot rename {} to {}", from.display(), to.display()))
-                .caused_by(e)
-        })
+        rename(from, to)
+            .and_then(|()| dirs.try_for_each(sync_dir))
+            .map_err(|error| not_renamed(from, to, error))
     }
+}
+
+fn not_renamed(from: &Path, to: &Path, error: io::Error) -> StoreError {
+    StoreError::new(ErrorKind::Other, format!("cannot rename {} to {}", from.display(), to.display()))
+        .caused_by(error)
 }

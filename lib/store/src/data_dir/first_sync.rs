@@ -2,11 +2,12 @@
 
 use super::DataDir;
 use crate::error::StoreError;
+use crate::layout::DataFile;
 use crate::plain_file;
 use chinwag_base::codec;
 use chinwag_node::files::FirstSync;
 
-pub(super) const FILE: &str = "first-sync";
+const FILE: &str = DataFile::FirstSync.name();
 /// Enough for a million removed versions.
 const FILE_BYTES_MAX: usize = 64 << 20;
 

@@ -3,13 +3,15 @@
 //! Kubernetes gives a volume's group (`fsGroup`) access to all files before each start of a pod. A daemon
 //! that only refused such a key would never start again, because no `chmod` lasts.
 
+use crate::layout::DataFile;
 use chinwag_os::fs::{Access, remove_group_access};
 use std::path::{Path, PathBuf};
 
 /// The permission bits of users that are neither the owner nor in the group.
 const OTHERS: u32 = 0o007;
 /// Only these files cause a change, because `--data` may name a directory with another program's keys.
-const KEYS: [&str; 4] = ["identity.key", "root.key", "http.key", "gateway.key"];
+const KEYS: [DataFile; 4] =
+    [DataFile::IdentityKey, DataFile::RootKey, DataFile::HttpSecret, DataFile::GatewayKey];
 
 /// If a group has access to a key in `dir`, removes that access from `dir` and its entries, as far as this
 /// user owns them. Returns whether a key has become private.
@@ -20,7 +22,7 @@ pub fn restrict_to_owner(dir: &Path) -> bool {
     let Ok(entries) = dir.read_dir() else { return false };
     let shared = entries.flatten().map(|entry| entry.path()).filter(|path| is_shared_with_group_only(path));
     let (keys, others): (Vec<PathBuf>, Vec<PathBuf>) =
-        shared.partition(|path| KEYS.iter().any(|name| path.ends_with(name)));
+        shared.partition(|path| KEYS.iter().any(|key| path.ends_with(key.name())));
     if keys.is_empty() {
         return false;
     }

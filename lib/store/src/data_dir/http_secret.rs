@@ -5,13 +5,14 @@
 use super::keys::{parse_secret, shared_access};
 use super::{DataDir, read_small};
 use crate::error::{ErrorKind, StoreError, write_failed};
+use crate::layout::DataFile;
 use chinwag_base::hex;
 use chinwag_os::clock;
 use chinwag_os::fs::{create_private_dir_all, replace_keeping_access};
 use std::fs::{self, File};
 use std::io;
 
-pub(super) const FILE: &str = "http.key";
+const FILE: &str = DataFile::HttpSecret.name();
 
 impl DataDir {
     /// The secret; `None` if none was created yet.
@@ -36,6 +37,7 @@ impl DataDir {
     pub fn create_http_secret(&self, renews: bool) -> Result<[u8; 32], StoreError> {
         let path = self.path().join(FILE);
         let failed = |error: io::Error| write_failed(&path, &error);
+        self.check_not_foreign()?;
         create_private_dir_all(self.path()).map_err(failed)?;
         // Two first calls at once must return the same secret. Windows can't lock a directory.
         let _lock = File::open(self.path()).ok().filter(|dir| dir.lock().is_ok());

@@ -10,8 +10,9 @@
 //! member has run before, and so reveals the loss of its databases.
 
 use super::{DataDir, read_small};
+use crate::layout::DataFile;
 
-pub(super) const FILE: &str = "port";
+const FILE: &str = DataFile::Port.name();
 
 impl DataDir {
     /// The first port, and then the last substitute, as far as they exist.

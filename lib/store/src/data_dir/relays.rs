@@ -5,10 +5,11 @@
 
 use super::{DataDir, read_small};
 use crate::error::StoreError;
+use crate::layout::DataFile;
 use chinwag_base::OverlayId;
 use chinwag_base::relay::RelayAddress;
 
-pub(super) const FILE: &str = "relays";
+const FILE: &str = DataFile::Relays.name();
 
 impl DataDir {
     /// The saved relay servers; none if the file is missing, or is that of another overlay.

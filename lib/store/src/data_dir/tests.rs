@@ -147,11 +147,11 @@ fn a_leave_erases_the_keys_even_if_no_file_can_be_archived() {
     data_dir.init_overlay(&"ada".parse().unwrap(), "home".parse().unwrap(), true, entropy()).unwrap();
     let id = data_dir.identity().unwrap().unwrap().id();
     fs::write(data_dir.archive_path(id).with_extension("new"), "in the way").unwrap();
-    fs::write(dir.path().join("identity-earlier.key"), "secret").unwrap();
+    let earlier = format!("identity-{}.key", Keypair::from_secret([9; 32]).id());
+    fs::write(dir.path().join(&earlier), "secret").unwrap();
     fs::create_dir(dir.path().join("port")).unwrap();
     assert!(data_dir.archive(id, Disposal::Keep).is_err());
-    let exists =
-        ["identity.key", "identity-earlier.key", "root.key"].map(|file| dir.path().join(file).exists());
+    let exists = ["identity.key", &earlier, "root.key"].map(|file| dir.path().join(file).exists());
     assert_eq!((exists, data_dir.credentials()), ([false, false, true], Ok(None)));
 }
 
@@ -160,12 +160,16 @@ fn member_with(files: &[&str]) -> (tempfile::TempDir, DataDir) {
     let dir = tempfile::tempdir().unwrap();
     let data_dir = DataDir::open(dir.path()).unwrap();
     data_dir.init_overlay(&"ada".parse().unwrap(), "home".parse().unwrap(), true, entropy()).unwrap();
+    write_files(dir.path(), files);
+    (dir, data_dir)
+}
+
+fn write_files(dir: &Path, files: &[&str]) {
     for file in files {
-        let path = dir.path().join(file);
+        let path = dir.join(file);
         fs::create_dir_all(path.parent().unwrap()).unwrap();
         fs::write(path, "content").unwrap();
     }
-    (dir, data_dir)
 }
 
 fn names_in(dir: &Path) -> Vec<String> {
@@ -182,17 +186,23 @@ fn an_erasing_leave_keeps_only_what_may_be_the_only_copy_even_if_it_is_interrupt
         "store.journal",
         "past",
         "past-before-join",
-        "snapshots/1.jsonl",
-        "replaced-by-del-1.jsonl",
+        "snapshots/2027-01-15-093000.jsonl",
+        "replaced-by-del-2027-01-15-093000-000001.jsonl",
     ];
-    let kept =
-        ["store-before-join.journal", "store-damaged-1.redb", "store-salvaged-1.redb", "unsent-1.jsonl"];
+    let kept = [
+        "store-before-join.journal",
+        "store-damaged-1.redb",
+        "store-salvaged-0a1b2c3d.redb",
+        "unsent-0a1b2c3d.jsonl",
+    ];
     let unindexed = format!("blobs/{}", "ab".repeat(32));
     for is_interrupted in [false, true] {
         let (dir, data_dir) = member_with(&[&erased[..], &kept, &[unindexed.as_str()]].concat());
         let id = data_dir.identity().unwrap().unwrap().id();
         let archive = data_dir.archive_path(id);
-        assert_eq!(data_dir.irreplaceable_files(), [&kept[..], &["root.key"]].concat());
+        let mut irreplaceable = data_dir.irreplaceable_files();
+        irreplaceable.sort();
+        assert_eq!(irreplaceable, [&["root.key"], &kept[..]].concat());
 
         if is_interrupted {
             fs::create_dir(archive.with_extension("erasing")).unwrap();
@@ -210,7 +220,7 @@ fn an_erasing_leave_keeps_only_what_may_be_the_only_copy_even_if_it_is_interrupt
 
 #[test]
 fn a_leave_that_cannot_erase_the_blobs_fails_and_archives_them_with_their_index() {
-    let (dir, data_dir) = member_with(&["blobs/chunk", "records.redb", "past"]);
+    let (dir, data_dir) = member_with(&[&format!("blobs/{}", "ab".repeat(32)), "records.redb", "past"]);
     let id = data_dir.identity().unwrap().unwrap().id();
     let error = data_dir.archive(id, Disposal::Erase).unwrap_err();
     assert!(error.message.starts_with("cannot erase"), "{error}");
@@ -220,7 +230,11 @@ fn a_leave_that_cannot_erase_the_blobs_fails_and_archives_them_with_their_index(
 
 #[test]
 fn only_another_overlay_sets_snapshots_and_undo_files_aside() {
-    let (dir, data_dir) = member_with(&["services.json", "snapshots/1.jsonl", "replaced-by-del-1.jsonl"]);
+    let (dir, data_dir) = member_with(&[
+        "services.json",
+        "snapshots/2027-01-15-093000.jsonl",
+        "replaced-by-del-2027-01-15-093000-000001.jsonl",
+    ]);
     let name = "ada".parse().unwrap();
     let credentials = data_dir.credentials().unwrap().unwrap();
     data_dir.begin_membership(&name, &Keypair::from_secret([9; 32]), &credentials).unwrap();
@@ -228,7 +242,94 @@ fn only_another_overlay_sets_snapshots_and_undo_files_aside() {
 
     data_dir.init_overlay(&name, "home".parse().unwrap(), false, || [8; 32]).unwrap();
     let [aside] = &data_dir.list(FileGroup::OldOverlays)[..] else { panic!("one directory") };
-    assert_eq!(names_in(aside), ["replaced-by-del-1.jsonl", "snapshots"]);
+    assert_eq!(names_in(aside), ["replaced-by-del-2027-01-15-093000-000001.jsonl", "snapshots"]);
+}
+
+#[test]
+fn a_first_start_refuses_each_name_that_it_would_overwrite_and_changes_nothing() {
+    let names = [
+        "history",
+        "name",
+        "past.new",
+        "snapshots/a.jpg",
+        "members/a",
+        "migration/1.sql",
+        "lock",
+        "http.key",
+        "events.jsonl",
+        "replaced-2027-01-15.jsonl",
+    ];
+    for name in names {
+        let dir = tempfile::tempdir().unwrap();
+        // An id may end in these four letters, but no archive has such a file.
+        write_files(dir.path(), &[name, "left-over/soup.txt"]);
+        let before = contents(dir.path());
+
+        let error = DataDir::open(dir.path()).unwrap_err();
+        assert_eq!(error.kind, ErrorKind::ForeignFiles, "{name}");
+        assert!(error.because[0].ends_with(&format!(": {}", name.split('/').next().unwrap())), "{error}");
+        assert_eq!(DataDir::unlocked(dir.path()).create_http_secret(true), Err(error));
+        assert!(contents(dir.path()) == before, "{name}");
+    }
+}
+
+#[test]
+fn a_first_start_accepts_what_can_precede_it() {
+    let dir = tempfile::tempdir().unwrap();
+    let names = [
+        "config.toml",
+        "blobs/a",
+        "services.json",
+        "chinwag.log",
+        "other-directories",
+        "lab-cut.json",
+        "identity.key.new",
+        "pasta.txt",
+    ];
+    write_files(dir.path(), &names);
+    DataDir::unlocked(dir.path()).create_http_secret(false).unwrap();
+    fs::write(dir.path().join("events.jsonl"), [0; 100]).unwrap();
+    for lock in ["", "4242", "4242\n"] {
+        fs::write(dir.path().join("lock"), lock).unwrap();
+        DataDir::open(dir.path()).unwrap();
+    }
+}
+
+#[test]
+fn a_data_directory_is_never_refused_for_its_names() {
+    for proof in ["identity.key", "overlay.toml", "store.redb", "left-9xTg/root.key"] {
+        let dir = tempfile::tempdir().unwrap();
+        write_files(dir.path(), &[proof, "history", "name", "lock"]);
+        assert_eq!(DataDir::unlocked(dir.path()).check_not_foreign(), Ok(()), "{proof}");
+    }
+}
+
+#[test]
+fn a_start_and_a_leave_spare_a_users_files_in_directories_with_our_names() {
+    let foreign = [
+        "snapshots/a.jpg",
+        "blobs/a.jpg",
+        "history/a.md",
+        "migration/name",
+        "migration.new/1.sql",
+        "left-over.new/a",
+        "notes-damaged-1.next",
+    ];
+    let own = ["snapshots/2027-01-15-093000.jsonl".to_owned(), format!("blobs/{}", "ab".repeat(32))];
+    for disposal in [Disposal::Keep, Disposal::Erase] {
+        let (dir, data_dir) = member_with(&[&foreign[..], &[own[0].as_str(), own[1].as_str()]].concat());
+        drop(data_dir);
+        let data_dir = DataDir::open(dir.path()).unwrap();
+        let id = data_dir.identity().unwrap().unwrap().id();
+        data_dir.archive(id, disposal).unwrap();
+
+        for name in foreign {
+            assert!(dir.path().join(name).exists(), "{name}");
+        }
+        let is_archived = own.each_ref().map(|name| data_dir.archive_path(id).join(name).exists());
+        assert_eq!(is_archived, [disposal == Disposal::Keep, true]);
+        assert_eq!(data_dir.archivable_files(), [] as [PathBuf; 0]);
+    }
 }
 
 #[test]

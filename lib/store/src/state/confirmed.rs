@@ -6,13 +6,14 @@
 //! The file is a series of clocks, and stands for their union. A save appends only the generations that have
 //! changed, because the whole clock grows with each start of any member.
 
+use crate::layout::DataFile;
 use crate::rows::{row_at, to_row};
 use chinwag_crdt::Clock;
 use chinwag_os::fs::{private_options, replace};
 use std::io::{self, Write as _};
 use std::path::Path;
 
-pub(crate) const FILE_NAME: &str = "store.confirmed";
+const FILE_NAME: &str = DataFile::Confirmed.name();
 /// The file is written anew once it is this much larger than twice its clock.
 const SLACK_BYTES: usize = 4_096;
 

@@ -6,10 +6,10 @@
 //! are only overwritten, as many are after each long absence, are saved while the files total less than
 //! 1 GiB. The undo files don't count towards these sizes.
 
-use crate::layout::{DataFile, REPLACED_PREFIX, matching_paths};
+use crate::layout::{FileGroup, REPLACED_PREFIX, replaced_file_name};
 use chinwag_api::Cell;
 use chinwag_api::convert::{content, to_api_cell};
-use chinwag_api::export::{ExportFile, UNDO_PREFIX};
+use chinwag_api::export::ExportFile;
 use chinwag_base::WallTime;
 use chinwag_base::limits::{REPLACED_BYTES_MAX, REPLACED_KEPT_MS};
 use chinwag_base::{DiskError, DiskErrorKind};
@@ -38,7 +38,7 @@ fn save_within(
     now: WallTime,
     bytes_max: u64,
 ) -> Result<ExportFile, DiskError> {
-    let path = dir.join(DataFile::Replaced(now).to_string());
+    let path = dir.join(replaced_file_name(now));
     let failed = |error: io::Error| {
         DiskError::from(error).context(format!("cannot save deleted values in {}", path.display()))
     };
@@ -78,16 +78,8 @@ fn save_within(
 
 /// The size of the backup files in `dir`, without the undo files.
 fn used_bytes(dir: &Path) -> u64 {
-    let mut bytes = 0;
-    for path in files(dir) {
-        let name = path.file_name().unwrap_or_default().to_string_lossy();
-        if !name.starts_with(UNDO_PREFIX)
-            && let Ok(metadata) = fs::metadata(&path)
-        {
-            bytes += metadata.len();
-        }
-    }
-    bytes
+    let files = FileGroup::Replaced.paths_in(dir);
+    files.iter().filter_map(|path| fs::metadata(path).ok()).map(|metadata| metadata.len()).sum()
 }
 
 fn cell(Replaced { key, was, expiries, .. }: &Replaced) -> Cell {
@@ -117,7 +109,7 @@ impl FileAges {
 }
 
 fn files(dir: &Path) -> impl Iterator<Item = PathBuf> {
-    matching_paths(dir, REPLACED_PREFIX, SUFFIX).into_iter()
+    [FileGroup::Replaced, FileGroup::Undo].into_iter().flat_map(|group| group.paths_in(dir))
 }
 
 #[cfg(test)]
@@ -202,7 +194,10 @@ mod tests {
     #[test]
     fn undo_files_take_no_room_from_replaced_values() {
         let dir = tempfile::tempdir().unwrap();
-        for name in ["replaced-by-del-1.jsonl", "replaced-by-restore-1.jsonl"] {
+        for name in [
+            "replaced-by-del-2027-01-15-093000-000001.jsonl",
+            "replaced-by-restore-2027-01-15-093000-000001.jsonl",
+        ] {
             fs::write(dir.path().join(name), [b'x'; 200]).unwrap();
         }
         save_within(dir.path(), &[counter("n", 7)], NOON, 200).unwrap();
@@ -224,7 +219,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let mut ages = FileAges::default();
         let days = |days: u64| Duration::from_millis(days * DAY_MS);
-        fs::write(dir.path().join("store.redb"), "another file").unwrap();
+        fs::write(dir.path().join("replaced-parts.jsonl"), "a user's file").unwrap();
         for lines in 1..=2 {
             save(dir.path(), &[counter("n", 7)], NOON).unwrap();
             ages.remove_old(dir.path(), days(100));

@@ -96,5 +96,5 @@ impl AgesFile {
 }
 
 fn scrub_path(ages: &Path) -> PathBuf {
-    ages.with_file_name("scrub")
+    ages.with_file_name(crate::layout::DataFile::Scrub.name())
 }
