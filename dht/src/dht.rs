@@ -649,6 +649,9 @@ impl Dht {
             }
             if members.is_metered(&member.node) && !member.is_metered {
                 handoff.on_peer_has_room(cx, members, member.node);
+                if member.node == cx.me() {
+                    handoff.on_unmetered(members);
+                }
             }
         }
         let have_absences_changed =

@@ -13,8 +13,12 @@
 //!    (`pins.rs`). So she sends the pins first ([`Message::Pin`]), and the bytes on request.
 //!
 //! This file decides when to compare, and which sessions run; `handoff/peer.rs` has the states of one member.
-//! A node whose network is metered starts no session, but answers those of its peers. While a member fetches
-//! missed keys, the sessions to and from it pause before their next blob (`handoff/pause.rs`).
+//! While a member fetches missed keys, the sessions to and from it pause before their next blob
+//! (`handoff/pause.rs`).
+//!
+//! A node whose network is metered answers the sessions of its peers, but starts one only for a client's wait.
+//! It offers no chunk of a file then, because a census counts those, and it sends cells but no blob. So the
+//! client learns whether a record is only on that node.
 //!
 //! The receiver decides which bytes it needs. For example, a member with a full disk can't record that a file
 //! was deleted, and keeps offering its chunks. The receiver refuses them ([`Refusal::Unneeded`]). The sender
@@ -52,7 +56,7 @@ use chinwag_base::{Digest, Moment, NodeId};
 use offers::Offers;
 use peer::HandoffPeer;
 use session::{PeerCopy, PutOutcome, Session};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use strays::Strays;
 use sums::{DigestSum, DigestSums};
@@ -82,6 +86,8 @@ pub(crate) struct Handoff {
     /// disk.
     commits_until_compare: u8,
     peers: BTreeMap<NodeId, HandoffPeer>,
+    /// The queued members whose session a client awaits. A metered node starts no others.
+    awaited: BTreeSet<NodeId>,
     offers: Offers,
     paused: PausedPeers,
     /// When the owners last changed, or one of them gained room. Earlier sessions may have left out records.
@@ -183,19 +189,13 @@ impl Handoff {
     pub(crate) fn check(&mut self, members: &Members, store: &Store, since: Moment) -> HandoffProgress {
         let me = members.me();
         let since = self.valid_since(since);
+        let is_metered = members.is_metered(&me);
         let mut progress = HandoffProgress::default();
-
-        // A metered node starts no session, so the client would wait forever. It is told that copies may be
-        // missing.
-        if members.is_metered(&me) {
-            progress.full.insert(me);
-            return progress;
-        }
 
         // Deleting the blobs of removed files may free room, which starts the check again. So this node isn't
         // finished before that, or the client could be told that it is full.
         // Nor does it offer those blobs: a receiver would request them, and wait for them in vain.
-        if store.is_collecting() {
+        if store.is_collecting() && !is_metered {
             progress.unfinished.insert(me);
             return progress;
         }
@@ -209,7 +209,7 @@ impl Handoff {
                 && session.began > since
             {
                 if session.refusal.as_ref().is_some_and(|why| *why != Refusal::Unneeded) {
-                    progress.full.insert(*owner);
+                    progress.full.insert(if is_metered { me } else { *owner });
                 }
                 // The disk may stay unreadable for weeks, so the client is told, and doesn't wait.
                 if session.read_error.is_some() {
@@ -224,6 +224,7 @@ impl Handoff {
             } else {
                 peer.end_backoff();
                 peer.queue();
+                self.awaited.insert(*owner);
             }
         }
 
@@ -268,6 +269,7 @@ impl Handoff {
     pub(crate) fn on_placement_changed(&mut self, cx: &Context, members: &Members) {
         self.sums.invalidate(cx.now(), members.ids().count());
         self.changed_at = cx.now();
+        self.awaited.clear();
         for (id, peer) in &mut self.peers {
             peer.forget_finished();
             if !members.can_own(id) {
@@ -319,6 +321,15 @@ impl Handoff {
         self.changed_at = cx.now();
         if peer != members.me() && members.can_own(&peer) {
             self.peer_mut(peer).queue();
+        }
+    }
+
+    /// Queues all owners, because the sessions of this node have left out its blobs while it was metered.
+    pub(crate) fn on_unmetered(&mut self, members: &Members) {
+        for (id, peer) in &mut self.peers {
+            if *id != members.me() && peer.is_owner() && members.can_own(id) {
+                peer.queue();
+            }
         }
     }
 
@@ -572,9 +583,9 @@ impl Handoff {
     /// Returns the next queued member for which a session can start. A member with a running session stays
     /// queued until that session ends.
     fn next_in_queue(&self, members: &Members) -> Option<NodeId> {
-        let (id, _) = self.peers.iter().find(|(_, peer)| peer.can_start())?;
-        let may_start = self.sessions().count() < SESSIONS_MAX && !members.is_metered(&members.me());
-        may_start.then_some(*id)
+        let is_allowed = |id| !members.is_metered(&members.me()) || self.awaited.contains(id);
+        let (id, _) = self.peers.iter().find(|(id, peer)| peer.can_start() && is_allowed(*id))?;
+        (self.sessions().count() < SESSIONS_MAX).then_some(*id)
     }
 
     /// Starts sessions for queued members, and advances all running sessions.
@@ -583,12 +594,8 @@ impl Handoff {
             return;
         }
 
-        // The sessions of a node that has become metered wait in the queue until that ends.
-        if members.is_metered(&cx.me()) {
-            self.peers.values_mut().for_each(HandoffPeer::requeue);
-        }
-
         while let Some(peer) = self.next_in_queue(members) {
+            self.awaited.remove(&peer);
             members.request_connection(cx, peer);
             if peer != cx.me() && members.is_connected(&peer) {
                 self.peer_mut(peer).start(peer, cx.now());

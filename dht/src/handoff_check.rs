@@ -145,7 +145,7 @@ impl HandoffCheck {
     }
 
     /// The members that the finished ones have named: owners that have refused a record, and holders that
-    /// are metered or can't read one.
+    /// can't read one, or withhold it because they are metered.
     pub(crate) fn refusing(&self, members: &Members, since: Moment) -> BTreeSet<NodeId> {
         let answers = online(members).filter_map(|member| self.members.get(&member));
         let finished = answers.filter(|answers| answers.finished.is_some_and(|finished| finished >= since));
@@ -155,7 +155,7 @@ impl HandoffCheck {
     pub(crate) fn progress(&self, members: &Members, since: Moment) -> HandoffProgress {
         let mut all = HandoffProgress::default();
         for member in online(members) {
-            if members.can_own(&member) && members.is_full(&member) {
+            if members.can_own(&member) && (members.is_full(&member) || members.is_metered(&member)) {
                 all.full.insert(member);
             }
             let Some(answers) = self.members.get(&member) else {

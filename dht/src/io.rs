@@ -49,7 +49,7 @@ pub struct Member {
     pub role: Option<Role>,
     /// The member's round-trip time as measured by the failure detector.
     pub rtt: Option<Duration>,
-    /// Whether the member's network is metered. It then announces no room, and starts no handoff.
+    /// Whether the member's network is metered. It then announces no room, and hands off no blob.
     pub is_metered: bool,
 }
 

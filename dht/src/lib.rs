@@ -55,7 +55,7 @@
 //! - **Slow links**. A *chunk*, which is a blob of a file, should cross a slow link only once. So the owners
 //!   on the far side fetch it from each other (`members/distances.rs`), and an owner requests it from only
 //!   one sender (`handoff/offers.rs`). A peer doesn't count as late while its bytes are arriving.
-//! - **Metered members** pay for their traffic. So they count as full, and start no handoff.
+//! - **Metered members** pay for their traffic. So they count as full, and hand off no blob.
 //! - **Leaving**. A node hands off all its records before it leaves permanently (`handoff.rs`).
 //!
 //! # Components

@@ -14,10 +14,11 @@ const PROGRESS_INTERVAL_MS: u64 = 500;
 /// Wait until all members are in sync
 ///
 /// On success, this daemon has every write that any member acknowledged before the command started, and the
-/// DHT records and files that online members held then are on all their online owners.
+/// DHT records and files that online members held then are on all their online owners. A metered
+/// owner may lack those that are on two members.
 ///
-/// Exits with 1 on a timeout, and at once if copies are missing: a member is too full for them or metered,
-/// or no online member has a file. Members that write continuously may never be in sync.
+/// Exits with 1 on a timeout, and at once if copies are missing: a member is too full for them, a metered one
+/// prevents a second copy, or no online member has a file. Members that write continuously may never be in sync.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   chinwag wait

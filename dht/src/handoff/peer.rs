@@ -6,10 +6,9 @@
 //! ```text
 //!          queue              start               back_off
 //!   Idle ────────► Queued ────────────► Running ───────────► BackedOff
-//!    ▲              │ ▲                  │  │                    │
-//!    ├─── dequeue ──┘ │                  │  │                    │
-//!    └────────────────┼── end_session ───┘  │                    │
-//!                     ├───── requeue ───────┘                    │
+//!    ▲              │ ▲                  │                       │
+//!    ├─── dequeue ──┘ │                  │                       │
+//!    └────────────────┼── end_session ───┘                       │
 //!                     └───────────────── end_backoff ────────────┘
 //! ```
 //!
@@ -128,13 +127,6 @@ impl HandoffPeer {
         if let Some(session) = self.session() {
             self.finished = Some(session.finish());
             self.end_session();
-        }
-    }
-
-    /// Drops the session, and asks for another one.
-    pub(super) fn requeue(&mut self) {
-        if self.is_running() {
-            self.state = State::Queued;
         }
     }
 

@@ -247,13 +247,27 @@ impl Session {
         for (id, entry, digest) in store.after(self.cursor).take(page) {
             scanned += 1;
             self.cursor = Some(*id);
+            let is_blob = entry.cell().is_none();
+            let is_loose_blob = is_blob && entry.pins.is_empty() && store.get(id, cx.wall()).is_some();
+            if is_blob && !is_loose_blob && members.is_metered(&cx.me()) {
+                continue;
+            }
+
             let owners = members.owners(id, entry.key.kind());
             // A record that this node doesn't own, a stray, is offered even to a full peer, which may confirm
             // that it has a copy. A metered peer would pay for that list again and again, so it gets it only
             // for a leave.
             let is_stray = !owners.contains(&cx.me());
             let asks_for_copy = is_stray && (members.is_leaving() || !members.is_metered(&self.peer));
-            if owners.contains(&self.peer) && (self.fits(members, id, entry) || asks_for_copy) {
+            // No census counts a blob outside files. If no other owner takes it, and either side is metered,
+            // only the peer's answer shows whether it has a second copy.
+            let takes_blobs =
+                |owner: &NodeId| *owner != cx.me() && members.can_own(owner) && !members.is_full(owner);
+            let is_either_metered = members.is_metered(&self.peer) || members.is_metered(&cx.me());
+            let may_be_sole_copy = is_loose_blob && is_either_metered && !owners.iter().any(takes_blobs);
+            if owners.contains(&self.peer)
+                && (self.fits(members, id, entry) || asks_for_copy || may_be_sole_copy)
+            {
                 offered.push((*id, digest));
             }
         }
@@ -363,7 +377,8 @@ impl Session {
         {
             // The record may have expired since the offer.
             let Some((entry, _)) = store.shown(&id) else { continue };
-            if !self.fits(members, &id, entry) {
+            let is_withheld = entry.cell().is_none() && members.is_metered(&cx.me());
+            if is_withheld || !self.fits(members, &id, entry) {
                 self.refusal = Some(Refusal::Full);
                 continue;
             }

@@ -339,3 +339,66 @@ fn a_wait_survives_lost_messages_and_nothing_is_sent_after_it() {
     world.run(ms(600_000));
     assert!(world.sent.is_empty(), "{:?}", world.sent);
 }
+
+/// Waits on node `n`, and returns the members that have refused or withheld a record.
+#[track_caller]
+fn refusing(world: &mut World, n: u8) -> Vec<u8> {
+    let since = world.now();
+    assert_eq!(poll(world, n, since, SOON).unfinished, [].into());
+    let refusing = world.dht(n).refusing_since(since);
+    world.running_nodes().into_iter().filter(|n| refusing.contains(&node(*n))).collect()
+}
+
+#[test]
+fn a_metered_member_refuses_nothing_while_each_record_is_on_two_members() {
+    for nodes in [2, 3] {
+        let mut world = new_world(nodes, 3);
+        world.put(1, "k", "v");
+        put_blob(&mut world, 1, 0);
+        world.run(SOON);
+        world.set_metered(2, true);
+        world.run(SOON);
+        for n in 1..=nodes {
+            assert_eq!(refusing(&mut world, n), [0; 0]);
+        }
+
+        // Only a third member can take the second copy of a new blob.
+        put_blob(&mut world, 1, 1);
+        world.run(SOON);
+        for n in 1..=nodes {
+            assert_eq!(refusing(&mut world, n) == [2], nodes == 2);
+        }
+    }
+}
+
+#[test]
+fn a_wait_hands_off_the_cells_of_a_metered_member_and_names_it_for_its_blobs() {
+    let mut world = new_world(3, 3);
+    world.set_metered(1, true);
+    world.run(SOON);
+    [2, 3].into_iter().for_each(|n| world.stop(n));
+    world.put(1, "k", "v");
+    let blob = put_blob(&mut world, 1, 0);
+    [2, 3].into_iter().for_each(|n| world.restart(n));
+    world.run(SOON);
+    assert_eq!(world.holders(&cell("k")), [1].into());
+
+    assert_eq!(refusing(&mut world, 2), [1]);
+    assert_eq!([world.holders(&cell("k")), world.holders(&blob)], [[1, 2, 3].into(), [1].into()]);
+
+    world.set_metered(1, false);
+    world.run(SOON);
+    assert_eq!(world.holders(&blob), [1, 2, 3].into());
+}
+
+#[test]
+fn a_blob_that_only_a_metered_member_has_fails_a_wait_if_the_other_owner_is_full() {
+    let mut world = new_world(2, 3);
+    world.set_metered(1, true);
+    world.measure_disk(2, -ROOM);
+    world.run(SOON);
+    let blob = put_blob(&mut world, 1, 0);
+    world.run(SOON);
+    assert_eq!(world.holders(&blob), [1].into());
+    assert_ne!(refusing(&mut world, 1), [0; 0]);
+}

@@ -282,7 +282,7 @@ fn a_metered_member_gets_only_pins_and_catches_up_afterwards() {
 }
 
 #[test]
-fn a_metered_member_hands_nothing_off_and_ends_a_wait_and_a_leave() {
+fn a_metered_member_hands_no_chunk_off_and_ends_a_wait_and_a_leave() {
     let mut world = overlay();
     world.set_metered(LAPTOP, true);
     HOME.into_iter().for_each(|n| world.stop(n));

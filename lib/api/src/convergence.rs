@@ -51,15 +51,15 @@ pub struct Convergence {
     /// Online members that may lack records and chunks, because they are full or have refused some.
     /// They aren't awaited.
     pub full: Vec<String>,
-    /// Online members on a metered network. They neither accept chunks nor hand off theirs, and aren't
-    /// awaited. They count as `full` too.
+    /// Online members on a metered network. They neither accept chunks nor hand off theirs.
+    /// They count as `full` too.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub metered: Vec<String>,
     /// The reason of each member of `full`.
     #[serde(default, skip_serializing_if = "crate::NoRoom::is_empty")]
     pub no_room: crate::NoRoom,
-    /// The members of `full` that keep the wait from being met: they lack a copy that they should store, or
-    /// can't confirm theirs, because they are metered or their disk fails.
+    /// The members of `full` that keep the wait from being met: they lack a copy that they should store,
+    /// their disk fails, or they are metered while a file or record isn't known to be on two members.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub blocking: Vec<String>,
     /// The files that have no copy on the online members, by the estimate of

@@ -84,7 +84,7 @@ fn assert_same_bytes(env: &TestEnv, original: &str, copy: &str) {
 async fn assert_metered_get(kbit: u32) {
     let Some(trip) = Trip::start(&["--metered", "on"]).await else { return };
     trip.env.run("-n home file put photo").await.exits(0);
-    trip.env.run("-n home wait").await.exits(1).assert_stderr("laptop is metered");
+    trip.env.run("-n home wait").await.exits(0);
     trip.net.limit_downlink(LAPTOP, kbit);
     trip.assert_transfers("file get photo -o copy", Net::downlink_bytes, 1.5).await;
     assert_same_bytes(&trip.env, "photo", "copy");
@@ -121,7 +121,7 @@ async fn a_folder_crosses_64_kbit_once() {
         fs::write(trip.env.path().join(format!("album/{n}")), random_bytes(FILE_BYTES / 20, n)).unwrap();
     }
     trip.env.run("-n home file put album").await.exits(0);
-    trip.env.run("-n home wait").await.exits(1).assert_stderr("laptop is metered");
+    trip.env.run("-n home wait").await.exits(0);
     trip.net.limit_downlink(LAPTOP, 64);
     trip.assert_transfers("file get album -o copy", Net::downlink_bytes, 1.5).await;
     assert_same_bytes(&trip.env, "album/19", "copy/19");
@@ -135,7 +135,7 @@ async fn a_get_succeeds_beside_the_handoff_of_its_file() {
     trip.env.run("-n laptop config set metered on").await.exits(0);
     trip.env.run("-n home wait").await.exits(0);
     trip.env.run("-n home file put photo").await.exits(0);
-    trip.env.run("-n home wait").await.exits(1).assert_stderr("laptop is metered");
+    trip.env.run("-n home wait").await.exits(0);
     trip.net.limit_downlink(LAPTOP, 128);
     trip.env.run("-n laptop config set metered off").await.exits(0);
     eventually_with_timeout(Duration::from_secs(120), "the handoff runs", async || {

@@ -80,19 +80,18 @@ async fn add_missing_copies(
     time_left: Duration,
 ) -> Result<(), Failure> {
     let engine = state.overlay_engine().await?;
-    let refusing = move |node: &Node, names: &Names, _| {
-        (rooms_of(node, names, node.dht().refusing_since(since)), node.dht().store().usage().records > 0)
-    };
-    let (refusing, has_records) = engine.query(refusing).await?;
+    let refusing =
+        engine.query(move |node, names, _| rooms_of(node, names, node.dht().refusing_since(since))).await?;
     drop(engine);
     // A handoff offers no chunk to a member without room, so it doesn't show whether that member lacks any.
     let (files, lacking) = files::check_copies(state, &reply.no_room.names(Room::Full), time_left).await?;
 
+    let has_sole_copy = files.iter().any(|file| file.copies.is_none_or(|copies| copies < 2));
     for (name, room) in &reply.no_room.0 {
         let is_blocking = match room {
             Room::StoresNothing => false,
-            // It doesn't compare its records, so it may lack any.
-            Room::Metered => has_records || !files.is_empty(),
+            // It lacks chunks by its user's choice, so a second copy anywhere is enough.
+            Room::Metered => refusing.0.contains_key(name) || has_sole_copy,
             Room::Full => refusing.0.contains_key(name) || lacking.contains(name),
             _ => refusing.0.contains_key(name) || !files.is_empty(),
         };

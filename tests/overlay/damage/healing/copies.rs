@@ -27,7 +27,7 @@ async fn a_returning_member_keeps_the_chunks_whose_new_pins_it_has_missed() {
         let env = TestEnv::new();
         let ([mut ada, _bob], film) = overlay_after(&env, lines).await;
         // This waits for Bob's collection.
-        env.run("-n bob wait").await.exits(1).assert_stderr("ada is metered");
+        env.run("-n bob wait").await.exits(0);
         ada.shut_down().await;
         env.assert_gets("bob", name, &film).await;
     }
@@ -89,7 +89,7 @@ async fn a_returning_member_keeps_the_chunks_of_a_version_that_can_be_restored()
         let env = TestEnv::new();
         let ([mut ada, _bob], film) = overlay_after(&env, &["file put film", "file put film", mistake]).await;
         // This waits for Bob's collection.
-        env.run("-n bob wait").await.exits(1).assert_stderr("ada is metered");
+        env.run("-n bob wait").await.exits(0);
         ada.shut_down().await;
         env.run_all("bob", &["file restore film"]).await;
         env.assert_gets("bob", "film", &film).await;

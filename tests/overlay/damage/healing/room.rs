@@ -71,6 +71,36 @@ async fn commands_name_a_metered_member() {
 }
 
 #[tokio::test]
+async fn a_metered_member_fails_a_wait_only_while_something_has_no_second_copy() {
+    let env = TestEnv::new();
+    let [mut ada, _bob, mut pi] = env.overlay(["ada", "bob", "pi"]).await;
+    let put = async |member: &str, name: &str| {
+        fs::write(env.path().join(name), name).unwrap();
+        env.run_all(member, &[&format!("file put {name}"), &format!("dht put {name} v")]).await;
+    };
+    put("ada", "on-all").await;
+    env.run_all("ada", &["wait"]).await;
+    env.run_all("bob", &["config set metered on"]).await;
+    for member in ["ada", "pi"] {
+        env.wait_for_output(&format!("-n {member} status"), METERED.text).await;
+    }
+    put("ada", "not-on-bob").await;
+    for member in ["ada", "bob", "pi"] {
+        let met = env.run(&format!("-n {member} wait")).await.exits(0);
+        assert!(!met.err.contains("missing"), "{met:?}");
+    }
+
+    ada.shut_down().await;
+    pi.shut_down().await;
+    put("bob", "only-on-bob").await;
+    ada.restart().await;
+    pi.restart().await;
+    env.run("-n ada wait").await.exits(1).assert_stderr(METERED.text);
+    env.run_all("bob", &["config set metered off"]).await;
+    env.wait_for_output("-n ada wait", "converged on 3 of 3").await;
+}
+
+#[tokio::test]
 async fn commands_other_than_put_name_a_member_that_stores_nothing() {
     let env = TestEnv::new();
     let [ada, bob] = env.overlay(["ada", "bob"]).await;

@@ -52,7 +52,7 @@ impl World {
 
         let mut lacking = Vec::new();
         for holder in holders.filter(|id| !unavailable.contains(id)).filter_map(|id| self.host_of(&id)) {
-            // A wait names a metered member, and doesn't wait for its handoffs.
+            // A metered member hands off no blob.
             if self.plan.has(|action| matches!(action, Action::Meter { host, .. } if *host == holder)) {
                 continue;
             }
