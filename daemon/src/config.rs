@@ -22,6 +22,7 @@ mod variables;
 mod word;
 
 pub use address::{Announce, GATEWAY_PORT, Listen};
+pub use amount::CheckpointInterval;
 pub use args::{DaemonArgs, InviteSource, Overrides, parse_invite, setting_names};
 pub use change::{Change, SettingFlags};
 pub use chinwag_net::PORT;
@@ -144,10 +145,10 @@ pub struct Config {
     )]
     pub catch_up_max: usize,
     /// Write a checkpoint of the state after this many writes; more make the start slower,
-    /// fewer the disk busier [default: 4096 or more, by the size of the state]
-    #[arg(long, value_name = "WRITES", value_parser = amount::checkpoint_every, help_heading = TUNING)]
+    /// fewer the disk busier. auto is 4096 or more, by the size of the state
+    #[arg(long, value_name = "WRITES", value_parser = amount::checkpoint_every, default_value = "auto", help_heading = TUNING)]
     #[serde(deserialize_with = "amount::deserialize_checkpoint_every")]
-    pub checkpoint_every: Option<u64>,
+    pub checkpoint_every: CheckpointInterval,
     /// The log level (error, warn, info, debug or trace), or a filter such as
     /// chinwag=debug,libp2p_swarm=info. RUST_LOG is added to the default
     #[arg(long, value_name = "FILTER", value_parser = log_filter::check, default_value = "error,chinwag=info")]

@@ -2,8 +2,8 @@
 
 use bytesize::ByteSize;
 use chinwag_base::limits::STATE_BYTES_MAX;
-use serde::Serializer;
 use serde::de::{Deserialize, Deserializer, Error};
+use serde::{Serialize, Serializer};
 
 /// The smallest `catch_up_max`. With less, one large write could be dropped from the write log before any
 /// member has received it.
@@ -27,11 +27,31 @@ pub(super) fn catch_up_max(text: &str) -> Result<usize, String> {
         .ok_or_else(|| "expected 64KiB to 1GiB".into())
 }
 
-pub(super) fn checkpoint_every(text: &str) -> Result<u64, String> {
-    let writes = text.trim().parse().ok();
-    writes
-        .filter(|writes| (CHECKPOINT_EVERY_MIN..=CHECKPOINT_EVERY_MAX).contains(writes))
-        .ok_or_else(|| format!("expected {CHECKPOINT_EVERY_MIN} to {CHECKPOINT_EVERY_MAX} writes"))
+/// The setting `checkpoint_every`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub enum CheckpointInterval {
+    /// The size of the state decides.
+    Auto,
+    #[serde(untagged)]
+    Writes(u64),
+}
+
+impl CheckpointInterval {
+    pub(crate) fn writes(self) -> Option<u64> {
+        match self {
+            CheckpointInterval::Auto => None,
+            CheckpointInterval::Writes(writes) => Some(writes),
+        }
+    }
+}
+
+pub(super) fn checkpoint_every(text: &str) -> Result<CheckpointInterval, String> {
+    match text.trim().parse() {
+        Ok(writes @ CHECKPOINT_EVERY_MIN..=CHECKPOINT_EVERY_MAX) => Ok(CheckpointInterval::Writes(writes)),
+        _ if text.trim().eq_ignore_ascii_case("auto") => Ok(CheckpointInterval::Auto),
+        _ => Err(format!("expected auto, or {CHECKPOINT_EVERY_MIN} to {CHECKPOINT_EVERY_MAX} writes")),
+    }
 }
 
 pub(super) fn deserialize_catch_up_max<'de, D: Deserializer<'de>>(d: D) -> Result<usize, D::Error> {
@@ -42,8 +62,10 @@ pub(super) fn deserialize_optional_bytes<'de, D: Deserializer<'de>>(d: D) -> Res
     bytes(&number_or_string(d)?).map(Some).map_err(D::Error::custom)
 }
 
-pub(super) fn deserialize_checkpoint_every<'de, D: Deserializer<'de>>(d: D) -> Result<Option<u64>, D::Error> {
-    checkpoint_every(&number_or_string(d)?).map(Some).map_err(D::Error::custom)
+pub(super) fn deserialize_checkpoint_every<'de, D: Deserializer<'de>>(
+    d: D,
+) -> Result<CheckpointInterval, D::Error> {
+    checkpoint_every(&number_or_string(d)?).map_err(D::Error::custom)
 }
 
 /// Writes a size exactly, in the largest binary unit that divides it.
@@ -93,7 +115,8 @@ mod tests {
         assert!(catch_up_max("63KiB").unwrap_err().contains("64KiB to 1GiB"));
         assert!(catch_up_max("2GiB").is_err());
         assert!(catch_up_max("much").unwrap_err().contains("such as 32MiB"));
-        assert_eq!(checkpoint_every("64"), Ok(64));
+        assert_eq!(checkpoint_every("64"), Ok(CheckpointInterval::Writes(64)));
+        assert_eq!(checkpoint_every("Auto"), Ok(CheckpointInterval::Auto));
         assert!(checkpoint_every("63").unwrap_err().contains("64 to 1000000"));
     }
 }

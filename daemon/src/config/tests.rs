@@ -62,7 +62,7 @@ fn default_catch_up_and_checkpoint_settings_equal_those_of_the_gossip_core() {
     let config = args::defaults();
     let gossip = chinwag_gossip::Config::default();
     assert_eq!(
-        (config.catch_up_max, config.checkpoint_every),
+        (config.catch_up_max, config.checkpoint_every.writes()),
         (gossip.log_bytes_max, gossip.checkpoint_rows)
     );
     assert_eq!(parse_file(""), Ok(config));

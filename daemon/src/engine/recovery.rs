@@ -112,7 +112,7 @@ pub(super) fn build_node(
             membership,
             gossip: chinwag_gossip::Config {
                 log_bytes_max: config.catch_up_max,
-                checkpoint_rows: config.checkpoint_every,
+                checkpoint_rows: config.checkpoint_every.writes(),
                 ..chinwag_gossip::Config::default()
             },
             dht,

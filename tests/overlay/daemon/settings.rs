@@ -38,6 +38,20 @@ async fn config_edits_the_file_of_a_stopped_daemon() {
 }
 
 #[tokio::test]
+async fn the_automatic_checkpoint_interval_has_a_word_that_can_be_set() {
+    let env = TestEnv::new();
+    let [mut ada] = env.overlay(["ada"]).await;
+    assert_eq!(env.run("config show checkpoint_every").await.exits(0).out, "auto\n");
+    for value in ["64", "auto"] {
+        env.run(&format!("config set checkpoint_every {value}")).await.exits(0);
+        ada.shut_down().await;
+        ada.restart().await;
+        assert_eq!(shown(&env, "ada", "checkpoint_every").await, pair(value, "file"));
+    }
+    env.run("config set checkpoint_every often").await.exits(2).assert_stderr("expected auto, or 64 to");
+}
+
+#[tokio::test]
 async fn a_running_daemon_applies_tags_at_once_and_other_settings_after_a_restart() {
     let env = TestEnv::new();
     let [mut alpha] = env.overlay(["alpha"]).await;
