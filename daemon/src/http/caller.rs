@@ -4,7 +4,7 @@
 //!
 //! - It can't read, watch, write or delete a key with a [`ReservedPrefix`]. Those keys describe files and
 //!   services, to which these routes give no access.
-//! - It can't use `undo`, which writes a local file and returns its path.
+//! - It can't ask for `undo`, which returns the path of a local file.
 //! - Its requests count against the port's [share](super::share) of the node.
 //! - Its token is checked again after each wait.
 //! - Its watches show only the changes during which its token was valid.
@@ -109,9 +109,8 @@ impl Caller {
         Some(pass.share().reads().clone())
     }
 
-    pub(super) async fn write(&self, state: &State, mut batch: Batch) -> Result<WriteReply, Failure> {
-        let Caller::Port(pass) = self else { return ops::keys::write::write(state, batch).await };
-        if batch.has_undo() {
+    pub(super) async fn write(&self, state: &State, batch: Batch) -> Result<WriteReply, Failure> {
+        if matches!(self, Caller::Port(_)) && batch.has_undo() {
             return Err(Failure::new(
                 Kind::Refused,
                 "a write on this port cannot have `undo` or `undo_file`",
@@ -119,6 +118,17 @@ impl Caller {
             .because("they name a file on the daemon's machine; nothing was changed")
             .hint("read the values before you delete them"));
         }
+        self.write_with_own_undo(state, batch).await
+    }
+
+    /// Like [`Caller::write`], for a batch whose undo the daemon has chosen. A client of the port must not
+    /// see the reply's `undo_file`.
+    pub(super) async fn write_with_own_undo(
+        &self,
+        state: &State,
+        mut batch: Batch,
+    ) -> Result<WriteReply, Failure> {
+        let Caller::Port(pass) = self else { return ops::keys::write::write(state, batch).await };
         // A condition is about the key of its operation, so this covers conditions too.
         for (index, op) in batch.ops().iter().enumerate() {
             if let Err(mut failure) = check_not_reserved(op.key().as_str()) {

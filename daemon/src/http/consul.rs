@@ -79,7 +79,7 @@ async fn execute(api: &Api, request: Request) -> Result<Response, ConsulError> {
     match call {
         Call::Read(read) => return blocking::read(api, &read, block).await,
         Call::PutKey(key) => return kv::put(state, &caller?, key, &body).await,
-        Call::DeleteKey(key) => return kv::delete(state, &caller?, &[key]).await,
+        Call::DeleteKey(key) => return kv::delete(state, &caller?, key).await,
         Call::DeletePrefix(prefix) => return kv::delete_prefix(state, &caller?, &prefix).await,
         Call::Register { id, registration, omitted } => {
             services::register(state, id, *registration, omitted).await?

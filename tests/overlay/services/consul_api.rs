@@ -202,6 +202,32 @@ async fn keys_are_read_written_and_listed_and_bad_requests_change_nothing() {
     assert!(alpha.status().await.healthy);
 }
 
+#[tokio::test]
+async fn the_delete_of_a_prefix_has_one_undo_for_all_its_keys() {
+    let env = TestEnv::new();
+    let [alpha] = env.overlay_with(["alpha"], &FLAGS).await;
+    let client = HttpClient::with_write_token(&env, &alpha).await;
+    // More keys than one page and one write have.
+    alpha.write((0..1_010).map(|n| set(format!("app/{n}"), &format!("v{n}"))).collect()).await.unwrap();
+    alpha.write(vec![incr("app/n", 3), add("app/s", &["x"]), set("other", "v")]).await.unwrap();
+    let before = client.get("/v1/kv/app/?recurse").await;
+
+    for line in ["DELETE /v1/kv/other", "DELETE /v1/kv/none/?recurse", "DELETE /v1/kv/app/?recurse"] {
+        assert_eq!(client.send(line, "").await.body, "true");
+    }
+    assert_eq!(client.get("/v1/kv/?keys").await.json(), json!([]));
+
+    let listed = env.run("data snapshots --json").await.exits(0).json();
+    let [delete] = &listed["deletes"].as_array().unwrap()[..] else { panic!("{listed}") };
+    assert_eq!(delete["keys"], 1_012);
+    let (_, arguments) = delete["undo"].as_str().unwrap().split_once("data import").unwrap();
+    env.run(&format!("data import{arguments}")).await.exits(0);
+    let after = client.get("/v1/kv/?recurse").await;
+    for column in ["/Key", "/Value"] {
+        assert_eq!(after.column(column), before.column(column));
+    }
+}
+
 /// The right values are those of Consul 1.7.3.
 #[tokio::test]
 async fn a_request_gets_the_answer_of_consul_or_is_refused() {
