@@ -121,3 +121,79 @@ async fn a_name_with_a_wildcard_means_only_its_file_and_a_purge_by_pattern_needs
     env.run("file rm why* --purge --yes").await.exits(0);
     assert!(names(&env).await.is_empty());
 }
+
+#[tokio::test]
+async fn a_star_after_a_leading_slash_stays_at_the_top_of_the_folder() {
+    let env = TestEnv::new();
+    let [_ada] = env.overlay(["ada"]).await;
+    write_project(&env);
+    write(&env, "project/generated.c", "int table[1];");
+    let script = "chinwag file put project --exclude '/*.c' --exclude .env >/dev/null
+        chinwag file get project -o - | tar -t | xargs";
+    assert_eq!(shell(&env, script).await.exits(0).out, "project/ project/src project/src/main.c\n");
+}
+
+#[tokio::test]
+async fn a_pattern_that_the_shell_has_expanded_shares_no_secret() {
+    let env = TestEnv::new();
+    let [_ada] = env.overlay(["ada"]).await;
+    write_project(&env);
+    for name in [".env.production", "ada.key", "bob.key"] {
+        write(&env, &format!("project/{name}"), "only-for-ada");
+    }
+    for (put, quoted) in [
+        ("cd project; chinwag file put . --exclude .env*", "'.env*'"),
+        ("cd project; chinwag file put --exclude .env* --exclude *.key .", "'.env*'"),
+        ("cd project; chinwag file put * --exclude *.key", "'*.key'"),
+        ("cd project; chinwag file put * --exclude .env*", "'.env*'"),
+        ("cd project; chinwag file put src --exclude *.key", "'*.key'"),
+        ("chinwag file put $PWD/project/ --exclude project/*.key", "'project/*.key'"),
+    ] {
+        shell(&env, put).await.exits(2).assert_stderr(&format!("try: --exclude {quoted}"));
+        assert!(names(&env).await.is_empty(), "{put}");
+    }
+
+    // Neither a name with the same beginning, nor a path that leads out again, lies inside the folder.
+    write(&env, "project-notes", "milk");
+    shell(&env, "chinwag file put project project/../project-notes --exclude '.env*'").await.exits(0);
+    shell(&env, "chinwag file put project project/src").await.exits(0);
+    assert_eq!(names(&env).await, ["project", "project-notes", "src"]);
+}
+
+#[tokio::test]
+async fn a_backup_and_its_restore_have_the_names_that_begin_with_a_dot() {
+    let env = TestEnv::new();
+    let [_ada] = env.overlay(["ada"]).await;
+    for name in [".env", ".ssh/config", "thesis"] {
+        write(&env, &format!("mine/{name}"), name);
+    }
+    let backup = "cd mine; chinwag file put .env .ssh thesis; cd ..
+        mkdir empty; chinwag file get '*' -o empty; diff -r mine empty
+        mkdir here; (cd here; chinwag file get '*'); diff -r mine here
+        chinwag file rm '*' --purge --yes";
+    shell(&env, backup).await.exits(0);
+    assert!(names(&env).await.is_empty());
+
+    let restore = "find empty -mindepth 1 -maxdepth 1 -exec chinwag file put {} +
+        chinwag file get '*' -o new/; diff -r mine new
+        chinwag file get '*sh' -o one/; diff -r mine/.ssh one/.ssh";
+    shell(&env, restore).await.exits(0);
+}
+
+#[tokio::test]
+async fn a_wildcard_puts_no_hidden_file_beside_other_files_and_says_so() {
+    let env = TestEnv::new();
+    let [_ada] = env.overlay(["ada"]).await;
+    for name in [".bashrc", ".profile", "notes", "one/own", "two/own", "three/own"] {
+        write(&env, name, "text");
+    }
+    env.run("file put .bashrc .profile notes").await.exits(0);
+
+    env.run("file get * -o one").await.exits(1).assert_stderr("skipped .bashrc and .profile");
+    env.run("file get * .profile -o two --json").await.exits(1).assert_stderr("\"skipped .bashrc\"");
+    env.run("file get * -o three --exclude .*").await.exits(0);
+    assert_eq!(env.run("file get * -o -").await.exits(1).out, "text");
+    let fetched =
+        shell(&env, "find one two three -type f ! -name own | LC_ALL=C sort | xargs").await.exits(0);
+    assert_eq!(fetched.out, "one/notes three/notes two/.profile two/notes\n");
+}

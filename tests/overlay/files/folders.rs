@@ -179,8 +179,8 @@ async fn several_files_keep_their_modes_and_times() {
         ! No such file or directory (os error 2)
         ! 3 of 4 files stored.
         ? 2
-        $ chinwag file get *.sh -o new
-        ! error: 2 files need a directory, and new is none
+        $ chinwag file get *.sh -o in/a.key
+        ! error: 2 files need a directory, and in/a.key is none
         ? 2
         $ chinwag file get b.sh -o out
         ! out/b.sh 4 B after [..]
@@ -194,8 +194,9 @@ async fn several_files_keep_their_modes_and_times() {
         $ chinwag file put in/.hidden
         .hidden 7 B · on 1 of 1 member after [..]
         $ chinwag file get *den -o out
-        ! error: no file matches *den
-        ! try: chinwag file ls
+        ! error: skipped .hidden
+        ! a wildcard fetches a name that begins with a dot only into a new or empty directory
+        ! try: name such a file, or leave it out with --exclude
         ? 1
         $ chinwag file get .h* -o out
         ! out/.hidden 7 B after [..]
@@ -207,6 +208,7 @@ async fn several_files_keep_their_modes_and_times() {
         a.key removed
         ! To undo, until [..]
         $ chinwag file rm * --purge --yes
+        .hidden purged
         a.key purged
         b.sh purged
         c.sh purged";

@@ -1,6 +1,7 @@
 mod escaper;
 
-use super::{exclude, selection};
+use super::exclude;
+use super::selection::{self, Selection};
 use crate::context::Context;
 use crate::destination::{Destination, Existing, write_failure};
 use crate::duration::{timeout, to_ms};
@@ -12,6 +13,7 @@ use chinwag_api::{BlobHash, Client, Exit, Failure, FileFetched, FileInfo, FilesQ
 use chinwag_base::FileAttributes;
 use chinwag_base::key::printable;
 use chinwag_folder::{Exclusions, Filter, Root};
+use chinwag_os::fs::{Location, OpenDir};
 use chinwag_os::task::spawn_blocking;
 use escaper::Escaper;
 use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _, stream};
@@ -31,6 +33,9 @@ const EXCLUDE_HELP: &str =
 /// is replaced; it keeps its permissions, and a symbolic link is followed. A folder that exists is never
 /// changed.
 ///
+/// A wildcard fetches a name that begins with a dot only into a new or empty directory, because any member
+/// can put a .bashrc. Elsewhere the command names such files, and exits with 1.
+///
 /// With -o -, a folder is a tar archive. On a terminal, control characters are escaped and binary content is
 /// refused.
 #[derive(Debug, clap::Args)]
@@ -42,7 +47,7 @@ pub(super) struct GetArgs {
     /// Names, patterns with * or ? in quotes, or hashes of the content
     #[arg(required = true, value_name = "NAME|HASH")]
     files: Vec<Pattern>,
-    /// Write to this file, or into this directory; - is standard output [default: the current directory]
+    /// Write to this file, or into this directory, which is created for several files, and for a pattern if it ends with a slash; - is standard output [default: the current directory]
     #[arg(short, long, value_name = "PATH")]
     output: Option<PathBuf>,
     /// With -o -, write the exact bytes on a terminal too
@@ -99,25 +104,86 @@ struct Saved {
 impl GetArgs {
     pub(super) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
         let client = context.client()?;
-        let names = selection::select(&client, &self.files, false).await?.names;
+        let Selection { names, hidden, .. } = selection::select(&client, &self.files, false).await?;
         let exclusions = Exclusions::new(&self.exclude);
-        let wanted = self.included(context, resolve_all(&client, names).await?, &exclusions)?;
+        let mut wanted = self.included(context, resolve_all(&client, names).await?, &exclusions)?;
 
-        let is_printed = self.output.as_deref() == Some(Path::new("-"));
-        if let Some(output) = &self.output
-            && wanted.len() > 1
-            && (is_printed || !output.is_dir())
-        {
-            let message =
-                format!("{} files need a directory, and {} is none", wanted.len(), output.display());
-            return Err(Failure::new(Kind::BadRequest, message).into());
+        let mut skipped = Vec::new();
+        if !hidden.is_empty() && !self.is_output_new_or_empty() {
+            skipped.extend(wanted.extract_if(.., |one| hidden.contains(&one.name)).map(|one| one.name));
         }
+        if self.needs_directory(wanted.len()) && self.create_directory(wanted.len())? {
+            // The files have their local paths only now, and a pattern may name one.
+            wanted = self.included(context, wanted, &exclusions)?;
+        }
+
+        let mut exit = Exit::Yes;
+        if !wanted.is_empty() {
+            exit = self.get_all(context, &client, &wanted, &exclusions).await?;
+        }
+        if !skipped.is_empty() {
+            context.out.failure(&skipped_failure(&skipped))?;
+            exit = exit.max(Exit::No);
+        }
+        Ok(exit)
+    }
+
+    fn is_printed(&self) -> bool {
+        self.output.as_deref() == Some(Path::new("-"))
+    }
+
+    /// Whether the files go where the user has nothing yet, so that no program looks for its settings there.
+    fn is_output_new_or_empty(&self) -> bool {
+        let dir = self.output.as_deref().unwrap_or(Path::new("."));
+        let is_new_or_empty = match OpenDir::open(dir).and_then(|dir| dir.names()) {
+            // An interrupted get leaves its unfinished files.
+            Ok(names) => names.iter().all(|name| chinwag_folder::is_own_name(Path::new(name))),
+            Err(error) => error.kind() == io::ErrorKind::NotFound,
+        };
+        is_new_or_empty && !self.is_printed()
+    }
+
+    /// With a final slash in the output, a wildcard gives the same paths however many files it matches.
+    fn needs_directory(&self, files: usize) -> bool {
+        let has_wildcard = self.files.iter().any(|file| file.literal().is_none());
+        let has_slash = self
+            .output
+            .as_ref()
+            .is_some_and(|path| path.to_string_lossy().ends_with(std::path::is_separator));
+        files > 1 || (files == 1 && has_wildcard && has_slash)
+    }
+
+    /// Creates the directory for the files if it is missing, and returns whether it was.
+    fn create_directory(&self, files: usize) -> Result<bool, Failure> {
+        let Some(output) = &self.output else { return Ok(false) };
+        if self.is_printed() || (!output.is_dir() && output.symlink_metadata().is_ok()) {
+            let message = format!("{files} files need a directory, and {} is none", output.display());
+            return Err(Failure::new(Kind::BadRequest, message));
+        }
+        if output.is_dir() {
+            return Ok(false);
+        }
+        let create = || {
+            let location = Location::resolve_parent(output.components().as_path())?;
+            location.create_dir(0o777)?;
+            location.dir().sync()
+        };
+        create().map(|()| true).map_err(|error| write_failure(output, &error))
+    }
+
+    async fn get_all(
+        &self,
+        context: &mut Context,
+        client: &Client,
+        wanted: &[Wanted],
+        exclusions: &Exclusions,
+    ) -> Result<Exit, Abort> {
         // This comes first, because the other file matters most if the newest one is unavailable.
-        warn_of_concurrent_puts(context, &wanted)?;
-        if let [Wanted { name, resolved }] = &wanted[..]
-            && is_printed
+        warn_of_concurrent_puts(context, wanted)?;
+        if let [Wanted { name, resolved }] = wanted
+            && self.is_printed()
         {
-            return self.print(&client, name, resolved.clone()?.hash, &mut context.out).await;
+            return self.print(client, name, resolved.clone()?.hash, &mut context.out).await;
         }
 
         let are_bars_seen = progress::are_bars_seen(context);
@@ -125,12 +191,12 @@ impl GetArgs {
         let interrupted = chinwag_os::signal::ctrl_c().shared();
         let get = async |one: &Wanted| {
             let is_bar_seen = are_bars_seen && (wanted.len() == 1 || selection::needs_bar(one.bytes()));
-            self.get(&client, one, &exclusions, is_bar_seen, interrupted.clone()).await
+            self.get(client, one, exclusions, is_bar_seen, interrupted.clone()).await
         };
-        let exit = selection::for_each(context, &wanted, "fetched", Wanted::bytes, get, print_saved).await?;
+        let exit = selection::for_each(context, wanted, "fetched", Wanted::bytes, get, print_saved).await?;
         // A pattern may match in a folder that has not arrived.
         if exit == Exit::Yes {
-            exclude::warn_of_unmatched(&mut context.out, &exclusions)?;
+            exclude::warn_of_unmatched(&mut context.out, exclusions)?;
         }
         Ok(exit)
     }
@@ -390,6 +456,12 @@ fn naming_failure(path: &Path, error: &io::Error) -> Failure {
         io::ErrorKind::AlreadyExists => taken_failure(path).because("it was created during the transfer"),
         _ => write_failure(path, error),
     }
+}
+
+fn skipped_failure(names: &[String]) -> Failure {
+    Failure::new(Kind::CheckFailed, format!("skipped {}", text::all_names(names)))
+        .because("a wildcard fetches a name that begins with a dot only into a new or empty directory")
+        .hint("name such a file, or leave it out with --exclude")
 }
 
 fn taken_failure(path: &Path) -> Failure {

@@ -37,6 +37,9 @@ const EXCLUDE_HELP: &str = "Leave out the arguments, and the entries of folders,
   chinwag file put project/ --exclude '*.tmp' --exclude .venv
   pg_dump shop >shop.sql && chinwag file put shop.sql")]
 pub(super) struct PutArgs {
+    // This comes first, because clap takes the values of each field out of its matches.
+    #[command(flatten)]
+    order: exclude::Order,
     /// Files or folders, or patterns with * or ? in their last part; - reads standard input, and refuses an empty pipe
     #[arg(required = true, value_name = "PATH")]
     paths: Vec<PathBuf>,
@@ -44,7 +47,9 @@ pub(super) struct PutArgs {
     #[arg(long = "as", value_name = "NAME")]
     stored_as: Option<String>,
     #[arg(long, value_name = "PATTERN", help = EXCLUDE_HELP)]
-    #[arg(long_help = format!("{EXCLUDE_HELP}\n\n{} On a terminal it then asks before it stores anything.", exclude::FORMS))]
+    #[arg(long_help = format!("{EXCLUDE_HELP}\n\n{} On a terminal it then asks before it stores anything. \
+        Put wildcards in quotes. An argument inside another one is refused, because a shell may have made it. \
+        So is one that follows a pattern, if others precede that.", exclude::FORMS))]
     exclude: Vec<String>,
     /// Don't ask if a pattern of --exclude has matched nothing
     #[arg(short, long)]
@@ -100,8 +105,13 @@ impl PutArgs {
             let failure = Failure::new(Kind::BadRequest, "--exclude cannot filter standard input");
             return Err(failure.hint("give the pattern to the program that writes the input").into());
         }
+        let expanded = self.paths.iter().flat_map(|path| expand(path).unwrap_or_else(|| vec![path.clone()]));
+        let paths = Vec::from_iter(expanded);
+        exclude::check_not_expanded(&paths, &self.exclude)?;
+        self.order.check()?;
+
         let mut included = Vec::new();
-        for path in self.paths.iter().flat_map(|path| expand(path).unwrap_or_else(|| vec![path.clone()])) {
+        for path in paths {
             let filter = exclusions.filter(Root::read_from(&path));
             if filter.excludes_root(path.is_dir()) {
                 exclude::note_left_out(&mut context.out, &path.to_string_lossy())?;

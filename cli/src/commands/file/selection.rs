@@ -7,6 +7,7 @@ use chinwag_api::{Client, Exit, Failure, FilesQuery, Kind, Pattern};
 use chinwag_base::limits::FILE_TRANSFERS_MAX;
 use futures::StreamExt as _;
 use futures::stream::FuturesOrdered;
+use std::collections::BTreeSet;
 
 /// The files that one command has on their way at once, so that they share the members' commits. It leaves a
 /// quarter of a daemon's transfers to other clients.
@@ -23,11 +24,12 @@ pub(super) struct Selection {
     pub(super) names: Vec<String>,
     /// Whether a wildcard has selected any of them.
     pub(super) is_by_pattern: bool,
+    /// The names whose leading dot only a wildcard has matched.
+    pub(super) hidden: BTreeSet<String>,
 }
 
 /// An argument without a wildcard is one name, whether its file exists or not. So is the name of a file,
-/// whatever its characters. As in a shell, a wildcard doesn't match the dot of a hidden file:
-/// any member can put a `.bashrc`.
+/// whatever its characters. A pattern selects what `file ls` lists for it.
 ///
 /// # Errors
 /// `no_such_key` if a pattern matches no file.
@@ -37,17 +39,21 @@ pub(super) async fn select(
     with_removed: bool,
 ) -> Result<Selection, Failure> {
     let mut selection = Selection::default();
+    let mut with_typed_dot = BTreeSet::new();
     for arg in args {
         if let Some(name) = single_name(client, arg).await? {
+            with_typed_dot.insert(name.clone());
             selection.names.push(name);
             continue;
         }
-        let mut found = list(client, arg.as_str(), with_removed).await?;
-        found.retain(|name| !name.starts_with('.') || arg.prefix().starts_with('.'));
+        let found = list(client, arg.as_str(), with_removed).await?;
         if found.is_empty() {
             return Err(
                 Failure::new(Kind::NoSuchKey, format!("no file matches {arg}")).hint("chinwag file ls")
             );
+        }
+        if arg.prefix().starts_with('.') {
+            with_typed_dot.extend(found.iter().cloned());
         }
         selection.names.extend(found);
         selection.is_by_pattern = true;
@@ -55,6 +61,8 @@ pub(super) async fn select(
 
     selection.names.sort();
     selection.names.dedup();
+    let is_hidden = |name: &&String| name.starts_with('.') && !with_typed_dot.contains(*name);
+    selection.hidden = selection.names.iter().filter(is_hidden).cloned().collect();
     Ok(selection)
 }
 

@@ -10,11 +10,12 @@
 //! | any with a slash | `/home/ada/project/conf/.env`, `../project/conf/.env` | also the entry's real path |
 //!
 //! A final slash doesn't count as one, and restricts the pattern to directories. As in tar, `*` matches
-//! slashes too.
+//! slashes too. After a leading slash it doesn't, as in rsync and git: `/*.js` keeps `src/main.js`.
 
 use super::Root;
 use chinwag_api::file::normalize_name;
 use chinwag_os::fs::real_path;
+use glob::MatchOptions;
 use std::path::{MAIN_SEPARATOR, Path, PathBuf};
 
 #[derive(Debug)]
@@ -40,14 +41,18 @@ impl Pattern {
         let text = typed.trim_end_matches('/');
         let names: Vec<&str> = text.split('/').filter(|name| !matches!(*name, "" | ".")).collect();
         let path = names.join("/");
+        // rsync's `/**.pem` matches at any depth, and the crate `glob` has one rule for all stars of a pattern.
+        let has_deep_star = names.iter().any(|name| name.contains("**") && *name != "**");
+        let require_literal_separator = text.starts_with('/') && !has_deep_star;
+        let options = MatchOptions { require_literal_separator, ..MatchOptions::new() };
         let (form, glob) = if text.starts_with('/') || text.starts_with("./") {
-            (Form::Whole, Glob::new(&path))
+            (Form::Whole, Glob::new(&path, options))
         } else if text.contains('/') {
-            (Form::Ending, Glob::new(&format!("**/{path}")))
+            (Form::Ending, Glob::new(&format!("**/{path}"), options))
         } else {
-            (Form::Name, Glob::new(&path))
+            (Form::Name, Glob::new(&path, options))
         };
-        let local = if form == Form::Name { None } else { split_at_real_dir(text) };
+        let local = if form == Form::Name { None } else { split_at_real_dir(text, options) };
         Pattern { form, glob, local, is_for_dirs: typed.ends_with('/') }
     }
 
@@ -76,20 +81,23 @@ impl Pattern {
 }
 
 /// Resolves the longest beginning of `pattern` that is a directory, without the last name.
-fn split_at_real_dir(pattern: &str) -> Option<(PathBuf, Glob)> {
+fn split_at_real_dir(pattern: &str, options: MatchOptions) -> Option<(PathBuf, Glob)> {
     for (slash, _) in pattern.rmatch_indices('/') {
         let (dir, rest) = pattern.split_at(slash + 1);
         if let Ok(real) = real_path(dir) {
-            return Some((real, Glob::new(rest)));
+            return Some((real, Glob::new(rest, options)));
         }
     }
-    Some((real_path(".").ok()?, Glob::new(pattern)))
+    Some((real_path(".").ok()?, Glob::new(pattern, options)))
 }
 
 /// A pattern with both meanings of its brackets. `*.[oa]` has a class of characters, but `[id].tsx` is the
 /// name of a file.
 #[derive(Debug)]
-struct Glob(Vec<glob::Pattern>);
+struct Glob {
+    meanings: Vec<glob::Pattern>,
+    options: MatchOptions,
+}
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Brackets {
@@ -98,17 +106,18 @@ enum Brackets {
 }
 
 impl Glob {
-    fn new(text: &str) -> Self {
+    fn new(text: &str, options: MatchOptions) -> Self {
         let text = normalize_name(text);
         let mut meanings = Vec::from([Brackets::Class, Brackets::Literal].map(|it| translate(&text, it)));
         meanings.dedup();
         // Only a class can be invalid, and its brackets are then literal.
-        Glob(meanings.iter().filter_map(|meaning| glob::Pattern::new(meaning).ok()).collect())
+        let meanings = meanings.iter().filter_map(|meaning| glob::Pattern::new(meaning).ok()).collect();
+        Glob { meanings, options }
     }
 
     fn matches(&self, path: &Path) -> bool {
         let text = normalize_name(&path.to_string_lossy().replace(MAIN_SEPARATOR, "/"));
-        self.0.iter().any(|pattern| pattern.matches(&text))
+        self.meanings.iter().any(|pattern| pattern.matches_with(&text, self.options))
     }
 }
 
