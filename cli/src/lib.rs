@@ -16,6 +16,7 @@
 //! | `nearest` | suggestions for mistyped names |
 //! | `daemon` | the only imports of `chinwag-daemon` |
 //! | `invocation` | the program's path and flags, for suggested commands |
+//! | `backlog` | output that waits for a slow reader |
 //! | `render` | output streams, tables, times, values, conclusions |
 //! | `namesakes` | the hint about the old identity of a reinstalled machine |
 //! | `input` | values and JSON lines from files and standard input |
@@ -36,6 +37,7 @@
 //! | `tests` | commands against a fake daemon |
 
 mod args;
+mod backlog;
 mod commands;
 mod complete;
 mod context;

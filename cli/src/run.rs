@@ -54,6 +54,14 @@ pub(crate) fn run(cli: Cli, started: Instant) -> ExitCode {
 
 /// Runs a command that asks a daemon.
 pub(crate) async fn dispatch(command: Command, context: &mut Context) -> Result<Exit, Abort> {
+    let result = run_command(command, context).await;
+    let written = context.out.wait_for_reader();
+    let exit = result?;
+    written?;
+    Ok(exit)
+}
+
+async fn run_command(command: Command, context: &mut Context) -> Result<Exit, Abort> {
     match command {
         Command::Daemon(_) => unreachable!("`run` takes it, because a daemon brings its own runtime"),
         Command::Up(args) => args.run(context).await,

@@ -59,6 +59,7 @@ const LAYERS: [(&str, &[&str]); 3] = [
             "nearest",
             "daemon",
             "invocation",
+            "backlog",
             "render",
             "namesakes",
             "input",

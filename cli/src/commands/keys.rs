@@ -110,6 +110,9 @@ impl KeysArgs {
             let count = outline.rows().min(left.map_or(usize::MAX, |left| left as usize));
             left = left.map(|left| left - count as u32);
 
+            if outline.next.is_some() {
+                context.out.run_ahead_of_reader();
+            }
             let is_json = context.out.is_json();
             let format = move || {
                 let mut rows = into_rows(page.parse()?);

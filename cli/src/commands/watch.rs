@@ -159,6 +159,7 @@ impl WatchPrinter {
                 self.has_begun = true;
                 self.position = ready.position.clone();
                 out.json(ready)?;
+                out.wait_for_reader()?;
             }
             WatchItem::Change(change) => {
                 if !out.json(change)? {
@@ -172,6 +173,8 @@ impl WatchPrinter {
             }
             WatchItem::Cell(cell) => {
                 self.has_begun = true;
+                // The current values have an end, unlike the changes after `Ready`.
+                out.run_ahead_of_reader();
                 if !out.json(cell)? {
                     let key = printable(&cell.key);
                     let value = summary(&cell.content);

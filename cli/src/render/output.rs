@@ -2,6 +2,7 @@
 
 use super::log::LogFormat;
 use super::text::{Align, table};
+use crate::backlog::Backlog;
 use crate::invocation::Invocation;
 use anstyle::{AnsiColor, Style};
 use chinwag_api::{Failure, Schema, to_printable_json};
@@ -69,13 +70,22 @@ enum OnPrintError {
     Ignore,
 }
 
-pub(crate) struct Output {
+struct Streams {
     data: Box<dyn Write + Send>,
     message: Box<dyn Write + Send>,
+}
+
+fn write_and_flush(stream: &mut dyn Write, bytes: &[u8]) -> io::Result<()> {
+    stream.write_all(bytes)?;
+    stream.flush()
+}
+
+pub(crate) struct Output {
+    streams: Backlog<Streams>,
     color_data: bool,
     color_message: bool,
     is_terminal: bool,
-    /// Whether `data` is the process's standard output.
+    /// Whether the data goes to the process's standard output.
     is_standard: bool,
     on_error: OnPrintError,
     json: bool,
@@ -98,8 +108,7 @@ impl Output {
             is_terminal: data.is_terminal(),
             is_standard: true,
             on_error: OnPrintError::Fail,
-            data: Box::new(data),
-            message: Box::new(message),
+            streams: Backlog::new(Streams { data: Box::new(data), message: Box::new(message) }),
             json,
             invocation,
         }
@@ -112,8 +121,7 @@ impl Output {
         json: bool,
     ) -> Self {
         Output {
-            data: Box::new(data),
-            message: Box::new(message),
+            streams: Backlog::new(Streams { data: Box::new(data), message: Box::new(message) }),
             color_data: false,
             color_message: false,
             is_terminal: true,
@@ -171,6 +179,18 @@ impl Output {
         }
     }
 
+    /// Call this before printing while the daemon's answer is incomplete. No output blocks afterwards, until
+    /// [`Self::wait_for_reader`] or the end of the command.
+    pub(crate) fn run_ahead_of_reader(&mut self) {
+        self.streams.defer();
+    }
+
+    /// Blocks until all output is written. Later output blocks again.
+    pub(crate) fn wait_for_reader(&mut self) -> io::Result<()> {
+        let written = self.streams.wait();
+        self.check(written)
+    }
+
     fn check(&mut self, written: io::Result<()>) -> io::Result<()> {
         match written {
             Err(error) if self.on_error == OnPrintError::Warn => {
@@ -223,7 +243,7 @@ impl Output {
 
     /// Writes bytes to standard output unchanged.
     pub(crate) fn raw(&mut self, bytes: &[u8]) -> io::Result<()> {
-        let written = self.data.write_all(bytes).and_then(|()| self.data.flush());
+        let written = self.streams.write(|to, bytes| write_and_flush(&mut to.data, bytes), bytes);
         self.check(written)
     }
 
@@ -242,8 +262,9 @@ impl Output {
 
     /// Prints a line to standard error, even if `--json` is set.
     pub(crate) fn message(&mut self, text: &str) -> io::Result<()> {
+        let line = format!("{text}\n");
         let written =
-            self.message.write_all(format!("{text}\n").as_bytes()).and_then(|()| self.message.flush());
+            self.streams.write(|to, bytes| write_and_flush(&mut to.message, bytes), line.as_bytes());
         self.check(written)
     }
 

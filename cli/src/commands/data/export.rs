@@ -1,3 +1,4 @@
+use crate::backlog::Backlog;
 use crate::commands::after::AfterArgs;
 use crate::commands::pattern::PatternArg;
 use crate::context::Context;
@@ -38,12 +39,21 @@ impl ExportArgs {
         let pattern = self.pattern.pattern;
         let query = CellsQuery { pattern: pattern.clone(), token, timeout_ms, ..CellsQuery::default() };
         let count = match &self.output {
-            None => export(&client, query, |bytes| Ok(context.out.raw(bytes)?)).await?,
+            None => {
+                context.out.run_ahead_of_reader();
+                let count = export(&client, query, |bytes| Ok(context.out.raw(bytes)?)).await?;
+                context.out.wait_for_reader()?;
+                count
+            }
             Some(path) => {
                 let failed = |error| write_failure(path, &error);
                 let file = Destination::open(path, Existing::Replace, FileAttributes::default());
-                let mut file = file.and_then(|file| file.truncate(0)).map_err(failed)?;
-                let count = export(&client, query, |bytes| Ok(file.write(bytes).map_err(failed)?)).await?;
+                // The path may be a pipe.
+                let mut backlog = Backlog::new(file.and_then(|file| file.truncate(0)).map_err(failed)?);
+                backlog.defer();
+                let write = |bytes: &[u8]| Ok(backlog.write(Destination::write, bytes).map_err(failed)?);
+                let count = export(&client, query, write).await?;
+                let file = backlog.finish().map_err(failed)?;
                 match count {
                     0 => context.out.note(&format!("{} was not written", path.display()))?,
                     _ => file.finish().map(drop).map_err(failed)?,

@@ -131,8 +131,16 @@ pub(super) async fn for_each<T, R>(
         // The items that are on their way at a stop are awaited, because they may succeed.
         let Some((sent, weight)) = running.next().await else { break };
         free_bytes += weight;
+        // A blocked output would let the other requests time out.
+        if !running.is_empty() {
+            context.out.run_ahead_of_reader();
+        }
         let result = sent.map_err(Abort::from).and_then(|sent| print(context, sent));
         tally.add(context, result)?;
+        if running.is_empty() {
+            // The next item may draw a bar.
+            context.out.wait_for_reader()?;
+        }
     }
     tally.finish(context, items.len(), outcome)
 }

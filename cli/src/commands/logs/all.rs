@@ -145,6 +145,11 @@ impl<'a> MergedLog<'a> {
         polls.reset();
 
         loop {
+            // `--follow` never ends, so it waits for its reader whenever no request can time out.
+            if self.args.follow && requests.is_empty() {
+                context.out.wait_for_reader()?;
+            }
+            context.out.run_ahead_of_reader();
             self.print_released(&mut context.out)?;
             if !self.args.follow && self.logs.iter().all(MemberLog::is_finished) {
                 self.print_burst(&mut context.out)?;
