@@ -274,9 +274,10 @@ impl Gossip {
                     cx.reply_to_write(request, Err(error));
                 }
             }
-            Input::Barrier { request, until } => {
-                self.barriers.add(cx, request, until, self.commits.backlog().dots)
+            Input::Barrier { request, purpose, until } => {
+                self.barriers.add(cx, request, purpose, until, self.commits.backlog().dots)
             }
+            Input::SearchEnded => self.barriers.on_search_ended(),
             Input::CompareAll { since } => {
                 self.anti_entropy.compare_all(cx, state, since);
                 self.verify_all_bits();
@@ -439,6 +440,7 @@ impl Gossip {
         self.echo.on_peer_disconnected(peer);
         self.completion.on_peer_disconnected(peer);
         self.roll_call.on_peer_disconnected(peer);
+        self.barriers.on_peer_connected(cx.now(), peer);
         self.catch_up.on_peer_connected(cx, state, peer);
         self.anti_entropy.on_peer_connected(cx, state, peer);
         self.matrix_exchange.on_peer_connected(cx, state, peer);

@@ -86,9 +86,12 @@ pub enum Input {
     /// as far as reachable members have them. Answered by [`Reply::Barrier`], usually at once.
     Barrier {
         request: RequestId,
+        purpose: BarrierPurpose,
         /// Latest time of the reply.
         until: Moment,
     },
+    /// The dials of [`Output::Search`] have ended. Pass the members that they have reached first.
+    SearchEnded,
     /// Starts an exchange with each peer that has had no exchange after `since`, for
     /// [`Gossip::convergence_since`](crate::Gossip::convergence_since). Repeat this input while waiting,
     /// because an exchange may fail.
@@ -218,6 +221,9 @@ pub enum Output {
     },
     /// A client needs this member's own answer. Repeated while the connection is missing.
     Connect { peer: NodeId },
+    /// A client is about to decide while no member is connected. Dial the members, and answer with
+    /// [`Input::SearchEnded`].
+    Search,
     /// The answer to a client's request. Each request that wasn't cancelled gets exactly one answer.
     Reply { request: RequestId, reply: Reply },
     /// An event, for logs and metrics.
@@ -229,6 +235,16 @@ pub enum Output {
 pub enum Reply {
     Written(Result<Written, WriteError>),
     Barrier(Result<(), BarrierError>),
+}
+
+/// What a client does after an [`Input::Barrier`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum BarrierPurpose {
+    /// A condition, an import or a restore, which must not go on after [`BarrierError::TimedOut`].
+    Decision,
+    /// A removal. It causes no dial, and waits for [`MEMBER_WAIT_MS`](chinwag_base::limits::MEMBER_WAIT_MS) at
+    /// most. After [`BarrierError::TimedOut`] it removes what it sees, and reports that this node is behind.
+    Removal,
 }
 
 /// Why a client hasn't passed an [`Input::Barrier`].

@@ -205,7 +205,9 @@ pub use diagnosis::diff::Diff;
 pub use diagnosis::trace::{Arrival, Delivery, TracedWrite};
 pub use event::{AbandonReason, Event, Path, Refusal};
 pub use gossip::Gossip;
-pub use io::{BarrierError, BatchId, Input, Member, Output, Reply, RequestId, Wait, WriteError, Written};
+pub use io::{
+    BarrierError, BarrierPurpose, BatchId, Input, Member, Output, Reply, RequestId, Wait, WriteError, Written,
+};
 pub use message::{LogAnswer, MatrixAnswer, Message, Report, Summary, Want, WireRow};
 pub use state::matrix::StoredMatrix;
 pub use state::peer::PeerView;

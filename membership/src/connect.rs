@@ -11,6 +11,7 @@
 //! - [`nat`] reaches the members that a plain dial doesn't reach, through the members that [`relays`]
 //!   chooses.
 //! - [`recovery`] replaces a connection that is open but silent.
+//! - [`search`] dials all members before a client decides alone.
 //! - [`reach`] tests all paths, for `chinwag doctor --reach`.
 
 mod absent;
@@ -23,3 +24,4 @@ mod pace;
 pub(crate) mod reach;
 pub(crate) mod recovery;
 pub(crate) mod relays;
+pub(crate) mod search;

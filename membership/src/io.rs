@@ -86,6 +86,9 @@ pub enum Input {
     /// A client's command needs these members, or has named them. Each unconnected one is dialled outside the
     /// budget of absent members, unless its last dial began less than ten seconds ago.
     Wanted(Vec<NodeId>),
+    /// A client is about to decide alone, so the missing members and relay servers are dialled now, unless
+    /// that has just failed. [`Membership::is_searching`](crate::Membership::is_searching) shows the end.
+    Search,
     /// The driver measured that this process didn't run.
     Stalled {
         /// Duration of the stall.

@@ -73,6 +73,7 @@
 //! | `AccessSync` | which peers have the newest access change | `dissemination/access_sync.rs` |
 //! | `PendingLeaves` | our leave, and those of peers that wait for the disk | `dissemination/leave.rs` |
 //! | `Dialer` | planned and running dials, their pace, seeds | `connect/dialer.rs` |
+//! | `Search` | the dials before a client decides alone, and their last failure | `connect/search.rs` |
 //! | `Announcements` | the addresses that mDNS has found, for 20 s | `connect/announcements.rs` |
 //! | `Mesh` | connections on demand in a partial mesh | `connect/mesh.rs` |
 //! | `NatTraversal` | hole punching, the choice of relays | `connect/nat.rs` |

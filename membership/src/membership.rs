@@ -21,6 +21,7 @@ use crate::connect::nat::NatTraversal;
 use crate::connect::reach::ReachQueries;
 use crate::connect::recovery::Recovery;
 use crate::connect::relays;
+use crate::connect::search::{self, Search};
 use crate::context::{Context, Effect};
 use crate::detector::Detector;
 use crate::detector::stall::Stall;
@@ -71,6 +72,7 @@ pub struct Membership {
     relays: RelayClient,
     recovery: Recovery,
     reach: ReachQueries,
+    search: Search,
 }
 
 impl Membership {
@@ -101,6 +103,7 @@ impl Membership {
             relays: RelayClient::default(),
             recovery: Recovery::default(),
             reach: ReachQueries::default(),
+            search: Search::default(),
         };
 
         this.local.publish(&mut this.cx, &mut this.view);
@@ -151,8 +154,12 @@ impl Core for Membership {
             Input::Disconnected { peer, .. } if cx.connections().is_server(&peer) => {
                 self.on_server_disconnected(peer);
             }
-            Input::DialFailed { peer, .. } if self.relays.contains(&peer) => {
+            Input::DialFailed { peer, why } if self.relays.contains(&peer) => {
                 self.relays.on_dial_failed(cx, view, peer);
+                // That dial is older than the search.
+                if why == DialFailure::TimedOut && self.search.is_running() {
+                    self.relays.dial_now(cx, view);
+                }
             }
             Input::Route { peer, route } if cx.connections().is_server(&peer) => {
                 cx.connections_mut().set_server(peer, route);
@@ -178,8 +185,12 @@ impl Core for Membership {
                 self.view_sync.on_connection_replaced(&peer);
             }
             Input::Measure { peer } => cx.effect(Effect::Ping(peer)),
-            Input::InterfacesChanged => self.announcements.clear(),
+            Input::InterfacesChanged => {
+                self.announcements.clear();
+                self.search.on_network_changed();
+            }
             Input::NetworkChanged => {
+                self.search.on_network_changed();
                 self.detector.on_network_changed(cx);
                 self.nat.reset();
                 self.relays.on_network_changed(cx, view);
@@ -228,6 +239,7 @@ impl Core for Membership {
                     self.dialer.dial_for_client(cx, view, self.detector.links(), peer);
                 }
             }
+            Input::Search => self.begin_search(),
             Input::Stalled { lasted } => self.detector.on_stalled(cx, view, lasted, false),
             Input::Suspended { lasted } => self.detector.on_stalled(cx, view, lasted, true),
             Input::Reach { request } => self.reach.start(cx, view, request),
@@ -302,6 +314,7 @@ impl Membership {
             Timer::CheckSuspect(subject) => detector.swim().check_suspect(cx, view, subject),
             Timer::Silent(id) => deadlines::check_silence(cx, view, detector.links(), id),
             Timer::Connecting => deadlines::end_all_connecting(view),
+            Timer::Search => self.search.end(cx, view),
             Timer::IndirectProbeTimeout(subject) => detector.on_indirect_probe_timeout(cx, subject),
             Timer::Dial => {
                 for peer in self.dialer.timed_out_peers(cx) {
@@ -482,6 +495,9 @@ impl Membership {
         if stall.unhandled() < floor {
             return;
         }
+        if stall.is_sleep() || stall.lasted() >= cx.period() {
+            self.search.on_network_changed();
+        }
         let verdict_time = cx.config().usual_curve().silence_at(cx.config().phi_down);
         // Shorter stalls repeat on an overloaded machine, and would disable the back-off of dials.
         if !stall.is_sleep() && stall.lasted() < verdict_time {
@@ -532,6 +548,7 @@ impl Membership {
             }
         }
         self.detector.swim().check_pending_claims(cx, view);
+        self.search.advance(cx, view, self.detector.links(), &mut self.dialer, &self.relays);
         self.apply_effects();
         let is_overlay_growing = self.dialer.is_overlay_growing(&self.cx);
         let is_overloaded = self.dialer.is_overloaded_by_growth(&self.cx, self.detector.links());
@@ -569,8 +586,20 @@ impl Membership {
 
 /// Connections.
 impl Membership {
+    fn begin_search(&mut self) {
+        let Membership { cx, view, .. } = self;
+        let missing = self.dialer.missing_peers(cx, view);
+        if self.search.begin(cx, view, &missing) {
+            self.relays.dial_now(cx, view);
+            if cx.connections().servers().next().is_some() {
+                self.nat.dial_through_servers(cx, &missing);
+            }
+        }
+    }
+
     fn on_connected(&mut self, peer: NodeId) {
         let Membership { cx, view, .. } = self;
+        self.search.on_connected();
         let was_discovered = self.announcements.on_connected(&peer);
         let is_outbound = self.dialer.on_connected(&peer) || was_discovered;
         let now = cx.now();
@@ -631,9 +660,11 @@ impl Membership {
         }
         self.dialer.on_failed(&mut self.cx, &self.view, peer, &why);
         if !self.cx.is_connected(&peer) {
+            self.search.on_dial_failed(peer, &why);
             // After a waking, dials fail for lack of a route until the Wi-Fi is back. The member would then
             // be shown as alive, by evidence from before the sleep.
-            if why != DialFailure::Other || !self.view.is_online(&peer) {
+            let may_lack_route = why == DialFailure::Other && self.view.is_online(&peer);
+            if !may_lack_route && search::is_conclusive(&why, &self.relays) {
                 deadlines::end_connecting(&mut self.view, &peer);
             }
             self.detector.on_dial_failed(&mut self.cx, &self.view, peer, &why);

@@ -18,5 +18,6 @@ mod overload;
 mod quiet;
 mod reach;
 mod scale;
+mod search;
 mod sleep;
 mod vouching;

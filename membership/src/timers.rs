@@ -31,6 +31,8 @@ pub(crate) enum Timer {
     Silent(NodeId),
     /// The first dials after a start or a sleep have had their time.
     Connecting,
+    /// The search for members has had its time.
+    Search,
     /// An indirect probe of this subject, on behalf of a peer, times out.
     IndirectProbeTimeout(NodeId),
     /// A planned dial is due, or a running one times out.

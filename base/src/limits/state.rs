@@ -146,6 +146,9 @@ pub const TRACED_WRITES_MAX: usize = 4_096;
 /// Longest wait of a request for a member that is connecting or suspect, if other members can answer.
 /// It covers a dial across the internet and a change of the Wi-Fi access point.
 pub const MEMBER_WAIT_MS: u64 = 3_000;
+/// After a search has reached no member, conditions decide alone for this long without another one. So a script
+/// on a lone laptop waits for less than a quarter of its time.
+pub const FAILED_SEARCH_MS: u64 = 10_000;
 /// Default timeout of a `--wait`. Longer than the detection of a silent member on a local network.
 pub const WAIT_DEFAULT_MS: u64 = 10_000;
 /// How long a `--wait` still collects confirmations when too few members are online to satisfy it.

@@ -178,7 +178,16 @@ impl Gossip {
 
     /// The members that keep a barrier or a write waiting, with offline ones if the online ones are too few.
     pub fn awaited_members(&self) -> impl Iterator<Item = NodeId> + use<> {
-        self.commits.awaited_members(&self.state).into_iter().chain(self.barriers.awaited().to_vec())
+        self.commits
+            .awaited_members(&self.state)
+            .into_iter()
+            .chain(self.barriers.members_to_probe(&self.state))
+    }
+
+    /// Whether a removal would pass its [barrier](crate::Input::Barrier) at once, and miss no member's writes.
+    pub fn is_steady(&self) -> bool {
+        let is_current = |peer| self.anti_entropy.is_current(peer);
+        self.barriers.members_to_await(&self.state, is_current).next().is_none()
     }
 
     /// Entries waiting for the disk, including the batch being written.

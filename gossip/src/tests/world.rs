@@ -156,6 +156,8 @@ pub(super) struct World {
     pub(super) events: Vec<(Moment, usize, Event)>,
     pub(super) replies: BTreeMap<RequestId, (Moment, Result<Written, WriteError>)>,
     pub(super) barriers: BTreeMap<RequestId, Result<(), crate::BarrierError>>,
+    /// The searches that the cores have asked for. A test ends them.
+    pub(super) searches: usize,
     /// The connections that the cores have asked for, from and to a node. A test opens them, or doesn't.
     pub(super) requested_connections: BTreeSet<(usize, usize)>,
     asked: BTreeMap<RequestId, (usize, u64)>,
@@ -221,6 +223,7 @@ impl World {
             events: Vec::new(),
             replies: BTreeMap::new(),
             barriers: BTreeMap::new(),
+            searches: 0,
             requested_connections: BTreeSet::new(),
             asked: BTreeMap::new(),
             admin: None,
@@ -624,10 +627,15 @@ impl World {
         request
     }
 
-    pub(super) fn barrier(&mut self, node: usize, timeout: Duration) -> RequestId {
+    pub(super) fn barrier(
+        &mut self,
+        node: usize,
+        purpose: crate::BarrierPurpose,
+        timeout: Duration,
+    ) -> RequestId {
         self.number += 1;
         let request = RequestId(self.number);
-        self.handle(node, Input::Barrier { request, until: self.hosts.now() + timeout });
+        self.handle(node, Input::Barrier { request, purpose, until: self.hosts.now() + timeout });
         request
     }
 
@@ -721,6 +729,7 @@ impl chinwag_world::World for World {
             Output::Reply { request, reply: crate::Reply::Barrier(reply) } => {
                 assert!(self.barriers.insert(request, reply).is_none(), "one answer for each request");
             }
+            Output::Search => self.searches += 1,
             Output::Connect { peer } => {
                 let peer = self.hosts.host_of(&peer).expect("cores connect to members only");
                 self.requested_connections.insert((node, peer));

@@ -40,7 +40,7 @@ pub mod wire;
 pub use event::{Event, FrameError};
 pub use io::{Ages, Config, Identity, Input, Output, Recovered, Reply};
 pub use leave::{LeaveError, Left, SoleCopies};
-pub use node::Node;
+pub use node::{Node, OUTDATING_PAUSE_MS_MIN};
 
 #[cfg(test)]
 mod tests;

@@ -48,6 +48,8 @@ pub struct Node {
     keys_first: KeysFirst,
     /// Since when a client may have waited for other members.
     awaited_since: Option<Moment>,
+    /// Whether gossip waits for the end of a search for members.
+    is_search_awaited: bool,
     pins: PinReview,
     /// Number of undecodable or forged frames from each peer since the peer connected.
     bad_frames: BTreeMap<NodeId, u32>,
@@ -67,7 +69,7 @@ pub struct Node {
 const AWAITED_PROBE_DELAY: Duration = Duration::from_millis(500);
 /// After such a pause of this process, the waiting frames count as old. A shorter one is like a delay of the
 /// network, and on a busy machine it would keep postponing the report of convergence.
-const OUTDATING_PAUSE_MS_MIN: u64 = 1_000;
+pub const OUTDATING_PAUSE_MS_MIN: u64 = 1_000;
 /// Mixed into gossip's random seed, so that gossip and membership don't draw the same jitter.
 const GOSSIP_SEED_MASK: u64 = 0x9e37_79b9_7f4a_7c15;
 
@@ -110,6 +112,7 @@ impl Node {
             feed: MemberFeed::new(),
             keys_first: KeysFirst::default(),
             awaited_since: None,
+            is_search_awaited: false,
             pins: PinReview::new(config.decode_manifest),
             bad_frames: BTreeMap::new(),
             leave: None,
@@ -758,6 +761,10 @@ impl Node {
 
             // Changes of the members are passed first, because they may cause outputs of the other cores.
             self.feed.pass_changes(now, &mut self.membership, &mut self.gossip, &mut self.dht);
+            if self.is_search_awaited && !self.membership.is_searching() {
+                self.is_search_awaited = false;
+                self.gossip.handle(now, chinwag_gossip::Input::SearchEnded);
+            }
             while let Some(output) = self.gossip.poll_output() {
                 is_idle = false;
                 self.gossip_output(now, output);
@@ -817,6 +824,10 @@ impl Node {
             }
             From::Connect { peer } => {
                 return self.membership.handle(now, chinwag_membership::Input::ConnectionNeeded { peer });
+            }
+            From::Search => {
+                self.is_search_awaited = true;
+                return self.membership.handle(now, chinwag_membership::Input::Search);
             }
             From::Checkpoint { checkpoint, cut } => Output::Checkpoint { checkpoint, cut },
             From::Reply { request: files::ABORT_REQUEST, .. } => return,

@@ -280,6 +280,22 @@ impl Dialer {
         }
     }
 
+    /// Dials an unconnected member for a [search](super::search), unless a dial is running or has to wait for
+    /// room. Returns false if the member can't be dialled, as for lack of an address.
+    pub(crate) fn dial_for_search(
+        &mut self,
+        cx: &mut Context,
+        view: &View,
+        links: &Links,
+        peer: NodeId,
+    ) -> bool {
+        if self.running.len() >= ON_DEMAND_DIALS_MAX {
+            return true;
+        }
+        self.dial(cx, view, links, peer);
+        self.is_running(&peer)
+    }
+
     /// See [`Input::LookupDial`](crate::Input::LookupDial).
     /// A stranger gets no plan, so its failed dial is never repeated.
     pub(crate) fn dial_for_lookup(

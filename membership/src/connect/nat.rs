@@ -182,8 +182,8 @@ impl NatTraversal {
         }
     }
 
-    /// Dials the `missing` peers through relays, because a relay server has connected.
-    pub(crate) fn on_server_connected(&self, cx: &mut Context, missing: &[NodeId]) {
+    /// Dials the `missing` peers through relays, because a relay server has connected or a search has begun.
+    pub(crate) fn dial_through_servers(&self, cx: &mut Context, missing: &[NodeId]) {
         let mut due = cx.now();
         for batch in missing.chunks(ARRIVAL_CIRCUITS) {
             for peer in batch {

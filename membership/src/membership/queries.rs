@@ -172,6 +172,11 @@ impl Membership {
         self.announcements.unreachable()
     }
 
+    /// Whether the dials of [`Input::Search`](crate::Input::Search) may still reach a member.
+    pub fn is_searching(&self) -> bool {
+        self.search.is_running()
+    }
+
     pub fn is_dialling(&self, peer: &NodeId) -> bool {
         self.dialer.is_running(peer)
     }

@@ -23,7 +23,7 @@ impl Membership {
                 cx.effect(Effect::RelayRestored);
             }
             let missing = self.dialer.missing_peers(cx, view);
-            self.nat.on_server_connected(cx, &missing);
+            self.nat.dial_through_servers(cx, &missing);
         } else {
             cx.output(Output::Close { peer: server });
         }

@@ -282,6 +282,11 @@ impl RelayClient {
         self.servers.contains_key(id)
     }
 
+    /// Whether a server is connected, or is being dialled.
+    pub(crate) fn is_any_usable(&self) -> bool {
+        self.servers.values().any(|server| !matches!(server.link, Link::Waiting))
+    }
+
     pub(crate) fn is_flapping(&self, id: &NodeId) -> bool {
         self.servers.get(id).is_some_and(|server| server.is_flapping)
     }

@@ -4,7 +4,8 @@
 //! This file sets and clears them:
 //!
 //! - *Connecting*: this node has just started or woken up, and doesn't know yet whether the member is there.
-//!   Requests wait until the first dial ends, and for three seconds at most.
+//!   Requests wait until it connects or a dial fails [conclusively](crate::connect::search::is_conclusive), and
+//!   for three seconds at most.
 //! - *Silent*: the member is suspect, and its last frame is three seconds old. Requests no longer wait for
 //!   it, although the verdict may take several seconds more.
 

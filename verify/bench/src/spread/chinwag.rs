@@ -117,7 +117,7 @@ impl chinwag_world::World for World {
                     self.applied.entry(dot).or_default().push(now);
                 }
             }
-            Output::Event(_) | Output::Reply { .. } | Output::Connect { .. } => {}
+            Output::Event(_) | Output::Reply { .. } | Output::Connect { .. } | Output::Search => {}
         }
     }
 
