@@ -44,6 +44,7 @@ pub mod records;
 pub mod relays;
 pub mod resurrection;
 pub mod reunion;
+mod searches;
 pub mod set_full;
 pub mod sleep;
 pub mod slow_links;
@@ -191,6 +192,7 @@ impl Checkers {
             self.all.push(Box::new(relays::Relays::default()));
             if checks_writes {
                 self.all.push(Box::new(decisions::Decisions::default()));
+                self.all.push(Box::new(searches::Searches::default()));
                 self.all.push(Box::new(knowable::Knowable::default()));
             }
         }

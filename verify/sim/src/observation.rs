@@ -197,6 +197,24 @@ pub enum Fact {
     /// Every running process considers exactly the running hosts alive,
     /// and has a working connection to each of these hosts.
     Meshed,
+    /// A client enters the barrier before a condition on `key`.
+    DecisionAsked {
+        host: Host,
+        key: Key,
+        /// Whether the node has no connection to a member that it would wait for.
+        is_alone: bool,
+        /// The members that the node knows.
+        members: Vec<Host>,
+    },
+    /// A client has passed the barrier before the removal of `key`.
+    RemovalPassed {
+        host: Host,
+        key: Key,
+        /// Whether the node has the key, which the client then deletes.
+        is_seen: bool,
+        /// Whether the node has reported that it still lacks writes.
+        is_behind: bool,
+    },
     /// A client sent a write request, which takes effect completely or not at all.
     WriteRequested {
         request: Request,

@@ -249,6 +249,12 @@ pub enum Action {
         host: Host,
         choice: u32,
     },
+    /// A client passes the barrier of a removal, and then deletes the key of a [`PlannedOp::Choice`].
+    RemoveChoice {
+        /// The host that receives the request.
+        host: Host,
+        choice: u32,
+    },
     /// A client puts a new value into a DHT record.
     Put {
         /// The host that receives the request.
@@ -563,6 +569,7 @@ impl Action {
         match self {
             Action::Write { host, .. }
             | Action::SetDefault { host, .. }
+            | Action::RemoveChoice { host, .. }
             | Action::Put { host, .. }
             | Action::File { host, .. }
             | Action::Import { host }

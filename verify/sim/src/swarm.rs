@@ -95,6 +95,9 @@ pub fn draw(seed: u64, overrides: &Overrides) -> Plan {
         if seed >= decisions::FIRST_SEED {
             decisions::draw(&mut plan);
         }
+        if decisions::has_returns(seed) {
+            decisions::draw_returns(&mut plan);
+        }
     }
     plan
 }

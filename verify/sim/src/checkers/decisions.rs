@@ -1,7 +1,10 @@
-//! A condition sees the writes that are one round trip away.
+//! A condition and a removal see the writes that are one round trip away.
 //!
 //! Suppose that ada makes a choice while bob is paused or off. bob has last shown her as alive, and neither she
-//! nor their path has had a fault since. Then a default that bob sets `--if absent` must not be written.
+//! nor their path has had a fault since. Then a default that bob sets `--if absent` must not be written. And if he
+//! deletes the key, he must have it by then, or report that he is behind.
+//!
+//! [`searches`](super::searches) has the rule for a member that was cut off.
 
 use super::Checker;
 use super::paths::Paths;
@@ -14,6 +17,8 @@ use std::collections::{BTreeMap, BTreeSet};
 pub const NAMESPACE: &str = "choice";
 /// The name of the count of the defaults that had to be refused.
 pub const APPLIED: &str = "conditions that had to see a missed write";
+/// The same for removals.
+const REMOVALS_APPLIED: &str = "removals that had to see a missed write";
 
 #[derive(Debug, Default)]
 pub(super) struct Decisions {
@@ -27,6 +32,7 @@ pub(super) struct Decisions {
     /// The unanswered choices and defaults.
     open: BTreeMap<Request, (Host, Op)>,
     applied: u64,
+    removals_applied: u64,
 }
 
 impl Decisions {
@@ -44,14 +50,15 @@ impl Decisions {
         }
     }
 
+    /// The writer of a choice that `host` has missed, and must see now.
+    fn take_reachable_writer(&mut self, host: Host, key: &Key) -> Option<Host> {
+        let writer = self.missed.remove(&(host, key.clone()))?;
+        let is_removed = self.removed.contains(&host) || self.removed.contains(&writer);
+        (self.paths.can_dial(host, writer) && !is_removed).then_some(writer)
+    }
+
     fn check_default(&mut self, host: Host, key: &Key, is_written: bool, violations: &mut Vec<String>) {
-        let Some(writer) = self.missed.remove(&(host, key.clone())) else { return };
-        if !self.paths.can_dial(host, writer)
-            || self.removed.contains(&host)
-            || self.removed.contains(&writer)
-        {
-            return;
-        }
+        let Some(writer) = self.take_reachable_writer(host, key) else { return };
         self.applied += 1;
         if is_written {
             violations
@@ -94,6 +101,7 @@ impl Checker for Decisions {
             Fact::WriteRequested { request, host, ref ops } => {
                 if let [op] = &ops[..]
                     && op.key().as_str().starts_with(NAMESPACE)
+                    && matches!(op.bare(), Op::Set { .. })
                 {
                     self.open.insert(request, (host, op.clone()));
                 }
@@ -107,12 +115,21 @@ impl Checker for Decisions {
                     self.on_choice(host, op.key());
                 }
             }
+            Fact::RemovalPassed { host, ref key, is_seen, is_behind } => {
+                let Some(writer) = self.take_reachable_writer(host, key) else { return };
+                self.removals_applied += 1;
+                if !is_seen && !is_behind {
+                    violations.push(format!(
+                        "{host} removed nothing, although {writer} had {key} and was reachable"
+                    ));
+                }
+            }
             _ => {}
         }
     }
 
     fn coverage(&self) -> Vec<(&'static str, u64)> {
-        vec![(APPLIED, self.applied)]
+        vec![(APPLIED, self.applied), (REMOVALS_APPLIED, self.removals_applied)]
     }
 }
 
@@ -143,5 +160,19 @@ mod tests {
         assert_eq!(violations(&[], write_acknowledged(2)), 1);
         assert_eq!(violations(&[host_killed(0)], write_acknowledged(2)), 0);
         assert_eq!(violations(&[cut(0, 1)], write_acknowledged(2)), 0);
+    }
+
+    #[test]
+    fn a_removal_may_miss_a_choice_only_if_it_says_so() {
+        let removal = |is_seen, is_behind| Fact::RemovalPassed {
+            host: Host(1),
+            key: key("choice/0"),
+            is_seen,
+            is_behind,
+        };
+        assert_eq!(violations(&[], removal(false, false)), 1);
+        assert_eq!(violations(&[], removal(true, false)), 0);
+        assert_eq!(violations(&[], removal(false, true)), 0);
+        assert_eq!(violations(&[cut(0, 1)], removal(false, false)), 0);
     }
 }

@@ -17,7 +17,7 @@ pub const APPLIED: &str = "pairs that had to meet at a relay server";
 /// An idle member notices at its next ping, within 20 s, that a server has lost its connection.
 pub const SETTLE_TIME: Duration = Duration::from_secs(35);
 /// A metered member redials a server only once a minute.
-const METERED_SETTLE_TIME: Duration = Duration::from_secs(95);
+pub(super) const METERED_SETTLE_TIME: Duration = Duration::from_secs(95);
 
 #[derive(Debug, Default)]
 pub(super) struct Relays {

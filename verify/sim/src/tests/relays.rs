@@ -5,7 +5,7 @@ use super::mutants::{assert_mutant_detected, fault_free_plan};
 use crate::checkers::relays::APPLIED;
 use crate::interceptor::Interceptor;
 use crate::observation::{Fact, Host, WaitFor};
-use crate::plan::{Action, HouseholdPlan, NetworkPlan, Plan, RelayMode, Step, Transport};
+use crate::plan::{Action, HouseholdPlan, NetworkPlan, Plan, PlannedOp, RelayMode, Step, Transport};
 use crate::run::run;
 use crate::swarm::{Overrides, draw};
 use crate::world::World;
@@ -405,5 +405,38 @@ fn the_regression_seeds_with_relays_pass() {
     ] {
         let outcome = run(&draw(seed, &Overrides { relays: true, ..Overrides::default() }));
         assert!(outcome.failed.is_empty(), "seed {seed} ({cause}): {:#?}", outcome.failed);
+    }
+}
+
+/// bob returns from a sleep or a dropout, in the middle of a dial that can't succeed. Only the server reaches ada.
+#[test]
+fn a_condition_and_a_removal_behind_a_relay_see_the_choices_that_were_missed() {
+    let has = |world: &World, host, choice: u32| {
+        let key = format!("choice/{choice}").parse::<Key>().unwrap();
+        world.node(host).unwrap().gossip().replica().get(&key)
+    };
+    for transport in TRANSPORTS {
+        for (seed, is_asleep) in [(1, true), (2, true), (3, false)] {
+            let mut scene = Scene::new(seed, transport, behind_routers(&ALL, 1));
+            scene.run(&[BOB], |host| Action::Unplug { host });
+            scene.pass(s(20));
+            if is_asleep {
+                let ada = scene.world.id_of(ADA);
+                scene.assert_within(s(60), |world| world.node(BOB).unwrap().membership().is_dialling(&ada));
+                scene.run(&[BOB], |host| Action::Pause { host });
+            }
+            scene.world.write(ADA, &[PlannedOp::Choice(0), PlannedOp::Choice(1)], WaitFor::Local);
+            scene.pass(s(60));
+            let chosen = has(&scene.world, ADA, 0);
+
+            scene.run(&[BOB], |host| Action::Plug { host });
+            scene.run(&[BOB], |host| Action::Wake { host });
+            scene.run(&[BOB], |host| Action::SetDefault { host, choice: 0 });
+            scene.run(&[BOB], |host| Action::RemoveChoice { host, choice: 1 });
+            scene.pass(s(10));
+            assert!(chosen.is_some());
+            assert_eq!(has(&scene.world, BOB, 0), chosen, "seed {seed}, {transport:?}");
+            assert_eq!(has(&scene.world, ADA, 1).is_none(), is_asleep, "a removal starts no dial");
+        }
     }
 }

@@ -180,17 +180,37 @@ impl Interceptor for DecidesAtOnce {
 }
 
 #[test]
-fn a_condition_just_after_a_stall_a_sleep_or_a_start_sees_the_missed_choice() {
+fn a_condition_or_a_removal_just_after_a_stall_a_sleep_or_a_start_sees_the_missed_choice() {
     for (seed, lasts_ms, is_off) in
         [(0, 25_000, false), (1, 25_000, false), (2, 40_000, false), (3, 8_000, true)]
     {
-        let mut plan = lan_plan(seed, 2, absence(Host(1), Host(0), (10_000, 10_000 + lasts_ms), is_off));
-        decisions::draw(&mut plan);
-        for step in &mut plan.steps {
-            if matches!(step.action, Action::SetDefault { .. }) {
-                step.at_ms = 10_000 + lasts_ms;
+        for add_clients in [decisions::draw, decisions::draw_returns] {
+            let mut plan = lan_plan(seed, 2, absence(Host(1), Host(0), (10_000, 10_000 + lasts_ms), is_off));
+            add_clients(&mut plan);
+            for step in &mut plan.steps {
+                if matches!(step.action, Action::SetDefault { .. } | Action::RemoveChoice { .. }) {
+                    step.at_ms = 10_000 + lasts_ms;
+                }
             }
+            assert_mutant_detected("decisions", &[plan], || DecidesAtOnce);
         }
-        assert_mutant_detected("decisions", &[plan], || DecidesAtOnce);
+    }
+}
+
+#[test]
+fn a_condition_just_after_a_dropout_finds_the_member_with_the_choice() {
+    let host = Host(1);
+    for (seed, lasts_ms, is_metered) in
+        [(0, 9_000, false), (1, 9_000, false), (2, 90_000, false), (3, 90_000, true)]
+    {
+        let steps = [
+            (5_000, Action::Meter { host, is_metered }),
+            (10_000, Action::Unplug { host }),
+            (11_000, Action::Write { host: Host(0), ops: vec![PlannedOp::Choice(0)], wait: WaitFor::Local }),
+            (10_000 + lasts_ms, Action::Plug { host }),
+            (10_000 + lasts_ms, Action::SetDefault { host, choice: 0 }),
+        ];
+        let plan = lan_plan(seed, 2, steps.map(|(at_ms, action)| Step { at_ms, action }).into());
+        assert_mutant_detected("searches", &[plan], || DecidesAtOnce);
     }
 }

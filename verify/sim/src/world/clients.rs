@@ -10,7 +10,7 @@ use chinwag_base::{Key, Moment, NodeId, RequestId, Value};
 use chinwag_crdt::{Condition, Dot, KeyContent, Kind, LeaseDuration, Op};
 use chinwag_dht::{Content, DhtError, Edit, Outcome, RecordKey, RecordOp};
 use chinwag_gossip::Reply::{Barrier, Written};
-use chinwag_gossip::Wait;
+use chinwag_gossip::{BarrierPurpose, Wait};
 use chinwag_membership::ReachResult;
 use chinwag_membership::Reply::Reach;
 use chinwag_membership::{UnreachablePeer, UnreachableReason};
@@ -67,15 +67,36 @@ impl World {
 
     /// Lets a client set the key of a choice if it is absent, in the two steps that the daemon takes.
     pub(crate) fn set_default(&mut self, host: Host, choice: u32) {
+        let Some(node) = self.serving_node(host) else { return self.count("clients_without_a_daemon") };
+        let membership = node.membership();
+        let is_alone = !membership.connected().any(|peer| {
+            let member = membership.member(self.moment_of(host), &peer);
+            member.is_some_and(|member| member.state.is_online() && !member.is_silent)
+        });
+        let members = membership.records().filter_map(|record| self.host_of(&record.id())).collect();
+        let key = key(decisions::NAMESPACE, choice);
+        self.observe(Fact::DecisionAsked { host, key: key.clone(), is_alone, members });
+
+        let number = self.next_request();
+        let set = Op::Set { key, value: value(&number.to_string()) };
+        let op = Op::If { condition: Condition::Absent, op: Box::new(set) };
+        self.enter_barrier(host, number, BarrierPurpose::Decision, OpenRequest::Barrier(op));
+    }
+
+    /// Lets a client delete the key of a choice, in the two steps that the daemon takes.
+    pub(crate) fn remove_choice(&mut self, host: Host, choice: u32) {
         if self.serving_node(host).is_none() {
             return self.count("clients_without_a_daemon");
         }
         let number = self.next_request();
-        let set = Op::Set { key: key(decisions::NAMESPACE, choice), value: value(&number.to_string()) };
-        let op = Op::If { condition: Condition::Absent, op: Box::new(set) };
-        self.machines[host.index()].open.insert(number, OpenRequest::Barrier(op));
+        let open = OpenRequest::RemovalBarrier(key(decisions::NAMESPACE, choice));
+        self.enter_barrier(host, number, BarrierPurpose::Removal, open);
+    }
+
+    fn enter_barrier(&mut self, host: Host, number: u64, purpose: BarrierPurpose, open: OpenRequest) {
+        self.machines[host.index()].open.insert(number, open);
         let until = self.moment_of(host) + WAIT_TIMEOUT;
-        self.feed(host, chinwag_gossip::Input::Barrier { request: RequestId(number), until });
+        self.feed(host, chinwag_gossip::Input::Barrier { request: RequestId(number), purpose, until });
     }
 
     fn submit_write(&mut self, host: Host, number: u64, ops: Vec<Op>, wait: WaitFor) {
@@ -123,6 +144,16 @@ impl World {
                 self.submit_write(host, request.0, vec![op], WaitFor::Local);
             }
             (OpenRequest::Barrier(_), _) => self.count("barriers_timed_out"),
+            (OpenRequest::RemovalBarrier(key), Reply::Gossip(Barrier(result))) => {
+                let is_seen = node.gossip().replica().get(&key).is_some();
+                let is_behind = result.is_err();
+                self.count(if is_behind { "removals_behind" } else { "removals_passed" });
+                self.observe(Fact::RemovalPassed { host, key: key.clone(), is_seen, is_behind });
+                if is_seen {
+                    let delete = Op::Delete { key, kind: Some(Kind::Register) };
+                    self.submit_write(host, request.0, vec![delete], WaitFor::Local);
+                }
+            }
             (OpenRequest::File(transfer), reply) => self.on_transfer_reply(host, request.0, transfer, reply),
             (OpenRequest::Leave(leaving), Reply::Left(result)) => {
                 self.on_leave_answered(host, leaving, result)

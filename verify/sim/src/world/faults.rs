@@ -26,6 +26,7 @@ impl World {
         match action {
             Action::Write { host, ops, wait } => self.write(host, &ops, wait),
             Action::SetDefault { host, choice } => self.set_default(host, choice),
+            Action::RemoveChoice { host, choice } => self.remove_choice(host, choice),
             Action::Put { host, record } => self.put(host, record),
             Action::File { host, name, op } => self.run_file_op(host, name, op),
             Action::Import { host } => self.import(host),

@@ -15,6 +15,8 @@ pub(crate) enum OpenRequest {
     Write(Request, WaitFor),
     /// The barrier before this conditional write.
     Barrier(Op),
+    /// The barrier before the removal of this key.
+    RemovalBarrier(Key),
     Await {
         request: Request,
         token: Vec<Dot>,
