@@ -157,6 +157,7 @@ fn write_reply(met: bool, result: Outcome) -> WriteReply {
         lacking,
         after_ms: 94.0,
         inconclusive: false,
+        behind: Vec::new(),
         results: vec![result],
         undo_file: None,
     }

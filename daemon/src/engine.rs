@@ -358,6 +358,13 @@ impl Engine {
         gauges.loss.is_some() || gauges.joining.is_some()
     }
 
+    /// Whether a removal would pass its barrier at once. The driver isn't asked, so this costs a removal no time.
+    /// After a pause, the driver's last answer is too old to count until the driver has noticed that pause.
+    pub(crate) fn is_steady(&self) -> bool {
+        let pause = Duration::from_millis(chinwag_node::OUTDATING_PAUSE_MS_MIN);
+        lock(&self.gauges).steady_at.is_some_and(|at| clock::now() < at + pause)
+    }
+
     /// The wait of a new member for the overlay's keys. It leaves the daemon healthy, because a restart would
     /// not help, and the tag `health` would run the hook of each member.
     pub(crate) fn joining_problem(&self) -> Option<chinwag_api::Problem> {

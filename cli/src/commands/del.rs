@@ -40,6 +40,9 @@ const LISTED_KEYS_MAX: usize = 20;
 ///
 /// A key that doesn't exist is not an error. Many keys are deleted in several writes; after an error, the
 /// same command continues.
+///
+/// Just after a start, a waking or a reconnection, it first waits up to 3s for the writes that this member has
+/// missed. If some are still missing, it deletes what it has and says so; with --wait the exit code is then 7.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   chinwag del greeting
@@ -105,6 +108,9 @@ impl Schema for Deleted<'_> {
 impl DelArgs {
     pub(crate) async fn run(mut self, context: &mut Context) -> Result<Exit, Abort> {
         let client = context.client()?;
+        // The daemon's own wait before a delete comes too late for the listing of keys.
+        let needs_listing = self.keys.iter().any(|key| key.literal().is_none_or(|key| key.ends_with('/')));
+        let behind = if needs_listing { client.barrier().await?.behind } else { Vec::new() };
         for key in &mut self.keys {
             if let Some(name) = selection::as_existing_name(&client, key).await? {
                 context.out.note(&format!(
@@ -123,13 +129,16 @@ impl DelArgs {
 
         let selection = Selection::resolve(&client, &self.keys).await?;
         if self.dry_run {
+            write::warn_if_behind(&mut context.out, &behind)?;
             return selection.print_existing(context, &client).await;
         }
 
         let mut done = None;
         let result = self.send(&client, &selection, &mut done).await;
-        if done.is_some() {
+        if let Some(reply) = &mut done {
             context.out.on_stored();
+            add_behind(reply, behind);
+            reply.met &= self.wait.wait.is_none() || reply.behind.is_empty();
         }
 
         let undo_file = done.as_mut().and_then(|reply| reply.undo_file.take());
@@ -144,7 +153,7 @@ impl DelArgs {
         }
 
         result?;
-        done.iter().try_for_each(|reply| self.wait.check_met(reply))?;
+        done.iter().try_for_each(|reply| self.wait.check_complete(&mut context.out, reply))?;
         Ok(Exit::Yes)
     }
 
@@ -355,5 +364,12 @@ fn merge(earlier: Option<WriteReply>, reply: WriteReply) -> WriteReply {
     all.after_ms += reply.after_ms;
     all.undo_file = all.undo_file.or(reply.undo_file);
     all.results.extend(reply.results);
+    add_behind(&mut all, reply.behind);
     all
+}
+
+fn add_behind(reply: &mut WriteReply, behind: Vec<String>) {
+    reply.behind.extend(behind);
+    reply.behind.sort();
+    reply.behind.dedup();
 }

@@ -44,8 +44,8 @@ pub(crate) struct IfArgs {
     /// Write only if the key is `absent`, has `value=TEXT`, or has `version=VERSION`
     ///
     /// Otherwise exit with 6. `get --json` shows the version. Only this daemon checks the condition, so
-    /// concurrent writes on two members can both succeed: this is not a lock. Just after a start or a waking,
-    /// it first waits for the writes that it has missed, and exits with 7 if they take more than 10s.
+    /// concurrent writes on two members can both succeed: this is not a lock. After a start, a waking or a
+    /// dropout, it first waits for the writes that it has missed, and exits with 7 if they take more than 10s.
     #[arg(long = "if", value_name = "CONDITION")]
     condition: Option<Condition>,
 }
@@ -153,13 +153,33 @@ impl WaitArgs {
         format!("saved here in {took}{}", format_recipients(&online, &silent, &offline))
     }
 
+    /// Like [`Self::check_met`]. Without `--wait`, it warns if a removal has missed writes.
+    pub(crate) fn check_complete(&self, out: &mut Output, reply: &WriteReply) -> Result<(), Abort> {
+        self.check_met(reply)?;
+        Ok(warn_if_behind(out, &reply.behind)?)
+    }
+
     /// Fails if the write did not reach the members that `--wait` requires.
     pub(crate) fn check_met(&self, reply: &WriteReply) -> Result<(), Failure> {
         match self.wait {
+            Some(_) if !reply.behind.is_empty() => Err(Failure::behind_after_removal(&reply.behind)),
             Some(wait) if !reply.met => Err(wait_not_met_failure(wait, reply)),
             _ => Ok(()),
         }
     }
+}
+
+/// Warns that a removal has waited in vain for the writes of the members `behind`, if there are any.
+pub(crate) fn warn_if_behind(out: &mut Output, behind: &[String]) -> std::io::Result<()> {
+    if behind.is_empty() {
+        return Ok(());
+    }
+    let sign = out.paint_message(Tone::Warning, "!");
+    let wait = out.localize_hint("chinwag wait --online --keys");
+    out.note(&format!(
+        "{sign} this member is behind {}, so writes that are on their way stay\n  repeat the command after: {wait}",
+        text::names(behind)
+    ))
 }
 
 /// Sends a write request. Ctrl-C during `--wait` returns an error that says how far the write has replicated.
@@ -241,7 +261,7 @@ pub(crate) async fn run_one(
             warn_of_replaced_values(&mut context.out, result, &operation)?;
         }
     }
-    wait.check_met(&reply)?;
+    wait.check_complete(&mut context.out, &reply)?;
     Ok(Exit::Yes)
 }
 
@@ -294,6 +314,16 @@ pub(crate) fn with_key_hint(failure: Failure, hint: &str) -> Failure {
 
 /// Builds the error for an unmet `--wait`: `saved here, but on 1 of 3 members (bob and cleo stopped)`.
 fn wait_not_met_failure(wait: Wait, reply: &WriteReply) -> Failure {
+    // The reply of an import has no results.
+    if !reply.results.is_empty() && !reply.changed() && !reply.lacking.is_empty() {
+        let lacking = format_members_by_state(&reply.lacking);
+        return Failure::new(
+            Kind::WaitNotMet,
+            format!("nothing was removed, and --wait {wait} is not met ({lacking})"),
+        )
+        .because("another member may have what this one lacks, so repeat the command when it is back")
+        .hint("chinwag members");
+    }
     let message = match &reply.lacking[..] {
         [] => "saved here, but this daemon has not received the list of members yet".to_owned(),
         lacking => {

@@ -24,6 +24,7 @@ async fn a_batch_is_one_write_and_prints_each_outcome() {
         FakeResponse::ok(&WriteReply {
             undo_file: None,
             inconclusive: false,
+            behind: Vec::new(),
             results,
             ..write_reply(met, Outcome::Del { key: String::new(), changed: true })
         })

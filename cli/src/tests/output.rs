@@ -112,6 +112,7 @@ async fn the_requests_for_several_files_continue_while_the_reader_pauses() {
             name: request.path.rsplit('/').next().unwrap().to_owned(),
             restorable_until_unix_ms: None,
             delayed_by: Vec::new(),
+            behind: Vec::new(),
             offline: Vec::new(),
         })
     };

@@ -23,6 +23,15 @@ async fn a_write_prints_its_replica_count_and_exits_with_1_if_too_few_members_co
 }
 
 #[tokio::test]
+async fn an_unmet_wait_of_a_removal_that_has_found_nothing_asks_for_a_repetition() {
+    let nothing = || Outcome::Rm { key: "s".into(), removed: 0, size: 0 };
+    let env = TestEnv::with_daemon(move |_| FakeResponse::ok(&write_reply(false, nothing())));
+    let result = env.chinwag(&["srem", "s", "e", "--wait", "all"]).await;
+    let error = "error: nothing was removed, and --wait all is not met (cy down)\n  another member may have";
+    assert!(result.exit == "1" && result.err.starts_with(error), "{result:?}");
+}
+
+#[tokio::test]
 async fn set_and_counter_writes_print_their_outcome() {
     let env = TestEnv::with_daemon(|request| {
         let key = || "k".to_owned();
@@ -49,6 +58,9 @@ async fn set_and_counter_writes_print_their_outcome() {
 #[tokio::test]
 async fn del_lists_the_keys_of_a_pattern_on_a_terminal_and_halves_a_write_that_is_too_large() {
     let env = TestEnv::with_daemon(|request| {
+        if request.path == "/v1/barrier" {
+            return FakeResponse::ok(&chinwag_api::Barrier::default());
+        }
         if request.path.starts_with("/v1/keys") {
             return FakeResponse::ok(&keys(&["a1", "a2"]));
         }
@@ -63,6 +75,22 @@ async fn del_lists_the_keys_of_a_pattern_on_a_terminal_and_halves_a_write_that_i
     let expected =
         "a1 deleted\na2 deleted\n2 keys deleted · on 2 of 3 members after 188 ms · more copies follow\n";
     assert_eq!(env.chinwag(&["del", "a*", "--no-undo"]).await, output(0, expected, ""));
+}
+
+#[tokio::test]
+async fn del_reports_a_listing_that_was_behind_although_the_delete_no_longer_is() {
+    let env = TestEnv::with_daemon(|request| match request.path.as_str() {
+        "/v1/barrier" => FakeResponse::ok(&chinwag_api::Barrier { behind: vec!["ada".into()] }),
+        "/v1/write" => FakeResponse::ok(&write_reply(true, Outcome::Del { key: "a1".into(), changed: true })),
+        _ => FakeResponse::ok(&keys(&["a1"])),
+    });
+    assert_eq!(env.chinwag(&["del", "a1", "--no-undo", "--wait", "2"]).await.exit, "0");
+    assert_eq!(env.fakes[0].requests().len(), 1, "a plain key needs one request");
+
+    for (flags, exit) in [(&[][..], "0"), (&["--wait", "2"], "7")] {
+        let result = env.chinwag(&[&["del", "a*", "--no-undo"], flags].concat()).await;
+        assert!(result.exit == exit && result.err.contains("this member is behind ada"), "{result:?}");
+    }
 }
 
 #[tokio::test]

@@ -219,6 +219,7 @@ impl Driver {
                 self.handle(now, Input::Tick);
             }
             self.finish_turn(now);
+            self.publish_steadiness(turn_began);
 
             if let Some(reason) = self.exit.reason(now) {
                 return reason;
@@ -254,6 +255,12 @@ impl Driver {
         if self.exit.has_left {
             self.begin_stop(StopMode::Leave);
         }
+    }
+
+    /// The node knows of each stall up to `turn_began`, but not yet of one during this turn.
+    fn publish_steadiness(&self, turn_began: Moment) {
+        let is_steady = self.node.is_recovered() && self.node.gossip().is_steady();
+        lock(&self.gauges).steady_at = is_steady.then_some(turn_began);
     }
 
     /// Passes the wall clock to the node, samples gauges and the timeline for the API,

@@ -33,6 +33,8 @@ pub(crate) struct Gauges {
     pub(crate) has_exchanged_views: bool,
     /// The error of the last write of the member list, until one succeeds.
     pub(crate) members_fault: Option<DiskError>,
+    /// When the driver's last turn began, if the node was [steady](chinwag_gossip::Gossip::is_steady) after it.
+    pub(crate) steady_at: Option<Moment>,
     /// `None` before the second sample.
     pub(crate) rates: Option<Rates>,
     /// The route and address of each peer's connection.

@@ -138,8 +138,8 @@ impl Caller {
         }
 
         let bytes = share::bytes_of(batch.ops());
-        if batch.has_condition() {
-            // The token may be revoked during this wait, so the write's own barrier must find it over.
+        if batch.needs_barrier() {
+            // The token may be revoked during this wait.
             pass.share().run(bytes, batch.pass_barrier(state)).await?;
             pass.check().await?;
         }

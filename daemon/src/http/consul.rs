@@ -25,10 +25,11 @@ pub(super) use request::KV_PATH;
 
 use super::caller::Caller;
 use super::{Api, budget};
+use crate::engine::State;
 use crate::ops::keys::barrier;
 use crate::ops::services;
 use axum::extract::Request;
-use axum::http::{HeaderMap, Method, Uri};
+use axum::http::{HeaderMap, HeaderValue, Method, Uri};
 use axum::response::{IntoResponse, Response};
 use chinwag_api::precondition;
 use request::{Call, ConsulRequest};
@@ -79,8 +80,10 @@ async fn execute(api: &Api, request: Request) -> Result<Response, ConsulError> {
     match call {
         Call::Read(read) => return blocking::read(api, &read, block).await,
         Call::PutKey(key) => return kv::put(state, &caller?, key, &body).await,
-        Call::DeleteKey(key) => return kv::delete(state, &caller?, key).await,
-        Call::DeletePrefix(prefix) => return kv::delete_prefix(state, &caller?, &prefix).await,
+        Call::DeleteKey(key) => return remove(state, kv::delete(state, &caller?, key)).await,
+        Call::DeletePrefix(prefix) => {
+            return remove(state, kv::delete_prefix(state, &caller?, &prefix)).await;
+        }
         Call::Register { id, registration, omitted } => {
             services::register(state, id, *registration, omitted).await?
         }
@@ -89,6 +92,20 @@ async fn execute(api: &Api, request: Request) -> Result<Response, ConsulError> {
         Call::ReportTtl { id, status, output } => services::report_ttl(state, &id, status, &output).await?,
     }
     Ok(().into_response())
+}
+
+/// Runs `removal` after the barrier, so that it also lists the keys that this member has missed. Consul's answer
+/// has no room for a warning, so a header says that the member is still behind.
+async fn remove(
+    state: &State,
+    removal: impl Future<Output = Result<Response, ConsulError>>,
+) -> Result<Response, ConsulError> {
+    let barrier = barrier::pass_for_removal(state, None).await?;
+    let mut response = removal.await?;
+    if !barrier.behind.is_empty() {
+        response.headers_mut().insert("chinwag-behind", HeaderValue::from_static("true"));
+    }
+    Ok(response)
 }
 
 /// Refuses a header that would change what Consul does, or what the body means.

@@ -33,6 +33,7 @@ pub(super) fn routes() -> Router<Api> {
         .route(paths::KEYS, get(list_keys))
         .route(&format!("{}/{{*key}}", paths::KEYS), get(get_key).put(put_key).delete(delete_key))
         .route(paths::WRITE, post(write))
+        .route(paths::BARRIER, post(barrier))
         .route(paths::IMPORT, post(import))
         .route(paths::WATCH, get(sse::watch))
         .route(paths::WRITES, get(async |d: Daemon, Query(q)| json(timeline::latest_writes(&d, q).await)))
@@ -115,6 +116,14 @@ pub(super) async fn write(daemon: Daemon, caller: Caller, body: Body) -> ApiResu
     let (batch, _body) =
         offload(is_large, || (WriteRequest::from_json(&body).and_then(Batch::new), body)).await?;
     commit(&daemon, &caller, batch?).await
+}
+
+pub(super) async fn barrier(daemon: Daemon, caller: Caller) -> ApiResult {
+    let wait = ops::keys::barrier::pass_for_removal(&daemon, None);
+    json(match &caller {
+        Caller::Socket => wait.await,
+        Caller::Port(pass) => pass.share().run(0, wait).await,
+    })
 }
 
 /// The body is a stream without a time limit, because it may come from a slow pipe.

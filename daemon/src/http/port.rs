@@ -19,11 +19,12 @@ use std::sync::Arc;
 
 /// The routes of the socket that the port serves too. A route belongs here only if it can't change the
 /// membership or the daemon, and neither takes nor returns a local path.
-fn routes() -> [(String, MethodRouter<Api>); 5] {
+fn routes() -> [(String, MethodRouter<Api>); 6] {
     [
         (paths::KEYS.into(), get(keys::list_keys)),
         (format!("{}/{{*key}}", paths::KEYS), get(keys::get_key).put(keys::put_key).delete(keys::delete_key)),
         (paths::WRITE.into(), post(keys::write)),
+        (paths::BARRIER.into(), post(keys::barrier)),
         (paths::WATCH.into(), get(sse::watch)),
         (paths::MEMBERS.into(), get(router::list_members)),
     ]

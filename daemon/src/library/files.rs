@@ -93,17 +93,26 @@ impl<'a> Files<'a> {
     /// Removes a file. It can be [restored](Self::restore) for a week, unless its space is needed.
     ///
     /// # Errors
-    /// [`ErrorKind::NoSuchKey`].
+    /// [`ErrorKind::NoSuchKey`]. [`ErrorKind::Inconclusive`] if this node has removed what it has, but still
+    /// lacks writes that it has missed, after a wait of three seconds.
     pub async fn remove(self, name: &str) -> Result<()> {
-        files::remove(self.state, name, FileRemoveQuery { purge: false }).await.map(drop)
+        self.remove_with(name, FileRemoveQuery { purge: false }).await
     }
 
     /// Removes a file, and the removed files of its name, for good. Their space returns at once.
     ///
     /// # Errors
-    /// [`ErrorKind::NoSuchKey`].
+    /// Those of [`remove`](Self::remove).
     pub async fn purge(self, name: &str) -> Result<()> {
-        files::remove(self.state, name, FileRemoveQuery { purge: true }).await.map(drop)
+        self.remove_with(name, FileRemoveQuery { purge: true }).await
+    }
+
+    async fn remove_with(self, name: &str, query: FileRemoveQuery) -> Result<()> {
+        let removed = files::remove(self.state, name, query).await?;
+        match &removed.behind[..] {
+            [] => Ok(()),
+            behind => Err(chinwag_api::Failure::behind_after_removal(behind)),
+        }
     }
 
     /// Brings back the file of this name that was removed or replaced last,

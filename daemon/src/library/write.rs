@@ -153,6 +153,10 @@ pub struct WriteReply {
     pub undo_file: Option<PathBuf>,
     /// The values of each conflict that a `set` has ended, other than the written one.
     pub replaced: Vec<ReplacedValue>,
+    /// The names of the members whose writes a removal has waited for in vain, for three seconds after a start, a
+    /// waking or a reconnection. What only they have is not removed. With a [wait](Write::wait), the write
+    /// returns [`ErrorKind::Inconclusive`] instead.
+    pub behind: Vec<String>,
 }
 
 /// A value of a conflict that a `set` has ended.
@@ -185,6 +189,7 @@ impl WriteReply {
             elapsed: from_fractional_ms(reply.after_ms),
             written: reply.results.iter().map(Outcome::is_written).collect(),
             undo_file: reply.undo_file,
+            behind: reply.behind,
         }
     }
 }
@@ -210,11 +215,15 @@ pub(super) fn wait_not_met(reply: &api::WriteReply, undo_file: Option<&Path>) ->
         [] => "this node has not received the list of members yet".to_owned(),
         lacking => format!("not confirmed by {}", lacking.join(", ")),
     };
-    let error = Error::new(
-        ErrorKind::WaitNotMet,
-        format!("saved here, but on {} of {} members", reply.holders, reply.of),
-    )
-    .because(why)
-    .because("the write is saved and keeps replicating, so don't repeat it");
+    let error = if reply.behind.is_empty() {
+        Error::new(
+            ErrorKind::WaitNotMet,
+            format!("saved here, but on {} of {} members", reply.holders, reply.of),
+        )
+        .because(why)
+        .because("the write is saved and keeps replicating, so don't repeat it")
+    } else {
+        Error::behind_after_removal(&reply.behind)
+    };
     undo_file.iter().fold(error, |error, file| error.because(format!("its undo file is {}", file.display())))
 }

@@ -140,7 +140,7 @@ pub(crate) async fn check_not_hidden(engine: &Engine, hash: BlobHash) -> Result<
     }
 }
 
-/// Removes the files of one name.
+/// Removes the files of one name, after the [barrier](crate::ops::keys::barrier).
 pub(crate) async fn remove(
     state: &State,
     name: &str,
@@ -148,6 +148,7 @@ pub(crate) async fn remove(
 ) -> Result<FileRemoved, Failure> {
     let engine = state.read_engine().await?;
     let name = parse_name(name)?;
+    let behind = crate::ops::keys::barrier::pass_for_removal(state, None).await?.behind;
     let plan = if query.purge { files::purge } else { files::remove };
     let mut has_removed = false;
     let mut lacking = Vec::new();
@@ -185,9 +186,12 @@ pub(crate) async fn remove(
                 restorable_until_unix_ms: until,
                 offline,
                 delayed_by,
+                behind,
             });
-        } else {
+        } else if behind.is_empty() {
             return Err(no_such_file(&engine, name).await?);
+        } else {
+            return Err(Failure::behind(&format!("no file {name} here"), &behind));
         }
     }
 }

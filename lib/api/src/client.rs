@@ -30,7 +30,7 @@ use crate::overlay::{
 use crate::paths;
 use crate::reach::Reach;
 use crate::status::{Status, Version};
-use crate::write::{WriteReply, WriteRequest};
+use crate::write::{Barrier, WriteReply, WriteRequest};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -197,9 +197,19 @@ impl Client {
         // The daemon may wait twice: for missed writes before a condition, and then for the confirmations.
         let has_condition = request.ops.iter().any(|operation| operation.condition.is_some());
         let waits = u64::from(has_condition) + u64::from(request.wait.is_some());
+        // The shorter wait of a removal fits into the margin of a timeout.
         let default_ms = (waits > 0).then_some(waits * chinwag_base::limits::WAIT_DEFAULT_MS);
         let wait_ms = request.timeout_ms.or(default_ms);
         self.post_write(paths::WRITE, request, self.timeout_for(wait_ms)).await
+    }
+
+    /// Waits for the writes that the daemon has missed, as a removal does. Call this before you list keys or
+    /// files in order to remove them.
+    ///
+    /// # Errors
+    /// An error reply, or a transport error.
+    pub async fn barrier(&self) -> Result<Barrier, Failure> {
+        self.post(paths::BARRIER, &(), self.timeout).await
     }
 
     /// Creates an overlay.

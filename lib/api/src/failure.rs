@@ -254,6 +254,21 @@ impl Failure {
             .hint("chinwag members")
     }
 
+    /// The error of a removal that has waited in vain for the writes of the members `behind`. `what` is its
+    /// result on this member.
+    pub fn behind(what: &str, behind: &[String]) -> Self {
+        const NAMED_MAX: usize = 5;
+        let names = english::list_first(behind, NAMED_MAX);
+        Failure::new(Kind::Inconclusive, format!("{what}, but this member is behind {names}"))
+            .because("a removal takes away only what this member has, so writes that are on their way stay")
+            .hint("chinwag wait --online --keys    waits for them; then repeat the removal")
+    }
+
+    /// Like [`Failure::behind`], for a removal that was carried out.
+    pub fn behind_after_removal(behind: &[String]) -> Self {
+        Failure::behind("removed what is here", behind)
+    }
+
     /// Marks an error that came after a write was passed on, so that the write may be stored. Such an error
     /// is never a refusal, because a client may repeat a refused write.
     #[must_use]

@@ -212,4 +212,7 @@ pub struct FileRemoved {
     /// deletes those only when it needs the room.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub delayed_by: Vec<String>,
+    /// As in [`Barrier`](crate::Barrier).
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub behind: Vec<String>,
 }

@@ -39,6 +39,8 @@ const REPLIES: &str = r#"{"schema":"chinwag.index/1","endpoints":[{"method":"GET
 {"schema":"chinwag.cell/1","key":"k","kind":"conflict","contents":[{"kind":"register","value":"hi"},{"kind":"set","elements":["a",{"base64":"/w=="}]}]}
 {"schema":"chinwag.cell/1","key":"k","kind":"counter","count":"-9223372036854775809"}
 {"schema":"chinwag.cells/1","cells":[{"key":"k","kind":"counter","count":1}],"next":"k"}
+{"schema":"chinwag.cell/1","key":"k","kind":"counter","count":8,"siblings":[{"value":"8","origin":"beta","at_unix_ms":5,"dot":"12D3…q7Vf.19a0:7"}],"includes":"00"}
+{"schema":"chinwag.barrier/1","behind":["beta"]}
 {"schema":"chinwag.keys/1","keys":[{"key":"k","kind":"set"}],"next":null}
 {"schema":"chinwag.write/1","token":"t","holders":2,"of":3,"met":false,"after_ms":1.5,"results":[{"op":"set","key":"a","value":"1"},{"op":"del","key":"a","changed":true},{"op":"incr","key":"n","by":2,"count":9},{"op":"sadd","key":"s","added":1,"size":4},{"op":"srem","key":"s","removed":0,"size":4},{"op":"enable","key":"f"},{"op":"disable","key":"f","changed":false}]}
 {"schema":"chinwag.write/1","token":"t","holders":1,"of":1,"met":true,"after_ms":1.5,"results":[{"op":"set","key":"a","value":"1","replaced":[{"preview":"\"2\"","origin":"ada","at_unix_ms":9,"in_history":true}]}]}

@@ -35,6 +35,8 @@ pub const WRITES: &str = "/v1/writes";
 pub const KEYS: &str = "/v1/keys";
 /// `POST`: [`WriteReply`](crate::WriteReply).
 pub const WRITE: &str = "/v1/write";
+/// `POST`: [`Barrier`](crate::Barrier).
+pub const BARRIER: &str = "/v1/barrier";
 /// `POST` an export: [`Imported`](crate::Imported).
 pub const IMPORT: &str = "/v1/import";
 /// `GET`: server-sent [`WatchItem`](crate::WatchItem).

@@ -122,6 +122,7 @@ schemas! {
     crate::Cells => "chinwag.cells/1",
     crate::Keys => "chinwag.keys/1",
     crate::WriteReply => "chinwag.write/1",
+    crate::Barrier => "chinwag.barrier/1",
     crate::Imported => "chinwag.import/1",
     crate::Ready => "chinwag.ready/1",
     crate::Change => "chinwag.change/1",

@@ -23,6 +23,7 @@ pub struct WriteRequest {
     /// The timeout for `wait`, during which offline members are awaited too. If absent, the wait ends as soon
     /// as the online members can't satisfy it, and after ten seconds at the latest.
     /// It includes the time that a condition waits for missed writes, which is ten seconds at most if absent.
+    /// A removal waits for them too, for three seconds at most.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub timeout_ms: Option<u64>,
     /// Save the deleted values first, in [`WriteReply::undo_file`]. Other operations are not saved.
@@ -442,6 +443,7 @@ pub struct WriteReply {
     /// The number of members, online or not.
     pub of: u64,
     /// Whether as many members confirmed the write as `wait` required; true if the request had no `wait`.
+    /// No `wait` is met while this member is [`behind`](Self::behind).
     pub met: bool,
     /// If too few members confirmed the write, the members that have not. Otherwise those that `online` has
     /// stopped waiting for.
@@ -455,10 +457,22 @@ pub struct WriteReply {
     /// `count`, `added` or `size` may be wrong. The write itself is applied.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub inconclusive: bool,
+    /// For a write with a removal, as in [`Barrier`].
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub behind: Vec<String>,
     /// The export in the daemon's data directory that has the deleted values,
     /// if the request had `undo` and there are any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub undo_file: Option<PathBuf>,
+}
+
+/// The reply to `POST /v1/barrier`, for a client that lists keys or files in order to remove them.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct Barrier {
+    /// The names of the members whose writes this member has waited for in vain. A removal leaves what only they
+    /// have.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub behind: Vec<String>,
 }
 
 impl WriteReply {

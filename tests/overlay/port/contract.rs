@@ -9,12 +9,13 @@ use serde_json::json;
 pub(super) const FLAGS: [&str; 4] = ["--listen", "127.0.0.1:0", "--http", "0"];
 
 /// The routes of the socket that the port serves, as the index names them.
-const SERVED: [&str; 7] = [
+const SERVED: [&str; 8] = [
     "GET /v1/keys",
     "GET /v1/keys/KEY",
     "PUT /v1/keys/KEY",
     "DELETE /v1/keys/KEY",
     "POST /v1/write",
+    "POST /v1/barrier",
     "GET /v1/watch",
     "GET /v1/members",
 ];
@@ -249,6 +250,10 @@ impl Port {
 
         self.writer.put("/v1/keys/user/7?field=name&wait=all", "ada").await;
         assert_eq!(self.reader.get("/v1/keys/user/7?json").await.json()["fields"]["name"]["value"], "ada");
+        assert_eq!(
+            self.writer.send("POST /v1/barrier", "").await.json(),
+            json!({ "schema": "chinwag.barrier/1" })
+        );
         let deleted = self.writer.send("DELETE /v1/keys/KEY", "").await.json();
         assert_eq!(deleted["results"][0]["changed"], true);
         let counted = self.writer.send("POST /v1/write", BODY).await.json();

@@ -554,6 +554,7 @@ fn write_json_seeds() {
         after_ms: 1.25,
         undo_file: None,
         inconclusive: false,
+        behind: Vec::new(),
         results: vec![
             chinwag_api::Outcome::Set { key: "k".into(), value: "v".into(), replaced: Vec::new() },
             chinwag_api::Outcome::Add { key: "s".into(), added: 1, size: 2 },

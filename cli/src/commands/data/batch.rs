@@ -86,7 +86,7 @@ impl BatchArgs {
         if let Some(file) = &reply.undo_file {
             context.out.note(&format_undo(&context.out, file, &ops))?;
         }
-        self.wait.check_met(&reply)?;
+        self.wait.check_complete(&mut context.out, &reply)?;
         Ok(Exit::Yes)
     }
 

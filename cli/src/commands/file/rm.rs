@@ -1,4 +1,5 @@
 use super::selection;
+use crate::commands::write::warn_if_behind;
 use crate::context::Context;
 use crate::exit::Abort;
 use crate::render::{text, time};
@@ -26,13 +27,26 @@ pub(super) struct RmArgs {
 
 impl RmArgs {
     pub(super) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
-        let selection = selection::select(&context.client()?, &self.files, self.purge).await?;
+        let client = context.client()?;
+        // The daemon's own wait before a removal comes too late for the listing of files.
+        let has_pattern = self.files.iter().any(|file| file.literal().is_none());
+        let behind = if has_pattern { client.barrier().await?.behind } else { Vec::new() };
+        let selection = match selection::select(&client, &self.files, self.purge).await {
+            Err(miss) if miss.kind == Kind::NoSuchKey && !behind.is_empty() => {
+                return Err(Failure::behind(&miss.message, &behind).into());
+            }
+            selection => selection?,
+        };
         if self.purge && selection.is_by_pattern && !self.yes && !confirm_purge(context, &selection.names)? {
             return Ok(Exit::No);
         }
-        let client = context.client()?;
-        let remove =
-            async |name: &String| client.remove_file(name, FileRemoveQuery { purge: self.purge }).await;
+        let remove = async |name: &String| {
+            let mut removed = client.remove_file(name, FileRemoveQuery { purge: self.purge }).await?;
+            if removed.behind.is_empty() {
+                removed.behind.clone_from(&behind);
+            }
+            Ok(removed)
+        };
         let bytes_to_move = |_: &String| Some(0);
         selection::for_each(context, &selection.names, "removed", bytes_to_move, remove, Self::print).await
     }
@@ -64,6 +78,7 @@ impl RmArgs {
         if !removed.offline.is_empty() {
             out.note(&format!("{} will follow when back online.", text::names(&removed.offline)))?;
         }
+        warn_if_behind(out, &removed.behind)?;
         Ok(Exit::Yes)
     }
 }

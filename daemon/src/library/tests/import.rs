@@ -192,15 +192,13 @@ async fn an_unmet_wait_is_reported_also_when_the_import_is_repeated() {
     let dir = tempfile::tempdir().unwrap();
     let (ada, bob) = start_pair(&dir).await;
     let file = export::encode(&registers(300));
-    let waiting = |wait| {
-        ada.import(file.as_bytes()).existing(Existing::Skip).wait(wait).timeout(Duration::from_millis(1))
-    };
+    let waiting = |wait| ada.import(file.as_bytes()).existing(Existing::Skip).wait(wait);
     assert_eq!(waiting(Wait::Members(3)).await.unwrap_err().kind, ErrorKind::BadRequest);
     assert_eq!(stored(&ada).await, []);
     bob.stop().await;
     assert_eq!(waiting(Wait::All).await.unwrap_err().kind, ErrorKind::WaitNotMet);
     assert_eq!(stored(&ada).await.len(), 300);
-    let (status, body) = http(&ada, "POST", "/v1/import?existing=skip&wait=all&timeout_ms=1", &file).await;
+    let (status, body) = http(&ada, "POST", "/v1/import?existing=skip&wait=all", &file).await;
     assert!(
         status == 202 && body.contains(r#""unchanged":300"#) && body.contains(r#""met":false"#),
         "{body}"

@@ -108,3 +108,18 @@ async fn an_error_of_the_programs_writer_is_the_source_of_a_failed_get() {
     assert_eq!(io_kind_of(&error), Some(std::io::ErrorKind::BrokenPipe), "{error:?}");
     node.stop().await;
 }
+
+#[tokio::test]
+async fn a_removal_just_after_a_start_takes_what_the_node_has_missed() {
+    let dir = tempfile::tempdir().unwrap();
+    let (ada, bob) = start_pair(&dir).await;
+    ada.wait_until_in_sync(MINUTE).await.unwrap();
+    bob.stop().await;
+    ada.set("token", "secret").await.unwrap();
+
+    let bob = builder(&dir, "bob").start().await.unwrap();
+    let reply = bob.del("token").await.unwrap();
+    assert!(reply.changed() || reply.behind == ["ada"], "{reply:?}");
+    bob.stop().await;
+    ada.stop().await;
+}

@@ -175,7 +175,10 @@ async fn write_nothing(
 ) -> Result<WriteReply, Failure> {
     let ops = vec![WriteOp::Del { key: ReservedPrefix::Services.as_str().to_owned(), kind: None }.into()];
     let request = WriteRequest { ops, wait: query.wait, timeout_ms, ..WriteRequest::default() };
-    Ok(WriteReply { results: Vec::new(), ..write::write(state, Batch::new(request)?).await? })
+    Ok(WriteReply {
+        results: Vec::new(),
+        ..write::write(state, Batch::new(request)?.without_barrier()).await?
+    })
 }
 
 /// An import in progress.

@@ -24,7 +24,7 @@ use failure::write_failure;
 use std::time::Duration;
 
 /// Writes `batch` atomically and durably, then waits until the members in its `wait` have it too.
-/// A batch with a condition passes the [`barrier`](super::barrier) first.
+/// A batch with a condition or a removal passes the [`barrier`](super::barrier) first.
 ///
 /// # Errors
 /// If the write is refused; nothing is written then. A wait that times out is not an error: see
@@ -37,7 +37,8 @@ pub(crate) async fn write(state: &State, mut batch: Batch) -> Result<WriteReply,
     let inconclusive = reads.map_err(|failure| batch.requested.locate(failure))?;
     batch.pass_barrier(state).await?;
 
-    let Batch { ops, wait, timeout, has_undo, undo_file, requested } = batch;
+    let Batch { ops, wait, timeout, has_undo, undo_file, requested, behind } = batch;
+    let behind = behind.unwrap_or_default();
     let written = match has_undo {
         true => undo::commit(state, ops, wait, timeout, undo_file).await,
         false => commit(state, ops, wait, timeout).await.map(|written| (written, None)),
@@ -48,13 +49,14 @@ pub(crate) async fn write(state: &State, mut batch: Batch) -> Result<WriteReply,
         token: token::encode(&written.token),
         holders: written.holders as u64,
         of: written.of as u64,
-        met: written.met,
+        met: written.met && (wait == Wait::Local || behind.is_empty()),
         lacking: summarize_members(state, written.lacking).await,
         after_ms: written.after.as_secs_f64() * 1_000.0,
         results: requested
             .into_results(&written.outcomes, replaced::describe(state, &written.outcomes).await),
         undo_file,
         inconclusive,
+        behind,
     })
 }
 

@@ -182,7 +182,9 @@ impl Client {
     /// `no_such_key`, another error reply, or a transport error.
     pub async fn remove_file(&self, name: &str, query: FileRemoveQuery) -> Result<FileRemoved, Failure> {
         let path = paths::file(name) + &paths::query(&query);
-        self.send_write(Method::DELETE, &path, Bytes::new(), JSON, self.timeout).await
+        // The daemon may wait for missed writes before it waits for the online members.
+        let timeout = self.timeout + Duration::from_millis(chinwag_base::limits::MEMBER_WAIT_MS);
+        self.send_write(Method::DELETE, &path, Bytes::new(), JSON, timeout).await
     }
 
     /// Brings back the file of this name that was removed last, or the removed file with this hash.

@@ -52,6 +52,7 @@ async fn a_write_is_posted_as_json() {
     let results = vec![Outcome::Incr { key: "n".into(), by: 2, count: Count(5) }];
     let reply = WriteReply {
         inconclusive: false,
+        behind: Vec::new(),
         undo_file: None,
         token: Token::from("t"),
         holders: 3,

@@ -25,6 +25,8 @@ pub(crate) struct Batch {
     /// The undo file to continue.
     pub(super) undo_file: Option<PathBuf>,
     pub(super) requested: RequestedOps,
+    /// Once the batch has passed its barrier, the members whose writes a removal has waited for in vain.
+    pub(super) behind: Option<Vec<String>>,
 }
 
 impl Batch {
@@ -43,25 +45,47 @@ impl Batch {
         let timeout = request.timeout_ms.map(Duration::from_millis);
         let has_undo = request.undo || request.undo_file.is_some();
         let undo_file = request.undo_file;
-        Ok(Batch { ops, wait, timeout, has_undo, undo_file, requested: RequestedOps(requested) })
+        Ok(Batch {
+            ops,
+            wait,
+            timeout,
+            has_undo,
+            undo_file,
+            requested: RequestedOps(requested),
+            behind: None,
+        })
     }
 
     pub(crate) fn ops(&self) -> &[Op] {
         &self.ops
     }
 
-    pub(crate) fn has_condition(&self) -> bool {
-        self.ops.iter().any(Op::has_condition)
+    /// Lets the batch skip its barrier, because its result doesn't depend on missed writes.
+    pub(crate) fn without_barrier(self) -> Self {
+        Batch { behind: Some(Vec::new()), ..self }
     }
 
-    /// If the batch has a condition, waits for the writes that this member has missed. That uses up a part of
-    /// its timeout.
+    /// Whether the batch has a condition or a removal, and hasn't passed its barrier yet.
+    pub(crate) fn needs_barrier(&self) -> bool {
+        let is_removal =
+            |op: &Op| matches!(op.bare(), Op::Delete { .. } | Op::Remove { .. } | Op::Disable { .. });
+        self.behind.is_none() && self.ops.iter().any(|op| op.has_condition() || is_removal(op))
+    }
+
+    /// If the batch [needs it](Batch::needs_barrier), waits for the writes that this member has missed. That
+    /// uses up a part of its timeout.
     pub(crate) async fn pass_barrier(&mut self, state: &State) -> Result<(), Failure> {
-        if self.has_condition() {
-            let began = clock::now();
-            barrier::pass(state, self.timeout).await?;
-            self.timeout = self.timeout.map(|timeout| timeout.saturating_sub(clock::now().since(began)));
+        if !self.needs_barrier() {
+            return Ok(());
         }
+        let began = clock::now();
+        if self.ops.iter().any(Op::has_condition) {
+            barrier::pass(state, self.timeout).await?;
+            self.behind = Some(Vec::new());
+        } else {
+            self.behind = Some(barrier::pass_for_removal(state, self.timeout).await?.behind);
+        }
+        self.timeout = self.timeout.map(|timeout| timeout.saturating_sub(clock::now().since(began)));
         Ok(())
     }
 
